@@ -180,6 +180,7 @@ def measure_clusters(rows, both, lib, generator, results, keep):
             cluster.start()
         print("warming up the clusters", flush=True)
         measure.warm_up(generator, both, "--replication-factor 3")
+        measure.warm_up_until_steady(generator, CLUSTER_ROWS[0], both)
         for row in loads:
             print(row.title, flush=True)
             keep(row, measure.compare(generator, row, both, results))

@@ -58,6 +58,18 @@ def warm_up(generator, brokers, options=""):
             generator(f"{workload} {options}", "--bootstrap-server", broker.address, rounds=1)
 
 
+def warm_up_until_steady(generator, row, brokers):
+    """Three JVMs that share a few cores need minutes to compile: repeats a load while Kafka still gets faster."""
+    for broker in (broker for broker in brokers if broker.name == "kafka"):
+        rates = [0.0, 0.0]
+        for _ in range(1 if generator.settings.quick else 10):
+            answer = generator(row.command, "-b", broker.address, rounds=1, longer=4)
+            rates.append(answer["brokers"][0]["median"]["requests_per_second"])
+            print(f"  {rates[-1]:.0f} requests/s", flush=True)
+            if rates[-1] < 1.1 * rates[-3]:
+                break
+
+
 def workload_of(row, settings):
     return row.quick if settings.quick and row.quick else row.command
 
