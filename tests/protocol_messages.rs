@@ -102,14 +102,7 @@ fn apis_missing_from_klamm_are_listed() {
     }
     let known = [
         "0: 0-13, klamm 3-13", // 0 to 2 are announced only for the sake of old librdkafka (KAFKA-18659)
-        "78: 1-2, klamm 1-1",  // ShareFetch: acquire mode, renewal (KIP-1206, KIP-1222)
-        "79: 1-2, klamm 1-1",  // ShareAcknowledge: renewal (KIP-1222)
         "80: 0-1, klamm 0-0",  // AddRaftVoter: acknowledge when committed
-        "85: 0-1, klamm 0-0",  // WriteShareGroupState: delivery complete count, between brokers
-        "87: 0-1, klamm 0-0",  // ReadShareGroupStateSummary: the same
-        "88: 0-0, klamm none", // StreamsGroupHeartbeat (KIP-1071)
-        "89: 0-0, klamm none", // StreamsGroupDescribe (KIP-1071)
-        "90: 0-1, klamm 0-0",  // DescribeShareGroupOffsets: lag
     ];
     assert_eq!(gaps, known);
 }

@@ -4,6 +4,11 @@
 use kafka_protocol::messages::*;
 
 use crate::protocol::peer::*;
+use crate::protocol::share::{
+    DescribeShareGroupOffsetsResponse, ShareAcknowledgeResponse, ShareFetchResponse,
+};
+use crate::protocol::share_state::StateResponse;
+use crate::protocol::streams::{StreamsGroupDescribeResponse, StreamsGroupHeartbeatResponse};
 use crate::protocol::supplement;
 
 /// A response that may have an error code.
@@ -90,6 +95,17 @@ first_errors! {
     ConsumerGroupDescribeResponse: [groups];
     ListConfigResourcesResponse: own;
     DescribeTopicPartitionsResponse: [topics];
+    GetTelemetrySubscriptionsResponse: own;
+    PushTelemetryResponse: own;
+    ShareGroupHeartbeatResponse: own;
+    ShareGroupDescribeResponse: [groups];
+    ShareFetchResponse: own [responses / partitions];
+    ShareAcknowledgeResponse: own [responses / partitions];
+    StreamsGroupHeartbeatResponse: own;
+    StreamsGroupDescribeResponse: [groups];
+    DescribeShareGroupOffsetsResponse: [groups];
+    AlterShareGroupOffsetsResponse: own [responses / partitions];
+    DeleteShareGroupOffsetsResponse: own [responses];
     PeerHelloResponse: own;
     PeerProofResponse: own;
     JoinClusterResponse: own;
@@ -110,6 +126,16 @@ impl FirstError for AddPartitionsToTxnResponse {
         let parts = partitions.map(|partition| partition.partition_error_code);
         std::iter::once(self.error_code)
             .chain(parts)
+            .find(|code| *code != 0)
+            .unwrap_or(0)
+    }
+}
+
+impl<const KEY: i16> FirstError for StateResponse<KEY> {
+    fn first_error(&self) -> i16 {
+        let partitions = self.results.iter().flat_map(|topic| &topic.partitions);
+        partitions
+            .map(|it| it.error_code)
             .find(|code| *code != 0)
             .unwrap_or(0)
     }

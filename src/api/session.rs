@@ -6,6 +6,7 @@ use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::{Duration, Instant};
 
 use kafka_protocol::protocol::StrBytes;
+use uuid::Uuid;
 
 use super::authentication::Login;
 use crate::base::ids::BrokerId;
@@ -42,6 +43,8 @@ pub struct Session {
     tls_binding: OnceLock<[u8; 32]>,
     /// Set if the client has authenticated itself with a delegation token.
     by_delegation_token: OnceLock<()>,
+    /// Set with the first request of a share consumer.
+    share_connection: OnceLock<Uuid>,
 }
 
 /// Time for TLS and SASL after a connection was accepted.
@@ -136,6 +139,7 @@ impl Session {
             principal: OnceLock::new(),
             tls_binding: OnceLock::new(),
             by_delegation_token: OnceLock::new(),
+            share_connection: OnceLock::new(),
         })
     }
 
@@ -205,6 +209,11 @@ impl Session {
         reached_at(self.peer, self.local)
     }
 
+    /// Identifies this connection in its share sessions.
+    pub(super) fn share_connection(&self) -> Uuid {
+        *self.share_connection.get_or_init(Uuid::new_v4)
+    }
+
     pub fn traffic(&self) -> &Traffic {
         &self.traffic
     }
@@ -257,6 +266,16 @@ impl Session {
     /// The node at the other end. `None` for clients.
     pub fn node(&self) -> Option<ProvenNode> {
         self.node.get().copied()
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        if let Some(connection) = self.share_connection.get() {
+            self.broker
+                .shares
+                .disconnected(*connection, self.broker.clock.mono());
+        }
     }
 }
 

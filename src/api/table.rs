@@ -12,7 +12,9 @@ use kafka_protocol::protocol::HeaderVersion;
 
 use super::reply::Reply;
 use super::session::{Context, Session};
-use super::{Handled, Served, access, cluster, config, data, group, peer, run, topic, transaction};
+use super::{
+    Handled, Served, access, cluster, config, data, group, peer, run, share, topic, transaction,
+};
 use crate::metadata::access::AclOperation;
 use crate::protocol::ApiRequest;
 use crate::protocol::header::RequestHeader;
@@ -21,6 +23,14 @@ use crate::protocol::peer::{
     ForwardRequest, JoinClusterRequest, JoinTokenRequest, PeerHelloRequest, PeerProofRequest,
     QuorumMessageRequest,
 };
+use crate::protocol::share::{
+    DescribeShareGroupOffsetsRequest, ShareAcknowledgeRequest, ShareFetchRequest,
+};
+use crate::protocol::share_state::{
+    DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
+    ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
+};
+use crate::protocol::streams::{StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest};
 use crate::protocol::supplement::WriteTxnMarkersRequest;
 
 pub const API_VERSIONS: i16 = 18;
@@ -144,8 +154,24 @@ apis! {
     ListTransactions(ListTransactionsRequest) 0..=2 => transaction::list_transactions;
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatRequest) 0..=1 => group::consumer_group_heartbeat;
     ConsumerGroupDescribe(ConsumerGroupDescribeRequest) 0..=1 => group::consumer_group_describe;
+    GetTelemetrySubscriptions(GetTelemetrySubscriptionsRequest) 0..=0 => cluster::get_telemetry_subscriptions;
+    PushTelemetry(PushTelemetryRequest) 0..=0 => cluster::push_telemetry;
     ListConfigResources(ListConfigResourcesRequest) 0..=1 => config::list_config_resources [needs DescribeConfigs];
     DescribeTopicPartitions(DescribeTopicPartitionsRequest) 0..=0 => topic::describe_topic_partitions;
+    ShareGroupHeartbeat(ShareGroupHeartbeatRequest) 1..=1 => share::heartbeat;
+    ShareGroupDescribe(ShareGroupDescribeRequest) 1..=1 => share::describe;
+    ShareFetch(ShareFetchRequest) 1..=2 => share::fetch [slices: share::fetch::each_slice];
+    ShareAcknowledge(ShareAcknowledgeRequest) 1..=2 => share::acknowledge;
+    InitializeShareGroupState(InitializeShareGroupStateRequest) 0..=0 => share::state [needs ClusterAction];
+    ReadShareGroupState(ReadShareGroupStateRequest) 0..=0 => share::state [needs ClusterAction];
+    WriteShareGroupState(WriteShareGroupStateRequest) 0..=1 => share::state [needs ClusterAction];
+    DeleteShareGroupState(DeleteShareGroupStateRequest) 0..=0 => share::state [needs ClusterAction];
+    ReadShareGroupStateSummary(ReadShareGroupStateSummaryRequest) 0..=1 => share::state [needs ClusterAction];
+    StreamsGroupHeartbeat(StreamsGroupHeartbeatRequest) 0..=0 => group::streams_group_heartbeat;
+    StreamsGroupDescribe(StreamsGroupDescribeRequest) 0..=0 => group::streams_group_describe;
+    DescribeShareGroupOffsets(DescribeShareGroupOffsetsRequest) 0..=1 => share::describe_offsets;
+    AlterShareGroupOffsets(AlterShareGroupOffsetsRequest) 0..=0 => share::alter_offsets;
+    DeleteShareGroupOffsets(DeleteShareGroupOffsetsRequest) 0..=0 => share::delete_offsets;
     PeerHello(PeerHelloRequest) 0..=0 => peer::hello [access: Strangers];
     PeerProof(PeerProofRequest) 0..=0 => peer::proof [access: Strangers];
     JoinCluster(JoinClusterRequest) 0..=0 => peer::join [access: Strangers];

@@ -1,7 +1,7 @@
 //! The current configuration: the startup configuration with the dynamic changes, replaced as a
 //! whole.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use arc_swap::{ArcSwap, Guard};
@@ -9,11 +9,11 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tracing::warn;
 
-use crate::base::ids::BrokerId;
-use crate::config::ConsumerGroupConfig;
+use crate::base::ids::{BrokerId, Offset};
 use crate::config::broker::BrokerConfig;
 use crate::config::settings::{Overrides, Settings};
 use crate::config::topic::TopicConfig;
+use crate::config::{ConsumerGroupConfig, ShareGroupConfig, StreamsGroupConfig};
 use crate::controller::coordinator_topics;
 use crate::metadata::{ConfigMap, ConfigResource, MetadataImage, ResourceType};
 
@@ -24,6 +24,9 @@ pub struct Effective {
     changed: watch::Sender<()>,
     /// Topics whose `cleanup.policy` is ignored; each is logged once.
     protected: Mutex<BTreeSet<String>>,
+    /// Every ShareFetch needs these. They are valid for one metadata offset. Groups without values of
+    /// their own share the empty name.
+    share_groups: Mutex<(Offset, HashMap<String, Arc<ShareGroupConfig>>)>,
 }
 
 impl Effective {
@@ -35,6 +38,7 @@ impl Effective {
             config: ArcSwap::from_pointee(config),
             changed: watch::channel(()).0,
             protected: Mutex::default(),
+            share_groups: Mutex::default(),
         }
     }
 
@@ -72,8 +76,26 @@ impl Effective {
 
     /// The effective configuration of a consumer group in an image.
     pub fn consumer_group(&self, image: &MetadataImage, name: &str) -> ConsumerGroupConfig {
-        let own = overrides(image.configs_of(&ConfigResource::new(ResourceType::Group, name)));
-        ConsumerGroupConfig::resolve(&self.settings.load(), &own).limited(&self.config.load().group)
+        ConsumerGroupConfig::resolve(&self.settings.load(), &of_group(image, name))
+    }
+
+    pub fn streams_group(&self, image: &MetadataImage, name: &str) -> StreamsGroupConfig {
+        StreamsGroupConfig::resolve(&self.settings.load(), &of_group(image, name))
+    }
+
+    pub fn share_group(&self, image: &MetadataImage, name: &str) -> Arc<ShareGroupConfig> {
+        let name = if image.configs().contains(ResourceType::Group, name) {
+            name
+        } else {
+            ""
+        };
+        let (offset, known) = &mut *self.share_groups.lock();
+        if std::mem::replace(offset, image.offset()) != image.offset() {
+            known.clear();
+        }
+        let resolve =
+            || ShareGroupConfig::resolve(&self.settings.load(), &of_group(image, name)).into();
+        known.entry(name.to_owned()).or_insert_with(resolve).clone()
     }
 
     /// The effective configuration of a topic in an image.
@@ -90,6 +112,10 @@ impl Effective {
         }
         config
     }
+}
+
+fn of_group(image: &MetadataImage, name: &str) -> Overrides {
+    overrides(image.configs().get(ResourceType::Group, name))
 }
 
 /// The overrides of a resource, in the form of the configuration layer.

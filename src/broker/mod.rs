@@ -5,6 +5,7 @@
 pub mod access;
 pub mod background;
 pub mod cleaning;
+pub mod client_metrics;
 pub mod current_config;
 pub mod directories;
 pub mod endpoints;
@@ -18,6 +19,7 @@ pub mod node_requests;
 pub mod producer_ids;
 pub mod publisher;
 pub mod replication;
+pub mod share;
 pub mod topics;
 pub mod transactions;
 
@@ -28,6 +30,7 @@ use parking_lot::Mutex;
 use uuid::Uuid;
 
 use self::access::Access;
+use self::client_metrics::ClientMetrics;
 use self::current_config::Effective;
 use self::endpoints::Endpoints;
 use self::joined::Joined;
@@ -35,6 +38,7 @@ use self::markers::remote::RemoteMarkers;
 use self::metadata_cache::MetadataCache;
 use self::producer_ids::ProducerIds;
 use self::replication::Replication;
+use self::share::Shares;
 use self::transactions::remote::RemoteCoordinators;
 use crate::base::ids::BrokerId;
 use crate::base::logging::Logging;
@@ -79,6 +83,8 @@ pub struct Broker {
     pub isr_changes: IsrChanges,
     pub producer_ids: ProducerIds,
     pub groups: GroupCoordinator,
+    pub shares: Shares,
+    pub client_metrics: Mutex<ClientMetrics>,
     pub transactions: TransactionCoordinator,
     /// Transaction coordinators on other nodes.
     pub remote_coordinators: RemoteCoordinators,

@@ -18,13 +18,17 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use uuid::Uuid;
 
 use super::Broker;
+use super::current_config::overrides;
 use super::groups::group_config;
 use super::markers;
-use super::topics::{CONSUMER_OFFSETS, TRANSACTION_STATE, is_internal};
+use super::topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE, is_internal};
 use super::transactions::transaction_config;
 use crate::base::ids::TopicId;
+use crate::base::time::millis;
+use crate::config::client_metrics::SubscriptionConfig;
 use crate::coordinator::group::request::DeletedTopic;
 use crate::coordinator::partition_log::PartitionLog;
+use crate::coordinator::share::shard::{ShareRequest, ShareShard};
 use crate::metadata::{
     MetadataDelta, MetadataImage, ResourceType, TRANSACTION_VERSION, TopicImage,
 };
@@ -132,6 +136,20 @@ fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
         broker.access.follow(new.access(), &config.authorizer);
         broker.quotas.follow(new.access(), &config.quota);
     }
+    if delta
+        .configs
+        .iter()
+        .any(|it| it.kind == ResourceType::ClientMetrics)
+    {
+        let (settings, all) = (
+            broker.effective.settings(),
+            new.configs().of_type(ResourceType::ClientMetrics),
+        );
+        broker
+            .client_metrics
+            .lock()
+            .subscribe(all.map(|(_, own)| SubscriptionConfig::resolve(&settings, &overrides(own))));
+    }
     let transaction_version = new.feature_level(TRANSACTION_VERSION);
     if configured || transaction_version != old.feature_level(TRANSACTION_VERSION) {
         broker
@@ -165,6 +183,11 @@ fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
     // From here on, OffsetCommit rejects the topics. Commits that still arrive, for example from an
     // open transaction, carry the topic id and do not apply to a new topic of that name.
     if !deleted.is_empty() {
+        let ids = deleted.iter().map(|topic| topic.id).collect();
+        broker
+            .shares
+            .coordinator
+            .notify_all(&ShareRequest::TopicsDeleted(ids));
         broker.groups.on_topics_deleted(deleted);
     }
 }
@@ -193,6 +216,7 @@ fn follow_topic(
         match &*topic.name {
             CONSUMER_OFFSETS => follow_offsets_topic(broker, topic, applied),
             TRANSACTION_STATE => follow_transaction_topic(broker, topic, applied),
+            SHARE_GROUP_STATE => follow_share_topic(broker, topic, applied),
             _ => {}
         }
         broker
@@ -207,6 +231,7 @@ fn follow_topic(
         match &*gone.name {
             CONSUMER_OFFSETS => broker.groups.on_resigned(partition, None),
             TRANSACTION_STATE => broker.transactions.on_resigned(partition, None),
+            SHARE_GROUP_STATE => broker.shares.coordinator.on_resigned(partition, None),
             _ => break,
         }
     }
@@ -247,6 +272,24 @@ fn follow_offsets_topic(broker: &Broker, topic: &TopicImage, applied: Applied) {
             broker
                 .groups
                 .on_elected(number, leader_epoch, Arc::new(PartitionLog(partition)));
+        }
+    }
+}
+
+/// The same for the share coordinator.
+fn follow_share_topic(broker: &Broker, topic: &TopicImage, applied: Applied) {
+    let (shards, timeout) = (
+        &broker.shares.coordinator,
+        millis(broker.config().share.write_timeout_ms),
+    );
+    shards.set_partitions(topic.partitions.len() as i32);
+    for number in applied.resigned {
+        shards.on_resigned(number, topic.partition(number).map(|p| p.leader_epoch));
+    }
+    for (number, leader_epoch) in applied.elected {
+        if let Some(partition) = broker.replicas.partition(&topic.name, number) {
+            let log = Arc::new(PartitionLog(partition));
+            shards.on_elected(number, leader_epoch, log, timeout, ShareShard::default);
         }
     }
 }

@@ -11,10 +11,12 @@ use crate::base::ErrorCode;
 use crate::base::ids::{BrokerId, TopicPartition};
 use crate::metadata::MetadataImage;
 
-pub use crate::controller::coordinator_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
+pub use crate::controller::coordinator_topics::{
+    CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE,
+};
 
 /// Topics that only coordinators write to (`Topic.INTERNAL_TOPICS`).
-const INTERNAL: &[&str] = &[CONSUMER_OFFSETS, TRANSACTION_STATE, "__share_group_state"];
+const INTERNAL: &[&str] = &[CONSUMER_OFFSETS, TRANSACTION_STATE, SHARE_GROUP_STATE];
 
 /// Timeout of CreateTopics requests for automatic creation, in milliseconds.
 const TIMEOUT_MS: i32 = 30_000;
@@ -84,6 +86,23 @@ impl Broker {
         let config = self.config();
         let image = self.metadata.image();
         let brokers = image.brokers().values().filter(|b| !b.fenced).count() as i16;
+        // Broker settings must not weaken these (`TransactionStateManager.transactionTopicConfigs`).
+        let strict = |partitions: i32, replicas: i16, min_isr: i32, segment_bytes: i32| {
+            // Otherwise the second replica would make the coordinator less available. The
+            // controller raises this together with the number of replicas.
+            let min_isr = if brokers == 2 && replicas > 2 {
+                1
+            } else {
+                min_isr
+            };
+            let configs = vec![
+                ("compression.type", "uncompressed".to_owned()),
+                ("segment.bytes", segment_bytes.to_string()),
+                ("min.insync.replicas", min_isr.to_string()),
+                ("unclean.leader.election.enable", "false".to_owned()),
+            ];
+            (partitions, replicas, configs)
+        };
         let (partitions, replicas, configs) = match name {
             CONSUMER_OFFSETS => {
                 let group = &config.group;
@@ -100,29 +119,22 @@ impl Broker {
                     configs,
                 )
             }
-            // `TransactionStateManager.transactionTopicConfigs`: broker settings must not weaken
-            // these.
             TRANSACTION_STATE => {
-                let transaction = &config.transaction;
-                let min_isr = match brokers {
-                    // Otherwise the second replica would make transactions less available. The
-                    // controller raises this together with the number of replicas.
-                    2 if transaction.state_log_replication_factor > 2 => 1,
-                    _ => transaction.state_log_min_isr,
-                };
-                let configs = vec![
-                    ("compression.type", "uncompressed".to_owned()),
-                    (
-                        "segment.bytes",
-                        transaction.state_log_segment_bytes.to_string(),
-                    ),
-                    ("min.insync.replicas", min_isr.to_string()),
-                    ("unclean.leader.election.enable", "false".to_owned()),
-                ];
-                (
-                    transaction.state_log_num_partitions,
-                    transaction.state_log_replication_factor,
-                    configs,
+                let log = &config.transaction;
+                strict(
+                    log.state_log_num_partitions,
+                    log.state_log_replication_factor,
+                    log.state_log_min_isr,
+                    log.state_log_segment_bytes,
+                )
+            }
+            SHARE_GROUP_STATE => {
+                let share = &config.share;
+                strict(
+                    share.state_topic_num_partitions,
+                    share.state_topic_replication_factor,
+                    share.state_topic_min_isr.into(),
+                    share.state_topic_segment_bytes,
                 )
             }
             _ => return topic.with_num_partitions(-1).with_replication_factor(-1),

@@ -31,6 +31,7 @@ mod reference;
 mod runtime;
 pub mod serve;
 mod settings;
+mod share;
 mod topic;
 mod transaction;
 mod user;
@@ -73,6 +74,8 @@ enum Command {
     Consume(consume::ConsumeArgs),
     /// Show groups, their lag and members, and reset their offsets
     Group(group::GroupArgs),
+    /// Send the dead letters of a share group back
+    Share(share::ShareArgs),
     /// Show transactions, and abort hanging ones
     Transaction(transaction::TransactionArgs),
     /// Show and change the configuration of topics, brokers and groups
@@ -119,6 +122,7 @@ pub fn run() -> ExitCode {
         Command::Produce(args) => produce::run(args),
         Command::Consume(args) => consume::run(args),
         Command::Group(args) => group::run(args),
+        Command::Share(args) => share::run(args),
         Command::Transaction(args) => transaction::run(args),
         Command::Config(args) => config::run(args),
         Command::Acl(args) => acl::run(args),

@@ -28,6 +28,8 @@ pub enum ConfigResource {
     /// The log levels of a broker (KIP-412).
     BrokerLogger(BrokerId),
     Group(String),
+    /// A subscription to the metrics of clients.
+    ClientMetrics(String),
 }
 
 /// The source of a value (`DescribeConfigsResponse.ConfigSource`).
@@ -83,6 +85,7 @@ impl ConfigResource {
             Self::BrokerDefault => (4, String::new()),
             Self::BrokerLogger(id) => (8, id.to_string()),
             Self::Group(name) => (32, name.clone()),
+            Self::ClientMetrics(name) => (16, name.clone()),
         }
     }
 
@@ -94,6 +97,7 @@ impl ConfigResource {
             Self::BrokerDefault => "the broker default".into(),
             Self::BrokerLogger(id) => format!("the log levels of broker {id}"),
             Self::Group(name) => format!("group {name}"),
+            Self::ClientMetrics(name) => format!("subscription {name}"),
         }
     }
 }
@@ -160,6 +164,7 @@ impl ConfigEntry {
                 ConfigResource::BrokerDefault => ConfigSource::BrokerDefault,
                 ConfigResource::BrokerLogger(_) => ConfigSource::BrokerLogger,
                 ConfigResource::Group(_) => ConfigSource::Group,
+                ConfigResource::ClientMetrics(_) => ConfigSource::ClientMetrics,
             }
     }
 }

@@ -7,6 +7,7 @@
 //! transactions.
 
 pub mod aborted;
+mod client_metrics;
 pub mod cluster;
 pub mod configs;
 pub mod consumer;

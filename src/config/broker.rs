@@ -14,6 +14,8 @@ use super::def::node::NodeConfig;
 use super::def::quota::QuotaConfig;
 use super::def::replication::ReplicationConfig;
 use super::def::sasl::SaslConfig;
+use super::def::share::ShareConfig;
+use super::def::streams::StreamsConfig;
 use super::def::transaction::TransactionCoordinatorConfig;
 use super::listener_security::ListenerSecurity;
 use super::listeners::{self, AdvertisedListener, Listener};
@@ -38,6 +40,8 @@ pub struct BrokerConfig {
     pub cleaner: CleanerConfig,
     pub replication: ReplicationConfig,
     pub group: GroupCoordinatorConfig,
+    pub share: ShareConfig,
+    pub streams: StreamsConfig,
     pub transaction: TransactionCoordinatorConfig,
 }
 
@@ -75,6 +79,8 @@ impl BrokerConfig {
             cleaner: CleanerConfig::read(text),
             replication: ReplicationConfig::read(text),
             group: GroupCoordinatorConfig::read(text),
+            share: ShareConfig::read(text),
+            streams: StreamsConfig::read(text),
             transaction: TransactionCoordinatorConfig::read(text),
         };
         let protocols = config.network.protocols();

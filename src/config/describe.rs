@@ -51,6 +51,9 @@ pub fn describe(
         Resource::Group => keys
             .map(|key| of_resource(key, settings, overrides, Source::Group))
             .collect(),
+        Resource::ClientMetrics => keys
+            .map(|key| of_resource(key, settings, overrides, Source::ClientMetrics))
+            .collect(),
         Resource::Broker => {
             let of_listeners = settings.of_listeners().filter(|(name, _)| wanted(name));
             keys.map(|key| of_broker(key, settings))

@@ -5,7 +5,7 @@
 
 use std::fmt::Write;
 
-use super::def::{Area, BROKER, GROUP, Scope, TOPIC};
+use super::def::{Area, BROKER, CLIENT_METRICS, GROUP, Scope, TOPIC};
 use super::key::{Key, Type, Unit, Update};
 use super::parity;
 use super::render;
@@ -101,11 +101,9 @@ fn configuration_md() -> String {
         (&BROKER, "Keys of a broker"),
         (&TOPIC, "Keys of topics"),
         (&GROUP, "Keys of groups"),
+        (&CLIENT_METRICS, "Keys of client metrics"),
     ] {
         let _ = writeln!(text, "# {heading}\n");
-        if scope.areas.is_empty() {
-            text.push_str("None yet. Kafka's group keys configure protocols that klamm does not have yet.\n\n");
-        }
         for area in scope.areas {
             let _ = writeln!(text, "## {}\n\n{}\n", area.title, area.doc());
             text.push_str(&table(scope, area));

@@ -6,13 +6,14 @@
 pub mod alter;
 pub mod broker;
 pub mod check;
-pub mod consumer_group;
+pub mod client_metrics;
 pub mod def;
 pub mod describe;
 #[cfg(test)]
 mod docs;
 mod dynamic;
 mod file;
+pub mod group;
 pub mod key;
 pub mod listener_keys;
 pub mod listener_security;
@@ -32,7 +33,7 @@ pub mod unsupported;
 mod value;
 
 pub use broker::BrokerConfig;
-pub use consumer_group::ConsumerGroupConfig;
+pub use group::{ConsumerGroupConfig, ShareGroupConfig, StreamsGroupConfig};
 pub use load::{Inputs, load};
 pub use resource::{Refused, Resource};
 pub use settings::{Overrides, Settings};

@@ -34,6 +34,14 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ("flush", "Only in klamm: whether records are on disk before they are acknowledged."),
     ("log.dir.min.free.bytes", "Only in klamm. Kafka fills the disk completely and then takes the directory offline."),
     ("log.journal.bytes", "Only in klamm."),
+    ("errors.deadletterqueue.auto.create.topics.enable", "From KIP-1191, which Kafka 4.3.1 does not have yet."),
+    ("errors.deadletterqueue.copy.record.enable", "From KIP-1191, which Kafka 4.3.1 does not have yet."),
+    ("errors.deadletterqueue.group.enable", "From KIP-1191, which Kafka 4.3.1 does not have yet."),
+    ("errors.deadletterqueue.topic.name", "From KIP-1191, which Kafka 4.3.1 does not have yet."),
+    ("errors.deadletterqueue.topic.name.prefix", "From KIP-1191, which Kafka 4.3.1 does not have yet."),
+    ("share.retry.backoff.ms", "Only in klamm."),
+    ("share.retry.backoff.max.ms", "Only in klamm."),
+    ("share.partition.max.record.locks", "Kafka counts all records after the oldest incomplete one. klamm counts only incomplete records, so that one slow record does not stop its partition."),
     ("http.listener", "Only in klamm."),
     ("http.metrics.per.partition", "Only in klamm."),
     ("shutdown.timeout.ms", "Only in klamm."),
@@ -48,6 +56,7 @@ const OF_MEANING: &[&str] = &[
     "transaction.state.log.replication.factor",
     "add.partitions.to.txn.retry.backoff.max.ms",
     "retention.ms",
+    "share.partition.max.record.locks",
 ];
 
 struct Recorded {
@@ -115,7 +124,6 @@ fn differences_from_kafka_are_documented() {
         for key in scope.keys() {
             // The recording broker had values for these keys, so their defaults are not recorded.
             // Both are null.
-            // null.
             if ["advertised.listeners", "log.dirs"].contains(&key.name) {
                 assert_eq!(
                     (key.default, key.value_type.name()),
@@ -155,7 +163,7 @@ fn topics_have_every_key_that_kafka_has() {
     let mut ours: Vec<&str> = TOPIC
         .keys()
         .map(|key| key.name)
-        .filter(|name| *name != "flush")
+        .filter(|name| !["flush", "errors.deadletterqueue.group.enable"].contains(name))
         .collect();
     ours.sort_unstable();
     assert_eq!(ours, recorded("TOPIC").keys().collect::<Vec<_>>());
@@ -169,7 +177,9 @@ fn topic_and_group_keys_have_kafkas_broker_defaults() {
             let Some(first) = kafka.get(key.name).and_then(|kafka| kafka.synonyms.first()) else {
                 continue;
             };
-            if unsupported::why_absent(first).is_none() {
+            // A group key without a broker key is its own synonym.
+            let is_own = first == key.name && BROKER.find(first).is_none();
+            if !is_own && unsupported::why_absent(first).is_none() {
                 assert_eq!(
                     key.synonyms.first().map(|synonym| synonym.name),
                     Some(first.as_str()),

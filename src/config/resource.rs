@@ -1,6 +1,6 @@
 //! The resources that have a configuration.
 
-use super::def::{BROKER, GROUP, Scope, TOPIC};
+use super::def::{BROKER, CLIENT_METRICS, GROUP, Scope, TOPIC};
 use crate::base::ErrorCode;
 use crate::base::ids::BrokerId;
 
@@ -9,6 +9,8 @@ use crate::base::ids::BrokerId;
 pub enum Resource {
     Topic,
     Group,
+    /// A subscription to the metrics of clients.
+    ClientMetrics,
     /// The broker that answers.
     Broker,
     /// The defaults of all brokers: BROKER with an empty name.
@@ -57,6 +59,8 @@ impl Resource {
                     "Broker id must be an integer, but it is: {name}"
                 ))),
             },
+            (16, "") => Err(Refused::request("A subscription needs a name.")),
+            (16, _) => Ok(Resource::ClientMetrics),
             (32, "") => Err(Refused::request("Default group resources are not allowed.")),
             (32, _) => Ok(Resource::Group),
             _ => Err(Refused::request(format!(
@@ -70,6 +74,7 @@ impl Resource {
         match self {
             Resource::Topic => &TOPIC,
             Resource::Group => &GROUP,
+            Resource::ClientMetrics => &CLIENT_METRICS,
             Resource::Broker | Resource::BrokerDefault => &BROKER,
         }
     }

@@ -6,9 +6,8 @@ const NO_LOGIN: &str = "nodes prove that they know the cluster secret, without S
 const NO_TOKENS: &str = "only clients request tokens";
 const PLUGIN: &str = "klamm loads no Java classes";
 const TIERED: &str = "klamm has no tiered storage";
-const SHARE: &str = "klamm has no share groups yet";
-const STREAMS: &str = "klamm has no streams groups yet";
 const ASSIGNED_AT_ONCE: &str = "klamm assigns partitions as soon as a group changes";
+const NO_LINGER: &str = "klamm writes pending records together and does not wait for more";
 const QUORUM: &str = "every klamm node is a controller, and the quorum has fixed timeouts";
 const SEEDS: &str = "use controller.quorum.bootstrap.servers with the addresses only, for example n1:9092,n2:9092,n3:9092";
 const JOINING: &str = "a klamm node with an empty data directory always joins: controller.quorum.bootstrap.servers, or --join";
@@ -67,17 +66,24 @@ pub(super) const ABSENT: &[(&str, &str)] = &[
     ("group.consumer.assignor.offload.enable", ASSIGNED_AT_ONCE),
     ("group.consumer.assignors", "klamm has the assignors uniform, the default, and range"),
     ("group.consumer.max.assignment.interval.ms", ASSIGNED_AT_ONCE),
-    ("group.consumer.migration.policy", "a group can change its protocol while it has no members"),
     ("group.consumer.min.assignment.interval.ms", ASSIGNED_AT_ONCE),
     ("group.consumer.regex.refresh.interval.ms", "klamm looks for matching topics whenever topics change"),
-    ("group.coordinator.append.linger.ms", "klamm writes pending records together and does not wait for more"),
+    ("group.coordinator.append.linger.ms", NO_LINGER),
     ("group.coordinator.background.threads", THREADS),
     ("group.coordinator.cached.buffer.max.bytes", BUFFER),
     ("group.coordinator.new.enable", DROPPED),
     ("group.coordinator.rebalance.protocols", "every group protocol that klamm has is on"),
     ("group.coordinator.threads", THREADS),
-    ("group.share.", SHARE),
-    ("group.streams.", STREAMS),
+    ("group.share.assignment.interval.ms", ASSIGNED_AT_ONCE),
+    ("group.share.assignor.offload.enable", ASSIGNED_AT_ONCE),
+    ("group.share.assignors", "klamm has the assignor simple"),
+    ("group.share.enable", "the feature share.version turns share groups on and off"),
+    ("group.share.max.assignment.interval.ms", ASSIGNED_AT_ONCE),
+    ("group.share.min.assignment.interval.ms", ASSIGNED_AT_ONCE),
+    ("group.streams.assignment.interval.ms", ASSIGNED_AT_ONCE),
+    ("group.streams.assignor.offload.enable", ASSIGNED_AT_ONCE),
+    ("group.streams.max.assignment.interval.ms", ASSIGNED_AT_ONCE),
+    ("group.streams.min.assignment.interval.ms", ASSIGNED_AT_ONCE),
     ("host.name", DROPPED),
     ("inter.broker.protocol.version", DROPPED),
     ("kafka.metrics.", REPORTERS),
@@ -138,7 +144,15 @@ pub(super) const ABSENT: &[(&str, &str)] = &[
     ("sasl.oauthbearer.token.endpoint.url", NO_TOKENS),
     ("sasl.server.callback.handler.class", PLUGIN),
     ("security.providers", PLUGIN),
-    ("share.", SHARE),
+    ("share.assignment.interval.ms", ASSIGNED_AT_ONCE),
+    ("share.assignor.offload.enable", ASSIGNED_AT_ONCE),
+    ("share.coordinator.append.linger.ms", NO_LINGER),
+    ("share.coordinator.cached.buffer.max.bytes", BUFFER),
+    ("share.coordinator.load.buffer.size", BUFFER),
+    ("share.coordinator.snapshot.update.records.per.snapshot", "klamm writes a snapshot whenever that is cheaper than an update"),
+    ("share.coordinator.state.topic.compression.codec", CHOICE),
+    ("share.coordinator.threads", THREADS),
+    ("share.fetch.purgatory.purge.interval.requests", PURGATORY),
     ("socket.connection.setup.timeout.", NODE_TIMEOUT),
     ("ssl.allow.", "klamm accepts any new certificate that the files contain"),
     ("ssl.cipher.suites", "klamm offers only cipher suites that are considered safe"),
@@ -149,8 +163,8 @@ pub(super) const ABSENT: &[(&str, &str)] = &[
     ("ssl.provider", PLUGIN),
     ("ssl.secure.random.implementation", PLUGIN),
     ("ssl.trustmanager.algorithm", PLUGIN),
-    ("streams.", STREAMS),
-    ("telemetry.", "klamm does not collect the metrics of clients"),
+    ("streams.assignment.interval.ms", ASSIGNED_AT_ONCE),
+    ("streams.assignor.offload.enable", ASSIGNED_AT_ONCE),
     ("transaction.state.log.load.buffer.size", BUFFER),
     ("transaction.two.phase.commit.enable", "klamm does not take part in external two-phase commits"),
     ("zookeeper.", ZOOKEEPER),

@@ -1,5 +1,5 @@
-//! Coordinators: replicated state machines for groups and transactions, each with one partition as
-//! its log.
+//! Coordinators: replicated state machines for groups, transactions and the state of share groups,
+//! each with one partition as its log.
 //!
 //! All of them follow one pattern: *handle → records + replies → append → replay → release the
 //! replies once committed.*
@@ -27,6 +27,7 @@ pub mod runtime;
 pub mod shards;
 mod wire;
 pub mod group;
+pub mod share;
 pub mod transaction;
 
 #[cfg(test)]

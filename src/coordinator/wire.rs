@@ -8,6 +8,9 @@ use bytes::{BufMut, Bytes};
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
+use super::shard::Undecodable;
+use crate::protocol::fields::Field;
+
 /// Most bytes of a string with a 16-bit length.
 pub const STRING_MAX: usize = i16::MAX as usize;
 
@@ -206,6 +209,27 @@ pub fn put_nullable_string(out: &mut Vec<u8>, text: Option<&str>) {
     match text {
         Some(text) => put_string(out, text),
         None => out.put_i16(-1),
+    }
+}
+
+/// The value of a record in version 0.
+pub fn encode_value(value: &impl Field) -> Bytes {
+    let mut out = vec![0, 0];
+    value.put(&mut out, 0);
+    out.into()
+}
+
+pub fn decode_value<T: Field>(value: Option<&[u8]>) -> Result<Option<T>, Undecodable> {
+    let record = "the value of a record";
+    let Some(value) = value else { return Ok(None) };
+    let (version, fields) = value
+        .split_first_chunk()
+        .ok_or(Undecodable::Malformed(record))?;
+    match i16::from_be_bytes(*version) {
+        0 => T::get(&mut Bytes::copy_from_slice(fields), 0)
+            .map(Some)
+            .map_err(|_| Undecodable::Malformed(record)),
+        version => Err(Undecodable::UnknownVersion { record, version }),
     }
 }
 

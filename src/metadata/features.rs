@@ -1,7 +1,7 @@
 //! The feature levels that this version of klamm supports (KIP-584).
 //!
 //! A level is listed only after everything that it promises is implemented.
-//! `share.version`, `streams.version` and `kraft.version` are missing because their features are.
+//! `kraft.version` is missing because klamm has its own quorum.
 
 use super::VersionRange;
 
@@ -16,6 +16,12 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 
 /// Feature that enables the consumer group protocol (KIP-848).
 pub const GROUP_VERSION: &str = "group.version";
+
+/// Feature that enables share groups (KIP-932).
+pub const SHARE_VERSION: &str = "share.version";
+
+/// Feature that enables streams groups (KIP-1071).
+pub const STREAMS_VERSION: &str = "streams.version";
 
 /// A feature with the range of its supported levels, both ends included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +51,16 @@ pub const SUPPORTED: &[SupportedFeature] = &[
     },
     SupportedFeature {
         name: GROUP_VERSION,
+        min: 0,
+        max: 1,
+    },
+    SupportedFeature {
+        name: SHARE_VERSION,
+        min: 0,
+        max: 1,
+    },
+    SupportedFeature {
+        name: STREAMS_VERSION,
         min: 0,
         max: 1,
     },

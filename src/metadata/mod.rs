@@ -34,7 +34,8 @@ pub use broker::{
 pub use configs::{ConfigMap, ConfigResource, ConfigsImage, ResourceType};
 pub use delta::{MetadataDelta, TopicDelta};
 pub use features::{
-    ELIGIBLE_LEADER_REPLICAS_VERSION, GROUP_VERSION, METADATA_VERSION, TRANSACTION_VERSION,
+    ELIGIBLE_LEADER_REPLICAS_VERSION, GROUP_VERSION, METADATA_VERSION, SHARE_VERSION,
+    STREAMS_VERSION, TRANSACTION_VERSION,
 };
 pub use image::{ClusterInfo, MetadataImage};
 pub use partition::{Directories, PartitionChange, PartitionRegistration, Replicas};

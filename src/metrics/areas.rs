@@ -2,8 +2,8 @@
 
 use super::def::{Area, Metric};
 use super::{
-    authentication, authorization, cleaner, connections, controller, groups, log, logging,
-    partitions, process, quota, replication, requests, topics,
+    authentication, authorization, cleaner, clients, connections, controller, groups, log, logging,
+    partitions, process, quota, replication, requests, share, topics,
 };
 
 /// The areas of metrics.
@@ -20,6 +20,8 @@ pub static AREAS: &[&Area] = &[
     &replication::AREA,
     &controller::AREA,
     &groups::AREA,
+    &share::AREA,
+    &clients::AREA,
     &logging::AREA,
     &process::AREA,
 ];

@@ -20,6 +20,8 @@ mod docs;
 mod encoding;
 mod exporter;
 pub mod groups;
+pub mod share;
+pub mod clients;
 mod histogram;
 pub mod log;
 mod logging;
@@ -58,6 +60,7 @@ pub struct Metrics {
     pub isr: IsrMetrics,
     pub replication: ReplicationMetrics,
     pub groups: GroupMetrics,
+    pub share: share::ShareMetrics,
     pub authentication: AuthenticationMetrics,
     pub authorization: AuthorizationMetrics,
     listeners: Mutex<Vec<Arc<ListenerMetrics>>>,
@@ -72,6 +75,7 @@ impl Metrics {
             isr: IsrMetrics::default(),
             replication: ReplicationMetrics::default(),
             groups: GroupMetrics::default(),
+            share: share::ShareMetrics::default(),
             authentication: AuthenticationMetrics::default(),
             authorization: AuthorizationMetrics::default(),
             listeners: Mutex::default(),
@@ -98,5 +102,6 @@ impl Metrics {
         self.isr.collect(out);
         self.replication.collect(out);
         self.groups.collect(out);
+        self.share.collect(out);
     }
 }

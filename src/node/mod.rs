@@ -360,6 +360,7 @@ impl Node {
             }
             broker.groups.shutdown();
             broker.transactions.shutdown();
+            broker.shares.shutdown();
             broker.replicas.close(epoch)
         });
         match closing.await {

@@ -119,6 +119,10 @@ impl Observed {
             }
         }
         out.groups(groups);
+        let sessions = broker.shares.sessions.lock().count();
+        out.share_groups(sessions, broker.shares.gauges());
+        let reports = broker.client_metrics.lock().reports(now);
+        out.client_metrics(&reports);
     }
 
     fn collect_partitions(&self, out: &mut Samples) {

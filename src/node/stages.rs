@@ -24,6 +24,7 @@ use crate::broker::endpoints::Endpoints;
 use crate::broker::groups::group_config;
 use crate::broker::lifecycle::{self, Registration};
 use crate::broker::markers::remote::remote_markers;
+use crate::broker::share::Shares;
 use crate::broker::transactions::remote::remote_coordinators;
 use crate::broker::transactions::transaction_config;
 use crate::broker::{Broker, background, publisher};
@@ -134,6 +135,8 @@ pub(super) fn assemble(
         groups: GroupCoordinator::new(group_config(config), clock.clone()),
         remote_coordinators: remote_coordinators(),
         remote_markers: remote_markers(),
+        shares: Shares::new(config, clock.clone()),
+        client_metrics: Mutex::default(),
         transactions: TransactionCoordinator::new(transaction_config(config, 0), clock.clone()),
         following: Mutex::default(),
         joined: Default::default(),

@@ -56,10 +56,14 @@ pub enum Purpose {
     Transactions = 6,
     /// Signs of life of the leader of the metadata quorum.
     Pulse = 7,
+    /// The state of share groups. Responses wait for replicas.
+    ShareState = 8,
+    /// Dead letters of share groups. A slow topic for them must not delay acknowledgements.
+    DeadLetters = 9,
 }
 
 impl Purpose {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 10] = [
         Self::Quorum,
         Self::Control,
         Self::Requests,
@@ -68,6 +72,8 @@ impl Purpose {
         Self::Markers,
         Self::Transactions,
         Self::Pulse,
+        Self::ShareState,
+        Self::DeadLetters,
     ];
 
     pub fn from_code(code: i8) -> Option<Self> {

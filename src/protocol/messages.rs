@@ -38,7 +38,7 @@ pub fn encode_response<M: ApiMessage>(
 
 /// Calls `$then!` with all requests that klamm knows, in key order, each with its response. Types
 /// marked `supplement` are read and written by [`supplement`](crate::protocol::supplement) in at
-/// least one version. Requests marked `wrapped` have their own type there.
+/// least one version. Messages marked `wrapped` have a type of klamm's own.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! each_request {
@@ -114,17 +114,19 @@ macro_rules! each_request {
             DescribeTopicPartitionsRequest => DescribeTopicPartitionsResponse;
             ShareGroupHeartbeatRequest => ShareGroupHeartbeatResponse;
             ShareGroupDescribeRequest => ShareGroupDescribeResponse;
-            ShareFetchRequest => ShareFetchResponse;
-            ShareAcknowledgeRequest => ShareAcknowledgeResponse;
+            ShareFetchRequest (wrapped) => ShareFetchResponse (wrapped);
+            ShareAcknowledgeRequest (wrapped) => ShareAcknowledgeResponse (wrapped);
             AddRaftVoterRequest => AddRaftVoterResponse;
             RemoveRaftVoterRequest => RemoveRaftVoterResponse;
             UpdateRaftVoterRequest => UpdateRaftVoterResponse;
-            InitializeShareGroupStateRequest => InitializeShareGroupStateResponse;
-            ReadShareGroupStateRequest => ReadShareGroupStateResponse;
-            WriteShareGroupStateRequest => WriteShareGroupStateResponse;
-            DeleteShareGroupStateRequest => DeleteShareGroupStateResponse;
-            ReadShareGroupStateSummaryRequest => ReadShareGroupStateSummaryResponse;
-            DescribeShareGroupOffsetsRequest => DescribeShareGroupOffsetsResponse;
+            InitializeShareGroupStateRequest (wrapped) => InitializeShareGroupStateResponse (wrapped);
+            ReadShareGroupStateRequest (wrapped) => ReadShareGroupStateResponse (wrapped);
+            WriteShareGroupStateRequest (wrapped) => WriteShareGroupStateResponse (wrapped);
+            DeleteShareGroupStateRequest (wrapped) => DeleteShareGroupStateResponse (wrapped);
+            ReadShareGroupStateSummaryRequest (wrapped) => ReadShareGroupStateSummaryResponse (wrapped);
+            StreamsGroupHeartbeatRequest (wrapped) => StreamsGroupHeartbeatResponse (wrapped);
+            StreamsGroupDescribeRequest (wrapped) => StreamsGroupDescribeResponse (wrapped);
+            DescribeShareGroupOffsetsRequest (wrapped) => DescribeShareGroupOffsetsResponse (wrapped);
             AlterShareGroupOffsetsRequest => AlterShareGroupOffsetsResponse;
             DeleteShareGroupOffsetsRequest => DeleteShareGroupOffsetsResponse;
         }

@@ -7,7 +7,11 @@ pub mod shape;
 mod codec;
 pub mod messages;
 mod wire;
+pub mod fields;
 pub mod peer;
+pub mod share;
+pub mod share_state;
+pub mod streams;
 pub mod supplement;
 pub mod outbox;
 

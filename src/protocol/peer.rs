@@ -5,144 +5,16 @@
 //! klamm adds fields as tagged fields, so that nodes of both versions understand each other.
 
 use bytes::Bytes;
-use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
-use kafka_protocol::protocol::{HeaderVersion, StrBytes, VersionRange};
+use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use super::codec::{ApiMessage, ApiRequest, CodecError};
-use super::wire::*;
+use super::fields::{api, fields};
 
 /// The lowest key of these APIs. Kafka's keys are far below.
 pub const FIRST_KEY: i16 = 10_000;
 
 /// The version in which all these messages are sent.
 pub const VERSION: i16 = 0;
-
-/// A type of field.
-trait FieldType: Sized {
-    fn get<B: ByteBuf>(buf: &mut B) -> Result<Self, CodecError>;
-    fn put<B: ByteBufMut>(&self, buf: &mut B);
-}
-
-macro_rules! number {
-    ($type:ty, $get:ident, $put:ident) => {
-        impl FieldType for $type {
-            fn get<B: ByteBuf>(buf: &mut B) -> Result<Self, CodecError> {
-                $get(buf)
-            }
-
-            fn put<B: ByteBufMut>(&self, buf: &mut B) {
-                buf.$put(*self);
-            }
-        }
-    };
-}
-
-number!(i8, get_i8, put_i8);
-number!(i16, get_i16, put_i16);
-number!(i32, get_i32, put_i32);
-number!(i64, get_i64, put_i64);
-
-impl FieldType for Uuid {
-    fn get<B: ByteBuf>(buf: &mut B) -> Result<Self, CodecError> {
-        get_uuid(buf)
-    }
-
-    fn put<B: ByteBufMut>(&self, buf: &mut B) {
-        buf.put_slice(self.as_bytes());
-    }
-}
-
-impl FieldType for StrBytes {
-    fn get<B: ByteBuf>(buf: &mut B) -> Result<Self, CodecError> {
-        get_string(buf)
-    }
-
-    fn put<B: ByteBufMut>(&self, buf: &mut B) {
-        put_string(buf, self);
-    }
-}
-
-impl FieldType for Bytes {
-    fn get<B: ByteBuf>(buf: &mut B) -> Result<Self, CodecError> {
-        get_bytes(buf)
-    }
-
-    fn put<B: ByteBufMut>(&self, buf: &mut B) {
-        put_bytes(buf, self);
-    }
-}
-
-impl<T: FieldType> FieldType for Vec<T> {
-    fn get<B: ByteBuf>(buf: &mut B) -> Result<Self, CodecError> {
-        get_array(buf, T::get)
-    }
-
-    fn put<B: ByteBufMut>(&self, buf: &mut B) {
-        // Writing these fields cannot fail.
-        let _ = put_array(buf, self, |buf, element| {
-            element.put(buf);
-            Ok(())
-        });
-    }
-}
-
-/// Declares a struct and its encoding: the fields in order, then tagged fields, which are ignored.
-macro_rules! fields {
-    ($(#[$doc:meta])* $name:ident { $( $(#[$field_doc:meta])* $field:ident: $type:ty, )* }) => {
-        $(#[$doc])*
-        #[derive(Clone, Debug, Default, PartialEq, Eq)]
-        pub struct $name {
-            $( $(#[$field_doc])* pub $field: $type, )*
-        }
-
-        impl FieldType for $name {
-            fn get<B: ByteBuf>(buf: &mut B) -> Result<Self, CodecError> {
-                $( let $field = FieldType::get(buf)?; )*
-                get_tagged(buf)?;
-                Ok(Self { $($field),* })
-            }
-
-            fn put<B: ByteBufMut>(&self, buf: &mut B) {
-                $( self.$field.put(buf); )*
-                put_tagged(buf, &Default::default());
-            }
-        }
-    };
-}
-
-/// Declares an API with its request and response.
-macro_rules! api {
-    ($key:literal $request:ident => $response:ident) => {
-        impl ApiRequest for $request {
-            const KEY: i16 = $key;
-            type Response = $response;
-        }
-
-        api!(@message $request 2);
-        api!(@message $response 1);
-    };
-    (@message $name:ident $header:literal) => {
-        impl HeaderVersion for $name {
-            fn header_version(_: i16) -> i16 {
-                $header
-            }
-        }
-
-        impl ApiMessage for $name {
-            const VERSIONS: VersionRange = VersionRange { min: VERSION, max: VERSION };
-
-            fn read<B: ByteBuf>(buf: &mut B, _: i16) -> Result<Self, CodecError> {
-                FieldType::get(buf)
-            }
-
-            fn write<B: ByteBufMut>(&self, buf: &mut B, _: i16) -> Result<(), CodecError> {
-                self.put(buf);
-                Ok(())
-            }
-        }
-    };
-}
 
 fields! {
     /// The first message on a connection between nodes. See [`crate::peer`].
@@ -182,8 +54,8 @@ fields! {
     }
 }
 
-api!(10_000 PeerHelloRequest => PeerHelloResponse);
-api!(10_001 PeerProofRequest => PeerProofResponse);
+api!(10_000, 0..=0, PeerHelloRequest => PeerHelloResponse);
+api!(10_001, 0..=0, PeerProofRequest => PeerProofResponse);
 
 fields! {
     /// A node and its address for other nodes.
@@ -221,7 +93,7 @@ fields! {
     }
 }
 
-api!(10_002 JoinClusterRequest => JoinClusterResponse);
+api!(10_002, 0..=0, JoinClusterRequest => JoinClusterResponse);
 
 fields! {
     /// A message of the metadata quorum. `quorum/message.rs` defines its contents.
@@ -237,7 +109,7 @@ fields! {
     }
 }
 
-api!(10_003 QuorumMessageRequest => QuorumMessageResponse);
+api!(10_003, 0..=0, QuorumMessageRequest => QuorumMessageResponse);
 
 fields! {
     /// A request that only the active controller can decide, as another node received or made it.
@@ -260,7 +132,7 @@ fields! {
     }
 }
 
-api!(10_004 ForwardRequest => ForwardResponse);
+api!(10_004, 0..=0, ForwardRequest => ForwardResponse);
 
 fields! {
     /// A user on the same machine asks how another node can join the cluster.
@@ -279,7 +151,7 @@ fields! {
     }
 }
 
-api!(10_005 JoinTokenRequest => JoinTokenResponse);
+api!(10_005, 0..=0, JoinTokenRequest => JoinTokenResponse);
 
 #[cfg(test)]
 mod tests {

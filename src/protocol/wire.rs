@@ -123,7 +123,7 @@ fn get_varint<B: ByteBuf>(buf: &mut B) -> Result<u32, CodecError> {
     Err(malformed("a variable-length integer does not fit 32 bits"))
 }
 
-fn cut_off(_: bytes::TryGetError) -> CodecError {
+pub(in crate::protocol) fn cut_off(_: bytes::TryGetError) -> CodecError {
     malformed("the body ends within a field")
 }
 
@@ -166,7 +166,7 @@ pub(in crate::protocol) fn put_tagged<B: ByteBufMut>(buf: &mut B, fields: &Tagge
     }
 }
 
-fn put_varint<B: ByteBufMut>(buf: &mut B, mut value: u32) {
+pub(in crate::protocol) fn put_varint<B: ByteBufMut>(buf: &mut B, mut value: u32) {
     while value >= 0x80 {
         buf.put_u8(value as u8 | 0x80);
         value >>= 7;

@@ -173,6 +173,18 @@ impl Quotas {
         verdict.unwrap_or(FetchVerdict::Send(Duration::ZERO))
     }
 
+    /// Charges fetched bytes that must be sent, because a share consumer holds their locks.
+    pub fn delivered(&self, client: Client<'_>, bytes: usize, now: Mono) -> Duration {
+        let now_ms = ms(now);
+        let throttle_ms = self.with(QuotaKind::Fetch, client, now_ms, |meter, limit| {
+            meter.rate.record(self.window, bytes as f64, now_ms);
+            let throttle_ms = meter.rate.excess_ms(self.window, limit, now_ms);
+            meter.throttled(throttle_ms, now_ms);
+            throttle_ms
+        });
+        Duration::from_millis(throttle_ms.unwrap_or(0))
+    }
+
     /// Charges partitions that a client creates or deletes. Returns how long it is throttled.
     ///
     /// # Errors

@@ -166,6 +166,34 @@ pub async fn load(fetched: Vec<PartitionFetch>, isolation: Isolation) -> Vec<Par
     }
 }
 
+/// Reads whole batches of one partition from `offset` on, from the disk if necessary.
+pub async fn read_one(
+    partition: &Arc<Partition>,
+    offset: Offset,
+    max_bytes: usize,
+    isolation: Isolation,
+) -> Result<PartitionRead, ErrorCode> {
+    let read = partition.read(&ReadRequest {
+        offset,
+        max_bytes,
+        at_least_one_batch: true,
+        current_leader_epoch: -1,
+        last_fetched_epoch: -1,
+        isolation,
+    })?;
+    if read.plan.is_none() {
+        return Ok(read);
+    }
+    match load(vec![PartitionFetch::Read(Box::new(read))], isolation)
+        .await
+        .remove(0)
+    {
+        PartitionFetch::Read(read) => Ok(*read),
+        PartitionFetch::Failed(code) => Err(code),
+        PartitionFetch::OutOfRange { .. } => Err(ErrorCode::OffsetOutOfRange),
+    }
+}
+
 /// Whether all records are in memory.
 pub fn is_resident(fetched: &[PartitionFetch]) -> bool {
     !fetched.iter().any(PartitionFetch::is_cold)

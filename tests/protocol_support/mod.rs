@@ -13,6 +13,14 @@ use bytes::{Buf, Bytes, TryGetError};
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::VersionRange;
 use kafka_protocol::protocol::buf::ByteBuf;
+use klamm::protocol::share::{
+    DescribeShareGroupOffsetsRequest, ShareAcknowledgeRequest, ShareFetchRequest,
+};
+use klamm::protocol::share_state::{
+    DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
+    ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
+};
+use klamm::protocol::streams::{StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest};
 use klamm::protocol::supplement::WriteTxnMarkersRequest;
 use klamm::protocol::{ApiMessage, ApiRequest, shape};
 

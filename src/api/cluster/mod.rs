@@ -5,5 +5,7 @@ pub mod describe_cluster;
 pub mod describe_log_dirs;
 pub mod describe_quorum;
 pub mod metadata;
+pub mod get_telemetry_subscriptions;
+pub mod push_telemetry;
 pub mod unregister_broker;
 pub mod update_features;

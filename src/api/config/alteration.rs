@@ -118,7 +118,12 @@ fn refusal(node: BrokerId, (resource_type, name): &Key) -> Option<ApiError> {
             ))),
             Ok(_) => None,
         },
-        Some(ResourceType::Topic | ResourceType::Broker | ResourceType::Group) => None,
+        Some(
+            ResourceType::Topic
+            | ResourceType::Broker
+            | ResourceType::Group
+            | ResourceType::ClientMetrics,
+        ) => None,
         _ => Some(invalid(format!("Unknown resource type {}", resource_type))),
     }
 }

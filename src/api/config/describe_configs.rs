@@ -94,8 +94,6 @@ fn describe_resource(
         Some(ResourceType::ClientMetrics) if name.is_empty() => {
             return refused("Client metrics subscription name must not be empty");
         }
-        // klamm does not collect client metrics (KIP-714), so every subscription is empty.
-        Some(ResourceType::ClientMetrics) => return Ok(Vec::new()),
         _ => {}
     }
     let resource = Resource::of(asked.resource_type, name, broker.id)
@@ -105,7 +103,7 @@ fn describe_resource(
         (Resource::Topic, _) if image.topic(name).is_none() => {
             return Err(ErrorCode::UnknownTopicOrPartition.into());
         }
-        (Resource::Topic | Resource::Group, Some(kind)) => {
+        (Resource::Topic | Resource::Group | Resource::ClientMetrics, Some(kind)) => {
             overrides(image.configs_of(&ConfigResource::new(kind, name)))
         }
         _ => Overrides::new(),

@@ -16,7 +16,7 @@ use crate::broker::endpoints::Reachable;
 use crate::metadata::MetadataImage;
 
 /// The endpoints of these leaders for the client's listener, without duplicates (KIP-951).
-fn leaders(
+pub(super) fn leaders(
     session: &Session,
     image: &MetadataImage,
     mut leaders: Vec<BrokerId>,

@@ -6,13 +6,12 @@
 use std::sync::Arc;
 
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
-use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
+use crate::api::feature::require_feature;
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
-use crate::base::ErrorCode;
-use crate::coordinator::group::consumer::heartbeat::{Heartbeat, check};
+use crate::coordinator::group::consumer::heartbeat::{Heartbeat, check, refused};
 use crate::coordinator::group::consumer::subscriptions::Visible;
 use crate::coordinator::group::request::Client;
 use crate::metadata::GROUP_VERSION;
@@ -24,8 +23,8 @@ pub fn handle(
     request: ConsumerGroupHeartbeatRequest,
 ) -> Reply<ConsumerGroupHeartbeatResponse> {
     let image = Arc::clone(&cx.broker().metadata.image());
-    if image.feature_level(GROUP_VERSION) == 0 {
-        return Reply::Now(unsupported());
+    if let Err(error) = require_feature(&image, GROUP_VERSION) {
+        return Reply::Now(refused(error));
     }
     let mut topics = request.subscribed_topic_names.iter().flatten();
     let allowed = cx
@@ -36,7 +35,7 @@ pub fn handle(
         return Reply::Now(ConsumerGroupHeartbeatResponse::default().with_error_code(code.code()));
     }
     if let Err(refusal) = check(&request, cx.version()) {
-        return Reply::Now(refusal.response());
+        return Reply::Now(refused(refusal));
     }
     let config = cx
         .broker()
@@ -49,6 +48,7 @@ pub fn handle(
         metadata: image,
         visible: visible(cx.session),
         config,
+        classic: None,
     }))
 }
 
@@ -58,12 +58,4 @@ fn visible(session: &Arc<Session>) -> Visible {
     Visible(Arc::new(move |topic| {
         session.may_quietly(Describe, Topic, topic)
     }))
-}
-
-/// In a cluster of an older version, the feature is off until `klamm cluster features --upgrade`.
-fn unsupported() -> ConsumerGroupHeartbeatResponse {
-    let message = "The consumer group protocol is off in this cluster (group.version=0).";
-    ConsumerGroupHeartbeatResponse::default()
-        .with_error_code(ErrorCode::UnsupportedVersion.code())
-        .with_error_message(Some(StrBytes::from_static_str(message)))
 }

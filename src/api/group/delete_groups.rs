@@ -9,6 +9,7 @@ use crate::api::deduplicate::deduplicate;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
 use crate::base::ErrorCode;
+use crate::coordinator::group::share::state_change::OffsetChange;
 use crate::metadata::access::AclOperation::Delete;
 use crate::metadata::access::AclResourceType::Group;
 
@@ -22,8 +23,24 @@ pub fn handle(cx: &Context, request: DeleteGroupsRequest) -> Reply<DeleteGroupsR
             .with_group_id(group)
             .with_error_code(ErrorCode::GroupAuthorizationFailed.code())
     });
+    let broker = cx.broker().clone();
     Reply::later(async move {
         let mut results = answer.await;
+        // A share group must lose its state at the share coordinator first.
+        for result in results
+            .iter_mut()
+            .filter(|it| it.error_code == ErrorCode::NonEmptyGroup.code())
+        {
+            let id = result.group_id.0.clone();
+            match broker
+                .change_share_offsets(&id, OffsetChange::Delete(None))
+                .await
+            {
+                Ok(()) => *result = broker.groups.delete_groups(vec![id]).await.remove(0),
+                Err(error) if error.code == ErrorCode::GroupIdNotFound => {}
+                Err(error) => result.error_code = error.code.code(),
+            }
+        }
         results.extend(denied);
         DeleteGroupsResponse::default().with_results(results)
     })

@@ -3,7 +3,7 @@
 //! - v1: key type
 //! - v3: flexible
 //! - v4: several keys (KIP-699)
-//! - v6: share coordinators (KIP-932), which are rejected because klamm has no share groups
+//! - v6: share coordinators (KIP-932)
 //!
 //! The first request for a coordinator creates its internal topic. The response waits for that.
 
@@ -16,19 +16,23 @@ use crate::api::session::{Context, Session};
 use crate::base::ErrorCode;
 use crate::base::ids::NO_LEADER;
 use crate::broker::endpoints::Reachable;
-use crate::broker::topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
-use crate::metadata::access::AclOperation::Describe;
+use crate::broker::topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
+use crate::coordinator::share::record::ShareKey;
+use crate::metadata::access::AclOperation::{ClusterAction, Describe};
 use crate::metadata::access::AclResourceType::{Group, TransactionalId};
 
 const KEYS_SINCE: i16 = 4;
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
+const SHARE: i8 = 2;
+const SHARE_SINCE: i16 = 6;
 
 /// The topic with the state of the coordinators of this type.
-fn topic_of(key_type: i8) -> Option<&'static str> {
+fn topic_of(key_type: i8, version: i16) -> Option<&'static str> {
     match key_type {
         GROUP => Some(CONSUMER_OFFSETS),
         TRANSACTION => Some(TRANSACTION_STATE),
+        SHARE if version >= SHARE_SINCE => Some(SHARE_GROUP_STATE),
         _ => None,
     }
 }
@@ -41,10 +45,11 @@ pub fn handle(cx: &Context, request: FindCoordinatorRequest) -> Reply<FindCoordi
         vec![request.key]
     };
     let key_type = request.key_type;
-    let topic = topic_of(key_type);
+    let topic = topic_of(key_type, version);
     let is_missing = |topic: &&str| cx.broker().metadata.image().topic(topic).is_none();
     let is_allowed = |key: &StrBytes| match key_type {
         TRANSACTION => cx.session.may_quietly(Describe, TransactionalId, key),
+        SHARE => cx.session.may_on_cluster(ClusterAction) && ShareKey::parse(key).is_some(),
         _ => cx.session.may_quietly(Describe, Group, key),
     };
     let missing = topic
@@ -70,9 +75,13 @@ fn answer(
     keys: Vec<StrBytes>,
 ) -> FindCoordinatorResponse {
     let found = |key: &str| {
-        let topic = topic_of(key_type).ok_or(ErrorCode::InvalidRequest)?;
+        let topic = topic_of(key_type, version).ok_or(ErrorCode::InvalidRequest)?;
         match key_type {
             TRANSACTION => session.check(Describe, TransactionalId, key)?,
+            SHARE => {
+                session.check_cluster(ClusterAction)?;
+                ShareKey::parse(key).ok_or(ErrorCode::InvalidRequest)?;
+            }
             _ => session.check(Describe, Group, key)?,
         }
         coordinator(session, topic, key).ok_or(ErrorCode::CoordinatorNotAvailable)
@@ -121,6 +130,7 @@ fn coordinator(session: &Session, topic: &str, key: &str) -> Option<Reachable> {
     let image = broker.metadata.image();
     let number = match topic {
         TRANSACTION_STATE => broker.transactions.partition_for(key),
+        SHARE_GROUP_STATE => broker.shares.coordinator.partition_for(key),
         _ => broker.groups.partition_for(key),
     };
     let partition = image.topic(topic)?.partition(number)?;

@@ -27,7 +27,8 @@ pub fn handle(cx: &Context, request: JoinGroupRequest) -> Reply<JoinGroupRespons
         id: StrBytes::from_string(cx.client_id().to_owned()),
         host: StrBytes::from_string(format!("/{}", cx.session.peer.ip().to_canonical())),
     };
-    let answer = cx.broker().groups.join(client, version, request);
+    let image = cx.broker().metadata.image().clone();
+    let answer = cx.broker().groups.join(client, version, request, image);
     Reply::later(async move { shape(answer.await, version) })
 }
 

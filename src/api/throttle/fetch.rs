@@ -29,6 +29,21 @@ impl FetchQuota {
         }
     }
 
+    pub fn of_share_fetch(cx: &Context) -> Self {
+        Self {
+            client: Limited::of_context(cx),
+            session_id: INVALID_SESSION_ID,
+        }
+    }
+
+    /// Charges the records of a ShareFetch, which are always sent. Returns the throttle time.
+    pub fn charge_delivered(&self, bytes: usize) -> i32 {
+        self.client.as_ref().map_or(0, |limited| {
+            let quotas = &limited.session.broker.quotas;
+            in_millis(quotas.delivered(limited.client(), bytes, limited.now()))
+        })
+    }
+
     /// Lowers the requested bytes to what fits into the quota.
     pub fn at_most(&self, max_bytes: i32) -> i32 {
         let limited = self.client.as_ref().and_then(|limited| {

@@ -3,6 +3,11 @@
 use kafka_protocol::messages::*;
 
 use crate::protocol::peer::*;
+use crate::protocol::share::{
+    DescribeShareGroupOffsetsResponse, ShareAcknowledgeResponse, ShareFetchResponse,
+};
+use crate::protocol::share_state::StateResponse;
+use crate::protocol::streams::{StreamsGroupDescribeResponse, StreamsGroupHeartbeatResponse};
 use crate::protocol::supplement;
 
 /// A response that may have the field `throttle_time_ms`. Versions without it ignore the value.
@@ -80,7 +85,18 @@ throttle_times! {
         DescribeTransactionsResponse
         ListTransactionsResponse
         ListConfigResourcesResponse
-        DescribeTopicPartitionsResponse;
+        DescribeTopicPartitionsResponse
+        GetTelemetrySubscriptionsResponse
+        PushTelemetryResponse
+        ShareGroupHeartbeatResponse
+        ShareGroupDescribeResponse
+        ShareFetchResponse
+        ShareAcknowledgeResponse
+        StreamsGroupHeartbeatResponse
+        StreamsGroupDescribeResponse
+        DescribeShareGroupOffsetsResponse
+        AlterShareGroupOffsetsResponse
+        DeleteShareGroupOffsetsResponse;
     without:
         SaslHandshakeResponse
         SaslAuthenticateResponse
@@ -97,5 +113,11 @@ throttle_times! {
 impl ThrottleTime for supplement::DescribeLogDirsResponse {
     fn throttle_time_ms(&mut self) -> Option<&mut i32> {
         Some(&mut self.response.throttle_time_ms)
+    }
+}
+
+impl<const KEY: i16> ThrottleTime for StateResponse<KEY> {
+    fn throttle_time_ms(&mut self) -> Option<&mut i32> {
+        None
     }
 }

@@ -13,7 +13,7 @@ use super::output::Format;
 use super::runtime;
 use crate::base::ids::BrokerId;
 use crate::client::configs::ConfigResource;
-use crate::config::def::{BROKER, GROUP, Scope, TOPIC};
+use crate::config::def::{BROKER, CLIENT_METRICS, GROUP, Scope, TOPIC};
 
 #[derive(Args)]
 #[command(after_help = "Examples:
@@ -72,6 +72,10 @@ struct Entity {
     /// Group
     #[arg(long, short, value_name = "NAME")]
     group: Option<String>,
+
+    /// Subscription to the metrics of clients
+    #[arg(long, value_name = "NAME")]
+    client_metrics: Option<String>,
 }
 
 impl Entity {
@@ -91,9 +95,13 @@ impl Entity {
                 group: Some(group), ..
             } => ConfigResource::Group(group.clone()),
             Entity {
+                client_metrics: Some(name),
+                ..
+            } => ConfigResource::ClientMetrics(name.clone()),
+            Entity {
                 broker_defaults, ..
             } => {
-                assert!(*broker_defaults, "clap lets one of the five through");
+                assert!(*broker_defaults, "clap lets one of them through");
                 ConfigResource::BrokerDefault
             }
         }
@@ -107,6 +115,7 @@ fn scope(resource: &ConfigResource) -> &'static Scope {
         ConfigResource::Broker(_) | ConfigResource::BrokerDefault => &BROKER,
         ConfigResource::BrokerLogger(_) => &LOGGERS,
         ConfigResource::Group(_) => &GROUP,
+        ConfigResource::ClientMetrics(_) => &CLIENT_METRICS,
     }
 }
 

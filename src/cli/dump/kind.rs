@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use crate::base::ids::Offset;
+use crate::broker::topics::SHARE_GROUP_STATE;
 use crate::storage::checkpoint::{meta_properties, offsets, partition_metadata};
 use crate::storage::journal;
 use crate::storage::leader_epochs;
@@ -57,6 +58,8 @@ pub enum Records {
     Offsets,
     /// Transactional ids of `__transaction_state`.
     Transactions,
+    /// The progress of share groups in `__share_group_state`.
+    ShareState,
     /// Kafka's metadata, of which only the record types are decoded.
     KafkaMetadata,
 }
@@ -112,6 +115,7 @@ fn records_in(dir: &str) -> Records {
     match dir.rsplit_once('-').map(|(topic, _)| topic) {
         Some(OFFSETS_TOPIC) => Records::Offsets,
         Some(TRANSACTIONS_TOPIC) => Records::Transactions,
+        Some(SHARE_GROUP_STATE) => Records::ShareState,
         Some(CLUSTER_METADATA_TOPIC) => Records::KafkaMetadata,
         _ => Records::Plain,
     }

@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::kind::Records;
 use super::offsets_records;
+use super::share_records;
 use super::sink::Sink;
 use super::transaction_records;
 use crate::base::disk::{Disk, OpenMode, RealDisk};
@@ -80,6 +81,7 @@ struct RecordLine {
 #[serde(untagged)]
 enum Data {
     Text(String),
+    Json(serde_json::Value),
     OffsetsKey(offsets_records::Key),
     OffsetsValue(offsets_records::Value),
     TransactionKey(transaction_records::Key),
@@ -237,6 +239,11 @@ fn record_line(header: &BatchHeader, record: &RecordRef<'_>, depth: Depth) -> Re
                 Some(Data::TransactionKey(key)),
                 payload.map(Data::TransactionValue),
             )
+        }
+        (true, Records::ShareState) => {
+            let (key, payload) =
+                share_records::decode(record.key.unwrap_or_default(), record.value);
+            (Some(Data::Json(key)), payload.map(Data::Json))
         }
         (true, Records::KafkaMetadata) => (None, record.value.map(Data::metadata)),
         (true, Records::Plain) => (record.key.map(Data::plain), record.value.map(Data::plain)),

@@ -7,6 +7,7 @@ mod kind;
 mod log;
 mod offsets_records;
 mod quorum;
+mod share_records;
 mod sink;
 mod small;
 mod transaction_records;
@@ -67,6 +68,8 @@ enum Decoder {
     Offsets,
     /// Records of __transaction_state
     Transactions,
+    /// Records of __share_group_state
+    ShareGroupState,
     /// Records of Kafka's metadata log, by type
     ClusterMetadata,
 }
@@ -130,6 +133,7 @@ impl DumpArgs {
                     Some(Decoder::Plain) => Records::Plain,
                     Some(Decoder::Offsets) => Records::Offsets,
                     Some(Decoder::Transactions) => Records::Transactions,
+                    Some(Decoder::ShareGroupState) => Records::ShareState,
                     Some(Decoder::ClusterMetadata) => Records::KafkaMetadata,
                 };
                 let depth = Depth {

@@ -54,7 +54,7 @@ enum KeyData {
     Group {
         group: String,
     },
-    Consumer(serde_json::Value),
+    Json(serde_json::Value),
     Unread(String),
 }
 
@@ -88,7 +88,7 @@ enum ValueData {
         current_state_timestamp: i64,
         members: Vec<Member>,
     },
-    Consumer(serde_json::Value),
+    Json(serde_json::Value),
     Unread(String),
 }
 
@@ -131,8 +131,18 @@ pub fn decode(key: &[u8], value: Option<&[u8]>) -> (Key, Option<Value>) {
         ),
         Ok(Record::Consumer(record)) => (
             None,
-            KeyData::Consumer(consumer_group_records::key(&record)),
-            consumer_group_records::value(&record).map(ValueData::Consumer),
+            KeyData::Json(consumer_group_records::key(&record)),
+            consumer_group_records::value(&record).map(ValueData::Json),
+        ),
+        Ok(Record::Share(record)) => (
+            None,
+            KeyData::Json(record.key_json()),
+            record.value_json().map(ValueData::Json),
+        ),
+        Ok(Record::Streams(record)) => (
+            None,
+            KeyData::Json(record.key_json()),
+            record.value_json().map(ValueData::Json),
         ),
         Err(error) => {
             let name = number

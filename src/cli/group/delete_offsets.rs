@@ -35,12 +35,20 @@ struct Deleted {
 
 impl DeleteOffsets {
     pub async fn run(self, client: &Client, format: Format) -> Result {
-        if let Err(error) = client.describe_group(&self.group).await {
-            return Err(explain(client, &self.group, error).await);
+        let is_share = match client.describe_group(&self.group).await {
+            Ok(description) => description.is_share(),
+            Err(error) => return Err(explain(client, &self.group, error).await),
+        };
+        if is_share && self.topic.iter().any(|it| it.partitions.is_some()) {
+            let message = "a share group forgets only whole topics; leave out the partitions";
+            return Err(CliError::Usage(message.into()));
         }
         // Offsets of deleted topics can be deleted too, so the partitions come from the committed
         // offsets.
-        let committed = client.committed_offsets(&self.group).await?;
+        let committed = match is_share {
+            true => client.share_offsets(&self.group).await?.starts,
+            false => client.committed_offsets(&self.group).await?,
+        };
         let mut partitions = Vec::new();
         for wanted in &self.topic {
             match &wanted.partitions {
@@ -77,7 +85,14 @@ impl DeleteOffsets {
                 }
             }
         }
-        let answers = client.delete_offsets(&self.group, &partitions).await?;
+        let answers = match is_share {
+            true => {
+                client
+                    .delete_share_offsets(&self.group, &partitions)
+                    .await?
+            }
+            false => client.delete_offsets(&self.group, &partitions).await?,
+        };
         let outcome = |(partition, answer): (TopicPartition, Result<(), ErrorCode>)| Outcome {
             name: partition.to_string(),
             result: match answer {

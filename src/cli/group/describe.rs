@@ -6,15 +6,17 @@ use clap::Args;
 use serde::Serialize;
 
 use super::lag::{Progress, partitions, progress, total};
-use super::{chosen_groups, explain};
+use super::{chosen_groups, explain, latencies};
+use crate::base::ids::TopicPartition;
 use crate::cli::bounds::known_bounds;
 use crate::cli::error::Result;
 use crate::cli::outcome::show;
 use crate::cli::output::{Format, Table, list, note, or_dash};
 use crate::client::Client;
 use crate::client::coordinator::Coordinated;
-use crate::client::group::admin::GroupMember;
+use crate::client::group::describe::GroupMember;
 use crate::client::name::NameOrPattern;
+use crate::metrics::clients::Report;
 
 #[derive(Args)]
 #[command(after_help = "Examples:
@@ -29,7 +31,7 @@ pub struct Describe {
     /// Show all groups that read partitions
     #[arg(long, conflicts_with = "groups")]
     all_groups: bool,
-    /// Show the members instead of the partitions
+    /// Show the members instead of the partitions, with the latencies that they send
     #[arg(long)]
     members: bool,
     /// Show only the summary of each group
@@ -63,10 +65,13 @@ struct Member {
     client_id: String,
     host: String,
     assignment: BTreeMap<String, Vec<i32>>,
+    /// With --members, if the client sends its metrics.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    latencies_ms: BTreeMap<String, f64>,
 }
 
 impl Member {
-    fn new(member: &GroupMember) -> Self {
+    fn new(member: &GroupMember, reports: &[Report]) -> Self {
         let mut assignment = BTreeMap::<String, Vec<i32>>::new();
         for partition in &member.assignment {
             assignment
@@ -80,6 +85,7 @@ impl Member {
             client_id: member.client_id.clone(),
             host: member.host.clone(),
             assignment,
+            latencies_ms: latencies::of(member, reports),
         }
     }
 }
@@ -89,9 +95,13 @@ impl Describe {
         let groups = chosen_groups(client, &self.groups, self.all_groups)
             .await?
             .groups;
+        let reports = match self.members {
+            true => client.client_metrics().await?,
+            false => Vec::new(),
+        };
         let (mut described, mut errors) = (Vec::new(), Vec::new());
         for group in &groups {
-            match describe(client, group).await {
+            match describe(client, group, &reports).await {
                 Ok(one) => described.push(self.asked_for(one)),
                 Err(error) => errors.push(error),
             }
@@ -138,7 +148,12 @@ impl Describe {
         );
         let table = match (offsets, members) {
             (Some(offsets), _) => offsets_table(offsets),
-            (None, Some(members)) => members_table(members),
+            (None, Some(members)) => {
+                members_table(members)
+                    + &latencies::table(
+                        members.iter().map(|it| (&it.consumer_id, &it.latencies_ms)),
+                    )
+            }
             (None, None) => String::new(),
         };
         if table.is_empty() {
@@ -149,14 +164,26 @@ impl Describe {
     }
 }
 
-async fn describe(client: &Client, group: &str) -> Result<Described> {
+async fn describe(client: &Client, group: &str, reports: &[Report]) -> Result<Described> {
     let description = match client.describe_group(group).await {
         Ok(description) => description,
         Err(error) => return Err(explain(client, group, error).await),
     };
-    let committed = client.committed_offsets(group).await?;
+    let (committed, lags) = match description.is_share() {
+        true => client
+            .share_offsets(group)
+            .await
+            .map(|it| (it.starts, it.lags))?,
+        false => (client.committed_offsets(group).await?, BTreeMap::new()),
+    };
     let bounds = known_bounds(client, partitions(&description.members, &committed)).await?;
-    let offsets = progress(&description.members, &committed, &bounds);
+    let mut offsets = progress(&description.members, &committed, &bounds);
+    // A share group may have completed records after its offset.
+    for row in &mut offsets {
+        if let Some(lag) = lags.get(&TopicPartition::new(&*row.topic, row.partition)) {
+            row.lag = row.lag.min(Some(*lag));
+        }
+    }
     Ok(Described {
         group: description.group,
         state: description.state,
@@ -169,7 +196,13 @@ async fn describe(client: &Client, group: &str) -> Result<Described> {
             .to_string(),
         total_lag: total(&offsets),
         member_count: description.members.len(),
-        members: Some(description.members.iter().map(Member::new).collect()),
+        members: Some(
+            description
+                .members
+                .iter()
+                .map(|it| Member::new(it, reports))
+                .collect(),
+        ),
         offsets: Some(offsets),
     })
 }

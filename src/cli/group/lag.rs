@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::base::ids::{Offset, TopicPartition};
 use crate::base::lag::lag;
 use crate::cli::bounds::Bounds;
-use crate::client::group::admin::GroupMember;
+use crate::client::group::describe::GroupMember;
 use crate::client::group::offsets::CommittedOffset;
 
 /// A partition with a committed offset or an assigned member.

@@ -27,7 +27,7 @@ pub struct List {
     /// Show only groups in these states, for example stable, empty, preparing-rebalance
     #[arg(long, value_name = "STATES", value_delimiter = ',')]
     state: Vec<String>,
-    /// Show only groups of these types: classic, consumer, share
+    /// Show only groups of these types: classic, consumer, share, streams
     #[arg(long = "type", value_name = "TYPES", value_delimiter = ',')]
     types: Vec<String>,
     /// Print only names, one per line
@@ -68,7 +68,13 @@ impl List {
         }
         let lags = lags(client, rows.iter().map(|row| &*row.group)).await?;
         for (row, lag) in rows.iter_mut().zip(lags) {
-            row.lag = lag;
+            row.lag = match &*row.group_type {
+                "share" => {
+                    let offsets = client.share_offsets(&row.group).await.unwrap_or_default();
+                    offsets.lags.into_values().reduce(|a, b| a + b)
+                }
+                _ => lag,
+            };
         }
         format.print(&rows, || table(&rows))
     }

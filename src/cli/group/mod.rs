@@ -4,6 +4,7 @@ mod delete;
 mod delete_offsets;
 mod describe;
 mod lag;
+mod latencies;
 mod list;
 mod reset;
 
@@ -130,5 +131,5 @@ async fn chosen_groups(client: &Client, wanted: &[NameOrPattern], all: bool) -> 
 }
 
 fn reads_partitions(listed: &ListedGroup) -> bool {
-    listed.group_type != "share" && ["consumer", ""].contains(&&*listed.protocol_type)
+    ["consumer", "share", "streams", ""].contains(&&*listed.protocol_type)
 }

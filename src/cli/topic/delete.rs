@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::timeout_ms;
 use crate::base::ErrorCode;
-use crate::broker::topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
+use crate::broker::topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
 use crate::cli::choice::{chosen_topics, confirm_deletion};
 use crate::cli::connect::missing_topic;
 use crate::cli::error::{CliError, Result};
@@ -58,6 +58,10 @@ fn lost_with(name: &str) -> Option<Loss> {
         TRANSACTION_STATE => Some(Loss {
             effect: "open transactions would hang, and commits in progress could not complete",
             instead: "'klamm transaction fence ID' aborts the transaction of one id",
+        }),
+        SHARE_GROUP_STATE => Some(Loss {
+            effect: "all share groups would get no records until their offsets are reset",
+            instead: "'klamm group delete GROUP' deletes the progress of one group",
         }),
         _ => None,
     }

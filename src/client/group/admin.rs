@@ -1,4 +1,4 @@
-//! Lists, describes and deletes groups.
+//! Lists and deletes groups.
 
 use std::collections::BTreeMap;
 
@@ -8,14 +8,11 @@ use kafka_protocol::messages::offset_delete_request::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
 use kafka_protocol::messages::{
-    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DeleteGroupsRequest,
-    DeleteGroupsResponse, DescribeGroupsRequest, DescribeGroupsResponse, ListGroupsRequest,
-    OffsetDeleteRequest, OffsetDeleteResponse, consumer_group_describe_response,
-    describe_groups_response,
+    DeleteGroupsRequest, DeleteGroupsResponse, ListGroupsRequest, OffsetDeleteRequest,
+    OffsetDeleteResponse,
 };
 
-use super::{group_id, protocol};
-use crate::base::ErrorCode;
+use super::group_id;
 use crate::base::ids::TopicPartition;
 use crate::client::cluster::{Client, Topics, topic_name};
 use crate::client::coordinator::Coordinated;
@@ -28,33 +25,9 @@ pub struct ListedGroup {
     pub group: String,
     pub protocol_type: String,
     pub state: String,
-    /// `classic`, `consumer` or `share`.
+    /// `classic`, `consumer`, `share` or `streams`.
     pub group_type: String,
 }
-
-/// A group with its members.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GroupDescription {
-    pub group: String,
-    /// Kafka's name of the state: `Stable`, `Empty`, `PreparingRebalance`, …
-    pub state: String,
-    pub group_type: &'static str,
-    pub assignor: String,
-    pub members: Vec<GroupMember>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GroupMember {
-    pub member_id: String,
-    pub instance_id: Option<String>,
-    pub client_id: String,
-    pub host: String,
-    /// In name order.
-    pub assignment: Vec<TopicPartition>,
-}
-
-/// The protocol type of groups whose members are assigned partitions.
-const CONSUMERS: &str = protocol::PROTOCOL_TYPE;
 
 impl Client {
     /// Returns all groups of the cluster by name. Each broker lists the groups that it coordinates.
@@ -90,86 +63,6 @@ impl Client {
         groups.sort_by(|a, b| a.group.cmp(&b.group));
         groups.dedup_by(|a, b| a.group == b.group);
         Ok(groups)
-    }
-
-    /// Describes a group of the new protocol (KIP-848) or of the classic one.
-    pub async fn describe_group(&self, group: &str) -> Result<GroupDescription, ClientError> {
-        match self.describe_consumer_group(group).await {
-            // The group is a classic one, or the broker supports only those.
-            Err(ClientError::Version { .. }) => self.describe_classic_group(group).await,
-            Err(error)
-                if matches!(
-                    error.code(),
-                    Some(ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion)
-                ) =>
-            {
-                self.describe_classic_group(group).await
-            }
-            other => other,
-        }
-    }
-
-    async fn describe_consumer_group(&self, group: &str) -> Result<GroupDescription, ClientError> {
-        let request =
-            |_| ConsumerGroupDescribeRequest::default().with_group_ids(vec![group_id(group)]);
-        let check = |response: &ConsumerGroupDescribeResponse| {
-            response
-                .groups
-                .iter()
-                .try_for_each(|row| refused(group, row.error_code, row.error_message.as_deref()))
-        };
-        let response = self
-            .ask_coordinator(Coordinated::Group(group), i16::MAX, request, check)
-            .await?;
-        let row = response
-            .groups
-            .into_iter()
-            .next()
-            .ok_or_else(|| missing("ConsumerGroupDescribe", group))?;
-        Ok(GroupDescription {
-            group: group.to_owned(),
-            state: row.group_state.to_string(),
-            group_type: "consumer",
-            assignor: row.assignor_name.to_string(),
-            members: row.members.into_iter().map(consumer_member).collect(),
-        })
-    }
-
-    async fn describe_classic_group(&self, group: &str) -> Result<GroupDescription, ClientError> {
-        let request = |_| DescribeGroupsRequest::default().with_groups(vec![group_id(group)]);
-        let check = |response: &DescribeGroupsResponse| {
-            response
-                .groups
-                .iter()
-                .try_for_each(|row| refused(group, row.error_code, row.error_message.as_deref()))
-        };
-        let response = self
-            .ask_coordinator(Coordinated::Group(group), i16::MAX, request, check)
-            .await?;
-        let row = response
-            .groups
-            .into_iter()
-            .next()
-            .ok_or_else(|| missing("DescribeGroups", group))?;
-        // Before version 6, a missing group is returned with the state Dead (KIP-1043).
-        if &*row.group_state == "Dead" {
-            return Err(ClientError::refused(
-                format!("group {group}"),
-                ErrorCode::GroupIdNotFound,
-            ));
-        }
-        let reads_partitions = &*row.protocol_type == CONSUMERS;
-        Ok(GroupDescription {
-            group: group.to_owned(),
-            state: row.group_state.to_string(),
-            group_type: "classic",
-            assignor: row.protocol_data.to_string(),
-            members: row
-                .members
-                .into_iter()
-                .map(|member| classic_member(member, reads_partitions))
-                .collect(),
-        })
     }
 
     /// Deletes a group without members, with its offsets.
@@ -226,7 +119,7 @@ impl Client {
     }
 }
 
-fn refused(group: &str, code: i16, message: Option<&str>) -> Result<(), ClientError> {
+pub(super) fn refused(group: &str, code: i16, message: Option<&str>) -> Result<(), ClientError> {
     match code.err() {
         None => Ok(()),
         Some(code) => Err(ClientError::refused_with(
@@ -234,56 +127,5 @@ fn refused(group: &str, code: i16, message: Option<&str>) -> Result<(), ClientEr
             code,
             message,
         )),
-    }
-}
-
-fn missing(api: &'static str, group: &str) -> ClientError {
-    ClientError::Incomplete {
-        api,
-        missing: format!("group {group}"),
-    }
-}
-
-fn consumer_member(member: consumer_group_describe_response::Member) -> GroupMember {
-    let mut assignment: Vec<_> = member
-        .assignment
-        .topic_partitions
-        .iter()
-        .flat_map(|topic| {
-            topic
-                .partitions
-                .iter()
-                .map(|partition| TopicPartition::new(&**topic.topic_name, *partition))
-        })
-        .collect();
-    assignment.sort();
-    GroupMember {
-        member_id: member.member_id.to_string(),
-        instance_id: member.instance_id.map(|id| id.to_string()),
-        client_id: member.client_id.to_string(),
-        host: member.client_host.to_string(),
-        assignment,
-    }
-}
-
-/// Members of other protocol types, such as Connect workers, have no partitions. An unreadable
-/// assignment is treated like an empty one.
-fn classic_member(
-    member: describe_groups_response::DescribedGroupMember,
-    reads_partitions: bool,
-) -> GroupMember {
-    let decoded = if reads_partitions {
-        protocol::decode_assignment(member.member_assignment)
-    } else {
-        Ok(Vec::new())
-    };
-    let mut assignment = decoded.unwrap_or_default();
-    assignment.sort();
-    GroupMember {
-        member_id: member.member_id.to_string(),
-        instance_id: member.group_instance_id.map(|id| id.to_string()),
-        client_id: member.client_id.to_string(),
-        host: member.client_host.to_string(),
-        assignment,
     }
 }

@@ -3,9 +3,11 @@
 
 pub mod admin;
 pub mod assignor;
+pub mod describe;
 pub mod member;
 pub mod offsets;
 pub mod protocol;
+pub mod share_offsets;
 
 use kafka_protocol::messages::GroupId;
 use kafka_protocol::protocol::StrBytes;

@@ -11,7 +11,7 @@ use std::collections::HashSet;
 
 use super::broker::BrokerConfig;
 use super::check::elements_of;
-use super::consumer_group::ConsumerGroupConfig;
+use super::group;
 use super::key::{Key, Type, Update};
 use super::resource::{Refused, Resource};
 use super::settings::{Overrides, Settings};
@@ -225,7 +225,10 @@ fn known(resource: Resource, name: &str) -> Result<&'static Key, Refused> {
         } else if let Some(nearest) = scope.nearest(name) {
             message.push_str(&format!("; the nearest is {nearest}"));
         }
-        Refused::config(message)
+        match resource {
+            Resource::ClientMetrics => Refused::request(message),
+            _ => Refused::config(message),
+        }
     })
 }
 
@@ -248,11 +251,13 @@ fn judge(
         if of_broker && key.update == Update::ReadOnly {
             fixed.push(key.name);
         }
-        // Kafka returns INVALID_REQUEST here for brokers (KAFKA-13609), and clients expect it.
-        key.check_new(value).map_err(|error| match of_broker {
-            true => Refused::request(error.to_string()),
-            false => Refused::config(error.to_string()),
-        })?;
+        // Kafka returns INVALID_REQUEST here for brokers (KAFKA-13609) and for the interval of
+        // client metrics, and clients expect it.
+        key.check_new(value)
+            .map_err(|error| match of_broker || key.name == "interval.ms" {
+                true => Refused::request(error.to_string()),
+                false => Refused::config(error.to_string()),
+            })?;
     }
     if !fixed.is_empty() {
         return Err(Refused::request(format!(
@@ -273,13 +278,11 @@ fn judge(
             Some(message) => Err(Refused::config(message)),
             None => Ok(()),
         },
-        Resource::Group => {
-            let group = ConsumerGroupConfig::resolve(settings, &result);
-            match group.conflict(&BrokerConfig::of(settings).group) {
-                Some(message) => Err(Refused::config(message)),
-                None => Ok(()),
-            }
-        }
+        Resource::Group => match group::conflict(settings, &result) {
+            Some(message) => Err(Refused::config(message)),
+            None => Ok(()),
+        },
+        Resource::ClientMetrics => Ok(()),
         Resource::Broker | Resource::BrokerDefault => {
             let before = BrokerConfig::of(settings).conflicts();
             let after = BrokerConfig::of(&settings.with_layer(resource, &result)).conflicts();

@@ -2,6 +2,7 @@
 
 use super::keys;
 use crate::config::key::Synonym;
+use crate::config::value::words;
 
 keys! {
     /// Consumer groups and committed offsets.
@@ -40,6 +41,10 @@ keys! {
         /// Maximum number of members in a group of the consumer protocol.
         "group.consumer.max.size" = "2147483647" => group_consumer_max_size: i32 { at_least(1) }
 
+        /// In which directions a group with members may change between the classic and the consumer
+        /// protocol.
+        "group.consumer.migration.policy" = "bidirectional" => group_consumer_migration_policy: MigrationPolicy { one_of(MigrationPolicy::WORDS) }
+
         /// Maximum bytes of metadata that a client can store with a committed offset.
         "offset.metadata.max.bytes" = "4096" => offset_metadata_max_bytes: i32 { bytes, at_least(0) }
 
@@ -65,7 +70,7 @@ keys! {
     }
 }
 
-const fn same(name: &'static str) -> Synonym {
+pub(super) const fn same(name: &'static str) -> Synonym {
     Synonym { name, factor: 1 }
 }
 
@@ -80,5 +85,14 @@ keys! {
         /// Time after which a silent member is removed from the group.
         "consumer.session.timeout.ms" = "45000" => session_timeout_ms: i32
             { millis, at_least(1), synonyms(&[same("group.consumer.session.timeout.ms")]) }
+    }
+}
+
+words! {
+    pub enum MigrationPolicy {
+        Bidirectional = "bidirectional",
+        Upgrade = "upgrade",
+        Downgrade = "downgrade",
+        Disabled = "disabled",
     }
 }

@@ -16,6 +16,7 @@ use super::key::{Allowed, Key};
 
 pub mod authorizer;
 pub mod cleaner;
+pub mod client_metrics;
 pub mod cluster;
 pub mod group;
 pub mod log;
@@ -24,6 +25,8 @@ pub mod node;
 pub mod quota;
 pub mod replication;
 pub mod sasl;
+pub mod share;
+pub mod streams;
 pub mod tls;
 pub mod topic;
 pub mod transaction;
@@ -64,6 +67,8 @@ pub static BROKER: Scope = Scope {
         &cleaner::CleanerConfig::AREA,
         &replication::ReplicationConfig::AREA,
         &group::GroupCoordinatorConfig::AREA,
+        &share::ShareConfig::AREA,
+        &streams::StreamsConfig::AREA,
         &transaction::TransactionCoordinatorConfig::AREA,
     ],
 };
@@ -75,7 +80,16 @@ pub static TOPIC: Scope = Scope {
 
 pub static GROUP: Scope = Scope {
     name: "group",
-    areas: &[&group::ConsumerGroupConfig::AREA],
+    areas: &[
+        &group::ConsumerGroupConfig::AREA,
+        &share::ShareGroupConfig::AREA,
+        &streams::StreamsGroupConfig::AREA,
+    ],
+};
+
+pub static CLIENT_METRICS: Scope = Scope {
+    name: "client metrics",
+    areas: &[&client_metrics::SubscriptionConfig::AREA],
 };
 
 impl Scope {

@@ -62,5 +62,8 @@ keys! {
         /// Maximum number of incremental fetch sessions. At the limit, klamm drops the least
         /// recently used one.
         "max.incremental.fetch.session.cache.slots" = "1000" => max_incremental_fetch_session_cache_slots: i32 { at_least(0) }
+
+        /// Most bytes of metrics that a client may send at a time.
+        "telemetry.max.bytes" = "1048576" => telemetry_max_bytes: i32 { bytes, at_least(1) }
     }
 }

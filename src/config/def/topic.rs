@@ -212,6 +212,9 @@ keys! {
         /// loses records.
         "unclean.leader.election.enable" = "false" => unclean_leader_election: bool
             { synonyms(&[same("unclean.leader.election.enable")]) }
+
+        /// Whether share groups may use this topic for their dead letters.
+        "errors.deadletterqueue.group.enable" = "false" => takes_dead_letters: bool
     }
     combined |values| {
         /// Whether old segments are deleted: `cleanup.policy` contains `delete`.

@@ -212,7 +212,7 @@ impl Controller {
                     let topic = draft.topic(name).map(|t| &**t);
                     clear_elrs(topic.into_iter(), has_isr, records)
                 }
-                Resource::Group => {}
+                Resource::Group | Resource::ClientMetrics => {}
             }
         }
         check_exists(draft, kind, name)?;

@@ -9,7 +9,7 @@
 //!   progress does not hold up the others
 //! - a replication factor is only ever raised
 
-use super::coordinator_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
+use super::coordinator_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
 use crate::controller::partitions::elr::{clear_elrs, has_isr};
 use crate::controller::partitions::reassign_placement::{Host, place};
 use crate::controller::{Controller, MIN_INSYNC_REPLICAS};
@@ -89,6 +89,7 @@ impl Controller {
         coordinator_topics(draft).find_map(|topic| {
             let factor = match &*topic.name {
                 CONSUMER_OFFSETS => self.config.group.offsets_topic_replication_factor,
+                SHARE_GROUP_STATE => self.config.share.state_topic_replication_factor,
                 _ => self.config.transaction.state_log_replication_factor,
             };
             let factor = usize::try_from(factor).ok().filter(|it| *it <= active)?;
@@ -119,6 +120,7 @@ impl Controller {
         let current = configs.get(MIN_INSYNC_REPLICAS);
         let wanted = match &*topic.name {
             TRANSACTION_STATE => self.config.transaction.state_log_min_isr.to_string(),
+            SHARE_GROUP_STATE => self.config.share.state_topic_min_isr.to_string(),
             _ if current.is_some() => return None,
             _ => self.own_min_isr(factor)?.to_owned(),
         };
@@ -137,7 +139,7 @@ fn is_copied(draft: &MetadataImage, partition: &PartitionRegistration) -> bool {
 }
 
 fn coordinator_topics(draft: &MetadataImage) -> impl Iterator<Item = &TopicImage> {
-    [CONSUMER_OFFSETS, TRANSACTION_STATE]
+    [CONSUMER_OFFSETS, TRANSACTION_STATE, SHARE_GROUP_STATE]
         .into_iter()
         .filter_map(|name| Some(&**draft.topic(name)?))
 }

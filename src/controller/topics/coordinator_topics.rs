@@ -13,6 +13,7 @@ use crate::controller::decision::ApiError;
 
 pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 pub const TRANSACTION_STATE: &str = "__transaction_state";
+pub const SHARE_GROUP_STATE: &str = "__share_group_state";
 
 const CLEANUP_POLICY: &str = "cleanup.policy";
 const COMPACT: &str = "compact";
@@ -22,6 +23,7 @@ pub fn content(name: &str) -> Option<&'static str> {
     match name {
         CONSUMER_OFFSETS => Some("the committed offsets of all groups"),
         TRANSACTION_STATE => Some("the state of all transactions"),
+        SHARE_GROUP_STATE => Some("the progress of all share groups"),
         _ => None,
     }
 }

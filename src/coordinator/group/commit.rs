@@ -27,6 +27,8 @@ use crate::storage::producer_state::VerificationGuard;
 /// From this version on, an unknown group has its own error code. Earlier versions report an
 /// illegal generation.
 const GROUP_ID_NOT_FOUND_SINCE: i16 = 9;
+/// From this version on, OffsetCommit has member epochs.
+const MEMBER_EPOCHS_SINCE: i16 = 9;
 /// `retention_time_ms` of a commit that uses the broker's retention.
 const DEFAULT_RETENTION: i64 = -1;
 
@@ -38,7 +40,48 @@ struct Committer<'a> {
 }
 
 impl Committer<'_> {
-    fn validate(&self, group: &ClassicGroup, is_transactional: bool) -> Result<(), ErrorCode> {
+    /// `version` is that of OffsetCommit, and `None` in a transaction.
+    fn validate<'p>(
+        &self,
+        group: &Group,
+        version: Option<i16>,
+        partitions: impl Iterator<Item = (&'p StrBytes, TopicId, i32)>,
+    ) -> Result<(), ErrorCode> {
+        let (epoch, unknown) = (self.generation, ErrorCode::UnknownMemberId);
+        // Old transactional producers do not name a member.
+        let needs_no_member = group.is_empty() || version.is_none() && self.member_id.is_empty();
+        let (is_valid, is_classic) = match group {
+            Group::Classic(group) => return self.validate_classic(group, version.is_none()),
+            Group::Share(_) => return Err(ErrorCode::GroupIdNotFound),
+            _ if epoch < 0 && needs_no_member => return Ok(()),
+            Group::Consumer(group) => {
+                let member = group.member(self.member_id).ok_or(unknown)?;
+                let partitions = partitions.map(|(_, id, n)| Some((id, n)));
+                (
+                    member.current.may_commit(epoch, partitions),
+                    member.subscription.classic.is_some(),
+                )
+            }
+            Group::Streams(group) => {
+                let member = group.members.get(self.member_id).ok_or(unknown)?;
+                let tasks = partitions.map(|(name, _, n)| group.task_of(name, n));
+                (member.current.read().may_commit(epoch, tasks), false)
+            }
+        };
+        match version {
+            Some(..MEMBER_EPOCHS_SINCE) if !is_classic => Err(ErrorCode::UnsupportedVersion),
+            _ if is_valid => Ok(()),
+            Some(_) if !is_classic => Err(ErrorCode::StaleMemberEpoch),
+            // Producers and classic members know no member epochs.
+            _ => Err(ErrorCode::IllegalGeneration),
+        }
+    }
+
+    fn validate_classic(
+        &self,
+        group: &ClassicGroup,
+        is_transactional: bool,
+    ) -> Result<(), ErrorCode> {
         let is_empty = group.state() == State::Empty;
         if self.generation < 0 && is_empty {
             // An admin client, or a consumer without group management.
@@ -156,14 +199,12 @@ impl GroupShard {
             generation: request.generation_id_or_member_epoch,
         };
         let validated = match self.groups.get(group_id) {
-            Some(Group::Classic(group)) => committer.validate(group, false),
-            Some(Group::Consumer(group)) => {
+            Some(group) => {
                 let partitions = request.topics.iter().flat_map(|topic| {
                     let partitions = topic.partitions.iter();
-                    partitions.map(|partition| (topic.topic_id, partition.partition_index))
+                    partitions.map(|it| (&topic.name.0, topic.topic_id, it.partition_index))
                 });
-                let (member, epoch) = (&request.member_id, committer.generation);
-                group.validate_commit(member, epoch, false, version, partitions)
+                committer.validate(group, Some(version), partitions)
             }
             None if committer.generation < 0 => Ok(()),
             None if version >= GROUP_ID_NOT_FOUND_SINCE => Err(ErrorCode::GroupIdNotFound),
@@ -240,15 +281,13 @@ impl GroupShard {
             generation: request.generation_id,
         };
         let validated = match self.groups.get(group_id) {
-            Some(Group::Classic(group)) => committer.validate(group, true),
-            Some(Group::Consumer(group)) => {
+            Some(group) => {
                 let partitions = request.topics.iter().flat_map(|topic| {
                     let id = topic_ids.get(&topic.name).copied().unwrap_or_default();
                     let partitions = topic.partitions.iter();
-                    partitions.map(move |partition| (id, partition.partition_index))
+                    partitions.map(move |it| (&topic.name.0, id, it.partition_index))
                 });
-                let (member, epoch) = (&request.member_id, committer.generation);
-                group.validate_commit(member, epoch, true, i16::MAX, partitions)
+                committer.validate(group, None, partitions)
             }
             None if committer.generation < 0 => Ok(()),
             None => Err(ErrorCode::IllegalGeneration),

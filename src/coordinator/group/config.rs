@@ -21,6 +21,17 @@ pub struct GroupConfig {
     pub consumer_session_timeout_ms: i32,
     /// `group.consumer.max.size`
     pub consumer_max_size: usize,
+    /// `group.share.session.timeout.ms`, used in the same way.
+    pub share_session_timeout_ms: i32,
+    /// `group.share.max.size`
+    pub share_max_size: usize,
+    /// `group.streams.session.timeout.ms`, used in the same way.
+    pub streams_session_timeout_ms: i32,
+    /// `group.streams.max.size`
+    pub streams_max_size: usize,
+    /// The directions of `group.consumer.migration.policy`.
+    pub upgrades: bool,
+    pub downgrades: bool,
     /// `offset.metadata.max.bytes`, counted in Java characters.
     pub offset_metadata_max: usize,
     /// `offsets.retention.minutes`, in milliseconds.
@@ -52,6 +63,12 @@ impl Default for GroupConfig {
             member_metadata_max: 1_048_588,
             consumer_session_timeout_ms: 45_000,
             consumer_max_size: i32::MAX as usize,
+            share_session_timeout_ms: 45_000,
+            share_max_size: 200,
+            streams_session_timeout_ms: 45_000,
+            streams_max_size: i32::MAX as usize,
+            upgrades: true,
+            downgrades: true,
             offset_metadata_max: 4096,
             offsets_retention_ms: 7 * 24 * 60 * 60 * 1000,
             offsets_retention_check_interval_ms: 600_000,

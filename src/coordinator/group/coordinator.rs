@@ -31,6 +31,7 @@ use uuid::Uuid;
 use crate::base::ErrorCode;
 use crate::base::ids::{LeaderEpoch, TopicId};
 use crate::base::time::Clock;
+use crate::controller::ApiError;
 use crate::coordinator::log::CoordinatorLog;
 use crate::coordinator::mailbox::{Mailbox, client_error};
 use crate::coordinator::shard::EndOfTransaction;
@@ -47,7 +48,7 @@ use super::consumer::describe::Description;
 use super::consumer::heartbeat::Heartbeat;
 use super::describe::{GroupFilter, describe_error};
 use super::fetch::group_error;
-use super::request::{Client, DeletedTopic, GroupRequest, GroupResponse};
+use super::request::{Client, DeletedTopic, GroupRequest, GroupResponse, Joining};
 use super::shard::GroupShard;
 
 /// A response that may have to wait.
@@ -147,23 +148,39 @@ impl GroupCoordinator {
         Box::pin(async move { answer.await.map_or_else(failed, T::from) })
     }
 
+    /// Submits a request about a share group or a streams group.
+    pub fn submit<T: Send + 'static>(
+        &self,
+        group: &str,
+        request: GroupRequest,
+    ) -> Later<Result<T, ApiError>>
+    where
+        Result<T, ApiError>: From<GroupResponse>,
+    {
+        self.ask(self.partition_for(group), request, |error| {
+            Err(client_error(error).into())
+        })
+    }
+
     pub fn join(
         &self,
         client: Client,
         version: i16,
         request: JoinGroupRequest,
+        metadata: Arc<MetadataImage>,
     ) -> Later<JoinGroupResponse> {
         let refused = JoinGroupResponse::default().with_member_id(request.member_id.clone());
         if let Some(error) = refuse_join(&request, &client, &self.config.load()) {
             return now(refused.with_error_code(error.code()));
         }
         let partition = self.partition_for(&request.group_id);
-        let request = GroupRequest::Join {
+        let request = GroupRequest::Join(Box::new(Joining {
             request,
             version,
             client,
             member_uuid: Uuid::new_v4(),
-        };
+            metadata,
+        }));
         self.ask(partition, request, |error| {
             JoinGroupResponse::default().with_error_code(client_error(error).code())
         })

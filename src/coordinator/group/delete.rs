@@ -26,7 +26,7 @@ impl GroupShard {
     ) -> Effects<Self> {
         let group_id = &request.group_id.0;
         let group = match self.groups.get(group_id) {
-            None => Err(ErrorCode::GroupIdNotFound),
+            None | Some(Group::Share(_)) => Err(ErrorCode::GroupIdNotFound),
             // The subscriptions of other protocol types are unknown.
             Some(Group::Classic(group))
                 if group.members().len() > 0 && !group.uses_consumer_protocol() =>
@@ -89,6 +89,8 @@ impl GroupShard {
             let error = match self.groups.get(group_id) {
                 None => Some(ErrorCode::GroupIdNotFound),
                 Some(group) if !group.is_empty() => Some(ErrorCode::NonEmptyGroup),
+                // The handler deletes that state, and asks again.
+                Some(Group::Share(group)) if group.has_state() => Some(ErrorCode::NonEmptyGroup),
                 Some(group) => {
                     self.delete_all_offsets(group_id, &mut records);
                     records.extend(group.tombstones(group_id));

@@ -8,7 +8,6 @@ use crate::base::ErrorCode;
 use crate::metrics::groups::{CommittedOffset, GroupGauges, GroupState, TopicOffsets};
 
 use super::classic::State;
-use super::consumer::group::ConsumerGroupState;
 use super::shard::{Group, GroupShard};
 
 /// From this version on, an unknown group is an error with a message (KIP-1043). Earlier versions
@@ -91,6 +90,8 @@ impl GroupShard {
         let groups = self.groups.values().map(|group| match group {
             Group::Classic(group) => group.listed(),
             Group::Consumer(group) => group.listed(),
+            Group::Share(group) => group.listed(group.state()),
+            Group::Streams(group) => group.listed(group.state()),
         });
         groups.filter(|group| filter.admits(group)).collect()
     }
@@ -111,24 +112,16 @@ impl GroupShard {
                     .collect(),
             });
             let (state, members) = match group {
-                Group::Classic(group) => {
-                    let state = match group.state() {
-                        State::Stable => GroupState::Stable,
-                        State::PreparingRebalance => GroupState::PreparingRebalance,
-                        State::CompletingRebalance => GroupState::CompletingRebalance,
-                        State::Empty => GroupState::Empty,
-                    };
-                    (state, group.members().len())
-                }
-                Group::Consumer(group) => {
-                    let state = match group.state() {
-                        ConsumerGroupState::Stable => GroupState::Stable,
-                        ConsumerGroupState::Assigning => GroupState::PreparingRebalance,
-                        ConsumerGroupState::Reconciling => GroupState::CompletingRebalance,
-                        ConsumerGroupState::Empty => GroupState::Empty,
-                    };
-                    (state, group.members().len())
-                }
+                Group::Classic(group) => (group.state().name(), group.members().len()),
+                Group::Consumer(group) => (group.state().name(), group.members().len()),
+                Group::Share(group) => (group.state(), group.members.len()),
+                Group::Streams(group) => (group.state(), group.members.len()),
+            };
+            let state = match state {
+                "Empty" => GroupState::Empty,
+                "Stable" => GroupState::Stable,
+                "CompletingRebalance" | "Reconciling" => GroupState::CompletingRebalance,
+                _ => GroupState::PreparingRebalance,
             };
             GroupGauges {
                 group: id.as_str().into(),

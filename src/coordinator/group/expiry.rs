@@ -80,6 +80,10 @@ impl GroupShard {
         let mut records = Vec::new();
         let mut next: Option<TimestampMs> = None;
         for (id, group) in &self.groups {
+            // As in Kafka, the progress of a share group does not expire.
+            if matches!(group, Group::Share(group) if group.has_state()) {
+                continue;
+            }
             let found = self.expire_offsets(at, id, group, &mut records);
             let has_pending_members =
                 matches!(group, Group::Classic(group) if group.has_pending_members());

@@ -55,13 +55,10 @@ impl GroupShard {
         require_stable: bool,
     ) -> OffsetFetchResponseGroup {
         let group = &request.group_id.0;
-        if let Some(Group::Consumer(consumer)) = self.groups.get(group) {
-            let member = request.member_id.as_ref();
-            if let Err(error) = consumer.validate_fetch(member, request.member_epoch) {
-                return OffsetFetchResponseGroup::default()
-                    .with_group_id(request.group_id.clone())
-                    .with_error_code(error.code());
-            }
+        if let Err(error) = validate(self.groups.get(group), request) {
+            return OffsetFetchResponseGroup::default()
+                .with_group_id(request.group_id.clone())
+                .with_error_code(error.code());
         }
         let committed = self
             .offsets
@@ -119,6 +116,23 @@ impl GroupShard {
             .with_group_id(request.group_id.clone())
             .with_topics(topics)
     }
+}
+
+/// Checks the member, which only newer clients name.
+fn validate(group: Option<&Group>, request: &OffsetFetchRequestGroup) -> Result<(), ErrorCode> {
+    let member = request
+        .member_id
+        .as_ref()
+        .filter(|_| request.member_epoch >= 0);
+    let epoch = match group.zip(member) {
+        Some((Group::Consumer(group), id)) => group.member(id).map(|it| it.current.epoch),
+        Some((Group::Streams(group), id)) => {
+            group.members.get(id).map(|it| it.current.member_epoch)
+        }
+        _ => return Ok(()),
+    };
+    let is_current = epoch.ok_or(ErrorCode::UnknownMemberId)? == request.member_epoch;
+    is_current.then_some(()).ok_or(ErrorCode::StaleMemberEpoch)
 }
 
 /// If both ids are known and differ, the topic was deleted and created again.

@@ -1,62 +1,67 @@
-//! JoinGroup, SyncGroup, Heartbeat and LeaveGroup: finds the group, or returns the error for an
-//! unknown one. Pure.
+//! JoinGroup, SyncGroup, Heartbeat and LeaveGroup: passes them to a classic group or a consumer group,
+//! or returns the error for any other. Pure.
 
 use kafka_protocol::messages::{
-    HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest,
-    LeaveGroupResponse, SyncGroupRequest, SyncGroupResponse,
+    HeartbeatRequest, HeartbeatResponse, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse,
+    SyncGroupRequest, SyncGroupResponse,
 };
-use uuid::Uuid;
-
-use crate::base::ErrorCode;
-use crate::coordinator::shard::{At, Effects, RequestId};
 
 use super::classic::join::Join;
 use super::classic::leave::left;
-use super::request::Client;
-use super::shard::{Group, GroupShard};
+use super::request::Joining;
+use super::shard::{Group, GroupShard, decide};
+use crate::base::ErrorCode;
+use crate::coordinator::shard::{At, Effects, RequestId};
 
 impl GroupShard {
-    pub(super) fn join(
-        &mut self,
-        at: &At,
-        id: RequestId,
-        version: i16,
-        client: Client,
-        member_uuid: Uuid,
-        request: JoinGroupRequest,
-    ) -> Effects<Self> {
-        let group_id = request.group_id.0.clone();
-        let mut tombstones = Vec::new();
-        if let Some(Group::Consumer(group)) = self.groups.get(&group_id) {
-            let error = match group.members().len() {
-                0 if request.member_id.is_empty() => None,
-                0 => Some(ErrorCode::UnknownMemberId),
-                _ => Some(ErrorCode::InconsistentGroupProtocol),
-            };
-            if let Some(error) = error {
-                let refused = JoinGroupResponse::default()
-                    .with_member_id(request.member_id)
-                    .with_error_code(error.code());
-                return Effects::reply(id, refused.into());
+    pub(super) fn join(&mut self, at: &At, id: RequestId, joining: Joining) -> Effects<Self> {
+        let (group_id, member_id) = (
+            joining.request.group_id.0.clone(),
+            joining.request.member_id.clone(),
+        );
+        let refused = |error: ErrorCode| {
+            JoinGroupResponse::default()
+                .with_member_id(member_id.clone())
+                .with_error_code(error.code())
+        };
+        let mut records = self
+            .downgrade(at, &joining.request, &joining.metadata)
+            .unwrap_or_default();
+        let is_downgraded = !records.is_empty();
+        let is_new_group = match self.groups.get(&group_id) {
+            Some(Group::Classic(_)) => false,
+            Some(group @ Group::Consumer(_)) if !group.is_empty() => {
+                return decide(id, |records| {
+                    self.join_consumer_group(at, records, joining)
+                        .unwrap_or_else(refused)
+                });
             }
+            Some(group) if !group.is_empty() || matches!(group, Group::Share(_)) => {
+                return Effects::reply(id, refused(ErrorCode::InconsistentGroupProtocol).into());
+            }
+            _ if !member_id.is_empty() => {
+                return Effects::reply(id, refused(ErrorCode::UnknownMemberId).into());
+            }
+            _ => true,
+        };
+        if is_new_group && let Some(empty) = self.groups.remove(&group_id) {
             // Its offsets stay.
-            tombstones = group.tombstones();
-            self.groups.remove(&group_id);
-        }
-        let is_new_group = !self.groups.contains_key(&group_id);
-        if is_new_group && !request.member_id.is_empty() {
-            let unknown = JoinGroupResponse::default().with_member_id(request.member_id);
-            return Effects::reply(
-                id,
-                unknown
-                    .with_error_code(ErrorCode::UnknownMemberId.code())
-                    .into(),
-            );
+            records = empty.tombstones(&group_id);
         }
         self.create_classic(at, &group_id);
         let decided = self.with_classic(at, &group_id, |group, step| {
+            step.records.append(&mut records);
+            if is_downgraded {
+                group.prepare_rebalance(step, "all members use the classic protocol again");
+            }
+            let Joining {
+                request,
+                version,
+                client,
+                member_uuid,
+                ..
+            } = joining;
             group.join(step, Join::new(id, version, client, member_uuid, request));
-            step.records.append(&mut tombstones);
             if is_new_group {
                 // The group exists from now on, also without members.
                 step.records.push(group.new_record());
@@ -73,15 +78,18 @@ impl GroupShard {
         request: SyncGroupRequest,
     ) -> Effects<Self> {
         let group_id = request.group_id.0.clone();
-        match self.with_classic(at, &group_id, |group, step| group.sync(step, id, request)) {
-            Some((effects, ())) => effects,
-            None => Effects::reply(
-                id,
-                SyncGroupResponse::default()
-                    .with_error_code(ErrorCode::UnknownMemberId.code())
-                    .into(),
-            ),
+        if let Some(Group::Classic(_)) = self.groups.get(&group_id) {
+            let decided =
+                self.with_classic(at, &group_id, |group, step| group.sync(step, id, request));
+            return decided.expect("it is a classic group").0;
         }
+        let refused = |error: ErrorCode| SyncGroupResponse::default().with_error_code(error.code());
+        Effects::reply(
+            id,
+            self.sync_consumer_group(at, &request)
+                .unwrap_or_else(refused)
+                .into(),
+        )
     }
 
     pub(super) fn heartbeat(
@@ -94,15 +102,25 @@ impl GroupShard {
             let response = group.heartbeat(step, request);
             step.reply(id, response);
         });
-        match decided {
-            Some((effects, ())) => effects,
-            None => Effects::reply(
-                id,
-                HeartbeatResponse::default()
-                    .with_error_code(ErrorCode::UnknownMemberId.code())
-                    .into(),
-            ),
+        if let Some((effects, ())) = decided {
+            return effects;
         }
+        let must_join = self.hear_classic(
+            at,
+            &request.group_id,
+            &request.member_id,
+            request.group_instance_id.as_ref(),
+            request.generation_id,
+        );
+        let code = match must_join {
+            Ok(false) => 0,
+            Ok(true) => ErrorCode::RebalanceInProgress.code(),
+            Err(error) => error.code(),
+        };
+        Effects::reply(
+            id,
+            HeartbeatResponse::default().with_error_code(code).into(),
+        )
     }
 
     pub(super) fn leave(
@@ -115,20 +133,18 @@ impl GroupShard {
             let response = group.leave(step, request);
             step.reply(id, response);
         });
-        match decided {
-            Some((effects, ())) => effects,
-            None => {
-                let members = request
-                    .members
-                    .iter()
-                    .map(|member| left(member, Some(ErrorCode::UnknownMemberId)));
-                Effects::reply(
-                    id,
-                    LeaveGroupResponse::default()
-                        .with_members(members.collect())
-                        .into(),
-                )
-            }
+        if let Some((effects, ())) = decided {
+            return effects;
         }
+        decide(id, |records| {
+            let members = request.members.iter().map(|member| {
+                left(
+                    member,
+                    self.leave_classic(at, records, &request.group_id, member)
+                        .err(),
+                )
+            });
+            LeaveGroupResponse::default().with_members(members.collect())
+        })
     }
 }

@@ -23,6 +23,9 @@ use crate::base::ids::{LeaderEpoch, NO_LEADER_EPOCH, NO_TIMESTAMP, Offset, Times
 use crate::coordinator::shard::Undecodable;
 
 use super::consumer::record::ConsumerRecord;
+use super::share::group::Share;
+use super::stored::{Kind, StoredRecord};
+use super::streams::group::Streams;
 use crate::coordinator::wire::{
     Reader, put_bytes, put_compact_string, put_nullable_string, put_string,
 };
@@ -49,6 +52,8 @@ pub enum Record {
     },
     /// A record of a group of the consumer protocol.
     Consumer(Box<ConsumerRecord>),
+    Share(Box<StoredRecord<Share>>),
+    Streams(Box<StoredRecord<Streams>>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -128,7 +133,10 @@ impl Record {
                     + text(&key.topic)
                     + value.as_ref().map_or(0, |value| 49 + text(&value.metadata))
             }
-            Record::Consumer(record) => record.size_max(),
+            Record::Consumer(_) | Record::Share(_) | Record::Streams(_) => {
+                let (key, value) = self.encode();
+                key.len() + value.map_or(0, |value| value.len())
+            }
             Record::GroupMetadata { group, value } => {
                 let member = |it: &MemberMetadata| {
                     let texts = text(&it.member_id)
@@ -159,6 +167,8 @@ impl Record {
                 (key.into(), value.as_ref().map(|value| value.encode()))
             }
             Record::Consumer(record) => record.encode(),
+            Record::Share(record) => record.encode(),
+            Record::Streams(record) => record.encode(),
         }
     }
 
@@ -184,6 +194,12 @@ impl Record {
                         .transpose()?
                         .map(Box::new),
                 })
+            }
+            kind if Share::TYPES.contains(&kind) => {
+                StoredRecord::<Share>::decode(kind, &mut key, value)
+            }
+            kind if Streams::TYPES.contains(&kind) => {
+                StoredRecord::<Streams>::decode(kind, &mut key, value)
             }
             other => ConsumerRecord::decode(other, &mut key, value)
                 .map(|record| Record::Consumer(Box::new(record))),

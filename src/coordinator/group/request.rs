@@ -21,7 +21,9 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use crate::base::ids::TopicId;
+use crate::controller::ApiError;
 use crate::coordinator::shard::EndOfTransaction;
+use crate::metadata::MetadataImage;
 use crate::metrics::groups::GroupGauges;
 use crate::storage::producer_state::VerificationGuard;
 
@@ -29,6 +31,11 @@ use super::config::GroupConfig;
 use super::consumer::describe::Description;
 use super::consumer::heartbeat::Heartbeat;
 use super::describe::GroupFilter;
+use super::share::group::ShareGroup;
+use super::share::heartbeat::{ShareBeat, ShareHeartbeat};
+use super::share::state_change::{OffsetChange, StateChange};
+use super::streams::group::StreamsGroup;
+use super::streams::heartbeat::{StreamsBeat, StreamsHeartbeat};
 
 /// The client that sent a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,6 +55,17 @@ impl Client {
     }
 }
 
+/// A JoinGroup with everything that its answer depends on.
+#[derive(Clone, Debug)]
+pub struct Joining {
+    pub request: JoinGroupRequest,
+    pub version: i16,
+    pub client: Client,
+    /// Makes a new member id unique.
+    pub member_uuid: Uuid,
+    pub metadata: Arc<MetadataImage>,
+}
+
 /// A deleted topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeletedTopic {
@@ -57,12 +75,21 @@ pub struct DeletedTopic {
 
 #[derive(Clone, Debug)]
 pub enum GroupRequest {
-    /// `member_uuid` makes a new member id unique.
-    Join {
-        request: JoinGroupRequest,
-        version: i16,
-        client: Client,
-        member_uuid: Uuid,
+    Join(Box<Joining>),
+    ShareHeartbeat(Box<ShareHeartbeat>),
+    StreamsHeartbeat(Box<StreamsHeartbeat>),
+    /// Returns a copy of the group.
+    ShareGroup(StrBytes),
+    /// Returns a copy of the group.
+    StreamsGroup(StrBytes),
+    ChangeShareOffsets {
+        group: StrBytes,
+        change: OffsetChange,
+        metadata: Arc<MetadataImage>,
+    },
+    EndStateChange {
+        change: StateChange,
+        is_done: bool,
     },
     ConsumerHeartbeat(Box<Heartbeat>),
     DescribeConsumer(Description),
@@ -142,5 +169,11 @@ responses! {
     List(Vec<ListedGroup>),
     Delete(Vec<DeletableGroupResult>),
     Gauges(Vec<GroupGauges>),
+    ShareHeartbeat(Result<ShareBeat, ApiError>),
+    StreamsHeartbeat(Result<StreamsBeat, ApiError>),
+    ShareGroup(Result<ShareGroup, ApiError>),
+    StreamsGroup(Result<Box<StreamsGroup>, ApiError>),
+    StateChange(Result<StateChange, ApiError>),
+    StateChanged(Result<(), ApiError>),
     Done(()),
 }

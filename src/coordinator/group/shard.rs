@@ -27,6 +27,8 @@ use super::consumer::record::{ConsumerRecord, Fact};
 use super::offsets::Offsets;
 use super::record::{GroupMetadataValue, Record};
 use super::request::{GroupRequest, GroupResponse};
+use super::share::group::{Share, ShareGroup};
+use super::streams::group::{Streams, StreamsGroup};
 
 /// A group of any protocol.
 #[derive(Clone, Debug)]
@@ -34,6 +36,8 @@ pub enum Group {
     Classic(Box<ClassicGroup>),
     /// A group of the consumer protocol (KIP-848).
     Consumer(Box<ConsumerGroup>),
+    Share(Box<ShareGroup>),
+    Streams(Box<StreamsGroup>),
 }
 
 impl Group {
@@ -41,6 +45,8 @@ impl Group {
         match self {
             Group::Classic(group) => group.state() == super::classic::State::Empty,
             Group::Consumer(group) => group.members().len() == 0,
+            Group::Share(group) => group.members.is_empty(),
+            Group::Streams(group) => group.members.is_empty(),
         }
     }
 
@@ -49,6 +55,8 @@ impl Group {
         match self {
             Group::Classic(group) => group.is_subscribed_to(topic),
             Group::Consumer(group) => group.is_subscribed_to(topic),
+            Group::Streams(group) => group.is_subscribed_to(topic),
+            Group::Share(_) => false,
         }
     }
 
@@ -57,6 +65,8 @@ impl Group {
         match self {
             Group::Classic(_) => vec![Record::group_tombstone(id)],
             Group::Consumer(group) => group.tombstones(),
+            Group::Share(group) => group.tombstones(),
+            Group::Streams(group) => group.tombstones(),
         }
     }
 }
@@ -127,11 +137,26 @@ pub fn fits<'r>(at: &At, records: impl Iterator<Item = &'r Record>) -> bool {
     at.fits(records.map(Record::size_max))
 }
 
+/// A decision with records and one reply.
+pub(super) fn decide<R: Into<GroupResponse>>(
+    id: RequestId,
+    decision: impl FnOnce(&mut Vec<Record>) -> R,
+) -> Effects<GroupShard> {
+    let mut records = Vec::new();
+    let replies = vec![(id, decision(&mut records).into())];
+    Effects {
+        write: Write::Records(records),
+        replies,
+    }
+}
+
 /// Everything of a shard that survives a restart.
 #[derive(Debug, Default, PartialEq)]
 pub struct Durable {
     pub classic: BTreeMap<StrBytes, GroupMetadataValue>,
     pub consumer: Vec<ConsumerGroup>,
+    pub share: Vec<ShareGroup>,
+    pub streams: Vec<StreamsGroup>,
     pub offsets: Offsets,
 }
 
@@ -172,6 +197,8 @@ impl GroupShard {
                     durable.classic.extend(stored);
                 }
                 Group::Consumer(group) => durable.consumer.push(group.stored()),
+                Group::Share(group) => durable.share.push(group.stored()),
+                Group::Streams(group) => durable.streams.push(group.stored()),
             }
         }
         durable
@@ -280,6 +307,8 @@ impl Shard for GroupShard {
                 }
             }
             Record::Consumer(record) => self.replay_consumer(*record),
+            Record::Share(record) => self.replay_stored(*record),
+            Record::Streams(record) => self.replay_stored(*record),
         }
     }
 
@@ -289,6 +318,7 @@ impl Shard for GroupShard {
 
     fn loaded(&mut self, at: &At) -> Effects<Self> {
         self.expiry_clock = ExpiryClock::new(at.now, at.wall_ms);
+        self.restore_sessions(at);
         let Self {
             config,
             groups,
@@ -296,13 +326,9 @@ impl Shard for GroupShard {
             ..
         } = self;
         let mut step = Step::new(at, config, timers);
-        for (id, group) in groups.iter_mut() {
-            let group = match group {
-                Group::Classic(group) => group,
-                Group::Consumer(group) => {
-                    group.restore_timers(id, &mut step);
-                    continue;
-                }
+        for group in groups.values_mut() {
+            let Group::Classic(group) = group else {
+                continue;
             };
             group.restore();
             for member in group
@@ -331,6 +357,8 @@ impl Shard for GroupShard {
                 | GroupRequest::OffsetFetch { .. }
                 | GroupRequest::Describe { .. }
                 | GroupRequest::DescribeConsumer(_)
+                | GroupRequest::ShareGroup(_)
+                | GroupRequest::StreamsGroup(_)
                 | GroupRequest::List(_)
                 | GroupRequest::Gauges
         )
@@ -338,12 +366,32 @@ impl Shard for GroupShard {
 
     fn handle(&mut self, at: &At, id: RequestId, request: GroupRequest) -> Effects<Self> {
         match request {
-            GroupRequest::Join {
-                request,
-                version,
-                client,
-                member_uuid,
-            } => self.join(at, id, version, client, member_uuid, request),
+            GroupRequest::Join(joining) => self.join(at, id, *joining),
+            GroupRequest::ShareHeartbeat(heartbeat) => {
+                decide(id, |records| self.share_heartbeat(at, records, &heartbeat))
+            }
+            GroupRequest::StreamsHeartbeat(heartbeat) => decide(id, |records| {
+                self.streams_heartbeat(at, records, &heartbeat)
+            }),
+            GroupRequest::ShareGroup(group) => {
+                Effects::reply(id, self.find::<Share>(&group).map(|it| it.stored()).into())
+            }
+            GroupRequest::StreamsGroup(group) => Effects::reply(
+                id,
+                self.find::<Streams>(&group)
+                    .map(|it| Box::new(it.stored()))
+                    .into(),
+            ),
+            GroupRequest::ChangeShareOffsets {
+                group,
+                change,
+                metadata,
+            } => decide(id, |records| {
+                self.change_share_offsets(at, records, &group, change, &metadata)
+            }),
+            GroupRequest::EndStateChange { change, is_done } => decide(id, |records| {
+                self.end_state_change(records, &change, is_done)
+            }),
             GroupRequest::ConsumerHeartbeat(heartbeat) => {
                 self.consumer_heartbeat(at, id, &heartbeat)
             }
@@ -390,8 +438,8 @@ impl Shard for GroupShard {
             None => Effects::default(),
             Some(Timer::Expiry) => self.expire(at),
             Some(Timer::Session { group, member }) => match self.groups.get(&group) {
-                Some(Group::Consumer(_)) => {
-                    self.fence_consumer(at, &group, &member, "its session expired")
+                Some(Group::Consumer(_) | Group::Share(_) | Group::Streams(_)) => {
+                    self.fence(at, &group, &member, "its session expired")
                 }
                 _ => self.timed(at, &group, |group, step| {
                     group.on_session_timeout(step, &member)
@@ -399,7 +447,7 @@ impl Shard for GroupShard {
             },
             Some(Timer::Revocation { group, member }) => {
                 let why = "it did not revoke its partitions in time";
-                self.fence_consumer(at, &group, &member, why)
+                self.fence(at, &group, &member, why)
             }
             Some(Timer::Join(group)) => self.timed(at, &group, ClassicGroup::on_join_timeout),
             Some(Timer::Sync(group)) => self.timed(at, &group, ClassicGroup::on_sync_timeout),

@@ -156,12 +156,12 @@ static REQUESTS: &[Request] = &[
     request(DescribeTopicPartitions, 0..=0, 0, &[array(&[STRING]), fixed(4), structure(&[STRING, fixed(4)]).or_null()]),
     request(ShareGroupHeartbeat, 1..=1, 0, &[STRING, STRING, fixed(4), STRING.or_null(), STRINGS.or_null()]),
     request(ShareGroupDescribe, 1..=1, 0, &[STRINGS, fixed(1)]),
-    request(ShareFetch, 1..=1, 0, &[
-        STRING.or_null(), STRING.or_null(), fixed(4 + 4 + 4 + 4 + 4 + 4),
+    request(ShareFetch, 1..=2, 0, &[
+        STRING.or_null(), STRING.or_null(), fixed(4 + 4 + 4 + 4 + 4 + 4), fixed(1 + 1).since(2),
         array(&[UUID, array(&[fixed(4), array(&[fixed(8 + 8), numbers(1)])])]), array(&[UUID, numbers(4)]),
     ]),
-    request(ShareAcknowledge, 1..=1, 0, &[
-        STRING.or_null(), STRING.or_null(), fixed(4), array(&[UUID, array(&[fixed(4), array(&[fixed(8 + 8), numbers(1)])])]),
+    request(ShareAcknowledge, 1..=2, 0, &[
+        STRING.or_null(), STRING.or_null(), fixed(4), fixed(1).since(2), array(&[UUID, array(&[fixed(4), array(&[fixed(8 + 8), numbers(1)])])]),
     ]),
     request(AddRaftVoter, 0..=0, 0, &[STRING.or_null(), fixed(4 + 4 + 16), array(&[STRING, STRING, fixed(2)])]),
     request(RemoveRaftVoter, 0..=0, 0, &[STRING.or_null(), fixed(4 + 16)]),
@@ -170,12 +170,23 @@ static REQUESTS: &[Request] = &[
     ]),
     request(InitializeShareGroupState, 0..=0, 0, &[STRING, array(&[UUID, array(&[fixed(4 + 4 + 8)])])]),
     request(ReadShareGroupState, 0..=0, 0, &[STRING, array(&[UUID, array(&[fixed(4 + 4)])])]),
-    request(WriteShareGroupState, 0..=0, 0, &[
-        STRING, array(&[UUID, array(&[fixed(4 + 4 + 4 + 8), array(&[fixed(8 + 8 + 1 + 2)])])]),
+    request(WriteShareGroupState, 0..=1, 0, &[
+        STRING, array(&[UUID, array(&[fixed(4 + 4 + 4 + 8), fixed(4).since(1), array(&[fixed(8 + 8 + 1 + 2)])])]),
     ]),
     request(DeleteShareGroupState, 0..=0, 0, &[STRING, array(&[UUID, array(&[fixed(4)])])]),
-    request(ReadShareGroupStateSummary, 0..=0, 0, &[STRING, array(&[UUID, array(&[fixed(4 + 4)])])]),
-    request(DescribeShareGroupOffsets, 0..=0, 0, &[array(&[STRING, TOPIC_PARTITIONS.or_null()])]),
+    request(ReadShareGroupStateSummary, 0..=1, 0, &[STRING, array(&[UUID, array(&[fixed(4 + 4)])])]),
+    // StreamsGroupHeartbeat and StreamsGroupDescribe have no `ApiKey`.
+    Request { key: 88, min: 0, max: 0, flexible: 0, fields: &[
+        STRING, STRING, fixed(4 + 4), STRING.or_null(), STRING.or_null(), fixed(4),
+        structure(&[fixed(4), array(&[
+            STRING, STRINGS, STRINGS, INTERNAL_TOPICS, STRINGS, INTERNAL_TOPICS, array(&[numbers(2), numbers(2), numbers(2)]),
+        ])]).or_null(),
+        TOPIC_PARTITIONS.or_null(), TOPIC_PARTITIONS.or_null(), TOPIC_PARTITIONS.or_null(),
+        STRING.or_null(), structure(&[STRING, fixed(2)]).or_null(), array(&[STRING, STRING]).or_null(),
+        array(&[STRING, fixed(4 + 8)]).or_null(), array(&[STRING, fixed(4 + 8)]).or_null(), fixed(1),
+    ] },
+    Request { key: 89, min: 0, max: 0, flexible: 0, fields: &[STRINGS, fixed(1)] },
+    request(DescribeShareGroupOffsets, 0..=1, 0, &[array(&[STRING, TOPIC_PARTITIONS.or_null()])]),
     request(AlterShareGroupOffsets, 0..=0, 0, &[STRING, array(&[STRING, array(&[fixed(4 + 8)])])]),
     request(DeleteShareGroupOffsets, 0..=0, 0, &[STRING, array(&[STRING])]),
 ];
@@ -185,6 +196,7 @@ const UUID: Field = fixed(16);
 const STRING: Field = field(Kind::String);
 const BYTES: Field = field(Kind::Bytes);
 const STRINGS: Field = field(Kind::Strings);
+const INTERNAL_TOPICS: Field = array(&[STRING, fixed(4 + 2), array(&[STRING, STRING])]);
 /// Topics by name, each with partition numbers.
 const TOPIC_PARTITIONS: Field = array(&[STRING, numbers(4)]);
 

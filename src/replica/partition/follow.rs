@@ -17,7 +17,7 @@ use super::Partition;
 use super::role::Role;
 use super::state::State;
 use crate::base::ids::{LeaderEpoch, NO_LEADER, NO_LEADER_EPOCH, Offset, TimestampMs};
-use crate::controller::coordinator_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
+use crate::controller::coordinator_topics;
 use crate::replica::waiters::{Signal, Ticket};
 use crate::storage::leader_epochs::EpochEnd;
 use crate::storage::{AppendError, Log, LogError};
@@ -118,7 +118,7 @@ impl Partition {
         let mut state = self.state.lock();
         let log = state.followed_at(leader_epoch, offset)?;
         if !fetched.records.is_empty() {
-            if !matches!(&*self.name.topic, CONSUMER_OFFSETS | TRANSACTION_STATE) {
+            if coordinator_topics::content(&self.name.topic).is_none() {
                 log.check_room(fetched.records.len())?;
             }
             append(log, &fetched.records, leader_epoch, now)?;

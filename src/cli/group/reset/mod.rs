@@ -23,10 +23,10 @@ use crate::cli::files::{self, read_text};
 use crate::cli::output::{Format, Table, note, or_dash, print, report};
 use crate::cli::partitions::TopicPartitions;
 use crate::cli::when;
-use crate::client::Client;
 use crate::client::group::offsets::{CommittedOffset, Membership};
 use crate::client::name::NameOrPattern;
 use crate::client::offsets::IsolationLevel;
+use crate::client::{Client, PerPartition};
 use crate::remote::ClientError;
 
 #[derive(Args)]
@@ -215,8 +215,11 @@ impl ResetOffsets {
         target: Target,
         file: &Plan,
     ) -> Result<Vec<Row>> {
-        refuse_if_active(client, group).await?;
-        let committed = client.committed_offsets(group).await?;
+        let is_share = refuse_if_active(client, group).await?;
+        let committed = match is_share {
+            true => client.share_offsets(group).await?.starts,
+            false => client.committed_offsets(group).await?,
+        };
         let in_file = file.get(group);
         if target == Target::File && in_file.is_none() {
             return Err(CliError::failed(format!(
@@ -273,7 +276,15 @@ impl ResetOffsets {
             rows.push(row);
         }
         if self.execute && !new.is_empty() {
-            execute(client, group, &new, &mut rows).await?;
+            let answers = match is_share {
+                true => client.set_share_offsets(group, &new).await?,
+                false => {
+                    client
+                        .commit_offsets(group, &Membership::default(), &new)
+                        .await?
+                }
+            };
+            add_results(&answers, &mut rows);
         }
         Ok(rows)
     }
@@ -299,10 +310,12 @@ impl ResetOffsets {
 }
 
 /// Active members would keep their positions and overwrite the new offsets. A group that does not
-/// exist yet may get initial offsets.
-async fn refuse_if_active(client: &Client, group: &str) -> Result {
+/// exist yet may get initial offsets. Returns whether it is a share group.
+async fn refuse_if_active(client: &Client, group: &str) -> Result<bool> {
     match client.describe_group(group).await {
-        Ok(description) if ["Empty", "Dead"].contains(&description.state.as_str()) => Ok(()),
+        Ok(description) if ["Empty", "Dead"].contains(&description.state.as_str()) => {
+            Ok(description.is_share())
+        }
         Ok(description) => Err(CliError::failed_with_tip(
             format!(
                 "cannot reset the offsets of group {group}: its state is {}",
@@ -310,20 +323,12 @@ async fn refuse_if_active(client: &Client, group: &str) -> Result {
             ),
             format!("stop its members first; 'klamm group describe {group} --members' shows them"),
         )),
-        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Ok(()),
+        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Ok(false),
         Err(error) => Err(explain(client, group, error).await),
     }
 }
 
-async fn execute(
-    client: &Client,
-    group: &str,
-    new: &BTreeMap<TopicPartition, Offset>,
-    rows: &mut [Row],
-) -> Result {
-    let answers = client
-        .commit_offsets(group, &Membership::default(), new)
-        .await?;
+fn add_results(answers: &PerPartition<()>, rows: &mut [Row]) {
     for row in rows.iter_mut().filter(|row| row.new_offset.is_some()) {
         let partition = TopicPartition::new(row.topic.as_str(), row.partition);
         match answers.get(&partition) {
@@ -334,7 +339,6 @@ async fn execute(
             None => row.error = Some("the broker did not return a result for it".into()),
         }
     }
-    Ok(())
 }
 
 fn plan_of(rows: &[Row]) -> Plan {

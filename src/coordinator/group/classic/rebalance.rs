@@ -61,7 +61,6 @@ impl ClassicGroup {
 
     /// Ends the join phase if no member is missing. The first rebalance of an empty group always
     /// waits for its delay.
-    /// time out regardless.
     pub(super) fn complete_join_if_ready(&mut self, step: &mut Step<'_>) {
         if self.state() == State::PreparingRebalance
             && self.initial_delay.is_none()

@@ -6,6 +6,7 @@
 //!   same partition numbers of topics with equally many partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use kafka_protocol::protocol::StrBytes;
 
@@ -170,6 +171,45 @@ fn balanced(
     }
 }
 
+/// Exchanges partitions of the same topic between members, so that as many as possible are read in the
+/// rack of their leader. Each member keeps its number of partitions.
+pub fn prefer_own_racks(
+    assigned: &mut [BTreeSet<Partition>],
+    of_members: &[Option<&str>],
+    of_partitions: &BTreeMap<Partition, Arc<str>>,
+) {
+    // Partitions that are read from another rack, by their topic and the rack of their member.
+    let mut remote: BTreeMap<_, Vec<(usize, Partition)>> = BTreeMap::new();
+    let rack_of = |partition: &Partition| of_partitions.get(partition).map(|rack| &**rack);
+    for (n, own) in assigned.iter().enumerate() {
+        for partition in own.iter().filter(|it| rack_of(it) != of_members[n]) {
+            remote
+                .entry((partition.0, of_members[n]))
+                .or_default()
+                .push((n, *partition));
+        }
+    }
+    for key in remote.keys().copied().collect::<Vec<_>>() {
+        let mut left = Vec::new();
+        for (n, mut partition) in remote.remove(&key).unwrap_or_default() {
+            while let Some((other, theirs)) = remote
+                .get_mut(&(key.0, rack_of(&partition)))
+                .and_then(Vec::pop)
+            {
+                assigned[n].remove(&partition);
+                assigned[other].remove(&theirs);
+                assigned[n].insert(theirs);
+                assigned[other].insert(partition);
+                partition = theirs;
+            }
+            if rack_of(&partition) != key.1 {
+                left.push((n, partition));
+            }
+        }
+        remote.insert(key, left);
+    }
+}
+
 fn range(members: &[Subscriber<'_>], topics: &BTreeMap<TopicId, i32>) -> Vec<BTreeSet<Partition>> {
     let mut order: Vec<usize> = (0..members.len()).collect();
     // Static members first, so that they keep their place after a restart with a new id.
@@ -231,6 +271,20 @@ mod tests {
             .enumerate()
             .map(|(n, count)| (topic(n), *count));
         assignor.assign(&members, &topics.collect())
+    }
+
+    #[test]
+    fn members_get_the_partitions_of_their_rack() {
+        let racks = ["b", "c", "c", "a", "a", "b"].into_iter().zip(0..);
+        let racks = racks
+            .map(|(rack, n)| ((topic(0), n), rack.into()))
+            .collect();
+        let sets = |all: [[i32; 2]; 3]| all.map(|own| BTreeSet::from(own.map(|n| (topic(0), n))));
+        let mut assigned = sets([[0, 1], [2, 3], [4, 5]]);
+        prefer_own_racks(&mut assigned, &[None; 3], &racks);
+        assert_eq!(assigned, sets([[0, 1], [2, 3], [4, 5]]));
+        prefer_own_racks(&mut assigned, &["a", "b", "c"].map(Some), &racks);
+        assert_eq!(assigned, sets([[3, 4], [0, 5], [1, 2]]));
     }
 
     #[test]

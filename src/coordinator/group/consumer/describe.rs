@@ -16,9 +16,6 @@ use crate::coordinator::group::record::owned;
 use crate::coordinator::group::shard::{Group, GroupShard};
 use crate::metadata::MetadataImage;
 
-/// `member_type` of members that use this protocol.
-const CONSUMER_MEMBER: i8 = 1;
-
 /// The groups to describe, with the metadata that has the names of their topics.
 #[derive(Clone, Debug)]
 pub struct Description {
@@ -96,7 +93,7 @@ fn describe_member(id: &StrBytes, member: &Member, metadata: &MetadataImage) -> 
         )
         .with_subscribed_topic_regex(subscription.regex.clone())
         .with_assignment(assignment(member.current.assigned.keys(), metadata))
-        .with_member_type(CONSUMER_MEMBER)
+        .with_member_type(subscription.classic.is_none().into())
 }
 
 /// Deleted topics are missing, because they have no name.

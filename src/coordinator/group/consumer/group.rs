@@ -3,23 +3,18 @@
 //! Invariant: `owners` names exactly the partitions that members hold, each with its member.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
+use bytes::Bytes;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::protocol::StrBytes;
 
-use super::member::{AWAY, Current, Member, MemberState, Partition};
+use super::member::{AWAY, Current, Member, Partition};
 use super::record::{ConsumerRecord, Fact, GroupEpoch, ResolvedRegex};
-use crate::base::ErrorCode;
-use crate::base::ids::Offset;
+use crate::base::ids::{Offset, TimestampMs};
 use crate::coordinator::group::record::Record;
-use crate::coordinator::group::shard::{Step, Timer};
 
 /// The type of these groups, and their protocol type.
 pub const CONSUMER: &str = "consumer";
-
-/// From this version on, OffsetCommit has member epochs.
-const MEMBER_EPOCHS_SINCE: i16 = 9;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConsumerGroupState {
@@ -47,6 +42,7 @@ pub struct ConsumerGroup {
     pub id: StrBytes,
     pub(super) epoch: GroupEpoch,
     pub(super) assignment_epoch: i32,
+    pub(super) assigned_at: TimestampMs,
     pub(super) members: BTreeMap<StrBytes, Member>,
     /// Member ids by instance id.
     pub(super) instances: BTreeMap<StrBytes, StrBytes>,
@@ -56,6 +52,8 @@ pub struct ConsumerGroup {
     owners: BTreeMap<Partition, StrBytes>,
     /// Offset of the metadata with which the subscriptions were last compared. Lost with the shard.
     pub(super) compared_with: Offset,
+    /// What SyncGroup returns to each classic member. Lost with the shard.
+    pub(super) joined: BTreeMap<StrBytes, Bytes>,
 }
 
 impl ConsumerGroup {
@@ -64,6 +62,8 @@ impl ConsumerGroup {
             id,
             epoch: GroupEpoch::default(),
             assignment_epoch: 0,
+            assigned_at: 0,
+            joined: BTreeMap::new(),
             members: BTreeMap::new(),
             instances: BTreeMap::new(),
             targets: BTreeMap::new(),
@@ -77,6 +77,7 @@ impl ConsumerGroup {
     pub fn stored(&self) -> Self {
         Self {
             compared_with: -1,
+            joined: BTreeMap::new(),
             ..self.clone()
         }
     }
@@ -134,52 +135,6 @@ impl ConsumerGroup {
             .with_group_type(StrBytes::from_static_str(CONSUMER))
     }
 
-    /// Checks the member of an OffsetCommit for these partitions. A commit with an older epoch is
-    /// valid if the member has had the partition since then (KIP-1251).
-    pub fn validate_commit(
-        &self,
-        member_id: &StrBytes,
-        epoch: i32,
-        is_transactional: bool,
-        version: i16,
-        mut partitions: impl Iterator<Item = Partition>,
-    ) -> Result<(), ErrorCode> {
-        let is_standalone = epoch < 0 && self.members.is_empty();
-        // Old transactional producers do not name a member.
-        let is_old_producer = is_transactional && epoch < 0 && member_id.is_empty();
-        if is_standalone || is_old_producer {
-            return Ok(());
-        }
-        let member = self.member(member_id).ok_or(ErrorCode::UnknownMemberId)?;
-        if !is_transactional && version < MEMBER_EPOCHS_SINCE {
-            return Err(ErrorCode::UnsupportedVersion);
-        }
-        let Current {
-            assigned, revoking, ..
-        } = &member.current;
-        let got = |it: Partition| assigned.get(&it).or_else(|| revoking.get(&it));
-        let is_valid = match epoch {
-            epoch if epoch == member.current.epoch => true,
-            epoch if epoch > member.current.epoch => false,
-            epoch => partitions.all(|it| got(it).is_some_and(|since| epoch >= *since)),
-        };
-        is_valid.then_some(()).ok_or(ErrorCode::StaleMemberEpoch)
-    }
-
-    /// Checks the member of an OffsetFetch, which only newer clients name.
-    pub fn validate_fetch(
-        &self,
-        member_id: Option<&StrBytes>,
-        epoch: i32,
-    ) -> Result<(), ErrorCode> {
-        let Some(member_id) = member_id.filter(|_| epoch >= 0) else {
-            return Ok(());
-        };
-        let member = self.member(member_id).ok_or(ErrorCode::UnknownMemberId)?;
-        let is_current = member.current.epoch == epoch;
-        is_current.then_some(()).ok_or(ErrorCode::StaleMemberEpoch)
-    }
-
     /// A record about this group.
     pub(super) fn record(&self, fact: Fact) -> Record {
         Record::Consumer(Box::new(ConsumerRecord {
@@ -215,7 +170,10 @@ impl ConsumerGroup {
     pub(in crate::coordinator::group) fn replay(&mut self, fact: Fact) {
         match fact {
             Fact::Group(epoch) => self.epoch = epoch.unwrap_or_default(),
-            Fact::TargetEpoch(epoch) => self.assignment_epoch = epoch.unwrap_or_default().epoch,
+            Fact::TargetEpoch(epoch) => {
+                let target = epoch.unwrap_or_default();
+                (self.assignment_epoch, self.assigned_at) = (target.epoch, target.timestamp);
+            }
             Fact::Target(member, Some(partitions)) => {
                 self.targets.insert(member, partitions);
             }
@@ -247,34 +205,9 @@ impl ConsumerGroup {
         }
     }
 
-    /// A new coordinator gives every member a full session, and time to revoke partitions.
-    pub(in crate::coordinator::group) fn restore_timers(&self, id: &StrBytes, step: &mut Step<'_>) {
-        let millis = |ms: i32| Duration::from_millis(ms.max(0) as u64);
-        for (
-            member,
-            Member {
-                subscription,
-                current,
-            },
-        ) in &self.members
-        {
-            let (group, member) = (id.clone(), member.clone());
-            if current.state == MemberState::UnrevokedPartitions {
-                let timer = Timer::Revocation {
-                    group: group.clone(),
-                    member: member.clone(),
-                };
-                let deadline = step.at.now + millis(subscription.rebalance_timeout_ms);
-                step.timers.schedule(timer, deadline);
-            }
-            let deadline = step.at.now + millis(step.config.consumer_session_timeout_ms);
-            step.timers
-                .schedule(Timer::Session { group, member }, deadline);
-        }
-    }
-
     fn remove_member(&mut self, id: &StrBytes) {
         self.release(id);
+        self.joined.remove(id);
         let Some(gone) = self.members.remove(id) else {
             return;
         };

@@ -9,25 +9,30 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use super::assignor::{Assignor, Subscriber};
+use super::assignor::{Assignor, Subscriber, prefer_own_racks};
 use super::group::ConsumerGroup;
-use super::member::{AWAY, Current, Member, MemberState, Partition, Subscription, to_response};
-use super::reconcile::{Target, reconcile};
+use super::member::{
+    AWAY, ClassicMember, Current, Member, MemberState, Partition, Subscription, to_response,
+};
+use super::migration::upgrade;
+use super::reconcile::{Target, check_epoch, reconcile};
 use super::record::{Fact, ResolvedRegex, TargetEpoch};
 use super::subscriptions::{Topics, Visible, compile, names, resolve};
 use crate::base::ErrorCode;
 use crate::base::ids::TimestampMs;
 use crate::config::ConsumerGroupConfig;
+use crate::controller::ApiError;
 use crate::coordinator::group::config::GroupConfig;
+use crate::coordinator::group::pace::interval_ms;
 use crate::coordinator::group::record::{Record, owned};
+use crate::coordinator::group::refusal::{refuse, too_large};
 use crate::coordinator::group::request::Client;
-use crate::coordinator::group::shard::{Group, GroupShard, Timer};
+use crate::coordinator::group::shard::{Group, GroupShard, fits};
 use crate::coordinator::shard::{At, Effects, RequestId, Write};
 use crate::metadata::{MetadataImage, uuid64};
 
@@ -48,30 +53,18 @@ pub struct Heartbeat {
     pub metadata: Arc<MetadataImage>,
     pub visible: Visible,
     pub config: ConsumerGroupConfig,
+    /// Set if this stands for the JoinGroup of a classic member.
+    pub classic: Option<ClassicMember>,
 }
 
-/// An error with a message for the client.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
-    pub code: ErrorCode,
-    pub message: String,
-}
-
-pub(super) fn refuse<T>(code: ErrorCode, message: impl Into<String>) -> Result<T, Refusal> {
-    let message = message.into();
-    Err(Refusal { code, message })
-}
-
-impl Refusal {
-    pub fn response(self) -> ConsumerGroupHeartbeatResponse {
-        ConsumerGroupHeartbeatResponse::default()
-            .with_error_code(self.code.code())
-            .with_error_message(Some(StrBytes::from_string(self.message)))
-    }
+pub fn refused(error: ApiError) -> ConsumerGroupHeartbeatResponse {
+    ConsumerGroupHeartbeatResponse::default()
+        .with_error_code(error.code.code())
+        .with_error_message(error.text())
 }
 
 /// Checks the fields of a request by themselves.
-pub fn check(request: &ConsumerGroupHeartbeatRequest, version: i16) -> Result<(), Refusal> {
+pub fn check(request: &ConsumerGroupHeartbeatRequest, version: i16) -> Result<(), ApiError> {
     let invalid = |message: &str| refuse(ErrorCode::InvalidRequest, message);
     let is_blank = |text: &StrBytes| text.trim().is_empty();
     let epoch = request.member_epoch;
@@ -127,8 +120,8 @@ struct Beat {
     response: ConsumerGroupHeartbeatResponse,
     records: Vec<Record>,
     member_id: StrBytes,
-    /// Time for the member to revoke partitions, if it must.
-    revocation: Option<Duration>,
+    /// Milliseconds for the member to revoke partitions, if it must.
+    revocation: Option<i32>,
     /// The member that this one replaces.
     replaced: Option<StrBytes>,
 }
@@ -150,15 +143,15 @@ impl GroupShard {
                 write: Write::Records(records),
                 replies: vec![(id, response.into())],
             },
-            Err(refusal) => Effects::reply(id, refusal.response().into()),
+            Err(refusal) => Effects::reply(id, refused(refusal).into()),
         }
     }
 
-    fn beat(
+    pub(super) fn beat(
         &mut self,
         at: &At,
         heartbeat: &Heartbeat,
-    ) -> Result<(Vec<Record>, ConsumerGroupHeartbeatResponse), Refusal> {
+    ) -> Result<(Vec<Record>, ConsumerGroupHeartbeatResponse), ApiError> {
         let request = &heartbeat.request;
         let group_id = &request.group_id.0;
         let joins = request.member_epoch == 0;
@@ -172,13 +165,12 @@ impl GroupShard {
                 new = ConsumerGroup::new(owned(group_id));
                 &new
             }
-            Some(Group::Classic(_)) => {
-                let message = match joins {
-                    true => format!(
-                        "Cannot upgrade classic group {group_id} to consumer group because online upgrade is disabled."
-                    ),
-                    false => format!("Group {group_id} is not a consumer group."),
-                };
+            Some(Group::Classic(classic)) if joins => {
+                new = upgrade(classic, &self.config, at, &heartbeat.metadata, &mut records)?;
+                &new
+            }
+            Some(_) => {
+                let message = format!("Group {group_id} is not a consumer group.");
                 return refuse(ErrorCode::GroupIdNotFound, message);
             }
             None if joins => {
@@ -193,35 +185,24 @@ impl GroupShard {
             }
         };
         let beat = beat(group, &self.config, at, heartbeat)?;
+        if !beat
+            .records
+            .iter()
+            .all(|record| fits(at, [record].into_iter()))
+        {
+            return too_large();
+        }
         records.extend(beat.records);
-        let timer = |member: &StrBytes| (owned(group_id), member.clone());
         if let Some(replaced) = &beat.replaced {
             self.forget_timers(group_id, replaced);
         }
-        let (group, member) = timer(&beat.member_id);
-        let session = Duration::from_millis(heartbeat.config.session_timeout_ms.max(0) as u64);
-        self.timers
-            .schedule(Timer::Session { group, member }, at.now + session);
-        let (group, member) = timer(&beat.member_id);
-        let revocation = Timer::Revocation { group, member };
-        match beat.revocation {
-            Some(time) => self.timers.schedule_no_later(revocation, at.now + time),
-            None => self.timers.cancel(&revocation),
-        }
+        let session_ms = heartbeat.config.session_timeout_ms;
+        self.renew_timers(at, group_id, &beat.member_id, session_ms, beat.revocation);
         if let Some(Group::Consumer(group)) = self.groups.get_mut(group_id) {
             group.compared_with = heartbeat.metadata.offset();
         }
         self.schedule_expiry_check(at);
         Ok((records, beat.response))
-    }
-
-    pub(super) fn forget_timers(&mut self, group: &StrBytes, member: &StrBytes) {
-        let (group, member) = (group.clone(), member.clone());
-        self.timers.cancel(&Timer::Session {
-            group: group.clone(),
-            member: member.clone(),
-        });
-        self.timers.cancel(&Timer::Revocation { group, member });
     }
 }
 
@@ -230,7 +211,7 @@ fn beat(
     config: &GroupConfig,
     at: &At,
     heartbeat: &Heartbeat,
-) -> Result<Beat, Refusal> {
+) -> Result<Beat, ApiError> {
     let request = &heartbeat.request;
     let reported = request.topic_partitions.as_ref().map(|topics| {
         let partitions = topics.iter().flat_map(|topic| {
@@ -258,7 +239,9 @@ fn beat(
     // 2.
     let regexes = update(group, &id, &mut member, heartbeat, at.wall_ms, &mut records)?;
     let mut changed = before.subscription.topics != member.subscription.topics
-        || before.subscription.regex != member.subscription.regex;
+        || before.subscription.regex != member.subscription.regex || before.subscription.rack_id != member.subscription.rack_id
+// A member must get an epoch above 0, also without topics.
+|| group.epoch() == 0;
     if replaces.is_some()
         || before.subscription != member.subscription
         || group.member(&id).is_none()
@@ -343,17 +326,22 @@ fn beat(
                 || request.subscribed_topic_regex.is_some())
             && reported.is_some();
     let is_new = !next.assigned.keys().eq(before.current.assigned.keys());
+    let is_waiting = next.state != MemberState::Stable || epoch.epoch > group.assignment_epoch;
+    let interval = interval_ms(
+        heartbeat.config.heartbeat_interval_ms,
+        is_waiting,
+        at.wall_ms - group.assigned_at,
+    );
     let response = ConsumerGroupHeartbeatResponse::default()
         .with_member_id(Some(id.clone()))
         .with_member_epoch(next.epoch)
-        .with_heartbeat_interval_ms(heartbeat.config.heartbeat_interval_ms)
+        .with_heartbeat_interval_ms(interval)
         .with_assignment((is_full || is_new).then(|| to_response(&next.assigned)));
     Ok(Beat {
         response,
         records,
         member_id: id,
-        revocation: revokes
-            .then(|| Duration::from_millis(member.subscription.rebalance_timeout_ms.max(0) as u64)),
+        revocation: revokes.then_some(member.subscription.rebalance_timeout_ms),
         replaced: replaces,
     })
 }
@@ -371,7 +359,7 @@ fn find(
     config: &GroupConfig,
     heartbeat: &Heartbeat,
     reported: Option<&BTreeSet<Partition>>,
-) -> Result<Found, Refusal> {
+) -> Result<Found, ApiError> {
     let request = &heartbeat.request;
     let joins = request.member_epoch == 0;
     let id = match request.member_id.is_empty() {
@@ -438,7 +426,9 @@ fn find(
         );
         return refuse(ErrorCode::FencedInstanceId, message);
     }
-    if !ConsumerGroup::is_away(member) {
+    // Static members of the classic protocol do not announce their restart.
+    let is_classic = member.subscription.classic.is_some() || heartbeat.classic.is_some();
+    if !ConsumerGroup::is_away(member) && !is_classic {
         let message = format!(
             "Static member {id} with instance id {instance_id} cannot join the group because the instance id is owned by {present} member."
         );
@@ -463,34 +453,6 @@ fn returning(current: &Current) -> Current {
     }
 }
 
-fn check_epoch(
-    current: &Current,
-    received: i32,
-    reported: Option<&BTreeSet<Partition>>,
-) -> Result<(), Refusal> {
-    let fenced = |relation: &str| {
-        let message = format!(
-            "The consumer group member has a {relation} member epoch ({received}) than the one known by the group coordinator ({}). The member must abandon all its partitions and rejoin.",
-            current.epoch
-        );
-        refuse(ErrorCode::FencedMemberEpoch, message)
-    };
-    if received == 0 || received == current.epoch {
-        return Ok(());
-    }
-    if received > current.epoch {
-        return fenced("greater");
-    }
-    // The response with the new epoch may have been lost.
-    let has_no_other = |reported: &BTreeSet<Partition>| {
-        reported.iter().all(|it| current.assigned.contains_key(it))
-    };
-    match received == current.previous_epoch && reported.is_some_and(has_no_other) {
-        true => Ok(()),
-        false => fenced("smaller"),
-    }
-}
-
 /// Takes over what a heartbeat says about its member, and returns the regular expressions of the
 /// group with their topics.
 fn update(
@@ -500,7 +462,7 @@ fn update(
     heartbeat: &Heartbeat,
     wall_ms: TimestampMs,
     records: &mut Vec<Record>,
-) -> Result<BTreeMap<StrBytes, ResolvedRegex>, Refusal> {
+) -> Result<BTreeMap<StrBytes, ResolvedRegex>, ApiError> {
     let request = &heartbeat.request;
     let text = |text: &Option<StrBytes>| text.as_deref().map(owned);
     let subscription = &mut member.subscription;
@@ -523,6 +485,7 @@ fn update(
             timeout => timeout,
         },
         assignor: text(&request.server_assignor).or(subscription.assignor.take()),
+        classic: heartbeat.classic.clone(),
     };
     let mut regexes = group.regexes.clone();
     let now = |text: &StrBytes| {
@@ -532,7 +495,7 @@ fn update(
             );
             refuse(ErrorCode::InvalidRegularExpression, message)
         })?;
-        Ok(resolve(
+        Ok::<_, ApiError>(resolve(
             &regex,
             &heartbeat.metadata,
             &heartbeat.visible,
@@ -598,6 +561,13 @@ fn assign(
     }
     let assignor = assignor.unwrap_or(Assignor::ALL[0]);
     let mut targets = assignor.assign(&subscribers, &topics.partitions);
+    if assignor == Assignor::Uniform {
+        let racks: Vec<_> = members
+            .iter()
+            .map(|(_, it)| it.subscription.rack_id.as_deref())
+            .collect();
+        prefer_own_racks(&mut targets, &racks, &topics.racks);
+    }
     let changed = subscribers
         .iter()
         .zip(&targets)

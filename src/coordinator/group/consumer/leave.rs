@@ -4,19 +4,20 @@ use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeart
 use kafka_protocol::protocol::StrBytes;
 
 use super::group::ConsumerGroup;
-use super::heartbeat::{Refusal, refuse};
 use super::member::{AWAY, Current, MemberState, Owned};
 use super::record::{Fact, GroupEpoch};
 use crate::base::ErrorCode;
+use crate::controller::ApiError;
 use crate::coordinator::group::record::{Record, owned};
+use crate::coordinator::group::refusal::refuse;
 use crate::coordinator::group::shard::{Group, GroupShard};
-use crate::coordinator::shard::{At, Effects, Write};
+use crate::coordinator::shard::At;
 
 impl GroupShard {
     pub(super) fn leave_consumer_group(
         &mut self,
         request: &ConsumerGroupHeartbeatRequest,
-    ) -> Result<(Vec<Record>, ConsumerGroupHeartbeatResponse), Refusal> {
+    ) -> Result<(Vec<Record>, ConsumerGroupHeartbeatResponse), ApiError> {
         let group_id = &request.group_id.0;
         let Some(Group::Consumer(group)) = self.groups.get(group_id) else {
             let message = format!("Consumer group {group_id} not found.");
@@ -62,27 +63,20 @@ impl GroupShard {
         Ok((records, response))
     }
 
-    /// Removes a member that was silent for too long, or did not revoke its partitions in time.
-    pub(in crate::coordinator::group) fn fence_consumer(
+    /// Does nothing for an unknown member.
+    pub(in crate::coordinator::group) fn remove_consumer(
         &mut self,
         at: &At,
+        records: &mut Vec<Record>,
         group_id: &StrBytes,
         member: &StrBytes,
-        why: &str,
-    ) -> Effects<Self> {
-        let Some(Group::Consumer(group)) = self.groups.get(group_id) else {
-            return Effects::default();
-        };
-        if group.member(member).is_none() {
-            return Effects::default();
-        }
-        tracing::info!(group = %group_id, %member, "removing a member: {why}");
-        let records = removal(group, member);
-        self.forget_timers(group_id, member);
-        self.schedule_expiry_check(at);
-        Effects {
-            write: Write::Records(records),
-            replies: Vec::new(),
+    ) {
+        if let Some(Group::Consumer(group)) = self.groups.get(group_id)
+            && group.member(member).is_some()
+        {
+            records.extend(removal(group, member));
+            self.forget_timers(group_id, member);
+            self.schedule_expiry_check(at);
         }
     }
 }

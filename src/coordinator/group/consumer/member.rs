@@ -2,17 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use kafka_protocol::messages::consumer_group_heartbeat_response::{
     Assignment, TopicPartitions as Assigned,
 };
 use kafka_protocol::protocol::StrBytes;
 
 use crate::base::ids::TopicId;
+use crate::protocol::fields::fields;
 
 /// A partition of a topic.
 pub type Partition = (TopicId, i32);
 /// Partitions that a member owns, with the epoch at which it got each.
-pub type Owned = BTreeMap<Partition, i32>;
+pub type Owned<P = Partition> = BTreeMap<P, i32>;
 
 /// The epoch of a member that has no assignment record.
 pub const NO_EPOCH: i32 = -1;
@@ -57,18 +59,32 @@ pub struct Subscription {
     pub regex: Option<StrBytes>,
     pub rebalance_timeout_ms: i32,
     pub assignor: Option<StrBytes>,
+    /// Set if the member still uses the classic protocol.
+    pub classic: Option<ClassicMember>,
 }
 
-/// What a member has at the moment.
+fields! {
+    ClassicMember {
+        session_timeout_ms: i32,
+        supported_protocols: Vec<ClassicProtocol>,
+    }
+
+    ClassicProtocol {
+        name: StrBytes,
+        metadata: Bytes,
+    }
+}
+
+/// What a member has at the moment: partitions, or the tasks of a streams group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Current {
+pub struct Current<P = Partition> {
     pub epoch: i32,
     /// The epoch before. The response with the new one may have been lost.
     pub previous_epoch: i32,
     pub state: MemberState,
-    pub assigned: Owned,
+    pub assigned: Owned<P>,
     /// Partitions that it must revoke.
-    pub revoking: Owned,
+    pub revoking: Owned<P>,
 }
 
 impl Default for Current {
@@ -92,9 +108,20 @@ impl Current {
             ..Self::default()
         }
     }
+}
+
+impl<P: Ord> Current<P> {
+    /// Whether the member may commit offsets with this epoch. An older epoch is valid if the member
+    /// has had the partitions since then (KIP-1251).
+    pub fn may_commit(&self, epoch: i32, mut partitions: impl Iterator<Item = Option<P>>) -> bool {
+        let since = |it: P| self.assigned.get(&it).or_else(|| self.revoking.get(&it));
+        epoch == self.epoch
+            || epoch < self.epoch
+                && partitions.all(|it| it.and_then(since).is_some_and(|since| epoch >= *since))
+    }
 
     /// Everything that no other member may have.
-    pub fn held(&self) -> impl Iterator<Item = &Partition> {
+    pub fn held(&self) -> impl Iterator<Item = &P> {
         self.assigned.keys().chain(self.revoking.keys())
     }
 

@@ -13,12 +13,15 @@
 //! - `member epoch ≤ assignment epoch ≤ group epoch`.
 
 pub mod assignor;
+pub mod classic_data;
+mod classic_members;
 pub mod describe;
 pub mod group;
 pub mod heartbeat;
 mod leave;
 pub mod member;
-mod reconcile;
+mod migration;
+pub mod reconcile;
 pub mod record;
 pub mod subscriptions;
 

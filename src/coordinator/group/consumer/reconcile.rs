@@ -3,13 +3,15 @@
 
 use std::collections::BTreeSet;
 
-use super::member::{Current, MemberState, Owned, Partition};
+use super::member::{Current, MemberState, Owned};
+use crate::base::ErrorCode;
+use crate::controller::ApiError;
+use crate::coordinator::group::refusal::refuse;
 
 /// The target assignment of a member.
-#[derive(Clone, Copy)]
-pub struct Target<'a> {
+pub struct Target<'a, P> {
     pub epoch: i32,
-    pub partitions: &'a BTreeSet<Partition>,
+    pub partitions: &'a BTreeSet<P>,
 }
 
 /// The next assignment of a member. `reported` are the partitions that it has, if it says so.
@@ -17,13 +19,13 @@ pub struct Target<'a> {
 ///
 /// `None` if the state was written by a newer version: the member must give up everything and join
 /// again.
-pub fn reconcile(
-    current: &Current,
-    target: Target<'_>,
-    reported: Option<&BTreeSet<Partition>>,
-    is_held: impl Fn(&Partition) -> bool,
-) -> Option<Current> {
-    let next = |epoch| step(current, epoch, target, reported, is_held);
+pub fn reconcile<P: Clone + Ord>(
+    current: &Current<P>,
+    target: Target<'_, P>,
+    reported: Option<&BTreeSet<P>>,
+    is_held: impl Fn(&P) -> bool,
+) -> Option<Current<P>> {
+    let next = |epoch| step(current, epoch, &target, reported, is_held);
     match current.state {
         MemberState::Stable if current.epoch == target.epoch => Some(current.clone()),
         MemberState::UnrevokedPartitions if still_has(reported, &current.revoking) => {
@@ -39,20 +41,21 @@ pub fn reconcile(
 }
 
 /// Whether a member may still have one of these partitions.
-fn still_has(reported: Option<&BTreeSet<Partition>>, partitions: &Owned) -> bool {
+fn still_has<P: Clone + Ord>(reported: Option<&BTreeSet<P>>, partitions: &Owned<P>) -> bool {
     reported.is_none_or(|reported| partitions.keys().any(|it| reported.contains(it)))
 }
 
-fn step(
-    current: &Current,
+fn step<P: Clone + Ord>(
+    current: &Current<P>,
     epoch: i32,
-    target: Target<'_>,
-    reported: Option<&BTreeSet<Partition>>,
-    is_held: impl Fn(&Partition) -> bool,
-) -> Current {
-    let (mut assigned, revoking): (Owned, Owned) = current
+    target: &Target<'_, P>,
+    reported: Option<&BTreeSet<P>>,
+    is_held: impl Fn(&P) -> bool,
+) -> Current<P> {
+    let (mut assigned, revoking): (Owned<P>, Owned<P>) = current
         .assigned
-        .iter()
+        .clone()
+        .into_iter()
         .partition(|(partition, _)| target.partitions.contains(partition));
     if !revoking.is_empty() && still_has(reported, &revoking) {
         return Current {
@@ -65,7 +68,7 @@ fn step(
     }
     let missing = target.partitions.iter();
     let missing = missing.filter(|partition| !assigned.contains_key(partition));
-    let (held, free): (Vec<Partition>, Vec<Partition>) = missing.partition(|it| is_held(it));
+    let (held, free): (Vec<P>, Vec<P>) = missing.cloned().partition(|it| is_held(it));
     assigned.extend(free.into_iter().map(|partition| (partition, target.epoch)));
     Current {
         epoch: target.epoch,
@@ -79,11 +82,40 @@ fn step(
     }
 }
 
+/// Checks the epoch in a heartbeat.
+pub fn check_epoch<P: Clone + Ord>(
+    current: &Current<P>,
+    received: i32,
+    reported: Option<&BTreeSet<P>>,
+) -> Result<(), ApiError> {
+    let fenced = |relation: &str| {
+        let message = format!(
+            "The consumer group member has a {relation} member epoch ({received}) than the one known by the group coordinator ({}). The member must abandon all its partitions and rejoin.",
+            current.epoch
+        );
+        refuse(ErrorCode::FencedMemberEpoch, message)
+    };
+    if received == 0 || received == current.epoch {
+        return Ok(());
+    }
+    if received > current.epoch {
+        return fenced("greater");
+    }
+    // The response with the new epoch may have been lost.
+    let has_no_other =
+        |reported: &BTreeSet<P>| reported.iter().all(|it| current.assigned.contains_key(it));
+    match received == current.previous_epoch && reported.is_some_and(has_no_other) {
+        true => Ok(()),
+        false => fenced("smaller"),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use uuid::Uuid;
 
     use super::*;
+    use crate::coordinator::group::consumer::member::Partition;
 
     fn partitions(numbers: &[i32]) -> BTreeSet<Partition> {
         numbers.iter().map(|n| (Uuid::from_u128(1), *n)).collect()

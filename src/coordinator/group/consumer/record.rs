@@ -18,6 +18,7 @@ use crate::coordinator::shard::Undecodable;
 use crate::coordinator::wire::{
     Reader, put_compact_nullable_string, put_compact_string, put_string, put_unsigned_varint,
 };
+use crate::protocol::fields::Field;
 
 const GROUP: i16 = 3;
 const MEMBER: i16 = 5;
@@ -106,12 +107,6 @@ impl Fact {
 }
 
 impl ConsumerRecord {
-    /// Most bytes that the encoded key and value take.
-    pub fn size_max(&self) -> usize {
-        let (key, value) = self.encode();
-        key.len() + value.map_or(0, |value| value.len())
-    }
-
     pub fn encode(&self) -> (Bytes, Option<Bytes>) {
         let mut key = Vec::new();
         key.put_i16(self.fact.kind());
@@ -248,12 +243,20 @@ fn put_member(out: &mut Vec<u8>, value: &Subscription) {
     put_compact_nullable_string(out, value.regex.as_deref());
     out.put_i32(value.rebalance_timeout_ms);
     put_compact_nullable_string(out, value.assignor.as_deref());
-    // One tagged field: tag 0, one byte. Members of the classic protocol have their metadata there.
-    out.put_slice(&[1, 0, 1, 0]);
+    // One tagged field: tag 0, its length, and a byte that says whether the member is a classic one.
+    let classic = value
+        .classic
+        .as_ref()
+        .map(Field::encoded)
+        .unwrap_or_default();
+    out.put_slice(&[1, 0]);
+    put_unsigned_varint(out, 1 + classic.len() as u32);
+    out.put_u8(value.classic.is_some().into());
+    out.put_slice(&classic);
 }
 
 fn read_member(value: &mut Reader<'_>) -> Option<Subscription> {
-    let subscription = Subscription {
+    let mut subscription = Subscription {
         instance_id: value.any_nullable_string()?,
         rack_id: value.any_nullable_string()?,
         client_id: value.any_string()?,
@@ -262,8 +265,15 @@ fn read_member(value: &mut Reader<'_>) -> Option<Subscription> {
         regex: value.any_nullable_string()?,
         rebalance_timeout_ms: value.i32()?,
         assignor: value.any_nullable_string()?,
+        classic: None,
     };
-    end(value).map(|()| subscription)
+    value.tagged_fields(|tag, bytes| {
+        if let (0, [1, classic @ ..]) = (tag, bytes) {
+            subscription.classic = Some(Field::get(&mut Bytes::copy_from_slice(classic), 0).ok()?);
+        }
+        Some(())
+    })?;
+    Some(subscription)
 }
 
 /// Writes partitions by topic. `epoch` is the epoch of each, if the record has them.

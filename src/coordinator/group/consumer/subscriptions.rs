@@ -9,7 +9,7 @@ use regex::{Regex, RegexBuilder};
 use twox_hash::XxHash3_128;
 
 use super::group::ConsumerGroup;
-use super::member::Subscription;
+use super::member::{Partition, Subscription};
 use super::record::ResolvedRegex;
 use crate::base::ids::{TimestampMs, TopicId};
 use crate::coordinator::group::record::owned;
@@ -67,6 +67,8 @@ pub fn resolve(
 pub struct Topics {
     ids: BTreeMap<StrBytes, TopicId>,
     pub partitions: BTreeMap<TopicId, i32>,
+    /// The racks of preferred leaders. Unlike those of leaders, they stay during a failover.
+    pub racks: BTreeMap<Partition, Arc<str>>,
 }
 
 impl Topics {
@@ -77,6 +79,10 @@ impl Topics {
                 && let Some(topic) = metadata.topic(name)
             {
                 all.ids.insert(name.clone(), topic.id);
+                all.racks.extend(topic.iter().filter_map(|(n, partition)| {
+                    let leader = metadata.broker(*partition.replicas.first()?)?;
+                    Some(((topic.id, n), leader.rack.clone()?))
+                }));
                 all.partitions
                     .insert(topic.id, topic.partitions.len() as i32);
             }
@@ -84,7 +90,7 @@ impl Topics {
         all
     }
 
-    /// Differs if the topics, or their numbers of partitions, differ. 0 only if there are none.
+    /// Differs if the topics, their partitions or their racks differ. 0 only if there are none.
     pub fn hash(&self) -> i64 {
         if self.ids.is_empty() {
             return 0;
@@ -96,6 +102,7 @@ impl Topics {
             bytes.extend_from_slice(id.as_bytes());
             bytes.extend_from_slice(&self.partitions[id].to_be_bytes());
         }
+        bytes.extend(self.racks.values().flat_map(|rack| rack.bytes()));
         match XxHash3_128::oneshot(&bytes) as i64 {
             0 => 1,
             hash => hash,

@@ -2,11 +2,14 @@
 //! their own time, lose responses, and join again when they are fenced.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
+use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
+use kafka_protocol::messages::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, SyncGroupRequest,
+    SyncGroupResponse,
+};
 use kafka_protocol::protocol::StrBytes;
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -18,13 +21,12 @@ use crate::base::ErrorCode;
 use crate::config::{ConsumerGroupConfig, Overrides, Settings};
 use crate::coordinator::group::config::GroupConfig;
 use crate::coordinator::group::consumer::ConsumerGroup;
+use crate::coordinator::group::consumer::classic_data::{read_assignment, write_assignment};
 use crate::coordinator::group::consumer::heartbeat::{Heartbeat, LEAVE};
 use crate::coordinator::group::consumer::member::{AWAY, Partition, by_topic};
 use crate::coordinator::group::consumer::subscriptions::Visible;
 use crate::coordinator::group::request::{Client, GroupRequest};
 use crate::coordinator::group::shard::Group;
-use crate::metadata::testing::{claim, partition, replay_all, topic};
-use crate::metadata::{MetadataImage, RecordBatch};
 
 /// A client with the partitions that it works on.
 #[derive(Clone, Debug, Default)]
@@ -45,7 +47,6 @@ struct Consumer {
 /// A group of clients. Names in capital letters are static members.
 struct Fleet {
     world: World,
-    metadata: Arc<MetadataImage>,
     consumers: BTreeMap<&'static str, Consumer>,
     next_id: u128,
 }
@@ -54,50 +55,13 @@ impl Fleet {
     fn new(config: GroupConfig, topics: &[(&'static str, i32)]) -> Self {
         let mut fleet = Self {
             world: World::new(config),
-            metadata: Arc::new(replay_all(MetadataImage::default(), &[claim(1)])),
             consumers: BTreeMap::new(),
             next_id: 0,
         };
         for (name, partitions) in topics {
-            fleet.grow(name, *partitions);
+            fleet.world.grow(name, *partitions);
         }
         fleet
-    }
-
-    /// Adds partitions to a topic, which is created if necessary.
-    fn grow(&mut self, name: &str, more: i32) {
-        let image = &self.metadata;
-        let existing = image.topic(name);
-        let count = existing.map_or(0, |topic| topic.partitions.len() as i32);
-        let id = match existing {
-            Some(topic) => topic.id.as_u128(),
-            None => 1000 + image.offset() as u128,
-        };
-        let mut records: Vec<_> = existing
-            .is_none()
-            .then(|| topic(id, name))
-            .into_iter()
-            .collect();
-        records.extend((count..count + more).map(|n| partition(id, n)));
-        self.write(records);
-    }
-
-    fn delete(&mut self, name: &str) {
-        if let Some(topic_id) = self.metadata.topics().id_of(name) {
-            self.write(vec![crate::metadata::MetadataRecord::RemoveTopic {
-                topic_id,
-            }]);
-        }
-    }
-
-    fn write(&mut self, records: Vec<crate::metadata::MetadataRecord>) {
-        let image = MetadataImage::clone(&self.metadata);
-        let batch = RecordBatch {
-            claim_epoch: image.claim_epoch(),
-            seq: image.last_seq() + 1,
-            records,
-        };
-        self.metadata = Arc::new(replay_all(image, &[batch]));
     }
 
     fn join(&mut self, name: &'static str, topics: &[&'static str]) {
@@ -119,8 +83,9 @@ impl Fleet {
                 host: text("/127.0.0.1"),
             },
             member_uuid: Uuid::from_u128(0),
-            metadata: self.metadata.clone(),
+            metadata: self.world.metadata.clone(),
             visible: Visible::all(),
+            classic: None,
             config: ConsumerGroupConfig::resolve(&Settings::default(), &Overrides::new()),
         };
         self.world
@@ -158,11 +123,7 @@ impl Fleet {
             .with_subscribed_topic_regex(consumer.regex.map(text))
             .with_topic_partitions(is_news.then(|| owned.collect()));
         self.ask(name, request);
-        let response = self
-            .world
-            .heartbeats
-            .pop()
-            .expect("a heartbeat is answered at once");
+        let response: ConsumerGroupHeartbeatResponse = self.world.last_response();
         let consumer = self.consumers.get_mut(name).expect("it exists");
         if !is_answered {
             consumer.reported = None;
@@ -237,14 +198,14 @@ impl Fleet {
     fn group(&self) -> Option<&ConsumerGroup> {
         match self.world.shard.group(&text("g"))? {
             Group::Consumer(group) => Some(group),
-            Group::Classic(_) => None,
+            _ => None,
         }
     }
 
     /// `a: t0 t1, b: t2`
     fn owned(&self) -> String {
         let name = |(topic, partition): &Partition| {
-            let topic = self.metadata.topic_by_id(*topic);
+            let topic = self.world.metadata.topic_by_id(*topic);
             format!(" {}{partition}", topic.map_or("?", |topic| &*topic.name))
         };
         let consumers = self.consumers.iter().map(|(who, consumer)| {
@@ -372,14 +333,14 @@ fn groups_follow_their_topics() {
     fleet.consumers.get_mut("a").unwrap().regex = Some("ord.*");
     fleet.settle();
     assert_eq!(fleet.owned(), "a: orders0");
-    fleet.grow("orders", 1);
+    fleet.world.grow("orders", 1);
     fleet.settle();
     assert_eq!(fleet.owned(), "a: orders0 orders1");
-    fleet.grow("ordinary", 1);
+    fleet.world.grow("ordinary", 1);
     fleet.world.wait(Duration::from_secs(11));
     fleet.settle();
     assert_eq!(fleet.owned(), "a: orders0 orders1 ordinary0");
-    fleet.delete("orders");
+    fleet.world.delete_topic("orders");
     fleet.settle();
     assert_eq!(fleet.owned(), "a: ordinary0");
 }
@@ -407,7 +368,7 @@ fn wrong_heartbeats_have_kafkas_errors() {
         fleet.beat("a", true),
         ErrorCode::InvalidRegularExpression.code()
     );
-    fleet.world.tell("join c v9");
+    fleet.world.tell("join c v9 type connect");
     assert_eq!(
         fleet.world.answers.last().unwrap(),
         "c: InconsistentGroupProtocol"
@@ -418,7 +379,11 @@ fn wrong_heartbeats_have_kafkas_errors() {
 
 #[test]
 fn empty_groups_change_their_protocol_and_keep_their_offsets() {
-    let mut fleet = Fleet::new(GroupConfig::default(), &[("t", 1)]);
+    let config = GroupConfig {
+        upgrades: false,
+        ..GroupConfig::default()
+    };
+    let mut fleet = Fleet::new(config, &[("t", 1)]);
     fleet.world.tell("join c v3");
     fleet.world.wait(Duration::from_secs(3));
     fleet.join("a", &["t"]);
@@ -445,6 +410,52 @@ fn empty_groups_change_their_protocol_and_keep_their_offsets() {
     fleet.world.tell("fetch t0");
     assert_eq!(fleet.world.answers.last().unwrap(), "fetch: t0=5");
     fleet.world.assert_durable();
+}
+
+#[test]
+fn groups_change_their_protocol_while_members_work() {
+    let mut fleet = Fleet::new(GroupConfig::default(), &[("t", 2)]);
+    let ask = |fleet: &mut Fleet, line: &str| {
+        fleet.world.tell(line);
+        fleet.world.assert_durable();
+        fleet.world.answers.pop().unwrap()
+    };
+    fleet.world.tell("join c v3");
+    fleet.world.wait(Duration::from_secs(3));
+    let id = fleet.world.metadata.topics().id_of("t").unwrap();
+    let both = write_assignment([(id, vec![0, 1])], &fleet.world.metadata);
+    let member = fleet.world.id("c");
+    let assignment = SyncGroupRequestAssignment::default()
+        .with_member_id(member.clone())
+        .with_assignment(both);
+    let sync = SyncGroupRequest::default()
+        .with_group_id(text("g").into())
+        .with_member_id(member)
+        .with_generation_id(1)
+        .with_assignments(vec![assignment]);
+    fleet.world.ask("c", GroupRequest::Sync(sync));
+
+    fleet.join("a", &["t"]);
+    fleet.settle();
+    assert_eq!(fleet.owned(), "a:", "c still has both partitions");
+    fleet.world.restart();
+    assert_eq!(ask(&mut fleet, "commit c t0=5"), "c: ok");
+    assert_eq!(ask(&mut fleet, "heartbeat c"), "c: RebalanceInProgress");
+    assert_eq!(ask(&mut fleet, "join c v3"), "c: joined 2 leader nobody");
+    fleet.world.tell("sync c");
+    let synced: SyncGroupResponse = fleet.world.last_response();
+    assert_eq!(
+        read_assignment(&synced.assignment, &fleet.world.metadata),
+        Some([(id, 0)].into())
+    );
+    fleet.settle();
+    assert_eq!(fleet.owned(), "a: t1");
+    assert_eq!(ask(&mut fleet, "heartbeat c"), "c: ok");
+
+    fleet.leave("a", LEAVE);
+    assert_eq!(ask(&mut fleet, "heartbeat c"), "c: RebalanceInProgress");
+    assert_eq!(ask(&mut fleet, "join c v3"), "c: joined 3 leader c of c");
+    assert_eq!(ask(&mut fleet, "fetch t0"), "fetch: t0=5");
 }
 
 #[derive(Clone, Debug)]
@@ -499,8 +510,8 @@ proptest! {
                     fleet.leave(name, if returns && is_static { AWAY } else { LEAVE });
                 }
                 Act::Crash(name) => drop(fleet.consumers.remove(name)),
-                Act::Grow(topic) => fleet.grow(topic, 1),
-                Act::Delete(topic) => fleet.delete(topic),
+                Act::Grow(topic) => fleet.world.grow(topic, 1),
+                Act::Delete(topic) => fleet.world.delete_topic(topic),
                 Act::Wait(seconds) => fleet.world.wait(Duration::from_secs(seconds)),
                 Act::Restart => fleet.world.restart(),
             }
@@ -516,7 +527,7 @@ proptest! {
         let mut expected = BTreeSet::new();
         for consumer in fleet.consumers.values() {
             for name in &consumer.topics {
-                if let Some(topic) = fleet.metadata.topic(name) {
+                if let Some(topic) = fleet.world.metadata.topic(name) {
                     expected.extend((0..topic.partitions.len() as i32).map(|n| (topic.id, n)));
                 }
             }

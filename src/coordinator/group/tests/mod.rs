@@ -19,7 +19,10 @@ mod offsets;
 mod random;
 mod records;
 mod service;
+mod share;
 mod story;
+mod streams;
+mod topics;
 mod world;
 
 use bytes::Bytes;

@@ -126,11 +126,18 @@ fn groups_are_in_the_same_partitions_as_in_kafka() {
 #[tokio::test]
 async fn member_joins_syncs_commits_and_leaves() {
     let (coordinator, _) = leading().await;
-    let required = coordinator.join(client(), 9, join("g")).await;
+    let required = coordinator
+        .join(client(), 9, join("g"), Arc::default())
+        .await;
     assert_eq!(required.error_code, ErrorCode::MemberIdRequired.code());
     assert!(required.member_id.starts_with("me-"));
     let joined = coordinator
-        .join(client(), 9, join("g").with_member_id(required.member_id))
+        .join(
+            client(),
+            9,
+            join("g").with_member_id(required.member_id),
+            Arc::default(),
+        )
         .await;
     assert_eq!(
         (
@@ -184,27 +191,47 @@ async fn requests_are_validated_before_routing() {
             .with_member_id(text("m"))
     };
     assert_eq!(
-        refused(coordinator.join(client(), 9, join("")).await),
+        refused(
+            coordinator
+                .join(client(), 9, join(""), Arc::default())
+                .await
+        ),
         ErrorCode::InvalidGroupId.code()
     );
     assert_eq!(
-        refused(coordinator.join(client(), 9, session(5999)).await),
+        refused(
+            coordinator
+                .join(client(), 9, session(5999), Arc::default())
+                .await
+        ),
         ErrorCode::InvalidSessionTimeout.code()
     );
-    let response = coordinator.join(client(), 9, session(1_800_001)).await;
+    let response = coordinator
+        .join(client(), 9, session(1_800_001), Arc::default())
+        .await;
     assert_eq!(
         (response.error_code, response.member_id),
         (ErrorCode::InvalidSessionTimeout.code(), text("m"))
     );
     let long = StrBytes::from_string("x".repeat(40_000));
     let response = coordinator
-        .join(client(), 9, join("g").with_group_id(long.into()))
+        .join(
+            client(),
+            9,
+            join("g").with_group_id(long.into()),
+            Arc::default(),
+        )
         .await;
     assert_eq!(response.error_code, ErrorCode::InvalidRequest.code());
     let names =
         (0..20_000).map(|n| JoinGroupRequestProtocol::default().with_name(text(&n.to_string())));
     let response = coordinator
-        .join(client(), 9, join("g").with_protocols(names.collect()))
+        .join(
+            client(),
+            9,
+            join("g").with_protocols(names.collect()),
+            Arc::default(),
+        )
         .await;
     assert_eq!(
         response.error_code,
@@ -252,7 +279,10 @@ async fn non_leader_returns_not_coordinator() {
     let coordinator = coordinator();
     let code = ErrorCode::NotCoordinator.code();
     assert_eq!(
-        coordinator.join(client(), 9, join("g")).await.error_code,
+        coordinator
+            .join(client(), 9, join("g"), Arc::default())
+            .await
+            .error_code,
         code
     );
     assert_eq!(
@@ -362,7 +392,7 @@ async fn a_shard_follows_the_leadership_of_its_partition() {
     coordinator.on_resigned(partition, Some(1));
     coordinator.on_elected(partition, 1, MemoryLog::new());
     assert_eq!(waiting.await.error_code, 0);
-    let waiting = coordinator.join(client(), 3, join("g"));
+    let waiting = coordinator.join(client(), 3, join("g"), Arc::default());
     coordinator.on_resigned(partition, Some(2));
     assert_eq!(waiting.await.error_code, ErrorCode::NotCoordinator.code());
     assert_eq!(
@@ -403,7 +433,10 @@ async fn heartbeats_succeed_while_the_group_is_loading() {
     assert_eq!(coordinator.heartbeat(heartbeat).await.error_code, 0);
     let code = ErrorCode::CoordinatorLoadInProgress.code();
     assert_eq!(
-        coordinator.join(client(), 9, join("g")).await.error_code,
+        coordinator
+            .join(client(), 9, join("g"), Arc::default())
+            .await
+            .error_code,
         code
     );
     assert_eq!(
@@ -438,9 +471,18 @@ async fn heartbeats_succeed_while_the_group_is_loading() {
     loaded(&coordinator).await;
     assert_eq!(coordinator.config().max_size, 1);
     assert_eq!(committed(&coordinator, "g", "t").await, -1);
-    assert_eq!(coordinator.join(client(), 3, join("g")).await.error_code, 0);
     assert_eq!(
-        coordinator.join(client(), 3, join("g")).await.error_code,
+        coordinator
+            .join(client(), 3, join("g"), Arc::default())
+            .await
+            .error_code,
+        0
+    );
+    assert_eq!(
+        coordinator
+            .join(client(), 3, join("g"), Arc::default())
+            .await
+            .error_code,
         ErrorCode::GroupMaxSizeReached.code()
     );
 }
@@ -489,9 +531,18 @@ async fn reloaded_shard_uses_the_current_settings() {
         ErrorCode::NotCoordinator.code()
     );
     loaded_again(&coordinator).await;
-    assert_eq!(coordinator.join(client(), 3, join("g")).await.error_code, 0);
     assert_eq!(
-        coordinator.join(client(), 3, join("g")).await.error_code,
+        coordinator
+            .join(client(), 3, join("g"), Arc::default())
+            .await
+            .error_code,
+        0
+    );
+    assert_eq!(
+        coordinator
+            .join(client(), 3, join("g"), Arc::default())
+            .await
+            .error_code,
         ErrorCode::GroupMaxSizeReached.code()
     );
 }
@@ -616,9 +667,9 @@ async fn commits_of_one_connection_are_decided_in_order() {
 async fn shutdown_answers_all_waiting_requests() {
     let (coordinator, _) = leading().await;
     let other = join("g").with_rebalance_timeout_ms(600_000);
-    let first = coordinator.join(client(), 3, other).await;
+    let first = coordinator.join(client(), 3, other, Arc::default()).await;
     assert_eq!(first.error_code, 0);
-    let mut waiting = coordinator.join(client(), 3, join("g"));
+    let mut waiting = coordinator.join(client(), 3, join("g"), Arc::default());
     assert!((&mut waiting).now_or_never().is_none());
     coordinator.shutdown();
     assert_eq!(waiting.await.error_code, ErrorCode::NotCoordinator.code());

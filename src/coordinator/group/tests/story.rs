@@ -26,7 +26,7 @@ use uuid::Uuid;
 use super::world::World;
 use super::{subscription, text};
 use crate::coordinator::group::describe::GroupFilter;
-use crate::coordinator::group::request::{Client, DeletedTopic, GroupRequest};
+use crate::coordinator::group::request::{Client, DeletedTopic, GroupRequest, Joining};
 use crate::coordinator::shard::{EndOfTransaction, Producer, TransactionResult};
 
 impl World {
@@ -170,12 +170,13 @@ impl World {
         let member_uuid = Uuid::from_u128(u128::from(self.next_request));
         self.ask(
             who,
-            GroupRequest::Join {
+            GroupRequest::Join(Box::new(Joining {
                 request,
                 version,
                 client,
                 member_uuid,
-            },
+                metadata: self.metadata.clone(),
+            })),
         );
     }
 

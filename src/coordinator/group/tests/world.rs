@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_protocol::messages::ConsumerGroupHeartbeatResponse;
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponsePartitions;
 use kafka_protocol::protocol::StrBytes;
 
@@ -21,6 +20,8 @@ use crate::coordinator::group::shard::{Group, GroupShard};
 use crate::coordinator::shard::{
     At, Effects, EndOfTransaction, Position, RequestId, Shard, TransactionResult, Write,
 };
+use crate::metadata::MetadataImage;
+use crate::metadata::testing::{claim, replay_all};
 
 /// One entry of the log.
 #[derive(Clone, Debug)]
@@ -41,7 +42,8 @@ pub struct World {
     /// Requests without a response, and the names of their clients.
     pub waiting: BTreeMap<RequestId, String>,
     pub answers: Vec<String>,
-    pub heartbeats: Vec<ConsumerGroupHeartbeatResponse>,
+    last_response: Option<GroupResponse>,
+    pub metadata: Arc<MetadataImage>,
     /// Member ids and generations as the clients know them.
     pub ids: BTreeMap<String, StrBytes>,
     pub generations: BTreeMap<String, i32>,
@@ -63,7 +65,8 @@ impl World {
             next_request: 0,
             waiting: BTreeMap::new(),
             answers: Vec::new(),
-            heartbeats: Vec::new(),
+            last_response: None,
+            metadata: Arc::new(replay_all(MetadataImage::default(), &[claim(1)])),
             ids: BTreeMap::new(),
             generations: BTreeMap::new(),
             group: text("g"),
@@ -91,6 +94,19 @@ impl World {
         self.take(effects);
     }
 
+    pub fn last_response<R: From<GroupResponse>>(&mut self) -> R {
+        self.last_response
+            .take()
+            .expect("the request is answered at once")
+            .into()
+    }
+
+    /// Sends a request that is answered at once.
+    pub fn call<R: From<GroupResponse>>(&mut self, request: GroupRequest) -> R {
+        self.ask("", request);
+        self.last_response()
+    }
+
     /// Applies a decision as the runtime does, on a log that accepts everything.
     fn take(&mut self, effects: Effects<GroupShard>) {
         match effects.write {
@@ -112,6 +128,7 @@ impl World {
                 .waiting
                 .remove(&id)
                 .expect("each request is answered once");
+            self.last_response = Some(response.clone());
             let answer = self.describe_answer(&who, response);
             self.answers.push(answer);
         }
@@ -124,7 +141,7 @@ impl World {
                     }
                 }
                 Group::Consumer(group) if !self.has_foreign_records => group.assert_invariants(),
-                Group::Consumer(_) => {}
+                _ => {}
             }
         }
     }
@@ -275,6 +292,8 @@ impl World {
                     group.generation()
                 )
             }
+            Some(Group::Share(group)) => format!("share {}", group.state()),
+            Some(Group::Streams(group)) => format!("streams {}", group.state()),
             Some(Group::Consumer(group)) => {
                 format!("consumer {} {}", group.state().name(), group.epoch())
             }
@@ -321,11 +340,7 @@ impl World {
             }
             GroupResponse::Sync(response) => error(response.error_code),
             GroupResponse::Heartbeat(response) => error(response.error_code),
-            GroupResponse::ConsumerHeartbeat(response) => {
-                let told = error(response.error_code);
-                self.heartbeats.push(response);
-                told
-            }
+            GroupResponse::ConsumerHeartbeat(response) => error(response.error_code),
             GroupResponse::DescribeConsumer(groups) => {
                 format!("{} groups of consumers", groups.len())
             }
@@ -404,6 +419,7 @@ impl World {
             }
             GroupResponse::Delete(results) => error(results[0].error_code),
             GroupResponse::Done(()) => "done".into(),
+            _ => "a response that stories do not use".into(),
         };
         format!("{who}: {}", told.trim_end()).trim_end().to_owned()
     }

@@ -1,0 +1,61 @@
+//! StreamsGroupDescribe v0: streams groups with their topology, members and tasks (KIP-1071).
+
+use kafka_protocol::protocol::StrBytes;
+
+use crate::api::deduplicate::deduplicate;
+use crate::api::feature::require_feature;
+use crate::api::reply::Reply;
+use crate::api::session::{Context, Session};
+use crate::controller::ApiError;
+use crate::coordinator::group::request::GroupRequest;
+use crate::coordinator::group::streams::describe::describe;
+use crate::coordinator::group::streams::group::StreamsGroup;
+use crate::coordinator::group::streams::topology::topics;
+use crate::metadata::STREAMS_VERSION;
+use crate::metadata::access::AclOperation::Describe;
+use crate::metadata::access::AclResourceType::{Group, Topic};
+use crate::protocol::streams::{
+    DescribedGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
+};
+
+pub fn handle(
+    cx: &Context,
+    request: StreamsGroupDescribeRequest,
+) -> Reply<StreamsGroupDescribeResponse> {
+    let session = cx.session.clone();
+    Reply::later(async move {
+        let mut response = StreamsGroupDescribeResponse::default();
+        for group_id in deduplicate(request.group_ids, Clone::clone) {
+            response
+                .groups
+                .push(match describe_one(&session, &group_id).await {
+                    Ok(group) if request.include_authorized_operations => DescribedGroup {
+                        authorized_operations: session.operations_on(Group, &group_id),
+                        ..group
+                    },
+                    Ok(group) => group,
+                    Err(error) => DescribedGroup {
+                        group_id,
+                        error_code: error.code.code(),
+                        error_message: error.text(),
+                        ..Default::default()
+                    },
+                });
+        }
+        response
+    })
+}
+
+async fn describe_one(session: &Session, id: &StrBytes) -> Result<DescribedGroup, ApiError> {
+    let broker = &session.broker;
+    require_feature(&broker.metadata.image(), STREAMS_VERSION)?;
+    session.check(Describe, Group, id)?;
+    let group: Box<StreamsGroup> = broker
+        .groups
+        .submit(id, GroupRequest::StreamsGroup(id.clone()))
+        .await?;
+    for topic in topics(&group.topics) {
+        session.check(Describe, Topic, topic)?;
+    }
+    Ok(describe(*group, &broker.metadata.image()))
+}

@@ -1,0 +1,126 @@
+//! StreamsGroupHeartbeat v0: membership and tasks of Kafka Streams with `group.protocol=streams`
+//! (KIP-1071). Missing internal topics are created with the rights and quotas of the client.
+
+use std::sync::Arc;
+
+use kafka_protocol::messages::CreateTopicsRequest;
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+
+use crate::api::feature::require_feature;
+use crate::api::reply::Reply;
+use crate::api::session::{Context, Session};
+use crate::api::topic::create_topics;
+use crate::base::ErrorCode;
+use crate::controller::ApiError;
+use crate::coordinator::group::coordinator::Later;
+use crate::coordinator::group::request::{Client, GroupRequest};
+use crate::coordinator::group::streams::check::check;
+use crate::coordinator::group::streams::heartbeat::{StreamsBeat, StreamsHeartbeat};
+use crate::coordinator::group::streams::topology::topics;
+use crate::metadata::STREAMS_VERSION;
+use crate::metadata::access::AclOperation::{Describe, Read};
+use crate::metadata::access::AclResourceType::{Group, Topic};
+use crate::protocol::header::RequestHeader;
+use crate::protocol::streams::{
+    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TopicInfo,
+};
+use crate::protocol::{ApiMessage, ApiRequest};
+
+const CREATION_TIMEOUT_MS: i32 = 5000;
+
+pub fn handle(
+    cx: &Context,
+    request: StreamsGroupHeartbeatRequest,
+) -> Reply<StreamsGroupHeartbeatResponse> {
+    let refused = |error: ApiError| StreamsGroupHeartbeatResponse {
+        error_code: error.code.code(),
+        error_message: error.text(),
+        ..Default::default()
+    };
+    let answer = match submit(cx, request) {
+        Ok(answer) => answer,
+        Err(error) => return Reply::Now(refused(error)),
+    };
+    let (session, header) = (cx.session.clone(), cx.header.clone());
+    Reply::later(async move {
+        let (mut response, missing) = match answer.await {
+            Ok(beat) => beat,
+            Err(error) => return refused(error),
+        };
+        if !missing.is_empty()
+            && let Some(problem) = create(&session, header, missing).await
+            && let Some(status) = response.status.iter_mut().flatten().next()
+        {
+            status.status_detail = format!("{}; {problem:.1000}", status.status_detail).into();
+        }
+        response
+    })
+}
+
+fn submit(
+    cx: &Context,
+    request: StreamsGroupHeartbeatRequest,
+) -> Result<Later<Result<StreamsBeat, ApiError>>, ApiError> {
+    let (broker, group) = (cx.broker(), request.group_id.clone());
+    let metadata = broker.metadata.image().clone();
+    require_feature(&metadata, STREAMS_VERSION)?;
+    cx.session.check(Read, Group, &group)?;
+    check(&request)?;
+    for topic in request.topology.iter().flat_map(topics) {
+        cx.session.check(Describe, Topic, topic)?;
+    }
+    let heartbeat = StreamsHeartbeat {
+        request,
+        client: Client::new(cx.client_id(), cx.session.peer.ip()),
+        config: broker.effective.streams_group(&metadata, &group),
+        metadata,
+    };
+    Ok(broker
+        .groups
+        .submit(&group, GroupRequest::StreamsHeartbeat(heartbeat.into())))
+}
+
+/// Returns why a topic could not be created.
+async fn create(
+    session: &Arc<Session>,
+    mut header: RequestHeader,
+    topics: Vec<TopicInfo>,
+) -> Option<String> {
+    let topics = topics.into_iter().map(|topic| {
+        let configs = topic.topic_configs.into_iter().map(|it| {
+            CreatableTopicConfig::default()
+                .with_name(it.key)
+                .with_value(Some(it.value))
+        });
+        CreatableTopic::default()
+            .with_name(topic.name.into())
+            .with_num_partitions(topic.partitions)
+            .with_replication_factor(match topic.replication_factor {
+                0 => -1,
+                factor => factor,
+            })
+            .with_configs(configs.collect())
+    });
+    let request = CreateTopicsRequest::default()
+        .with_topics(topics.collect())
+        .with_timeout_ms(CREATION_TIMEOUT_MS);
+    (header.api.key, header.api.version) =
+        (CreateTopicsRequest::KEY, CreateTopicsRequest::VERSIONS.max);
+    let response = match create_topics::handle(
+        &Context {
+            session,
+            header: &header,
+        },
+        request,
+    ) {
+        Reply::Now(response) => response,
+        Reply::Later(response) | Reply::Alone(response) => response.await,
+        Reply::Silent | Reply::Close(_) => return None,
+    };
+    response.topics.iter().find_map(|topic| {
+        let code = ErrorCode::try_from_code(topic.error_code)
+            .filter(|it| *it != ErrorCode::TopicAlreadyExists)?;
+        let message = topic.error_message.as_deref().unwrap_or_default();
+        Some(format!("cannot create {}: {code}. {message}", topic.name.0))
+    })
+}

@@ -1,0 +1,80 @@
+//! AlterShareGroupOffsets v0: sets the start offsets of a share group without members. The group
+//! forgets what it has done with later records.
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::messages::alter_share_group_offsets_response::{
+    AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
+};
+use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse};
+use uuid::Uuid;
+
+use super::{admit, code_of};
+use crate::api::reply::Reply;
+use crate::api::session::{Context, Session};
+use crate::base::ErrorCode;
+use crate::controller::ApiError;
+use crate::coordinator::group::share::state_change::OffsetChange;
+use crate::metadata::access::AclOperation::Read;
+use crate::metadata::access::AclResourceType::Topic;
+
+pub fn handle(
+    cx: &Context,
+    request: AlterShareGroupOffsetsRequest,
+) -> Reply<AlterShareGroupOffsetsResponse> {
+    let (session, response) = (
+        cx.session.clone(),
+        AlterShareGroupOffsetsResponse::default(),
+    );
+    Reply::alone(async move {
+        match alter(&session, request).await {
+            Ok(topics) => response.with_responses(topics),
+            Err(error) => response
+                .with_error_code(error.code.code())
+                .with_error_message(error.text()),
+        }
+    })
+}
+
+async fn alter(
+    session: &Session,
+    request: AlterShareGroupOffsetsRequest,
+) -> Result<Vec<AlterShareGroupOffsetsResponseTopic>, ApiError> {
+    admit(session, Read, &request.group_id)?;
+    if request.group_id.is_empty() {
+        return Err(ErrorCode::InvalidGroupId.into());
+    }
+    let image = session.broker.metadata.image().clone();
+    let (mut offsets, mut results) = (BTreeMap::new(), Vec::new());
+    let unknown = ErrorCode::UnknownTopicOrPartition;
+    for asked in request.topics {
+        let topic = session
+            .check(Read, Topic, &asked.topic_name)
+            .and(image.topic(&asked.topic_name).ok_or(unknown));
+        let partitions = asked.partitions.iter().map(|it| {
+            let result = topic.and_then(|topic| {
+                topic.partition(it.partition_index).ok_or(unknown)?;
+                if it.start_offset < 0 {
+                    return Err(ErrorCode::InvalidRequest);
+                }
+                Ok(offsets.insert((topic.id, it.partition_index), it.start_offset))
+            });
+            AlterShareGroupOffsetsResponsePartition::default()
+                .with_partition_index(it.partition_index)
+                .with_error_code(code_of(&result))
+        });
+        results.push(
+            AlterShareGroupOffsetsResponseTopic::default()
+                .with_partitions(partitions.collect())
+                .with_topic_id(topic.map_or(Uuid::nil(), |it| it.id))
+                .with_topic_name(asked.topic_name),
+        );
+    }
+    if !offsets.is_empty() {
+        session
+            .broker
+            .change_share_offsets(&request.group_id, OffsetChange::Set(offsets))
+            .await?;
+    }
+    Ok(results)
+}

@@ -1,0 +1,198 @@
+//! The steps that ShareFetch and ShareAcknowledge have in common: the session, the acknowledgements,
+//! and the wait until they are stored.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kafka_protocol::protocol::StrBytes;
+
+use super::admit;
+use crate::api::data::leaders;
+use crate::api::session::{Context, Session};
+use crate::base::ErrorCode;
+use crate::base::ids::TopicId;
+use crate::broker::share::deliveries::{not_held, ranges};
+use crate::broker::share::partition::SharePartition;
+use crate::broker::share::sessions::{CLOSE, MemberKey, ShareSession};
+use crate::config::ShareGroupConfig;
+use crate::controller::ApiError;
+use crate::coordinator::group::record::owned;
+use crate::coordinator::group::refusal::require;
+use crate::coordinator::share::record::ShareKey;
+use crate::metadata::access::AclOperation::Read;
+use crate::metadata::access::AclResourceType::Topic;
+use crate::protocol::fields::ByTopic;
+use crate::protocol::share::{
+    AcknowledgementBatch, CurrentLeader, FetchedPartition, NodeEndpoint, PartitionAcknowledgements,
+    ShareFetchResponse,
+};
+
+/// As in Kafka: the length of a UUID.
+const MEMBER_ID_MAX: usize = 36;
+
+type PartitionId = (TopicId, i32);
+
+/// A response that is being built.
+pub struct Answer {
+    pub session: Arc<Session>,
+    pub member: MemberKey,
+    pub config: Arc<ShareGroupConfig>,
+    parts: BTreeMap<PartitionId, FetchedPartition>,
+    /// The write that stores the acknowledgements of each partition.
+    writes: Vec<(PartitionId, Arc<SharePartition>, u64)>,
+}
+
+impl Answer {
+    pub fn new(
+        cx: &Context,
+        group: &Option<StrBytes>,
+        member: &Option<StrBytes>,
+    ) -> Result<Self, ApiError> {
+        require(group.is_some(), "Invalid group id in the request.")?;
+        let [group, id] = [group, member].map(|it| owned(it.as_deref().unwrap_or_default()));
+        admit(cx.session, Read, &group)?;
+        require(
+            (1..=MEMBER_ID_MAX).contains(&id.len()),
+            "Invalid member id in the request.",
+        )?;
+        Ok(Self {
+            session: cx.session.clone(),
+            config: cx
+                .broker()
+                .effective
+                .share_group(&cx.broker().metadata.image(), &group),
+            member: MemberKey { group, id },
+            parts: BTreeMap::new(),
+            writes: Vec::new(),
+        })
+    }
+
+    /// Checks the epoch of the request, and calls `update` unless it closes the session.
+    pub fn next_request<T>(
+        &self,
+        epoch: i32,
+        update: impl FnOnce(&mut ShareSession) -> T,
+    ) -> Result<Option<T>, ErrorCode> {
+        let broker = &self.session.broker;
+        let max_sessions = broker.config().share.max_share_sessions as usize;
+        let mut sessions = broker.shares.sessions.lock();
+        Ok(sessions
+            .next(
+                &self.member,
+                epoch,
+                self.session.share_connection(),
+                max_sessions,
+            )?
+            .map(update))
+    }
+
+    /// A partition that this broker leads and the client may read.
+    pub fn partition(&self, id: PartitionId) -> Result<Arc<SharePartition>, ErrorCode> {
+        let broker = &self.session.broker;
+        let image = broker.metadata.image();
+        let topic = image.topic_by_id(id.0).ok_or(ErrorCode::UnknownTopicId)?;
+        self.session.check(Read, Topic, &topic.name)?;
+        broker.share_partition(ShareKey::new(&self.member.group, id), &self.config)
+    }
+
+    /// Adds a partition to the response if it is not there yet.
+    pub fn part(&mut self, id: PartitionId) -> &mut FetchedPartition {
+        let part = self.parts.entry(id).or_default();
+        part.partition_index = id.1;
+        part
+    }
+
+    /// The last request of a session also releases the records that it does not acknowledge.
+    pub fn acknowledge(
+        &mut self,
+        topics: &[ByTopic<PartitionAcknowledgements>],
+        may_renew: bool,
+        epoch: i32,
+    ) {
+        for (topic, sent) in
+            ByTopic::each(topics).filter(|(_, it)| !it.acknowledgement_batches.is_empty())
+        {
+            let id = (topic, sent.partition_index);
+            let result = self.acknowledge_one(id, &sent.acknowledgement_batches, may_renew);
+            let part = self.part(id);
+            if let Err(error) = result {
+                (part.acknowledge_error_code, part.acknowledge_error_message) =
+                    (error.code.code(), error.text());
+            }
+        }
+        if epoch == CLOSE {
+            let broker = &self.session.broker;
+            broker.shares.release(&self.member, broker.clock.mono());
+        }
+    }
+
+    fn acknowledge_one(
+        &mut self,
+        id: PartitionId,
+        batches: &[AcknowledgementBatch],
+        may_renew: bool,
+    ) -> Result<(), ApiError> {
+        let ranges = ranges(batches, may_renew).ok_or(ErrorCode::InvalidRequest)?;
+        let (partition, broker) = (self.partition(id)?, &self.session.broker);
+        let changed = partition.change(|deliveries| {
+            deliveries.acknowledge(&self.member.id, &ranges, broker.clock.mono())
+        });
+        let (result, write) = changed.ok_or_else(not_held)?;
+        result?;
+        for (offsets, kind) in ranges {
+            broker
+                .metrics
+                .share
+                .acknowledged(kind, offsets.end.abs_diff(offsets.start));
+        }
+        self.writes.push((id, partition, write));
+        Ok(())
+    }
+
+    pub async fn finish(mut self) -> ShareFetchResponse {
+        for (id, partition, write) in std::mem::take(&mut self.writes) {
+            if let Err(error) = partition.wait_stored(write).await {
+                // The locks of the new records were lost as well.
+                *self.part(id) = FetchedPartition {
+                    partition_index: id.1,
+                    acknowledge_error_code: error.code(),
+                    ..FetchedPartition::default()
+                };
+            }
+        }
+        let node_endpoints = self.add_leaders();
+        ShareFetchResponse {
+            acquisition_lock_timeout_ms: self.config.record_lock_duration_ms,
+            responses: ByTopic::group(self.parts.into_iter().map(|(id, part)| (id.0, part))),
+            node_endpoints,
+            ..ShareFetchResponse::default()
+        }
+    }
+
+    /// Names the leaders of partitions that have moved, and returns their addresses.
+    fn add_leaders(&mut self) -> Vec<NodeEndpoint> {
+        let (image, mut ids) = (self.session.broker.metadata.image(), Vec::new());
+        for ((topic, number), part) in &mut self.parts {
+            if [part.error_code, part.acknowledge_error_code]
+                .contains(&ErrorCode::NotLeaderOrFollower.code())
+                && let Some(partition) = image
+                    .topic_by_id(*topic)
+                    .and_then(|it| it.partition(*number))
+            {
+                part.current_leader = CurrentLeader {
+                    leader_id: partition.leader,
+                    leader_epoch: partition.leader_epoch,
+                };
+                ids.push(partition.leader);
+            }
+        }
+        leaders(&self.session, &image, ids)
+            .map(|it| NodeEndpoint {
+                node_id: it.id,
+                host: it.host,
+                port: it.port,
+                rack: it.rack,
+            })
+            .collect()
+    }
+}

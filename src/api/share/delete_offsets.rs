@@ -1,0 +1,73 @@
+//! DeleteShareGroupOffsets v0: a share group without members forgets what it has done with topics.
+
+use std::collections::BTreeSet;
+
+use kafka_protocol::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
+use kafka_protocol::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
+
+use super::{code_of, find};
+use crate::api::reply::Reply;
+use crate::api::session::{Context, Session};
+use crate::base::ErrorCode;
+use crate::controller::ApiError;
+use crate::coordinator::group::share::state_change::OffsetChange;
+use crate::metadata::access::AclOperation::{Delete, Read};
+use crate::metadata::access::AclResourceType::Topic;
+
+pub fn handle(
+    cx: &Context,
+    request: DeleteShareGroupOffsetsRequest,
+) -> Reply<DeleteShareGroupOffsetsResponse> {
+    let (session, response) = (
+        cx.session.clone(),
+        DeleteShareGroupOffsetsResponse::default(),
+    );
+    Reply::alone(async move {
+        match delete(&session, request).await {
+            Ok(topics) => response.with_responses(topics),
+            Err(error) => response
+                .with_error_code(error.code.code())
+                .with_error_message(error.text()),
+        }
+    })
+}
+
+async fn delete(
+    session: &Session,
+    request: DeleteShareGroupOffsetsRequest,
+) -> Result<Vec<DeleteShareGroupOffsetsResponseTopic>, ApiError> {
+    let known = find(session, Delete, &request.group_id).await?.topics;
+    let with_state = known
+        .initialized_topics
+        .iter()
+        .chain(&known.initializing_topics)
+        .map(|it| it.topic_id);
+    let known: BTreeSet<_> = with_state
+        .chain(known.deleting_topics.iter().map(|it| it.topic_id))
+        .collect();
+    let (mut ids, mut results) = (BTreeSet::new(), Vec::new());
+    for topic in request.topics {
+        let id = session
+            .broker
+            .metadata
+            .image()
+            .topics()
+            .id_of(&topic.topic_name)
+            .filter(|id| known.contains(id));
+        let id = session
+            .check(Read, Topic, &topic.topic_name)
+            .and(id.ok_or(ErrorCode::UnknownTopicOrPartition));
+        ids.extend(id);
+        results.push(
+            DeleteShareGroupOffsetsResponseTopic::default()
+                .with_topic_name(topic.topic_name)
+                .with_topic_id(id.unwrap_or_default())
+                .with_error_code(code_of(&id)),
+        );
+    }
+    session
+        .broker
+        .change_share_offsets(&request.group_id, OffsetChange::Delete(Some(ids)))
+        .await?;
+    Ok(results)
+}

@@ -1,0 +1,180 @@
+//! DescribeShareGroupOffsets v0–1: the start offsets of share groups.
+//!
+//! - v1: the lag, which is the number of records that are not complete (KIP-1226)
+
+use futures_util::{StreamExt, stream};
+use kafka_protocol::messages::ListOffsetsRequest;
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::protocol::StrBytes;
+use uuid::Uuid;
+
+use super::{code_of, find};
+use crate::api::deduplicate::deduplicate;
+use crate::api::reply::Reply;
+use crate::api::session::{Context, Session};
+use crate::base::ErrorCode;
+use crate::base::ids::{Offset, TopicPartition};
+use crate::broker::Broker;
+use crate::broker::share::state::AT_ONCE;
+use crate::controller::ApiError;
+use crate::coordinator::group::record::owned;
+use crate::coordinator::share::record::ShareKey;
+use crate::metadata::access::AclOperation::Describe;
+use crate::metadata::access::AclResourceType::Topic;
+use crate::peer::Purpose;
+use crate::protocol::share::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, GroupOffsets,
+    PartitionOffset, TopicOffsets, WantedOffsets, WantedTopic,
+};
+use crate::protocol::share_state::{PartitionState, SUMMARIZE};
+
+pub fn handle(
+    cx: &Context,
+    request: DescribeShareGroupOffsetsRequest,
+) -> Reply<DescribeShareGroupOffsetsResponse> {
+    let session = cx.session.clone();
+    Reply::later(async move {
+        let mut response = DescribeShareGroupOffsetsResponse::default();
+        for WantedOffsets { group_id, topics } in
+            deduplicate(request.groups, |it| it.group_id.clone())
+        {
+            response
+                .groups
+                .push(match describe(&session, &group_id, topics).await {
+                    Ok(topics) => GroupOffsets {
+                        group_id,
+                        topics,
+                        ..Default::default()
+                    },
+                    Err(error) => GroupOffsets {
+                        group_id,
+                        error_code: error.code.code(),
+                        error_message: error.text(),
+                        ..Default::default()
+                    },
+                });
+        }
+        response
+    })
+}
+
+async fn describe(
+    session: &Session,
+    group: &StrBytes,
+    wanted: Option<Vec<WantedTopic>>,
+) -> Result<Vec<TopicOffsets>, ApiError> {
+    let mut known = match find(session, Describe, group).await {
+        Err(error) if error.code == ErrorCode::GroupIdNotFound => Vec::new(),
+        found => found?.topics.initialized_topics,
+    };
+    known.retain(|it| {
+        session
+            .broker
+            .metadata
+            .image()
+            .topic_by_id(it.topic_id)
+            .is_some()
+    });
+    let wanted = wanted.unwrap_or_else(|| {
+        let visible = known
+            .iter()
+            .filter(|it| session.may_quietly(Describe, Topic, &it.topic_name));
+        visible
+            .map(|it| WantedTopic {
+                topic_name: it.topic_name.clone(),
+                partitions: it.partitions.clone(),
+            })
+            .collect()
+    });
+    let mut topics = Vec::new();
+    for WantedTopic {
+        topic_name,
+        partitions,
+    } in wanted
+    {
+        let allowed = session.check(Describe, Topic, &topic_name);
+        let topic = known
+            .iter()
+            .find(|it| allowed.is_ok() && it.topic_name == topic_name);
+        let partitions = stream::iter(partitions).map(|partition_index: i32| async move {
+            let result =
+                match topic.filter(|it| it.partitions.binary_search(&partition_index).is_ok()) {
+                    Some(topic) => {
+                        offset(
+                            &session.broker,
+                            ShareKey::new(group, (topic.topic_id, partition_index)),
+                            &topic.topic_name,
+                        )
+                        .await
+                    }
+                    None => allowed.map(|()| PartitionOffset::default()),
+                };
+            PartitionOffset {
+                partition_index,
+                error_code: code_of(&result),
+                ..result.unwrap_or_default()
+            }
+        });
+        topics.push(TopicOffsets {
+            topic_name,
+            topic_id: topic.map_or(Uuid::nil(), |it| it.topic_id),
+            partitions: partitions.buffered(AT_ONCE).collect().await,
+        });
+    }
+    Ok(topics)
+}
+
+async fn offset(broker: &Broker, key: ShareKey, topic: &str) -> Result<PartitionOffset, ErrorCode> {
+    let state = broker
+        .ask_share_coordinator::<SUMMARIZE>(&key, PartitionState::default())
+        .await?;
+    let end = high_watermark(broker, TopicPartition::new(topic, key.partition))
+        .await
+        .filter(|_| state.start_offset >= 0);
+    let lag = end.map_or(-1, |end| {
+        (end - state.start_offset)
+            .saturating_sub(state.complete_count.into())
+            .max(0)
+    });
+    Ok(PartitionOffset {
+        start_offset: state.start_offset,
+        leader_epoch: state.leader_epoch,
+        lag,
+        ..PartitionOffset::default()
+    })
+}
+
+/// `None` if the leader does not answer.
+async fn high_watermark(broker: &Broker, name: TopicPartition) -> Option<Offset> {
+    const LATEST: i64 = -1;
+    let leader = broker.leader_of(&name)?;
+    if leader == broker.id {
+        return broker
+            .replicas
+            .partition(&name.topic, name.partition)?
+            .with_log(|log| log.high_watermark());
+    }
+    let partition = ListOffsetsPartition::default()
+        .with_partition_index(name.partition)
+        .with_timestamp(LATEST);
+    let topic = ListOffsetsTopic::default()
+        .with_name(owned(&name.topic).into())
+        .with_partitions(vec![partition]);
+    let request = ListOffsetsRequest::default()
+        .with_replica_id((-1).into())
+        .with_topics(vec![topic]);
+    let connection = broker
+        .peers
+        .connection(leader, Purpose::ShareState)
+        .await
+        .ok()?;
+    let found = connection
+        .send(&request)
+        .await
+        .ok()?
+        .topics
+        .pop()?
+        .partitions
+        .pop()?;
+    (found.error_code == 0).then_some(found.offset)
+}

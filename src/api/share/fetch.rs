@@ -1,0 +1,164 @@
+//! ShareFetch v1–2: acknowledges records, and acquires more.
+//!
+//! - v2: a strict limit of records (KIP-1206), and renewal of locks (KIP-1222)
+//!
+//! The response is sent as soon as there is a record, whatever `min_bytes` says.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::answer::Answer;
+use crate::api::reply::Reply;
+use crate::api::session::Context;
+use crate::api::throttle::fetch::FetchQuota;
+use crate::base::ErrorCode;
+use crate::base::time::millis;
+use crate::broker::share::deliveries::Demand;
+use crate::broker::share::fetch::ShareFetch;
+use crate::broker::share::sessions::OPEN;
+use crate::config::def::share::IsolationLevel;
+use crate::controller::ApiError;
+use crate::coordinator::group::refusal::require;
+use crate::protocol::fields::ByTopic;
+use crate::protocol::share::{ShareFetchRequest, ShareFetchResponse};
+use crate::replica::isolation::Isolation;
+
+/// `share_acquire_mode` of `share.acquire.mode=record_limit`.
+const RECORD_LIMIT: i8 = 1;
+
+pub fn handle(cx: &Context, request: ShareFetchRequest) -> Reply<ShareFetchResponse> {
+    let refused = |error: ApiError| ShareFetchResponse {
+        error_code: error.code.code(),
+        error_message: error.text(),
+        ..Default::default()
+    };
+    let quota = FetchQuota::of_share_fetch(cx);
+    let (mut answer, fetch) = match begin(cx, &request, &quota) {
+        Ok(begun) => begun,
+        Err(error) if error.code == ErrorCode::ShareSessionLimitReached => {
+            // Clients would try again at once.
+            return Reply::later(async move {
+                tokio::time::sleep(millis(request.max_wait_ms)).await;
+                refused(error)
+            });
+        }
+        Err(error) => return Reply::Now(refused(error)),
+    };
+    Reply::later(async move {
+        let fetched = match fetch {
+            Some(fetch) => fetch.run(&answer.session.broker).await,
+            None => Vec::new(),
+        };
+        let mut bytes = 0;
+        for (id, result) in fetched {
+            let part = answer.part(id);
+            match result {
+                Ok(delivery) => {
+                    bytes += delivery.records.len();
+                    (part.records, part.acquired_records) = (delivery.records, delivery.acquired);
+                }
+                Err(error) => part.error_code = error.code(),
+            }
+        }
+        ShareFetchResponse {
+            throttle_time_ms: quota.charge_delivered(bytes),
+            ..answer.finish().await
+        }
+    })
+}
+
+/// Calls `each` with the log slices in the response, in encoding order.
+pub fn each_slice(response: &ShareFetchResponse, each: &mut dyn FnMut(&Bytes)) {
+    ByTopic::each(&response.responses).for_each(|(_, part)| each(&part.records));
+}
+
+/// Updates the session and applies the acknowledgements. Returns the fetch that remains to be done.
+fn begin(
+    cx: &Context,
+    request: &ShareFetchRequest,
+    quota: &FetchQuota,
+) -> Result<(Answer, Option<ShareFetch>), ApiError> {
+    let (broker, epoch) = (cx.broker(), request.share_session_epoch);
+    let mut answer = Answer::new(cx, &request.group_id, &request.member_id)?;
+    let acknowledges =
+        ByTopic::each(&request.topics).any(|(_, it)| !it.acknowledgement_batches.is_empty());
+    require(
+        epoch != OPEN || !acknowledges,
+        "The first request of a session cannot acknowledge records.",
+    )?;
+    require(
+        !request.is_renew_ack
+            || [
+                request.max_bytes,
+                request.min_bytes,
+                request.max_records,
+                request.max_wait_ms,
+            ] == [0; 4],
+        "A request that renews locks cannot fetch records.",
+    )?;
+    let (mut added, mut unknown) = (BTreeSet::new(), Vec::new());
+    let planned = answer.next_request(epoch, |session| {
+        let image = broker.metadata.image();
+        for (topic, part) in ByTopic::each(&request.topics) {
+            let id = (topic, part.partition_index);
+            // A partition that was just created stays in the session, but not any number of them.
+            if session.partitions.len() > image.topics().partition_count() + 1000 {
+                unknown.push(id);
+            } else if session.partitions.insert(id) {
+                added.insert(id);
+            }
+        }
+        for (topic, partition) in ByTopic::each(&request.forgotten_topics_data) {
+            session.partitions.remove(&(topic, *partition));
+        }
+        (
+            Vec::from_iter(session.partitions.iter().copied()),
+            session.turn.clone(),
+        )
+    })?;
+    answer.acknowledge(&request.topics, request.is_renew_ack, epoch);
+    let Some((mut ids, turn)) = planned.filter(|_| !request.is_renew_ack) else {
+        return Ok((answer, None));
+    };
+    // Each partition is the first one in turn.
+    let first = epoch as usize % ids.len().max(1);
+    ids.rotate_left(first);
+    let (mut partitions, mut max_wait) = (Vec::new(), millis(request.max_wait_ms));
+    for id in ids.into_iter().chain(unknown) {
+        match answer.partition(id) {
+            Ok(partition) => {
+                if added.contains(&id) {
+                    partition.confirm();
+                    answer.part(id);
+                }
+                partitions.push(partition);
+            }
+            Err(error) => {
+                answer.part(id).error_code = error.code();
+                max_wait = Duration::ZERO;
+            }
+        }
+    }
+    let max_bytes = request
+        .max_bytes
+        .clamp(0, broker.config().network.fetch_max_bytes);
+    let fetch = ShareFetch {
+        partitions,
+        turn,
+        demand: Demand {
+            member: answer.member.id.clone(),
+            records: request.max_records.into(),
+            is_strict: request.share_acquire_mode == RECORD_LIMIT,
+            has_records: false,
+        },
+        max_bytes: quota.at_most(max_bytes) as usize,
+        max_wait,
+        isolation: match answer.config.isolation_level {
+            IsolationLevel::ReadUncommitted => Isolation::ReadUncommitted,
+            IsolationLevel::ReadCommitted => Isolation::ReadCommitted,
+        },
+    };
+    Ok((answer, Some(fetch).filter(|it| !it.partitions.is_empty())))
+}

@@ -1,0 +1,66 @@
+//! The APIs of the share coordinator, for other brokers: InitializeShareGroupState v0,
+//! ReadShareGroupState v0, WriteShareGroupState v0–1, DeleteShareGroupState v0 and
+//! ReadShareGroupStateSummary v0–1.
+//!
+//! - v1: the number of complete records after the start offset (KIP-1226)
+
+use futures_util::future::join_all;
+use kafka_protocol::protocol::StrBytes;
+
+use super::code_of;
+use crate::api::reply::{Pending, Reply};
+use crate::api::session::Context;
+use crate::base::ErrorCode;
+use crate::coordinator::group::record::owned;
+use crate::coordinator::share::record::ShareKey;
+use crate::protocol::fields::ByTopic;
+use crate::protocol::share_state::{PartitionState, StateRequest, StateResponse};
+
+pub fn handle<const API: i16>(
+    cx: &Context,
+    request: StateRequest<API>,
+) -> Reply<StateResponse<API>> {
+    let results = submit(cx, API, owned(&request.group_id), &request.topics);
+    Reply::later(async move {
+        StateResponse {
+            results: results.await,
+        }
+    })
+}
+
+fn submit(
+    cx: &Context,
+    api: i16,
+    group: StrBytes,
+    topics: &[ByTopic<PartitionState>],
+) -> Pending<Vec<ByTopic<PartitionState>>> {
+    let (allowed, image) = (cx.check_api(), cx.broker().metadata.image());
+    let answers: Vec<_> = ByTopic::each(topics)
+        .map(|(topic_id, asked)| {
+            let partition = asked.partition;
+            let answer = allowed.and_then(|()| {
+                image
+                    .topic_by_id(topic_id)
+                    .and_then(|it| it.partition(partition))
+                    .ok_or(ErrorCode::UnknownTopicOrPartition)?;
+                Ok(cx.broker().ask_own_share_coordinator(
+                    api,
+                    ShareKey::new(&group, (topic_id, partition)),
+                    asked.clone(),
+                ))
+            });
+            async move {
+                let result = async { answer?.await }.await;
+                (
+                    topic_id,
+                    PartitionState {
+                        partition,
+                        error_code: code_of(&result),
+                        ..result.unwrap_or_default()
+                    },
+                )
+            }
+        })
+        .collect();
+    Box::pin(async move { ByTopic::group(join_all(answers).await) })
+}

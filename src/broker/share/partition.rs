@@ -1,0 +1,302 @@
+//! The deliveries of a partition under a lock, with the requests and the task that wait for them.
+
+use std::ops::{Range, RangeInclusive};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::{Notify, watch};
+
+use super::deliveries::{Deliveries, Demand, GivenUp};
+use crate::base::ErrorCode;
+use crate::base::ids::{LeaderEpoch, Offset};
+use crate::base::lag::lag;
+use crate::base::time::Mono;
+use crate::config::ShareGroupConfig;
+use crate::coordinator::share::record::ShareKey;
+use crate::metrics::share::SharePartitionGauges;
+use crate::protocol::share::AcquiredRecords;
+use crate::protocol::share_state::StateBatch;
+use crate::record::batch::BatchHeader;
+use crate::record::batches::batches;
+use crate::replica::partition::{Partition, PartitionRead};
+use crate::replica::waiters::{OffsetWaiters, Signal, Ticket};
+use crate::storage::transaction_index::AbortedTxn;
+
+/// Bounds for the bytes that a fetch looks at. Within them, it is twice what the last fetch took.
+const READ_BYTES: RangeInclusive<usize> = 64 << 10..=16 << 20;
+
+pub struct SharePartition {
+    pub key: ShareKey,
+    pub log: Arc<Partition>,
+    pub led_since: LeaderEpoch,
+    inner: Mutex<Inner>,
+    /// The number of writes that the share coordinator has committed, and why there will be no more.
+    stored: watch::Sender<(u64, Option<ErrorCode>)>,
+    /// Wakes the task for changes and earlier deadlines.
+    pub(super) work: Notify,
+    pub(super) dead_letters: Notify,
+}
+
+#[derive(Default)]
+struct Inner {
+    /// `None` while the state is loaded, and after the partition was closed.
+    deliveries: Option<Deliveries>,
+    /// The number of writes that the task has begun.
+    writes: u64,
+    /// Nothing is delivered before this write is committed.
+    confirmed_by: u64,
+    /// When the task wakes by itself.
+    alarm: Mono,
+    last_used: Mono,
+    read_bytes: usize,
+    fetches: OffsetWaiters,
+}
+
+/// What the task has to do next.
+pub(super) enum Work {
+    Write {
+        start_offset: Offset,
+        batches: Vec<StateBatch>,
+    },
+    SleepUntil(Mono),
+    End,
+}
+
+/// Whole batches, and the records in them that a member has acquired.
+pub struct Delivery {
+    pub records: Bytes,
+    pub acquired: Vec<AcquiredRecords>,
+}
+
+impl SharePartition {
+    pub(super) fn new(
+        key: ShareKey,
+        log: Arc<Partition>,
+        led_since: LeaderEpoch,
+        now: Mono,
+    ) -> Self {
+        Self {
+            key,
+            log,
+            led_since,
+            inner: Mutex::new(Inner {
+                last_used: now,
+                read_bytes: 1 << 20,
+                ..Inner::default()
+            }),
+            stored: watch::Sender::new((0, None)),
+            work: Notify::new(),
+            dead_letters: Notify::new(),
+        }
+    }
+
+    fn closed(&self) -> Option<ErrorCode> {
+        self.stored.borrow().1
+    }
+
+    /// Returns `false` if the partition is closed.
+    pub(super) fn use_with(&self, config: &Arc<ShareGroupConfig>, now: Mono) -> bool {
+        let mut inner = self.inner.lock();
+        inner.last_used = now;
+        if let Some(deliveries) = &mut inner.deliveries {
+            deliveries.config = config.clone();
+        }
+        self.closed().is_none()
+    }
+
+    /// The first write stores the start offset before a record is delivered.
+    pub(super) fn loaded(&self, deliveries: Deliveries) {
+        let mut inner = self.inner.lock();
+        inner.deliveries = self.closed().is_none().then_some(deliveries);
+        inner.confirmed_by = 1;
+    }
+
+    /// Forgets everything that is not stored. Waiting requests get the error.
+    pub(super) fn close(&self, error: ErrorCode) {
+        let mut inner = self.inner.lock();
+        inner.deliveries = None;
+        self.stored
+            .send_modify(|(_, closed)| *closed = closed.or(Some(error)));
+        self.work.notify_one();
+        wake_fetches(inner);
+    }
+
+    /// Checks with an empty write that nobody has reset the state. Call it for each new reader: a reset
+    /// needs a group without members.
+    pub fn confirm(&self) {
+        let mut inner = self.inner.lock();
+        inner.confirmed_by = inner.writes + 1;
+        self.work.notify_one();
+    }
+
+    /// Changes the deliveries and wakes those who are concerned. Returns the result and the write that
+    /// stores the change, or `None` if there is no state.
+    pub fn change<T>(&self, change: impl FnOnce(&mut Deliveries) -> T) -> Option<(T, u64)> {
+        let mut inner = self.inner.lock();
+        let Inner { writes, alarm, .. } = *inner;
+        let deliveries = inner.deliveries.as_mut()?;
+        let next_offset = |it: &Deliveries| it.next_offset().unwrap_or(Offset::MAX);
+        let before = next_offset(deliveries);
+        let result = change(deliveries);
+        let has_changes = deliveries.has_changes();
+        if has_changes || deliveries.next_deadline().is_some_and(|at| at < alarm) {
+            self.work.notify_one();
+        }
+        if has_changes && deliveries.archiving().next().is_some() {
+            self.dead_letters.notify_one();
+        }
+        if next_offset(deliveries) < before {
+            wake_fetches(inner);
+        }
+        Some((result, writes + u64::from(has_changes)))
+    }
+
+    pub(super) fn archiving(&self) -> Vec<GivenUp> {
+        self.inner
+            .lock()
+            .deliveries
+            .iter()
+            .flat_map(Deliveries::archiving)
+            .collect()
+    }
+
+    pub async fn wait_stored(&self, write: u64) -> Result<(), ErrorCode> {
+        let mut stored = self.stored.subscribe();
+        let reached = stored
+            .wait_for(|(count, closed)| *count >= write || closed.is_some())
+            .await;
+        match *reached.expect("the partition has the sender") {
+            (count, Some(error)) if count < write => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// A partition ends after `idle` without requests, unless records wait for something.
+    pub(super) fn next_work(&self, now: Mono, idle: Duration) -> Work {
+        self.change(|deliveries| deliveries.expire(now));
+        let inner = &mut *self.inner.lock();
+        let Some(deliveries) = &mut inner.deliveries else {
+            return Work::End;
+        };
+        if deliveries.has_changes() || inner.confirmed_by > inner.writes {
+            inner.writes += 1;
+            return Work::Write {
+                start_offset: deliveries.start(),
+                batches: deliveries.take_changes(),
+            };
+        }
+        let deadline = deliveries.next_deadline();
+        if deadline.is_none()
+            && deliveries.archiving().next().is_none()
+            && inner.fetches.is_empty()
+            && now >= inner.last_used + idle
+        {
+            inner.deliveries = None;
+            return Work::End;
+        }
+        inner.alarm = deadline.unwrap_or(now + idle);
+        Work::SleepUntil(inner.alarm)
+    }
+
+    pub(super) fn written(&self) {
+        let inner = self.inner.lock();
+        self.stored.send_modify(|(count, _)| *count += 1);
+        if inner.confirmed_by == inner.writes {
+            wake_fetches(inner);
+        }
+    }
+
+    /// Raises the signal once when earlier records can be delivered than now, or the partition is closed.
+    pub(super) fn watch(&self, signal: Arc<Signal>) -> Ticket {
+        self.inner.lock().fetches.add(0, signal)
+    }
+
+    pub(super) fn unwatch(&self, ticket: Ticket) {
+        self.inner.lock().fetches.remove(ticket);
+    }
+
+    /// The offset and the bytes that a fetch must read; `None` while nothing can be delivered.
+    pub(super) fn next_read(&self) -> Result<Option<(Offset, usize)>, ErrorCode> {
+        let inner = self.inner.lock();
+        let (stored, closed) = *self.stored.borrow();
+        if let Some(error) = closed {
+            return Err(error);
+        }
+        let deliveries = inner
+            .deliveries
+            .as_ref()
+            .filter(|_| stored >= inner.confirmed_by);
+        Ok(deliveries
+            .and_then(Deliveries::next_offset)
+            .map(|offset| (offset, inner.read_bytes)))
+    }
+
+    /// Acquires records of a read that began at `from`. Looks only at the headers of batches.
+    pub(super) fn acquire(
+        &self,
+        from: Offset,
+        read: &PartitionRead,
+        demand: &mut Demand,
+        now: Mono,
+    ) -> Option<Delivery> {
+        let (mut acquired, mut bytes) = (Vec::new(), None::<Range<usize>>);
+        self.change(|deliveries| {
+            let (mut walk, mut next) = (batches(&read.records), from);
+            while demand.records > 0
+                && next <= deliveries.end()
+                && let Some(Ok(batch)) = walk.next()
+            {
+                let offsets = batch.header.base_offset.max(from)..batch.header.next_offset();
+                deliveries.skip(next..offsets.start);
+                next = offsets.end;
+                if !is_deliverable(&batch.header, &read.aborted) {
+                    deliveries.skip(offsets);
+                } else if deliveries.acquire(offsets, demand, now, &mut acquired) {
+                    let end = walk.position();
+                    bytes.get_or_insert(end - batch.bytes().len()..end).end = end;
+                }
+            }
+        });
+        let records = read.records.slice(bytes?);
+        self.inner.lock().read_bytes =
+            (2 * records.len()).clamp(*READ_BYTES.start(), *READ_BYTES.end());
+        self.log.metrics().fetched(records.len() as u64);
+        Some(Delivery { records, acquired })
+    }
+
+    pub(super) fn gauges(&self) -> Option<SharePartitionGauges> {
+        self.log.led_since().ok()?;
+        let (start, end) = self
+            .log
+            .with_log(|log| (log.log_start_offset(), log.high_watermark()))?;
+        let inner = self.inner.lock();
+        let deliveries = inner.deliveries.as_ref()?;
+        Some(SharePartitionGauges {
+            group: self.key.group.as_str().into(),
+            topic: self.log.name().topic.clone(),
+            undelivered: lag(deliveries.end(), start, end),
+            incomplete: deliveries.incomplete(),
+            archiving: deliveries
+                .archiving()
+                .map(|it| it.offsets.end - it.offsets.start)
+                .sum(),
+        })
+    }
+}
+
+fn wake_fetches(mut inner: MutexGuard<'_, Inner>) {
+    let mut signals = Vec::new();
+    inner.fetches.all(&mut signals);
+    drop(inner);
+    signals.iter().for_each(|signal| signal.raise());
+}
+
+fn is_deliverable(batch: &BatchHeader, aborted: &[AbortedTxn]) -> bool {
+    let contains = |it: &AbortedTxn| {
+        it.producer_id == batch.producer_id
+            && (it.first_offset..it.last_offset).contains(&batch.base_offset)
+    };
+    batch.record_count > 0 && !batch.is_control() && !aborted.iter().any(contains)
+}

@@ -1,0 +1,151 @@
+//! The task of a share partition: loads its state, stores its changes, and ends its locks and delays.
+//!
+//! One write is under way at a time. Everything that members acknowledge meanwhile shares the next one.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::timeout_at;
+use tracing::warn;
+
+use super::dead_letters;
+use super::deliveries::Deliveries;
+use super::partition::{SharePartition, Work};
+use crate::base::ErrorCode;
+use crate::base::ids::{Offset, TimestampMs};
+use crate::broker::Broker;
+use crate::config::ShareGroupConfig;
+use crate::config::def::share::OffsetReset;
+use crate::coordinator::share::shard::NO_START;
+use crate::protocol::share_state::{PartitionState, READ, WRITE};
+use crate::replica::isolation::Isolation;
+use crate::replica::partition::{ListOffset, OffsetQuestion, Partition};
+
+/// A partition without requests leaves the memory after this time.
+const IDLE: Duration = Duration::from_secs(60);
+
+/// Clients repeat a failed fetch at once, so a load that has failed reports it only after this time.
+const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(100);
+
+pub async fn run(
+    broker: Arc<Broker>,
+    partition: Arc<SharePartition>,
+    config: Arc<ShareGroupConfig>,
+) {
+    let result = match load(&broker, &partition, config).await {
+        Ok(epochs) => tokio::select! {
+            result = store_changes(&broker, &partition, epochs) => result,
+            () = dead_letters::send_all(&broker, &partition) => Ok(()),
+        },
+        Err(error) => {
+            tokio::time::sleep(PAUSE_AFTER_FAILURE).await;
+            Err(error)
+        }
+    };
+    let (group, name) = (&partition.key.group, partition.log.name());
+    // Clients know only some errors. With these two, they refresh their metadata and try again.
+    partition.close(match result {
+Ok(()) | Err(ErrorCode::FencedStateEpoch | ErrorCode::FencedLeaderEpoch | ErrorCode::NotLeaderOrFollower) => ErrorCode::NotLeaderOrFollower,
+Err(ErrorCode::InvalidRequest) => ErrorCode::UnknownTopicOrPartition,
+Err(error) => { warn!(%group, partition = %name, ?error, "the share coordinator is not available; incomplete records will be delivered again"); ErrorCode::NotLeaderOrFollower } });
+    let mut partitions = broker.shares.partitions.lock();
+    if partitions
+        .get(&partition.key)
+        .is_some_and(|it| Arc::ptr_eq(it, &partition))
+    {
+        partitions.remove(&partition.key);
+    }
+}
+
+/// Returns the epochs that writes must have.
+async fn load(
+    broker: &Broker,
+    partition: &SharePartition,
+    config: Arc<ShareGroupConfig>,
+) -> Result<PartitionState, ErrorCode> {
+    let asked = PartitionState {
+        leader_epoch: partition.led_since,
+        ..PartitionState::default()
+    };
+    let stored = broker
+        .ask_share_coordinator::<READ>(&partition.key, asked.clone())
+        .await?;
+    let start = match stored.start_offset {
+        NO_START => {
+            let (log, reset, now) = (
+                partition.log.clone(),
+                config.auto_offset_reset,
+                broker.clock.wall_ms(),
+            );
+            let found = tokio::task::spawn_blocking(move || first_offset(&log, reset, now)).await;
+            found.ok().flatten().ok_or(ErrorCode::NotLeaderOrFollower)?
+        }
+        start => start,
+    };
+    partition.loaded(Deliveries::load(
+        config,
+        start,
+        &stored.batches,
+        broker.clock.mono(),
+    ));
+    Ok(PartitionState {
+        state_epoch: stored.state_epoch,
+        ..asked
+    })
+}
+
+/// Where a group begins. May block on the disk.
+fn first_offset(log: &Partition, reset: OffsetReset, now: TimestampMs) -> Option<Offset> {
+    let find = |question| {
+        log.list_offset(&ListOffset {
+            question,
+            isolation: Isolation::ReadUncommitted,
+            current_leader_epoch: -1,
+        })
+        .ok()
+    };
+    // Before the search, so that no record falls between the two.
+    let latest = find(OffsetQuestion::Latest)?;
+    let found = match reset {
+        OffsetReset::Latest => None,
+        OffsetReset::Earliest => find(OffsetQuestion::Earliest)?,
+        OffsetReset::ByDuration(age) => find(OffsetQuestion::AtOrAfter(
+            (now - age.as_millis() as i64).max(0),
+        ))?,
+    };
+    Some(found.or(latest)?.offset)
+}
+
+async fn store_changes(
+    broker: &Broker,
+    partition: &SharePartition,
+    epochs: PartitionState,
+) -> Result<(), ErrorCode> {
+    while partition.log.led_since() == Ok(partition.led_since) {
+        match partition.next_work(broker.clock.mono(), IDLE) {
+            Work::Write {
+                start_offset,
+                batches,
+            } => {
+                let asked = PartitionState {
+                    start_offset,
+                    batches,
+                    ..epochs
+                };
+                broker
+                    .ask_share_coordinator::<WRITE>(&partition.key, asked)
+                    .await?;
+                partition.written();
+            }
+            Work::SleepUntil(at) => {
+                let _ = timeout_at(
+                    broker.clock.instant_of(at).into(),
+                    partition.work.notified(),
+                )
+                .await;
+            }
+            Work::End => break,
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,155 @@
+//! Reads, sets and deletes the start offsets of a share group.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kafka_protocol::messages::alter_share_group_offsets_request::{
+    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
+use kafka_protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
+use kafka_protocol::messages::{
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsRequest,
+    DeleteShareGroupOffsetsResponse,
+};
+
+use super::admin::refused;
+use super::group_id;
+use super::offsets::CommittedOffset;
+use crate::base::ErrorCode;
+use crate::base::ids::{Offset, TopicPartition};
+use crate::client::cluster::{Client, topic_name};
+use crate::client::coordinator::Coordinated;
+use crate::client::leaders::PerPartition;
+use crate::protocol::share::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, WantedOffsets,
+};
+use crate::remote::ClientError;
+
+/// The progress of a share group in the partitions that it has begun to read.
+#[derive(Default)]
+pub struct ShareOffsets {
+    /// The first record that is not complete.
+    pub starts: BTreeMap<TopicPartition, CommittedOffset>,
+    /// The number of records that are not complete, if it is known.
+    pub lags: BTreeMap<TopicPartition, i64>,
+}
+
+impl Client {
+    pub async fn share_offsets(&self, group: &str) -> Result<ShareOffsets, ClientError> {
+        let request = |_| DescribeShareGroupOffsetsRequest {
+            groups: vec![WantedOffsets {
+                group_id: group_id(group).0,
+                topics: None,
+            }],
+        };
+        let check = |response: &DescribeShareGroupOffsetsResponse| {
+            response.groups.iter().try_for_each(|row| {
+                refused(group, row.error_code, row.error_message.as_deref())?;
+                row.topics
+                    .iter()
+                    .flat_map(|it| &it.partitions)
+                    .try_for_each(|it| refused(group, it.error_code, None))
+            })
+        };
+        let response = self
+            .ask_coordinator(Coordinated::Group(group), i16::MAX, request, check)
+            .await?;
+        let mut offsets = ShareOffsets::default();
+        for topic in response.groups.iter().flat_map(|it| &it.topics) {
+            for row in topic.partitions.iter().filter(|it| it.start_offset >= 0) {
+                let partition = TopicPartition::new(&*topic.topic_name, row.partition_index);
+                offsets
+                    .lags
+                    .extend((row.lag >= 0).then(|| (partition.clone(), row.lag)));
+                offsets.starts.insert(
+                    partition,
+                    CommittedOffset {
+                        offset: row.start_offset,
+                        leader_epoch: row.leader_epoch,
+                        metadata: String::new(),
+                    },
+                );
+            }
+        }
+        Ok(offsets)
+    }
+
+    pub async fn set_share_offsets(
+        &self,
+        group: &str,
+        offsets: &BTreeMap<TopicPartition, Offset>,
+    ) -> Result<PerPartition<()>, ClientError> {
+        let mut topics = BTreeMap::<&str, Vec<_>>::new();
+        for (partition, offset) in offsets {
+            topics.entry(&partition.topic).or_default().push(
+                AlterShareGroupOffsetsRequestPartition::default()
+                    .with_partition_index(partition.partition)
+                    .with_start_offset(*offset),
+            );
+        }
+        let topics = topics.into_iter().map(|(name, rows)| {
+            AlterShareGroupOffsetsRequestTopic::default()
+                .with_topic_name(topic_name(name))
+                .with_partitions(rows)
+        });
+        let request = AlterShareGroupOffsetsRequest::default()
+            .with_group_id(group_id(group))
+            .with_topics(topics.collect());
+        let check = |it: &AlterShareGroupOffsetsResponse| {
+            refused(group, it.error_code, it.error_message.as_deref())
+        };
+        let response = self
+            .ask_coordinator(
+                Coordinated::Group(group),
+                i16::MAX,
+                |_| request.clone(),
+                check,
+            )
+            .await?;
+        let rows = response.responses.iter().flat_map(|topic| {
+            topic.partitions.iter().map(|row| {
+                (
+                    TopicPartition::new(&**topic.topic_name, row.partition_index),
+                    result(row.error_code),
+                )
+            })
+        });
+        Ok(rows.collect())
+    }
+
+    /// Deletes the offsets in all partitions of these partitions' topics.
+    pub async fn delete_share_offsets(
+        &self,
+        group: &str,
+        partitions: &[TopicPartition],
+    ) -> Result<PerPartition<()>, ClientError> {
+        let names: BTreeSet<&str> = partitions.iter().map(|it| &*it.topic).collect();
+        let topics = names.into_iter().map(|name| {
+            DeleteShareGroupOffsetsRequestTopic::default().with_topic_name(topic_name(name))
+        });
+        let request = DeleteShareGroupOffsetsRequest::default()
+            .with_group_id(group_id(group))
+            .with_topics(topics.collect());
+        let check = |it: &DeleteShareGroupOffsetsResponse| {
+            refused(group, it.error_code, it.error_message.as_deref())
+        };
+        let response = self
+            .ask_coordinator(
+                Coordinated::Group(group),
+                i16::MAX,
+                |_| request.clone(),
+                check,
+            )
+            .await?;
+        let rows = response.responses.iter().flat_map(|topic| {
+            let own = partitions
+                .iter()
+                .filter(|it| *it.topic == **topic.topic_name);
+            own.map(|it| (it.clone(), result(topic.error_code)))
+        });
+        Ok(rows.collect())
+    }
+}
+
+fn result(code: i16) -> Result<(), ErrorCode> {
+    ErrorCode::try_from_code(code).map_or(Ok(()), Err)
+}

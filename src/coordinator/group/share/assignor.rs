@@ -1,0 +1,105 @@
+//! The assignor `simple`. All partitions of a topic get the same number of members, every subscriber
+//! gets at least one, and members keep what they have as far as that allows. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::group::{ShareGroup, TargetAssignment};
+use crate::protocol::fields::ByTopic;
+
+/// The targets of all members, in the order of their ids.
+pub fn assign(group: &ShareGroup) -> Vec<TargetAssignment> {
+    let mut targets = vec![TargetAssignment::default(); group.members.len()];
+    let mut loads = vec![0; group.members.len()];
+    for topic in &group.topics.initialized_topics {
+        let members = group.members.values().enumerate();
+        let mut subscribers: Vec<_> = members
+            .filter(|(_, member)| {
+                member
+                    .metadata
+                    .subscribed_topic_names
+                    .contains(&topic.topic_name)
+            })
+            .collect();
+        // The first ones get the partitions that are left over.
+        subscribers.sort_by_key(|(n, _)| loads[*n]);
+        let present: Vec<BTreeSet<i32>> = subscribers
+            .iter()
+            .map(|(_, member)| {
+                let all = ByTopic::each(&member.target.topic_partitions);
+                all.filter(|(id, _)| *id == topic.topic_id)
+                    .map(|(_, it)| *it)
+                    .collect()
+            })
+            .collect();
+        for ((n, _), own) in subscribers.iter().zip(spread(&topic.partitions, &present)) {
+            loads[*n] += own.len();
+            targets[*n].topic_partitions.push(ByTopic {
+                topic_id: topic.topic_id,
+                partitions: own.into_iter().collect(),
+            });
+        }
+    }
+    targets
+}
+
+/// Distributes the partitions of one topic. `present` has what each subscriber has now.
+fn spread(partitions: &[i32], present: &[BTreeSet<i32>]) -> Vec<BTreeSet<i32>> {
+    let mut assigned = vec![BTreeSet::new(); present.len()];
+    if partitions.is_empty() || present.is_empty() {
+        return assigned;
+    }
+    let readers = present.len().div_ceil(partitions.len());
+    let least = readers * partitions.len() / present.len();
+    let mut lacking: BTreeMap<i32, usize> = partitions.iter().map(|it| (*it, readers)).collect();
+    for (own, present) in assigned.iter_mut().zip(present) {
+        for partition in present {
+            if let Some(count @ 1..) = lacking.get_mut(partition)
+                && own.len() < least
+            {
+                *count -= 1;
+                own.insert(*partition);
+            }
+        }
+    }
+    for (partition, count) in lacking {
+        for _ in 0..count {
+            let others = (0..present.len()).filter(|n| !assigned[*n].contains(&partition));
+            let best =
+                others.min_by_key(|n| (assigned[*n].len(), !present[*n].contains(&partition)));
+            assigned[best.expect("there are at least as many members as readers")]
+                .insert(partition);
+        }
+    }
+    assigned
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn partitions_have_equally_many_members_and_no_member_is_idle() {
+        for count in 1..12 {
+            let partitions: Vec<i32> = (0..count).collect();
+            let mut assigned = Vec::new();
+            for members in (1..20).chain((1..20).rev()) {
+                assigned.resize(members, BTreeSet::new());
+                assigned = spread(&partitions, &assigned);
+                assert!(assigned.iter().all(|own| !own.is_empty()), "{assigned:?}");
+                for partition in &partitions {
+                    let readers = assigned.iter().filter(|own| own.contains(partition));
+                    assert_eq!(readers.count(), members.div_ceil(partitions.len()));
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_new_member_takes_only_its_share() {
+        let present = [[0, 2, 4].into(), [1, 3, 5].into(), [].into()];
+        assert_eq!(
+            spread(&[0, 1, 2, 3, 4, 5], &present),
+            [[0, 2].into(), [1, 3].into(), [4, 5].into()]
+        );
+    }
+}

@@ -1,0 +1,178 @@
+//! ShareGroupHeartbeat: members join, leave, and learn their partitions. Pure.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use kafka_protocol::messages::share_group_heartbeat_response::{Assignment, TopicPartitions};
+use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
+use kafka_protocol::protocol::StrBytes;
+
+use super::assignor::assign;
+use super::group::{CurrentAssignment, MemberMetadata, Share, ShareGroup};
+use super::state_change::StateChange;
+use crate::base::ErrorCode;
+use crate::config::ShareGroupConfig;
+use crate::controller::ApiError;
+use crate::coordinator::group::consumer::heartbeat::LEAVE;
+use crate::coordinator::group::pace::interval_ms;
+use crate::coordinator::group::record::{Record, owned};
+use crate::coordinator::group::refusal::{refuse, require, require_ids, too_large};
+use crate::coordinator::group::request::Client;
+use crate::coordinator::group::shard::GroupShard;
+use crate::coordinator::group::stored::{Fact, fits};
+use crate::coordinator::shard::At;
+use crate::metadata::MetadataImage;
+use crate::protocol::fields::ByTopic;
+
+/// A heartbeat with everything that its answer depends on.
+#[derive(Clone, Debug)]
+pub struct ShareHeartbeat {
+    pub request: ShareGroupHeartbeatRequest,
+    pub client: Client,
+    pub metadata: Arc<MetadataImage>,
+    pub config: Arc<ShareGroupConfig>,
+}
+
+/// The response, and what the handler must do before it sends it.
+pub type ShareBeat = (ShareGroupHeartbeatResponse, Option<StateChange>);
+
+/// Checks the fields of a request by themselves.
+pub fn check(request: &ShareGroupHeartbeatRequest) -> Result<(), ApiError> {
+    require_ids(
+        &request.group_id,
+        &request.member_id,
+        request.rack_id.as_deref(),
+    )?;
+    let has_topics = request
+        .subscribed_topic_names
+        .as_ref()
+        .is_some_and(|it| !it.is_empty());
+    require(
+        has_topics || request.member_epoch != 0,
+        "SubscribedTopicNames must be set in first request.",
+    )?;
+    require(request.member_epoch >= LEAVE, "MemberEpoch is invalid.")
+}
+
+impl GroupShard {
+    pub(in crate::coordinator::group) fn share_heartbeat(
+        &mut self,
+        at: &At,
+        records: &mut Vec<Record>,
+        heartbeat: &ShareHeartbeat,
+    ) -> Result<ShareBeat, ApiError> {
+        let ShareHeartbeat {
+            request, config, ..
+        } = heartbeat;
+        let (group_id, id) = (&request.group_id.0, owned(&request.member_id));
+        let response = ShareGroupHeartbeatResponse::default().with_member_id(Some(id.clone()));
+        let max_size = self.config.share_max_size;
+        match request.member_epoch {
+            LEAVE => {
+                self.remove_member::<Share>(at, records, group_id, &id)?;
+                return Ok((response.with_member_epoch(LEAVE), None));
+            }
+            0 => self
+                .find_or_create::<Share>(at, records, group_id)?
+                .admit(&id, max_size)?,
+            epoch => {
+                let current = &self.find::<Share>(group_id)?.member(&id)?.current;
+                // The response with the new epoch may have been lost.
+                if ![current.member_epoch, current.previous_member_epoch].contains(&epoch) {
+                    let message = format!(
+                        "The member has epoch {}, not {epoch}. It must join again.",
+                        current.member_epoch
+                    );
+                    return refuse(ErrorCode::FencedMemberEpoch, message);
+                }
+            }
+        }
+        self.renew_timers(at, group_id, &id, config.session_timeout_ms, None);
+
+        let group = self.find::<Share>(group_id)?;
+        update_member(group, at, records, &id, heartbeat)?;
+        let change = group.follow_topics(at, records, &heartbeat.metadata)?;
+        if group.metadata.epoch > group.target.assignment_epoch {
+            let targets = assign(group);
+            group.set_targets(at, records, targets);
+        }
+
+        let (member, epoch) = (group.member(&id)?, group.target.assignment_epoch);
+        let is_news = request.member_epoch != epoch || request.subscribed_topic_names.is_some();
+        let assignment = is_news.then(|| to_response(&member.target.topic_partitions));
+        if member.current.member_epoch != epoch {
+            let current = CurrentAssignment {
+                member_epoch: epoch,
+                previous_member_epoch: request.member_epoch,
+                state: 0,
+                assigned_partitions: member.target.topic_partitions.clone(),
+            };
+            group.write(records, Fact::Current(id, Some(current)));
+        }
+        let age = at.wall_ms - group.target.assignment_timestamp;
+        let interval = interval_ms(
+            config.heartbeat_interval_ms,
+            group.live.complete_at.is_none(),
+            age,
+        );
+        Ok((
+            response
+                .with_member_epoch(epoch)
+                .with_heartbeat_interval_ms(interval)
+                .with_assignment(assignment),
+            change,
+        ))
+    }
+}
+
+fn update_member(
+    group: &mut ShareGroup,
+    at: &At,
+    records: &mut Vec<Record>,
+    id: &StrBytes,
+    heartbeat: &ShareHeartbeat,
+) -> Result<(), ApiError> {
+    let ShareHeartbeat {
+        request, client, ..
+    } = heartbeat;
+    let before = group
+        .members
+        .get(id)
+        .map(|it| it.metadata.clone())
+        .unwrap_or_default();
+    let names = request.subscribed_topic_names.as_ref().map(|names| {
+        let sorted: BTreeSet<StrBytes> = names.iter().map(|name| owned(name)).collect();
+        Vec::from_iter(sorted)
+    });
+    let member = MemberMetadata {
+        rack_id: request
+            .rack_id
+            .as_deref()
+            .map(owned)
+            .or(before.rack_id.clone()),
+        client_id: client.id.clone(),
+        client_host: client.host.clone(),
+        subscribed_topic_names: names.unwrap_or_else(|| before.subscribed_topic_names.clone()),
+    };
+    if member == before {
+        return Ok(());
+    }
+    if !fits(at, &member) {
+        return too_large();
+    }
+    if member.subscribed_topic_names != before.subscribed_topic_names {
+        group.raise_epoch(records, |_| {});
+        group.live.complete_at = None;
+    }
+    group.write(records, Fact::Member(id.clone(), Some(member)));
+    Ok(())
+}
+
+fn to_response(topics: &[ByTopic<i32>]) -> Assignment {
+    let topics = topics.iter().map(|topic| {
+        TopicPartitions::default()
+            .with_topic_id(topic.topic_id)
+            .with_partitions(topic.partitions.clone())
+    });
+    Assignment::default().with_topic_partitions(topics.collect())
+}

@@ -1,0 +1,10 @@
+//! The members of share groups (KIP-932), and which partitions they read. Several members may read
+//! one partition, so nothing has to be revoked.
+//!
+//! What a group has done with each record is stored by the [share
+//! coordinator](crate::coordinator::share). A partition is assigned only after it has a state there.
+
+pub mod group;
+mod assignor;
+pub mod state_change;
+pub mod heartbeat;

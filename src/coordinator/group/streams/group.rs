@@ -1,0 +1,121 @@
+//! A streams group and its records, byte for byte as Kafka writes them. Pure.
+
+use kafka_protocol::protocol::StrBytes;
+
+use super::tasks::{CurrentAssignment, Role, Task};
+use super::topology::{Configured, inputs};
+use crate::base::ids::Offset;
+use crate::base::time::Mono;
+use crate::coordinator::group::record::Record;
+use crate::coordinator::group::shard::Group;
+use crate::coordinator::group::stored::{Kind, StoredGroup, StoredRecord};
+use crate::protocol::fields::fields;
+use crate::protocol::streams::{Assignment, Endpoint, KeyValue, Topology};
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Streams;
+
+pub type StreamsGroup = StoredGroup<Streams>;
+
+impl Kind for Streams {
+    const NAME: &'static str = "streams";
+    const TYPES: [i16; 6] = [17, 23, 20, 19, 21, 22];
+    type Group = GroupMetadata;
+    type Topics = Topology;
+    type Member = MemberMetadata;
+    type Target = Assignment;
+    type Current = CurrentAssignment;
+    type Live = Live;
+
+    fn epoch(group: &mut GroupMetadata) -> &mut i32 {
+        &mut group.epoch
+    }
+
+    fn record(record: StoredRecord<Self>) -> Record {
+        Record::Streams(Box::new(record))
+    }
+
+    fn wrap(group: StreamsGroup) -> Group {
+        Group::Streams(Box::new(group))
+    }
+
+    fn of(group: &mut Group) -> Option<&mut StreamsGroup> {
+        match group {
+            Group::Streams(group) => Some(group),
+            _ => None,
+        }
+    }
+}
+
+fields! {
+    GroupMetadata {
+        epoch: i32,
+        metadata_hash: i64,
+        /// −1 while topics are missing or wrong.
+        [tag 0] validated_topology_epoch: i32 = -1,
+        [tag 1] last_assignment_configs: Option<Vec<KeyValue>>,
+    }
+
+    MemberMetadata {
+        instance_id: Option<StrBytes>,
+        rack_id: Option<StrBytes>,
+        client_id: StrBytes,
+        client_host: StrBytes,
+        rebalance_timeout_ms: i32,
+        topology_epoch: i32,
+        process_id: StrBytes,
+        user_endpoint: Option<Endpoint>,
+        client_tags: Vec<KeyValue>,
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Live {
+    pub configured: Configured,
+    /// The metadata offset of `configured`.
+    pub configured_at: Option<Offset>,
+    /// The end of the initial rebalance delay.
+    pub assign_from: Mono,
+    /// The member that has asked all others to stop.
+    pub shutdown_by: Option<StrBytes>,
+}
+
+impl StreamsGroup {
+    pub fn state(&self) -> &'static str {
+        let epoch = self.target.assignment_epoch;
+        if self.members.is_empty() {
+            "Empty"
+        } else if self.metadata.validated_topology_epoch != self.topics.epoch {
+            "NotReady"
+        } else if self.metadata.epoch > epoch {
+            "Assigning"
+        } else if self
+            .members
+            .values()
+            .all(|it| it.current.read().is_reconciled_to(epoch))
+        {
+            "Stable"
+        } else {
+            "Reconciling"
+        }
+    }
+
+    /// The subtopology that consumes a topic.
+    fn reader_of(&self, topic: &StrBytes) -> Option<&StrBytes> {
+        let mut parts = self.topics.subtopologies.iter();
+        Some(
+            &parts
+                .find(|part| inputs(part).any(|it| it == topic))?
+                .subtopology_id,
+        )
+    }
+
+    pub fn is_subscribed_to(&self, topic: &StrBytes) -> bool {
+        !self.members.is_empty() && self.reader_of(topic).is_some()
+    }
+
+    /// The active task that consumes a partition.
+    pub fn task_of(&self, topic: &StrBytes, partition: i32) -> Option<Task> {
+        Some((Role::Active, (self.reader_of(topic)?.clone(), partition)))
+    }
+}

@@ -1,0 +1,364 @@
+//! StreamsGroupHeartbeat: members join, report their tasks, and learn which they should have. Pure.
+
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use kafka_protocol::protocol::StrBytes;
+
+use super::assignor::assign;
+use super::group::{GroupMetadata, Live, MemberMetadata, Streams, StreamsGroup};
+use super::tasks::{CurrentAssignment, OwnedTasks, Role, Task, assignment, tasks};
+use super::topology::{Configured, MISSING_SOURCE_TOPICS, inputs, status};
+use crate::base::ErrorCode;
+use crate::base::time::millis;
+use crate::config::StreamsGroupConfig;
+use crate::controller::ApiError;
+use crate::coordinator::group::consumer::heartbeat::LEAVE;
+use crate::coordinator::group::consumer::member::{Current, MemberState};
+use crate::coordinator::group::consumer::reconcile::{Target, check_epoch, reconcile};
+use crate::coordinator::group::pace::interval_ms;
+use crate::coordinator::group::record::{Record, owned};
+use crate::coordinator::group::refusal::{require, too_large};
+use crate::coordinator::group::request::Client;
+use crate::coordinator::group::shard::{Group, GroupShard};
+use crate::coordinator::group::stored::{Fact, fits};
+use crate::coordinator::shard::At;
+use crate::metadata::MetadataImage;
+use crate::protocol::fields::Field;
+use crate::protocol::streams::{
+    EndpointPartitions, KeyValue, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
+    TopicInfo, TopicPartitions, Topology,
+};
+
+const STALE_TOPOLOGY: i8 = 0;
+const SHUTDOWN_APPLICATION: i8 = 4;
+const ASSIGNMENT_DELAYED: i8 = 5;
+
+/// A heartbeat with everything that its answer depends on.
+#[derive(Clone, Debug)]
+pub struct StreamsHeartbeat {
+    pub request: StreamsGroupHeartbeatRequest,
+    pub client: Client,
+    pub metadata: Arc<MetadataImage>,
+    pub config: StreamsGroupConfig,
+}
+
+/// The response, and the internal topics that the handler must create.
+pub type StreamsBeat = (StreamsGroupHeartbeatResponse, Vec<TopicInfo>);
+
+impl GroupShard {
+    pub(in crate::coordinator::group) fn streams_heartbeat(
+        &mut self,
+        at: &At,
+        records: &mut Vec<Record>,
+        heartbeat: &StreamsHeartbeat,
+    ) -> Result<StreamsBeat, ApiError> {
+        let StreamsHeartbeat {
+            request, config, ..
+        } = heartbeat;
+        let (group_id, id) = (&request.group_id, owned(&request.member_id));
+        let reported = request
+            .active_tasks
+            .as_ref()
+            .zip(request.standby_tasks.as_ref())
+            .map(|(active, standby)| tasks(active, standby));
+        match &request.topology {
+            Some(topology) => self.join_streams(at, records, heartbeat, topology)?,
+            None => {
+                let member = self.find::<Streams>(group_id)?.member(&id)?;
+                if request.member_epoch != LEAVE {
+                    check_epoch(
+                        &member.current.read(),
+                        request.member_epoch,
+                        reported.as_ref(),
+                    )?;
+                }
+            }
+        }
+        let group = self.find::<Streams>(group_id)?;
+        if request.shutdown_application {
+            group.live.shutdown_by.get_or_insert_with(|| id.clone());
+        }
+        if request.member_epoch == LEAVE {
+            self.remove_member::<Streams>(at, records, group_id, &id)?;
+            let response = StreamsGroupHeartbeatResponse {
+                member_id: id,
+                member_epoch: LEAVE,
+                ..Default::default()
+            };
+            return Ok((response, Vec::new()));
+        }
+
+        let is_changed = group.update_member(at, records, &id, heartbeat)?;
+        group.update_epoch(records, heartbeat, is_changed);
+        if group.metadata.epoch > group.target.assignment_epoch && at.now >= group.live.assign_from
+        {
+            let targets = assign(group, config.num_standby_replicas);
+            group.set_targets(at, records, targets);
+        }
+        let before = group.member(&id)?.current.read();
+        let next = group.next_step(&id, &before, reported.as_ref())?;
+        if next != before {
+            group.write(
+                records,
+                Fact::Current(id.clone(), Some(CurrentAssignment::of(&next))),
+            );
+        }
+
+        let mut response = group.respond(at, &id, &next, heartbeat);
+        // A member reports its tasks again after it has lost a response.
+        if reported.is_some() || !next.assigned.keys().eq(before.assigned.keys()) {
+            let all = assignment(next.assigned.keys());
+            response.active_tasks = Some(all.active_tasks);
+            response.standby_tasks = Some(all.standby_tasks);
+            response.warmup_tasks = Some(all.warmup_tasks);
+        }
+        let missing = group.live.configured.missing.clone();
+        let revocation =
+            (!next.revoking.is_empty()).then_some(group.member(&id)?.metadata.rebalance_timeout_ms);
+        self.renew_timers(at, group_id, &id, config.session_timeout_ms, revocation);
+        Ok((response, missing))
+    }
+
+    /// Prepares the group for a member that joins.
+    fn join_streams(
+        &mut self,
+        at: &At,
+        records: &mut Vec<Record>,
+        heartbeat: &StreamsHeartbeat,
+        topology: &Topology,
+    ) -> Result<(), ApiError> {
+        let group_id = &heartbeat.request.group_id;
+        if !fits(at, topology) {
+            return too_large();
+        }
+        if let Some(group @ Group::Classic(_)) = self.groups.get(group_id)
+            && group.is_empty()
+        {
+            // Its offsets stay.
+            records.extend(group.tombstones(group_id));
+            self.groups.remove(group_id);
+        }
+        self.schedule_expiry_check(at);
+        let max_size = self.config.streams_max_size;
+        let group = self.find_or_create::<Streams>(at, records, group_id)?;
+        group.admit(&heartbeat.request.member_id, max_size)?;
+        let mut topology = topology.detached();
+        topology
+            .subtopologies
+            .sort_by(|a, b| a.subtopology_id.cmp(&b.subtopology_id));
+        if !group.members.is_empty() {
+            return require(
+                topology == group.topics || topology.epoch < group.topics.epoch,
+                "The group has another topology. Stop all its members to change it.",
+            );
+        }
+        group.live = Live {
+            assign_from: at.now + millis(heartbeat.config.initial_rebalance_delay_ms),
+            ..Live::default()
+        };
+        group.write(records, Fact::Topics(Some(topology)));
+        Ok(())
+    }
+}
+
+impl StreamsGroup {
+    /// Returns whether the member is new or different.
+    fn update_member(
+        &mut self,
+        at: &At,
+        records: &mut Vec<Record>,
+        id: &StrBytes,
+        heartbeat: &StreamsHeartbeat,
+    ) -> Result<bool, ApiError> {
+        let StreamsHeartbeat {
+            request, client, ..
+        } = heartbeat;
+        let known = self.members.get(id).map(|it| &it.metadata);
+        let before = known.cloned().unwrap_or_default();
+        let member = MemberMetadata {
+            instance_id: None,
+            rack_id: request.rack_id.clone().or(before.rack_id),
+            client_id: client.id.clone(),
+            client_host: client.host.clone(),
+            rebalance_timeout_ms: match request.rebalance_timeout_ms {
+                -1 => before.rebalance_timeout_ms,
+                timeout => timeout,
+            },
+            topology_epoch: request
+                .topology
+                .as_ref()
+                .map_or(before.topology_epoch, |it| it.epoch),
+            process_id: request.process_id.clone().unwrap_or(before.process_id),
+            user_endpoint: request.user_endpoint.clone().or(before.user_endpoint),
+            client_tags: request.client_tags.clone().unwrap_or(before.client_tags),
+        };
+        if known == Some(&member) {
+            return Ok(false);
+        }
+        if !fits(at, &member) {
+            return too_large();
+        }
+        self.write(records, Fact::Member(id.clone(), Some(member.detached())));
+        Ok(true)
+    }
+
+    /// Raises the epoch if a member, the topics or the configuration have changed.
+    fn update_epoch(
+        &mut self,
+        records: &mut Vec<Record>,
+        heartbeat: &StreamsHeartbeat,
+        is_member_changed: bool,
+    ) {
+        let offset = heartbeat.metadata.offset();
+        if self.live.configured_at < Some(offset) {
+            self.live.configured = Configured::of(&self.topics, &heartbeat.metadata);
+            self.live.configured_at = Some(offset);
+        }
+        let standby = KeyValue {
+            key: "num.standby.replicas".into(),
+            value: heartbeat.config.num_standby_replicas.to_string().into(),
+        };
+        let metadata = GroupMetadata {
+            epoch: self.metadata.epoch,
+            metadata_hash: self.live.configured.hash(),
+            validated_topology_epoch: match self.live.configured.problem {
+                None => self.topics.epoch,
+                Some(_) => -1,
+            },
+            last_assignment_configs: Some(vec![standby]),
+        };
+        if is_member_changed || metadata != self.metadata {
+            self.raise_epoch(records, |old| *old = metadata);
+        }
+    }
+
+    fn next_step(
+        &self,
+        id: &StrBytes,
+        current: &Current<Task>,
+        reported: Option<&BTreeSet<Task>>,
+    ) -> Result<Current<Task>, ApiError> {
+        let member = self.member(id)?;
+        let blocked = LazyCell::new(|| {
+            let mut blocked = BTreeSet::new();
+            for (_, other) in self.members.iter().filter(|(other, _)| *other != id) {
+                let is_same_process = other.metadata.process_id == member.metadata.process_id;
+                for (role, task) in other.current.read().held() {
+                    if is_same_process || *role == Role::Active {
+                        blocked.insert((Role::Active, task.clone()));
+                    }
+                    if is_same_process {
+                        blocked.insert((Role::Standby, task.clone()));
+                    }
+                }
+            }
+            blocked
+        });
+        let target = Target {
+            epoch: self.target.assignment_epoch,
+            partitions: &tasks(&member.target.active_tasks, &member.target.standby_tasks),
+        };
+        reconcile(current, target, reported, |task| blocked.contains(task))
+            .ok_or(ErrorCode::FencedMemberEpoch.into())
+    }
+
+    /// The response without the tasks.
+    fn respond(
+        &self,
+        at: &At,
+        id: &StrBytes,
+        current: &Current<Task>,
+        heartbeat: &StreamsHeartbeat,
+    ) -> StreamsGroupHeartbeatResponse {
+        let mut statuses = Vec::from_iter(self.live.configured.problem.clone());
+        if self.members[id].metadata.topology_epoch < self.topics.epoch {
+            statuses.push(status(
+                STALE_TOPOLOGY,
+                "The group has a newer topology.".into(),
+            ));
+        }
+        let is_delayed = at.now < self.live.assign_from;
+        if is_delayed {
+            statuses.push(status(
+                ASSIGNMENT_DELAYED,
+                "The group waits for more members.".into(),
+            ));
+        }
+        if let Some(member) = &self.live.shutdown_by {
+            let detail = format!(
+                "Member {:.100} has asked the application to stop.",
+                &**member
+            );
+            statuses.push(status(SHUTDOWN_APPLICATION, detail));
+        }
+        let endpoints = self.endpoints();
+        // A checksum needs no record, and is the same at the next coordinator.
+        let endpoint_information_epoch = (crc32c::crc32c(&endpoints.encoded()) >> 1) as i32;
+        let is_known = endpoint_information_epoch == heartbeat.request.endpoint_information_epoch;
+        let configured_ms = heartbeat.config.heartbeat_interval_ms;
+        let heartbeat_interval_ms = match &self.live.configured.problem {
+            // Clients wait two intervals for their source topics, and then stop.
+            Some(problem) if problem.status_code == MISSING_SOURCE_TOPICS => configured_ms,
+            _ => interval_ms(
+                configured_ms,
+                is_delayed || current.state != MemberState::Stable,
+                at.wall_ms - self.target.assignment_timestamp,
+            ),
+        };
+        StreamsGroupHeartbeatResponse {
+            member_id: id.clone(),
+            member_epoch: current.epoch,
+            heartbeat_interval_ms,
+            status: Some(statuses),
+            endpoint_information_epoch,
+            partitions_by_user_endpoint: (!is_known).then_some(endpoints),
+            ..Default::default()
+        }
+    }
+
+    /// Which process has the state of which partitions, for interactive queries.
+    fn endpoints(&self) -> Vec<EndpointPartitions> {
+        let mut all: BTreeMap<_, EndpointPartitions> = BTreeMap::new();
+        for member in self.members.values() {
+            let Some(endpoint) = &member.metadata.user_endpoint else {
+                continue;
+            };
+            let entry = all.entry((&endpoint.host, endpoint.port)).or_default();
+            entry.user_endpoint = endpoint.clone();
+            entry
+                .active_partitions
+                .extend(self.partitions_of(&member.current.active_tasks));
+            entry
+                .standby_partitions
+                .extend(self.partitions_of(&member.current.standby_tasks));
+        }
+        all.into_values().collect()
+    }
+
+    fn partitions_of(&self, lists: &[OwnedTasks]) -> Vec<TopicPartitions> {
+        let mut all = Vec::new();
+        for list in lists {
+            let parts = self
+                .topics
+                .subtopologies
+                .iter()
+                .filter(|it| it.subtopology_id == list.subtopology_id);
+            for topic in parts.flat_map(inputs) {
+                let count = self.live.configured.partitions.get(topic);
+                let partitions = list
+                    .partitions
+                    .iter()
+                    .filter(|n| Some(*n) < count)
+                    .copied()
+                    .collect();
+                all.push(TopicPartitions {
+                    topic: topic.clone(),
+                    partitions,
+                });
+            }
+        }
+        all
+    }
+}

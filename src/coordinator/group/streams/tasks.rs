@@ -1,0 +1,144 @@
+//! Tasks, and their forms in messages and records. Pure.
+
+use std::collections::BTreeSet;
+
+use kafka_protocol::protocol::StrBytes;
+
+use crate::coordinator::group::consumer::member::{Current, MemberState, Owned};
+use crate::protocol::fields::fields;
+use crate::protocol::streams::{Assignment, TaskIds};
+
+/// A subtopology and a partition number.
+pub type TaskId = (StrBytes, i32);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Role {
+    Active,
+    Standby,
+}
+
+pub type Task = (Role, TaskId);
+
+fields! {
+    CurrentAssignment {
+        member_epoch: i32,
+        previous_member_epoch: i32,
+        state: i8,
+        active_tasks: Vec<OwnedTasks>,
+        standby_tasks: Vec<OwnedTasks>,
+        warmup_tasks: Vec<OwnedTasks>,
+        active_tasks_pending_revocation: Vec<OwnedTasks>,
+        standby_tasks_pending_revocation: Vec<OwnedTasks>,
+        warmup_tasks_pending_revocation: Vec<OwnedTasks>,
+    }
+
+    OwnedTasks {
+        subtopology_id: StrBytes,
+        partitions: Vec<i32>,
+        /// When the member got each active task.
+        [tag 0] assignment_epochs: Option<Vec<i32>>,
+    }
+}
+
+pub fn ids(lists: &[TaskIds]) -> impl Iterator<Item = TaskId> {
+    lists.iter().flat_map(|list| {
+        list.partitions
+            .iter()
+            .map(|n| (list.subtopology_id.clone(), *n))
+    })
+}
+
+pub fn tasks(active: &[TaskIds], standby: &[TaskIds]) -> BTreeSet<Task> {
+    let active = ids(active).map(|id| (Role::Active, id));
+    active
+        .chain(ids(standby).map(|id| (Role::Standby, id)))
+        .collect()
+}
+
+/// `tasks` must be sorted.
+pub fn assignment<'a>(tasks: impl IntoIterator<Item = &'a Task>) -> Assignment {
+    let mut all = Assignment::default();
+    for (role, (id, partition)) in tasks {
+        let lists = match role {
+            Role::Active => &mut all.active_tasks,
+            Role::Standby => &mut all.standby_tasks,
+        };
+        match lists.last_mut().filter(|last| last.subtopology_id == *id) {
+            Some(last) => last.partitions.push(*partition),
+            None => lists.push(TaskIds {
+                subtopology_id: id.clone(),
+                partitions: vec![*partition],
+            }),
+        }
+    }
+    all
+}
+
+impl CurrentAssignment {
+    pub fn of(current: &Current<Task>) -> Self {
+        let (active_tasks, standby_tasks) = to_lists(&current.assigned);
+        let (active_tasks_pending_revocation, standby_tasks_pending_revocation) =
+            to_lists(&current.revoking);
+        Self {
+            member_epoch: current.epoch,
+            previous_member_epoch: current.previous_epoch,
+            // Kafka numbers the states of these members from 1.
+            state: (current.state as i8).saturating_add(1),
+            active_tasks,
+            standby_tasks,
+            active_tasks_pending_revocation,
+            standby_tasks_pending_revocation,
+            ..Self::default()
+        }
+    }
+
+    pub fn read(&self) -> Current<Task> {
+        Current {
+            epoch: self.member_epoch,
+            previous_epoch: self.previous_member_epoch,
+            state: MemberState::from_code(self.state.max(1) - 1),
+            assigned: self.with_epochs(&self.active_tasks, &self.standby_tasks),
+            revoking: self.with_epochs(
+                &self.active_tasks_pending_revocation,
+                &self.standby_tasks_pending_revocation,
+            ),
+        }
+    }
+
+    fn with_epochs(&self, active: &[OwnedTasks], standby: &[OwnedTasks]) -> Owned<Task> {
+        let mut all = Owned::new();
+        for (role, lists) in [(Role::Active, active), (Role::Standby, standby)] {
+            for list in lists {
+                let mut epochs = list.assignment_epochs.iter().flatten();
+                for partition in &list.partitions {
+                    let epoch = *epochs.next().unwrap_or(&self.member_epoch);
+                    all.insert((role, (list.subtopology_id.clone(), *partition)), epoch);
+                }
+            }
+        }
+        all
+    }
+}
+
+/// The active and the standby tasks.
+fn to_lists(tasks: &Owned<Task>) -> (Vec<OwnedTasks>, Vec<OwnedTasks>) {
+    let convert = |role: Role, lists: Vec<TaskIds>| {
+        let lists = lists.into_iter().map(|list| {
+            let epochs = list
+                .partitions
+                .iter()
+                .map(|n| tasks[&(role, (list.subtopology_id.clone(), *n))]);
+            OwnedTasks {
+                assignment_epochs: (role == Role::Active).then(|| epochs.collect()),
+                subtopology_id: list.subtopology_id,
+                partitions: list.partitions,
+            }
+        });
+        lists.collect()
+    };
+    let all = assignment(tasks.keys());
+    (
+        convert(Role::Active, all.active_tasks),
+        convert(Role::Standby, all.standby_tasks),
+    )
+}

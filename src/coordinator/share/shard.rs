@@ -1,0 +1,275 @@
+//! The states in one partition of `__share_group_state`. Pure.
+//!
+//! Invariant: only the leader that has read a state last can change it. A new leader fences the old one
+//! with its read, and a reset fences all of them.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::batches::{combine, complete_count};
+use super::record::{Record, ShareKey, Snapshot, Update};
+use crate::base::ErrorCode;
+use crate::base::ids::{Offset, ProducerId, TopicId};
+use crate::base::time::Mono;
+use crate::coordinator::shard::{
+    At, Effects, Position, RequestId, Shard, TransactionResult, Undecodable, Write,
+};
+use crate::protocol::share_state::{
+    DELETE, INITIALIZE, PartitionState, READ, SUMMARIZE, StateBatch, WRITE,
+};
+
+/// The start offset of a partition that its group has not read yet.
+pub const NO_START: Offset = -1;
+
+#[derive(Clone, Debug)]
+pub enum ShareRequest {
+    /// The part of a request for one partition. `api` is its api key.
+    State {
+        api: i16,
+        key: ShareKey,
+        asked: PartitionState,
+    },
+    TopicsDeleted(Vec<TopicId>),
+}
+
+#[derive(Clone, Debug, PartialEq)]
+struct State {
+    /// The last snapshot with its update applied.
+    current: Snapshot,
+    /// The batches of that update.
+    changed: Vec<StateBatch>,
+}
+
+#[derive(Debug, Default, PartialEq)]
+pub struct ShareShard {
+    states: BTreeMap<ShareKey, State>,
+}
+
+fn tombstones(key: &ShareKey) -> [Record; 2] {
+    [
+        Record::Update(key.clone(), None),
+        Record::Snapshot(key.clone(), None),
+    ]
+}
+
+/// The record that makes `state` the next snapshot.
+fn snapshot(at: &At, key: ShareKey, state: Snapshot) -> Record {
+    Record::Snapshot(
+        key,
+        Some(Snapshot {
+            snapshot_epoch: state.snapshot_epoch.wrapping_add(1),
+            delivery_complete_count: complete_count(&state.state_batches),
+            create_timestamp: at.wall_ms,
+            write_timestamp: at.wall_ms,
+            ..state
+        }),
+    )
+}
+
+impl State {
+    fn summary(&self) -> PartitionState {
+        PartitionState {
+            state_epoch: self.current.state_epoch,
+            leader_epoch: self.current.leader_epoch.max(0),
+            start_offset: self.current.start_offset,
+            complete_count: self.current.delivery_complete_count,
+            ..PartitionState::default()
+        }
+    }
+
+    /// The record for a change; `None` if it changes nothing.
+    fn write(
+        &self,
+        at: &At,
+        key: ShareKey,
+        asked: &PartitionState,
+    ) -> Result<Option<Record>, ErrorCode> {
+        /// Bytes of an encoded batch, and of all other fields.
+        const BATCH_BYTES: usize = 20;
+        const OTHER_BYTES: usize = 100;
+        let current = &self.current;
+        if asked.leader_epoch < current.leader_epoch {
+            return Err(ErrorCode::FencedLeaderEpoch);
+        }
+        if (asked.state_epoch, asked.leader_epoch) != (current.state_epoch, current.leader_epoch) {
+            return Err(ErrorCode::FencedStateEpoch);
+        }
+        let start_offset = current.start_offset.max(asked.start_offset);
+        let all = combine(
+            start_offset,
+            current.state_batches.iter().chain(&asked.batches),
+        );
+        if start_offset == current.start_offset && all == current.state_batches {
+            return Ok(None);
+        }
+        if !at.fits([key.group.len() + OTHER_BYTES + BATCH_BYTES * all.len()].into_iter()) {
+            return Err(ErrorCode::MessageTooLarge);
+        }
+        // Updates grow with each write. At this size, they have cost as much as a snapshot.
+        let changed = combine(start_offset, self.changed.iter().chain(&asked.batches));
+        if changed.len().pow(2) / 2 >= all.len() {
+            return Ok(Some(snapshot(
+                at,
+                key,
+                Snapshot {
+                    start_offset,
+                    state_batches: all,
+                    ..*current
+                },
+            )));
+        }
+        let update = Update {
+            snapshot_epoch: current.snapshot_epoch,
+            leader_epoch: current.leader_epoch,
+            start_offset,
+            delivery_complete_count: complete_count(&all),
+            state_batches: changed,
+        };
+        Ok(Some(Record::Update(key, Some(update))))
+    }
+}
+
+impl ShareShard {
+    fn decide(
+        &self,
+        at: &At,
+        api: i16,
+        key: ShareKey,
+        asked: &PartitionState,
+        records: &mut Vec<Record>,
+    ) -> Result<PartitionState, ErrorCode> {
+        match (api, self.states.get(&key)) {
+            (INITIALIZE, Some(_)) if asked.start_offset == NO_START => {}
+            (INITIALIZE, Some(state)) if asked.state_epoch < state.current.state_epoch => {
+                return Err(ErrorCode::FencedStateEpoch);
+            }
+            (INITIALIZE, before) => {
+                let new = Snapshot {
+                    snapshot_epoch: before.map_or(-1, |it| it.current.snapshot_epoch),
+                    state_epoch: asked.state_epoch,
+                    leader_epoch: -1,
+                    start_offset: asked.start_offset.max(NO_START),
+                    ..Snapshot::default()
+                };
+                records.push(snapshot(at, key, new));
+            }
+            (READ, Some(state)) => {
+                let leader_epoch = asked.leader_epoch;
+                if (0..state.current.leader_epoch).contains(&leader_epoch) {
+                    return Err(ErrorCode::FencedLeaderEpoch);
+                }
+                if leader_epoch > state.current.leader_epoch {
+                    records.push(snapshot(
+                        at,
+                        key,
+                        Snapshot {
+                            leader_epoch,
+                            ..state.current.clone()
+                        },
+                    ));
+                }
+                return Ok(PartitionState {
+                    batches: state.current.state_batches.clone(),
+                    ..state.summary()
+                });
+            }
+            (WRITE, Some(state)) => records.extend(state.write(at, key, asked)?),
+            (DELETE, state) => records.extend(state.iter().flat_map(|_| tombstones(&key))),
+            (SUMMARIZE, Some(state)) => return Ok(state.summary()),
+            (SUMMARIZE, None) => {
+                return Ok(PartitionState {
+                    start_offset: NO_START,
+                    complete_count: -1,
+                    ..PartitionState::default()
+                });
+            }
+            // The group coordinator has not initialized this partition.
+            _ => return Err(ErrorCode::InvalidRequest),
+        }
+        Ok(PartitionState::default())
+    }
+}
+
+impl Shard for ShareShard {
+    type Record = Record;
+    type Request = ShareRequest;
+    type Response = Result<PartitionState, ErrorCode>;
+
+    fn encode(record: &Record) -> (Bytes, Option<Bytes>) {
+        record.encode()
+    }
+
+    fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Record, Undecodable> {
+        Record::decode(key, value)
+    }
+
+    fn replay(&mut self, _: Position, record: Record) {
+        match record {
+            Record::Snapshot(key, Some(current)) => {
+                self.states.insert(
+                    key,
+                    State {
+                        current,
+                        changed: Vec::new(),
+                    },
+                );
+            }
+            Record::Snapshot(key, None) => drop(self.states.remove(&key)),
+            Record::Update(key, Some(update)) => {
+                if let Some(State { current, changed }) = self.states.get_mut(&key)
+                    && current.snapshot_epoch == update.snapshot_epoch
+                {
+                    current.start_offset = update.start_offset;
+                    current.delivery_complete_count = update.delivery_complete_count;
+                    current.state_batches = combine(
+                        update.start_offset,
+                        current.state_batches.iter().chain(&update.state_batches),
+                    );
+                    *changed = update.state_batches;
+                }
+            }
+            Record::Update(_, None) => {}
+        }
+    }
+
+    /// No transaction writes to this topic.
+    fn replay_end_transaction(&mut self, _: ProducerId, _: TransactionResult) {}
+
+    fn loaded(&mut self, _: &At) -> Effects<Self> {
+        Effects::default()
+    }
+
+    fn may_write(request: &ShareRequest) -> bool {
+        !matches!(request, ShareRequest::State { api: SUMMARIZE, .. })
+    }
+
+    fn handle(&mut self, at: &At, id: RequestId, request: ShareRequest) -> Effects<Self> {
+        let mut records = Vec::new();
+        let response = match request {
+            ShareRequest::State { api, key, asked } => {
+                self.decide(at, api, key, &asked, &mut records)
+            }
+            ShareRequest::TopicsDeleted(topics) => {
+                let gone = self
+                    .states
+                    .keys()
+                    .filter(|key| topics.contains(&key.topic_id));
+                records.extend(gone.flat_map(tombstones));
+                Ok(PartitionState::default())
+            }
+        };
+        Effects {
+            write: Write::Records(records),
+            replies: vec![(id, response)],
+        }
+    }
+
+    fn next_deadline(&self) -> Option<Mono> {
+        None
+    }
+
+    fn on_time(&mut self, _: &At) -> Effects<Self> {
+        Effects::default()
+    }
+}

@@ -1,0 +1,135 @@
+//! The share coordinator on a log that is compacted after every write.
+
+use bytes::Bytes;
+use uuid::Uuid;
+
+use super::record::{Record, ShareKey};
+use super::shard::{ShareRequest, ShareShard};
+use crate::base::ErrorCode;
+use crate::base::random::Random;
+use crate::base::time::Mono;
+use crate::coordinator::shard::{At, Position, RequestId, Shard, Write};
+use crate::protocol::share_state::{DELETE, INITIALIZE, PartitionState, READ, StateBatch, WRITE};
+
+#[derive(Default)]
+struct World {
+    shard: ShareShard,
+    log: Vec<(Bytes, Bytes)>,
+}
+
+impl World {
+    /// Also checks that the next coordinator would have the same state.
+    fn ask(&mut self, api: i16, asked: PartitionState) -> Result<PartitionState, ErrorCode> {
+        let at = At {
+            now: Mono::ZERO,
+            wall_ms: 1,
+            max_batch_bytes: 1 << 20,
+            next_offset: 0,
+        };
+        let position = Position {
+            offset: 0,
+            transaction: None,
+        };
+        let key = ShareKey::new(&"g".into(), (Uuid::from_u128(7), 0));
+        let mut effects =
+            self.shard
+                .handle(&at, RequestId(0), ShareRequest::State { api, key, asked });
+        let Write::Records(records) = effects.write else {
+            panic!("a transactional write")
+        };
+        for record in records {
+            let (key, value) = record.encode();
+            self.log.retain(|(old, _)| *old != key);
+            self.log.extend(value.map(|value| (key, value)));
+            self.shard.replay(position, record);
+        }
+        let mut loaded = ShareShard::default();
+        for (key, value) in &self.log {
+            loaded.replay(position, Record::decode(key, Some(value)).unwrap());
+        }
+        assert_eq!(loaded, self.shard);
+        effects.replies.pop().unwrap().1
+    }
+}
+
+fn epochs(state_epoch: i32, leader_epoch: i32) -> PartitionState {
+    PartitionState {
+        state_epoch,
+        leader_epoch,
+        ..PartitionState::default()
+    }
+}
+
+#[test]
+fn new_leaders_and_resets_fence_old_leaders() {
+    let mut world = World::default();
+    for (api, state, leader, error) in [
+        (READ, 0, 0, Some(ErrorCode::InvalidRequest)),
+        (INITIALIZE, 1, 0, None),
+        (READ, 0, 4, None),
+        (WRITE, 1, 4, None),
+        (READ, 0, 5, None),
+        (WRITE, 1, 4, Some(ErrorCode::FencedLeaderEpoch)),
+        (READ, 0, 4, Some(ErrorCode::FencedLeaderEpoch)),
+        (INITIALIZE, 2, 0, None),
+        (WRITE, 1, 5, Some(ErrorCode::FencedStateEpoch)),
+        (INITIALIZE, 1, 0, Some(ErrorCode::FencedStateEpoch)),
+        (DELETE, 0, 0, None),
+    ] {
+        assert_eq!(
+            world.ask(api, epochs(state, leader)).err(),
+            error,
+            "{api} {state} {leader}"
+        );
+    }
+    assert!(world.log.is_empty());
+}
+
+#[test]
+fn each_record_keeps_its_most_advanced_state() {
+    let note = |records: &mut [i16; 70], batch: &StateBatch| {
+        let progress = if batch.is_complete() {
+            i16::MAX
+        } else {
+            batch.delivery_count
+        };
+        for record in &mut records[batch.first_offset as usize..=batch.last_offset as usize] {
+            *record = progress.max(*record);
+        }
+    };
+    for seed in 0..30 {
+        let (mut random, mut world, mut model) = (Random(seed), World::default(), [0; 70]);
+        world.ask(INITIALIZE, epochs(0, 0)).unwrap();
+        world.ask(READ, epochs(0, 0)).unwrap();
+        for step in 0..60 {
+            let (first_offset, start_offset) = (random.below(64) as i64, step / 4);
+            let batch = StateBatch {
+                first_offset,
+                last_offset: first_offset + random.below(5) as i64,
+                delivery_state: random.pick(&[0, 0, 0, 2, 4]),
+                delivery_count: 1 + random.below(4) as i16,
+            };
+            note(&mut model, &batch);
+            model[..start_offset as usize].fill(0);
+            world
+                .ask(
+                    WRITE,
+                    PartitionState {
+                        start_offset,
+                        batches: vec![batch],
+                        ..epochs(0, 0)
+                    },
+                )
+                .unwrap();
+            let (read, mut stored) = (world.ask(READ, epochs(0, 0)).unwrap(), [0; 70]);
+            read.batches
+                .iter()
+                .for_each(|batch| note(&mut stored, batch));
+            assert_eq!(
+                (read.start_offset, stored),
+                (start_offset, model),
+                "seed {seed}"
+            );
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! Metrics of share groups at the leaders of their partitions.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use super::def::metrics;
+use super::samples::Samples;
+
+metrics! {
+    /// Share groups that read partitions of this broker. The series of a group end about a minute
+    /// after its last fetch; `klamm group describe` shows its lag at any time.
+    area "Share groups";
+
+    /// Share consumers that fetch from this broker.
+    pub SESSIONS = gauge "kafka_server_sharesessioncache_sharesessionscount" [];
+    /// Records that a group has not completed yet.
+    pub LAG = gauge "klamm_sharegroup_lag" ["group", "topic"];
+    /// Those of them that were delivered at least once.
+    pub IN_FLIGHT = gauge "klamm_sharegroup_in_flight" ["group", "topic"];
+    /// Records that wait for their dead letter. If this stays above 0, the log says why.
+    pub ARCHIVING = gauge "klamm_sharegroup_waiting_dead_letters" ["group", "topic"];
+    /// Acknowledged records: Accept, Release, Reject or Renew.
+    pub ACKNOWLEDGEMENTS = counter "kafka_server_sharegroupmetrics_recordacknowledgements" ["ackType"];
+    /// Records written to dead-letter topics.
+    pub DEAD_LETTERS = counter "klamm_sharegroup_dead_letters" [];
+}
+
+#[derive(Debug, Default)]
+pub struct ShareMetrics {
+    /// By the number of their type. Gaps are not shown.
+    acknowledged: [AtomicU64; 5],
+    dead_letters: AtomicU64,
+}
+
+impl ShareMetrics {
+    pub fn acknowledged(&self, kind: i8, records: u64) {
+        self.acknowledged[kind as usize].fetch_add(records, Relaxed);
+    }
+
+    pub fn dead_letters_written(&self, records: u64) {
+        self.dead_letters.fetch_add(records, Relaxed);
+    }
+
+    pub(super) fn collect(&self, out: &mut Samples) {
+        for (count, name) in self.acknowledged[1..]
+            .iter()
+            .zip(["Accept", "Release", "Reject", "Renew"])
+        {
+            out.add(&ACKNOWLEDGEMENTS, &[name.into()], count.load(Relaxed));
+        }
+        out.add(&DEAD_LETTERS, &[], self.dead_letters.load(Relaxed));
+    }
+}
+
+/// Numbers of records in one partition.
+pub struct SharePartitionGauges {
+    pub group: Arc<str>,
+    pub topic: Arc<str>,
+    pub undelivered: i64,
+    pub incomplete: i64,
+    pub archiving: i64,
+}
+
+impl Samples {
+    pub fn share_groups(&mut self, sessions: usize, mut partitions: Vec<SharePartitionGauges>) {
+        self.add(&SESSIONS, &[], sessions);
+        partitions.sort_by(|a, b| (&a.group, &a.topic).cmp(&(&b.group, &b.topic)));
+        for same in partitions.chunk_by(|a, b| a.group == b.group && a.topic == b.topic) {
+            let labels = [(&same[0].group).into(), (&same[0].topic).into()];
+            let sum = |value: fn(&SharePartitionGauges) -> i64| same.iter().map(value).sum::<i64>();
+            self.add(&LAG, &labels, sum(|it| it.undelivered + it.incomplete));
+            self.add(&IN_FLIGHT, &labels, sum(|it| it.incomplete));
+            self.add(&ARCHIVING, &labels, sum(|it| it.archiving));
+        }
+    }
+}

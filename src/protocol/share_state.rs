@@ -1,0 +1,217 @@
+//! The five APIs of the share coordinator (KIP-932). Their messages differ only in which fields of a
+//! partition they have, so they share their types. `KEY` is the api key.
+
+use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
+use kafka_protocol::protocol::{HeaderVersion, StrBytes, VersionRange};
+
+use super::codec::{ApiMessage, ApiRequest, CodecError};
+use super::fields::{ByTopic, Field, fields};
+use super::wire::*;
+
+pub const INITIALIZE: i16 = 83;
+pub const READ: i16 = 84;
+pub const WRITE: i16 = 85;
+pub const DELETE: i16 = 86;
+pub const SUMMARIZE: i16 = 87;
+
+pub type InitializeShareGroupStateRequest = StateRequest<INITIALIZE>;
+pub type ReadShareGroupStateRequest = StateRequest<READ>;
+pub type WriteShareGroupStateRequest = StateRequest<WRITE>;
+pub type DeleteShareGroupStateRequest = StateRequest<DELETE>;
+pub type ReadShareGroupStateSummaryRequest = StateRequest<SUMMARIZE>;
+
+fields! {
+    /// Consecutive records in the same state.
+    StateBatch {
+        first_offset: i64,
+        last_offset: i64,
+        delivery_state: i8,
+        delivery_count: i16,
+    }
+}
+
+impl StateBatch {
+    pub const AVAILABLE: i8 = 0;
+    pub const ACKNOWLEDGED: i8 = 2;
+    /// On their way to the dead-letter topic (KIP-1191).
+    pub const ARCHIVING: i8 = 3;
+    pub const ARCHIVED: i8 = 4;
+
+    pub fn is_complete(&self) -> bool {
+        matches!(self.delivery_state, Self::ACKNOWLEDGED | Self::ARCHIVED)
+    }
+}
+
+/// What a share group has done with one partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PartitionState {
+    pub partition: i32,
+    pub error_code: i16,
+    pub state_epoch: i32,
+    pub leader_epoch: i32,
+    /// All earlier records are complete. −1: the group has not read the partition yet.
+    pub start_offset: i64,
+    /// Complete records after the start offset.
+    pub complete_count: i32,
+    pub batches: Vec<StateBatch>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StateRequest<const KEY: i16> {
+    pub group_id: StrBytes,
+    pub topics: Vec<ByTopic<PartitionState>>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StateResponse<const KEY: i16> {
+    pub results: Vec<ByTopic<PartitionState>>,
+}
+
+#[derive(Clone, Copy)]
+enum Part {
+    Error,
+    StateEpoch,
+    LeaderEpoch,
+    StartOffset,
+    CompleteCount,
+    Batches,
+}
+
+/// The fields after the partition's number: in the request, and in the response.
+fn layout(key: i16, version: i16) -> (&'static [Part], &'static [Part]) {
+    use Part::*;
+    match (key, version) {
+        (INITIALIZE, _) => (&[StateEpoch, StartOffset], &[Error]),
+        (READ, _) => (&[LeaderEpoch], &[Error, StateEpoch, StartOffset, Batches]),
+        (WRITE, 0) => (&[StateEpoch, LeaderEpoch, StartOffset, Batches], &[Error]),
+        (WRITE, _) => (
+            &[StateEpoch, LeaderEpoch, StartOffset, CompleteCount, Batches],
+            &[Error],
+        ),
+        (SUMMARIZE, 0) => (
+            &[LeaderEpoch],
+            &[Error, StateEpoch, LeaderEpoch, StartOffset],
+        ),
+        (SUMMARIZE, _) => (
+            &[LeaderEpoch],
+            &[Error, StateEpoch, LeaderEpoch, StartOffset, CompleteCount],
+        ),
+        _ => (&[], &[Error]),
+    }
+}
+
+const fn versions(key: i16) -> VersionRange {
+    VersionRange {
+        min: 0,
+        max: matches!(key, WRITE | SUMMARIZE) as i16,
+    }
+}
+
+fn get_topics<B: ByteBuf>(
+    buf: &mut B,
+    parts: &[Part],
+) -> Result<Vec<ByTopic<PartitionState>>, CodecError> {
+    let partition = |buf: &mut B| {
+        let mut state = PartitionState {
+            partition: get_i32(buf)?,
+            ..PartitionState::default()
+        };
+        for part in parts {
+            match part {
+                Part::Error => {
+                    state.error_code = get_i16(buf)?;
+                    get_nullable_string(buf)?;
+                }
+                Part::StateEpoch => state.state_epoch = get_i32(buf)?,
+                Part::LeaderEpoch => state.leader_epoch = get_i32(buf)?,
+                Part::StartOffset => state.start_offset = get_i64(buf)?,
+                Part::CompleteCount => state.complete_count = get_i32(buf)?,
+                Part::Batches => state.batches = Field::get(buf, 0)?,
+            }
+        }
+        get_tagged(buf).map(|_| state)
+    };
+    let topics = get_array(buf, |buf| {
+        let (topic_id, partitions) = (get_uuid(buf)?, get_array(buf, partition)?);
+        get_tagged(buf).map(|_| ByTopic {
+            topic_id,
+            partitions,
+        })
+    })?;
+    get_tagged(buf).map(|_| topics)
+}
+
+fn put_topics<B: ByteBufMut>(buf: &mut B, topics: &[ByTopic<PartitionState>], parts: &[Part]) {
+    let no_tags = Tagged::new();
+    put_varint(buf, topics.len() as u32 + 1);
+    for topic in topics {
+        topic.topic_id.put(buf, 0);
+        put_varint(buf, topic.partitions.len() as u32 + 1);
+        for state in &topic.partitions {
+            buf.put_i32(state.partition);
+            for part in parts {
+                match part {
+                    Part::Error => {
+                        buf.put_i16(state.error_code);
+                        put_nullable_string(buf, None);
+                    }
+                    Part::StateEpoch => buf.put_i32(state.state_epoch),
+                    Part::LeaderEpoch => buf.put_i32(state.leader_epoch),
+                    Part::StartOffset => buf.put_i64(state.start_offset),
+                    Part::CompleteCount => buf.put_i32(state.complete_count),
+                    Part::Batches => state.batches.put(buf, 0),
+                }
+            }
+            put_tagged(buf, &no_tags);
+        }
+        put_tagged(buf, &no_tags);
+    }
+    put_tagged(buf, &no_tags);
+}
+
+impl<const KEY: i16> ApiRequest for StateRequest<KEY> {
+    const KEY: i16 = KEY;
+    type Response = StateResponse<KEY>;
+}
+
+impl<const KEY: i16> HeaderVersion for StateRequest<KEY> {
+    fn header_version(_: i16) -> i16 {
+        2
+    }
+}
+
+impl<const KEY: i16> HeaderVersion for StateResponse<KEY> {
+    fn header_version(_: i16) -> i16 {
+        1
+    }
+}
+
+impl<const KEY: i16> ApiMessage for StateRequest<KEY> {
+    const VERSIONS: VersionRange = versions(KEY);
+
+    fn read<B: ByteBuf>(buf: &mut B, version: i16) -> Result<Self, CodecError> {
+        Ok(Self {
+            group_id: get_string(buf)?,
+            topics: get_topics(buf, layout(KEY, version).0)?,
+        })
+    }
+
+    fn write<B: ByteBufMut>(&self, buf: &mut B, version: i16) -> Result<(), CodecError> {
+        put_string(buf, &self.group_id);
+        put_topics(buf, &self.topics, layout(KEY, version).0);
+        Ok(())
+    }
+}
+
+impl<const KEY: i16> ApiMessage for StateResponse<KEY> {
+    const VERSIONS: VersionRange = versions(KEY);
+
+    fn read<B: ByteBuf>(buf: &mut B, version: i16) -> Result<Self, CodecError> {
+        get_topics(buf, layout(KEY, version).1).map(|results| Self { results })
+    }
+
+    fn write<B: ByteBufMut>(&self, buf: &mut B, version: i16) -> Result<(), CodecError> {
+        put_topics(buf, &self.results, layout(KEY, version).1);
+        Ok(())
+    }
+}
