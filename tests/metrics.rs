@@ -16,10 +16,13 @@ use kafka_protocol::messages::offset_commit_request::{
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
+use klamm::base::ErrorCode;
 use klamm::base::logging::{Levels, LogFormat, Logging};
 use klamm::record::builder::BatchBuilder;
 use klamm::record::compression::Codec;
 use support::TestNode;
+use support::everyday::error;
+use support::share::{ACCEPT, Session, configure, create_group};
 
 const TOPIC: &str = "orders";
 
@@ -169,6 +172,99 @@ fn use_broker(node: &TestNode) -> usize {
     }
 }
 
+/// Acquires two of the three records, and accepts one.
+fn use_share_group(node: &TestNode) {
+    create_group(node.address(), TOPIC, &[]);
+    let mut session = Session::open(node.address(), TOPIC, 0).unwrap();
+    session.take(2);
+    session.acknowledge(&[(1, ACCEPT)]).unwrap();
+}
+
+/// Sends the gauges `wanted` and `other`, both with the value 1.5. Returns the request.
+fn subscribe_and_push(node: &TestNode) -> PushTelemetryRequest {
+    let mut client = node.connect();
+    configure(
+        &mut client,
+        16,
+        "ours",
+        &["metrics=want", "match=client_id=te.*"],
+    );
+    configure(
+        &mut client,
+        16,
+        "theirs",
+        &["metrics=*", "match=client_id=te"],
+    );
+    let subscription = client.call(0, &GetTelemetrySubscriptionsRequest::default());
+    assert_eq!(subscription.requested_metrics, [text("want")]);
+    // A short field of Protocol Buffers.
+    let field = |number: u8, bytes: &[u8]| [&[number << 3 | 2, bytes.len() as u8], bytes].concat();
+    let gauge = field(
+        5,
+        &field(1, &[&[4 << 3 | 1][..], &1.5f64.to_le_bytes()].concat()),
+    );
+    let metrics = ["wanted", "other"]
+        .map(|name| field(2, &[field(1, name.as_bytes()), gauge.clone()].concat()));
+    let request = PushTelemetryRequest::default()
+        .with_client_instance_id(subscription.client_instance_id)
+        .with_subscription_id(subscription.subscription_id)
+        .with_metrics(field(1, &field(2, &metrics.concat())).into());
+    assert_eq!(client.call(0, &request).error_code, 0);
+    request
+}
+
+#[test]
+fn subscribed_client_metrics_are_exported_and_wrong_ones_are_rejected() {
+    let node = TestNode::start(&["http.listener=127.0.0.1:0"]);
+    let push = subscribe_and_push(&node);
+    let last = || push.clone().with_terminating(true);
+    for (request, expected) in [
+        (push.clone(), ErrorCode::ThrottlingQuotaExceeded),
+        (
+            last().with_subscription_id(!push.subscription_id),
+            ErrorCode::UnknownSubscriptionId,
+        ),
+        (
+            last().with_compression_type(9),
+            ErrorCode::UnsupportedCompressionType,
+        ),
+        (
+            last().with_metrics(vec![0xff; 9].into()),
+            ErrorCode::InvalidRecord,
+        ),
+        (
+            last().with_metrics(vec![0; 2 << 20].into()),
+            ErrorCode::TelemetryTooLarge,
+        ),
+    ] {
+        assert_eq!(
+            error(node.connect().call(0, &request).error_code),
+            Some(expected)
+        );
+    }
+    let mut samples = Scrape::of(&node).samples;
+    samples.retain(|series, _| series.starts_with(r#"klamm_client_metric{client_id="test""#));
+    assert!(
+        samples
+            .keys()
+            .all(|series| series.contains(r#"name="wanted""#))
+    );
+    assert_eq!(Vec::from_iter(samples.into_values()), [1.5]);
+}
+
+#[test]
+fn the_lag_of_a_share_group_leaves_out_accepted_records() {
+    let node = TestNode::start(&["http.listener=127.0.0.1:0"]);
+    use_broker(&node);
+    use_share_group(&node);
+    let (scrape, labels) = (Scrape::of(&node), r#"{group="workers",topic="orders"}"#);
+    assert_eq!(scrape.value(&format!("klamm_sharegroup_lag{labels}")), 2.0);
+    assert_eq!(
+        scrape.value(&format!("klamm_sharegroup_in_flight{labels}")),
+        1.0
+    );
+}
+
 /// `tests/tls` checks it.
 const ONLY_WITH_TLS: &str = "klamm_certificate_expiry_timestamp_seconds";
 
@@ -187,6 +283,8 @@ fn exported_metrics_are_the_documented_ones() {
     let logging = Logging::start(Levels::default(), LogFormat::Human).unwrap();
     let node = TestNode::start_logged(&["http.listener=127.0.0.1:0"], Some(logging));
     use_broker(&node);
+    use_share_group(&node);
+    subscribe_and_push(&node);
     let exported: BTreeSet<String> = Scrape::of(&node).families.into_keys().collect();
     let documented = documented();
     let missing: Vec<_> = documented

@@ -128,6 +128,8 @@ class Kafka(Broker):
             "log.dirs": self.data,
             "log.segment.delete.delay.ms": DELETE_DELAY_MS,
             "offsets.topic.replication.factor": 1,
+            "share.coordinator.state.topic.replication.factor": 1,
+            "share.coordinator.state.topic.min.isr": 1,
             "transaction.state.log.replication.factor": 1,
             "transaction.state.log.min.isr": 1,
         } | self.own_settings
@@ -201,6 +203,41 @@ class Redis(Broker):
         where = ["--bind", "127.0.0.1", "--port", str(self.port), "--dir", str(self.data)]
         durable = ["--appendonly", "yes", "--appendfsync", "always", "--save", ""]
         return [installed("redis-server", "redis-server"), *where, *durable]
+
+
+class RabbitMq(Broker):
+    """Uses three ports. Erlang needs a port mapper, which would outlive the broker if it started one itself."""
+
+    def __init__(self, port, work):
+        super().__init__("rabbitmq", port, work)
+        self.mapper = None
+
+    def command(self):
+        settings = {
+            "NODENAME": "bench@localhost",
+            "NODE_IP_ADDRESS": "127.0.0.1",
+            "NODE_PORT": self.port,
+            "DIST_PORT": self.port + 1,
+            "SERVER_ADDITIONAL_ERL_ARGS": "-noinput -kernel inet_dist_use_interface {127,0,0,1}",
+            "MNESIA_BASE": self.data,
+            "LOG_BASE": self.data,
+            "ENABLED_PLUGINS_FILE": self.data / "plugins",
+            # Then the script becomes the server, instead of starting it as a child.
+            "ALLOW_INPUT": 1,
+        }
+        variables = [f"RABBITMQ_{key}={value}" for key, value in settings.items()]
+        server = installed("/usr/lib/rabbitmq/bin/rabbitmq-server", "rabbitmq-server")
+        return ["env", f"HOME={self.data}", f"ERL_EPMD_PORT={self.port + 2}", *variables, server]
+
+    def spawn(self):
+        where = ["-address", "127.0.0.1", "-port", str(self.port + 2)]
+        self.mapper = subprocess.Popen([installed("epmd", "rabbitmq-server"), *where])
+        super().spawn()
+
+    def kill(self, how=signal.SIGKILL):
+        super().kill(how)
+        if self.mapper:
+            self.mapper.kill()
 
 
 def installed(program, package):

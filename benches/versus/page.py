@@ -9,6 +9,7 @@ from .rows import (
     DEFAULTS,
     DERIVED,
     EVERY_ROW,
+    GROUPS,
     HIGHER,
     LATENCY,
     LOWER,
@@ -17,12 +18,18 @@ from .rows import (
 )
 
 # Further columns of a table, if its rows have figures for them.
-OTHERS = {"floor": "Minimal server", "disk": "Limit of the disk", "redis": "Redis"}
+OTHERS = {
+    "floor": "Minimal server",
+    "disk": "Limit of the disk",
+    "redis": "Redis",
+    "rabbitmq": "RabbitMQ",
+}
 HEADINGS = {
     DEFAULTS: "With default settings",
     THROUGHPUT: "Throughput and processor time",
     LATENCY: "Latency",
     MEMORY: "Memory, partitions, connections, start and stop",
+    GROUPS: "Work queues and large groups",
     CLUSTER: "Clusters of three nodes",
 }
 READING = {
@@ -36,6 +43,11 @@ smaller machine do the same work.""",
 of 100 requests are at least as fast as p99.""",
     MEMORY: """What a broker needs before it does any work, how it behaves with many partitions and connections,
 and how long a restart interrupts clients.""",
+    GROUPS: """One node with default settings. The queue is a share group on one partition, a Redis stream with
+`appendfsync always`, or a RabbitMQ quorum queue. Workers take and acknowledge 100 records of 100 B at
+a time. klamm and Redis confirm an acknowledgement when it is on disk, Kafka when it is in memory, and
+RabbitMQ not at all. The members of the large group only send heartbeats. Their memory is the growth of
+the broker's process; for a Java heap, that figure has no meaning.""",
     CLUSTER: """Three nodes of each kind on the same machine. Topics have three replicas and `min.insync.replicas=2`,
 and producers wait for all in-sync replicas. Processor time and memory are those of all three nodes.""",
 }

@@ -62,7 +62,7 @@ def at_most_absolute(bound):
 
 
 THROUGHPUT, LATENCY, MEMORY, CLUSTER = "throughput", "latency", "memory", "cluster"
-DEFAULTS = "defaults"
+DEFAULTS, GROUPS = "defaults", "groups"
 BROKERS = ("kafka", "klamm")
 
 ROWS = (
@@ -347,6 +347,42 @@ CLIENT_ROWS = (
         (
             Figure("p50_ms", "p50 ms", LOWER),
             Figure("p99_ms", "p99 ms", LOWER, at_most_absolute(10)),
+        ),
+        brokers=BROKERS,
+    ),
+    *(
+        Row(
+            f"queue-{workers}",
+            f"Work queue, {counted(workers, 'worker')}",
+            GROUPS,
+            f"queue {workers}",
+            (
+                Figure("per_second", "records/s", HIGHER),
+                Figure("cpu_us_per_record", "CPU µs/record", LOWER),
+            ),
+            brokers=(*BROKERS, "redis", "rabbitmq"),
+        )
+        for workers in (1, 10)
+    ),
+    Row(
+        "queue-in-memory",
+        "Work queue, 10 workers, neither broker waits for the disk",
+        GROUPS,
+        "queue-in-memory 10",
+        (
+            Figure("per_second", "records/s", HIGHER, at_least(4)),
+            Figure("cpu_us_per_record", "CPU µs/record", LOWER, at_most(0.3)),
+        ),
+        brokers=BROKERS,
+    ),
+    Row(
+        "settle",
+        "1,000 members join a consumer group with 1,000 partitions",
+        GROUPS,
+        "settle 1000",
+        (
+            Figure("seconds", "s until each has a partition", LOWER, at_most(0.5)),
+            Figure("kib_per_member", "KiB more memory per member", LOWER, at_most_absolute(4)),
         ),
         brokers=BROKERS,
     ),

@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 
 from . import measure
-from .brokers import Klamm, Redis, usage
+from .brokers import Klamm, RabbitMq, Redis, usage
 from .rows import CLIENT_ROWS, DEFAULT_ROWS, PERF_TEST_ROWS
 
 HERE = Path(__file__).resolve().parent
@@ -70,14 +70,16 @@ def real_clients(generator, row, broker):
     command = [program, load, broker.name, broker.address, clients, str(generator.settings.seconds)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         process.stdout.readline()
-        before = usage(broker.pid)[0]
+        before = usage(broker.pid)
         line = process.stdout.readline()
-        cpu = usage(broker.pid)[0] - before
+        cpu, mib = (now - then for now, then in zip(usage(broker.pid), before))
     if process.returncode:
         raise SystemExit(f"the load {load} failed on {broker.name}")
     figures = json.loads(line)
     if "records" in figures:
         figures["cpu_us_per_record"] = cpu * 1e6 / figures["records"]
+    if "members" in figures and broker.name == "klamm":
+        figures["kib_per_member"] = mib * 1024 / figures["members"]
     return figures
 
 
@@ -98,13 +100,16 @@ def compare(generator, rows, brokers, lib, keep):
         return
     brokers = [with_defaults(broker) for broker in brokers]
     work, port = brokers[0].work, brokers[0].port
-    others = [Redis(port + 12, work)]
+    others = [Redis(port + 12, work), RabbitMq(port + 13, work)]
     everyone = brokers + [one for one in others if any(one.name in row.brokers for row in rows)]
     try:
         for broker in everyone:
             broker.format()
             broker.start()
         measure.warm_up(generator, brokers)
+        # Kafka has not compiled the code of share groups yet.
+        for row in (row for row in rows if row.id.startswith("queue")):
+            real_clients(generator, row, brokers[0])
         for row in rows:
             print(row.title, flush=True)
             if row in DEFAULT_ROWS:

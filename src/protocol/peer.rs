@@ -158,6 +158,7 @@ mod tests {
     use bytes::BytesMut;
 
     use super::*;
+    use crate::protocol::ApiMessage;
 
     fn round_trip<M: ApiMessage + PartialEq + std::fmt::Debug>(message: M) -> Bytes {
         let mut bytes = BytesMut::new();

@@ -11,6 +11,9 @@ use kafka_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
 use kafka_protocol::messages::*;
+use klamm::protocol::streams::{
+    StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest, Subtopology, Topology,
+};
 
 use crate::row::{Row, new, row, shown};
 use crate::support::everyday::{text, topic_name};
@@ -146,6 +149,36 @@ pub fn rows() -> Vec<Row> {
             "ConsumerGroupDescribe 1",
             "DESCRIBE group idle",
             |_| new!(ConsumerGroupDescribeRequest group_ids: vec![idle()]),
+        ),
+        row(
+            "StreamsGroupHeartbeat 0",
+            "READ group app, DESCRIBE topic t",
+            |_| {
+                let part = Subtopology {
+                    subtopology_id: text("0"),
+                    source_topics: vec![text("t")],
+                    ..Default::default()
+                };
+                StreamsGroupHeartbeatRequest {
+                    group_id: text("app"),
+                    member_id: text("m"),
+                    rebalance_timeout_ms: 10_000,
+                    process_id: Some(text("p")),
+                    topology: Some(Topology {
+                        epoch: 0,
+                        subtopologies: vec![part],
+                    }),
+                    active_tasks: Some(vec![]),
+                    standby_tasks: Some(vec![]),
+                    warmup_tasks: Some(vec![]),
+                    ..Default::default()
+                }
+            },
+        ),
+        row(
+            "StreamsGroupDescribe 0",
+            "DESCRIBE group app, DESCRIBE topic t",
+            |_| new!(StreamsGroupDescribeRequest group_ids: vec![text("app")]),
         ),
     ]
 }

@@ -17,4 +17,5 @@ mod group_requests;
 mod recorded;
 mod rights;
 mod row;
+mod share_requests;
 mod topic_requests;

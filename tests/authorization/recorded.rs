@@ -14,14 +14,16 @@ use crate::rights::{self, ALLOW, DENY, acl, log_in};
 use crate::row::{Row, World};
 use crate::support::everyday::text;
 use crate::support::{Client, DEADLINE};
-use crate::{cluster_requests, data_requests, group_requests, topic_requests};
+use crate::{cluster_requests, data_requests, group_requests, share_requests, topic_requests};
 
 const RECORDED: &str = include_str!("kafka-4.3.1.tsv");
 /// The errors for missing rights.
 const DENIED: [&str; 5] = ["29", "30", "31", "53", "65"];
 
 /// APIs that need no rights, or whose rights other tests check.
-const EXEMPT: [&str; 7] = [
+const EXEMPT: [&str; 9] = [
+    "GetTelemetrySubscriptions",
+    "PushTelemetry",
     "SaslHandshake",
     "SaslAuthenticate",
     "ApiVersions",
@@ -36,6 +38,7 @@ fn rows() -> Vec<Row> {
         data_requests::rows(),
         topic_requests::rows(),
         group_requests::rows(),
+        share_requests::rows(),
         cluster_requests::rows(),
     ];
     rows.into_iter().flatten().collect()

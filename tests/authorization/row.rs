@@ -50,7 +50,7 @@ pub fn shown<R: ApiRequest + 'static>(
 }
 
 /// All error codes in a response, in order.
-fn codes<T: Debug>(response: &T) -> String {
+pub fn codes<T: Debug>(response: &T) -> String {
     let text = format!("{response:?}");
     let codes = text.split("error_code: ").skip(1);
     let codes = codes.map(|rest| rest.split([',', ' ']).next().unwrap_or_default());

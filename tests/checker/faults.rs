@@ -19,6 +19,7 @@ fn finds(fault: Fault, classes: &[Class]) {
             producers: 1,
             transactional: 2,
             readers: 2,
+            members: 0,
         },
         |run| run.wait_for_writes(800),
         fault,
@@ -72,6 +73,7 @@ fn precommitted_reads() {
         producers: 0,
         transactional: 4,
         readers: 1,
+        members: 0,
     };
     finds_with(
         crowd,
@@ -88,6 +90,7 @@ fn circular_information() {
         producers: 0,
         transactional: 0,
         readers: 0,
+        members: 0,
     };
     finds_with(
         none,

@@ -6,7 +6,11 @@ use crate::support::cluster::Cluster;
 use crate::support::process::network::Network;
 use crate::workload::{Crowd, Run, TOPIC};
 
-const SETTINGS: [&str; 3] = [
+const SETTINGS: [&str; 7] = [
+    "group.consumer.heartbeat.interval.ms=1000",
+    "group.consumer.min.heartbeat.interval.ms=1000",
+    "group.consumer.session.timeout.ms=6000",
+    "group.consumer.min.session.timeout.ms=6000",
     "group.initial.rebalance.delay.ms=0",
     "log.segment.bytes=1MiB",
     "log.roll.ms=1s",
@@ -16,6 +20,7 @@ const CROWD: Crowd = Crowd {
     producers: 2,
     transactional: 3,
     readers: 2,
+    members: 2,
 };
 
 /// Asserts that clients see no anomaly during the faults, and that all replicas are equal afterwards.

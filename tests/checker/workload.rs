@@ -1,16 +1,20 @@
-//! Random clients, all through librdkafka: idempotent producers, transactional producers that also
+//! Random clients, most through librdkafka: idempotent producers, transactional producers that also
 //! read, and readers that commit.
 //!
 //! Each process has its own random generator, seeded by the run's seed, and records its operations
 //! and results. Readers use `read_committed`. Each process has its own group with all partitions
-//! assigned, so only faults can explain an anomaly.
+//! assigned, so only faults can explain an anomaly. `members` and `workers` form groups with several
+//! members, and have their own checks.
 
 pub mod consumers;
+mod members;
 mod producers;
+mod workers;
 pub mod transactions;
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
@@ -25,7 +29,7 @@ use rdkafka::util::Timeout;
 use self::consumers::{ask_committed, assign, read, record};
 use self::producers::produce;
 use self::transactions::{transact, transactional_producer};
-use super::history::{Key, Outcome, Recorder, Step};
+use super::history::{Key, Offset, Outcome, Recorder, Step};
 use crate::random::Random;
 use crate::support::process::BrokerProcess;
 
@@ -41,6 +45,8 @@ pub struct Crowd {
     pub producers: usize,
     pub transactional: usize,
     pub readers: usize,
+    /// Members of the consumer group, and of the share group.
+    pub members: usize,
 }
 
 /// A run: the addresses of the brokers and the recorded history.
@@ -51,6 +57,8 @@ pub struct Run {
     replicas: i32,
     pub seed: u64,
     pub recorder: Recorder,
+    deliveries: Arc<workers::Deliveries>,
+    read_by_members: Arc<Mutex<BTreeSet<(Key, Offset)>>>,
     stop: Arc<AtomicBool>,
 }
 
@@ -70,6 +78,8 @@ impl Run {
             replicas: 1,
             seed,
             recorder: Recorder::default(),
+            deliveries: Arc::default(),
+            read_by_members: Arc::default(),
             stop: Arc::default(),
         }
     }
@@ -77,6 +87,9 @@ impl Run {
     /// Creates the topic, runs the clients while `disturb` runs, then reads all records.
     pub fn work(&self, crowd: Crowd, disturb: impl FnOnce(&Run)) {
         self.create_topic();
+        if crowd.members > 0 {
+            workers::prepare(self);
+        }
         std::thread::scope(|scope| {
             let mut process = 0;
             let mut start = |kind: fn(&Run, usize), count: usize| {
@@ -89,6 +102,8 @@ impl Run {
             start(produce, crowd.producers);
             start(transact, crowd.transactional);
             start(read, crowd.readers);
+            start(members::work, crowd.members);
+            start(workers::work, crowd.members);
             // If `disturb` panics, the processes must end too, so that the test fails instead of
             // hanging.
             let ends = StopsAtTheEnd(&self.stop);
@@ -100,7 +115,12 @@ impl Run {
             // Aborts the transaction that a dead producer left open.
             drop(transactional_producer(self, process));
         }
-        self.read_to_the_end(crowd.producers + crowd.transactional + crowd.readers + 1);
+        let committed =
+            self.read_to_the_end(crowd.producers + crowd.transactional + crowd.readers + 1);
+        if crowd.members > 0 {
+            workers::finish(self, &committed);
+            members::finish(self, &committed);
+        }
         for process in first..first + crowd.transactional + crowd.readers {
             ask_committed(self, process, &self.consumer(process));
         }
@@ -117,6 +137,7 @@ impl Run {
         self.wait_until(|| self.recorder.read() > 0);
     }
 
+    #[track_caller]
     pub fn wait_until(&self, mut happened: impl FnMut() -> bool) {
         let deadline = Instant::now() + 2 * PATIENCE;
         while !happened() {
@@ -185,7 +206,8 @@ impl Run {
         config.create().expect("the configuration is valid")
     }
 
-    fn read_to_the_end(&self, process: usize) {
+    fn read_to_the_end(&self, process: usize) -> BTreeSet<(Key, Offset)> {
+        let mut all = BTreeSet::new();
         let consumer = self.consumer(process);
         assign(&consumer, |_| Place::Beginning);
         let (mut ended, deadline) = (
@@ -200,12 +222,14 @@ impl Run {
             match consumer.poll(Duration::from_millis(200)) {
                 Some(Ok(message)) => {
                     ended[message.partition() as usize] = false;
+                    all.insert((message.partition(), message.offset()));
                     self.note(process, Step::Poll(vec![record(&message)]));
                 }
                 Some(Err(KafkaError::PartitionEOF(partition))) => ended[partition as usize] = true,
                 Some(Err(_)) | None => {}
             }
         }
+        all
     }
 }
 

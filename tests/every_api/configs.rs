@@ -454,8 +454,8 @@ fn alter_configs_rejects_resources_as_kafka_does() {
         ),
         (
             (CLIENT_METRICS, "m"),
-            &[("interval.ms", Some("1000"))],
-            "InvalidRequest: Unknown resource type 16",
+            &[("interval.ms", Some("1"))],
+            "InvalidRequest: X",
         ),
         ((99, "x"), &[], "InvalidRequest: Unknown resource type 99"),
         (

@@ -58,7 +58,7 @@ const NOTES: &[(&str, &str)] = &[
     ),
     (
         "AlterConfigs",
-        "klamm rejects unknown broker keys; Kafka stores them. Client metrics subscriptions (CLIENT_METRICS) are not supported.",
+        "klamm rejects unknown broker keys; Kafka stores them.",
     ),
     (
         "IncrementalAlterConfigs",
@@ -66,15 +66,15 @@ const NOTES: &[(&str, &str)] = &[
     ),
     (
         "CreateTopics",
-        "`__consumer_offsets` and `__transaction_state` always have `cleanup.policy=compact`. AlterConfigs and IncrementalAlterConfigs reject other values with INVALID_CONFIG, because records would be lost.",
+        "`__consumer_offsets`, `__transaction_state` and `__share_group_state` always have `cleanup.policy=compact`. AlterConfigs and IncrementalAlterConfigs reject other values with INVALID_CONFIG, because records would be lost.",
     ),
     (
         "DeleteTopics",
-        "`__consumer_offsets` and `__transaction_state` are not deleted: INVALID_TOPIC_EXCEPTION. `klamm topic delete --force` deletes them.",
+        "`__consumer_offsets`, `__transaction_state` and `__share_group_state` are not deleted: INVALID_TOPIC_EXCEPTION. `klamm topic delete --force` deletes them.",
     ),
     (
         "CreatePartitions",
-        "`__consumer_offsets` and `__transaction_state` get no new partitions: INVALID_PARTITIONS. Kafka adds them, and groups lose their committed offsets.",
+        "`__consumer_offsets`, `__transaction_state` and `__share_group_state` get no new partitions: INVALID_PARTITIONS. Kafka adds them, and groups lose their committed offsets.",
     ),
     (
         "DescribeLogDirs",
@@ -101,6 +101,26 @@ const NOTES: &[(&str, &str)] = &[
         "A new request for a partition that is still being moved replaces only the target: a cancellation restores the replicas from before the first request. Kafka's controller also keeps replicas of the first target. klamm rejects a partition that is listed twice with INVALID_REQUEST.",
     ),
     (
+        "ConsumerGroupHeartbeat",
+        "While a group changes, klamm asks for heartbeats ten times as often. The same applies to share groups and streams groups. A classic group becomes a consumer group only between its rebalances; until then, klamm returns COORDINATOR_LOAD_IN_PROGRESS.",
+    ),
+    (
+        "GetTelemetrySubscriptions",
+        "Always available. Kafka lists it only if a plugin receives the metrics.",
+    ),
+    (
+        "PushTelemetry",
+        "Always available. The metrics appear in `/metrics`.",
+    ),
+    (
+        "ShareFetch",
+        "klamm responds as soon as it has a record, and ignores `min_bytes` and `batch_size`. Only incomplete records count towards `share.partition.max.record.locks`, so one slow record does not stop its partition.",
+    ),
+    (
+        "StreamsGroupHeartbeat",
+        "A group without members accepts a new topology; Kafka needs a new group.",
+    ),
+    (
         "DescribeQuorum",
         "Voters have the endpoints of their brokers: the quorum uses the same listeners.",
     ),
@@ -116,38 +136,13 @@ const ABSENT: &[(&[&str], &str)] = &[
         &["AddRaftVoter", "RemoveRaftVoter"],
         "the cluster chooses its voters itself; `klamm cluster remove` removes a node",
     ),
-    (
-        &[
-            "ShareGroupHeartbeat",
-            "ShareGroupDescribe",
-            "ShareFetch",
-            "ShareAcknowledge",
-            "InitializeShareGroupState",
-            "ReadShareGroupState",
-            "WriteShareGroupState",
-            "DeleteShareGroupState",
-            "ReadShareGroupStateSummary",
-            "DescribeShareGroupOffsets",
-            "AlterShareGroupOffsets",
-            "DeleteShareGroupOffsets",
-        ],
-        "klamm has no share groups yet",
-    ),
-    (
-        &["StreamsGroupHeartbeat", "StreamsGroupDescribe"],
-        "klamm has no streams groups yet; Kafka Streams uses the classic protocol by default",
-    ),
 ];
 
 /// Features with fewer levels than in Kafka, and why.
-const ABSENT_FEATURES: &[(&str, &str)] = &[
-    (
-        "kraft.version",
-        "klamm's quorum stores its voters in its own log",
-    ),
-    ("share.version", "comes with share groups (KIP-932)"),
-    ("streams.version", "comes with streams groups (KIP-1071)"),
-];
+const ABSENT_FEATURES: &[(&str, &str)] = &[(
+    "kraft.version",
+    "klamm's quorum stores its voters in its own log",
+)];
 
 /// Name, lowest and highest version by key.
 fn kafka_apis() -> BTreeMap<i16, (&'static str, i16, i16)> {
@@ -264,11 +259,7 @@ fn the_committed_page_is_up_to_date() {
 fn versions_that_differ_from_kafka_have_a_note() {
     let kafka = kafka_apis();
     for api in for_clients() {
-        let Some((name, min, max)) = kafka.get(&api.key) else {
-            panic!("Kafka has no {}", api.name)
-        };
-        assert_eq!(api.name, *name);
-        let same = (api.advertised_min, api.max) == (*min, *max);
+        let same = kafka.get(&api.key) == Some(&(api.name, api.advertised_min, api.max));
         assert!(
             same || NOTES.iter().any(|(name, _)| *name == api.name),
             "{} needs a note on its versions",

@@ -14,5 +14,6 @@ mod configs;
 mod documentation;
 mod every_version;
 mod fetch;
+mod share;
 mod told;
 mod topics;

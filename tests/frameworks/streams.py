@@ -9,6 +9,7 @@ import shutil
 import time
 from collections import Counter, defaultdict
 from functools import partial
+from itertools import product
 
 import topics
 from patience import eventually
@@ -21,13 +22,14 @@ WINDOW = 60_000
 REGIONS = ("north", "east", "south", "west", "centre")
 EXACTLY = "exactly_once_v2"
 GUARANTEES = {"at-least-once": "at_least_once", "exactly-once": EXACTLY}
+PROTOCOLS = ("classic", "streams")
 
 
 class Shop:
     """The orders and customers of one application, what is known of its results, and two instances that work on them."""
 
-    def __init__(self, name: str, guarantee: str):
-        self.name, self.guarantee = name, guarantee
+    def __init__(self, name: str, guarantee: str, protocol: str):
+        self.name, self.guarantee, self.protocol = name, guarantee, protocol
         chance = random.Random(name)
         begin = int(time.time() * 1000) - 2 * 3_600_000
         self.rows = self._rows(chance, begin - 60_000)
@@ -61,7 +63,7 @@ class Shop:
         return first + moved + [(f"c{n:03d}", None, when + 2) for n in range(200, 220)]
 
     def _instance(self, letter: str) -> Program:
-        words = (topics.BOOTSTRAP, self.name, self.guarantee, self.state(letter))
+        words = (topics.BOOTSTRAP, self.name, self.guarantee, self.state(letter), self.protocol)
         return Program(f"{self.name}-{letter}", "klamm.frameworks.Orders", *words)
 
     def state(self, letter: str):
@@ -164,8 +166,7 @@ def _pair(text: str) -> tuple:
     return int(count), int(sum_)
 
 
-def app_killed(guarantee: str, name: str) -> None:
-    shop = Shop(name, guarantee)
+def app_killed(shop: Shop) -> None:
     shop.order(ORDERS // 2)
     shop.reaches(0.2)
     shop.instances[0].kill9()
@@ -179,8 +180,7 @@ def app_killed(guarantee: str, name: str) -> None:
     shop.check()
 
 
-def broker_killed(guarantee: str, name: str) -> None:
-    shop = Shop(name, guarantee)
+def broker_killed(shop: Shop) -> None:
     for share in (0.5, 1):
         shop.order(int(ORDERS * share))
         shop.reaches(share - 0.3)
@@ -191,9 +191,8 @@ def broker_killed(guarantee: str, name: str) -> None:
     shop.check()
 
 
-def restored(guarantee: str, name: str) -> None:
+def restored(shop: Shop) -> None:
     """Stopped and started with the state as it lies; then with one instance's state gone; then with all of it gone."""
-    shop = Shop(name, guarantee)
     for share, lost in ((0.25, ()), (0.5, "a"), (0.75, "ab"), (1, ())):
         shop.order(int(ORDERS * share))
         shop.completes()
@@ -206,13 +205,22 @@ def restored(guarantee: str, name: str) -> None:
     shop.check()
 
 
+def run(check, *words: str) -> None:
+    check(Shop(*words))
+
+
+CHECKS = {"app-kill9": app_killed, "broker-kill9": broker_killed, "restored": restored}
+CASES = [
+    (words, what, protocol)
+    for n, (words, what) in enumerate(product(GUARANTEES, CHECKS))
+    # A quick run has each check with both guarantees and both protocols, but not in all combinations.
+    for protocol in ([PROTOCOLS[n % 2]] if QUICK else PROTOCOLS)
+]
 PROMISES = {
-    f"{words}-{what}": partial(check, guarantee, f"shop-{words}-{what}")
-    for words, guarantee in GUARANTEES.items()
-    for what, check in (
-        ("app-kill9", app_killed),
-        ("broker-kill9", broker_killed),
-        ("restored", restored),
+    f"{words}-{what}-{protocol}": partial(
+        run, CHECKS[what], f"shop-{words}-{what}-{protocol}", GUARANTEES[words], protocol
     )
+    for words, what, protocol in CASES
 }
 NEEDS = {name: "transactions" for name in PROMISES if name.startswith("exactly-once")}
+NEEDS |= {name: "streams-groups" for name in PROMISES if name.endswith("streams")}

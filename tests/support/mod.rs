@@ -5,5 +5,6 @@ pub mod cluster;
 pub mod everyday;
 pub mod node;
 pub mod process;
+pub mod share;
 
 pub use node::*;

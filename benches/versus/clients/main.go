@@ -32,7 +32,7 @@ type load struct {
 var (
 	ctx   = context.Background()
 	value = make([]byte, 100)
-	loads = map[string]func(load) figures{"synced": synced, "commits": commits}
+	loads = map[string]func(load) figures{"synced": synced, "commits": commits, "queue": queue, "queue-in-memory": queueInMemory, "settle": settle}
 )
 
 func main() {

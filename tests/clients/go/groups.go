@@ -11,6 +11,7 @@ var groups = []Promise{
 	{name: "group-rebalance", check: rebalance("range")},
 	{name: "group-cooperative", check: rebalance("cooperative")},
 	{name: "group-848-rebalance", needs: "consumer-groups-848", check: rebalance("server")},
+	{name: "share-group", needs: "share-groups", check: shareGroup},
 	{name: "static-member", check: staticMember},
 }
 

@@ -27,6 +27,7 @@ func (s *shopify) Lacks(promise string) string {
 	return map[string]string{
 		"group-cooperative":   "sarama has no cooperative assignor",
 		"group-848-rebalance": "sarama has no KIP-848 groups",
+		"share-group":         "sarama has no share groups",
 		"fetch-sessions":      "sarama reads without fetch sessions",
 		"admin-producers":     "sarama has no DescribeProducers",
 		"max-timestamp":       "sarama asks ListOffsets in a version that knows no greatest time stamp",

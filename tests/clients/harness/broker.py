@@ -22,6 +22,11 @@ SETTINGS = {
     # Members of the newer groups hear of a change as soon as those of the classic ones, whose heartbeat the client sets.
     "group.consumer.heartbeat.interval.ms": 500,
     "group.consumer.min.heartbeat.interval.ms": 500,
+    "group.streams.heartbeat.interval.ms": 1000,
+    "group.streams.min.heartbeat.interval.ms": 1000,
+    "group.streams.session.timeout.ms": 6000,
+    "group.streams.min.session.timeout.ms": 6000,
+    "group.streams.initial.rebalance.delay.ms": 0,
 }
 # One host: no topic of the broker's own can have three replicas.
 KAFKA_SETTINGS = {

@@ -25,6 +25,7 @@ DISTURBED = {
     "roundtrip-zstd": 0.1,
     "group-rebalance": 1.0,
     "group-cooperative": 2.0,
+    "group-848-rebalance": 1.0,
     "transaction-commit": 0.3,
     "transaction-abort": 0.1,
 }

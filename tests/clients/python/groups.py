@@ -9,7 +9,7 @@ from suite import equal, eventually, unique
 PARTITIONS = 6
 
 # A commit that meets a rebalance is refused, and what was read since comes again: by Kafka's code, or as clients word it.
-REBALANCING = (22, 25, 27)
+REBALANCING = (22, 25, 27, 113)
 REBALANCING_WORDS = (
     "CommitFailed",
     "REBALANCE",
@@ -77,7 +77,7 @@ def shared(partitions, *members) -> bool:
     ) == set(range(partitions))
 
 
-def rebalance(client):
+def rebalance(client, **of_second):
     topic, group = made(client, "group", PARTITIONS), unique("group")
     seen, sent, enough, failure = set(), [], threading.Event(), []
 
@@ -101,7 +101,7 @@ def rebalance(client):
     try:
         first = Member(client, group, topic, seen)
         eventually("one member owns all", lambda: shared(PARTITIONS, first))
-        second = Member(client, group, topic, seen)
+        second = Member(client, group, topic, seen, **of_second)
         eventually("two members share", lambda: shared(PARTITIONS, first, second))
         third = Member(client, group, topic, seen)
         eventually("three members share", lambda: shared(PARTITIONS, first, second, third))

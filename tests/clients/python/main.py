@@ -14,6 +14,7 @@ import durability
 import errors
 import groups
 import logins
+import modern_groups
 import offsets
 import records
 import text
@@ -27,7 +28,7 @@ PROMISES = {
     for name, check in module.PROMISES.items()
 }
 
-NEEDS = transactions.NEEDS | logins.NEEDS
+NEEDS = transactions.NEEDS | logins.NEEDS | modern_groups.NEEDS
 
 
 def main() -> None:
@@ -35,7 +36,8 @@ def main() -> None:
     for adapter in (confluent.Client, kafkapython.Client, aio.Client):
         suite = Suite(adapter.name)
         client = adapter(os.environ["BOOTSTRAP"])
-        for name, check in PROMISES.items():
+        own = modern_groups.PROMISES if adapter is confluent.Client else {}
+        for name, check in (PROMISES | own).items():
             if name in adapter.lacks:
                 suite.skip(name, adapter.lacks[name])
             else:

@@ -285,6 +285,7 @@ class Consumer:
         instance=None,
         isolation="read_uncommitted",
         client_id="klamm",
+        protocol="classic",
     ):
         config = {
             "bootstrap.servers": bootstrap,
@@ -300,6 +301,9 @@ class Consumer:
         }
         if instance:
             config["group.instance.id"] = instance
+        if protocol == "consumer":
+            config["group.protocol"] = protocol
+            del config["heartbeat.interval.ms"], config["session.timeout.ms"]
         self.consumer = ck.Consumer(config)
         self.start = ck.OFFSET_END if start == "latest" else ck.OFFSET_BEGINNING
         self.topic = None

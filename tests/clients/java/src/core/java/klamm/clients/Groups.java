@@ -116,6 +116,11 @@ final class Groups {
     }
 
     static void rebalance(String... configs) throws Exception {
+        rebalance(configs, configs);
+    }
+
+    /** The second of the three members has its own settings. */
+    static void rebalance(String[] configs, String[] ofSecond) throws Exception {
         String topic = topic("group", PARTITIONS);
         String group = Cluster.unique("group");
         Set<String> seen = ConcurrentHashMap.newKeySet();
@@ -140,7 +145,7 @@ final class Groups {
         try {
             Member first = new Member(group, topic, seen, configs);
             Expect.eventually("one member owns all", () -> shared(topic, PARTITIONS, first));
-            Member second = new Member(group, topic, seen, configs);
+            Member second = new Member(group, topic, seen, ofSecond);
             Expect.eventually("two members share", () -> shared(topic, PARTITIONS, first, second));
             Member third = new Member(group, topic, seen, configs);
             Expect.eventually("three members share", () -> shared(topic, PARTITIONS, first, second, third));

@@ -29,6 +29,9 @@ final class ModernGroups {
     static void promises(Suite suite) {
         suite.needs("consumer-groups-848", "group-848-rebalance", () -> Groups.rebalance("group.protocol", "consumer"));
         suite.needs("consumer-groups-848", "group-848-describe", ModernGroups::describe);
+        String[] modern = {"group.protocol", "consumer"};
+        suite.needs("consumer-groups-848", "group-848-migration", () -> Groups.rebalance(Groups.RANGE, modern));
+        suite.needs("consumer-groups-848", "group-848-migration-cooperative", () -> Groups.rebalance(Groups.COOPERATIVE, modern));
         suite.needs("share-groups", "share-group", ModernGroups::share);
     }
 

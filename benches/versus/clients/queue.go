@@ -1,0 +1,145 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/redis/go-redis/v9"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// How many records a worker takes and acknowledges at a time.
+const portion = 100
+
+// A worker takes and acknowledges some records, and returns their number.
+type worker func(context.Context) int
+
+// queue: workers empty one queue, stream or partition.
+func queue(l load) figures {
+	switch l.system {
+	case "redis":
+		return l.drain(500_000, l.redisStream)
+	case "rabbitmq":
+		return l.drain(100_000, l.quorumQueue)
+	}
+	return l.drain(2_000_000, l.shareGroup)
+}
+
+// queueInMemory: like Kafka, klamm does not wait for the disk before it confirms an acknowledgement.
+func queueInMemory(l load) figures {
+	if l.system == "klamm" {
+		client := l.kafka()
+		// This request creates the topic.
+		get(client.Request(ctx, &kmsg.FindCoordinatorRequest{CoordinatorType: 2, CoordinatorKeys: []string{"g:AAAAAAAAAAAAAAAAAAAABw:0"}}))
+		alter := func(op kadm.IncrementalOp) {
+			flush := []kadm.AlterConfig{{Op: op, Name: "flush", Value: new("background")}}
+			check(get(kadm.NewClient(client).AlterTopicConfigs(ctx, flush, "__share_group_state"))[0].Err)
+		}
+		alter(kadm.SetConfig)
+		defer alter(kadm.DeleteConfig)
+	}
+	return queue(l)
+}
+
+// drain measures from the moment when all workers have records until the time is over or nine tenths are done.
+func (l load) drain(records int, fill func(records int) func(client int) worker) figures {
+	join := fill(records)
+	workers := each(l, func(client int) worker {
+		work := join(client)
+		for work(ctx) == 0 {
+		}
+		return work
+	})
+	var done atomic.Int64
+	begin := beginMeasuring()
+	running, stop := context.WithTimeout(ctx, l.duration)
+	defer stop()
+	for _, work := range workers {
+		go func() {
+			for running.Err() == nil && done.Add(int64(work(running))) < int64(records*9/10) {
+			}
+			stop()
+		}()
+	}
+	<-running.Done()
+	count := float64(done.Load())
+	return figures{"records": count, "per_second": count / time.Since(begin).Seconds()}
+}
+
+func (l load) shareGroup(records int) func(int) worker {
+	l.createTopic(1, nil)
+	producer := l.kafka(kgo.ProducerBatchMaxBytes(int32(portion*(len(value)+10))), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	get(producer.Request(ctx, &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeGroupConfig,
+		ResourceName: l.name,
+		Configs:      []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "share.auto.offset.reset", Value: new("earliest")}},
+	}}}))
+	for range records {
+		producer.Produce(ctx, &kgo.Record{Value: value}, func(_ *kgo.Record, err error) { check(err) })
+	}
+	check(producer.Flush(ctx))
+	return func(int) worker {
+		confirmed := kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) { check(results.Error()) })
+		consumer := l.kafka(kgo.ShareGroup(l.name), kgo.ConsumeTopics(l.name), kgo.ShareMaxRecords(portion), confirmed)
+		return func(running context.Context) int {
+			fetches := consumer.PollFetches(running)
+			consumer.MarkAcks(kgo.AckAccept)
+			check(consumer.FlushAcks(ctx))
+			return fetches.NumRecords()
+		}
+	}
+}
+
+func (l load) redisStream(records int) func(int) worker {
+	client := redis.NewClient(&redis.Options{Addr: l.address, PoolSize: l.clients})
+	check(client.FlushAll(ctx).Err())
+	check(client.XGroupCreateMkStream(ctx, l.name, l.name, "0").Err())
+	for range records / 1000 {
+		pipeline := client.Pipeline()
+		for range 1000 {
+			pipeline.XAdd(ctx, &redis.XAddArgs{Stream: l.name, Values: []any{"value", value}})
+		}
+		get(pipeline.Exec(ctx))
+	}
+	return func(number int) worker {
+		read := &redis.XReadGroupArgs{Group: l.name, Consumer: fmt.Sprint(number), Streams: []string{l.name, ">"}, Count: portion}
+		return func(context.Context) int {
+			var ids []string
+			for _, message := range get(client.XReadGroup(ctx, read).Result())[0].Messages {
+				ids = append(ids, message.ID)
+			}
+			return int(get(client.XAck(ctx, l.name, l.name, ids...).Result()))
+		}
+	}
+}
+
+func (l load) quorumQueue(records int) func(int) worker {
+	open := func() *amqp.Channel { return get(get(amqp.Dial("amqp://" + l.address)).Channel()) }
+	producer := open()
+	get(producer.QueueDeclare(l.name, true, false, false, false, amqp.Table{"x-queue-type": "quorum"}))
+	check(producer.Confirm(false))
+	for n := 1; n <= records; n++ {
+		sent := get(producer.PublishWithDeferredConfirm("", l.name, false, false, amqp.Publishing{Body: value, DeliveryMode: amqp.Persistent}))
+		if n%5000 == 0 {
+			sent.Wait()
+		}
+	}
+	return func(int) worker {
+		channel := open()
+		// franz-go also fetches the next portion in advance.
+		check(channel.Qos(2*portion, 0, false))
+		deliveries := get(channel.Consume(l.name, "", false, false, false, false, nil))
+		return func(context.Context) int {
+			for range portion - 1 {
+				<-deliveries
+			}
+			check((<-deliveries).Ack(true))
+			return portion
+		}
+	}
+}

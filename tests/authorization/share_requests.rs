@@ -1,0 +1,119 @@
+//! Requests for share groups.
+
+use kafka_protocol::messages::alter_share_group_offsets_request::AlterShareGroupOffsetsRequestTopic;
+use kafka_protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
+use kafka_protocol::messages::{
+    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, FindCoordinatorRequest,
+    ShareGroupDescribeRequest, ShareGroupHeartbeatRequest,
+};
+use klamm::protocol::fields::ByTopic;
+use klamm::protocol::share::*;
+use klamm::protocol::share_state::*;
+
+use crate::row::{Row, World, codes, new, row};
+use crate::support::everyday::{text, topic_name};
+
+const READ_BOTH: &str = "READ group s, READ topic t";
+const BROKER: &str = "CLUSTER_ACTION cluster kafka-cluster";
+
+fn state<const KEY: i16>(world: &World) -> StateRequest<KEY> {
+    StateRequest {
+        group_id: text("other"),
+        topics: ByTopic::group([(world.0["t"], PartitionState::default())]),
+    }
+}
+
+fn fetch(world: &World) -> ShareFetchRequest {
+    ShareFetchRequest {
+        group_id: Some(text("s")),
+        member_id: Some(text("AAAAAAAAAAAAAAAAAAAABw")),
+        max_records: 1,
+        batch_size: 1,
+        topics: ByTopic::group([(world.0["t"], Default::default())]),
+        ..Default::default()
+    }
+}
+
+/// Needs the session of a fetch.
+fn acknowledge() -> Row {
+    Row {
+        name: "ShareAcknowledge 2",
+        rights: READ_BOTH.split(", ").collect(),
+        ask: Box::new(|client, world| {
+            client.call(2, &fetch(world));
+            let ShareFetchRequest {
+                group_id,
+                member_id,
+                mut topics,
+                ..
+            } = fetch(world);
+            topics[0].partitions[0].acknowledgement_batches =
+                vec![new!(AcknowledgementBatch acknowledge_types: vec![1])];
+            codes(&client.call(
+                2,
+                &ShareAcknowledgeRequest {
+                    group_id,
+                    member_id,
+                    topics,
+                    share_session_epoch: 1,
+                    is_renew_ack: false,
+                },
+            ))
+        }),
+    }
+}
+
+pub fn rows() -> Vec<Row> {
+    vec![
+        row("FindCoordinator 6 of a share partition", BROKER, |_| {
+            FindCoordinatorRequest::default()
+                .with_key_type(2)
+                .with_coordinator_keys(vec![text("s:AAAAAAAAAAAAAAAAAAAABw:0")])
+        }),
+        row("AlterShareGroupOffsets 0", READ_BOTH, |_| {
+            let topic = AlterShareGroupOffsetsRequestTopic::default()
+                .with_topic_name(topic_name("t"))
+                .with_partitions(vec![Default::default()]);
+            new!(AlterShareGroupOffsetsRequest group_id: text("s").into(), topics: vec![topic])
+        }),
+        row(
+            "DescribeShareGroupOffsets 1",
+            "DESCRIBE group s, DESCRIBE topic t",
+            |_| {
+                let topic = new!(WantedTopic topic_name: text("t"), partitions: vec![0]);
+                let group = new!(WantedOffsets group_id: text("s"), topics: Some(vec![topic]));
+                new!(DescribeShareGroupOffsetsRequest groups: vec![group])
+            },
+        ),
+        row(
+            "DeleteShareGroupOffsets 0",
+            "DELETE group s, READ topic t",
+            |_| {
+                let topic = new!(DeleteShareGroupOffsetsRequestTopic topic_name: topic_name("t"));
+                new!(DeleteShareGroupOffsetsRequest group_id: text("s").into(), topics: vec![topic])
+            },
+        ),
+        row(
+            "ShareGroupHeartbeat 1",
+            "READ group s, DESCRIBE topic t",
+            |_| {
+                ShareGroupHeartbeatRequest::default()
+                    .with_group_id(text("s").into())
+                    .with_member_id(text("m"))
+                    .with_subscribed_topic_names(Some(vec![topic_name("t")]))
+            },
+        ),
+        row(
+            "ShareGroupDescribe 1",
+            "DESCRIBE group idle",
+            |_| new!(ShareGroupDescribeRequest group_ids: vec![text("idle").into()]),
+        ),
+        row("ShareFetch 2", READ_BOTH, fetch),
+        acknowledge(),
+        row("InitializeShareGroupState 0", BROKER, state::<INITIALIZE>),
+        row("ReadShareGroupState 0", BROKER, state::<READ>),
+        row("WriteShareGroupState 1", BROKER, state::<WRITE>),
+        row("ReadShareGroupStateSummary 1", BROKER, state::<SUMMARIZE>),
+        row("DeleteShareGroupState 0", BROKER, state::<DELETE>),
+    ]
+}

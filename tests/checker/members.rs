@@ -1,0 +1,61 @@
+//! Members of one consumer group (KIP-848) that come and go. Together, they must read every committed record.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use rdkafka::consumer::{BaseConsumer, Consumer};
+
+use super::consumers::poll;
+use super::{Run, TOPIC};
+use crate::history::{Key, Offset};
+
+fn join(run: &Run) -> BaseConsumer {
+    let consumer: BaseConsumer = run
+        .config()
+        .set("group.id", "members")
+        .set("group.protocol", "consumer")
+        .set("auto.offset.reset", "earliest")
+        .set("auto.commit.interval.ms", "200")
+        .set("isolation.level", "read_committed")
+        .create()
+        .expect("the configuration is valid");
+    consumer.subscribe(&[TOPIC]).expect("the name is valid");
+    consumer
+}
+
+fn read(run: &Run, consumer: &BaseConsumer) {
+    let records = poll(consumer, 1000)
+        .into_iter()
+        .map(|(key, offset, _)| (key, offset));
+    run.read_by_members.lock().unwrap().extend(records);
+}
+
+/// Closing a consumer can take long while its coordinator is unreachable.
+fn leave(consumer: BaseConsumer) {
+    std::thread::spawn(|| drop(consumer));
+}
+
+pub fn work(run: &Run, process: usize) {
+    let mut random = run.random(process);
+    while !run.stopped() {
+        let (consumer, until) = (
+            join(run),
+            Instant::now() + Duration::from_millis(1000 + random.below(8000)),
+        );
+        while !run.stopped() && Instant::now() < until {
+            read(run, &consumer);
+        }
+        leave(consumer);
+    }
+}
+
+pub fn finish(run: &Run, committed: &BTreeSet<(Key, Offset)>) {
+    let consumer = join(run);
+    run.wait_until(|| {
+        read(run, &consumer);
+        run.read_by_members.lock().unwrap().is_superset(committed)
+    });
+    leave(consumer);
+    let read = run.read_by_members.lock().unwrap();
+    assert_eq!(read.difference(committed).next(), None, "not committed");
+}

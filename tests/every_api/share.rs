@@ -1,0 +1,222 @@
+//! Share groups as work queues: locks, retries, dead letters, and the commands of an operator.
+
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use klamm::base::ErrorCode;
+use klamm::record::owned::{Record, decode};
+
+use crate::support::Client;
+use crate::support::cluster::Cluster;
+use crate::support::everyday::batch;
+use crate::support::process::BrokerProcess;
+use crate::support::share::{ACCEPT, REJECT, RELEASE, Session, create_group, eventually};
+
+const DEAD_LETTERS: [&str; 3] = [
+    "errors.deadletterqueue.topic.name=dlq.jobs",
+    "errors.deadletterqueue.copy.record.enable=true",
+    "share.delivery.count.limit=2",
+];
+
+/// A broker with four jobs, and a group with these settings.
+fn queue(settings: &[&str]) -> BrokerProcess {
+    let broker = BrokerProcess::start(&["group.share.min.record.lock.duration.ms=1000"]);
+    let mut client = Client::connect(broker.address());
+    client.create_topic("jobs", &[]);
+    client.produce("jobs", &[b"a", b"b", b"c", b"d"]);
+    create_group(broker.address(), "jobs", settings);
+    broker
+}
+
+fn member(broker: &BrokerProcess) -> Session {
+    eventually("a leader", || {
+        Session::open(broker.address(), "jobs", 0).ok()
+    })
+}
+
+/// The output of a command, with single spaces.
+fn klamm(broker: &BrokerProcess, line: &str) -> String {
+    let output = Command::new(env!("CARGO_BIN_EXE_klamm"))
+        .args(line.split(' '))
+        .args(["--bootstrap-server", &broker.bootstrap()])
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{line}: {output:?}");
+    Vec::from_iter(String::from_utf8(output.stdout).unwrap().split_whitespace()).join(" ")
+}
+
+#[track_caller]
+fn assert_prints(broker: &BrokerProcess, line: &str, words: &str) {
+    let printed = klamm(broker, line);
+    assert!(printed.contains(words), "{line}: {printed}");
+}
+
+/// Waits for dead letters; returns the value and the values of the headers of each.
+fn dead_letters(client: &mut Client, count: i64) -> Vec<String> {
+    let fetched = eventually("dead letters", || {
+        client
+            .try_fetch("dlq.jobs", 0, 0, 1 << 20)
+            .ok()
+            .filter(|it| it.high_watermark >= count)
+    });
+    let line = |record: Record| {
+        let values = [record.value]
+            .into_iter()
+            .chain(record.headers.into_iter().map(|it| it.1));
+        let words: Vec<_> = values
+            .map(|it| String::from_utf8(it.unwrap_or_default().into()).unwrap())
+            .collect();
+        words.join(" ")
+    };
+    decode(&fetched.records, 1 << 20)
+        .flat_map(|batch| Vec::from_iter(batch.unwrap().records().map(|it| line(it.unwrap()))))
+        .collect()
+}
+
+#[test]
+fn members_share_a_partition_and_acknowledgements_survive_a_kill() {
+    let mut broker = queue(&[]);
+    let (mut one, mut two) = (member(&broker), member(&broker));
+    assert_eq!(one.take(2), [(0, 1), (1, 1)]);
+    assert_eq!(two.take(9), [(2, 1), (3, 1)]);
+    assert_eq!(two.fetch(9, 0), Ok(vec![]));
+    assert_eq!(
+        two.acknowledge(&[(0, ACCEPT)]),
+        Err(ErrorCode::InvalidRecordState)
+    );
+    assert_eq!(two.acknowledge(&[(2, 9)]), Err(ErrorCode::InvalidRequest));
+    one.acknowledge(&[(0, RELEASE), (1, ACCEPT)]).unwrap();
+    two.acknowledge(&[(2, REJECT)]).unwrap();
+    one.epoch += 5;
+    assert_eq!(one.fetch(9, 0), Err(ErrorCode::InvalidShareSessionEpoch));
+    broker.kill();
+    broker.start_again();
+    assert_eq!(member(&broker).take(9), [(0, 2), (3, 1)]);
+}
+
+#[test]
+fn records_of_a_closed_connection_are_delivered_again_at_once() {
+    let broker = queue(&[
+        "share.record.lock.duration.ms=60000",
+        "share.retry.backoff.ms=60000",
+    ]);
+    assert_eq!(member(&broker).take(9).len(), 4);
+    assert_eq!(member(&broker).take(2), [(0, 2), (1, 2)]);
+}
+
+#[test]
+fn records_with_an_expired_lock_are_delivered_again_after_the_delay() {
+    let broker = queue(&[
+        "share.record.lock.duration.ms=1000",
+        "share.retry.backoff.ms=500",
+    ]);
+    let (mut slow, mut other, start) = (member(&broker), member(&broker), Instant::now());
+    assert_eq!(slow.take(9).len(), 4);
+    assert_eq!(other.take(1), [(0, 2)]);
+    assert!(start.elapsed() > Duration::from_millis(1490));
+    assert_eq!(
+        slow.acknowledge(&[(0, ACCEPT)]),
+        Err(ErrorCode::InvalidRecordState)
+    );
+}
+
+#[test]
+fn dead_letters_wait_for_their_topic_and_are_sent_back_once() {
+    let mut broker = queue(&DEAD_LETTERS);
+    let mut worker = member(&broker);
+    worker.take(9);
+    worker
+        .acknowledge(&[(0, ACCEPT), (1, REJECT), (2, RELEASE), (3, ACCEPT)])
+        .unwrap();
+    assert_eq!(worker.take(9), [(2, 2)]);
+    worker.acknowledge(&[(2, RELEASE)]).unwrap();
+    broker.wait_until_it_says("topic dlq.jobs does not exist");
+    broker.kill();
+    broker.start_again();
+    let (mut worker, mut client) = (member(&broker), Client::connect(broker.address()));
+    client.create_topic(
+        "dlq.jobs",
+        &[("errors.deadletterqueue.group.enable", "true")],
+    );
+    eventually("a written dead letter", || {
+        assert_eq!(worker.fetch(9, 100).unwrap_or_default(), []);
+        client.read_from("dlq.jobs", 0, 0).pop()
+    });
+    assert_eq!(
+        dead_letters(&mut client, 2),
+        [
+            "b jobs 0 1 workers 1 Offset rejected by client.",
+            "c jobs 0 2 workers 2 Offset delivery count exceeded the threshold."
+        ]
+    );
+    klamm(&broker, "share redrive workers");
+    assert_eq!(client.read_from("jobs", 0, 4), []);
+    for _ in 0..2 {
+        klamm(&broker, "share redrive workers --execute");
+        assert_eq!(
+            client.read_from("jobs", 0, 4),
+            [(4, b"b".to_vec()), (5, b"c".to_vec())]
+        );
+    }
+    assert_eq!(worker.take(9), [(4, 1), (5, 1)]);
+}
+
+#[test]
+fn dead_letters_reach_a_topic_on_another_node() {
+    let cluster = Cluster::start(
+        3,
+        &["errors.deadletterqueue.auto.create.topics.enable=true"],
+    );
+    cluster.create_topic(0, "jobs", 3, 3);
+    let address = cluster.nodes[0].address();
+    create_group(address, "jobs", &DEAD_LETTERS);
+    for partition in 0..3 {
+        let mut leader = cluster.connect(cluster.leader("jobs", partition as usize));
+        leader
+            .try_produce("jobs", partition, -1, batch(&[b"a"]))
+            .unwrap();
+        let mut worker = Session::open(address, "jobs", partition).unwrap();
+        worker.take(1);
+        worker.acknowledge(&[(0, REJECT)]).unwrap();
+    }
+    let mut letters = dead_letters(&mut cluster.connect(cluster.leader("dlq.jobs", 0)), 3);
+    letters.sort();
+    assert_eq!(
+        letters,
+        [0, 1, 2].map(|n| format!("a jobs {n} 0 workers 1 Offset rejected by client."))
+    );
+}
+
+#[test]
+fn deleted_records_are_skipped() {
+    let broker = queue(&[]);
+    let mut worker = member(&broker);
+    worker.take(1);
+    worker.acknowledge(&[(0, RELEASE)]).unwrap();
+    Client::connect(broker.address())
+        .delete_records("jobs", 3)
+        .unwrap();
+    assert_eq!(worker.take(9), [(3, 1)]);
+}
+
+#[test]
+fn operators_see_reset_and_delete_a_share_group() {
+    let broker = queue(&[]);
+    let mut worker = member(&broker);
+    worker.take(9);
+    worker
+        .acknowledge(&[(0, ACCEPT), (1, RELEASE), (2, ACCEPT), (3, ACCEPT)])
+        .unwrap();
+    drop(worker);
+    assert_prints(&broker, "group list --type share", "workers");
+    // Start offset 1, end offset 4, lag 1.
+    assert_prints(&broker, "group describe workers", "jobs 0 1 4 1");
+    klamm(
+        &broker,
+        "group reset workers --topic jobs --to-offset 2 --execute",
+    );
+    assert_eq!(member(&broker).take(9), [(2, 1), (3, 1)]);
+    klamm(&broker, "group delete workers --yes");
+    create_group(broker.address(), "jobs", &[]);
+    assert_eq!(member(&broker).take(1), [(0, 1)]);
+}
