@@ -1,4 +1,4 @@
-//! Deliberate bugs, which the simulated cluster must find. Only tests can switch them on.
+//! Deliberate bugs, which the simulations must find. Only tests can switch them on.
 
 /// A bug that would lose or hide committed records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,6 +19,14 @@ pub enum Bug {
     UnknownEpochStart,
     /// A replica counts as complete although recovery has removed committed records.
     DamagedReplicaLeads,
+    /// A response to a fetch is applied although the leader epoch has changed.
+    UncheckedFollowerEpoch,
+    /// The directory of a log is not synced after segments were removed.
+    UnsyncedTruncation,
+    /// A leader takes the ISR from a response to AlterPartition, although it has newer metadata.
+    LateIsrResponse,
+    /// The answer of one voter extends the lease of the quorum's leader.
+    LeaseWithoutMajority,
 }
 
 #[cfg(test)]

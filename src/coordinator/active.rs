@@ -56,7 +56,7 @@ impl<L> Clone for Place<L> {
 }
 
 /// A loaded shard and everything that is dropped with it.
-pub(super) struct Active<S: Shard, L> {
+pub(crate) struct Active<S: Shard, L> {
     place: Place<L>,
     shard: S,
     /// Requests that the shard has not answered yet. Notices need no reply.

@@ -22,7 +22,7 @@ pub mod loader;
 pub mod mailbox;
 pub mod parked;
 pub mod partition_log;
-mod active;
+pub(crate) mod active;
 pub mod runtime;
 pub mod shards;
 mod wire;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::elections::{SILENCE, is_majority};
 use super::raft::VoterKey;
+use crate::base::deliberate_bug::{Bug, has_bug};
 use crate::base::time::Mono;
 
 /// Time between two signs of life.
@@ -141,6 +142,12 @@ impl Lead {
     /// Whether no other node can lead yet.
     pub fn has_lease(&self, voters: &[BTreeSet<VoterKey>], now: Mono) -> bool {
         let is_recent = |at: Mono| now.since(at) < LEASE;
+        if has_bug(Bug::LeaseWithoutMajority) {
+            return self
+                .others
+                .values()
+                .any(|it| it.confirmed.is_some_and(is_recent));
+        }
         !self.is_leaving
             && self.has_majority(voters, |answers| answers.confirmed.is_some_and(is_recent))
     }

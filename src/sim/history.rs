@@ -15,6 +15,7 @@ use uuid::Uuid;
 
 use super::broker::{Broker, TOPIC};
 use crate::base::ids::{BrokerId, LeaderEpoch, Offset};
+use crate::coordinator::group::record::Record;
 use crate::metadata::{MetadataImage, PartitionRegistration};
 use crate::record::batches::batches;
 use crate::record::records::records;
@@ -305,7 +306,10 @@ pub fn describe(batch: &Bytes) -> String {
 fn value_of(batch: &Bytes) -> Option<u64> {
     let batch = batches(batch).next()?.ok()?;
     let record = records(&batch.header, batch.body()).next()?.ok()?;
-    std::str::from_utf8(record.value?).ok()?.parse().ok()
+    match record.key.map(|key| Record::decode(key, record.value)) {
+        Some(Ok(Record::OffsetCommit { value, .. })) => Some(value?.offset as u64),
+        _ => std::str::from_utf8(record.value?).ok()?.parse().ok(),
+    }
 }
 
 /// The batches of a log between two offsets.

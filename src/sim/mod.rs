@@ -1,7 +1,7 @@
-//! A simulated cluster: the real partitions, logs, fetchers and controller of several brokers, run
-//! step by step in one thread from one seed. Processes end at any point, machines lose power,
-//! segments are damaged,
-//! messages are late, clocks disagree, and another controller can take over at any moment.
+//! A simulated cluster: the real partitions, logs, fetchers, group coordinator and controller of several
+//! brokers, run step by step in one thread from one seed. Processes end at any point, machines lose
+//! power, segments are damaged, messages are late, clocks disagree, and another controller can take over
+//! at any moment.
 //!
 //! After each step, [`history`] checks that no committed record is lost or changed, that each leader
 //! epoch has one leader, and that high watermarks never go back. After the last fault, the cluster
@@ -97,7 +97,7 @@ fn seeds() {
         let (from, to) = text.split_once("..")?;
         Some(from.parse().ok()?..to.parse().ok()?)
     });
-    let (summary, failures) = run_all(range.unwrap_or(0..250));
+    let (summary, failures) = run_all(range.unwrap_or(0..2000));
     println!("{summary:?}");
     assert!(
         failures.is_empty(),
@@ -133,4 +133,7 @@ deliberate_bugs! {
     finds_unclean_replica_in_sync UncleanReplicaInSync 65,
     finds_unknown_epoch_start UnknownEpochStart 52,
     finds_damaged_leader DamagedReplicaLeads 0,
+    finds_unchecked_follower_epoch UncheckedFollowerEpoch 0,
+    finds_unsynced_truncation UnsyncedTruncation 0,
+    finds_late_isr_response LateIsrResponse 0,
 }

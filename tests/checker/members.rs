@@ -1,11 +1,11 @@
 //! Members of one consumer group (KIP-848) that come and go. Together, they must read every committed record.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::time::{Duration, Instant};
 
 use rdkafka::consumer::{BaseConsumer, Consumer};
 
-use super::consumers::poll;
+use super::consumers::{poll, positions};
 use super::{Run, TOPIC};
 use crate::history::{Key, Offset};
 
@@ -15,6 +15,8 @@ fn join(run: &Run) -> BaseConsumer {
         .set("group.id", "members")
         .set("group.protocol", "consumer")
         .set("auto.offset.reset", "earliest")
+        // A consumer that closes discards records, and would store their offsets.
+        .set("enable.auto.offset.store", "false")
         .set("auto.commit.interval.ms", "200")
         .set("isolation.level", "read_committed")
         .create()
@@ -24,10 +26,13 @@ fn join(run: &Run) -> BaseConsumer {
 }
 
 fn read(run: &Run, consumer: &BaseConsumer) {
-    let records = poll(consumer, 1000)
-        .into_iter()
-        .map(|(key, offset, _)| (key, offset));
-    run.read_by_members.lock().unwrap().extend(records);
+    let mut next = HashMap::new();
+    for (key, offset, _) in poll(consumer, 1000) {
+        run.read_by_members.lock().unwrap().insert((key, offset));
+        next.insert(key, offset + 1);
+    }
+    // This fails for partitions that the member has lost.
+    consumer.store_offsets(&positions(&next)).ok();
 }
 
 /// Closing a consumer can take long while its coordinator is unreachable.

@@ -455,7 +455,7 @@ fn alter_configs_rejects_resources_as_kafka_does() {
         (
             (CLIENT_METRICS, "m"),
             &[("interval.ms", Some("1"))],
-            "InvalidRequest: X",
+            "InvalidRequest: Invalid value 1 for configuration interval.ms: Value must be at least 100",
         ),
         ((99, "x"), &[], "InvalidRequest: Unknown resource type 99"),
         (

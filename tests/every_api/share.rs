@@ -213,7 +213,7 @@ fn operators_see_reset_and_delete_a_share_group() {
     assert_prints(&broker, "group describe workers", "jobs 0 1 4 1");
     klamm(
         &broker,
-        "group reset workers --topic jobs --to-offset 2 --execute",
+        "group reset-offsets workers --topic jobs --to-offset 2 --execute",
     );
     assert_eq!(member(&broker).take(9), [(2, 1), (3, 1)]);
     klamm(&broker, "group delete workers --yes");

@@ -131,6 +131,7 @@ mod tests {
     fn alter(add: &[&str]) -> Alter {
         Alter {
             entity: Entity {
+                client_metrics: None,
                 topic: Some("t".into()),
                 broker: None,
                 broker_defaults: false,

@@ -2,6 +2,7 @@
 
 mod elections;
 mod failures;
+mod lease;
 mod members;
 
 use std::collections::BTreeMap;

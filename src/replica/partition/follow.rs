@@ -16,6 +16,7 @@ use tracing::{info, warn};
 use super::Partition;
 use super::role::Role;
 use super::state::State;
+use crate::base::deliberate_bug::{Bug, has_bug};
 use crate::base::ids::{LeaderEpoch, NO_LEADER, NO_LEADER_EPOCH, Offset, TimestampMs};
 use crate::controller::coordinator_topics;
 use crate::replica::waiters::{Signal, Ticket};
@@ -238,7 +239,10 @@ impl State {
 
     /// The same, if the log still ends at `offset`.
     fn followed_at(&mut self, epoch: LeaderEpoch, offset: Offset) -> Result<&mut Log, FollowError> {
-        let log = self.followed(epoch)?;
+        let log = match has_bug(Bug::UncheckedFollowerEpoch) {
+            true => self.log.as_mut().ok_or(FollowError::Outdated)?,
+            false => self.followed(epoch)?,
+        };
         if log.log_end_offset() == offset {
             Ok(log)
         } else {

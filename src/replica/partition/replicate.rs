@@ -166,6 +166,14 @@ impl Partition {
         }
     }
 
+    /// For [`Bug::LateIsrResponse`]: klamm takes the ISR only from the metadata.
+    #[cfg(test)]
+    pub fn overwrite_isr(&self, leader: BrokerId, replicas: &[BrokerId], isr: &[BrokerId]) {
+        if let Ok((_, followers, _)) = self.state.lock().following() {
+            followers.tracker.committed(leader, replicas, isr, false);
+        }
+    }
+
     /// The lowest log start offset of all replicas on brokers that are alive.
     pub fn low_watermark(&self, is_alive: impl Fn(BrokerId) -> bool) -> Result<Offset, ErrorCode> {
         let state = self.state.lock();

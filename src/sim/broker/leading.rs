@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use kafka_protocol::messages::{AlterPartitionResponse, FetchRequest, FetchResponse};
 
-use super::{Broker, CallId, Moment, Outbox};
+use super::coordinator::{self, Coordinator};
+use super::{Broker, CallId, Moment, Outbox, TOPIC};
 use crate::base::ErrorCode;
+use crate::base::deliberate_bug::{Bug, has_bug};
 use crate::base::ids::{BrokerId, LeaderEpoch, Offset};
 use crate::base::time::Mono;
 use crate::peer::Purpose;
@@ -143,8 +145,29 @@ impl Broker {
         response: Result<AlterPartitionResponse, ErrorCode>,
         now: Moment,
     ) {
+        if has_bug(Bug::LateIsrResponse)
+            && let Ok(response) = &response
+        {
+            self.apply_late_isrs(response);
+        }
         if let Some(change) = self.changing.take() {
             self.isr_changes.answered(change, response, now.mono);
+        }
+    }
+
+    fn apply_late_isrs(&self, response: &AlterPartitionResponse) {
+        let results = response.topics.iter().flat_map(|it| &it.partitions);
+        for result in results.filter(|it| it.error_code == 0) {
+            let (number, isr) = (
+                result.partition_index,
+                Vec::from_iter(result.isr.iter().map(|id| id.0)),
+            );
+            if let Some(known) = self.image.topic(TOPIC).and_then(|it| it.partition(number))
+                && known.partition_epoch > result.partition_epoch
+                && let Some(partition) = self.partition(number)
+            {
+                partition.overwrite_isr(self.id, &known.replicas, &isr);
+            }
         }
     }
 
@@ -157,6 +180,16 @@ impl Broker {
         out: &mut Outbox,
     ) -> Option<Offset> {
         let partition = self.partition(number)?;
+        if number == coordinator::PARTITION {
+            let current = self
+                .coordinator
+                .take()
+                .filter(|it| partition.led_since() == Ok(it.led_since));
+            self.coordinator = current.or_else(|| Coordinator::load(partition));
+            self.coordinator
+                .take_if(|it| it.fetch_and_commit(value).is_err());
+            return None;
+        }
         let mut batch = BatchBuilder::new(Codec::None);
         batch.push_plain(now.wall_ms, None, Some(value.to_string().as_bytes()));
         let batch = validate(Some(&batch.build()), &self.plan.topic, 9, now.wall_ms);

@@ -5,6 +5,7 @@
 //! records, offsets and roles are those of the product; this file only connects them, as the tasks
 //! of `broker/` and the handlers of `api/` do.
 
+mod coordinator;
 mod leading;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -15,6 +16,7 @@ use std::time::Duration;
 use kafka_protocol::messages::FetchResponse;
 use uuid::Uuid;
 
+use self::coordinator::Coordinator;
 use self::leading::{WaitingFetch, WaitingProduce};
 use super::messages::{Request, Response};
 use super::plan::Plan;
@@ -28,7 +30,9 @@ use crate::metadata::{MetadataDelta, MetadataImage, RecordBatch};
 use crate::metrics::Metrics;
 use crate::peer::Purpose;
 use crate::replica::fetch_follower::FollowerSessions;
-use crate::replica::fetcher::{FetchOptions, FetcherKey, Fetchers, Performed, Unflushed, perform};
+use crate::replica::fetcher::{
+    FetchOptions, FetcherKey, Fetchers, Performed, Unflushed, Work, perform,
+};
 use crate::replica::isr_changes::{IsrChange, IsrChanges};
 use crate::replica::manager::ReplicaManager;
 use crate::replica::partition::Partition;
@@ -92,11 +96,15 @@ pub struct Broker {
     fetchers: Fetchers,
     /// Responses that wait for a flush of the previous one.
     fetched: BTreeMap<FetcherKey, VecDeque<FetchResponse>>,
+    /// Responses that wait for their write, as large ones do on the pool for blocking work.
+    writing: BTreeMap<FetcherKey, Vec<Work>>,
+    pub is_pool_busy: bool,
     flushing: BTreeMap<FetcherKey, (Vec<Performed>, Vec<Unflushed>)>,
     sessions: FollowerSessions,
     next_session: i32,
     fetches: Vec<WaitingFetch>,
     produces: Vec<WaitingProduce>,
+    coordinator: Option<Coordinator>,
 }
 
 impl Broker {
@@ -147,11 +155,14 @@ impl Broker {
             next_heartbeat: Mono::ZERO,
             fetchers: Fetchers::default(),
             fetched: BTreeMap::new(),
+            writing: BTreeMap::new(),
+            is_pool_busy: false,
             flushing: BTreeMap::new(),
             sessions: FollowerSessions::default(),
             next_session: 0,
             fetches: Vec::new(),
             produces: Vec::new(),
+            coordinator: None,
         })
     }
 
@@ -235,6 +246,8 @@ impl Broker {
         self.answer_fetches(now, out);
         self.apply_fetched(now);
         self.finish_produces(now, out);
+        self.coordinator
+            .take_if(|it| it.respond(&mut out.acknowledged).is_err());
         if self.epoch >= 0 {
             self.change_isrs(now, out);
         }
@@ -305,6 +318,13 @@ impl Broker {
                 continue;
             };
             loop {
+                if self.is_pool_busy && self.writing.contains_key(&key) {
+                    break;
+                }
+                if let Some(work) = self.writing.remove(&key) {
+                    self.flushing
+                        .insert(key, perform(&self.replicas, work, now.wall_ms));
+                }
                 if let Some((_, unflushed)) = self.flushing.get(&key) {
                     if !unflushed.iter().all(Unflushed::is_flushed) {
                         break;
@@ -318,8 +338,7 @@ impl Broker {
                 let next = self.fetched.get_mut(&key).and_then(VecDeque::pop_front);
                 let Some(response) = next else { break };
                 let work = fetcher.lock().answered(response, now.mono);
-                let done = perform(&self.replicas, work, now.wall_ms);
-                self.flushing.insert(key, done);
+                self.writing.insert(key, work);
             }
         }
     }
@@ -332,6 +351,6 @@ impl Broker {
 
     /// Whether every request of a client has its response.
     pub fn is_idle(&self) -> bool {
-        self.produces.is_empty()
+        self.produces.is_empty() && self.coordinator.as_ref().is_none_or(Coordinator::is_idle)
     }
 }

@@ -161,10 +161,12 @@ impl Cluster {
     ) -> Result<(), Violation> {
         let now = self.moment(id);
         let flushes = self.node(id).flushes_from <= self.now && self.random.chance(2);
+        let is_pool_busy = id % 2 == 0 && self.now < self.node(id).flushes_from;
         let mut out = Outbox::default();
         let Some(broker) = &mut self.node(id).broker else {
             return Ok(());
         };
+        broker.is_pool_busy = is_pool_busy;
         step(broker, now, &mut out);
         if flushes {
             broker.replicas.logs.flush_pending();

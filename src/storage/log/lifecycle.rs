@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::Log;
+use crate::base::deliberate_bug::{Bug, has_bug};
 use crate::base::ids::{Offset, TimestampMs, TopicId};
 use crate::storage::checkpoint::partition_metadata;
 use crate::storage::directory::is_refusal;
@@ -258,6 +259,9 @@ impl Log {
 
     /// Makes created, renamed and removed file names in the log's directory durable.
     pub(super) fn sync_names(&self) -> Result<(), LogError> {
+        if has_bug(Bug::UnsyncedTruncation) {
+            return Ok(());
+        }
         let dir = self.dir();
         self.home()
             .disk()

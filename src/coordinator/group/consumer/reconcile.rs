@@ -9,6 +9,7 @@ use crate::controller::ApiError;
 use crate::coordinator::group::refusal::refuse;
 
 /// The target assignment of a member.
+#[derive(Clone, Copy)]
 pub struct Target<'a, P> {
     pub epoch: i32,
     pub partitions: &'a BTreeSet<P>,

@@ -82,6 +82,7 @@ fn generation(world: &World) -> Option<i32> {
     match world.shard.group(&text("g"))? {
         Group::Classic(group) => Some(group.generation()),
         Group::Consumer(group) => Some(group.epoch()),
+        Group::Share(_) | Group::Streams(_) => None,
     }
 }
 

@@ -67,6 +67,7 @@ fn log_written_by_kafka_is_loaded() {
                 members.join(",")
             )
         }
+        Group::Share(_) | Group::Streams(_) => panic!("the log has no such group"),
         Group::Consumer(group) => {
             let members = group.members().len();
             let state = group.state();

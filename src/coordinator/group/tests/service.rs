@@ -387,6 +387,7 @@ async fn a_shard_follows_the_leadership_of_its_partition() {
         client(),
         3,
         join("g").with_group_instance_id(Some(text("i"))),
+        Arc::default(),
     );
     // An older epoch than the current one has no effect.
     coordinator.on_resigned(partition, Some(1));
