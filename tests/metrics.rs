@@ -18,6 +18,7 @@ use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
 use klamm::base::ErrorCode;
 use klamm::base::logging::{Levels, LogFormat, Logging};
+use klamm::broker::client_metrics::REPORTS_TAG;
 use klamm::record::builder::BatchBuilder;
 use klamm::record::compression::Codec;
 use support::TestNode;
@@ -216,7 +217,25 @@ fn subscribe_and_push(node: &TestNode) -> PushTelemetryRequest {
 #[test]
 fn subscribed_client_metrics_are_exported_and_wrong_ones_are_rejected() {
     let node = TestNode::start(&["http.listener=127.0.0.1:0"]);
+    let is_offered = || {
+        node.connect()
+            .call(0, &ApiVersionsRequest::default())
+            .api_keys
+            .iter()
+            .any(|it| it.api_key == ApiKey::PushTelemetry as i16)
+    };
+    assert!(!is_offered());
     let push = subscribe_and_push(&node);
+    assert!(is_offered());
+    let reports = node.connect().call(
+        0,
+        &GetTelemetrySubscriptionsRequest::default()
+            .with_unknown_tagged_field(REPORTS_TAG, Bytes::new()),
+    );
+    assert!(
+        String::from_utf8_lossy(&reports.unknown_tagged_fields[&REPORTS_TAG])
+            .contains(r#""value":1.5"#)
+    );
     let last = || push.clone().with_terminating(true);
     for (request, expected) in [
         (push.clone(), ErrorCode::ThrottlingQuotaExceeded),

@@ -285,7 +285,7 @@ def write(state, path):
 
 klamm and Apache Kafka {state["kafka"]}, measured {dates} on {m["cores"]} cores ({m["cpu"]})
 with {m["memory_gib"]} GiB of memory. The load generator shares these cores with the broker. All figures
-of a row are from the same run. Rows of different days may be from machines of different speed:
+of a row are from the same run. Different rows may be from machines of different speed:
 compare their ratios, not their absolute figures.
 
 {meanings(state)}

@@ -54,6 +54,7 @@ struct Seen {
     incarnation: Uuid,
     leads_in: Option<LeaderEpoch>,
     high_watermark: Offset,
+    log_end: Offset,
 }
 
 impl History {
@@ -185,8 +186,14 @@ impl Committed {
         registration: &PartitionRegistration,
     ) -> Result<(), Violation> {
         let leads_in = partition.leads_in();
-        let offsets = |log: &mut Log| (log.log_start_offset(), log.high_watermark());
-        let Some((log_start, high_watermark)) = partition.with_log(offsets) else {
+        let offsets = |log: &mut Log| {
+            (
+                log.log_start_offset(),
+                log.high_watermark(),
+                log.log_end_offset(),
+            )
+        };
+        let Some((log_start, high_watermark, log_end)) = partition.with_log(offsets) else {
             return Ok(());
         };
         let before = self.seen.get(&broker.id).copied();
@@ -197,6 +204,11 @@ impl Committed {
                 return Err(format!(
                     "it leads in epoch {epoch}, as broker {leader} does"
                 ));
+            }
+            for batch in read(partition, before.map_or(log_end, |it| it.log_end), log_end)? {
+                if header_of(&batch).leader_epoch != epoch {
+                    return Err(format!("in epoch {epoch}, it appends {}", describe(&batch)));
+                }
             }
             // An election that newer metadata has replaced may come too late.
             let is_new = before.and_then(|seen| seen.leads_in) != leads_in;
@@ -227,6 +239,7 @@ impl Committed {
             Seen {
                 incarnation: broker.incarnation,
                 leads_in,
+                log_end,
                 high_watermark,
             },
         );

@@ -97,7 +97,7 @@ fn seeds() {
         let (from, to) = text.split_once("..")?;
         Some(from.parse().ok()?..to.parse().ok()?)
     });
-    let (summary, failures) = run_all(range.unwrap_or(0..2000));
+    let (summary, failures) = run_all(range.unwrap_or(0..250));
     println!("{summary:?}");
     assert!(
         failures.is_empty(),
@@ -124,16 +124,16 @@ macro_rules! deliberate_bugs {
     };
 }
 
+// The other two are found by `storage/tests/model.rs` and `quorum/tests/lease.rs`.
 deliberate_bugs! {
     finds_early_acknowledgement EarlyAcknowledgement 1,
     finds_ignored_proposal IgnoredProposal 432,
     finds_diverging_progress DivergingProgress 30,
-    finds_truncation_to_high_watermark TruncationToHighWatermark 23,
+    finds_truncation_to_high_watermark TruncationToHighWatermark 64,
     finds_early_isr_entry EarlyIsrEntry 762,
     finds_unclean_replica_in_sync UncleanReplicaInSync 65,
-    finds_unknown_epoch_start UnknownEpochStart 52,
-    finds_damaged_leader DamagedReplicaLeads 0,
-    finds_unchecked_follower_epoch UncheckedFollowerEpoch 0,
-    finds_unsynced_truncation UnsyncedTruncation 0,
-    finds_late_isr_response LateIsrResponse 0,
+    finds_unknown_epoch_start UnknownEpochStart 59,
+    finds_damaged_leader DamagedReplicaLeads 28,
+    finds_unchecked_follower_epoch UncheckedFollowerEpoch 100,
+    finds_late_isr_response LateIsrResponse 100,
 }

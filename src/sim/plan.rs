@@ -21,10 +21,12 @@ pub struct Plan {
     pub settings: Arc<Settings>,
     /// Machines lose power, not only processes.
     pub loses_power: bool,
+    /// New metadata often overtakes responses to AlterPartition and the writes of followers.
+    pub has_races: bool,
 }
 
 impl Plan {
-    pub fn new(random: &mut Random) -> Self {
+    pub fn new(seed: u64, random: &mut Random) -> Self {
         let nodes = random.pick(&[1, 2, 3, 3, 3, 3, 4, 5]);
         let replicas = random.pick(&[1, 2, 3, 3, 3]).min(nodes);
         let min_insync_replicas = random.pick(&[1, 2, 2, 2]).min(replicas as i32);
@@ -47,6 +49,7 @@ impl Plan {
                 "broker.session.timeout.ms = 1000\nbroker.heartbeat.interval.ms = 200",
             ),
             loses_power: random.chance(2),
+            has_races: seed / 100 % 4 == 1,
         }
     }
 }

@@ -94,7 +94,9 @@ fn unknown_apis_and_versions_close_the_connection_except_api_versions() {
         // key, lowest and highest version.
         assert_eq!(answer[..6], [0, 0, 0, 7, 0, 35], "version {version}");
         let count = u32::from_be_bytes(answer[6..10].try_into().unwrap()) as usize;
-        let listed = table::for_clients().count();
+        let listed = table::for_clients()
+            .filter(|api| !api.name.contains("Telemetry"))
+            .count();
         assert_eq!((count, answer.len()), (listed, 10 + 6 * count));
         // The connection stays open, so that the client can ask again.
         assert_eq!(

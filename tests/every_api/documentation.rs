@@ -106,11 +106,11 @@ const NOTES: &[(&str, &str)] = &[
     ),
     (
         "GetTelemetrySubscriptions",
-        "Always available. Kafka lists it only if a plugin receives the metrics.",
+        "ApiVersions lists it while a subscription exists. Kafka lists it if a plugin receives the metrics.",
     ),
     (
         "PushTelemetry",
-        "Always available. The metrics appear in `/metrics`.",
+        "As GetTelemetrySubscriptions. The metrics appear in `/metrics`.",
     ),
     (
         "ShareFetch",

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use kafka_protocol::messages::api_versions_response::{
     ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
 };
-use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
+use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::api::reply::Reply;
@@ -59,7 +59,14 @@ pub fn unsupported_version(
 }
 
 fn response(session: &Session, version: i16) -> ApiVersionsResponse {
-    let keys = table::for_clients().map(|api| {
+    // Clients that see these APIs use them, and librdkafka then writes a line to its log.
+    let telemetry = [
+        ApiKey::GetTelemetrySubscriptions as i16,
+        ApiKey::PushTelemetry as i16,
+    ];
+    let is_wanted = session.broker.client_metrics.lock().has_subscriptions();
+    let offered = table::for_clients().filter(|api| is_wanted || !telemetry.contains(&api.key));
+    let keys = offered.map(|api| {
         ApiVersion::default()
             .with_api_key(api.key)
             .with_min_version(api.advertised_min)

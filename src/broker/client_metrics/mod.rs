@@ -65,6 +65,10 @@ impl ClientMetrics {
         self.subscriptions = compiled.collect();
     }
 
+    pub fn has_subscriptions(&self) -> bool {
+        !self.subscriptions.is_empty()
+    }
+
     pub fn wanted(&self, client: &Properties) -> Wanted {
         let (mut interval_ms, mut prefixes) = (DEFAULT_INTERVAL_MS, BTreeSet::new());
         for (config, conditions) in &self.subscriptions {

@@ -42,12 +42,25 @@ pub async fn run(
             Err(error)
         }
     };
-    let (group, name) = (&partition.key.group, partition.log.name());
+    let expected = [
+        ErrorCode::FencedStateEpoch,
+        ErrorCode::FencedLeaderEpoch,
+        ErrorCode::NotLeaderOrFollower,
+        ErrorCode::InvalidRequest,
+    ];
+    if let Err(error) = result
+        && !expected.contains(&error)
+    {
+        warn!(
+            group = %partition.key.group, partition = %partition.log.name(), ?error,
+            "the share coordinator is not available; incomplete records will be delivered again"
+        );
+    }
     // Clients know only some errors. With these two, they refresh their metadata and try again.
     partition.close(match result {
-Ok(()) | Err(ErrorCode::FencedStateEpoch | ErrorCode::FencedLeaderEpoch | ErrorCode::NotLeaderOrFollower) => ErrorCode::NotLeaderOrFollower,
-Err(ErrorCode::InvalidRequest) => ErrorCode::UnknownTopicOrPartition,
-Err(error) => { warn!(%group, partition = %name, ?error, "the share coordinator is not available; incomplete records will be delivered again"); ErrorCode::NotLeaderOrFollower } });
+        Err(ErrorCode::InvalidRequest) => ErrorCode::UnknownTopicOrPartition,
+        _ => ErrorCode::NotLeaderOrFollower,
+    });
     let mut partitions = broker.shares.partitions.lock();
     if partitions
         .get(&partition.key)

@@ -239,10 +239,9 @@ fn group_keys_are_within_the_limits_of_the_broker() {
         set("consumer.session.timeout.ms", "1000"),
         "40: consumer.session.timeout.ms must be greater than or equal to group.consumer.min.session.timeout.ms"
     );
-    let told = set("share.session.timeout.ms", "50000");
-    assert!(
-        told.starts_with("40: ") && told.contains("share groups"),
-        "{told}"
+    assert_eq!(
+        set("share.session.timeout.ms", "70000"),
+        "40: share.session.timeout.ms must be less than or equal to group.share.max.session.timeout.ms"
     );
 }
 

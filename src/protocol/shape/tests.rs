@@ -221,7 +221,7 @@ fn unknown_apis_and_versions_are_rejected() {
     for (api_key, version) in [
         (-1, 0),
         (4, 0),
-        (88, 0),
+        (93, 0),
         (93, 0),
         (i16::MAX, 0),
         (PRODUCE, 2),

@@ -202,6 +202,7 @@ impl Broker {
             replicas.delete_partitions(applied.stopped, config.file_delete_delay_ms, now.wall_ms);
         }
         self.isr_changes.follow(&self.replicas, &delta);
+        self.is_pool_busy &= !self.plan.has_races;
     }
 
     fn fetch_options(&self) -> FetchOptions {

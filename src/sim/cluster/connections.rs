@@ -148,7 +148,10 @@ impl Cluster {
             .pop_front_if(|(_, response)| response.is_some())
         {
             let Connection { caller, called, .. } = self.connections[connection];
-            let after = self.connections[connection].arrivals[1];
+            let mut after = self.connections[connection].arrivals[1];
+            if self.plan.has_races && matches!(response, Response::AlterPartition(_)) {
+                after = after.max(self.now + 650 * MS);
+            }
             let at = self.arrival(called.0, caller.0, after);
             self.connections[connection].arrivals[1] = at;
             self.at(at, Event::Return(connection, call, response));

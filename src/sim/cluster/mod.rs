@@ -141,7 +141,7 @@ impl Summary {
 impl Cluster {
     pub fn new(seed: u64, is_traced: bool) -> Self {
         let mut random = Random(seed);
-        let plan = Arc::new(Plan::new(&mut random));
+        let plan = Arc::new(Plan::new(seed, &mut random));
         let node = |id| Node {
             id,
             disk: SimulatedDisk::default(),

@@ -161,7 +161,10 @@ impl Cluster {
     ) -> Result<(), Violation> {
         let now = self.moment(id);
         let flushes = self.node(id).flushes_from <= self.now && self.random.chance(2);
-        let is_pool_busy = id % 2 == 0 && self.now < self.node(id).flushes_from;
+        let is_pool_busy = match self.plan.has_races {
+            true => !self.is_healing && !self.random.chance(4),
+            false => id % 2 == 0 && self.now < self.node(id).flushes_from,
+        };
         let mut out = Outbox::default();
         let Some(broker) = &mut self.node(id).broker else {
             return Ok(());

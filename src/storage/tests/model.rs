@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
+use crate::base::deliberate_bug::{Bug, switch_on};
 use crate::base::disk::simulated::Crash;
 use crate::record::control::{EndTransactionMarker, TransactionResult};
 use crate::record::validate::validate;
@@ -814,4 +815,12 @@ fn log_survives_a_crash_at_every_disk_change() {
             }
         }
     }
+}
+
+#[test]
+fn finds_unsynced_truncation() {
+    switch_on(Some(Bug::UnsyncedTruncation));
+    let result = std::panic::catch_unwind(log_survives_a_crash_at_every_disk_change);
+    switch_on(None);
+    assert!(result.is_err());
 }

@@ -88,6 +88,10 @@ impl ShareGroup {
             self.live.complete_at = Some(metadata.offset());
             return Ok(None);
         }
+        if is_outdated {
+            // Members lose deleted topics even if the change fails.
+            self.raise_epoch(records, |_| {});
+        }
         self.begin(at, records, metadata, self.topics.clone(), missing)
             .map(Some)
     }
