@@ -134,6 +134,6 @@ deliberate_bugs! {
     finds_unclean_replica_in_sync UncleanReplicaInSync 65,
     finds_unknown_epoch_start UnknownEpochStart 59,
     finds_damaged_leader DamagedReplicaLeads 28,
-    finds_unchecked_follower_epoch UncheckedFollowerEpoch 100,
-    finds_late_isr_response LateIsrResponse 100,
+    finds_unchecked_follower_epoch UncheckedFollowerEpoch 145,
+    finds_late_isr_response LateIsrResponse 145,
 }

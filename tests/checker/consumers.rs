@@ -1,15 +1,41 @@
 //! Consumers that read, seek, and commit offsets.
 
 use std::collections::HashMap;
+use std::ops::Deref;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
+use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::message::Message;
 use rdkafka::topic_partition_list::{Offset as Place, TopicPartitionList};
 
 use super::{PARTITIONS, PATIENCE, Run, TOPIC};
 use crate::history::{Key, Offset, Outcome, Step, Value};
+
+/// A consumer that is closed on another thread. librdkafka can block there forever after a network failure.
+pub struct Detached(Option<BaseConsumer>);
+
+impl Detached {
+    pub fn new(config: &ClientConfig) -> Self {
+        Self(Some(config.create().expect("the configuration is valid")))
+    }
+}
+
+impl Deref for Detached {
+    type Target = BaseConsumer;
+
+    fn deref(&self) -> &BaseConsumer {
+        self.0.as_ref().expect("it is not dropped")
+    }
+}
+
+impl Drop for Detached {
+    fn drop(&mut self) {
+        let consumer = self.0.take();
+        std::thread::spawn(|| drop(consumer));
+    }
+}
 
 /// The partition, offset and value of a record.
 pub fn record(message: &impl Message) -> (Key, Offset, Value) {
@@ -89,7 +115,7 @@ pub fn ask_committed(run: &Run, process: usize, consumer: &BaseConsumer) -> Hash
 /// A new consumer, like that of a restarted process. It begins at the group's committed offsets, or at
 /// the beginning. Reusing the old one is not possible: librdkafka can fail an assertion when the same
 /// partitions are assigned a second time.
-pub fn start_over(run: &Run, process: usize) -> BaseConsumer {
+pub fn start_over(run: &Run, process: usize) -> Detached {
     let consumer = run.consumer(process);
     let committed = ask_committed(run, process, &consumer);
     assign(&consumer, |key| {
@@ -116,7 +142,7 @@ pub fn positions(positions: &HashMap<Key, Offset>) -> TopicPartitionList {
 fn commit(
     run: &Run,
     process: usize,
-    consumer: &Arc<BaseConsumer>,
+    consumer: &Arc<Detached>,
     read: &HashMap<Key, Offset>,
 ) -> bool {
     let (invoked, places) = (run.recorder.now(), positions(read));

@@ -5,22 +5,21 @@ use std::time::{Duration, Instant};
 
 use rdkafka::consumer::{BaseConsumer, Consumer};
 
-use super::consumers::{poll, positions};
+use super::consumers::{Detached, poll, positions};
 use super::{Run, TOPIC};
 use crate::history::{Key, Offset};
 
-fn join(run: &Run) -> BaseConsumer {
-    let consumer: BaseConsumer = run
-        .config()
+fn join(run: &Run) -> Detached {
+    let mut config = run.config();
+    config
         .set("group.id", "members")
         .set("group.protocol", "consumer")
         .set("auto.offset.reset", "earliest")
         // A consumer that closes discards records, and would store their offsets.
         .set("enable.auto.offset.store", "false")
         .set("auto.commit.interval.ms", "200")
-        .set("isolation.level", "read_committed")
-        .create()
-        .expect("the configuration is valid");
+        .set("isolation.level", "read_committed");
+    let consumer = Detached::new(&config);
     consumer.subscribe(&[TOPIC]).expect("the name is valid");
     consumer
 }
@@ -35,11 +34,6 @@ fn read(run: &Run, consumer: &BaseConsumer) {
     consumer.store_offsets(&positions(&next)).ok();
 }
 
-/// Closing a consumer can take long while its coordinator is unreachable.
-fn leave(consumer: BaseConsumer) {
-    std::thread::spawn(|| drop(consumer));
-}
-
 pub fn work(run: &Run, process: usize) {
     let mut random = run.random(process);
     while !run.stopped() {
@@ -50,7 +44,6 @@ pub fn work(run: &Run, process: usize) {
         while !run.stopped() && Instant::now() < until {
             read(run, &consumer);
         }
-        leave(consumer);
     }
 }
 
@@ -60,7 +53,6 @@ pub fn finish(run: &Run, committed: &BTreeSet<(Key, Offset)>) {
         read(run, &consumer);
         run.read_by_members.lock().unwrap().is_superset(committed)
     });
-    leave(consumer);
     let read = run.read_by_members.lock().unwrap();
     assert_eq!(read.difference(committed).next(), None, "not committed");
 }

@@ -20,13 +20,12 @@ use std::time::{Duration, Instant};
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::config::ClientConfig;
-use rdkafka::consumer::BaseConsumer;
 use rdkafka::error::KafkaError;
 use rdkafka::message::Message;
 use rdkafka::topic_partition_list::Offset as Place;
 use rdkafka::util::Timeout;
 
-use self::consumers::{ask_committed, assign, read, record};
+use self::consumers::{Detached, ask_committed, assign, read, record};
 use self::producers::produce;
 use self::transactions::{transact, transactional_producer};
 use super::history::{Key, Offset, Outcome, Recorder, Step};
@@ -193,7 +192,7 @@ impl Run {
     }
 
     /// A consumer in the group of that process, without partitions.
-    pub fn consumer(&self, process: usize) -> BaseConsumer {
+    pub fn consumer(&self, process: usize) -> Detached {
         let mut config = self.config();
         config
             .set("group.id", format!("process-{process}"))
@@ -203,7 +202,7 @@ impl Run {
             .set("isolation.level", "read_committed")
             .set("enable.partition.eof", "true")
             .set("fetch.wait.max.ms", "50");
-        config.create().expect("the configuration is valid")
+        Detached::new(&config)
     }
 
     fn read_to_the_end(&self, process: usize) -> BTreeSet<(Key, Offset)> {
