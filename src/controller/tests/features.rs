@@ -59,10 +59,10 @@ fn results_match_kafka() {
             "95: Invalid metadata.version 29. Unsafe metadata downgrade is not supported in this version.".into(),
         ),
         (
-            "share.version",
+            "kraft.version",
             1,
             1,
-            format!("95: {elr} 1 for feature share.version. Local controller 1 does not support this feature."),
+            format!("95: {elr} 1 for feature kraft.version. Local controller 1 does not support this feature."),
         ),
         (
             "eligible.leader.replicas.version",
