@@ -46,8 +46,12 @@ and how long a restart interrupts clients.""",
     GROUPS: """One node with default settings. The queue is a share group on one partition, a Redis stream with
 `appendfsync always`, or a RabbitMQ quorum queue. Workers take and acknowledge 100 records of 100 B at
 a time. klamm and Redis confirm an acknowledgement when it is on disk, Kafka when it is in memory, and
-RabbitMQ not at all. The members of the large group only send heartbeats. Their memory is the growth of
-the broker's process; for a Java heap, that figure has no meaning.""",
+RabbitMQ not at all. Fetches have at most 64 KiB, because Kafka is several times slower with the
+client's default. Kafka has the same settings in both rows with 10 workers: if the second is faster,
+its JVM was still warming up.
+
+The members of the large group only send heartbeats. Their memory is the growth of klamm's process
+during the rebalance, so it includes temporary buffers.""",
     CLUSTER: """Three nodes of each kind on the same machine. Topics have three replicas and `min.insync.replicas=2`,
 and producers wait for all in-sync replicas. Processor time and memory are those of all three nodes.""",
 }

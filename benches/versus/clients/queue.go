@@ -85,7 +85,9 @@ func (l load) shareGroup(records int) func(int) worker {
 	check(producer.Flush(ctx))
 	return func(int) worker {
 		confirmed := kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) { check(results.Error()) })
-		consumer := l.kafka(kgo.ShareGroup(l.name), kgo.ConsumeTopics(l.name), kgo.ShareMaxRecords(portion), confirmed)
+		// With the default of 50 MiB, Kafka is much slower.
+		small := kgo.FetchMaxBytes(64 << 10)
+		consumer := l.kafka(kgo.ShareGroup(l.name), kgo.ConsumeTopics(l.name), kgo.ShareMaxRecords(portion), small, confirmed)
 		return func(running context.Context) int {
 			fetches := consumer.PollFetches(running)
 			consumer.MarkAcks(kgo.AckAccept)
