@@ -107,6 +107,16 @@ fn seeds() {
     );
 }
 
+#[test]
+fn a_checkpoint_from_before_a_loss_commits_no_new_records() {
+    run(325).unwrap();
+}
+
+#[test]
+fn a_late_registration_of_a_dead_process_costs_one_more_start() {
+    run(1054).unwrap();
+}
+
 /// Runs seeds until one of them finds the bug, from one that is known to do so.
 fn finds(bug: Bug, from: u64) {
     let found = (from..from + 3000).find_map(|seed| Some((seed, run_with(Some(bug), seed).err()?)));

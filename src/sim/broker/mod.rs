@@ -279,6 +279,12 @@ impl Broker {
             }
             Response::Heartbeat(response) => {
                 self.beating = false;
+                if response.error_code == ErrorCode::StaleBrokerEpoch.code()
+                    && self.stage == Stage::Fenced
+                {
+                    // The start fails, and a service manager repeats it.
+                    self.stage = Stage::MayStop;
+                }
                 if response.error_code != 0 {
                     return;
                 }

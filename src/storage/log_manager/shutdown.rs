@@ -15,6 +15,11 @@ impl LogManager {
     /// Records the broker epoch of this process. After a crash, the next start reports it to the
     /// controller.
     pub fn set_broker_epoch(&self, broker_epoch: i64) {
+        if self.lacks_records {
+            // The controller knows of the loss now. After another crash, the old checkpoint would make
+            // new records at the lost offsets look committed.
+            self.checkpoint_high_watermarks();
+        }
         for dir in self
             .dirs
             .iter()
