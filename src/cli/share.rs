@@ -218,7 +218,8 @@ impl Redrive {
 }
 
 struct Origins {
-    /// Whoever may write dead letters must not reach other partitions with the operator's rights.
+    /// The partitions that the group reads. Without this limit, a forged dead letter could make the
+    /// command write to any topic.
     allowed: BTreeSet<TopicPartition>,
     /// The next original is often near the last one.
     last_read: Option<Fetched>,

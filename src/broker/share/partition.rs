@@ -123,8 +123,8 @@ impl SharePartition {
         wake_fetches(inner);
     }
 
-    /// Checks with an empty write that nobody has reset the state. Call it for each new reader: a reset
-    /// needs a group without members.
+    /// Sends an empty write, which fails if the state was reset. A reset needs a group without members,
+    /// so it is enough to call this for each new reader.
     pub fn confirm(&self) {
         let mut inner = self.inner.lock();
         inner.confirmed_by = inner.writes + 1;

@@ -13,7 +13,7 @@ use crate::storage::shared::LogShared;
 
 impl LogManager {
     /// Records the broker epoch of this process. After a crash, the next start reports it to the
-    /// controller.
+    /// controller. If recovery has found a loss, this also writes the high watermarks.
     pub fn set_broker_epoch(&self, broker_epoch: i64) {
         if self.lacks_records {
             // The controller knows of the loss now. After another crash, the old checkpoint would make

@@ -48,7 +48,7 @@ pub fn upgrade(
         return cannot("its members are not consumers");
     }
     if classic.state() != State::Stable {
-        // Nobody knows who has which partition at the moment. Clients try again after this error.
+        // During a rebalance, the owners of partitions are unknown. Clients try again after this error.
         return refuse(
             ErrorCode::CoordinatorLoadInProgress,
             "The classic group is rebalancing.",
@@ -103,7 +103,7 @@ fn facts_of(classic: &ClassicGroup, at: &At, metadata: &MetadataImage) -> Option
             classic: Some(classic_member(member.session_timeout_ms, &member.protocols)),
         };
         // Between the two rounds of a cooperative rebalance, members still have partitions that are
-        // assigned to nobody.
+        // in no assignment.
         let revoking: Owned = told
             .owned
             .into_iter()
