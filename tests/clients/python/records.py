@@ -12,7 +12,8 @@ BASE = 1_600_000_000_000
 
 def roundtrip(client, codec):
     topic = made(client, f"roundtrip-{codec}", 3)
-    producer = client.producer(codec=codec, linger_ms=5)
+    # In a cluster, a node is killed during the zstd round. Other producers may then write a batch twice.
+    producer = client.producer(codec=codec, linger_ms=5, idempotent=codec == "zstd")
     sent, answers = [], []
     for i in range(3000):
         key, value = f"key {i}".encode(), f"value {i} {'of the gorge ' * (i % 30)}".encode()

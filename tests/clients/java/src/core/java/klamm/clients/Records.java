@@ -41,7 +41,9 @@ final class Records {
         int count = 3000;
         Map<Integer, List<String>> sent = new HashMap<>();
         List<java.util.concurrent.Future<RecordMetadata>> acks = new ArrayList<>();
-        try (KafkaProducer<String, String> producer = Cluster.producer("compression.type", codec, "linger.ms", "5")) {
+        // In a cluster, a node is killed meanwhile. Clients before 3.0 are not idempotent by default.
+        try (KafkaProducer<String, String> producer = Cluster.producer("compression.type", codec, "linger.ms", "5",
+            "enable.idempotence", "true", "acks", "all")) {
             for (int i = 0; i < count; i++) {
                 acks.add(producer.send(new ProducerRecord<>(topic, "key " + i, "value " + i + " of the gorge ".repeat(i % 30))));
             }
