@@ -46,21 +46,31 @@ pub struct Registration {
 
 /// Registers and sends heartbeats until unfenced. Returns the broker epoch.
 pub async fn join(broker: &Broker, registration: &Registration) -> Result<i64, ApiError> {
-    let epoch = register(broker, registration).await?;
-    // If the process is killed before this, the next one counts as one that may have lost records.
-    broker.replicas.logs.set_broker_epoch(epoch);
-    broker.catch_up().await;
     loop {
+        let epoch = register(broker, registration).await?;
+        // If the process is killed before this, the next one counts as one that may have lost records.
+        broker.replicas.logs.set_broker_epoch(epoch);
+        if become_unfenced(broker, epoch).await {
+            broker.catch_up().await;
+            broker.joined.set();
+            return Ok(epoch);
+        }
+        // A request of the previous process can arrive after that of this one.
+        info!("another process of this node has replaced its registration; registering again");
+        sleep(RETRY_AFTER).await;
+    }
+}
+
+/// Sends heartbeats until this broker is unfenced. `false` if its registration has been replaced.
+async fn become_unfenced(broker: &Broker, epoch: i64) -> bool {
+    loop {
+        broker.catch_up().await;
         match heartbeat(broker, epoch, false).await {
-            Ok(beat) if !beat.is_fenced => break,
-            Err(error) if error.code == ErrorCode::StaleBrokerEpoch => return Err(error),
+            Ok(beat) if !beat.is_fenced => return true,
+            Err(error) if error.code == ErrorCode::StaleBrokerEpoch => return false,
             _ => sleep(RETRY_AFTER).await,
         }
-        broker.catch_up().await;
     }
-    broker.catch_up().await;
-    broker.joined.set();
-    Ok(epoch)
 }
 
 /// Registers this broker, or changes the addresses of its registration. Returns its epoch.
@@ -309,6 +319,10 @@ async fn heartbeat(broker: &Broker, epoch: i64, want_shut_down: bool) -> Result<
             is_fenced: response.is_fenced,
             should_shut_down: response.should_shut_down,
         }),
+        Some(code @ ErrorCode::StaleBrokerEpoch) => {
+            let message = "this node was removed, or another process has registered with its node.id; restart it to join again";
+            Err(ApiError::new(code, message))
+        }
         Some(code) => Err(ApiError::new(code, "the controller rejected a heartbeat")),
     }
 }

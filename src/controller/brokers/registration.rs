@@ -180,12 +180,14 @@ impl Controller {
 
 /// Whether the registered incarnation has ended for certain: two running processes can neither lock
 /// the same directories nor listen on the same addresses. So a killed broker can return at once.
+/// It must know the epoch, because a late request of an even older process has the same addresses.
 fn replaces(existing: &BrokerRegistration, request: &BrokerRegistrationRequest) -> bool {
     let is_listening = |e: &Endpoint| {
         let mut listeners = request.listeners.iter();
         listeners.any(|l| *l.host == *e.host && l.port == e.port)
     };
-    !existing.endpoints.is_empty()
+    existing.epoch == request.previous_broker_epoch
+        && !existing.endpoints.is_empty()
         && existing.endpoints.iter().all(is_listening)
         && existing
             .log_dirs

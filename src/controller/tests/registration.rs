@@ -117,10 +117,12 @@ fn restarted_broker_registers_before_its_old_session_expires() {
         vec![listener.with_port(port)]
     };
     let first = registration(2, &world.cluster_id(), 9).with_listeners(listener(9092));
-    assert_eq!(register(&mut world, &first).0, 0);
+    let (_, epoch) = register(&mut world, &first);
     world.beat(2, false, false);
-    let again = first.clone().with_incarnation_id(Uuid::from_u128(10));
+    let of_older_process = first.with_incarnation_id(Uuid::from_u128(10));
+    let again = of_older_process.clone().with_previous_broker_epoch(epoch);
     for (request, code) in [
+        (of_older_process, 101),
         (again.clone().with_listeners(listener(9093)), 101),
         (again.clone().with_log_dirs(vec![Uuid::from_u128(900)]), 101),
         (again, 0),

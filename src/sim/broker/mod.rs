@@ -275,6 +275,9 @@ impl Broker {
                 // On an error, the next tick tries again.
                 if response.error_code == 0 {
                     self.epoch = response.broker_epoch;
+                    if self.stage == Stage::Fenced {
+                        self.replicas.logs.set_broker_epoch(self.epoch);
+                    }
                 }
             }
             Response::Heartbeat(response) => {
@@ -282,8 +285,8 @@ impl Broker {
                 if response.error_code == ErrorCode::StaleBrokerEpoch.code()
                     && self.stage == Stage::Fenced
                 {
-                    // The start fails, and a service manager repeats it.
-                    self.stage = Stage::MayStop;
+                    // The next tick registers again.
+                    self.epoch = -1;
                 }
                 if response.error_code != 0 {
                     return;
