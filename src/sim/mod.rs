@@ -7,7 +7,8 @@
 //! epoch has one leader, and that high watermarks never go back. After the last fault, the cluster
 //! must get in sync again within a limited time.
 //!
-//! `SIMULATION=from..to cargo test --lib sim::seeds` runs other seeds.
+//! `SIMULATION=from..to cargo test --lib sim::seeds` runs other seeds, and `benches/simulation` runs
+//! many of them with an optimized build.
 
 mod broker;
 mod cluster;
@@ -97,7 +98,7 @@ fn seeds() {
         let (from, to) = text.split_once("..")?;
         Some(from.parse().ok()?..to.parse().ok()?)
     });
-    let (summary, failures) = run_all(range.unwrap_or(0..250));
+    let (summary, failures) = run_all(range.unwrap_or(0..2000));
     println!("{summary:?}");
     assert!(
         failures.is_empty(),
@@ -113,7 +114,7 @@ fn a_checkpoint_from_before_a_loss_commits_no_new_records() {
 }
 
 #[test]
-fn a_late_registration_of_a_dead_process_costs_one_more_start() {
+fn a_broker_registers_again_after_a_late_registration_of_its_previous_process() {
     run(1054).unwrap();
 }
 

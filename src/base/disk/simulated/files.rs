@@ -48,7 +48,8 @@ impl DiskFile for SimulatedFile {
     fn write_all_at(&self, parts: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
         let mut state = self.state()?;
         let at = offset as usize;
-        let mut data: Vec<u8> = parts.iter().flat_map(|part| part.iter().copied()).collect();
+        let mut data = Vec::new();
+        parts.iter().for_each(|part| data.extend_from_slice(part));
         if self.is_durable {
             assert!(
                 parts.len() == 1 && at.is_multiple_of(BLOCK) && data.len().is_multiple_of(BLOCK)

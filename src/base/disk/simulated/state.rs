@@ -139,10 +139,10 @@ impl FileInode {
 }
 
 pub(super) fn put(image: &mut Vec<u8>, at: usize, data: &[u8]) {
-    if image.len() < at + data.len() {
-        image.resize(at + data.len(), 0);
-    }
-    image[at..at + data.len()].copy_from_slice(data);
+    image.resize(image.len().max(at), 0);
+    let (inside, beyond) = data.split_at(data.len().min(image.len() - at));
+    image[at..at + inside.len()].copy_from_slice(inside);
+    image.extend_from_slice(beyond);
 }
 
 pub(super) fn names(path: &Path) -> impl Iterator<Item = String> + '_ {
