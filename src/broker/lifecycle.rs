@@ -48,7 +48,6 @@ pub struct Registration {
 pub async fn join(broker: &Broker, registration: &Registration) -> Result<i64, ApiError> {
     loop {
         let epoch = register(broker, registration).await?;
-        // If the process is killed before this, the next one counts as one that may have lost records.
         broker.replicas.logs.set_broker_epoch(epoch);
         if become_unfenced(broker, epoch).await {
             broker.catch_up().await;

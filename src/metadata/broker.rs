@@ -5,6 +5,7 @@
 //! - a fenced broker leads no partition, and is in an ISR only as its last member, if ELR is off
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use uuid::Uuid;
@@ -66,9 +67,17 @@ pub struct BrokerRegistration {
     /// Offset of the record that registered this incarnation. The broker may be unfenced after it
     /// has read this record.
     pub registered_at: Offset,
+    /// Until this incarnation is unfenced for the first time: the epoch of the last one that was.
+    pub last_served_epoch: Option<i64>,
 }
 
 impl BrokerRegistration {
+    /// A log directory that has stored one of these epochs has all records that this broker wrote.
+    /// An incarnation may end before it stores its epoch, but it writes none before it is unfenced.
+    pub fn complete_epochs(&self) -> RangeInclusive<i64> {
+        self.last_served_epoch.unwrap_or(self.epoch)..=self.epoch
+    }
+
     /// Whether the broker may lead partitions and be in an ISR.
     pub fn is_active(&self) -> bool {
         !self.fenced && !self.in_controlled_shutdown

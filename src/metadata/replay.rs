@@ -126,6 +126,9 @@ impl MetadataImage {
             } => {
                 let mut broker = self.broker_with_epoch(*broker_id, *broker_epoch)?;
                 broker.fenced = fenced.unwrap_or(broker.fenced);
+                if !broker.fenced {
+                    broker.last_served_epoch = None;
+                }
                 broker.in_controlled_shutdown =
                     in_controlled_shutdown.unwrap_or(broker.in_controlled_shutdown);
                 if let Some(log_dirs) = log_dirs {

@@ -30,6 +30,7 @@ pub fn broker(id: i32) -> BrokerRegistration {
         fenced: false,
         in_controlled_shutdown: false,
         registered_at: -1,
+        last_served_epoch: None,
     }
 }
 
@@ -182,6 +183,7 @@ fn any_broker() -> impl Strategy<Value = BrokerRegistration> {
                     fenced,
                     in_controlled_shutdown,
                     registered_at: registered_at.unwrap_or(-1),
+                    last_served_epoch: fenced.then_some(epoch / 2),
                 }
             },
         )

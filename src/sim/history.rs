@@ -5,8 +5,7 @@
 //! forever, and every new leader must have them.
 //!
 //! The only exception: if all replicas that could lead have lost power, records that were not durable
-//! on each of them may be lost. A process that was killed after its registration, but before it
-//! stored its epoch, counts like a power failure: the controller cannot tell them apart.
+//! on each of them may be lost.
 
 use std::collections::{BTreeMap, HashSet};
 

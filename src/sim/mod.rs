@@ -118,6 +118,12 @@ fn a_broker_registers_again_after_a_late_registration_of_its_previous_process() 
     run(1054).unwrap();
 }
 
+#[test]
+fn a_registration_without_a_response_does_not_make_a_complete_replica_unclean() {
+    run(12457).unwrap();
+    run(15557).unwrap();
+}
+
 /// Runs seeds until one of them finds the bug, from one that is known to do so.
 fn finds(bug: Bug, from: u64) {
     let found = (from..from + 3000).find_map(|seed| Some((seed, run_with(Some(bug), seed).err()?)));

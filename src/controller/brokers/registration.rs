@@ -114,16 +114,19 @@ impl Controller {
             fenced: true,
             in_controlled_shutdown: false,
             registered_at: -1,
+            last_served_epoch: existing.map(|b| *b.complete_epochs().start()),
         };
         let mut records = Vec::new();
         match existing {
             Some(existing) if same_incarnation => {
                 broker.epoch = existing.epoch;
+                broker.last_served_epoch = existing.last_served_epoch;
                 broker.fenced = existing.fenced;
                 broker.in_controlled_shutdown = existing.in_controlled_shutdown;
             }
             _ => {
-                let clean = existing.is_some_and(|b| b.epoch == request.previous_broker_epoch);
+                let clean = existing
+                    .is_some_and(|b| b.complete_epochs().contains(&request.previous_broker_epoch));
                 self.end_incarnation(draft, id, clean, &mut records);
                 self.heartbeats.remove(id);
                 tracing::info!(

@@ -167,6 +167,29 @@ fn previous_shutdown_decides_whether_replicas_stay_in_the_elr() {
 }
 
 #[test]
+fn an_older_epoch_proves_a_clean_shutdown_until_a_later_process_has_served() {
+    let mut world = World::new(&[1]);
+    world.create_on("t", &[&[1]]);
+    let stored = world.epoch_of(1);
+    let is_eligible_after_start = |world: &mut World, incarnation| {
+        let request = registration(1, &world.cluster_id(), incarnation);
+        world.register(
+            &request.with_previous_broker_epoch(stored),
+            Origin::SameProcess,
+        );
+        world.image.topic("t").unwrap().partitions[0].elr() == [1]
+    };
+    for incarnation in 5..8 {
+        assert!(is_eligible_after_start(&mut world, incarnation));
+    }
+    world.beat(1, false, false);
+    assert!(
+        !is_eligible_after_start(&mut world, 8),
+        "this directory is an old copy"
+    );
+}
+
+#[test]
 fn sole_replica_is_recovering_after_an_unclean_shutdown_only() {
     for (clean, restarted) in [
         (true, "1@2 [1] []/[] 2"),

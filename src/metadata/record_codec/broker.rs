@@ -9,6 +9,7 @@ mod tag {
     pub const IN_CONTROLLED_SHUTDOWN: u64 = 1;
     /// Only in snapshots. In the log, the value is the offset of the record itself.
     pub const REGISTERED_AT: u64 = 2;
+    pub const LAST_SERVED_EPOCH: u64 = 3;
 }
 
 pub fn write_broker(w: &mut Writer<'_>, broker: &BrokerRegistration) {
@@ -39,6 +40,11 @@ pub fn write_broker(w: &mut Writer<'_>, broker: &BrokerRegistration) {
         (tag::REGISTERED_AT, broker.registered_at >= 0, &|w| {
             w.i64(broker.registered_at)
         }),
+        (
+            tag::LAST_SERVED_EPOCH,
+            broker.last_served_epoch.is_some(),
+            &|w| w.i64(broker.last_served_epoch.unwrap_or(-1)),
+        ),
     ]);
 }
 
@@ -69,12 +75,14 @@ pub fn read_broker(r: &mut Reader<'_>) -> Result<BrokerRegistration, DecodeError
         fenced: false,
         in_controlled_shutdown: false,
         registered_at: -1,
+        last_served_epoch: None,
     };
     r.tagged(|tag, field| {
         match tag {
             tag::FENCED => broker.fenced = true,
             tag::IN_CONTROLLED_SHUTDOWN => broker.in_controlled_shutdown = true,
             tag::REGISTERED_AT => broker.registered_at = field.i64()?,
+            tag::LAST_SERVED_EPOCH => broker.last_served_epoch = Some(field.i64()?),
             _ => {}
         }
         Ok(())

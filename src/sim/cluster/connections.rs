@@ -114,12 +114,11 @@ impl Cluster {
         }
     }
 
-    /// The controller assumes lost records unless a broker reports its last epoch.
+    /// The controller assumes lost records if a broker reports no previous epoch.
     pub(super) fn count_unclean(&mut self, id: BrokerId, request: &BrokerRegistrationRequest) {
         let known = self.log.image.broker(id);
         let is_unclean = known.is_some_and(|known| {
-            known.incarnation_id != request.incarnation_id
-                && known.epoch != request.previous_broker_epoch
+            known.incarnation_id != request.incarnation_id && request.previous_broker_epoch < 0
         });
         let Some(broker) = &self.nodes[id as usize - 1].broker else {
             return;
