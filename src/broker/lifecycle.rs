@@ -63,7 +63,8 @@ pub async fn join(broker: &Broker, registration: &Registration) -> Result<i64, A
 /// Sends heartbeats until this broker is unfenced. `false` if its registration has been replaced.
 async fn become_unfenced(broker: &Broker, epoch: i64) -> bool {
     loop {
-        broker.catch_up().await;
+        // If one batch has this registration and the one that replaces it, no metadata is applied.
+        let _ = timeout(interval(broker), broker.catch_up()).await;
         match heartbeat(broker, epoch, false).await {
             Ok(beat) if !beat.is_fenced => return true,
             Err(error) if error.code == ErrorCode::StaleBrokerEpoch => return false,

@@ -116,12 +116,18 @@ fn a_checkpoint_from_before_a_loss_commits_no_new_records() {
 #[test]
 fn a_broker_registers_again_after_a_late_registration_of_its_previous_process() {
     run(1054).unwrap();
+    run(29341).unwrap();
 }
 
 #[test]
 fn a_registration_without_a_response_does_not_make_a_complete_replica_unclean() {
     run(12457).unwrap();
     run(15557).unwrap();
+}
+
+#[test]
+fn a_process_may_end_while_its_logs_are_checked() {
+    run(23407).unwrap();
 }
 
 /// Runs seeds until one of them finds the bug, from one that is known to do so.

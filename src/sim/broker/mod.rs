@@ -283,7 +283,7 @@ impl Broker {
             Response::Heartbeat(response) => {
                 self.beating = false;
                 if response.error_code == ErrorCode::StaleBrokerEpoch.code()
-                    && self.stage == Stage::Fenced
+                    && matches!(self.stage, Stage::Unknown | Stage::Fenced)
                 {
                     // The next tick registers again.
                     self.epoch = -1;

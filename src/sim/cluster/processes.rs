@@ -175,6 +175,14 @@ impl Cluster {
             broker.replicas.logs.flush_pending();
         }
         broker.work(now, &mut out);
+        let node = &self.nodes[id as usize - 1];
+        // Reading may repair an index, so the process can end during the check, too.
+        let observed = match &node.broker {
+            Some(broker) if !node.disk.has_stopped() => {
+                self.history.observe(broker, &self.log.image)
+            }
+            _ => Ok(()),
+        };
         if self.node(id).disk.has_stopped() {
             let power =
                 (self.plan.loses_power && self.random.chance(2)).then(|| self.random.number());
@@ -184,9 +192,7 @@ impl Cluster {
             self.after(delay, Event::Start(id));
             return Ok(());
         }
-        if let Some(broker) = &self.nodes[id as usize - 1].broker {
-            self.history.observe(broker, &self.log.image)?;
-        }
+        observed?;
         for (number, offset, value) in out.acknowledged {
             self.note(|| format!("broker {id} acknowledges {value} at {number}:{offset}"));
             self.history.acknowledged(number, offset, value)?;
