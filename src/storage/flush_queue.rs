@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
@@ -18,6 +19,10 @@ pub(super) struct FlushQueue<L> {
 
 struct Work<L> {
     urgent: Vec<Arc<L>>,
+    /// Appends since the urgent logs were last taken.
+    appends: usize,
+    /// The first thread is not woken for fewer appends.
+    expected: usize,
     background: VecDeque<Arc<L>>,
     hints: Vec<Hint>,
     /// The journal must be created or removed, or needs space.
@@ -51,6 +56,8 @@ impl<L> FlushQueue<L> {
         Self {
             work: Mutex::new(Work {
                 urgent: Vec::new(),
+                appends: 0,
+                expected: 0,
                 background: VecDeque::new(),
                 hints: Vec::new(),
                 upkeep: false,
@@ -61,12 +68,28 @@ impl<L> FlushQueue<L> {
         }
     }
 
-    /// Waits for logs whose producers wait; `None` after [`Self::stop`].
-    pub fn wait_for_urgent(&self) -> Option<Vec<Arc<L>>> {
+    /// Waits for logs whose producers wait. Returns them with the number of their appends; `None`
+    /// after [`Self::stop`].
+    pub fn wait_for_urgent(&self) -> Option<(Vec<Arc<L>>, usize)> {
         let mut work = self.work.lock();
         self.urgent
             .wait_while(&mut work, |work| work.urgent.is_empty() && !work.stopped);
-        Some(std::mem::take(&mut work.urgent)).filter(|logs| !logs.is_empty())
+        let logs = std::mem::take(&mut work.urgent);
+        (!logs.is_empty()).then(|| (logs, std::mem::take(&mut work.appends)))
+    }
+
+    /// Number of appends that wait for the next round.
+    pub fn appends(&self) -> usize {
+        self.work.lock().appends
+    }
+
+    /// Waits until this many appends wait for the next round, but no longer than `limit`.
+    pub fn wait_for_appends(&self, expected: usize, limit: Duration) {
+        let mut work = self.work.lock();
+        work.expected = expected;
+        self.urgent
+            .wait_while_for(&mut work, |work| work.appends < expected, limit);
+        work.expected = 0;
     }
 
     /// Waits for other work; `None` after [`Self::stop`].
@@ -91,9 +114,15 @@ impl<L> FlushQueue<L> {
         self.work.lock().next_background()
     }
 
-    pub fn push_urgent(&self, log: Arc<L>) {
-        self.work.lock().urgent.push(log);
-        self.urgent.notify_one();
+    /// Counts an append whose producer waits. `log` is `None` if it is queued already.
+    pub fn push_urgent(&self, log: Option<Arc<L>>) {
+        let mut work = self.work.lock();
+        work.urgent.extend(log);
+        work.appends += 1;
+        if work.appends >= work.expected {
+            drop(work);
+            self.urgent.notify_one();
+        }
     }
 
     pub fn push(&self, log: Arc<L>) {

@@ -264,9 +264,8 @@ impl LogShared {
 
     /// Requests a sync in the next round of the group commit.
     pub(super) fn flush_urgently(self: &Arc<Self>) {
-        if !self.queued_urgent.swap(true, Ordering::AcqRel) {
-            self.flusher.queue.push_urgent(self.clone());
-        }
+        let is_new = !self.queued_urgent.swap(true, Ordering::AcqRel);
+        self.flusher.queue.push_urgent(is_new.then(|| self.clone()));
     }
 
     /// Requests a sync when the flusher is idle.

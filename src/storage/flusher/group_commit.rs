@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
+use super::gathering::Written;
 use super::segments::{start_writing, sync};
 use super::{tell, upkeep};
 use crate::base::ids::Offset;
@@ -30,7 +31,9 @@ enum Need {
     Segments,
 }
 
-pub(super) fn run(flusher: &Flusher, waiting: Vec<Arc<LogShared>>) {
+/// Returns the last write to the journal, unless segments had to be synced.
+pub(super) fn run(flusher: &Flusher, waiting: Vec<Arc<LogShared>>) -> Option<Written> {
+    let mut last = None;
     let mut in_segments = Vec::new();
     let mut waiting = waiting.into_iter();
     while waiting.len() > 0 {
@@ -63,7 +66,9 @@ pub(super) fn run(flusher: &Flusher, waiting: Vec<Arc<LogShared>>) {
         drop(round);
         match written {
             Ok(()) => {
-                flusher.directory.flushes().record(begin.elapsed());
+                let (took, late) = (begin.elapsed(), flusher.queue.appends());
+                flusher.directory.flushes().record(took);
+                last = Some(Written { took, late });
                 added.iter().for_each(publish);
             }
             Err(why) => {
@@ -81,6 +86,7 @@ pub(super) fn run(flusher: &Flusher, waiting: Vec<Arc<LogShared>>) {
         flusher.queue.push_upkeep();
     }
     sync_segments(flusher, &in_segments);
+    last.filter(|_| in_segments.is_empty())
 }
 
 fn sync_segments(flusher: &Flusher, logs: &[Arc<LogShared>]) {

@@ -2,7 +2,8 @@
 //!
 //! - **Group commit** (first thread): an append to a log with flush-on-acknowledgement queues the
 //!   log. All logs that were queued during the previous round are made durable together, with one
-//!   write to the [journal](super::journal) or by syncing their segments ([`group_commit`]).
+//!   write to the [journal](super::journal) or by syncing their segments ([`group_commit`]). A round
+//!   may first wait for the producers of the previous one ([`gathering`]).
 //! - **Background** (second thread): syncs the segments of logs that rolled a segment, whose
 //!   `flush.ms` has passed, or whose recovery point is to be checkpointed; keeps space free in the
 //!   journal ([`upkeep`]).
@@ -13,12 +14,14 @@
 //! names of its file and directory are durable too. A failed sync takes the directory offline and
 //! is never reported as successful. A file that cannot be opened is synced later.
 
+mod gathering;
 mod group_commit;
 mod segments;
 mod upkeep;
 
 use std::sync::atomic::Ordering;
 
+use self::gathering::Gathering;
 use super::directory::DirectoryOffline;
 use super::flush_queue::{Background, Hint};
 use super::shared::{Flusher, LogShared};
@@ -29,8 +32,12 @@ pub(super) use upkeep::forget;
 
 /// The main loop of the first thread. Returns when the queue is stopped.
 pub(super) fn run_group_commit(flusher: &Flusher) {
-    while let Some(waiting) = flusher.queue.wait_for_urgent() {
-        group_commit::run(flusher, waiting);
+    let mut gathering = Gathering::default();
+    while let Some((waiting, appends)) = flusher.queue.wait_for_urgent() {
+        let round = group_commit::run(flusher, waiting);
+        if let Some(wait) = round.and_then(|round| gathering.plan(appends, &round)) {
+            flusher.queue.wait_for_appends(wait.appends, wait.limit);
+        }
     }
 }
 
