@@ -9,6 +9,7 @@ pub mod client_metrics;
 pub mod current_config;
 pub mod directories;
 pub mod endpoints;
+mod failovers;
 pub mod groups;
 pub mod isr;
 mod joined;
@@ -33,6 +34,7 @@ use self::access::Access;
 use self::client_metrics::ClientMetrics;
 use self::current_config::Effective;
 use self::endpoints::Endpoints;
+use self::failovers::Failovers;
 use self::joined::Joined;
 use self::markers::remote::RemoteMarkers;
 use self::metadata_cache::MetadataCache;
@@ -77,6 +79,7 @@ pub struct Broker {
     pub controller: ControllerHandle,
     pub replicas: ReplicaManager,
     pub replication: Replication,
+    pub failovers: Mutex<Failovers>,
     pub cleaner: LogCleaner,
     pub fetch_sessions: Mutex<FetchSessionCache>,
     pub follower_sessions: FollowerSessions,

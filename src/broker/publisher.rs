@@ -92,6 +92,10 @@ pub fn retry(broker: &Arc<Broker>) {
 fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
     let _alone = broker.following.lock();
     let MetadataChange { old, new, delta } = change;
+    broker
+        .failovers
+        .lock()
+        .follow(old, new, broker.clock.mono());
     // At the start, the configuration file must be applied even if no value was set dynamically.
     let configured = !is_new
         || delta

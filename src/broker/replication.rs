@@ -201,6 +201,7 @@ impl Task {
     /// Applies an answer. Returns what takes longer.
     fn answered(&mut self, response: FetchResponse, stop: &CancellationToken) -> Vec<Writing> {
         if std::mem::take(&mut self.is_away) {
+            self.broker.failovers.lock().connected(self.key.0);
             info!(leader = self.key.0, "fetching from the leader again");
         }
         let now = self.broker.clock.mono();
@@ -267,8 +268,10 @@ impl Task {
     fn disconnected(&mut self, error: &ClientError) {
         self.in_flight.clear();
         let mut fetcher = self.fetcher.lock();
-        fetcher.disconnected(self.broker.clock.mono());
+        let now = self.broker.clock.mono();
+        fetcher.disconnected(now);
         if !std::mem::replace(&mut self.is_away, true) {
+            self.broker.failovers.lock().disconnected(self.key.0, now);
             warn!(leader = self.key.0, partitions = fetcher.len(), %error, "cannot fetch from the leader; retrying");
         }
     }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::access::AccessImage;
-use super::broker::{BrokerRegistration, Endpoint};
+use super::broker::BrokerRegistration;
 use super::configs::{ConfigMap, ConfigResource, ConfigsImage};
 use super::topics::{TopicImage, TopicsImage};
 use crate::base::ids::{BrokerId, Offset, ProducerId, TimestampMs, TopicId};
@@ -105,18 +105,6 @@ impl MetadataImage {
     /// Whether the broker is registered, unfenced and not shutting down.
     pub fn is_active(&self, id: BrokerId) -> bool {
         self.broker(id).is_some_and(|b| b.is_active())
-    }
-
-    /// The unfenced brokers, with their endpoint for the listener that the client is connected to.
-    /// Only these are visible to clients.
-    pub fn alive_endpoints<'a>(
-        &'a self,
-        listener: &'a str,
-    ) -> impl Iterator<Item = (&'a Arc<BrokerRegistration>, &'a Endpoint)> {
-        self.brokers
-            .values()
-            .filter(|b| !b.fenced)
-            .filter_map(move |b| Some((b, b.endpoint(listener)?)))
     }
 
     pub fn topics(&self) -> &TopicsImage {

@@ -140,6 +140,7 @@ pub(super) fn assemble(
         transactions: TransactionCoordinator::new(transaction_config(config, 0), clock.clone()),
         following: Mutex::default(),
         joined: Default::default(),
+        failovers: Default::default(),
         session_until: Default::default(),
         leaving: Default::default(),
         clock,

@@ -25,6 +25,27 @@ fn acknowledged_records_survive_kill_9_of_the_leader() {
 }
 
 #[test]
+fn the_first_metadata_after_a_kill_has_the_new_leader_and_still_lists_the_old_one() {
+    let mut cluster = Cluster::start(3, &[]);
+    cluster.create_topic(0, TOPIC, 1, 3);
+    // A request can arrive before the follower has noticed anything, so one success is enough.
+    let has_succeeded = (0..10).any(|_| {
+        cluster.wait_until_in_sync(TOPIC, 3);
+        let old = cluster.leader(TOPIC, 0);
+        let (old_id, follower) = (old as i32 + 1, (old + 1) % 3);
+        cluster.nodes[old].kill();
+        let first = cluster.metadata_at(follower, Some(TOPIC)).unwrap();
+        cluster.wait_for("the old leader is no longer listed", || {
+            (cluster.metadata_at(follower, Some(TOPIC))?.brokers.len() == 2).then_some(())
+        });
+        cluster.nodes[old].start_again();
+        first.brokers.len() == 3
+            && ![-1, old_id].contains(&first.topics[0].partitions[0].leader_id.0)
+    });
+    assert!(has_succeeded);
+}
+
+#[test]
 fn resumed_leader_loses_no_acknowledged_record() {
     let cluster = Cluster::start(3, &[]);
     cluster.create_topic(0, TOPIC, 1, 3);

@@ -50,7 +50,7 @@ const NOTES: &[(&str, &str)] = &[
     ),
     (
         "Metadata",
-        "When a request creates a topic, klamm responds when the topic is usable. Kafka responds with UNKNOWN_TOPIC_OR_PARTITION first.",
+        "When a request creates a topic, klamm responds when the topic is usable. Kafka responds with UNKNOWN_TOPIC_OR_PARTITION first. When a broker is killed, requests that name topics wait up to 500 ms for the new leaders.",
     ),
     (
         "DescribeConfigs",

@@ -14,6 +14,9 @@
 //!
 //! Creates missing topics if both `auto.create.topics.enable` and the request allow it. The
 //! response waits until the topic exists. Kafka responds immediately, and the client must retry.
+//!
+//! While another broker fails, a request for certain topics waits briefly for their new leaders, and
+//! the response still lists that broker (decision 0013).
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -24,6 +27,7 @@ use kafka_protocol::messages::metadata_response::{
 };
 use kafka_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
+use tokio::time::timeout;
 
 use crate::api::deduplicate::deduplicate;
 use crate::api::partition_view::{PartitionView, ids};
@@ -31,6 +35,7 @@ use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
 use crate::base::ErrorCode;
 use crate::base::ids::{NO_LEADER, TopicId};
+use crate::broker::Broker;
 use crate::broker::topics::is_internal;
 use crate::controller::validate_topic_name;
 use crate::metadata::access::AclOperation::{Create, Describe};
@@ -80,7 +85,7 @@ pub fn handle(cx: &Context, request: MetadataRequest) -> Reply<MetadataResponse>
         .map(|name| (name, ErrorCode::TopicAuthorizationFailed));
     let mut failed: HashMap<_, _> = denied.collect();
     if missing.is_empty() {
-        return Reply::Now(answer.build(cx.session, &failed));
+        return answer.after_failover(cx.session, failed);
     }
     let session = cx.session.clone();
     Reply::alone(async move {
@@ -127,15 +132,45 @@ impl Answer {
         missing.map(|n| Arc::from(n.as_str())).collect()
     }
 
+    /// Responds at once, unless new leaders are about to be elected.
+    fn after_failover(
+        self,
+        session: &Arc<Session>,
+        failed: HashMap<Arc<str>, ErrorCode>,
+    ) -> Reply<MetadataResponse> {
+        let pending = |broker: &Broker, image: &MetadataImage| {
+            broker.failovers.lock().pending(image, broker.clock.mono())
+        };
+        let patience = pending(&session.broker, &session.broker.metadata.image());
+        let Some(patience) = patience.filter(|_| !self.topics.is_empty()) else {
+            return Reply::Now(self.build(session, &failed));
+        };
+        let session = session.clone();
+        Reply::later(async move {
+            let broker = &session.broker;
+            let elected = broker
+                .metadata
+                .wait_until(|image| pending(broker, image).is_none());
+            let _ = timeout(patience, elected).await;
+            self.build(&session, &failed)
+        })
+    }
+
     /// `failed` has the topics that could not be created, with the error.
     fn build(&self, session: &Session, failed: &HashMap<Arc<str>, ErrorCode>) -> MetadataResponse {
         let image = session.broker.metadata.image();
         let offline = session.broker.replicas.offline();
-        let alive = session
-            .broker
-            .endpoints
-            .alive(&image, &session.listener, session.local);
-        let brokers = alive.into_iter().map(|broker| {
+        let Broker {
+            endpoints,
+            failovers,
+            clock,
+            ..
+        } = &*session.broker;
+        let stays_listed =
+            |id| !self.topics.is_empty() && failovers.lock().has_just_failed(id, clock.mono());
+        let registered = endpoints.registered(&image, &session.listener, session.local);
+        let listed = registered.filter(|(broker, is_fenced)| !is_fenced || stays_listed(broker.id));
+        let brokers = listed.map(|(broker, _)| {
             let response = MetadataResponseBroker::default()
                 .with_node_id(BrokerId(broker.id))
                 .with_host(broker.host)

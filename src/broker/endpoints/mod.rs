@@ -54,22 +54,8 @@ impl Endpoints {
         }
     }
 
-    /// All brokers for a client on `listener` whose connection arrived at the address `local`.
-    pub fn alive(
-        &self,
-        image: &MetadataImage,
-        listener: &str,
-        local: SocketAddr,
-    ) -> Vec<Reachable> {
-        let alive = image.alive_endpoints(listener);
-        alive
-            .map(|(broker, endpoint)| {
-                self.reachable(broker.id, broker.rack.as_deref(), endpoint, local)
-            })
-            .collect()
-    }
-
-    /// All brokers registered with that listener, and whether they are fenced.
+    /// All brokers for a client on `listener` whose connection arrived at the address `local`, and
+    /// whether they are fenced.
     pub fn registered<'a>(
         &'a self,
         image: &'a MetadataImage,
