@@ -126,8 +126,13 @@ fn a_registration_without_a_response_does_not_make_a_complete_replica_unclean() 
 }
 
 #[test]
-fn a_process_may_end_while_its_logs_are_checked() {
+fn rare_orders_of_events_do_not_confuse_the_simulation() {
+    // A process ends while its logs are checked.
     run(23407).unwrap();
+    // A request gets a response after it was given up.
+    run(65741).unwrap();
+    // A pause is extended while messages wait.
+    run(95122).unwrap();
 }
 
 /// Runs seeds until one of them finds the bug, from one that is known to do so.

@@ -56,6 +56,9 @@ impl Cluster {
         };
         self.next_id += 1;
         let (call, now) = (self.next_id, self.now);
+        if let Request::AlterPartition(_) = request {
+            self.node(from).isr_call = call;
+        }
         self.note(|| format!("{from} → {to} {purpose:?} call {call}: {}", request.brief()));
         self.connections[connection]
             .unanswered
@@ -182,8 +185,12 @@ impl Cluster {
                 response.brief()
             )
         });
+        let is_given_up =
+            matches!(response, Response::AlterPartition(_)) && self.node(caller.0).isr_call != call;
         self.with_broker(caller.0, |broker, now, _| {
-            broker.answered((called.0, purpose), response, now);
+            if !is_given_up {
+                broker.answered((called.0, purpose), response, now);
+            }
         })
     }
 

@@ -80,6 +80,8 @@ struct Node {
     disk: SimulatedDisk,
     broker: Option<Broker>,
     active: Option<ActiveController>,
+    /// Its last AlterPartition request. It has given up the earlier ones.
+    isr_call: CallId,
     /// Boots of the machine.
     boot: u64,
     /// Entries of the metadata log that the broker has read.
@@ -147,6 +149,7 @@ impl Cluster {
             disk: SimulatedDisk::default(),
             broker: None,
             active: None,
+            isr_call: 0,
             boot: 0,
             delivered: 0,
             stored: 0,
@@ -265,11 +268,24 @@ impl Cluster {
         }
     }
 
+    /// Whether an earlier message of the same connection is due, too. A pause that was extended
+    /// leaves them in another order.
+    fn overtakes(&self, event: &Event) -> bool {
+        let mut due = self.events.range(..(self.now + 1, 0));
+        due.any(|(_, other)| match (event, other) {
+            (Event::Call(connection, call, _), Event::Call(same, earlier, _))
+            | (Event::Return(connection, call, _), Event::Return(same, earlier, _)) => {
+                connection == same && earlier < call
+            }
+            _ => false,
+        })
+    }
+
     fn handle(&mut self, event: Event) -> Result<(), Violation> {
         if let Some(id) = self.receiver(&event) {
             let paused_until = self.node(id).paused_until;
-            if self.now < paused_until {
-                self.at(paused_until, event);
+            if self.now < paused_until || self.overtakes(&event) {
+                self.at(paused_until.max(self.now), event);
                 return Ok(());
             }
         }
