@@ -1,9 +1,11 @@
 //! Share groups as work queues: locks, retries, dead letters, and the commands of an operator.
 
-use std::process::Command;
+use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
 use klamm::base::ErrorCode;
+use klamm::record::builder::BatchBuilder;
+use klamm::record::compression::Codec;
 use klamm::record::owned::{Record, decode};
 
 use crate::support::Client;
@@ -34,13 +36,17 @@ fn member(broker: &BrokerProcess) -> Session {
     })
 }
 
-/// The output of a command, with single spaces.
-fn klamm(broker: &BrokerProcess, line: &str) -> String {
-    let output = Command::new(env!("CARGO_BIN_EXE_klamm"))
+fn run(broker: &BrokerProcess, line: &str) -> Output {
+    Command::new(env!("CARGO_BIN_EXE_klamm"))
         .args(line.split(' '))
         .args(["--bootstrap-server", &broker.bootstrap()])
         .output()
-        .unwrap();
+        .unwrap()
+}
+
+/// The output of a command, with single spaces.
+fn klamm(broker: &BrokerProcess, line: &str) -> String {
+    let output = run(broker, line);
     assert!(output.status.success(), "{line}: {output:?}");
     Vec::from_iter(String::from_utf8(output.stdout).unwrap().split_whitespace()).join(" ")
 }
@@ -159,6 +165,61 @@ fn dead_letters_wait_for_their_topic_and_are_sent_back_once() {
         );
     }
     assert_eq!(worker.take(9), [(4, 1), (5, 1)]);
+}
+
+#[test]
+fn dead_letters_without_a_copy_are_sent_back_from_their_origin() {
+    // Copies are off, or the record is too large for the topic.
+    for (settings, limit) in [(&DEAD_LETTERS[..1], "100000"), (&DEAD_LETTERS[..], "1000")] {
+        let (broker, large) = (queue(settings), vec![b'x'; 2000]);
+        let mut client = Client::connect(broker.address());
+        client.create_topic(
+            "dlq.jobs",
+            &[
+                ("errors.deadletterqueue.group.enable", "true"),
+                ("max.message.bytes", limit),
+            ],
+        );
+        client.produce("jobs", &[&large]);
+        let mut worker = member(&broker);
+        assert_eq!(worker.take(9).len(), 5);
+        worker.acknowledge(&[(4, REJECT)]).unwrap();
+        assert_eq!(
+            dead_letters(&mut client, 1),
+            [" jobs 0 4 workers 1 Offset rejected by client."]
+        );
+        klamm(&broker, "share redrive workers --execute");
+        assert_eq!(client.read_from("jobs", 0, 5), [(5, large)]);
+    }
+}
+
+#[test]
+fn a_dead_letter_is_not_sent_to_a_topic_that_its_group_does_not_read() {
+    let broker = queue(&DEAD_LETTERS);
+    let mut client = Client::connect(broker.address());
+    client.create_topic("dlq.jobs", &[]);
+    client.create_topic("payments", &[]);
+    let headers = [
+        ("__dlq.errors.topic", "payments"),
+        ("__dlq.errors.partition", "0"),
+        ("__dlq.errors.offset", "0"),
+        ("__dlq.errors.group", "workers"),
+    ];
+    let headers = headers
+        .iter()
+        .map(|(name, value)| (name.as_bytes(), Some(value.as_bytes())));
+    let mut forged = BatchBuilder::new(Codec::None);
+    forged.push(-1, None, Some(b"pay"), headers);
+    client
+        .try_produce("dlq.jobs", 0, -1, forged.build())
+        .unwrap();
+    let output = run(&broker, "share redrive workers --execute");
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        !output.status.success() && said.contains("not from a partition that the group reads"),
+        "{output:?}"
+    );
+    assert_eq!(client.read_from("payments", 0, 0), []);
 }
 
 #[test]
