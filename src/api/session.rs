@@ -6,9 +6,11 @@ use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::{Duration, Instant};
 
 use kafka_protocol::protocol::StrBytes;
+use parking_lot::Mutex;
 use uuid::Uuid;
 
 use super::authentication::Login;
+use super::rejected_batches::RejectedBatches;
 use crate::base::ids::BrokerId;
 use crate::broker::Broker;
 use crate::broker::endpoints::reached_at;
@@ -45,6 +47,8 @@ pub struct Session {
     by_delegation_token: OnceLock<()>,
     /// Set with the first request of a share consumer.
     share_connection: OnceLock<Uuid>,
+    /// Set when a batch is rejected for the first time.
+    pub(super) rejected_batches: OnceLock<Box<Mutex<RejectedBatches>>>,
 }
 
 /// Time for TLS and SASL after a connection was accepted.
@@ -140,6 +144,7 @@ impl Session {
             tls_binding: OnceLock::new(),
             by_delegation_token: OnceLock::new(),
             share_connection: OnceLock::new(),
+            rejected_batches: OnceLock::new(),
         })
     }
 

@@ -46,7 +46,7 @@ These rules apply to all APIs:
 const NOTES: &[(&str, &str)] = &[
     (
         "Produce",
-        "ApiVersions lists versions 0 to 2, but they close the connection, as in Kafka: old librdkafka versions compress only if they are listed (KAFKA-18659).",
+        "ApiVersions lists versions 0 to 2, but they close the connection, as in Kafka: old librdkafka versions compress only if they are listed (KAFKA-18659). After a retriable error, the next batches of an idempotent producer get the same error instead of OUT_OF_ORDER_SEQUENCE_NUMBER.",
     ),
     (
         "Metadata",

@@ -14,6 +14,7 @@ mod configs;
 mod documentation;
 mod every_version;
 mod fetch;
+mod retries;
 mod share;
 mod told;
 mod topics;

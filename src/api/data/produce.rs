@@ -26,16 +26,17 @@ use kafka_protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
     TopicProduceResponse,
 };
-use kafka_protocol::messages::{BrokerId, ProduceRequest, ProduceResponse};
+use kafka_protocol::messages::{BrokerId, ProduceRequest, ProduceResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
 use super::verification::{self, Place, Proofs};
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
 use crate::base::ErrorCode;
-use crate::base::ids::TimestampMs;
+use crate::base::ids::{TimestampMs, TopicId};
 use crate::metadata::access::AclOperation::Write;
 use crate::metadata::access::AclResourceType::{Topic, TransactionalId};
+use crate::record::batches::batches;
 use crate::record::validate::{self, Refusal};
 use crate::replica::acknowledgement::{AcknowledgementWait, Unacknowledged};
 use crate::replica::manager::HostedTopic;
@@ -187,7 +188,12 @@ impl Walk<'_> {
                     .with_base_offset(-1);
                 let appended = match is_denied {
                     true => Err(Refusal::of(ErrorCode::TopicAuthorizationFailed)),
-                    false => self.append((place, at), hosted.as_deref(), data),
+                    false => in_order(
+                        self.cx.session,
+                        (topic.topic_id, &topic.name),
+                        &data,
+                        || self.append((place, at), hosted.as_deref(), &data),
+                    ),
                 };
                 match appended {
                     Ok(appended) => {
@@ -221,7 +227,7 @@ impl Walk<'_> {
         &mut self,
         place: Place,
         topic: Option<&HostedTopic>,
-        data: PartitionProduceData,
+        data: &PartitionProduceData,
     ) -> Result<PartitionAppend, Refusal> {
         let size = data.records.as_ref().map_or(0, |records| records.len());
         let appended = self.append_to(place, topic, data);
@@ -253,7 +259,7 @@ impl Walk<'_> {
         &mut self,
         place: Place,
         topic: Option<&HostedTopic>,
-        data: PartitionProduceData,
+        data: &PartitionProduceData,
     ) -> Result<(PartitionAppend, u64), Refusal> {
         let unknown = match self.cx.version() {
             13.. => ErrorCode::UnknownTopicId,
@@ -292,6 +298,31 @@ impl Walk<'_> {
         }
         Ok((appended, batch.header().record_count.max(0) as u64))
     }
+}
+
+/// Runs `append`, unless the producer must first send its previous batch again.
+fn in_order(
+    session: &Session,
+    topic: (TopicId, &TopicName),
+    data: &PartitionProduceData,
+    append: impl FnOnce() -> Result<PartitionAppend, Refusal>,
+) -> Result<PartitionAppend, Refusal> {
+    let (rejected, partition) = (&session.rejected_batches, (topic, data.index));
+    let header = || Some(batches(data.records.as_ref()?).next()?.ok()?.header);
+    let previous = rejected
+        .get()
+        .and_then(|it| it.lock().take_previous(partition, &header()?));
+    let appended = previous.map_or_else(append, |code| Err(Refusal::of(code)));
+    if let Err(refusal) = &appended
+        && refusal.code.is_retriable()
+        && let Some(header) = header()
+    {
+        rejected
+            .get_or_init(Box::default)
+            .lock()
+            .add(partition, &header, refusal.code);
+    }
+    appended
 }
 
 fn refuse_all(request: ProduceRequest, code: ErrorCode) -> ProduceResponse {

@@ -50,7 +50,7 @@ impl Log {
         let header = *validated.header();
         if origin == AppendOrigin::Client
             && header.has_producer_id()
-            && let Some(batch) = self.producers.find_duplicate(&header)
+            && let Some(batch) = self.find_original(&header)
         {
             return Ok(LogAppendInfo {
                 first_offset: batch.first_offset(),

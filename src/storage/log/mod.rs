@@ -22,6 +22,7 @@ mod offsets;
 mod read;
 mod replicate;
 mod retention;
+mod retries;
 mod truncate;
 
 use std::path::PathBuf;

@@ -7,8 +7,7 @@
 //!   · txn_first_offset i64 }*                                                                                46 bytes each
 //! ```
 //!
-//! Only the last batch of each producer is stored. As in Kafka, a retry of an earlier batch after a
-//! restart is out of order.
+//! Only the last batch of each producer is stored. `log/retries.rs` finds earlier ones in the log.
 
 use super::entry::{BatchMetadata, ProducerStateEntry};
 use crate::base::ids::{Offset, ProducerId};
