@@ -35,7 +35,12 @@ HEADINGS = {
 READING = {
     DEFAULTS: """One node without any settings. klamm then acknowledges a record when it is on disk, Kafka when it is
 in memory. Redis runs with `appendfsync always`. The limit of the disk is the 20 requests in flight
-divided by the time of one durable write.""",
+divided by the time of one durable write.
+
+On two cores, the clients limit these rows more than the disk does. The JVM of Kafka's tool uses most
+of the processor time, and the Go clients reach only about 15,000 records/s even with
+`flush=background`. This virtual machine also stops for up to 15 ms in every 100 ms while its cores
+and its disk are busy, which shows in p99.""",
     THROUGHPUT: """Requests or data per second with as much load as the broker accepts, and the processor time that the
 broker uses for it. Less processor time leaves more of the machine to other programs, or lets a
 smaller machine do the same work.""",
