@@ -37,7 +37,7 @@ READING = {
 in memory. Redis runs with `appendfsync always`. The limit of the disk is the 20 requests in flight
 divided by the time of one durable write.
 
-On two cores, the clients limit these rows more than the disk does. The JVM of Kafka's tool uses most
+On two cores, the clients compete with the broker in these rows. The JVM of Kafka's tool uses most
 of the processor time, and the Go clients reach only about 15,000 records/s even with
 `flush=background`. This virtual machine also stops for up to 15 ms in every 100 ms while its cores
 and its disk are busy, which shows in p99.""",

@@ -61,7 +61,7 @@ pub struct BrokerRegistration {
     pub rack: Option<Arc<str>>,
     /// Ids of the log directories that are online (KIP-858).
     pub log_dirs: Vec<Uuid>,
-    /// A fenced broker is hidden from clients and cannot lead.
+    /// A fenced broker cannot lead. Clients do not see it, except just after it has failed.
     pub fenced: bool,
     pub in_controlled_shutdown: bool,
     /// Offset of the record that registered this incarnation. The broker may be unfenced after it

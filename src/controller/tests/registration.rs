@@ -117,7 +117,8 @@ fn restarted_broker_registers_before_its_old_session_expires() {
         vec![listener.with_port(port)]
     };
     let first = registration(2, &world.cluster_id(), 9).with_listeners(listener(9092));
-    let (_, epoch) = register(&mut world, &first);
+    let (code, epoch) = register(&mut world, &first);
+    assert_eq!(code, 0);
     world.beat(2, false, false);
     let of_older_process = first.with_incarnation_id(Uuid::from_u128(10));
     let again = of_older_process.clone().with_previous_broker_epoch(epoch);
