@@ -152,7 +152,7 @@ macro_rules! deliberate_bugs {
     };
 }
 
-// The other two are found by `storage/tests/model.rs` and `quorum/tests/lease.rs`.
+// The other two are found by `storage/tests/model/` and `quorum/tests/lease.rs`.
 deliberate_bugs! {
     finds_early_acknowledgement EarlyAcknowledgement 1,
     finds_ignored_proposal IgnoredProposal 432,

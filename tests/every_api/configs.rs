@@ -1,4 +1,4 @@
-//! Configuration APIs: describe, alter and list. A change is in effect when its response arrives.
+//! Configuration APIs: describe, alter and list.
 
 use kafka_protocol::messages::alter_configs_request::{
     AlterConfigsResource as Replaced, AlterableConfig as ReplacedConfig,
@@ -10,25 +10,25 @@ use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use kafka_protocol::messages::{
-    AlterConfigsRequest, ApiVersionsRequest, CreateTopicsRequest, DescribeConfigsRequest,
+    AlterConfigsRequest, CreateTopicsRequest, DescribeConfigsRequest,
     IncrementalAlterConfigsRequest, ListConfigResourcesRequest, ListConfigResourcesResponse,
 };
 use kafka_protocol::protocol::StrBytes;
 use klamm::base::ErrorCode;
 use klamm::metadata::ResourceType;
 
-use crate::support::everyday::{batch, text, topic_name};
+use crate::support::everyday::{text, topic_name};
 use crate::support::{Client, TestNode};
 use crate::told::outcome;
 
-const TOPIC: i8 = 2;
-const BROKER: i8 = 4;
+pub const TOPIC: i8 = 2;
+pub const BROKER: i8 = 4;
 const LOGGER: i8 = 8;
 const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 
-const SET: i8 = 0;
-const DELETE: i8 = 1;
+pub const SET: i8 = 0;
+pub const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 
@@ -37,7 +37,7 @@ type Resource<'a> = (i8, &'a str);
 /// Keys with their new values.
 type Pairs<'a> = &'a [(&'a str, Option<&'a str>)];
 
-fn create_topic(client: &mut Client, name: &str) {
+pub fn create_topic(client: &mut Client, name: &str) {
     let topic = CreatableTopic::default()
         .with_name(topic_name(name))
         .with_num_partitions(1)
@@ -49,7 +49,7 @@ fn create_topic(client: &mut Client, name: &str) {
 }
 
 /// IncrementalAlterConfigs for one resource.
-fn alter(
+pub fn alter(
     client: &mut Client,
     (kind, name): Resource,
     changes: &[(&str, i8, Option<&str>)],
@@ -118,7 +118,7 @@ fn describe(
 }
 
 /// The value of a key and the number of its source: `5 1`.
-fn value(client: &mut Client, resource: Resource, key: &str) -> String {
+pub fn value(client: &mut Client, resource: Resource, key: &str) -> String {
     let result = describe(client, resource, Some(&[key]));
     let [config] = &result.configs[..] else {
         return "absent".into();
@@ -567,130 +567,6 @@ fn alter_configs_resets_keys_that_are_not_named() {
         );
         assert_eq!(value(&mut client, (TOPIC, "t"), "retention.ms"), "7 1");
         assert_eq!(value(&mut client, (TOPIC, "t"), "retention.bytes"), "-1 5");
-    }
-}
-
-#[test]
-fn new_limit_is_in_effect_when_the_response_arrives() {
-    let node = TestNode::start(&[]);
-    let mut client = node.connect();
-    for name in ["t", "own"] {
-        create_topic(&mut client, name);
-    }
-    let record = vec![b'x'; 4_000];
-    let produce = |client: &mut Client, topic: &str| {
-        client
-            .try_produce(topic, 0, -1, batch(&[&record]))
-            .map(drop)
-    };
-    let too_large = Err(ErrorCode::MessageTooLarge);
-    assert_eq!(produce(&mut client, "t"), Ok(()));
-    assert_eq!(
-        alter(
-            &mut client,
-            (BROKER, ""),
-            &[("message.max.bytes", SET, Some("1000"))],
-            false
-        ),
-        "ok"
-    );
-    assert_eq!(
-        produce(&mut client, "t"),
-        too_large,
-        "by the default of all brokers"
-    );
-    assert_eq!(
-        alter(
-            &mut client,
-            (TOPIC, "own"),
-            &[("max.message.bytes", SET, Some("9000"))],
-            false
-        ),
-        "ok"
-    );
-    assert_eq!(
-        produce(&mut client, "own"),
-        Ok(()),
-        "by the topic's own value"
-    );
-    assert_eq!(
-        alter(
-            &mut client,
-            (BROKER, "1"),
-            &[("message.max.bytes", SET, Some("5000"))],
-            false
-        ),
-        "ok"
-    );
-    assert_eq!(produce(&mut client, "t"), Ok(()), "by this broker's value");
-    assert_eq!(
-        value(&mut client, (TOPIC, "t"), "max.message.bytes"),
-        "5000 2"
-    );
-    assert_eq!(
-        alter(
-            &mut client,
-            (BROKER, "1"),
-            &[("message.max.bytes", DELETE, None)],
-            false
-        ),
-        "ok"
-    );
-    assert_eq!(produce(&mut client, "t"), too_large);
-    assert_eq!(
-        value(&mut client, (BROKER, "1"), "message.max.bytes"),
-        "1000 3"
-    );
-    assert_eq!(
-        alter(
-            &mut client,
-            (TOPIC, "own"),
-            &[("max.message.bytes", SET, Some("100"))],
-            false
-        ),
-        "ok"
-    );
-    assert_eq!(produce(&mut client, "own"), too_large);
-}
-
-#[test]
-fn connection_limit_follows_the_configuration() {
-    let node = TestNode::start(&[]);
-    let mut client = node.connect();
-    let is_served = || {
-        node.connect()
-            .try_call(0, &ApiVersionsRequest::default())
-            .is_ok()
-    };
-    assert!(is_served());
-    assert_eq!(
-        alter(
-            &mut client,
-            (BROKER, "1"),
-            &[("max.connections.per.ip", SET, Some("1"))],
-            false
-        ),
-        "ok"
-    );
-    // The limits are applied by another task, and so is the end of the previous connection.
-    wait_until("the second connection is refused", || !is_served());
-    assert_eq!(
-        alter(
-            &mut client,
-            (BROKER, "1"),
-            &[("max.connections.per.ip", DELETE, None)],
-            false
-        ),
-        "ok"
-    );
-    wait_until("connections are taken again", is_served);
-}
-
-fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let deadline = std::time::Instant::now() + crate::support::DEADLINE;
-    while !is_so() {
-        assert!(std::time::Instant::now() < deadline, "{what}");
-        std::thread::yield_now();
     }
 }
 

@@ -9,7 +9,9 @@ mod protocol_support;
 #[allow(unused)]
 mod support;
 
+mod changed_limits;
 mod cluster;
+mod replicas;
 mod configs;
 mod documentation;
 mod every_version;

@@ -1,27 +1,17 @@
-//! Compares the log with a model: random sequences of appends, rolls, truncations, deletions,
-//! flushes, restarts and crashes, on a simulated disk that can stop at any change and lose unsynced
-//! data.
-//!
-//! Checked after every step: all durable records exist exactly once and in order; there are no
-//! records that were never written; a killed process loses no written record; producer state,
-//! leader epochs and aborted transactions match the existing records.
+//! Applies each step to the log and to its model, and compares them.
 
-use std::collections::BTreeMap;
-
-use proptest::prelude::*;
-
-use super::*;
-use crate::base::deliberate_bug::{Bug, switch_on};
+use super::expected::{Kind, Model, Written};
 use crate::base::disk::simulated::Crash;
 use crate::record::control::{EndTransactionMarker, TransactionResult};
 use crate::record::validate::validate;
+use crate::storage::tests::*;
 use crate::storage::transaction_index::AbortedTxn;
 
 const IDEMPOTENT: ProducerId = 7;
 const TRANSACTIONAL: ProducerId = 9;
 
 #[derive(Clone, Debug)]
-enum Step {
+pub enum Step {
     Append { records: usize, size: usize },
     AppendIdempotent { records: usize },
     AppendTransactional,
@@ -39,94 +29,18 @@ enum Step {
     LosePower { seed: u64 },
 }
 
-#[derive(Clone, Debug, PartialEq)]
-enum Kind {
-    Plain,
-    Idempotent,
-    Transactional,
-    Marker { abort: bool },
-}
-
-#[derive(Clone, Debug, PartialEq)]
-struct Written {
-    value: String,
-    epoch: LeaderEpoch,
-    kind: Kind,
-}
-
-/// The expected state of the log.
-#[derive(Clone, Debug, Default)]
-struct Model {
-    /// All records that were written and not truncated, including those deleted from the start of
-    /// the log.
-    records: BTreeMap<Offset, Written>,
-    start: Offset,
-    /// The highest log start offset so far. A restart may fall back to a lower one.
-    highest_start: Offset,
-    end: Offset,
-    high_watermark: Offset,
-    durable_end: Offset,
-    epoch: LeaderEpoch,
-    values: u64,
-}
-
-impl Model {
-    fn truncate(&mut self, end: Offset) {
-        self.records.split_off(&end);
-        self.end = end;
-        self.start = self.start.min(end);
-        self.high_watermark = self.high_watermark.min(end);
-        self.durable_end = self.durable_end.min(end);
-    }
-
-    /// The open transaction, and the aborted ones.
-    fn transactions(&self) -> (Option<Offset>, Vec<(Offset, Offset)>) {
-        let (mut open, mut aborted) = (None, Vec::new());
-        for (offset, record) in &self.records {
-            match record.kind {
-                Kind::Transactional => {
-                    open.get_or_insert(*offset);
-                }
-                Kind::Marker { abort } => {
-                    if let Some(first) = open.take()
-                        && abort
-                    {
-                        aborted.push((first, *offset));
-                    }
-                }
-                _ => {}
-            }
-        }
-        (open, aborted)
-    }
-
-    fn markers(&self) -> impl Iterator<Item = Offset> + '_ {
-        self.records
-            .iter()
-            .filter(|(_, record)| matches!(record.kind, Kind::Marker { .. }))
-            .map(|(offset, _)| *offset)
-    }
-
-    fn last_of(&self, kind: Kind) -> Option<Offset> {
-        self.records
-            .iter()
-            .rfind(|(_, record)| record.kind == kind)
-            .map(|(offset, _)| *offset)
-    }
-}
-
-struct Run {
-    bench: Bench,
+pub struct Run {
+    pub bench: Bench,
     log: Option<Log>,
     model: Model,
     /// The executed steps, for failure messages.
     trace: Vec<String>,
     /// Each recovery is interrupted by another crash of the same kind after this many changes.
-    interruptions: Vec<u64>,
+    pub interruptions: Vec<u64>,
 }
 
 impl Run {
-    fn new(segment_bytes: i32) -> Self {
+    pub fn new(segment_bytes: i32) -> Self {
         let mut bench = Bench::small_segments(segment_bytes);
         bench.config.retention_bytes = 4 * i64::from(segment_bytes);
         bench.settings = Arc::new(LogSettings {
@@ -149,7 +63,7 @@ impl Run {
 
     /// Executes a step on the log and the model. If the disk stops during the step, returns the
     /// model before the step; `self.model` then contains the state after it.
-    fn step(&mut self, step: &Step) -> Option<Model> {
+    pub fn step(&mut self, step: &Step) -> Option<Model> {
         let before = self.model.clone();
         let done = self.try_step(step);
         let files = self.bench.files();
@@ -392,7 +306,7 @@ impl Run {
 
     /// Crashes, opens the log again, and checks the remaining records. `before` is the model before
     /// an interrupted step.
-    fn crash(&mut self, crash: Crash, before: Option<Model>) {
+    pub fn crash(&mut self, crash: Crash, before: Option<Model>) {
         self.log = None;
         self.bench.disk.crash(crash);
         let stop = if crash == Crash::Process {
@@ -520,7 +434,7 @@ impl Run {
     }
 
     /// Compares log and model. The disk must not stop meanwhile: reading may repair an index.
-    fn check(&mut self) {
+    pub fn check(&mut self) {
         let stop = self.bench.disk.do_not_stop();
         self.compare();
         if let Some(changes) = stop {
@@ -694,133 +608,4 @@ fn read_written(log: &Log) -> Vec<(Offset, Written)> {
         assert!(offset > before, "the log has a gap at {offset}");
     }
     all
-}
-
-fn step() -> impl Strategy<Value = Step> {
-    prop_oneof![
-        6 => (1usize..4, 0usize..150).prop_map(|(records, size)| Step::Append { records, size }),
-        3 => (1usize..3).prop_map(|records| Step::AppendIdempotent { records }),
-        3 => Just(Step::AppendTransactional),
-        2 => any::<bool>().prop_map(|abort| Step::EndTransaction { abort }),
-        1 => Just(Step::Roll),
-        3 => (1i64..20).prop_map(|by| Step::RaiseHighWatermark { by }),
-        2 => (1i64..20).prop_map(|by| Step::Truncate { by }),
-        1 => (0i64..100).prop_map(|to| Step::TruncateFully { to }),
-        1 => (1i64..20).prop_map(|by| Step::DeleteRecords { by }),
-        1 => Just(Step::Retention),
-        2 => Just(Step::Flush),
-        2 => Just(Step::Checkpoint),
-        1 => Just(Step::Reopen),
-        1 => Just(Step::Kill),
-        1 => any::<u64>().prop_map(|seed| Step::LosePower { seed }),
-    ]
-}
-
-proptest! {
-    #![proptest_config(ProptestConfig { cases: 200, max_shrink_iters: 2000, ..ProptestConfig::default() })]
-
-    #[test]
-    fn random_operations_match_the_model(
-        steps in prop::collection::vec(step(), 1..60),
-        stop_after in prop::option::of(0u64..400),
-        power in any::<Option<u64>>(),
-        interruptions in prop::collection::vec(0u64..30, 0..3),
-    ) {
-        let mut run = Run::new(600);
-        run.interruptions = interruptions;
-        if let Some(changes) = stop_after {
-            run.bench.disk.stop_after(changes);
-        }
-        for step in &steps {
-            if let Some(before) = run.step(step) {
-                let crash = power.map_or(Crash::Process, |seed| Crash::Power { seed });
-                run.crash(crash, Some(before));
-            }
-            run.check();
-        }
-    }
-}
-
-/// Stops the process or machine at every single change of a short run that contains all operations.
-#[test]
-fn log_survives_a_crash_at_every_disk_change() {
-    let life = [
-        Step::Append {
-            records: 2,
-            size: 100,
-        },
-        Step::AppendIdempotent { records: 2 },
-        Step::Flush,
-        Step::AppendTransactional,
-        Step::Append {
-            records: 3,
-            size: 130,
-        },
-        Step::Checkpoint,
-        Step::EndTransaction { abort: true },
-        Step::Append {
-            records: 1,
-            size: 200,
-        },
-        Step::RaiseHighWatermark { by: 4 },
-        Step::Truncate { by: 3 },
-        Step::AppendIdempotent { records: 1 },
-        Step::Append {
-            records: 2,
-            size: 200,
-        },
-        Step::Flush,
-        Step::RaiseHighWatermark { by: 100 },
-        Step::DeleteRecords { by: 3 },
-        Step::Retention,
-        Step::Checkpoint,
-        Step::Reopen,
-        Step::Append {
-            records: 2,
-            size: 220,
-        },
-        Step::TruncateFully { to: 5 },
-        Step::Append {
-            records: 2,
-            size: 10,
-        },
-        Step::Reopen,
-    ];
-    let changes = {
-        let mut run = Run::new(600);
-        for step in &life {
-            assert!(run.step(step).is_none());
-            run.check();
-        }
-        run.bench.disk.changes()
-    };
-    assert!(changes > 60, "{changes}");
-    let crashes: Vec<Crash> = std::iter::once(Crash::Process)
-        .chain((0..8).map(|seed| Crash::Power {
-            seed: seed * 7919 + 1,
-        }))
-        .collect();
-    for stop_after in 0..changes {
-        for crash in &crashes {
-            let mut run = Run::new(600);
-            run.bench
-                .disk
-                .stop_after(stop_after.saturating_sub(run.bench.disk.changes()));
-            run.interruptions = vec![stop_after % 7];
-            for step in &life {
-                if let Some(before) = run.step(step) {
-                    run.crash(*crash, Some(before));
-                }
-                run.check();
-            }
-        }
-    }
-}
-
-#[test]
-fn finds_unsynced_truncation() {
-    switch_on(Some(Bug::UnsyncedTruncation));
-    let result = std::panic::catch_unwind(log_survives_a_crash_at_every_disk_change);
-    switch_on(None);
-    assert!(result.is_err());
 }
