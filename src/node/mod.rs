@@ -298,7 +298,7 @@ impl Node {
         if self.broker.peers.addresses().is_empty() {
             return None;
         }
-        Standing::of(&self.broker).await
+        Standing::settled(&self.broker).await
     }
 
     /// Waits until the node cannot continue, because the controller has failed.

@@ -8,7 +8,7 @@ use kafka_protocol::messages::DescribeQuorumRequest;
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::protocol::StrBytes;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
@@ -19,6 +19,8 @@ use crate::controller::CLUSTER_METADATA_TOPIC;
 const PATIENCE: Duration = Duration::from_secs(2);
 /// Members get their vote within this time after they have joined.
 const SETTLING: Duration = Duration::from_secs(1);
+/// Pause between two questions of a node that waits for its vote.
+const RETRY: Duration = Duration::from_millis(20);
 const SETTLED_AFTER: usize = 30;
 
 /// The registered nodes, and those that vote in the metadata quorum.
@@ -29,8 +31,21 @@ pub struct Standing {
 }
 
 impl Standing {
+    /// The standing after a start. The third node waits briefly for its vote, so that the cluster
+    /// survives a failure as soon as this node says that it is ready.
+    pub(super) async fn settled(broker: &Broker) -> Option<Self> {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            let standing = Self::of(broker).await?;
+            if standing.is_final() || Instant::now() >= deadline {
+                return Some(standing);
+            }
+            sleep(RETRY).await;
+        }
+    }
+
     /// Asks the active controller for the voters; `None` if it does not answer.
-    pub(super) async fn of(broker: &Broker) -> Option<Self> {
+    async fn of(broker: &Broker) -> Option<Self> {
         let topic = TopicData::default()
             .with_topic_name(TopicName(StrBytes::from_static_str(CLUSTER_METADATA_TOPIC)))
             .with_partitions(vec![PartitionData::default()]);

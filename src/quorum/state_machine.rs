@@ -5,6 +5,7 @@
 //! - an image is published before its proposal returns
 //! - a snapshot is written from a clone of the image, so entries are applied meanwhile
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -18,7 +19,7 @@ use super::log::format::next_index as end_of;
 use super::log::space::is_full_disk;
 use super::raft::{
     Entry, LogId, Meta, Snapshot, SnapshotFile, SnapshotMeta, StorageError, StorageIOError,
-    StoredMembership,
+    StoredMembership, VoterKey,
 };
 use super::snapshot_file::{self, SnapshotDir};
 use crate::metadata::{Applied, MetadataDelta, MetadataImage};
@@ -96,6 +97,14 @@ impl StateMachine {
 
     pub fn image(&self) -> MetadataImage {
         self.state.lock().image.clone()
+    }
+
+    /// The voters after the last complete change. Until a change is complete, the quorum cannot do
+    /// without a majority of the old voters.
+    pub fn voters(&self) -> BTreeSet<VoterKey> {
+        let state = self.state.lock();
+        let sets = state.membership.membership().get_joint_config();
+        sets.first().cloned().unwrap_or_default()
     }
 
     /// First entry that is not applied. Never waits for a change that is being applied.

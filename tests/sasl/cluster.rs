@@ -52,6 +52,7 @@ fn nodes_need_no_login_and_know_the_same_users() {
     for node in &nodes {
         wait_for("the token", || (log_in(node, &token) == 0).then_some(()));
     }
+    nodes[0].wait_until_it_says("any one may fail");
     nodes[first].kill();
     nodes.remove(first);
     wait_for("another leader", || leader(&nodes));

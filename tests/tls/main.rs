@@ -317,6 +317,7 @@ async fn cluster_replicates_over_tls() {
         produce(&connection, "t", b"one").await.ok().map(|_| place)
     })
     .await;
+    nodes[0].wait_until_it_says("any one may fail");
     nodes[old].kill();
     let text = eventually("another node leads and has the record", async || {
         let (connection, place) = leader().await?;

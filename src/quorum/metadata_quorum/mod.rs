@@ -280,6 +280,9 @@ impl MetadataQuorum {
         let next = |index: Option<u64>| index.map_or(0, |i| i as i64 + 1);
         let membership = metrics.membership_config.membership();
         let node = |key| (key, membership.get_node(&key).cloned().unwrap_or_default());
+        let voters = shared.machine.voters();
+        let members = membership.nodes().map(|(key, _)| *key);
+        let learners = members.filter(|key| !voters.contains(key));
         let now = shared.clock.mono();
         let state = shared.state.lock();
         let states = metrics.replication.iter().flatten().map(|(key, matched)| {
@@ -295,8 +298,8 @@ impl MetadataQuorum {
             leader: metrics.current_leader,
             high_watermark: shared.machine.applied_end() as Offset,
             log_end: next(metrics.last_log_index),
-            voters: membership.voter_ids().map(node).collect(),
-            learners: membership.learner_ids().map(node).collect(),
+            voters: voters.iter().copied().map(node).collect(),
+            learners: learners.map(node).collect(),
             states: states.filter(|(key, _)| *key != shared.key).collect(),
         }
     }

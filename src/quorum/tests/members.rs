@@ -25,6 +25,22 @@ async fn second_member_follows_and_the_third_makes_three_voters() {
 }
 
 #[tokio::test]
+async fn first_node_may_fail_as_soon_as_it_shows_three_voters() {
+    let mut cluster = Cluster::of(2).await;
+    cluster.join(3).await;
+    let shown = async {
+        while sizes(&cluster.nodes[&1]) != (3, 0) {
+            // A pause would miss the moments between the steps of the change.
+            tokio::task::yield_now().await;
+        }
+    };
+    let patience = Duration::from_secs(30);
+    tokio::time::timeout(patience, shown).await.unwrap();
+    cluster.kill(1).await;
+    cluster.works().await;
+}
+
+#[tokio::test]
 async fn new_member_gets_a_snapshot() {
     let mut cluster = Cluster::default();
     cluster.start(1, Start::Found).await;
