@@ -21,6 +21,8 @@ use kafka_protocol::protocol::buf::ByteBufMut;
 
 /// Record slices shorter than this are copied into the buffer.
 pub const COPY_BELOW: usize = 8 * 1024;
+/// Enough for several small responses. An empty buffer would grow with almost every field.
+const FIRST_CAPACITY: usize = 512;
 
 #[derive(Default)]
 pub struct Outbox {
@@ -56,6 +58,9 @@ impl Outbox {
     /// Encodes a frame with its length prefix. If `encode` fails, nothing of it is kept.
     pub fn frame<E>(&mut self, encode: impl FnOnce(&mut Outbox) -> Result<(), E>) -> Result<(), E> {
         let start = self.tail.len();
+        if self.tail.capacity() == 0 {
+            self.tail.reserve(FIRST_CAPACITY);
+        }
         self.tail.put_i32(0);
         let result = encode(self);
         self.expected.clear();
@@ -82,6 +87,10 @@ impl Outbox {
 
     /// Moves everything from `other` to the end.
     pub fn append(&mut self, mut other: Outbox) {
+        if self.is_empty() {
+            *self = other;
+            return;
+        }
         if other.parts.is_empty() {
             self.queued += other.tail.len();
             self.tail.extend_from_slice(&other.tail);

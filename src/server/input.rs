@@ -132,18 +132,17 @@ impl Input {
             let read = if self.partial > BELIEVED {
                 self.buffer
                     .reserve(self.believed(BELIEVED).saturating_sub(self.buffer.len()));
-                stream.try_read_buf(&mut (&mut self.buffer).limit(rest))
+                stream.poll_read(cx, &mut (&mut self.buffer).limit(rest))
             } else {
                 let room = match self.large_frame {
                     0 => SMALL_BUFFER,
                     size => (size + SMALL_BUFFER / 4).clamp(BELIEVED, LARGE_BUFFER),
                 };
                 self.buffer.reserve(room.max(rest));
-                stream.try_read_buf(&mut self.buffer)
+                stream.poll_read(cx, &mut self.buffer)
             };
-            match read {
-                Err(e) if e.kind() == io::ErrorKind::WouldBlock => {}
-                other => return Poll::Ready(other),
+            if read.is_ready() {
+                return read;
             }
         }
     }

@@ -5,7 +5,7 @@
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::BufMut;
@@ -14,6 +14,7 @@ use tokio::io::{AsyncBufRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
+use tokio_util::io::poll_read_buf;
 
 use crate::base::disk;
 
@@ -40,25 +41,26 @@ impl Stream {
     }
 
     /// Reads what there is into the free capacity of a buffer; 0 at the end.
-    pub fn try_read_buf(&mut self, buffer: &mut impl BufMut) -> io::Result<usize> {
+    ///
+    /// Unlike `try_read_buf`, this notices that a short read has emptied the socket, which saves a
+    /// system call for each request.
+    pub fn poll_read(
+        &mut self,
+        cx: &mut Context<'_>,
+        buffer: &mut impl BufMut,
+    ) -> Poll<io::Result<usize>> {
         let tls = match self {
-            Self::Plain(socket) => return socket.try_read_buf(buffer),
+            Self::Plain(socket) => return poll_read_buf(Pin::new(socket), cx, buffer),
             Self::Tls(tls) => tls,
         };
-        // The decrypted bytes are already there. `poll_read_ready` has registered the waker.
-        let mut cx = Context::from_waker(Waker::noop());
-        let read = match Pin::new(&mut *tls).poll_fill_buf(&mut cx) {
-            Poll::Pending => return Err(io::ErrorKind::WouldBlock.into()),
-            Poll::Ready(Err(error)) if is_end(&error) => return Ok(0),
-            Poll::Ready(decrypted) => {
-                let decrypted = decrypted?;
-                let length = decrypted.len().min(buffer.chunk_mut().len());
-                buffer.put_slice(&decrypted[..length]);
-                length
-            }
+        let decrypted = match ready!(Pin::new(&mut *tls).poll_fill_buf(cx)) {
+            Err(error) if is_end(&error) => return Poll::Ready(Ok(0)),
+            decrypted => decrypted?,
         };
-        Pin::new(tls).consume(read);
-        Ok(read)
+        let length = decrypted.len().min(buffer.chunk_mut().len());
+        buffer.put_slice(&decrypted[..length]);
+        Pin::new(tls).consume(length);
+        Poll::Ready(Ok(length))
     }
 
     /// Writes the beginning of these slices, at most `limit` bytes. With TLS, a part can stay in the

@@ -139,7 +139,11 @@ fn append(
     let wait = AcknowledgementWait::new(waiting);
     Reply::later(async move {
         let is_cut_off = || session.broker.is_cut_off();
-        for ((topic, partition), code) in wait.acknowledged(timeout, is_cut_off).await {
+        let failures = wait.acknowledged(timeout, is_cut_off).await;
+        if failures.is_empty() {
+            return response;
+        }
+        for ((topic, partition), code) in failures {
             refuse(
                 &mut response.responses[topic].partition_responses[partition],
                 code,

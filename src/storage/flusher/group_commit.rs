@@ -141,7 +141,7 @@ fn add(log: &Arc<LogShared>, round: &mut Round<'_, LogShared>) -> Need {
         let copy = |memory: &mut [u8]| {
             let file = part.segment.log_file()?;
             file.read_exact_at(memory, part.bytes.start)
-                .map_err(FileError::io("read", &part.segment.path()))
+                .map_err(|error| FileError::io("read", &part.segment.path())(error))
         };
         if !round.has_room_for(len)
             || round
