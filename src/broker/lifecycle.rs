@@ -11,7 +11,7 @@ use std::time::Duration;
 use kafka_protocol::messages::broker_registration_request::{Feature, Listener};
 use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerId, BrokerRegistrationRequest};
 use kafka_protocol::protocol::StrBytes;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 use uuid::Uuid;
@@ -31,6 +31,9 @@ const RETRY_AFTER: Duration = Duration::from_millis(20);
 const ALONE: Duration = Duration::from_secs(2);
 /// A stopping broker waits this long for a new controller.
 const ABANDONED: Duration = Duration::from_secs(2);
+/// A stopping broker still serves this long after the hand-over, so that producers get the new
+/// leaders in a response. After a closed connection, librdkafka needs up to a second to find them.
+const REDIRECTING: Duration = Duration::from_millis(200);
 
 /// The data of a registration.
 pub struct Registration {
@@ -179,8 +182,8 @@ async fn assign_directories(broker: &Broker, epoch: i64, assigned: &mut Option<O
 }
 
 /// Controlled shutdown: gives the lead of the metadata quorum and of all partitions to other nodes.
-/// Returns when the controller lets this broker go, or after half of `shutdown.timeout.ms`. Clients
-/// must be served until then: they learn the new leaders from this broker, too.
+/// Returns shortly after the controller lets this broker go, or after half of `shutdown.timeout.ms`.
+/// Clients must be served until then: they learn the new leaders from this broker, too.
 pub async fn leave(broker: &Broker, epoch: i64) {
     *broker.leaving.lock().await = true;
     broker.controller.quorum().hand_over().await;
@@ -225,6 +228,7 @@ pub async fn leave(broker: &Broker, epoch: i64) {
             "no other in-sync replica can lead some partitions; they are offline until this broker returns"
         );
     }
+    sleep_until(deadline.min(Instant::now() + REDIRECTING)).await;
 }
 
 /// Returns when the cluster has been without an active controller for [`ABANDONED`]. All nodes may

@@ -1,7 +1,10 @@
 //! Nodes are killed, paused and restarted under load.
 
+use std::time::{Duration, Instant};
+
 use crate::load::Load;
 use crate::support::cluster::Cluster;
+use crate::support::everyday::{batch, produce_request};
 
 const TOPIC: &str = "orders";
 
@@ -88,6 +91,31 @@ fn rolling_restart_fails_no_request() {
     cluster.wait_until_in_sync(TOPIC, 3);
     load.finish(&cluster);
     cluster.assert_replicas_are_equal(TOPIC);
+}
+
+#[test]
+fn stopping_node_names_the_new_leader_for_a_while() {
+    let mut cluster = Cluster::start(3, &[]);
+    cluster.create_topic(0, TOPIC, 1, 3);
+    let request = produce_request(TOPIC, 0, 1, batch(&[b"x"]));
+    // On a busy machine the client can miss this time, so one success is enough.
+    let has_succeeded = (0..10).any(|_| {
+        cluster.wait_until_in_sync(TOPIC, 3);
+        let old = cluster.leader(TOPIC, 0);
+        let (mut client, mut redirected) = (cluster.connect(old), Vec::new());
+        std::thread::scope(|threads| {
+            threads.spawn(|| cluster.nodes[old].stop());
+            while let Ok(response) = client.try_call(10, &request) {
+                let named = &response.responses[0].partition_responses[0].current_leader;
+                if ![-1, old as i32 + 1].contains(&named.leader_id.0) {
+                    redirected.push(Instant::now());
+                }
+            }
+        });
+        cluster.nodes[old].start_again();
+        matches!(redirected[..], [first, .., last] if last - first >= Duration::from_millis(150))
+    });
+    assert!(has_succeeded);
 }
 
 #[test]
