@@ -7,9 +7,11 @@ import subprocess
 import sys
 import time
 from contextlib import contextmanager
+from itertools import pairwise
 from operator import methodcaller
 from pathlib import Path
 
+from confluent_kafka import ElectionType, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from .brokers import usage, wait_for
@@ -20,6 +22,9 @@ HERE = Path(__file__).resolve().parent
 TOPIC = "steady"
 # How long acknowledgements must arrive again before a failure counts as over.
 STEADY_SECONDS = 1.0
+# librdkafka doubles its pause before each new connection to a broker, until it has made none for
+# 10 s. Failures that are closer together measure this pause instead of the cluster.
+CALM_SECONDS = 12
 
 
 class Client:
@@ -48,8 +53,7 @@ class Client:
         return len(recent) > 100 and recent[0] < time.time() - 0.8 * STEADY_SECONDS
 
     def longest_pause(self, since):
-        times = [at for at in self.times() if at > since - 0.1]
-        return max(later - earlier for earlier, later in zip(times, times[1:]))
+        return max(later - earlier for earlier, later in pairwise(self.times()) if later > since)
 
     def stop(self):
         self.process.stdin.write(b"\n")
@@ -114,7 +118,7 @@ def pauses_since(clients, since):
     now = time.time()
     for client in clients:
         wait_for(lambda c=client: c.is_steady(now + 0.2), f"the {client.name} producer")
-    return {client.name: client.longest_pause(since) * 1000 for client in clients}
+    return {client.name: round(client.longest_pause(since) * 1000, 1) for client in clients}
 
 
 def controller(generator, cluster):
@@ -123,17 +127,38 @@ def controller(generator, cluster):
     return json.loads(subprocess.run(command, check=True, capture_output=True).stdout)["leader"]
 
 
+def make_leader(admin, cluster, lib, leader):
+    """Makes this node the preferred replica of the partition, and elects it."""
+    found, _ = partition(admin)
+    if found.leader == leader:
+        return
+    replicas = sorted(found.replicas, key=lambda replica: replica != leader)
+    plan = cluster.nodes[0].work / "reassignment.json"
+    moves = [{"topic": TOPIC, "partition": 0, "replicas": replicas}]
+    plan.write_text(json.dumps({"version": 1, "partitions": moves}))
+    tool = ["java", "-cp", f"{lib}/*", "org.apache.kafka.tools.reassign.ReassignPartitionsCommand"]
+    options = ["--bootstrap-server", cluster.addresses, "--reassignment-json-file", plan]
+    subprocess.run([*tool, *options, "--execute"], check=True, capture_output=True)
+    admin.elect_leaders(ElectionType.PREFERRED, [TopicPartition(TOPIC, 0)]).result(60)
+    wait_for(lambda: partition(admin)[0].leader == leader, f"node {leader} to lead {TOPIC}")
+
+
 def fail_leaders(generator, cluster, lib, times, fail, repair, settings=()):
-    """Fails the leader of the partition again and again."""
+    """Fails the leader of the partition again and again. Every second one is the controller."""
     pauses, of_controller = [], []
     with under_load(cluster, lib, *settings) as (admin, clients):
-        for _ in range(times):
+        for number in range(times):
+            active = controller(generator, cluster)
+            other = next(id_ for id_ in partition(admin)[0].replicas if id_ != active)
+            make_leader(admin, cluster, lib, active if number % 2 else other)
+            time.sleep(CALM_SECONDS)
             found, ports = partition(admin)
             node = next(node for node in cluster.nodes if node.port == ports[found.leader])
             is_controller = controller(generator, cluster) == found.leader
             since = time.time()
             fail(node)
             pauses.append(pauses_since(clients, since))
+            print(f"  {cluster.name}, controller: {is_controller}, ms: {pauses[-1]}", flush=True)
             if is_controller:
                 of_controller.extend(pauses[-1].values())
             repair(node)
@@ -151,6 +176,7 @@ def restart_all(cluster, lib, times):
             node.start()
             wait_until_in_sync(admin)
             pauses.append(pauses_since(clients, since))
+            print(f"  {cluster.name}, ms: {pauses[-1]}", flush=True)
     return figures(pauses)
 
 

@@ -379,4 +379,8 @@ HOW = """## Method
   `kill -9` (klamm 20 times, Kafka 5 times) or stopped with SIGSTOP (3 times), or while all nodes
   restart (klamm 5 times, Kafka once). Both clients use `acks=all` and their default settings. With
   SIGSTOP, their timeouts are one second: by default they wait 30 s or more for a silent broker.
+  Every second failed leader is also the active controller. Failures are at least 12 s apart,
+  because librdkafka waits up to 10 s before it connects to a broker that fails more often. Its
+  slowest failovers wait for its own timer of one second
+  ([decision 0013](decisions/0013-metadata-during-a-failover.md)).
 """
