@@ -18,6 +18,7 @@ pub mod group;
 mod forward;
 mod partition_view;
 pub mod peer;
+mod isolated;
 mod rejected_batches;
 pub mod reply;
 pub mod session;

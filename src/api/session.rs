@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use uuid::Uuid;
 
 use super::authentication::Login;
+use super::isolated::SentAway;
 use super::rejected_batches::RejectedBatches;
 use crate::base::ids::BrokerId;
 use crate::broker::Broker;
@@ -49,6 +50,7 @@ pub struct Session {
     share_connection: OnceLock<Uuid>,
     /// Set when a batch is rejected for the first time.
     pub(super) rejected_batches: OnceLock<Box<Mutex<RejectedBatches>>>,
+    pub(super) sent_away: SentAway,
 }
 
 /// Time for TLS and SASL after a connection was accepted.
@@ -145,6 +147,7 @@ impl Session {
             by_delegation_token: OnceLock::new(),
             share_connection: OnceLock::new(),
             rejected_batches: OnceLock::new(),
+            sent_away: SentAway::default(),
         })
     }
 

@@ -119,7 +119,16 @@ impl Broker {
     /// because it was paused or cut off.
     pub fn may_be_replaced(&self) -> bool {
         let is_alone = self.metadata.image().brokers().len() == 1;
-        !is_alone && (self.is_cut_off() || self.clock.mono() >= *self.session_until.lock())
+        !is_alone && (self.is_cut_off() || self.has_session_expired())
+    }
+
+    /// Whether this node is cut off, and for so long that a working controller has fenced it.
+    pub fn is_isolated(&self) -> bool {
+        self.has_session_expired() && self.is_cut_off()
+    }
+
+    fn has_session_expired(&self) -> bool {
+        self.clock.mono() >= *self.session_until.lock()
     }
 
     /// A random number, for ids that must be unique and not predictable.

@@ -30,6 +30,8 @@ pub struct Unacknowledged {
 
 pub struct AcknowledgementWait<K> {
     signal: Arc<Signal>,
+    /// A connection polls a wait only after the previous ones have ended, which may be much later.
+    began: Instant,
     waiting: Vec<(K, Unacknowledged, Ticket)>,
 }
 
@@ -44,11 +46,15 @@ impl<K> AcknowledgementWait<K> {
             (key, append, ticket)
         });
         let waiting = waiting.collect();
-        Self { signal, waiting }
+        Self {
+            signal,
+            began: Instant::now(),
+            waiting,
+        }
     }
 
-    /// Waits until every append is acknowledged or has failed, or until `timeout`; returns the
-    /// failures. Failed appends may still be in the log (`DelayedProduce`).
+    /// Waits until every append is acknowledged or has failed, or until `timeout` after the
+    /// appends; returns the failures. Failed appends may still be in the log (`DelayedProduce`).
     ///
     /// `is_cut_off` says whether another broker may lead without this one knowing it. A long wait
     /// then ends with NOT_LEADER_OR_FOLLOWER: after a timeout, clients would only try here again.
@@ -57,8 +63,7 @@ impl<K> AcknowledgementWait<K> {
         timeout: Duration,
         is_cut_off: impl Fn() -> bool,
     ) -> Vec<(K, ErrorCode)> {
-        let now = Instant::now();
-        let (deadline, mut next_check) = (now + timeout, now + LONG_WAIT);
+        let (deadline, mut next_check) = (self.began + timeout, self.began + LONG_WAIT);
         let mut failures = Vec::new();
         while !self.look(&mut failures) {
             if timeout_at(deadline.min(next_check), self.signal.raised())
@@ -111,5 +116,32 @@ impl<K> Drop for AcknowledgementWait<K> {
         for (_, append, ticket) in &self.waiting {
             append.partition.unwatch_acknowledged(append.acks, *ticket);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+    use crate::replica::testing::{OWN, Replicas, append, registration};
+
+    #[tokio::test]
+    async fn the_timeout_counts_from_the_append_and_not_from_the_first_poll() {
+        let replicas = Replicas::new(vec![registration(OWN, &[1, 2])]);
+        let [early, late] = [(); 2].map(|()| {
+            let partition = replicas.partition(0);
+            let append = Unacknowledged {
+                offset: append(&partition),
+                partition,
+                acks: Acks::All,
+                led_since: 0,
+            };
+            let wait = AcknowledgementWait::new(vec![((), append)]);
+            wait.acknowledged(Duration::from_millis(20), || false)
+        });
+        let timed_out = vec![((), ErrorCode::RequestTimedOut)];
+        assert_eq!(late.await, timed_out);
+        assert_eq!(early.now_or_never(), Some(timed_out));
     }
 }

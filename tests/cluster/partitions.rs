@@ -1,11 +1,16 @@
 //! The network between nodes fails, while clients still reach all of them.
 
-use kafka_protocol::messages::FindCoordinatorRequest;
+use std::time::Duration;
+
+use kafka_protocol::messages::{FindCoordinatorRequest, MetadataRequest};
 use klamm::base::ErrorCode;
+use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::producer::{BaseProducer, BaseRecord};
+use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
 
 use crate::load::Load;
 use crate::support::cluster::Cluster;
-use crate::support::everyday::text;
+use crate::support::everyday::{error, fetch_request, text};
 use crate::support::process::network::Network;
 
 const TOPIC: &str = "orders";
@@ -34,6 +39,60 @@ fn writes_continue_while_the_active_controller_is_cut_off() {
     cluster.wait_until_in_sync(TOPIC, 3);
     load.finish(&cluster);
     cluster.assert_replicas_are_equal(TOPIC);
+}
+
+#[test]
+fn clients_that_are_connected_only_to_an_isolated_leader_find_the_new_one() {
+    let Some(network) = Network::enter(3) else {
+        return;
+    };
+    let cluster = Cluster::start_on(&network.hosts, &[]);
+    cluster.create_topic(0, TOPIC, 1, 3);
+    let old = cluster.leader(TOPIC, 0);
+    let (second, third) = ((old + 1) % 3, (old + 2) % 3);
+    let mut config = ClientConfig::new();
+    config.set("bootstrap.servers", cluster.nodes[old].bootstrap());
+    let producer: BaseProducer = config.create().unwrap();
+    config
+        .set("group.id", "g")
+        .set("enable.auto.commit", "false");
+    let consumer: BaseConsumer = config.create().unwrap();
+    let mut partitions = TopicPartitionList::new();
+    partitions
+        .add_partition_offset(TOPIC, 0, Offset::Offset(0))
+        .unwrap();
+    consumer.assign(&partitions).unwrap();
+    let pass = |value: &str| {
+        let record = BaseRecord::<(), str>::to(TOPIC).payload(value);
+        assert!(producer.send(record).is_ok());
+        let poll = || consumer.poll(Duration::from_millis(100))?.ok();
+        let read = cluster.wait_for(value, || Some(poll()?.payload()?.to_vec()));
+        assert_eq!(read, value.as_bytes());
+    };
+    pass("the record before the cut");
+    network.cut(
+        &[(old, second), (old, third), (second, old), (third, old)],
+        || {
+            pass("the record after the cut");
+
+            // The old leader cannot tell whether the others are down, so its records stay readable.
+            let mut client = cluster.connect(old);
+            let errors = [0, 1, 1, 0].map(|offset| {
+                let request = fetch_request(TOPIC, 0, offset, 1 << 20);
+                let response = client.call(11, &request.with_min_bytes(1).with_max_wait_ms(10));
+                error(response.responses[0].partitions[0].error_code)
+            });
+            assert_eq!(
+                errors,
+                [None, None, Some(ErrorCode::NotLeaderOrFollower), None]
+            );
+            let request = MetadataRequest::default().with_topics(None);
+            let brokers = client.call(12, &request).brokers;
+            assert!(brokers.len() == 2 && brokers.iter().all(|it| it.node_id.0 != old as i32 + 1));
+            assert!(client.try_call(12, &request).is_err(), "it asks again");
+            assert_eq!(cluster.connect(old).call(12, &request).brokers.len(), 3);
+        },
+    );
 }
 
 #[test]

@@ -16,7 +16,8 @@
 //! response waits until the topic exists. Kafka responds immediately, and the client must retry.
 //!
 //! While another broker fails, a request for certain topics waits briefly for their new leaders, and
-//! the response still lists that broker (decision 0013).
+//! the response still lists that broker (decision 0013). A broker that has lost the other nodes hides
+//! itself from the clients that it has sent away (decision 0010).
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -30,6 +31,7 @@ use kafka_protocol::protocol::StrBytes;
 use tokio::time::timeout;
 
 use crate::api::deduplicate::deduplicate;
+use crate::api::isolated::Steering;
 use crate::api::partition_view::{PartitionView, ids};
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
@@ -44,6 +46,10 @@ use crate::metadata::{MetadataImage, TopicImage};
 use crate::replica::manager::OfflinePartitions;
 
 pub fn handle(cx: &Context, request: MetadataRequest) -> Reply<MetadataResponse> {
+    let steering = cx.session.sent_away.steer_metadata(cx.broker());
+    if steering == Steering::Close {
+        return Reply::Close("this node has lost the other nodes, so the client must ask them");
+    }
     let version = cx.version();
     let all = match &request.topics {
         None => true,
@@ -66,6 +72,7 @@ pub fn handle(cx: &Context, request: MetadataRequest) -> Reply<MetadataResponse>
         topics,
         cluster_operations: request.include_cluster_authorized_operations,
         topic_operations: request.include_topic_authorized_operations,
+        hides_this_broker: steering == Steering::WithoutThisBroker,
     };
     let broker = cx.broker();
     let may_create = !all
@@ -117,6 +124,7 @@ struct Answer {
     topics: Vec<MetadataRequestTopic>,
     cluster_operations: bool,
     topic_operations: bool,
+    hides_this_broker: bool,
 }
 
 impl Answer {
@@ -169,7 +177,9 @@ impl Answer {
         let stays_listed =
             |id| !self.topics.is_empty() && failovers.lock().has_just_failed(id, clock.mono());
         let registered = endpoints.registered(&image, &session.listener, session.local);
-        let listed = registered.filter(|(broker, is_fenced)| !is_fenced || stays_listed(broker.id));
+        let listed = registered
+            .filter(|(broker, is_fenced)| !is_fenced || stays_listed(broker.id))
+            .filter(|(broker, _)| !self.hides_this_broker || broker.id != session.broker.id);
         let brokers = listed.map(|(broker, _)| {
             let response = MetadataResponseBroker::default()
                 .with_node_id(BrokerId(broker.id))
@@ -282,9 +292,8 @@ impl Answer {
         topic: &TopicImage,
     ) -> MetadataResponseTopic {
         let partitions = topic.iter().map(|(index, partition)| {
-            let offline_at = offline
-                .contains(&(topic.id, index))
-                .then_some(session.broker.id);
+            let is_offline = self.hides_this_broker || offline.contains(&(topic.id, index));
+            let offline_at = is_offline.then_some(session.broker.id);
             self.partition(
                 index,
                 &PartitionView {

@@ -103,13 +103,17 @@ pub fn handle(cx: &Context, request: FetchRequest) -> Reply<FetchResponse> {
         let fetched = match enough {
             true => fetched,
             false => {
-                fetch::wait(
-                    &fetch.session.broker.replicas,
-                    &fetch.plan,
-                    limits,
-                    max_wait,
-                )
-                .await
+                let Session {
+                    broker, sent_away, ..
+                } = &*fetch.session;
+                let mut fetched =
+                    fetch::wait(&broker.replicas, &fetch.plan, limits, max_wait).await;
+                if fetched.iter().all(PartitionFetch::is_empty)
+                    && sent_away.fails_empty_fetch(broker)
+                {
+                    fetched.fill_with(|| PartitionFetch::Failed(ErrorCode::NotLeaderOrFollower));
+                }
+                fetched
             }
         };
         fetch.respond(
@@ -223,7 +227,12 @@ impl Fetch {
             .with_session_id(selection.session_id)
             .with_throttle_time_ms(throttle_time_ms)
             .with_responses(topics);
-        if self.version >= 16 {
+        let is_wrong = |it: &PartitionFetch| {
+            matches!(it, PartitionFetch::Failed(ErrorCode::NotLeaderOrFollower))
+        };
+        let is_sent_away =
+            fetched.iter().any(is_wrong) && self.session.sent_away.note_wrong_leader(broker);
+        if self.version >= 16 && !is_sent_away {
             self.add_leader_hints(&mut response);
         }
         response

@@ -271,6 +271,9 @@ impl Walk<'_> {
         };
         let topic = topic.ok_or(unknown).map_err(Refusal::of)?;
         let partition = topic.partition_or_error(data.index).map_err(Refusal::of)?;
+        if self.cx.session.sent_away.must_leave(self.cx.broker()) {
+            return Err(Refusal::of(ErrorCode::NotLeaderOrFollower));
+        }
         if topic.is_internal() && self.cx.client_id() != ADMIN_CLIENT_ID {
             return Err(Refusal::new(
                 ErrorCode::InvalidTopicException,
@@ -372,11 +375,18 @@ fn refuse(response: &mut PartitionProduceResponse, code: ErrorCode, refusal: Opt
 /// Adds the current leaders to the response for clients that used the wrong broker. This saves them
 /// a metadata request (KIP-951).
 fn add_leader_hints(response: &mut ProduceResponse, session: &Session, version: i16) {
-    if version < 10 {
+    let wrong = ErrorCode::NotLeaderOrFollower.code();
+    let mut all = response
+        .responses
+        .iter()
+        .flat_map(|t| &t.partition_responses);
+    if !all.any(|p| p.error_code == wrong)
+        || session.sent_away.note_wrong_leader(&session.broker)
+        || version < 10
+    {
         return;
     }
     let image = session.broker.metadata.image();
-    let wrong = ErrorCode::NotLeaderOrFollower.code();
     let mut leaders = Vec::new();
     for topic in &mut response.responses {
         let found = if version >= 13 {
@@ -389,8 +399,7 @@ fn add_leader_hints(response: &mut ProduceResponse, session: &Session, version: 
             .iter_mut()
             .filter(|p| p.error_code == wrong)
         {
-            let known = found.and_then(|t| t.partition(response.index));
-            let Some(partition) = known.filter(|_| !session.broker.is_cut_off()) else {
+            let Some(partition) = found.and_then(|t| t.partition(response.index)) else {
                 continue;
             };
             response.current_leader = LeaderIdAndEpoch::default()

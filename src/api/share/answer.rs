@@ -175,6 +175,10 @@ impl Answer {
         for ((topic, number), part) in &mut self.parts {
             if [part.error_code, part.acknowledge_error_code]
                 .contains(&ErrorCode::NotLeaderOrFollower.code())
+                && !self
+                    .session
+                    .sent_away
+                    .note_wrong_leader(&self.session.broker)
                 && let Some(partition) = image
                     .topic_by_id(*topic)
                     .and_then(|it| it.partition(*number))
