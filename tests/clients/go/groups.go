@@ -11,7 +11,9 @@ var groups = []Promise{
 	{name: "group-rebalance", check: rebalance("range")},
 	{name: "group-cooperative", check: rebalance("cooperative")},
 	{name: "group-848-rebalance", needs: "consumer-groups-848", check: rebalance("server")},
+	{name: "group-848-kill9", needs: "consumer-groups-848", check: consumerGroupKilled},
 	{name: "share-group", needs: "share-groups", check: shareGroup},
+	{name: "share-group-kill9", needs: "share-groups", check: shareGroupKilled},
 	{name: "static-member", check: staticMember},
 }
 
@@ -84,6 +86,41 @@ func rebalance(balancer string) func(Client) error {
 		equal(set(numbers(0, int(sent.Load()))), handed.values(), "records seen")
 		return nil
 	}
+}
+
+// betweenKills kills each node once, so that every coordinator and leader moves. Before each kill and after the last one, it
+// writes 100 more numbers to two partitions and calls read with their total.
+func betweenKills(client Client, topic string, read func(total int)) {
+	for kills := range int(nodes) + 1 {
+		if kills > 0 {
+			must(control("kill9"), "kill")
+			must(control("start"), "start")
+		}
+		first := 100 * kills
+		sendNumbers(client, topic, 0, first, first+50)
+		sendNumbers(client, topic, 1, first+50, first+100)
+		read(first + 100)
+	}
+}
+
+// consumerGroupKilled: two members read all records, without a rebalance.
+func consumerGroupKilled(client Client) error {
+	topic, group := made(client, "modern", 2), unique("modern")
+	handed := &seen{all: map[string]bool{}}
+	join := func() Member {
+		member, err := client.Member(MemberOptions{group: group, topic: topic, balancer: "server"}, handed.add)
+		must(err, "join")
+		return member
+	}
+	one, two := join(), join()
+	eventually("both share", func() bool { return shared(2, one, two) })
+	changes := one.Changes() + two.Changes()
+	betweenKills(client, topic, func(total int) {
+		eventually("every record was seen", func() bool { return shared(2, one, two) && handed.count() == total })
+	})
+	equal(changes, one.Changes()+two.Changes(), "changes of the assignments")
+	must(one.Close(), "close")
+	return two.Close()
 }
 
 func staticMember(client Client) error {

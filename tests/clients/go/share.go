@@ -2,6 +2,8 @@ package main
 
 import (
 	"strconv"
+	"sync/atomic"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -10,13 +12,10 @@ import (
 
 // shareGroup: released records come again with a higher delivery count, and accepted ones do not.
 func shareGroup(client Client) error {
-	topic, group := made(client, "shared", 2), unique("shared")
+	topic := made(client, "shared", 2)
 	sendNumbers(client, topic, 0, 0, 50)
 	sendNumbers(client, topic, 1, 50, 100)
-	seed := kgo.SeedBrokers(client.(*franz).bootstrap)
-	startAtEarliest(seed, group)
-	consumer, err := kgo.NewClient(seed, kgo.ShareGroup(group), kgo.ConsumeTopics(topic))
-	must(err, "consumer")
+	consumer := worker(client, topic)
 	defer consumer.Close()
 	counts, expected := map[string]int32{}, map[string]int32{}
 	for number := range 100 {
@@ -39,6 +38,43 @@ func shareGroup(client Client) error {
 	}
 	equal(expected, counts, "delivery counts")
 	return nil
+}
+
+// shareGroupKilled: a member gets all records, and none again whose acceptance was confirmed.
+func shareGroupKilled(client Client) error {
+	topic := made(client, "shared", 2)
+	var failures atomic.Int64
+	consumer := worker(client, topic, kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) {
+		if results.Error() != nil {
+			failures.Add(1)
+		}
+	}))
+	defer consumer.Close()
+	received, confirmed := map[string]bool{}, map[string]bool{}
+	betweenKills(client, topic, func(total int) {
+		for deadline := time.Now().Add(patience); len(received) < total; {
+			isTrue(time.Now().Before(deadline), "only %d of %d records came", len(received), total)
+			records, before := consumer.PollFetches(soon()).Records(), failures.Load()
+			for _, record := range records {
+				isTrue(!confirmed[string(record.Value)], "record %s comes again", record.Value)
+				record.Ack(kgo.AckAccept)
+			}
+			must(consumer.FlushAcks(soon()), "acknowledgements")
+			for _, record := range records {
+				received[string(record.Value)], confirmed[string(record.Value)] = true, failures.Load() == before
+			}
+		}
+	})
+	return nil
+}
+
+// worker is the only member of a new share group, which begins at the first record.
+func worker(client Client, topic string, options ...kgo.Opt) *kgo.Client {
+	seed, group := kgo.SeedBrokers(client.(*franz).bootstrap), unique("shared")
+	startAtEarliest(seed, group)
+	consumer, err := kgo.NewClient(append(options, seed, kgo.ShareGroup(group), kgo.ConsumeTopics(topic))...)
+	must(err, "consumer")
+	return consumer
 }
 
 func startAtEarliest(seed kgo.Opt, group string) {

@@ -4,23 +4,28 @@ from functools import partial
 
 from confluent_kafka import AcknowledgeType, ShareConsumer
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
-from groups import rebalance
-from reading import made
-from suite import equal, eventually, unique
+from groups import Member, rebalance, shared
+from reading import made, numbers
+from suite import NODES, control, equal, eventually, unique
 
 
-def share_group(client):
-    """Released records come again with a higher delivery count, and accepted ones do not."""
-    topic, group = made(client, "shared", 2), unique("shared")
+def send(client, topic, first):
+    """Writes 100 numbers to two partitions."""
+    producer = client.producer(linger_ms=5)
+    for number in range(first, first + 100):
+        producer.send(topic, number % 100 // 50, str(number).encode())
+    producer.flush()
+    producer.close()
+
+
+def worker(client, topic):
+    """The only member of a new share group, which begins at the first record."""
+    group = unique("shared")
     earliest = ConfigEntry(
         "share.auto.offset.reset", "earliest", incremental_operation=AlterConfigOpType.SET
     )
     resource = ConfigResource(ResourceType.GROUP, group, incremental_configs=[earliest])
     client.admin.incremental_alter_configs([resource])[resource].result(30)
-    producer = client.producer(linger_ms=5)
-    for number in range(100):
-        producer.send(topic, number // 50, str(number).encode())
-    producer.flush()
     consumer = ShareConsumer(
         {
             "bootstrap.servers": client.bootstrap,
@@ -29,6 +34,23 @@ def share_group(client):
         }
     )
     consumer.subscribe([topic])
+    return consumer
+
+
+def between_kills(work):
+    """Kills each node once, so that every coordinator and leader moves. `work` gets a first number."""
+    for kills in range(NODES + 1):
+        if kills:
+            control("kill9")
+            control("start")
+        work(100 * kills)
+
+
+def share_group(client):
+    """Released records come again with a higher delivery count, and accepted ones do not."""
+    topic = made(client, "shared", 2)
+    send(client, topic, 0)
+    consumer = worker(client, topic)
     accepted = []
 
     def work():
@@ -47,8 +69,50 @@ def share_group(client):
     equal([(number, 1 + number % 2) for number in range(100)], sorted(accepted), "deliveries")
 
 
+def share_group_killed(client):
+    """A member gets all records, and none again whose acceptance was confirmed."""
+    topic = made(client, "shared", 2)
+    consumer, confirmed = worker(client, topic), set()
+
+    def accept():
+        messages = [message for message in consumer.poll(0.2) if not message.error()]
+        for message in messages:
+            assert message.value() not in confirmed, f"{message.value()} comes again"
+            consumer.acknowledge(message, AcknowledgeType.ACCEPT)
+        failed = {place.partition for place, error in consumer.commit_sync().items() if error}
+        confirmed.update(one.value() for one in messages if one.partition() not in failed)
+        return confirmed
+
+    def work(first):
+        send(client, topic, first)
+        eventually("every record is accepted", lambda: accept() == set(numbers(0, first + 100)))
+
+    between_kills(work)
+    consumer.close()
+
+
+def consumer_group_killed(client):
+    """Two members read all records, without a rebalance."""
+    topic, group, seen = made(client, "modern", 2), unique("modern"), set()
+    members = [Member(client, group, topic, seen, protocol="consumer") for _ in range(2)]
+    eventually("both share", lambda: shared(2, *members))
+    changes = [member.changes for member in members]
+
+    def work(first):
+        send(client, topic, first)
+        expected = set(numbers(0, first + 100))
+        eventually("every record was seen", lambda: shared(2, *members) and seen == expected)
+
+    between_kills(work)
+    equal(changes, [member.changes for member in members], "changes of the assignments")
+    for member in members:
+        member.close()
+
+
 PROMISES = {
     "group-848-migration": partial(rebalance, protocol="consumer"),
+    "group-848-kill9": consumer_group_killed,
     "share-group": share_group,
+    "share-group-kill9": share_group_killed,
 }
-NEEDS = {"group-848-migration": "consumer-groups-848", "share-group": "share-groups"}
+NEEDS = {name: "consumer-groups-848" if "848" in name else "share-groups" for name in PROMISES}

@@ -275,6 +275,33 @@ fn members_share_partitions_and_take_over_those_of_leavers() {
 }
 
 #[test]
+fn a_rebalance_takes_no_partition_that_its_member_keeps() {
+    let mut fleet = Fleet::new(GroupConfig::default(), &[("t", 12)]);
+    let owned = |fleet: &Fleet| -> BTreeSet<(&str, Partition)> {
+        let consumers = fleet.consumers.iter();
+        consumers
+            .flat_map(|(name, it)| it.owned.iter().map(|partition| (*name, *partition)))
+            .collect()
+    };
+    for name in ["a", "b", "c"] {
+        fleet.join(name, &["t"]);
+    }
+    fleet.settle();
+    // A fourth member takes its three partitions, and then the first one leaves its three.
+    let changes: [fn(&mut Fleet); 2] = [|it| it.join("d", &["t"]), |it| it.leave("a", LEAVE)];
+    for change in changes {
+        let mut always = owned(&fleet);
+        change(&mut fleet);
+        for name in fleet.names().repeat(5) {
+            assert_eq!(fleet.beat(name, true), 0);
+            fleet.reconcile(name);
+            always = &always & &owned(&fleet);
+        }
+        assert_eq!((always.len(), owned(&fleet).len()), (9, 12));
+    }
+}
+
+#[test]
 fn silent_members_lose_their_partitions() {
     let mut fleet = Fleet::new(GroupConfig::default(), &[("t", 2)]);
     fleet.join("a", &["t"]);

@@ -40,6 +40,7 @@ final class Groups {
     static final class Member implements AutoCloseable {
         final Set<TopicPartition> owned = ConcurrentHashMap.newKeySet();
         final AtomicInteger rebalances = new AtomicInteger();
+        final AtomicInteger revocations = new AtomicInteger();
         private final AtomicBoolean leave = new AtomicBoolean();
         private volatile Exception failed;
         private final Thread thread;
@@ -57,6 +58,7 @@ final class Groups {
                         @Override
                         public void onPartitionsRevoked(Collection<TopicPartition> partitions) {
                             owned.removeAll(partitions);
+                            revocations.addAndGet(partitions.size());
                             rebalances.incrementAndGet();
                         }
 

@@ -9,8 +9,10 @@ import java.util.Collection;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.IntPredicate;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.ConfigEntry;
@@ -18,6 +20,7 @@ import org.apache.kafka.clients.consumer.AcknowledgeType;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.common.GroupType;
+import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.serialization.StringDeserializer;
 
@@ -32,7 +35,9 @@ final class ModernGroups {
         String[] modern = {"group.protocol", "consumer"};
         suite.needs("consumer-groups-848", "group-848-migration", () -> Groups.rebalance(Groups.RANGE, modern));
         suite.needs("consumer-groups-848", "group-848-migration-cooperative", () -> Groups.rebalance(Groups.COOPERATIVE, modern));
+        suite.needs("consumer-groups-848", "group-848-kill9", ModernGroups::consumerGroupKilled);
         suite.needs("share-groups", "share-group", ModernGroups::share);
+        suite.needs("share-groups", "share-group-kill9", ModernGroups::shareGroupKilled);
     }
 
     private static void describe() throws Exception {
@@ -52,21 +57,83 @@ final class ModernGroups {
         }
     }
 
-    private static void share() throws Exception {
-        String topic = topic("shared", 2);
+    /**
+     * Kills each node once, so that every coordinator and leader moves. Before each kill and after the last one, it writes 100 more
+     * numbers to two partitions, and waits until their total has been read.
+     */
+    private static void betweenKills(String topic, IntPredicate hasRead) throws Exception {
+        for (int kills = 0; kills <= Cluster.NODES; kills++) {
+            if (kills > 0) {
+                Cluster.control("kill9");
+                Cluster.control("start");
+            }
+            int first = 100 * kills;
+            Cluster.sendNumbers(topic, 0, first, first + 50);
+            Cluster.sendNumbers(topic, 1, first + 50, first + 100);
+            Expect.eventually("every record is read", () -> hasRead.test(first + 100));
+        }
+    }
+
+    /** Two members read all records, without a rebalance. */
+    private static void consumerGroupKilled() throws Exception {
+        String topic = topic("modern", 2);
+        String group = Cluster.unique("modern");
+        Set<String> seen = ConcurrentHashMap.newKeySet();
+        try (var one = new Groups.Member(group, topic, seen, "group.protocol", "consumer");
+            var two = new Groups.Member(group, topic, seen, "group.protocol", "consumer")) {
+            Expect.eventually("both share", () -> Groups.shared(topic, 2, one, two));
+            var owned = List.of(Set.copyOf(one.owned), Set.copyOf(two.owned));
+            int revocations = one.revocations.get() + two.revocations.get();
+            betweenKills(topic, total -> seen.size() == total);
+            Expect.equal(owned, List.of(one.owned, two.owned), "assignments");
+            Expect.equal(revocations, one.revocations.get() + two.revocations.get(), "revocations");
+        }
+    }
+
+    /** The only member of a new share group, which begins at the first record. */
+    private static KafkaShareConsumer<String, String> worker(String topic) throws Exception {
         String group = Cluster.unique("shared");
         try (Admin admin = Cluster.admin()) {
             Collection<AlterConfigOp> ops = List.of(
                 new AlterConfigOp(new ConfigEntry("share.auto.offset.reset", "earliest"), AlterConfigOp.OpType.SET));
             get(admin.incrementalAlterConfigs(Map.of(new ConfigResource(ConfigResource.Type.GROUP, group), ops)).all());
         }
+        var properties = Cluster.properties("group.id", group, "share.acknowledgement.mode", "explicit");
+        var consumer = new KafkaShareConsumer<>(properties, new StringDeserializer(), new StringDeserializer());
+        consumer.subscribe(List.of(topic));
+        return consumer;
+    }
+
+    /** A member gets all records, and none again whose acceptance was confirmed. */
+    private static void shareGroupKilled() throws Exception {
+        String topic = topic("shared", 2);
+        Set<String> received = new HashSet<>();
+        Set<String> confirmed = new HashSet<>();
+        try (var consumer = worker(topic)) {
+            betweenKills(topic, total -> {
+                List<String> values = new ArrayList<>();
+                for (ConsumerRecord<String, String> record : consumer.poll(Duration.ofMillis(200))) {
+                    Expect.isTrue(!confirmed.contains(record.value()), "record " + record.value() + " does not come again");
+                    consumer.acknowledge(record, AcknowledgeType.ACCEPT);
+                    values.add(record.value());
+                }
+                Collection<Optional<KafkaException>> errors = consumer.commitSync().values();
+                if (errors.stream().allMatch(Optional::isEmpty)) {
+                    confirmed.addAll(values);
+                }
+                received.addAll(values);
+                return received.size() == total;
+            });
+        }
+    }
+
+    private static void share() throws Exception {
+        String topic = topic("shared", 2);
         Cluster.sendNumbers(topic, 0, 0, 50);
         Cluster.sendNumbers(topic, 1, 50, 100);
-        var properties = Cluster.properties("group.id", group, "share.acknowledgement.mode", "explicit");
         Set<String> accepted = new HashSet<>();
         List<String> released = new ArrayList<>();
-        try (var consumer = new KafkaShareConsumer<>(properties, new StringDeserializer(), new StringDeserializer())) {
-            consumer.subscribe(List.of(topic));
+        try (var consumer = worker(topic)) {
             Expect.eventually("every record is accepted", () -> {
                 for (ConsumerRecord<String, String> record : consumer.poll(Duration.ofMillis(200))) {
                     if (record.value().endsWith("7") && record.deliveryCount().orElse((short) 0) == 1) {
