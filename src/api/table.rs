@@ -167,7 +167,7 @@ apis! {
     WriteShareGroupState(WriteShareGroupStateRequest) 0..=1 => share::state [needs ClusterAction];
     DeleteShareGroupState(DeleteShareGroupStateRequest) 0..=0 => share::state [needs ClusterAction];
     ReadShareGroupStateSummary(ReadShareGroupStateSummaryRequest) 0..=1 => share::state [needs ClusterAction];
-    StreamsGroupHeartbeat(StreamsGroupHeartbeatRequest) 0..=0 => group::streams_group_heartbeat;
+    StreamsGroupHeartbeat(StreamsGroupHeartbeatRequest) 0..=1 => group::streams_group_heartbeat;
     StreamsGroupDescribe(StreamsGroupDescribeRequest) 0..=0 => group::streams_group_describe;
     DescribeShareGroupOffsets(DescribeShareGroupOffsetsRequest) 0..=1 => share::describe_offsets;
     AlterShareGroupOffsets(AlterShareGroupOffsetsRequest) 0..=0 => share::alter_offsets;

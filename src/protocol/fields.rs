@@ -5,6 +5,7 @@
 //! Name {
 //!     always: i32,
 //!     nullable: Option<StrBytes>,
+//!     [until 1] older: bool,
 //!     [since 2] newer: bool,
 //!     [tag 0] tagged: i64 = -1,
 //! }
@@ -299,9 +300,10 @@ macro_rules! fields {
     (@default $value:expr) => { $value };
     (@is_in $version:ident) => { true };
     (@is_in $version:ident since $since:literal) => { $version >= $since };
+    (@is_in $version:ident until $until:literal) => { $version <= $until };
     (@is_in $version:ident tag $tag:literal) => { false };
-    (@if_tag since $($then:tt)*) => {};
     (@if_tag tag $($then:tt)*) => { $($then)* };
+    (@if_tag $other:ident $($then:tt)*) => {};
     ($(
         $(#[$doc:meta])* $name:ident {
             $( $(#[$field_doc:meta])* $([$rule:ident $number:literal])? $field:ident: $type:ty $(= $default:expr)?, )*

@@ -4,7 +4,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::fields::{api, fields};
 
-api!(88, 0..=0, StreamsGroupHeartbeatRequest => StreamsGroupHeartbeatResponse);
+api!(88, 0..=1, StreamsGroupHeartbeatRequest => StreamsGroupHeartbeatResponse);
 api!(89, 0..=0, StreamsGroupDescribeRequest => StreamsGroupDescribeResponse);
 
 fields! {
@@ -87,12 +87,16 @@ fields! {
         member_id: StrBytes,
         member_epoch: i32,
         heartbeat_interval_ms: i32,
-        acceptable_recovery_lag: i32,
+        /// No broker sets it.
+        [until 0] acceptable_recovery_lag_legacy: i32,
         task_offset_interval_ms: i32,
+        [since 1] acceptable_recovery_lag: i64 = -1,
         status: Option<Vec<Status>> = Some(Vec::new()),
         active_tasks: Option<Vec<TaskIds>>,
         standby_tasks: Option<Vec<TaskIds>>,
         warmup_tasks: Option<Vec<TaskIds>>,
+        /// klamm does not store descriptions of topologies (KIP-1331), so it never asks for one.
+        [since 1] topology_description_required: bool,
         endpoint_information_epoch: i32,
         partitions_by_user_endpoint: Option<Vec<EndpointPartitions>>,
     }

@@ -49,6 +49,10 @@ const NOTES: &[(&str, &str)] = &[
         "ApiVersions lists versions 0 to 2, but they close the connection, as in Kafka: old librdkafka versions compress only if they are listed (KAFKA-18659). After a retriable error, the next batches of an idempotent producer get the same error instead of OUT_OF_ORDER_SEQUENCE_NUMBER.",
     ),
     (
+        "Fetch",
+        "A broker that has lost the other nodes answers NOT_LEADER_OR_FOLLOWER to fetches that have waited in vain. Its next Metadata response on that connection lists only the other brokers.",
+    ),
+    (
         "Metadata",
         "When a request creates a topic, klamm responds when the topic is usable. Kafka responds with UNKNOWN_TOPIC_OR_PARTITION first. When a broker is killed, requests that name topics wait up to 500 ms for the new leaders.",
     ),
@@ -118,7 +122,7 @@ const NOTES: &[(&str, &str)] = &[
     ),
     (
         "StreamsGroupHeartbeat",
-        "A group without members accepts a new topology; Kafka needs a new group.",
+        "Version 1 is that of Kafka 4.4. Members that use it get warm-up tasks. A group without members accepts a new topology; Kafka needs a new group.",
     ),
     (
         "DescribeQuorum",

@@ -12,6 +12,10 @@ JAVA += [
     for key in ("showDateTime=true", "dateTimeFormat=HH:mm:ss.SSS")
 ]
 WORK = Path(os.environ["WORK"])
+# Class paths.
+FRAMEWORKS = os.environ["FRAMEWORKS"]
+NEWER_STREAMS = os.environ["NEWER_STREAMS"]
+KAFKA_TOOLS = os.environ["KAFKA_TOOLS"]
 STOP_SECONDS = 60
 ANSWER_SECONDS = 60
 PR_SET_PDEATHSIG = 1
@@ -26,9 +30,9 @@ class Program:
 
     programs = []
 
-    def __init__(self, name: str, main: str, *words):
+    def __init__(self, name: str, main: str, *words, jars: str = FRAMEWORKS):
         self.log = WORK / f"{name}.log"
-        self.command = [*JAVA, "-cp", os.environ["FRAMEWORKS"], main, *map(str, words)]
+        self.command = [*JAVA, "-cp", jars, main, *map(str, words)]
         self.process = None
         Program.programs.append(self)
         self.start()
@@ -64,10 +68,10 @@ class Program:
         return self.log.read_text(errors="replace")
 
     @staticmethod
-    def answer(main: str, *words) -> list:
+    def answer(main: str, *words, jars: str = FRAMEWORKS) -> list:
         """The lines that a program prints which ends by itself."""
         quiet = "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"
-        command = [*JAVA, quiet, "-cp", os.environ["FRAMEWORKS"], main, *map(str, words)]
+        command = [*JAVA, quiet, "-cp", jars, main, *map(str, words)]
         done = subprocess.run(
             command, capture_output=True, text=True, timeout=ANSWER_SECONDS, cwd=WORK
         )

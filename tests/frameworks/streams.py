@@ -5,6 +5,7 @@ broker are killed. At least once: none is lost, and no window ends below its sum
 """
 
 import random
+import re
 import shutil
 import time
 from collections import Counter, defaultdict
@@ -12,8 +13,9 @@ from functools import partial
 from itertools import product
 
 import topics
+from confluent_kafka.admin import ResourceType
 from patience import eventually
-from program import WORK, Program
+from program import FRAMEWORKS, KAFKA_TOOLS, NEWER_STREAMS, WORK, Program
 from suite import QUICK, control, equal
 
 ORDERS = 5_000 if QUICK else 50_000
@@ -26,10 +28,10 @@ PROTOCOLS = ("classic", "streams")
 
 
 class Shop:
-    """The orders and customers of one application, what is known of its results, and two instances that work on them."""
+    """The orders and customers of one application, what is known of its results, and the instances that work on them."""
 
-    def __init__(self, name: str, guarantee: str, protocol: str):
-        self.name, self.guarantee, self.protocol = name, guarantee, protocol
+    def __init__(self, name: str, guarantee: str, protocol: str, jars: str = FRAMEWORKS):
+        self.name, self.guarantee, self.protocol, self.jars = name, guarantee, protocol, jars
         chance = random.Random(name)
         begin = int(time.time() * 1000) - 2 * 3_600_000
         self.rows = self._rows(chance, begin - 60_000)
@@ -53,7 +55,7 @@ class Shop:
         topics.write(f"{name}.customers", self.rows)
         self.enriched, self.sums = topics.Reader(f"{name}.enriched"), topics.Reader(f"{name}.sums")
         self.written = 0
-        self.instances = [self._instance("a"), self._instance("b")]
+        self.instances = []
 
     @staticmethod
     def _rows(chance: random.Random, when: int) -> list:
@@ -62,9 +64,11 @@ class Shop:
         moved = [(f"c{n:03d}", chance.choice(REGIONS), when + 1) for n in range(0, 200, 2)]
         return first + moved + [(f"c{n:03d}", None, when + 2) for n in range(200, 220)]
 
-    def _instance(self, letter: str) -> Program:
+    def add_instance(self, letter: str) -> Program:
         words = (topics.BOOTSTRAP, self.name, self.guarantee, self.state(letter), self.protocol)
-        return Program(f"{self.name}-{letter}", "klamm.frameworks.Orders", *words)
+        name = f"{self.name}-{letter}"
+        self.instances.append(Program(name, "klamm.frameworks.Orders", *words, jars=self.jars))
+        return self.instances[-1]
 
     def state(self, letter: str):
         return WORK / f"{self.name}-state-{letter}"
@@ -206,7 +210,59 @@ def restored(shop: Shop) -> None:
 
 
 def run(check, *words: str) -> None:
-    check(Shop(*words))
+    shop = Shop(*words)
+    shop.add_instance("a")
+    shop.add_instance("b")
+    check(shop)
+
+
+def with_state_at_one_instance(name: str, jars: str, **group_config: str) -> Shop:
+    shop = Shop(name, EXACTLY, "streams", jars)
+    topics.configure(name, kind=ResourceType.GROUP, **group_config)
+    shop.add_instance("a")
+    shop.order(ORDERS // 2)
+    shop.completes()
+    return shop
+
+
+def says(instance: Program, words: str) -> None:
+    def has_said() -> bool:
+        instance.check()
+        return words in instance.said()
+
+    eventually(f"an instance says {words!r}", has_said)
+
+
+def standby() -> None:
+    """The standby tasks of one instance become active when the other is killed. Kafka's tool shows them."""
+    shop = with_state_at_one_instance("shop-standby", FRAMEWORKS, streams_num_standby_replicas="1")
+    second = shop.add_instance("b")
+    says(second, "standby task has read")
+    words = ("--bootstrap-server", topics.BOOTSTRAP, "--describe", "--group", shop.name)
+    tool = "org.apache.kafka.tools.streams.StreamsGroupCommand"
+    members = "\n".join(Program.answer(tool, *words, "--members", jars=KAFKA_TOOLS))
+    assert re.search("ACTIVE: .*STANDBY: ", members), members
+    first = shop.instances.pop(0)
+    first.kill9()
+    Program.programs.remove(first)
+    shop.order(ORDERS)
+    says(second, "standby task ends: PROMOTED")
+    shop.completes()
+    shop.stop()
+    shop.check()
+
+
+def warm_up() -> None:
+    """A new instance copies the state of a task before it gets the task. The group has no standby replicas."""
+    # With this interval, only the reported offsets can end a warm-up.
+    shop = with_state_at_one_instance(
+        "shop-warm-up", NEWER_STREAMS, streams_task_offset_interval_ms="3600000"
+    )
+    says(shop.add_instance("b"), "standby task ends: PROMOTED")
+    shop.order(ORDERS)
+    shop.completes()
+    shop.stop()
+    shop.check()
 
 
 CHECKS = {"app-kill9": app_killed, "broker-kill9": broker_killed, "restored": restored}
@@ -224,3 +280,5 @@ PROMISES = {
 }
 NEEDS = {name: "transactions" for name in PROMISES if name.startswith("exactly-once")}
 NEEDS |= {name: "streams-groups" for name in PROMISES if name.endswith("streams")}
+PROMISES |= {"standby": standby, "warm-up": warm_up}
+NEEDS |= {"standby": "streams-groups", "warm-up": "warm-up-tasks"}

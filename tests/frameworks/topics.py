@@ -81,13 +81,15 @@ def config(topic: str, bootstrap: str = BOOTSTRAP) -> dict:
     return {name: entry.value for name, entry in entries.items()}
 
 
-def configure(topic: str, bootstrap: str = BOOTSTRAP, **config: str) -> None:
+def configure(
+    name: str, bootstrap: str = BOOTSTRAP, kind: ResourceType = ResourceType.TOPIC, **config: str
+) -> None:
     change = AlterConfigOpType.SET
     entries = [
         ConfigEntry(key.replace("_", "."), value, incremental_operation=change)
         for key, value in config.items()
     ]
-    resource = ConfigResource(ResourceType.TOPIC, topic, incremental_configs=entries)
+    resource = ConfigResource(kind, name, incremental_configs=entries)
     admin(bootstrap).incremental_alter_configs([resource])[resource].result(30)
 
 

@@ -1,5 +1,7 @@
-//! StreamsGroupHeartbeat v0: membership and tasks of Kafka Streams with `group.protocol=streams`
+//! StreamsGroupHeartbeat v0–1: membership and tasks of Kafka Streams with `group.protocol=streams`
 //! (KIP-1071). Missing internal topics are created with the rights and quotas of the client.
+//!
+//! - v1: members report their progress, and can get warm-up tasks (Kafka Streams 4.4)
 
 use std::sync::Arc;
 
@@ -65,12 +67,13 @@ fn submit(
     let metadata = broker.metadata.image().clone();
     require_feature(&metadata, STREAMS_VERSION)?;
     cx.session.check(Read, Group, &group)?;
-    check(&request)?;
+    check(&request, cx.version())?;
     for topic in request.topology.iter().flat_map(topics) {
         cx.session.check(Describe, Topic, topic)?;
     }
     let heartbeat = StreamsHeartbeat {
         request,
+        version: cx.version(),
         client: Client::new(cx.client_id(), cx.session.peer.ip()),
         config: broker.effective.streams_group(&metadata, &group),
         metadata,

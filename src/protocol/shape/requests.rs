@@ -176,7 +176,7 @@ static REQUESTS: &[Request] = &[
     request(DeleteShareGroupState, 0..=0, 0, &[STRING, array(&[UUID, array(&[fixed(4)])])]),
     request(ReadShareGroupStateSummary, 0..=1, 0, &[STRING, array(&[UUID, array(&[fixed(4 + 4)])])]),
     // StreamsGroupHeartbeat and StreamsGroupDescribe have no `ApiKey`.
-    Request { key: 88, min: 0, max: 0, flexible: 0, fields: &[
+    Request { key: 88, min: 0, max: 1, flexible: 0, fields: &[
         STRING, STRING, fixed(4 + 4), STRING.or_null(), STRING.or_null(), fixed(4),
         structure(&[fixed(4), array(&[
             STRING, STRINGS, STRINGS, INTERNAL_TOPICS, STRINGS, INTERNAL_TOPICS, array(&[numbers(2), numbers(2), numbers(2)]),

@@ -69,6 +69,22 @@ def frameworks() -> str:
     return f"{target / 'classes'}:{target / 'lib'}/*"
 
 
+def newer_streams() -> str:
+    """The class path of the programs in `frameworks` with a newer Kafka Streams."""
+    folder, target = HERE.parent / "frameworks" / "newer-streams", CACHE / "newer-streams"
+
+    def build():
+        _maven(
+            folder,
+            f"-Doutput={target}",
+            f"-DoutputDirectory={target}",
+            "dependency:copy-dependencies",
+        )
+
+    _stamped("the newer Kafka Streams", target, [folder / "pom.xml"], build)
+    return f"{CACHE / 'frameworks' / 'classes'}:{target}/*"
+
+
 def go() -> Path:
     target = CACHE / "go"
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use kafka_protocol::protocol::StrBytes;
 
+use super::progress::REPORTED_SINCE;
 use super::topology::{inputs, topics, with_repartition_topics};
 use crate::base::ErrorCode;
 use crate::controller::{ApiError, coordinator_topics, validate_topic_name};
@@ -15,7 +16,7 @@ use crate::protocol::streams::{StreamsGroupHeartbeatRequest, Topology};
 const SUBTOPOLOGIES_MAX: usize = 1000;
 const TOPICS_MAX: usize = 10_000;
 
-pub fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), ApiError> {
+pub fn check(request: &StreamsGroupHeartbeatRequest, version: i16) -> Result<(), ApiError> {
     require_ids(
         &request.group_id,
         &request.member_id,
@@ -25,14 +26,16 @@ pub fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), ApiError> {
         request.instance_id.is_none(),
         "Static membership is not yet supported.",
     )?;
-    require(
-        request.task_offsets.is_none() && request.task_end_offsets.is_none(),
-        "TaskOffsets are not supported yet.",
-    )?;
-    require(
-        request.warmup_tasks.as_ref().is_none_or(Vec::is_empty),
-        "WarmupTasks are not supported yet.",
-    )?;
+    if version < REPORTED_SINCE {
+        require(
+            request.task_offsets.is_none() && request.task_end_offsets.is_none(),
+            "TaskOffsets are not supported yet.",
+        )?;
+        require(
+            request.warmup_tasks.as_ref().is_none_or(Vec::is_empty),
+            "WarmupTasks are not supported yet.",
+        )?;
+    }
     require(request.member_epoch >= LEAVE, "MemberEpoch is invalid.")?;
     let lists = [
         &request.active_tasks,

@@ -1,6 +1,7 @@
 //! StreamsGroupDescribe: a group with its topology, its members and their tasks. Pure.
 
 use super::group::StreamsGroup;
+use super::progress::Progress;
 use super::tasks::assignment;
 use super::topology::Configured;
 use crate::metadata::MetadataImage;
@@ -28,10 +29,10 @@ pub fn describe(group: StreamsGroup, metadata: &MetadataImage) -> DescribedGroup
             state_changelog_topics: with_partitions(part.state_changelog_topics),
             repartition_source_topics: with_partitions(part.repartition_source_topics),
         });
-    let members = group
-        .members
-        .into_iter()
-        .map(|(member_id, member)| DescribedMember {
+    let members = group.members.into_iter().map(|(member_id, member)| {
+        let progress = group.live.progress.get(&member_id);
+        let [task_offsets, task_end_offsets] = progress.map(Progress::describe).unwrap_or_default();
+        DescribedMember {
             member_id,
             member_epoch: member.current.member_epoch,
             rack_id: member.metadata.rack_id,
@@ -41,10 +42,13 @@ pub fn describe(group: StreamsGroup, metadata: &MetadataImage) -> DescribedGroup
             process_id: member.metadata.process_id,
             user_endpoint: member.metadata.user_endpoint,
             client_tags: member.metadata.client_tags,
+            task_offsets,
+            task_end_offsets,
             assignment: assignment(member.current.read().assigned.keys()),
             target_assignment: member.target,
             ..DescribedMember::default()
-        });
+        }
+    });
     DescribedGroup {
         group_id: group.id,
         group_state,

@@ -1,7 +1,10 @@
 //! A streams group and its records, byte for byte as Kafka writes them. Pure.
 
+use std::collections::BTreeMap;
+
 use kafka_protocol::protocol::StrBytes;
 
+use super::progress::Progress;
 use super::tasks::{CurrentAssignment, Role, Task};
 use super::topology::{Configured, inputs};
 use crate::base::ids::Offset;
@@ -78,6 +81,8 @@ pub struct Live {
     pub assign_from: Mono,
     /// The member that has asked all others to stop.
     pub shutdown_by: Option<StrBytes>,
+    /// Of the members that report it.
+    pub progress: BTreeMap<StrBytes, Progress>,
 }
 
 impl StreamsGroup {

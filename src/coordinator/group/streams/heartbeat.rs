@@ -1,22 +1,22 @@
 //! StreamsGroupHeartbeat: members join, report their tasks, and learn which they should have. Pure.
 
-use std::cell::LazyCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kafka_protocol::protocol::StrBytes;
 
 use super::assignor::assign;
 use super::group::{GroupMetadata, Live, MemberMetadata, Streams, StreamsGroup};
-use super::tasks::{CurrentAssignment, OwnedTasks, Role, Task, assignment, tasks};
+use super::progress::REPORTED_SINCE;
+use super::reconcile::{next_step, reported};
+use super::tasks::{CurrentAssignment, OwnedTasks, Task, assignment, ids};
 use super::topology::{Configured, MISSING_SOURCE_TOPICS, inputs, status};
-use crate::base::ErrorCode;
 use crate::base::time::millis;
 use crate::config::StreamsGroupConfig;
 use crate::controller::ApiError;
 use crate::coordinator::group::consumer::heartbeat::LEAVE;
 use crate::coordinator::group::consumer::member::{Current, MemberState};
-use crate::coordinator::group::consumer::reconcile::{Target, check_epoch, reconcile};
+use crate::coordinator::group::consumer::reconcile::check_epoch;
 use crate::coordinator::group::pace::interval_ms;
 use crate::coordinator::group::record::{Record, owned};
 use crate::coordinator::group::refusal::{require, too_large};
@@ -39,6 +39,7 @@ const ASSIGNMENT_DELAYED: i8 = 5;
 #[derive(Clone, Debug)]
 pub struct StreamsHeartbeat {
     pub request: StreamsGroupHeartbeatRequest,
+    pub version: i16,
     pub client: Client,
     pub metadata: Arc<MetadataImage>,
     pub config: StreamsGroupConfig,
@@ -58,21 +59,14 @@ impl GroupShard {
             request, config, ..
         } = heartbeat;
         let (group_id, id) = (&request.group_id, owned(&request.member_id));
-        let reported = request
-            .active_tasks
-            .as_ref()
-            .zip(request.standby_tasks.as_ref())
-            .map(|(active, standby)| tasks(active, standby));
         match &request.topology {
             Some(topology) => self.join_streams(at, records, heartbeat, topology)?,
             None => {
                 let member = self.find::<Streams>(group_id)?.member(&id)?;
                 if request.member_epoch != LEAVE {
-                    check_epoch(
-                        &member.current.read(),
-                        request.member_epoch,
-                        reported.as_ref(),
-                    )?;
+                    let current = member.current.read();
+                    let reported = reported(request, &current);
+                    check_epoch(&current, request.member_epoch, reported.as_ref())?;
                 }
             }
         }
@@ -91,14 +85,22 @@ impl GroupShard {
         }
 
         let is_changed = group.update_member(at, records, &id, heartbeat)?;
-        group.update_epoch(records, heartbeat, is_changed);
+        group.configure(&heartbeat.metadata);
+        let is_warmed_up = group.update_progress(at, &id, heartbeat);
+        group.update_epoch(records, heartbeat, is_changed || is_warmed_up);
         if group.metadata.epoch > group.target.assignment_epoch && at.now >= group.live.assign_from
         {
-            let targets = assign(group, config.num_standby_replicas);
+            let (progress, members) = (&mut group.live.progress, &group.members);
+            progress.retain(|id, _| members.contains_key(id));
+            let targets = assign(group, config, at.now);
             group.set_targets(at, records, targets);
         }
         let before = group.member(&id)?.current.read();
-        let next = group.next_step(&id, &before, reported.as_ref())?;
+        let reported = reported(request, &before);
+        let next = next_step(group, &id, &before, reported.as_ref())?;
+        if let Some(progress) = group.live.progress.get_mut(&id) {
+            progress.assigned(next.assigned.keys(), at.now);
+        }
         if next != before {
             group.write(
                 records,
@@ -204,6 +206,27 @@ impl StreamsGroup {
         Ok(true)
     }
 
+    /// Compares the topology with the topics, if the metadata has changed.
+    fn configure(&mut self, metadata: &MetadataImage) {
+        if self.live.configured_at < Some(metadata.offset()) {
+            self.live.configured = Configured::of(&self.topics, metadata);
+            self.live.configured_at = Some(metadata.offset());
+        }
+    }
+
+    /// Returns whether a warm-up task of the member has ended, so that the tasks must be assigned again.
+    fn update_progress(&mut self, at: &At, id: &StrBytes, heartbeat: &StreamsHeartbeat) -> bool {
+        if heartbeat.version < REPORTED_SINCE {
+            return false;
+        }
+        let (config, live) = (&heartbeat.config, &mut self.live);
+        let progress = live.progress.entry(id.clone()).or_default();
+        progress.update(&heartbeat.request, &live.configured.tasks);
+        let caught_up = progress.caught_up(config, at.now);
+        ids(&self.members[id].target.warmup_tasks)
+            .any(|task| caught_up.contains(&task) || config.num_warmup_replicas == 0)
+    }
+
     /// Raises the epoch if a member, the topics or the configuration have changed.
     fn update_epoch(
         &mut self,
@@ -211,11 +234,6 @@ impl StreamsGroup {
         heartbeat: &StreamsHeartbeat,
         is_member_changed: bool,
     ) {
-        let offset = heartbeat.metadata.offset();
-        if self.live.configured_at < Some(offset) {
-            self.live.configured = Configured::of(&self.topics, &heartbeat.metadata);
-            self.live.configured_at = Some(offset);
-        }
         let standby = KeyValue {
             key: "num.standby.replicas".into(),
             value: heartbeat.config.num_standby_replicas.to_string().into(),
@@ -232,36 +250,6 @@ impl StreamsGroup {
         if is_member_changed || metadata != self.metadata {
             self.raise_epoch(records, |old| *old = metadata);
         }
-    }
-
-    fn next_step(
-        &self,
-        id: &StrBytes,
-        current: &Current<Task>,
-        reported: Option<&BTreeSet<Task>>,
-    ) -> Result<Current<Task>, ApiError> {
-        let member = self.member(id)?;
-        let blocked = LazyCell::new(|| {
-            let mut blocked = BTreeSet::new();
-            for (_, other) in self.members.iter().filter(|(other, _)| *other != id) {
-                let is_same_process = other.metadata.process_id == member.metadata.process_id;
-                for (role, task) in other.current.read().held() {
-                    if is_same_process || *role == Role::Active {
-                        blocked.insert((Role::Active, task.clone()));
-                    }
-                    if is_same_process {
-                        blocked.insert((Role::Standby, task.clone()));
-                    }
-                }
-            }
-            blocked
-        });
-        let target = Target {
-            epoch: self.target.assignment_epoch,
-            partitions: &tasks(&member.target.active_tasks, &member.target.standby_tasks),
-        };
-        reconcile(current, target, reported, |task| blocked.contains(task))
-            .ok_or(ErrorCode::FencedMemberEpoch.into())
     }
 
     /// The response without the tasks.
@@ -311,6 +299,8 @@ impl StreamsGroup {
             member_id: id.clone(),
             member_epoch: current.epoch,
             heartbeat_interval_ms,
+            task_offset_interval_ms: heartbeat.config.task_offset_interval_ms,
+            acceptable_recovery_lag: heartbeat.config.acceptable_recovery_lag,
             status: Some(statuses),
             endpoint_information_epoch,
             partitions_by_user_endpoint: (!is_known).then_some(endpoints),
@@ -330,9 +320,9 @@ impl StreamsGroup {
             entry
                 .active_partitions
                 .extend(self.partitions_of(&member.current.active_tasks));
-            entry
-                .standby_partitions
-                .extend(self.partitions_of(&member.current.standby_tasks));
+            for copies in [&member.current.standby_tasks, &member.current.warmup_tasks] {
+                entry.standby_partitions.extend(self.partitions_of(copies));
+            }
         }
         all.into_values().collect()
     }

@@ -4,12 +4,14 @@
 //! Invariants: a task is active on one member at a time, and a process has a task in one role at a
 //! time, because its members share a state directory.
 //!
-//! Like Kafka 4.3.1, klamm assigns no warm-up tasks: clients do not report yet how far their state is.
+//! Only members that report their [`progress`] get warm-up tasks. Kafka Streams does so since 4.4.
 
 pub mod topology;
 pub mod tasks;
+pub mod progress;
 pub mod group;
 mod assignor;
+mod reconcile;
 pub mod check;
 pub mod heartbeat;
 pub mod describe;

@@ -15,6 +15,12 @@ pub type TaskId = (StrBytes, i32);
 pub enum Role {
     Active,
     Standby,
+    /// A standby for a limited time: the task becomes active on this member when it has caught up.
+    Warmup,
+}
+
+impl Role {
+    pub const ALL: [Self; 3] = [Self::Active, Self::Standby, Self::Warmup];
 }
 
 pub type Task = (Role, TaskId);
@@ -48,10 +54,11 @@ pub fn ids(lists: &[TaskIds]) -> impl Iterator<Item = TaskId> {
     })
 }
 
-pub fn tasks(active: &[TaskIds], standby: &[TaskIds]) -> BTreeSet<Task> {
-    let active = ids(active).map(|id| (Role::Active, id));
-    active
-        .chain(ids(standby).map(|id| (Role::Standby, id)))
+pub fn tasks(all: &Assignment) -> BTreeSet<Task> {
+    let by_role = [&all.active_tasks, &all.standby_tasks, &all.warmup_tasks];
+    let by_role = Role::ALL.into_iter().zip(by_role);
+    by_role
+        .flat_map(|(role, lists)| ids(lists).map(move |id| (role, id)))
         .collect()
 }
 
@@ -62,6 +69,7 @@ pub fn assignment<'a>(tasks: impl IntoIterator<Item = &'a Task>) -> Assignment {
         let lists = match role {
             Role::Active => &mut all.active_tasks,
             Role::Standby => &mut all.standby_tasks,
+            Role::Warmup => &mut all.warmup_tasks,
         };
         match lists.last_mut().filter(|last| last.subtopology_id == *id) {
             Some(last) => last.partitions.push(*partition),
@@ -76,9 +84,12 @@ pub fn assignment<'a>(tasks: impl IntoIterator<Item = &'a Task>) -> Assignment {
 
 impl CurrentAssignment {
     pub fn of(current: &Current<Task>) -> Self {
-        let (active_tasks, standby_tasks) = to_lists(&current.assigned);
-        let (active_tasks_pending_revocation, standby_tasks_pending_revocation) =
-            to_lists(&current.revoking);
+        let [active_tasks, standby_tasks, warmup_tasks] = to_lists(&current.assigned);
+        let [
+            active_tasks_pending_revocation,
+            standby_tasks_pending_revocation,
+            warmup_tasks_pending_revocation,
+        ] = to_lists(&current.revoking);
         Self {
             member_epoch: current.epoch,
             previous_member_epoch: current.previous_epoch,
@@ -86,9 +97,10 @@ impl CurrentAssignment {
             state: (current.state as i8).saturating_add(1),
             active_tasks,
             standby_tasks,
+            warmup_tasks,
             active_tasks_pending_revocation,
             standby_tasks_pending_revocation,
-            ..Self::default()
+            warmup_tasks_pending_revocation,
         }
     }
 
@@ -97,17 +109,22 @@ impl CurrentAssignment {
             epoch: self.member_epoch,
             previous_epoch: self.previous_member_epoch,
             state: MemberState::from_code(self.state.max(1) - 1),
-            assigned: self.with_epochs(&self.active_tasks, &self.standby_tasks),
-            revoking: self.with_epochs(
+            assigned: self.with_epochs([
+                &self.active_tasks,
+                &self.standby_tasks,
+                &self.warmup_tasks,
+            ]),
+            revoking: self.with_epochs([
                 &self.active_tasks_pending_revocation,
                 &self.standby_tasks_pending_revocation,
-            ),
+                &self.warmup_tasks_pending_revocation,
+            ]),
         }
     }
 
-    fn with_epochs(&self, active: &[OwnedTasks], standby: &[OwnedTasks]) -> Owned<Task> {
+    fn with_epochs(&self, by_role: [&[OwnedTasks]; 3]) -> Owned<Task> {
         let mut all = Owned::new();
-        for (role, lists) in [(Role::Active, active), (Role::Standby, standby)] {
+        for (role, lists) in Role::ALL.into_iter().zip(by_role) {
             for list in lists {
                 let mut epochs = list.assignment_epochs.iter().flatten();
                 for partition in &list.partitions {
@@ -120,8 +137,8 @@ impl CurrentAssignment {
     }
 }
 
-/// The active and the standby tasks.
-fn to_lists(tasks: &Owned<Task>) -> (Vec<OwnedTasks>, Vec<OwnedTasks>) {
+/// The tasks of each role.
+fn to_lists(tasks: &Owned<Task>) -> [Vec<OwnedTasks>; 3] {
     let convert = |role: Role, lists: Vec<TaskIds>| {
         let lists = lists.into_iter().map(|list| {
             let epochs = list
@@ -137,8 +154,9 @@ fn to_lists(tasks: &Owned<Task>) -> (Vec<OwnedTasks>, Vec<OwnedTasks>) {
         lists.collect()
     };
     let all = assignment(tasks.keys());
-    (
+    [
         convert(Role::Active, all.active_tasks),
         convert(Role::Standby, all.standby_tasks),
-    )
+        convert(Role::Warmup, all.warmup_tasks),
+    ]
 }

@@ -13,19 +13,37 @@ use crate::coordinator::group::config::GroupConfig;
 use crate::coordinator::group::request::{Client, GroupRequest};
 use crate::coordinator::group::shard::Group;
 use crate::coordinator::group::streams::heartbeat::{StreamsBeat, StreamsHeartbeat};
-use crate::coordinator::group::streams::tasks::{Role, Task, assignment, tasks};
+use crate::coordinator::group::streams::tasks::{Role, Task, TaskId, assignment, tasks};
 use crate::protocol::streams::{
-    CopartitionGroup, StreamsGroupHeartbeatRequest, Subtopology, TopicInfo, Topology,
+    Assignment, CopartitionGroup, StreamsGroupHeartbeatRequest, Subtopology, TaskOffset, TopicInfo,
+    Topology,
 };
 
 /// The letter is the process.
 const NAMES: [&str; 5] = ["a1", "a2", "b1", "b2", "c1"];
+
+/// The end offset of each changelog.
+const END: i64 = 1_000_000;
 
 #[derive(Default)]
 struct Member {
     epoch: i32,
     assigned: BTreeSet<Task>,
     running: BTreeSet<Task>,
+    /// The standby and warm-up tasks that have read their whole changelog.
+    copied: BTreeSet<TaskId>,
+}
+
+impl Member {
+    fn offsets(&self, offset_of: impl Fn(&TaskId) -> i64) -> Vec<TaskOffset> {
+        let copies = self.running.iter().filter(|task| task.0 != Role::Active);
+        let offsets = copies.map(|(_, id)| TaskOffset {
+            subtopology_id: id.0.clone(),
+            partition: id.1,
+            offset: offset_of(id),
+        });
+        offsets.collect()
+    }
 }
 
 struct Fleet {
@@ -33,6 +51,10 @@ struct Fleet {
     config: StreamsGroupConfig,
     topology: Topology,
     members: BTreeMap<&'static str, Member>,
+    /// Of the heartbeats.
+    version: i16,
+    /// The end offset that members report.
+    end: i64,
 }
 
 /// Joins two topics, and counts the result by another key.
@@ -77,7 +99,41 @@ impl Fleet {
             config,
             topology: topology(),
             members: BTreeMap::new(),
+            version: 0,
+            end: END,
         }
+    }
+
+    /// One process has 5 tasks without state and 5 with state. Members report their progress.
+    fn alone(num_standby_replicas: i32) -> Self {
+        let mut fleet = Self::new();
+        (fleet.version, fleet.config.num_standby_replicas) = (1, num_standby_replicas);
+        fleet.world.grow("t", 5);
+        fleet.world.grow("u", 5);
+        fleet.settle(&["a1"]);
+        fleet
+    }
+
+    /// These members send heartbeats and follow the responses, but copy no state.
+    fn settle(&mut self, names: &[&'static str]) {
+        for name in names.repeat(5) {
+            self.beat(name, true).ok();
+            self.revoke(name);
+            self.assert_exclusive();
+        }
+    }
+
+    fn copy_state(&mut self, name: &str) {
+        if let Some(member) = self.members.get_mut(name) {
+            member.copied = member.running.iter().map(|(_, id)| id.clone()).collect();
+        }
+    }
+
+    /// The numbers of a member's tasks with state.
+    fn with_state(&self, name: &str, role: Role) -> Vec<i32> {
+        let tasks = self.members[name].running.iter();
+        let tasks = tasks.filter(|(of, (subtopology, _))| *of == role && &**subtopology == "1");
+        tasks.map(|(_, (_, number))| *number).collect()
     }
 
     /// Returns the status codes of the response.
@@ -93,10 +149,14 @@ impl Fleet {
             process_id: Some(text(&name[..1])),
             active_tasks: Some(running.active_tasks),
             standby_tasks: Some(running.standby_tasks),
+            warmup_tasks: Some(running.warmup_tasks),
+            task_offsets: Some(member.offsets(|id| END * i64::from(member.copied.contains(id)))),
+            task_end_offsets: Some(member.offsets(|_| self.end)),
             ..Default::default()
         };
         let heartbeat = StreamsHeartbeat {
             request,
+            version: self.version,
             client: Client::default(),
             metadata: self.world.metadata.clone(),
             config: self.config.clone(),
@@ -113,10 +173,16 @@ impl Fleet {
         }
         if is_answered {
             member.epoch = response.member_epoch;
-            member.assigned = tasks(
-                &response.active_tasks.unwrap(),
-                &response.standby_tasks.unwrap(),
-            );
+            member.assigned = tasks(&Assignment {
+                active_tasks: response.active_tasks.unwrap(),
+                standby_tasks: response.standby_tasks.unwrap(),
+                warmup_tasks: response.warmup_tasks.unwrap(),
+            });
+            // A task in a new role replaces the old one.
+            let is_assigned = |id: &TaskId| member.assigned.iter().any(|it| it.1 == *id);
+            member
+                .running
+                .retain(|(role, id)| *role == Role::Active || !is_assigned(id));
             member.running.extend(member.assigned.clone());
         }
         Ok(response
@@ -182,8 +248,9 @@ fn tasks_are_assigned_when_the_topics_fit_the_topology() {
 
 #[test]
 fn tasks_are_active_on_one_member_whatever_happens() {
-    for seed in 0..40 {
+    for seed in 0..120 {
         let (mut random, mut fleet) = (Random(seed), Fleet::new());
+        fleet.version = i16::from(seed % 3 > 0);
         fleet.world.grow("t", 5);
         fleet.world.grow("u", 5);
         for _ in 0..120 {
@@ -196,17 +263,108 @@ fn tasks_are_active_on_one_member_whatever_happens() {
                     fleet.world.assert_durable();
                     fleet.world.restart();
                 }
-                4..10 => fleet.revoke(name),
+                4..9 => fleet.revoke(name),
+                9 | 10 => fleet.copy_state(name),
                 _ => drop(fleet.beat(name, !random.chance(5))),
             }
             fleet.assert_exclusive();
         }
-        for name in NAMES.repeat(8) {
-            fleet.beat(name, true).ok();
-            fleet.revoke(name);
+        for _ in 0..5 {
+            fleet.settle(&NAMES);
+            NAMES.iter().for_each(|name| fleet.copy_state(name));
         }
+        assert_eq!(fleet.counts(Role::Warmup), [0; 5], "seed {seed}");
         assert_eq!(fleet.world.state(), "streams Stable", "seed {seed}");
         assert_eq!(fleet.counts(Role::Active), [2; 5], "seed {seed}");
         assert_eq!(fleet.counts(Role::Standby).iter().sum::<usize>(), 5);
     }
+}
+
+#[test]
+fn a_task_moves_only_after_its_state_was_copied() {
+    let mut fleet = Fleet::alone(0);
+    fleet.config.num_warmup_replicas = 2;
+    fleet.settle(&["a1", "b1"]);
+    assert_eq!(fleet.with_state("a1", Role::Active), [0, 1, 2, 3, 4]);
+    assert_eq!(
+        fleet.with_state("b1", Role::Warmup),
+        [2, 3],
+        "two at a time"
+    );
+    assert_eq!(
+        fleet.counts(Role::Active),
+        [8, 2],
+        "other tasks move at once"
+    );
+
+    fleet.world.restart();
+    fleet.settle(&["a1", "b1"]);
+    assert_eq!(fleet.with_state("b1", Role::Warmup), [2, 3]);
+
+    fleet.copy_state("b1");
+    for name in ["b1", "a1"].repeat(3) {
+        fleet.beat(name, true).unwrap();
+        fleet.revoke(name);
+        let [active, warming] = [Role::Active, Role::Warmup].map(|it| fleet.with_state("b1", it));
+        assert!(active.contains(&2) || warming.contains(&2), "it was closed");
+    }
+    assert_eq!(fleet.with_state("b1", Role::Active), [2, 3]);
+    assert_eq!(fleet.with_state("b1", Role::Warmup), [4]);
+
+    fleet.copy_state("b1");
+    fleet.settle(&["a1", "b1"]);
+    assert_eq!(fleet.counts(Role::Active), [5, 5]);
+    assert_eq!(fleet.counts(Role::Warmup), [0, 0]);
+}
+
+#[test]
+fn tasks_move_at_once_without_reports_or_without_warm_ups() {
+    for (version, warmups) in [(0, 2), (1, 0)] {
+        let mut fleet = Fleet::alone(0);
+        (fleet.version, fleet.config.num_warmup_replicas) = (version, warmups);
+        fleet.settle(&["a1", "b1"]);
+        assert_eq!(fleet.counts(Role::Active), [5, 5]);
+    }
+    let mut fleet = Fleet::alone(0);
+    fleet.settle(&["a1", "b1"]);
+    fleet.config.num_warmup_replicas = 0;
+    fleet.settle(&["a1", "b1"]);
+    assert_eq!(fleet.counts(Role::Active), [5, 5], "running warm-ups end");
+}
+
+#[test]
+fn members_of_one_process_need_no_warm_up() {
+    let mut fleet = Fleet::alone(0);
+    fleet.settle(&["a1", "a2"]);
+    assert_eq!(fleet.counts(Role::Active), [5, 5]);
+}
+
+#[test]
+fn a_warm_up_that_finds_no_records_ends_after_the_interval_of_reports() {
+    let mut fleet = Fleet::alone(0);
+    (fleet.end, fleet.config.task_offset_interval_ms) = (i64::MAX, 15_000);
+    fleet.settle(&["a1", "b1"]);
+    fleet.world.wait(Duration::from_secs(14));
+    fleet.settle(&["a1", "b1"]);
+    assert_eq!(fleet.with_state("b1", Role::Active), [0; 0]);
+    fleet.world.wait(Duration::from_secs(1));
+    fleet.settle(&["a1", "b1"]);
+    assert_eq!(fleet.with_state("b1", Role::Active), [2, 3]);
+}
+
+#[test]
+fn a_standby_takes_over_although_another_member_has_fewer_tasks() {
+    let mut fleet = Fleet::alone(1);
+    for _ in 0..3 {
+        fleet.settle(&["a1", "b1"]);
+        fleet.copy_state("b1");
+    }
+    fleet.members.remove("a1");
+    for _ in 0..2 {
+        fleet.settle(&["b1"]);
+        fleet.world.wait(Duration::from_secs(25));
+    }
+    fleet.settle(&["c1", "b1"]);
+    assert_eq!(fleet.with_state("b1", Role::Active), [0, 1, 2, 3, 4]);
+    assert_eq!(fleet.with_state("c1", Role::Warmup).len(), 2);
 }

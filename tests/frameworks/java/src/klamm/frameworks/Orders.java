@@ -2,6 +2,7 @@ package klamm.frameworks;
 
 import java.time.Duration;
 import java.util.Properties;
+import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.Serdes;
 import org.apache.kafka.streams.KafkaStreams;
 import org.apache.kafka.streams.KeyValue;
@@ -11,6 +12,8 @@ import org.apache.kafka.streams.Topology;
 import org.apache.kafka.streams.kstream.KStream;
 import org.apache.kafka.streams.kstream.KTable;
 import org.apache.kafka.streams.kstream.TimeWindows;
+import org.apache.kafka.streams.processor.StandbyUpdateListener;
+import org.apache.kafka.streams.processor.TaskId;
 
 /**
  * The Streams application: orders ({@code id -> customer,amount}) are filtered, mapped to their customer, joined with the table
@@ -53,6 +56,22 @@ public final class Orders {
         return (Long.parseLong(parts[0]) + 1) + "," + (Long.parseLong(parts[1]) + amount);
     }
 
+    /** Prints the progress of standby and warm-up tasks for the tests. */
+    private static final class Standbys implements StandbyUpdateListener {
+        @Override
+        public void onUpdateStart(TopicPartition changelog, String store, long offset) {}
+
+        @Override
+        public void onBatchLoaded(TopicPartition changelog, String store, TaskId task, long offset, long records, long end) {
+            System.out.println("standby task has read " + changelog + " up to " + offset);
+        }
+
+        @Override
+        public void onUpdateSuspended(TopicPartition changelog, String store, long offset, long end, SuspendReason reason) {
+            System.out.println("standby task ends: " + reason + ", " + changelog + " at " + offset);
+        }
+    }
+
     public static void main(String[] args) {
         Properties settings = new Properties();
         settings.put(StreamsConfig.APPLICATION_ID_CONFIG, args[1]);
@@ -71,6 +90,7 @@ public final class Orders {
         }
         KafkaStreams streams = new KafkaStreams(topology(args[1]), settings);
         streams.setStateListener((now, before) -> System.out.println("state " + now));
+        streams.setStandbyUpdateListener(new Standbys());
         streams.setUncaughtExceptionHandler(error -> {
             error.printStackTrace();
             return org.apache.kafka.streams.errors.StreamsUncaughtExceptionHandler.StreamThreadExceptionResponse.SHUTDOWN_CLIENT;
