@@ -55,8 +55,8 @@ RabbitMQ not at all. Fetches have at most 64 KiB, because Kafka is several times
 client's default. Kafka has the same settings in both rows with 10 workers: if the second is faster,
 its JVM was still warming up.
 
-The members of the large group only send heartbeats. Their memory is the growth of klamm's process
-during the rebalance, so it includes temporary buffers.""",
+The members of the large group only send heartbeats. Their allocated memory is the growth of
+`klamm_allocator_bytes`. The growth of the process also includes temporary buffers and mapped files.""",
     CLUSTER: """Three nodes of each kind on the same machine. Topics have three replicas and `min.insync.replicas=2`,
 and producers wait for all in-sync replicas. Processor time and memory are those of all three nodes.""",
 }

@@ -382,7 +382,10 @@ CLIENT_ROWS = (
         "settle 1000",
         (
             Figure("seconds", "s until each has a partition", LOWER, at_most(0.5)),
-            Figure("kib_per_member", "KiB more memory per member", LOWER, at_most_absolute(4)),
+            Figure(
+                "allocated_kib_per_member", "KiB allocated per member", LOWER, at_most_absolute(4)
+            ),
+            Figure("kib_per_member", "KiB of process growth per member", LOWER),
         ),
         brokers=BROKERS,
     ),

@@ -7,6 +7,7 @@ import re
 import statistics
 import subprocess
 import time
+import urllib.request
 from functools import partial
 from pathlib import Path
 
@@ -19,10 +20,21 @@ HERE = Path(__file__).resolve().parent
 REQUESTS_IN_FLIGHT = 20
 
 
+def http_address(klamm):
+    return f"127.0.0.1:{klamm.port + 1}"
+
+
+def allocated_kib(klamm):
+    """The memory that klamm's data structures use at this moment."""
+    with urllib.request.urlopen(f"http://{http_address(klamm)}/metrics") as response:
+        metrics = response.read().decode()
+    return float(re.findall(r'klamm_allocator_bytes\{kind="allocated"\} (\S+)', metrics)[0]) / 1024
+
+
 def with_defaults(broker):
     if broker.name != "klamm":
         return broker
-    settings = {"log.flush.policy": "auto"}
+    settings = {"log.flush.policy": "auto", "http.listener": http_address(broker)}
     return Klamm(broker.port, broker.work, broker.binary, broker.arguments, settings=settings)
 
 
@@ -68,7 +80,9 @@ def real_clients(generator, row, broker):
     subprocess.run(["go", "build", "-o", program], cwd=HERE / "clients", check=True)
     load, clients = row.command.split()
     command = [program, load, broker.name, broker.address, clients, str(generator.settings.seconds)]
+    weighs_members = load == "settle" and broker.name == "klamm"
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+        allocated = allocated_kib(broker) if weighs_members else 0
         process.stdout.readline()
         before = usage(broker.pid)
         line = process.stdout.readline()
@@ -78,8 +92,11 @@ def real_clients(generator, row, broker):
     figures = json.loads(line)
     if "records" in figures:
         figures["cpu_us_per_record"] = cpu * 1e6 / figures["records"]
-    if "members" in figures and broker.name == "klamm":
+    if weighs_members:
         figures["kib_per_member"] = mib * 1024 / figures["members"]
+        figures["allocated_kib_per_member"] = (allocated_kib(broker) - allocated) / figures[
+            "members"
+        ]
     return figures
 
 
