@@ -1,19 +1,24 @@
 //! Sends clients away from a broker that has lost the other nodes (decision 0010).
 //!
-//! NOT_LEADER_OR_FOLLOWER makes a client ask for the leaders again. Java and librdkafka prefer an open
-//! connection for that, so the response on this connection must lead to another node.
+//! After an error, a client asks for its leader or coordinator again. Java and librdkafka prefer an
+//! open connection for that, so the response on this connection must lead to another node.
 
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::broker::Broker;
 
-/// What a broker that is cut off has answered on one connection.
+/// The reason for closing a connection.
+pub const ASK_ANOTHER_NODE: &str =
+    "this node has lost the other nodes, so the client must ask them";
+
+/// What this broker has answered on one connection.
 #[derive(Default)]
 pub struct SentAway {
     has_fetched_in_vain: AtomicBool,
     has_error: AtomicBool,
     has_other_brokers: AtomicBool,
+    has_this_coordinator: AtomicBool,
 }
 
 /// How to answer a Metadata request.
@@ -22,7 +27,7 @@ pub enum Steering {
     Usual,
     /// As if this broker were fenced: it is not listed and leads nothing.
     WithoutThisBroker,
-    /// The client keeps connections to brokers that are not listed.
+    /// The client has asked again, so it does not leave by itself.
     Close,
 }
 
@@ -48,12 +53,7 @@ impl SentAway {
     }
 
     pub fn steer_metadata(&self, broker: &Broker) -> Steering {
-        let knows_another = || {
-            let image = broker.metadata.image();
-            let mut others = image.brokers().values().filter(|it| it.id != broker.id);
-            others.any(|it| !it.fenced)
-        };
-        if !(self.must_leave(broker) && knows_another()) {
+        if !(self.must_leave(broker) && knows_another(broker)) {
             return Steering::Usual;
         }
         match self.has_other_brokers.swap(true, Relaxed) {
@@ -61,4 +61,18 @@ impl SentAway {
             true => Steering::Close,
         }
     }
+
+    /// Whether to close the connection instead of naming this broker as a coordinator. No transaction
+    /// works at an isolated broker. A consumer may only want to read, so it gets a first response.
+    pub fn hides_coordinator(&self, broker: &Broker, is_for_transactions: bool) -> bool {
+        let is_repeated = self.has_this_coordinator.swap(true, Relaxed);
+        (is_for_transactions || is_repeated) && broker.is_isolated() && knows_another(broker)
+    }
+}
+
+/// Whether the client has another broker to try.
+fn knows_another(broker: &Broker) -> bool {
+    let image = broker.metadata.image();
+    let mut others = image.brokers().values().filter(|it| it.id != broker.id);
+    others.any(|it| !it.fenced)
 }

@@ -12,6 +12,7 @@ pub mod endpoints;
 mod failovers;
 pub mod groups;
 pub mod isr;
+mod isolation;
 mod joined;
 pub mod lifecycle;
 pub mod markers;
@@ -108,27 +109,6 @@ impl Broker {
     /// The current configuration, with dynamic values.
     pub fn config(&self) -> Guard<Arc<BrokerConfig>> {
         self.effective.config()
-    }
-
-    /// Whether this node hears no active controller, so that its metadata may be outdated.
-    pub fn is_cut_off(&self) -> bool {
-        self.controller.quorum().leader().is_none()
-    }
-
-    /// Whether other brokers may have taken over the partitions of this one without its knowledge,
-    /// because it was paused or cut off.
-    pub fn may_be_replaced(&self) -> bool {
-        let is_alone = self.metadata.image().brokers().len() == 1;
-        !is_alone && (self.is_cut_off() || self.has_session_expired())
-    }
-
-    /// Whether this node is cut off, and for so long that a working controller has fenced it.
-    pub fn is_isolated(&self) -> bool {
-        self.has_session_expired() && self.is_cut_off()
-    }
-
-    fn has_session_expired(&self) -> bool {
-        self.clock.mono() >= *self.session_until.lock()
     }
 
     /// A random number, for ids that must be unique and not predictable.

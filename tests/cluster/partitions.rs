@@ -5,15 +5,24 @@ use std::time::Duration;
 use kafka_protocol::messages::{FindCoordinatorRequest, MetadataRequest};
 use klamm::base::ErrorCode;
 use rdkafka::consumer::{BaseConsumer, Consumer};
-use rdkafka::producer::{BaseProducer, BaseRecord};
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
 
+use crate::by_hand::read_settled;
 use crate::load::Load;
 use crate::support::cluster::Cluster;
 use crate::support::everyday::{error, fetch_request, text};
 use crate::support::process::network::Network;
 
 const TOPIC: &str = "orders";
+/// librdkafka may return to an isolated node several times before it tries another one.
+const PATIENCE: Duration = Duration::from_secs(120);
+
+/// The links between a node and the two others, in both directions.
+fn links_of(node: usize) -> [(usize, usize); 4] {
+    let (second, third) = ((node + 1) % 3, (node + 2) % 3);
+    [(node, second), (node, third), (second, node), (third, node)]
+}
 
 #[test]
 fn writes_continue_while_the_active_controller_is_cut_off() {
@@ -25,7 +34,7 @@ fn writes_continue_while_the_active_controller_is_cut_off() {
     cluster.create_topic(0, TOPIC, 3, 3);
     let load = Load::start(&cluster, TOPIC, 3);
     load.wait_for(200);
-    network.cut(&[(0, 1), (0, 2), (1, 0), (2, 0)], || {
+    network.cut(&links_of(0), || {
         cluster.wait_for("other leaders", || {
             let partitions = cluster
                 .metadata_at(1, Some(TOPIC))?
@@ -48,8 +57,9 @@ fn clients_that_are_connected_only_to_an_isolated_leader_find_the_new_one() {
     };
     let cluster = Cluster::start_on(&network.hosts, &[]);
     cluster.create_topic(0, TOPIC, 1, 3);
+    // Otherwise the consumer may wait for the creation of `__consumer_offsets` when the network is cut.
+    cluster.coordinator(0, "g");
     let old = cluster.leader(TOPIC, 0);
-    let (second, third) = ((old + 1) % 3, (old + 2) % 3);
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", cluster.nodes[old].bootstrap());
     let producer: BaseProducer = config.create().unwrap();
@@ -70,29 +80,73 @@ fn clients_that_are_connected_only_to_an_isolated_leader_find_the_new_one() {
         assert_eq!(read, value.as_bytes());
     };
     pass("the record before the cut");
-    network.cut(
-        &[(old, second), (old, third), (second, old), (third, old)],
-        || {
-            pass("the record after the cut");
+    network.cut(&links_of(old), || {
+        pass("the record after the cut");
 
-            // The old leader cannot tell whether the others are down, so its records stay readable.
-            let mut client = cluster.connect(old);
-            let errors = [0, 1, 1, 0].map(|offset| {
-                let request = fetch_request(TOPIC, 0, offset, 1 << 20);
-                let response = client.call(11, &request.with_min_bytes(1).with_max_wait_ms(10));
-                error(response.responses[0].partitions[0].error_code)
-            });
-            assert_eq!(
-                errors,
-                [None, None, Some(ErrorCode::NotLeaderOrFollower), None]
-            );
-            let request = MetadataRequest::default().with_topics(None);
-            let brokers = client.call(12, &request).brokers;
-            assert!(brokers.len() == 2 && brokers.iter().all(|it| it.node_id.0 != old as i32 + 1));
-            assert!(client.try_call(12, &request).is_err(), "it asks again");
-            assert_eq!(cluster.connect(old).call(12, &request).brokers.len(), 3);
-        },
-    );
+        // The old leader cannot tell whether the others are down, so its records stay readable.
+        let mut client = cluster.connect(old);
+        let errors = [0, 1, 1, 0].map(|offset| {
+            let request = fetch_request(TOPIC, 0, offset, 1 << 20);
+            let response = client.call(11, &request.with_min_bytes(1).with_max_wait_ms(10));
+            error(response.responses[0].partitions[0].error_code)
+        });
+        assert_eq!(
+            errors,
+            [None, None, Some(ErrorCode::NotLeaderOrFollower), None]
+        );
+        let request = MetadataRequest::default().with_topics(None);
+        let brokers = client.call(12, &request).brokers;
+        assert!(brokers.len() == 2 && brokers.iter().all(|it| it.node_id.0 != old as i32 + 1));
+        assert!(client.try_call(12, &request).is_err(), "it asks again");
+        assert_eq!(cluster.connect(old).call(12, &request).brokers.len(), 3);
+    });
+}
+
+#[test]
+fn transactions_continue_while_their_leader_or_their_coordinator_is_isolated() {
+    let Some(network) = Network::enter(3) else {
+        return;
+    };
+    let cluster = Cluster::start_on(&network.hosts, &["transaction.state.log.num.partitions=1"]);
+    // Each node leads one partition.
+    cluster.create_topic(0, TOPIC, 3, 3);
+    let start = |node: usize| {
+        let mut config = ClientConfig::new();
+        config.set("bootstrap.servers", cluster.nodes[node].bootstrap());
+        config.set("transaction.timeout.ms", PATIENCE.as_millis().to_string());
+        let producer: BaseProducer = config.set("transactional.id", "t").create().unwrap();
+        producer.init_transactions(PATIENCE).unwrap();
+        producer
+    };
+    drop(start(0));
+    let coordinator = cluster.leader("__transaction_state", 0);
+    let mut values = vec![Vec::new(); 3];
+    for (victim, round) in [
+        ((coordinator + 1) % 3, "leader"),
+        (coordinator, "coordinator"),
+    ] {
+        let partition = (0..3)
+            .find(|it| cluster.leader(TOPIC, *it) == victim)
+            .unwrap();
+        let producer = start(victim);
+        let mut transact = |when: &str| {
+            let value = format!("{when} the {round} is cut off");
+            let record = BaseRecord::<(), str>::to(TOPIC).payload(&value);
+            producer.begin_transaction().unwrap();
+            assert!(producer.send(record.partition(partition as i32)).is_ok());
+            producer.commit_transaction(PATIENCE).expect(&value);
+            values[partition].push(value);
+        };
+        transact("before");
+        network.cut(&links_of(victim), || transact("while"));
+        for topic in [TOPIC, "__transaction_state"] {
+            cluster.wait_until_in_sync(topic, 3);
+        }
+    }
+    for (partition, values) in values.iter().enumerate() {
+        let mut leader = cluster.connect(cluster.leader(TOPIC, partition));
+        assert_eq!(&read_settled(&mut leader, TOPIC, partition as i32), values);
+    }
 }
 
 #[test]
@@ -104,25 +158,22 @@ fn replaced_coordinator_returns_no_outdated_offsets() {
     cluster.create_topic(0, TOPIC, 1, 3);
     assert_eq!(cluster.coordinator(0, "g").commit("g", TOPIC, 1), None);
     let old = cluster.leader("__consumer_offsets", 0);
-    let (second, third) = ((old + 1) % 3, (old + 2) % 3);
-    network.cut(
-        &[(old, second), (old, third), (second, old), (third, old)],
-        || {
-            cluster.wait_for("another coordinator", || {
-                let found = cluster.ask(
-                    second,
-                    3,
-                    &FindCoordinatorRequest::default().with_key(text("g")),
-                )?;
-                (found.error_code == 0 && found.node_id.0 != old as i32 + 1).then_some(())
-            });
-            assert_eq!(cluster.coordinator(second, "g").commit("g", TOPIC, 2), None);
-            assert_eq!(
-                cluster.connect(old).committed("g", TOPIC),
-                Err(ErrorCode::NotCoordinator)
-            );
-        },
-    );
+    let second = (old + 1) % 3;
+    network.cut(&links_of(old), || {
+        cluster.wait_for("another coordinator", || {
+            let found = cluster.ask(
+                second,
+                3,
+                &FindCoordinatorRequest::default().with_key(text("g")),
+            )?;
+            (found.error_code == 0 && found.node_id.0 != old as i32 + 1).then_some(())
+        });
+        assert_eq!(cluster.coordinator(second, "g").commit("g", TOPIC, 2), None);
+        assert_eq!(
+            cluster.connect(old).committed("g", TOPIC),
+            Err(ErrorCode::NotCoordinator)
+        );
+    });
     let committed = cluster.wait_for("the committed offset", || {
         cluster.coordinator(old, "g").committed("g", TOPIC).ok()
     });

@@ -57,6 +57,10 @@ const NOTES: &[(&str, &str)] = &[
         "When a request creates a topic, klamm responds when the topic is usable. Kafka responds with UNKNOWN_TOPIC_OR_PARTITION first. When a broker is killed, requests that name topics wait up to 500 ms for the new leaders.",
     ),
     (
+        "FindCoordinator",
+        "A broker that has lost the other nodes closes the connection instead of naming itself again.",
+    ),
+    (
         "DescribeConfigs",
         "If a broker key in another unit sets a topic key, it is named as the source; Kafka says DEFAULT_CONFIG. A resource that is requested twice is returned once. Loggers (BROKER_LOGGER) have the names of klamm's modules.",
     ),

@@ -31,7 +31,7 @@ use kafka_protocol::protocol::StrBytes;
 use tokio::time::timeout;
 
 use crate::api::deduplicate::deduplicate;
-use crate::api::isolated::Steering;
+use crate::api::isolated::{ASK_ANOTHER_NODE, Steering};
 use crate::api::partition_view::{PartitionView, ids};
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
@@ -48,7 +48,7 @@ use crate::replica::manager::OfflinePartitions;
 pub fn handle(cx: &Context, request: MetadataRequest) -> Reply<MetadataResponse> {
     let steering = cx.session.sent_away.steer_metadata(cx.broker());
     if steering == Steering::Close {
-        return Reply::Close("this node has lost the other nodes, so the client must ask them");
+        return Reply::Close(ASK_ANOTHER_NODE);
     }
     let version = cx.version();
     let all = match &request.topics {

@@ -181,13 +181,15 @@ impl Unverified {
             partitions,
             transaction_version: 0,
         };
-        let refused: HashMap<_, _> = broker
-            .include_in_transaction(request, membership)
-            .await
-            .into_iter()
-            .collect();
+        let included = async { Ok(broker.include_in_transaction(request, membership).await) };
+        let refused = broker.unless_isolated(included).await;
+        let refused: Result<HashMap<_, _>, _> = refused.map(HashMap::from_iter);
         for (place, partition, guard) in asked {
-            let error = refused.get(&partition).copied().flatten();
+            let error = match &refused {
+                Ok(refused) => refused.get(&partition).copied().flatten(),
+                // Only this error makes the producer look for another broker.
+                Err(_) => Some(ErrorCode::NotLeaderOrFollower),
+            };
             proofs.insert(
                 place,
                 error.map_or(Ok(guard), |code| Err(produce_error(code, membership))),

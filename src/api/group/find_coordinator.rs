@@ -6,11 +6,13 @@
 //! - v6: share coordinators (KIP-932)
 //!
 //! The first request for a coordinator creates its internal topic. The response waits for that.
+//! A broker that has lost the other nodes avoids naming itself (decision 0010).
 
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;
 
+use crate::api::isolated::ASK_ANOTHER_NODE;
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
 use crate::base::ErrorCode;
@@ -56,7 +58,19 @@ pub fn handle(cx: &Context, request: FindCoordinatorRequest) -> Reply<FindCoordi
         .filter(is_missing)
         .filter(|_| keys.iter().any(is_allowed));
     let Some(topic) = missing else {
-        return Reply::Now(answer(cx.session, version, key_type, keys));
+        let (broker, response) = (cx.broker(), answer(cx.session, version, key_type, keys));
+        let is_own = match version {
+            KEYS_SINCE.. => response
+                .coordinators
+                .iter()
+                .any(|it| it.node_id == broker.id),
+            _ => response.node_id == broker.id,
+        };
+        let sent_away = &cx.session.sent_away;
+        return match is_own && sent_away.hides_coordinator(broker, key_type == TRANSACTION) {
+            true => Reply::Close(ASK_ANOTHER_NODE),
+            false => Reply::Now(response),
+        };
     };
     let session = cx.session.clone();
     Reply::alone(async move {

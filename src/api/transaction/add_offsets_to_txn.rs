@@ -50,5 +50,6 @@ pub fn handle(cx: &Context, request: AddOffsetsToTxnRequest) -> Reply<AddOffsets
         partitions: BTreeSet::from([partition]),
         transaction_version: 0,
     });
-    Reply::later(async move { respond(added.await) })
+    let broker = broker.clone();
+    Reply::later(async move { respond(broker.unless_isolated(added).await) })
 }

@@ -159,9 +159,9 @@ fn answer(
         return Box::pin(async move { told(verified.await.unwrap_or_else(spread)) });
     }
     let added = broker.transactions.add_partitions(request);
-    let done = all(None);
+    let (broker, done) = (broker.clone(), all(None));
     Box::pin(async move {
-        let added = added.await;
+        let added = broker.unless_isolated(added).await;
         crash_point("transaction-partitions-added");
         told(added.map(|()| done).unwrap_or_else(spread))
     })

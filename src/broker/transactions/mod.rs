@@ -5,6 +5,8 @@ pub mod remote;
 
 use std::sync::Arc;
 
+use futures_util::FutureExt;
+
 use self::remote::Inclusion;
 use super::Broker;
 use super::topics::TRANSACTION_STATE;
@@ -131,7 +133,7 @@ impl Broker {
         let broker = self.clone();
         Box::pin(async move {
             loop {
-                match answer.await {
+                match broker.unless_isolated(answer.map(Ok)).await? {
                     Ok(producer) => return Ok(producer),
                     Err(Refused::Error(code)) => return Err(code),
                     Err(Refused::NeedsProducerId) => {
