@@ -103,6 +103,7 @@ fn apis_missing_from_klamm_are_listed() {
     let known = [
         "0: 0-13, klamm 3-13", // 0 to 2 are announced only for the sake of old librdkafka (KAFKA-18659)
         "80: 0-1, klamm 0-0",  // AddRaftVoter: acknowledge when committed
+        "88: 0-0, klamm 0-1",  // StreamsGroupHeartbeat: warm-up tasks need the version of Kafka 4.4
     ];
     assert_eq!(gaps, known);
 }
