@@ -60,6 +60,8 @@ pub struct Problem {
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
     NoController,
+    /// Writes wait for a node that no controller can replace.
+    Stalled,
     NoLeader,
     BelowMinIsr,
     NodeDown,
@@ -181,6 +183,19 @@ fn problems(facts: &Facts, nodes: &[NodeStatus]) -> Vec<Problem> {
              Nothing can be changed, and the state below may be old"
                 .to_owned(),
         );
+        let is_silent = |id: &BrokerId| facts.nodes.get(id).is_some_and(|node| !node.answers);
+        let waits = |p: &&Replicated| p.leader.is_some() && p.isr.iter().any(is_silent);
+        let stalled: Vec<_> = facts.partitions.iter().filter(waits).collect();
+        if !stalled.is_empty() {
+            add(
+                Kind::Stalled,
+                format!(
+                    "{} cannot be written with acks=all, because an in-sync replica does not answer: {}",
+                    plural(stalled.len() as i64, "partition"),
+                    named(&stalled)
+                ),
+            );
+        }
     }
     let offline: Vec<_> = facts
         .partitions
@@ -264,6 +279,8 @@ fn summary(nodes: &[NodeStatus], problems: &[Problem]) -> String {
     let has = |kind| problems.iter().any(|problem| problem.kind == kind);
     let state = if has(Kind::NoLeader) {
         "some partitions are offline"
+    } else if has(Kind::Stalled) {
+        "some partitions cannot be written, and nothing can be changed"
     } else if has(Kind::NoController) {
         "existing topics work, but nothing can be changed"
     } else if has(Kind::BelowMinIsr) {
@@ -478,14 +495,22 @@ mod tests {
     fn cluster_without_controller_is_described() {
         let mut facts = facts("1 2 3", &["123/123/2"]);
         facts.quorum = None;
+        assert_eq!(
+            judge(&facts).summary,
+            "3 nodes: existing topics work, but nothing can be changed."
+        );
         facts.nodes.get_mut(&2).unwrap().answers = false;
         let status = judge(&facts);
         assert!(stoppable(&status).is_empty());
         assert_eq!(status.next_step.unwrap(), "start node 2 again");
         assert_eq!(status.problems[0].kind, Kind::NoController);
         assert_eq!(
+            status.problems[1].message,
+            "1 partition cannot be written with acks=all, because an in-sync replica does not answer: t-0"
+        );
+        assert_eq!(
             status.summary,
-            "3 nodes: existing topics work, but nothing can be changed."
+            "3 nodes: some partitions cannot be written, and nothing can be changed."
         );
     }
 }
