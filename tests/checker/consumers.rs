@@ -84,8 +84,8 @@ pub fn ask_committed(run: &Run, process: usize, consumer: &BaseConsumer) -> Hash
     let deadline = Instant::now() + PATIENCE;
     loop {
         let invoked = run.recorder.now();
-        if let Ok(answer) = consumer.committed_offsets(partitions.clone(), Duration::from_secs(10))
-        {
+        let result = consumer.committed_offsets(partitions.clone(), Duration::from_secs(10));
+        if let Ok(answer) = &result {
             let committed = |key| match answer
                 .find_partition(TOPIC, key)
                 .map(|found| found.offset())
@@ -107,7 +107,7 @@ pub fn ask_committed(run: &Run, process: usize, consumer: &BaseConsumer) -> Hash
         }
         assert!(
             Instant::now() < deadline,
-            "no answer about committed offsets"
+            "process {process} gets no committed offsets: {result:?}"
         );
     }
 }

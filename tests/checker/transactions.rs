@@ -69,19 +69,21 @@ enum Left {
 /// Runs transactions that read, write and commit offsets until the run stops.
 pub fn transact(run: &Run, process: usize) {
     let mut random = run.random(process);
-    let mut consumer = start_over(run, process);
     let mut values = values(process);
     while !run.stopped() {
+        // The producer comes first: it aborts an open transaction, whose offsets would keep the
+        // consumer waiting until the transaction times out.
         let producer = transactional_producer(run, process);
+        let mut consumer = start_over(run, process);
         while !run.stopped() {
             let (outcome, left) =
                 transaction(run, process, &producer, &consumer, &mut random, &mut values);
-            if outcome != Outcome::Ok || left == Left::Broken {
-                consumer = start_over(run, process);
-            }
             // A producer sometimes disappears between two transactions.
             if left == Left::Broken || random.below(50) == 0 {
                 break;
+            }
+            if outcome != Outcome::Ok {
+                consumer = start_over(run, process);
             }
         }
     }
@@ -201,7 +203,10 @@ fn retried(mut call: impl FnMut() -> Result<(), KafkaError>) -> Ended {
             }
             Err(KafkaError::Transaction(error))
                 if error.is_retriable() && Instant::now() < deadline => {}
-            Err(_) => return Ended::Unknown,
+            Err(error) => {
+                println!("a transaction has an unknown outcome: {error}");
+                return Ended::Unknown;
+            }
         }
     }
 }
