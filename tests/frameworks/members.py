@@ -76,10 +76,16 @@ class Member:
         self.connection = socket.create_connection((host, int(port)), timeout=30)
         self.group, self.join_version, self.sync_version = group, join, sync
         self.id, self.generation = "", -1
-        eventually("the group has a coordinator", self._coordinated)
+        eventually("the group has a coordinator", self._connect_to_coordinator)
 
-    def _coordinated(self) -> bool:
-        return self._ask(FIND_COORDINATOR, 0, text(self.group)).int16() == 0
+    def _connect_to_coordinator(self) -> bool:
+        found = self._ask(FIND_COORDINATOR, 0, text(self.group))
+        if found.int16() != 0:
+            return False
+        _, host, port = found.int32(), found.text(), found.int32()
+        self.connection.close()
+        self.connection = socket.create_connection((host, port), timeout=30)
+        return True
 
     def join(self, kind: str, protocols: dict) -> Joined:
         self.send_join(kind, protocols)
