@@ -127,6 +127,10 @@ def compare(generator, rows, brokers, lib, keep):
         # Kafka has not compiled the code of share groups yet.
         for row in (row for row in rows if row.id.startswith("queue")):
             real_clients(generator, row, brokers[0])
+        # The first run also creates topics, whose memory is not that of the members.
+        for row in (row for row in rows if row.id == "settle"):
+            for broker in brokers:
+                real_clients(generator, row, broker)
         for row in rows:
             print(row.title, flush=True)
             if row in DEFAULT_ROWS:

@@ -57,7 +57,13 @@ func (l load) member(client *kgo.Client, plain kmsg.ConsumerGroupHeartbeatReques
 	request.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	for {
 		response := get(request.RequestWith(ctx, client))
-		check(kerr.ErrorForCode(response.ErrorCode))
+		err := kerr.ErrorForCode(response.ErrorCode)
+		if kerr.IsRetriable(err) {
+			// A new coordinator may still be loading.
+			time.Sleep(100 * time.Millisecond)
+			continue
+		}
+		check(err)
 		request = plain
 		request.MemberEpoch = response.MemberEpoch
 		before := partitions
