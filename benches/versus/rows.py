@@ -385,7 +385,9 @@ CLIENT_ROWS = (
             Figure(
                 "allocated_kib_per_member", "KiB allocated per member", LOWER, at_most_absolute(4)
             ),
-            Figure("kib_per_member", "KiB of process growth per member", LOWER),
+            Figure(
+                "kib_per_member", "KiB of process growth per member", LOWER, at_most_absolute(4)
+            ),
         ),
         brokers=BROKERS,
     ),
