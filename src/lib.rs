@@ -29,3 +29,5 @@ pub mod cli;
 
 #[cfg(test)]
 mod sim;
+#[cfg(test)]
+mod mishaps;

@@ -17,12 +17,14 @@ use super::{
 };
 use crate::metadata::access::AclOperation;
 use crate::protocol::ApiRequest;
+use crate::protocol::agreement::CompareNodesRequest;
 use crate::protocol::header::RequestHeader;
 use crate::protocol::outbox::Outbox;
 use crate::protocol::peer::{
     ForwardRequest, JoinClusterRequest, JoinTokenRequest, PeerHelloRequest, PeerProofRequest,
     QuorumMessageRequest,
 };
+use crate::protocol::repair::ReadReplicaRequest;
 use crate::protocol::share::{
     DescribeShareGroupOffsetsRequest, ShareAcknowledgeRequest, ShareFetchRequest,
 };
@@ -178,6 +180,8 @@ apis! {
     QuorumMessage(QuorumMessageRequest) 0..=0 => peer::quorum_message [access: Nodes];
     Forward(ForwardRequest) 0..=0 => peer::forward [access: Nodes];
     JoinToken(JoinTokenRequest) 0..=0 => peer::join_token [access: Strangers];
+    CompareNodes(CompareNodesRequest) 0..=0 => peer::compare_nodes [access: Nodes];
+    ReadReplica(ReadReplicaRequest) 0..=0 => peer::read_replica [access: Nodes];
 }
 
 /// The APIs for clients, which ApiVersions lists.

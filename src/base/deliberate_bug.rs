@@ -27,6 +27,40 @@ pub enum Bug {
     LateIsrResponse,
     /// The answer of one voter extends the lease of the quorum's leader.
     LeaseWithoutMajority,
+    /// The same boot id counts as proof that the page cache survived, so the journal is skipped.
+    BootIdProvesCache,
+    /// A missing or shortened log counts as complete after a clean stop.
+    MissingLogIsComplete,
+    /// An election without an eligible replica does not compare the logs.
+    ElectionIgnoresLogs,
+    /// A follower that copies several transactions in one fetch writes a wrong transaction index.
+    WrongTransactionIndex,
+    /// Compaction removes tombstones and markers that an absent replica has not seen.
+    CompactionIgnoresAbsentReplica,
+    /// A follower does not store the log start offset before DeleteRecords is acknowledged.
+    UnsyncedLogStart,
+    /// A follower that waits for its disk is not woken after a change of the metadata.
+    LostFlushWakeUp,
+    /// The topics of the coordinators do not wait for the disk although the records do.
+    UnflushedCoordinators,
+    /// A share group keeps its position although the log has become shorter.
+    ShareSkipsNewRecords,
+    /// Each node applies its own defaults of topics.
+    OwnTopicDefaults,
+    /// A node whose clock is far from the others deletes by time.
+    WrongClockDeletes,
+    /// A member of the quorum continues its lead after a start.
+    LeadContinuesAfterStart,
+    /// A controller whose disk hangs keeps the lead.
+    HungControllerLeads,
+    /// A leader with a full disk keeps its partitions.
+    FullLeaderStays,
+    /// A copy of a node's directory replaces the running node.
+    CopyReplacesNode,
+    /// The first node, with an empty disk, founds a second cluster.
+    EmptyNodeFoundsCluster,
+    /// Damaged records are not repaired from other replicas.
+    DamageStays,
 }
 
 #[cfg(test)]

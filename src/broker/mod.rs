@@ -3,6 +3,7 @@
 //! Contains no decisions: handlers get the parts and call them.
 
 pub mod access;
+pub mod agreement;
 pub mod background;
 pub mod cleaning;
 pub mod client_metrics;
@@ -20,6 +21,7 @@ pub mod metadata_cache;
 pub mod node_requests;
 pub mod producer_ids;
 pub mod publisher;
+pub mod repair;
 pub mod replication;
 pub mod share;
 pub mod topics;
@@ -32,6 +34,7 @@ use parking_lot::Mutex;
 use uuid::Uuid;
 
 use self::access::Access;
+use self::agreement::Agreement;
 use self::client_metrics::ClientMetrics;
 use self::current_config::Effective;
 use self::endpoints::Endpoints;
@@ -40,9 +43,11 @@ use self::joined::Joined;
 use self::markers::remote::RemoteMarkers;
 use self::metadata_cache::MetadataCache;
 use self::producer_ids::ProducerIds;
+use self::repair::Repair;
 use self::replication::Replication;
 use self::share::Shares;
 use self::transactions::remote::RemoteCoordinators;
+use crate::base::concerns::Concerns;
 use crate::base::ids::BrokerId;
 use crate::base::logging::Logging;
 use crate::base::time::{Clock, Mono};
@@ -80,6 +85,8 @@ pub struct Broker {
     pub controller: ControllerHandle,
     pub replicas: ReplicaManager,
     pub replication: Replication,
+    pub repair: Repair,
+    pub agreement: Agreement,
     pub failovers: Mutex<Failovers>,
     pub cleaner: LogCleaner,
     pub fetch_sessions: Mutex<FetchSessionCache>,
@@ -109,6 +116,11 @@ impl Broker {
     /// The current configuration, with dynamic values.
     pub fn config(&self) -> Guard<Arc<BrokerConfig>> {
         self.effective.config()
+    }
+
+    /// The problems that this node has found.
+    pub fn concerns(&self) -> &Arc<Concerns> {
+        self.peers.concerns()
     }
 
     /// A random number, for ids that must be unique and not predictable.

@@ -43,6 +43,7 @@ use crate::config::{BrokerConfig, Overrides, Settings, TopicConfig};
 use crate::metadata::{BrokerRegistration, ConfigMap, MetadataImage, MetadataRecord, ResourceType};
 use crate::metrics::controller::{ControllerMetrics, FencingCause};
 use brokers::heartbeat_manager::BrokerHeartbeatManager;
+use cluster::own_level::raise_own_level;
 use random::Random;
 
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
@@ -72,7 +73,7 @@ pub struct Controller {
     next_election: Mono,
     /// Stopped nodes that must also leave the metadata quorum.
     departed: Vec<BrokerId>,
-    /// When to look for topics of coordinators with too few replicas.
+    /// When to raise `klamm.version`, or to add replicas to the topics of coordinators.
     next_raise: Option<Mono>,
 }
 
@@ -152,8 +153,10 @@ impl Controller {
                 }
             }
             MetadataRecord::UnregisterBroker { broker_id, .. } => {
-                self.heartbeats.remove(*broker_id)
+                self.heartbeats.remove(*broker_id);
+                self.look_for_raise(draft, now);
             }
+            MetadataRecord::FeatureLevel { .. } => self.look_for_raise(draft, now),
             MetadataRecord::Config { resource, key, .. } => {
                 if resource.kind == ResourceType::Broker {
                     self.load_settings(draft);
@@ -203,7 +206,10 @@ impl Controller {
                 false => now,
             };
         } else if self.next_raise.take_if(|at| *at <= now).is_some() {
-            records = self.raise_coordinator_topics(draft);
+            records = match raise_own_level(draft) {
+                Some(record) => vec![record],
+                None => self.raise_coordinator_topics(draft),
+            };
         }
         Decision::divisible(records, ())
     }
@@ -231,9 +237,12 @@ impl Controller {
         }
     }
 
-    /// Called after changes that may allow to add replicas to the topics of coordinators.
+    /// Called after changes that may allow a higher `klamm.version`, or more replicas for the topics of
+    /// coordinators.
     fn look_for_raise(&mut self, draft: &MetadataImage, now: Mono) {
-        self.next_raise = self.can_raise_coordinator_topics(draft).then_some(now);
+        let can_raise =
+            raise_own_level(draft).is_some() || self.can_raise_coordinator_topics(draft);
+        self.next_raise = can_raise.then_some(now);
     }
 
     fn load_settings(&mut self, image: &MetadataImage) {

@@ -23,6 +23,11 @@ pub const SHARE_VERSION: &str = "share.version";
 /// Feature that enables streams groups (KIP-1071).
 pub const STREAMS_VERSION: &str = "streams.version";
 
+/// Feature for the metadata records and messages that only klamm has. Level 1 adds the reports of
+/// replicas, the defaults of topics, and the comparison of clocks. The controller raises it when all
+/// nodes support it.
+pub const KLAMM_VERSION: &str = "klamm.version";
+
 /// A feature with the range of its supported levels, both ends included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SupportedFeature {
@@ -61,6 +66,11 @@ pub const SUPPORTED: &[SupportedFeature] = &[
     },
     SupportedFeature {
         name: STREAMS_VERSION,
+        min: 0,
+        max: 1,
+    },
+    SupportedFeature {
+        name: KLAMM_VERSION,
         min: 0,
         max: 1,
     },

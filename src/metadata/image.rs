@@ -10,6 +10,7 @@ use std::sync::Arc;
 use super::access::AccessImage;
 use super::broker::BrokerRegistration;
 use super::configs::{ConfigMap, ConfigResource, ConfigsImage};
+use super::features::KLAMM_VERSION;
 use super::topics::{TopicImage, TopicsImage};
 use crate::base::ids::{BrokerId, Offset, ProducerId, TimestampMs, TopicId};
 
@@ -92,6 +93,12 @@ impl MetadataImage {
     /// Level of a finalized feature; 0 if it is off.
     pub fn feature_level(&self, name: &str) -> i16 {
         self.features.get(name).copied().unwrap_or(0)
+    }
+
+    /// The level of [`KLAMM_VERSION`]. It is 0 while the cluster may have nodes of the first release
+    /// with clusters, which know none of the later records and messages.
+    pub fn klamm_version(&self) -> i16 {
+        self.feature_level(KLAMM_VERSION)
     }
 
     pub fn brokers(&self) -> &BTreeMap<BrokerId, Arc<BrokerRegistration>> {

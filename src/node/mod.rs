@@ -15,7 +15,10 @@ mod data_dirs;
 mod error;
 mod identity;
 mod joining;
+#[cfg(test)]
+mod killing;
 mod listening;
+mod machine;
 mod memory;
 mod observe;
 mod others;
@@ -36,14 +39,13 @@ use uuid::Uuid;
 use self::addresses::OwnListeners;
 pub use self::error::StartError;
 use self::listening::{bind, serve};
+pub use self::machine::Machine;
 use self::memory::request_memory;
 pub use self::standing::Standing;
 use crate::api::table::APIS;
-use crate::base::disk::{Disk, RealDisk};
 use crate::base::logging::Logging;
-use crate::base::time::Clock;
 use crate::broker::lifecycle::{self, Registration};
-use crate::broker::{Broker, isr, replication};
+use crate::broker::{Broker, agreement, isr, repair, replication};
 use crate::config::{BrokerConfig, Settings};
 use crate::controller::{self, ControllerOptions, RunningController};
 use crate::http::HttpListener;
@@ -105,10 +107,19 @@ impl Node {
         logging: Option<Arc<Logging>>,
         first_records: Vec<MetadataRecord>,
     ) -> Result<Self, StartError> {
+        Self::start_on(Machine::real(), settings, logging, first_records).await
+    }
+
+    /// The same, on any machine.
+    pub async fn start_on(
+        machine: Machine,
+        settings: Settings,
+        logging: Option<Arc<Logging>>,
+        first_records: Vec<MetadataRecord>,
+    ) -> Result<Self, StartError> {
         let config = BrokerConfig::of(&settings);
         stages::warn_about(&settings);
-        let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-        let clock = Clock::system();
+        let (disk, clock) = (machine.disk.clone(), machine.clock.clone());
         let data_dirs: Vec<PathBuf> = config.node.data_dirs().iter().map(PathBuf::from).collect();
         let is_new = data_dirs::check(&*disk, &data_dirs)?;
 
@@ -148,12 +159,11 @@ impl Node {
         let id = config.node.node_id;
 
         let (logs, found) = stages::open_logs(
-            &disk,
+            &machine,
             &config,
             &settings,
             &data_dirs,
             identity.cluster_id,
-            clock.wall_ms(),
         )?;
         let peers = Peers::new(id, identity.secret);
         peers.belong_to(logs.cluster_id());
@@ -250,6 +260,8 @@ impl Node {
             registration,
             stop.clone(),
         ));
+        tasks.spawn(repair::run(broker.clone(), stop.clone()));
+        tasks.spawn(agreement::run(broker.clone(), stop.clone()));
         tasks.spawn(standing::report(broker.clone(), stop.clone()));
         tasks.spawn(others::return_to(broker.clone(), stop.clone()));
         let upkeep = stages::start_upkeep(&broker)?;

@@ -12,8 +12,7 @@ use tokio::time::timeout;
 use tracing::warn;
 use uuid::Uuid;
 
-use super::{StartError, Upkeep, joining, others};
-use crate::base::disk::Disk;
+use super::{Machine, StartError, Upkeep, joining, others};
 use crate::base::kernel;
 use crate::base::logging::Logging;
 use crate::base::tasks::spawn_vital_thread;
@@ -39,9 +38,7 @@ use crate::quota::Quotas;
 use crate::replica::fetch_session::FetchSessionCache;
 use crate::replica::manager::ReplicaManager;
 use crate::storage::cleaner::LogCleaner;
-use crate::storage::{
-    FileCache, Log, LogManager, LogManagerConfig, LogSettings, boot_id_of_machine,
-};
+use crate::storage::{FileCache, Log, LogManager, LogManagerConfig, LogSettings};
 
 /// Warns about an old kernel and about configured values without effect.
 pub(super) fn warn_about(settings: &Settings) {
@@ -59,18 +56,17 @@ pub(super) fn warn_about(settings: &Settings) {
 /// Locks the data directories and opens all logs, after repairing them if necessary. New directories
 /// get `cluster_id`, or the id of a new cluster.
 pub(super) fn open_logs(
-    disk: &Arc<dyn Disk>,
+    machine: &Machine,
     config: &BrokerConfig,
     settings: &Settings,
     data_dirs: &[PathBuf],
     cluster_id: Option<String>,
-    now: i64,
 ) -> Result<(LogManager, Vec<Log>), StartError> {
     let options = LogManagerConfig {
         log_dirs: data_dirs.to_vec(),
         node_id: config.node.node_id,
         cluster_id,
-        boot_id: boot_id_of_machine(),
+        boot_id: machine.boot_id.clone(),
         threads_per_dir: config.log_upkeep.num_recovery_threads_per_data_dir.max(1) as usize,
         open_files: FileCache::capacity_of_process(),
         settings: Arc::new(LogSettings {
@@ -81,7 +77,8 @@ pub(super) fn open_logs(
     };
     // Topic overrides arrive with the metadata, before any append.
     let topic_config = Arc::new(TopicConfig::resolve(settings, &Overrides::new()));
-    let opened = LogManager::open(disk.clone(), options, &|_| topic_config.clone(), now)?;
+    let (disk, now) = (machine.disk.clone(), machine.clock.wall_ms());
+    let opened = LogManager::open(disk, options, &|_| topic_config.clone(), now)?;
     for loss in opened
         .logs
         .iter()
@@ -127,6 +124,8 @@ pub(super) fn assemble(
         controller,
         replicas,
         replication: Default::default(),
+        repair: Default::default(),
+        agreement: Default::default(),
         cleaner: LogCleaner::new(clock.clone(), config.cleaner.clone()),
         fetch_sessions: Mutex::new(FetchSessionCache::new(session_slots.max(0) as usize)),
         follower_sessions: Default::default(),

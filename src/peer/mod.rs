@@ -29,6 +29,7 @@ use self::handshake::{Greeted, greet, prove, refused};
 use self::kept_secret::KeptSecret;
 use self::own_address::OwnAddress;
 use crate::base::ErrorCode;
+use crate::base::concerns::Concerns;
 use crate::base::ids::BrokerId;
 use crate::remote::{Address, ClientError, Connection};
 use crate::security::tls::ServerTls;
@@ -60,10 +61,12 @@ pub enum Purpose {
     ShareState = 8,
     /// Dead letters of share groups. A slow topic for them must not delay acknowledgements.
     DeadLetters = 9,
+    /// Copies of damaged records. Needs level 1 of `klamm.version`.
+    Repair = 10,
 }
 
 impl Purpose {
-    const ALL: [Self; 10] = [
+    const ALL: [Self; 11] = [
         Self::Quorum,
         Self::Control,
         Self::Requests,
@@ -74,6 +77,7 @@ impl Purpose {
         Self::Pulse,
         Self::ShareState,
         Self::DeadLetters,
+        Self::Repair,
     ];
 
     pub fn from_code(code: i8) -> Option<Self> {
@@ -101,6 +105,7 @@ pub struct Peers {
     /// The TLS of the listeners for nodes; not set if they use none.
     tls: OnceLock<Arc<ServerTls>>,
     own: OwnAddress,
+    concerns: Arc<Concerns>,
     state: Mutex<State>,
 }
 
@@ -125,6 +130,7 @@ impl Peers {
             secret: secret.into(),
             tls: OnceLock::new(),
             own: OwnAddress::default(),
+            concerns: Arc::default(),
             state: Mutex::default(),
         })
     }
@@ -132,6 +138,11 @@ impl Peers {
     /// The id of this node.
     pub fn id(&self) -> BrokerId {
         self.id
+    }
+
+    /// The problems that this node has found.
+    pub fn concerns(&self) -> &Arc<Concerns> {
+        &self.concerns
     }
 
     /// From now on, nodes of other clusters are not taken for nodes of this one.

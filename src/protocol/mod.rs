@@ -9,6 +9,8 @@ pub mod messages;
 mod wire;
 pub mod fields;
 pub mod peer;
+pub mod repair;
+pub mod agreement;
 pub mod share;
 pub mod share_state;
 pub mod streams;

@@ -53,6 +53,7 @@ pub mod offset_index;
 mod recovery;
 mod free_space;
 pub mod scan;
+pub mod scrub;
 mod segment;
 mod shared;
 mod transaction_marker;

@@ -6,3 +6,5 @@ pub mod join;
 pub mod join_token;
 pub mod proof;
 pub mod quorum_message;
+pub mod compare_nodes;
+pub mod read_replica;

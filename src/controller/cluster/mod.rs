@@ -3,3 +3,4 @@
 pub(in crate::controller) mod configs;
 pub(in crate::controller) mod describe_quorum;
 pub(in crate::controller) mod features;
+pub(super) mod own_level;

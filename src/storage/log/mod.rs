@@ -18,6 +18,7 @@ mod append;
 mod compaction;
 mod list_offsets;
 mod lifecycle;
+mod mending;
 mod offsets;
 mod read;
 mod replicate;

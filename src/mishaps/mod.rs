@@ -1,0 +1,1 @@
+//! Whole nodes in one process, on simulated disks, under seeded mishaps.

@@ -1,0 +1,24 @@
+//! What a node uses of its machine. Tests of whole nodes replace it.
+
+use std::sync::Arc;
+
+use crate::base::disk::{Disk, RealDisk};
+use crate::base::time::Clock;
+use crate::storage::boot_id_of_machine;
+
+pub struct Machine {
+    pub disk: Arc<dyn Disk>,
+    pub clock: Clock,
+    /// Changes when the machine restarts.
+    pub boot_id: String,
+}
+
+impl Machine {
+    pub fn real() -> Self {
+        Self {
+            disk: Arc::new(RealDisk),
+            clock: Clock::system(),
+            boot_id: boot_id_of_machine(),
+        }
+    }
+}

@@ -1,0 +1,1 @@
+//! Replaces damaged records of a log with the copies of another replica.
