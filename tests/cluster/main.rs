@@ -8,9 +8,13 @@ mod support;
 #[allow(unused)]
 #[path = "../transactions/by_hand.rs"]
 mod by_hand;
+mod agreement;
 mod coordinators;
+mod copies;
 mod failover;
 mod growth;
+mod identity;
 mod load;
 mod members;
 mod partitions;
+mod quorum;
