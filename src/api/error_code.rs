@@ -112,6 +112,8 @@ first_errors! {
     JoinTokenResponse: own;
     QuorumMessageResponse: own;
     ForwardResponse: own;
+    CompareNodesResponse: own;
+    ReadReplicaResponse: own;
 }
 
 impl FirstError for AddPartitionsToTxnResponse {

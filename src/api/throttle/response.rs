@@ -107,6 +107,8 @@ throttle_times! {
         JoinClusterResponse
         JoinTokenResponse
         QuorumMessageResponse
+        CompareNodesResponse
+        ReadReplicaResponse
         ForwardResponse;
 }
 
