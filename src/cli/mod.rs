@@ -38,6 +38,7 @@ mod user;
 mod version;
 mod when;
 
+use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
@@ -100,10 +101,10 @@ enum Command {
     Version(version::VersionArgs),
 }
 
-fn parse() -> Result<Cli, clap::Error> {
+fn parse(words: Vec<OsString>) -> Result<Cli, clap::Error> {
     let mut klamm = Cli::command();
     klamm.build();
-    let words = arguments::with_kafkas_options(&klamm, std::env::args_os());
+    let words = arguments::with_kafkas_options(&klamm, words.into_iter());
     Cli::command()
         .try_get_matches_from(words)
         .and_then(|matches| {
@@ -115,7 +116,12 @@ fn parse() -> Result<Cli, clap::Error> {
 
 /// Runs the command line of this process. Errors go to stderr, one line each.
 pub fn run() -> ExitCode {
-    let cli = parse().unwrap_or_else(|error| error.exit());
+    run_words(std::env::args_os().collect())
+}
+
+/// Runs a command line. The first word is the name of the program.
+pub fn run_words(words: Vec<OsString>) -> ExitCode {
+    let cli = parse(words).unwrap_or_else(|error| error.exit());
     let outcome = match cli.command {
         Command::Serve(args) => return serve::run(args),
         Command::Topic(args) => topic::run(args),

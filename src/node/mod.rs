@@ -11,12 +11,11 @@
 //! Invariant: logs are closed after everything that writes to them has stopped.
 
 mod addresses;
+mod assembly;
 mod data_dirs;
 mod error;
 mod identity;
 mod joining;
-#[cfg(test)]
-mod killing;
 mod listening;
 mod machine;
 mod memory;
@@ -205,7 +204,7 @@ impl Node {
             }
         };
         joining::done(&*disk, &metadata_dir);
-        let broker = stages::assemble(
+        let broker = assembly::assemble(
             &config,
             settings,
             clock,

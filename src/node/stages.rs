@@ -6,7 +6,6 @@ use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::timeout;
 use tracing::warn;
@@ -14,30 +13,11 @@ use uuid::Uuid;
 
 use super::{Machine, StartError, Upkeep, joining, others};
 use crate::base::kernel;
-use crate::base::logging::Logging;
 use crate::base::tasks::spawn_vital_thread;
-use crate::base::time::Clock;
-use crate::broker::access::Access;
-use crate::broker::current_config::Effective;
-use crate::broker::endpoints::Endpoints;
-use crate::broker::groups::group_config;
 use crate::broker::lifecycle::{self, Registration};
-use crate::broker::markers::remote::remote_markers;
-use crate::broker::share::Shares;
-use crate::broker::transactions::remote::remote_coordinators;
-use crate::broker::transactions::transaction_config;
 use crate::broker::{Broker, background, publisher};
 use crate::config::{BrokerConfig, Overrides, Settings, TopicConfig};
-use crate::controller::ControllerHandle;
-use crate::coordinator::group::coordinator::GroupCoordinator;
-use crate::coordinator::transaction::coordinator::TransactionCoordinator;
-use crate::metrics::Metrics;
-use crate::peer::Peers;
 use crate::quorum::MetadataChange;
-use crate::quota::Quotas;
-use crate::replica::fetch_session::FetchSessionCache;
-use crate::replica::manager::ReplicaManager;
-use crate::storage::cleaner::LogCleaner;
 use crate::storage::{FileCache, Log, LogManager, LogManagerConfig, LogSettings};
 
 /// Warns about an old kernel and about configured values without effect.
@@ -90,60 +70,6 @@ pub(super) fn open_logs(
         opened.manager,
         opened.logs.into_iter().map(|opened| opened.log).collect(),
     ))
-}
-
-/// Puts the parts of the broker together.
-#[allow(clippy::too_many_arguments)]
-pub(super) fn assemble(
-    config: &BrokerConfig,
-    settings: Settings,
-    clock: Clock,
-    metrics: Arc<Metrics>,
-    logging: Option<Arc<Logging>>,
-    peers: Arc<Peers>,
-    controller: ControllerHandle,
-    replicas: ReplicaManager,
-) -> Arc<Broker> {
-    let id = config.node.node_id;
-    let session_slots = config.network.max_incremental_fetch_session_cache_slots;
-    Arc::new(Broker {
-        id,
-        metrics,
-        logging,
-        effective: Arc::new(Effective::new(id, settings)),
-        endpoints: Endpoints::new(
-            id,
-            &config.network.advertised_listeners(),
-            config.node_listener(),
-        ),
-        metadata: Default::default(),
-        peers,
-        authentication: Default::default(),
-        access: Access::new(&config.authorizer),
-        quotas: Quotas::new(&config.quota),
-        controller,
-        replicas,
-        replication: Default::default(),
-        repair: Default::default(),
-        agreement: Default::default(),
-        cleaner: LogCleaner::new(clock.clone(), config.cleaner.clone()),
-        fetch_sessions: Mutex::new(FetchSessionCache::new(session_slots.max(0) as usize)),
-        follower_sessions: Default::default(),
-        isr_changes: Default::default(),
-        producer_ids: Default::default(),
-        groups: GroupCoordinator::new(group_config(config), clock.clone()),
-        remote_coordinators: remote_coordinators(),
-        remote_markers: remote_markers(),
-        shares: Shares::new(config, clock.clone()),
-        client_metrics: Mutex::default(),
-        transactions: TransactionCoordinator::new(transaction_config(config, 0), clock.clone()),
-        following: Mutex::default(),
-        joined: Default::default(),
-        failovers: Default::default(),
-        session_until: Default::default(),
-        leaving: Default::default(),
-        clock,
-    })
 }
 
 /// Starts the thread that applies metadata changes on this broker.

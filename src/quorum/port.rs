@@ -82,6 +82,22 @@ impl QuorumPort {
         Ok(id)
     }
 
+    /// The member that this node is.
+    pub fn key(&self) -> VoterKey {
+        self.shared.key
+    }
+
+    /// All members, with or without a vote, by the newest entries of this node's log.
+    pub fn member_keys(&self) -> Vec<VoterKey> {
+        let membership = self.shared.membership();
+        membership.nodes().map(|(key, _)| *key).collect()
+    }
+
+    /// Returns if a majority has confirmed a short time ago that this node leads.
+    pub async fn confirm_lead(&self) -> Result<(), QuorumError> {
+        self.shared.confirm_lead().await
+    }
+
     /// The leader as far as this node knows. `None` while it is lost.
     pub fn leader(&self) -> Option<BrokerId> {
         *self.shared.leaders.borrow()

@@ -2,7 +2,9 @@
 
 use kafka_protocol::messages::*;
 
+use crate::protocol::agreement::CompareNodesResponse;
 use crate::protocol::peer::*;
+use crate::protocol::repair::ReadReplicaResponse;
 use crate::protocol::share::{
     DescribeShareGroupOffsetsResponse, ShareAcknowledgeResponse, ShareFetchResponse,
 };
