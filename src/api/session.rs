@@ -62,6 +62,7 @@ pub struct ProvenNode {
     /// −1 if it is joining the cluster and has no id yet.
     pub id: BrokerId,
     pub purpose: Purpose,
+    pub process_id: Uuid,
 }
 
 /// Maximum length in characters of the names that a session stores.

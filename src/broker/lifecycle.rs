@@ -16,13 +16,16 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 use uuid::Uuid;
 
+use super::topics::is_internal;
 use super::{Broker, directories};
 use crate::base::ErrorCode;
+use crate::base::concerns::Concern;
 use crate::base::ids::Offset;
 use crate::base::time::Mono;
 use crate::controller::ApiError;
 use crate::metadata::features::SUPPORTED;
 use crate::metadata::{BrokerRegistration, MetadataImage};
+use crate::peer::COPY_ADVICE;
 
 /// Pause before the next attempt when the controller cannot decide yet.
 const RETRY_AFTER: Duration = Duration::from_millis(20);
@@ -45,6 +48,24 @@ pub struct Registration {
     /// The previous epoch of this broker, if it was stopped in order or at least its page cache
     /// survived. Otherwise −1, and the controller removes it from all ISRs (KIP-966).
     pub previous_epoch: i64,
+}
+
+impl Broker {
+    /// Whether the cluster has a topic besides the internal ones.
+    pub fn has_topics(&self) -> bool {
+        let image = self.controller.image();
+        let mut topics = image.topics().iter();
+        topics.any(|topic| !is_internal(&topic.name))
+    }
+
+    /// Whether clients may use this cluster. An empty single node may be a former member of another
+    /// one, so it first waits a moment for a call ([`crate::peer::recall`]).
+    pub async fn is_intended_cluster(&self) -> bool {
+        if !self.has_topics() {
+            self.peers.recall().wait_for_calls().await;
+        }
+        self.peers.recall().objection().is_none()
+    }
 }
 
 /// Registers and sends heartbeats until unfenced. Returns the broker epoch.
@@ -70,7 +91,7 @@ async fn become_unfenced(broker: &Broker, epoch: i64) -> bool {
         let _ = timeout(interval(broker), broker.catch_up()).await;
         match heartbeat(broker, epoch, false).await {
             Ok(beat) if !beat.is_fenced => return true,
-            Err(error) if error.code == ErrorCode::StaleBrokerEpoch => return false,
+            Err(error) if is_replaced(&error) => return false,
             _ => sleep(RETRY_AFTER).await,
         }
     }
@@ -79,10 +100,9 @@ async fn become_unfenced(broker: &Broker, epoch: i64) -> bool {
 /// Registers this broker, or changes the addresses of its registration. Returns its epoch.
 pub async fn register(broker: &Broker, registration: &Registration) -> Result<i64, ApiError> {
     let session = session_timeout(broker);
-    // The session of the previous incarnation may still be valid. After this time, it is that of
-    // another process.
-    let duplicate_until = Instant::now() + 3 * session;
-    let mut is_waiting = false;
+    // The session of the previous incarnation may still be valid. If it stays valid for much longer
+    // under one controller, it is that of another process.
+    let mut duplicate_since: Option<Instant> = None;
     loop {
         let answer = broker
             .controller
@@ -97,19 +117,22 @@ pub async fn register(broker: &Broker, registration: &Registration) -> Result<i6
             Err(_) => ErrorCode::RequestTimedOut,
         };
         match code {
-            ErrorCode::DuplicateBrokerRegistration if Instant::now() < duplicate_until => {
-                if !std::mem::replace(&mut is_waiting, true) {
+            ErrorCode::DuplicateBrokerRegistration
+                if duplicate_since.is_none_or(|since| since.elapsed() < 3 * session) =>
+            {
+                if duplicate_since.is_none() {
+                    duplicate_since = Some(Instant::now());
                     info!("waiting until the session of this node's previous process has expired");
                 }
             }
             ErrorCode::DuplicateBrokerRegistration => {
                 let message = format!(
-                    "another running process is node {} of this cluster; stop it, or set another node.id and use an empty directory",
+                    "another running process is node {} of this cluster. {COPY_ADVICE}",
                     broker.id
                 );
                 return Err(ApiError::new(code, message));
             }
-            code if code.is_retriable() => {}
+            code if code.is_retriable() => duplicate_since = None,
             code => {
                 let message = "the controller rejected the registration of this broker";
                 return Err(ApiError::new(code, message));
@@ -149,6 +172,9 @@ pub async fn keep_alive(broker: Arc<Broker>, epoch: i64, stop: CancellationToken
             }
             Err(_) => {}
         }
+        if beat.as_ref().is_err_and(is_replaced) {
+            report_replaced(&broker);
+        }
         is_lost = beat.is_err();
         fenced = broker
             .metadata
@@ -159,6 +185,23 @@ pub async fn keep_alive(broker: Arc<Broker>, epoch: i64, stop: CancellationToken
             assign_directories(&broker, epoch, &mut assigned).await;
         }
     }
+}
+
+/// Whether the controller no longer has the registration of this process.
+fn is_replaced(error: &ApiError) -> bool {
+    error.code == ErrorCode::StaleBrokerEpoch
+}
+
+fn report_replaced(broker: &Broker) {
+    let id = broker.id;
+    let concern = Concern {
+        problem: format!(
+            "Node {id} runs, but it was unregistered, or another process has registered with its id."
+        ),
+        advice: format!("Stop any other process with this id, and restart node {id}."),
+    };
+    let notices = broker.peers.notices();
+    notices.raise("registration-lost", id, concern);
 }
 
 /// Reports the log directories of replicas after each change of the metadata. `assigned` is the
@@ -203,7 +246,7 @@ pub async fn leave(broker: &Broker, epoch: i64) {
         loop {
             match heartbeat(broker, epoch, true).await {
                 Ok(beat) if beat.should_shut_down => break,
-                Err(error) if error.code == ErrorCode::StaleBrokerEpoch => break,
+                Err(error) if is_replaced(&error) => break,
                 _ => sleep(RETRY_AFTER).await,
             }
         }

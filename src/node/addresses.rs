@@ -82,13 +82,13 @@ impl OwnListeners {
 }
 
 /// Takes the addresses of all nodes from the metadata on the disk, as they were when this node
-/// stopped. Returns whether there are other nodes.
-pub(super) async fn learn(broker: &Broker, own: &OwnListeners) -> Result<bool, StartError> {
+/// stopped.
+pub(super) async fn learn(broker: &Broker, own: &OwnListeners) -> Result<(), StartError> {
     let image = broker.controller.image();
     broker.learn_addresses(&image);
     let others = broker.peers.addresses();
     if others.is_empty() {
-        return Ok(false);
+        return Ok(());
     }
     let address = own.for_nodes(None);
     let elsewhere = others.iter().find(|(_, other)| !is_loopback(&other.host));
@@ -110,7 +110,16 @@ pub(super) async fn learn(broker: &Broker, own: &OwnListeners) -> Result<bool, S
     if let Some(ip) = own_ip(registered, others.into_values().collect()).await {
         broker.peers.own().reached_at(ip);
     }
-    Ok(true)
+    Ok(())
+}
+
+/// The address for other nodes that this node had when it stopped.
+pub(super) fn previous(broker: &Broker, own: &OwnListeners) -> Option<Address> {
+    let image = broker.controller.image();
+    let registered = image.broker(broker.id)?;
+    let endpoint = registered.endpoint(&own.all[own.for_nodes].0.name);
+    let endpoint = endpoint.or(registered.endpoints.first())?;
+    Some(Address::new(&*endpoint.host, endpoint.port))
 }
 
 /// Finds the address of this machine that other nodes can use: the registered one, if the machine

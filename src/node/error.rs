@@ -1,4 +1,4 @@
-//! Startup errors, with their solutions.
+//! Why a node cannot start or continue, with the solutions.
 
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
@@ -10,6 +10,7 @@ use super::data_dirs::DirectoriesError;
 use crate::base::bind::BindError;
 use crate::base::ids::BrokerId;
 use crate::controller::ApiError;
+use crate::peer::Rejection;
 use crate::quorum::QuorumError;
 use crate::remote::Address;
 use crate::storage::OpenError;
@@ -41,10 +42,12 @@ pub enum StartError {
     Tls { listener: String, reason: String },
     #[error("the metadata log cannot be opened: {0}")]
     Quorum(#[from] QuorumError),
+    #[error("the controller failed: {0}")]
+    Controller(QuorumError),
     #[error("the broker cannot join its cluster: {0}")]
     Join(String),
     #[error(
-        "the controller did not accept the broker within {0:?} (initial.broker.registration.timeout.ms). In a cluster, most nodes must run: start the others, too. A node that was removed from its cluster can join again with an empty directory only"
+        "the controller did not accept the broker within {0:?} (initial.broker.registration.timeout.ms). Check the disk of the first data directory"
     )]
     JoinTimeout(Duration),
     #[error(
@@ -62,6 +65,12 @@ pub enum StartError {
     },
     #[error("{0}")]
     NotAdmitted(String),
+    #[error("{0}")]
+    Rejected(#[from] Rejection),
+    #[error("the node was stopped before it served")]
+    Stopped,
+    #[error("cannot set aside the unused cluster in {}: {source}. Empty the directory, and start again", dir.display())]
+    SetAside { dir: PathBuf, source: io::Error },
     #[error("cannot read or write the cluster secret in {}: {source}", dir.display())]
     Secret { dir: PathBuf, source: io::Error },
     #[error("cannot use {}, which is needed until the node has joined: {source}", path.display())]
@@ -73,6 +82,18 @@ pub enum StartError {
     JoinInterrupted(PathBuf),
     #[error("cannot start a thread: {0}")]
     Thread(io::Error),
+}
+
+/// Why a running node cannot continue.
+#[derive(Debug, Error)]
+pub enum Failure {
+    #[error("the controller failed: {0}")]
+    Controller(QuorumError),
+    #[error("{0}")]
+    Removed(Rejection),
+    /// [`Node::rejoin`](super::Node::rejoin) continues.
+    #[error("this node is empty, and its former cluster expects it")]
+    Recalled,
 }
 
 impl StartError {

@@ -30,12 +30,14 @@ pub(super) struct Identity {
 }
 
 /// Finds out who this node is. With an empty directory and other nodes in the configuration, this
-/// takes until one of them has admitted it. `dir` is the directory of the metadata log.
+/// takes until one of them has admitted it. `dir` is the directory of the metadata log. `caller` is a
+/// member of the cluster that expects this node.
 pub(super) async fn find(
     settings: Settings,
     disk: &Arc<dyn Disk>,
     dir: &Path,
     sockets: Sockets,
+    caller: Option<Address>,
 ) -> Result<(Identity, Sockets), StartError> {
     let config = BrokerConfig::of(&settings);
     let configured = config.cluster.cluster_secret.as_ref();
@@ -55,7 +57,10 @@ pub(super) async fn find(
         identity.take_id(member.id);
         return Ok((identity, sockets));
     }
-    let seeds = joining::seeds(&config.cluster.controller_quorum_bootstrap_servers);
+    let seeds = match caller {
+        Some(caller) => vec![caller],
+        None => joining::seeds(&config.cluster.controller_quorum_bootstrap_servers),
+    };
     if seeds.is_empty() {
         return match joining::was_joining(&**disk, dir) {
             true => Err(StartError::JoinInterrupted(dir.to_owned())),

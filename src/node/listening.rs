@@ -18,6 +18,7 @@ use crate::security::tls::ServerTls;
 use crate::server::connections::Connections;
 use crate::server::limits::{Bounds, ConnectionLimits, RequestMemory, sockets_of_process};
 use crate::server::listener::{self, Bound, Listener, Shared};
+use crate::server::lobby::Lobby;
 use crate::storage::FileCache;
 
 pub(super) fn bind(config: &BrokerConfig) -> Result<Sockets, StartError> {
@@ -87,6 +88,8 @@ pub(super) fn serve(
     ));
     let shared = Shared {
         broker: broker.clone(),
+        node_listener: bound[config.node_listener()].name().into(),
+        lobby: Lobby::new(limits.for_nodes() / 2),
         limits,
         memory: memory.clone(),
         frame_limit: network.socket_request_max_bytes.max(1) as usize,

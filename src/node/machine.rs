@@ -6,6 +6,7 @@ use crate::base::disk::{Disk, RealDisk};
 use crate::base::time::Clock;
 use crate::storage::boot_id_of_machine;
 
+#[derive(Clone)]
 pub struct Machine {
     pub disk: Arc<dyn Disk>,
     pub clock: Clock,

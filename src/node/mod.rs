@@ -2,8 +2,8 @@
 //! in the order of their dependencies. The stop is in reverse order.
 //!
 //! Start: bind the listeners → find out who this node is, and join a cluster if necessary → lock and
-//! open the logs → start the controller → register the broker, catch up with the metadata, get
-//! unfenced → serve.
+//! open the logs → start the controller → check that this is no copy of a running node → register
+//! the broker, catch up with the metadata, get unfenced → serve.
 //!
 //! Stop: give all leads to other nodes → accept no new requests → finish pending responses → stop
 //! the controller → apply its last decisions → close the logs and mark them clean.
@@ -12,10 +12,12 @@
 
 mod addresses;
 mod assembly;
+mod copies;
 mod data_dirs;
 mod error;
 mod identity;
 mod joining;
+mod launch;
 mod listening;
 mod machine;
 mod memory;
@@ -23,6 +25,7 @@ mod observe;
 mod others;
 mod stages;
 mod standing;
+mod unused;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -36,11 +39,13 @@ use tracing::{info, warn};
 use uuid::Uuid;
 
 use self::addresses::OwnListeners;
-pub use self::error::StartError;
+pub use self::error::{Failure, StartError};
+pub use self::launch::Launch;
 use self::listening::{bind, serve};
 pub use self::machine::Machine;
 use self::memory::request_memory;
 pub use self::standing::Standing;
+use self::unused::Existing;
 use crate::api::table::APIS;
 use crate::base::logging::Logging;
 use crate::broker::lifecycle::{self, Registration};
@@ -50,8 +55,10 @@ use crate::controller::{self, ControllerOptions, RunningController};
 use crate::http::HttpListener;
 use crate::metadata::{MetadataRecord, uuid64};
 use crate::metrics::Metrics;
-use crate::peer::Peers;
-use crate::quorum::{QuorumError, VoterNode};
+use crate::peer::recall::Begun;
+use crate::peer::{Peers, Rejection};
+use crate::quorum::VoterNode;
+use crate::remote::Address;
 use crate::replica::manager::ReplicaManager;
 use crate::server::connections::Connections;
 use crate::server::limits::RequestMemory;
@@ -62,6 +69,9 @@ const METADATA_DIR: &str = "metadata";
 /// Write a metadata snapshot after this many bytes of log, or after this time (Kafka's defaults).
 const SNAPSHOT_BYTES: u64 = 20 << 20;
 const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(3600);
+
+/// Longest time for the connections of other nodes to end when a start fails.
+const ABORTING: Duration = Duration::from_secs(1);
 
 /// Why a stop does not wait any longer.
 const SECOND_SIGNAL: &str = "received a second signal";
@@ -78,6 +88,8 @@ pub struct Node {
     controller: Option<RunningController>,
     upkeep: Upkeep,
     publisher: Option<JoinHandle<()>>,
+    /// Present if this process has found the data directories empty.
+    first_start: Option<Box<(Launch, Existing)>>,
 }
 
 struct Upkeep {
@@ -116,11 +128,35 @@ impl Node {
         logging: Option<Arc<Logging>>,
         first_records: Vec<MetadataRecord>,
     ) -> Result<Self, StartError> {
+        let launch = Launch {
+            logging,
+            first_records,
+            ..Launch::new(machine, settings)
+        };
+        Self::launch(launch).await
+    }
+
+    /// The same, with all options.
+    pub async fn launch(launch: Launch) -> Result<Self, StartError> {
+        Self::launch_for(launch, None).await
+    }
+
+    /// `caller` is a member of the cluster that this node must join if it is empty.
+    async fn launch_for(launch: Launch, caller: Option<Address>) -> Result<Self, StartError> {
+        let Launch {
+            machine,
+            settings,
+            logging,
+            first_records,
+            has_chosen_secret,
+            give_up,
+        } = launch.clone();
         let config = BrokerConfig::of(&settings);
         stages::warn_about(&settings);
         let (disk, clock) = (machine.disk.clone(), machine.clock.clone());
         let data_dirs: Vec<PathBuf> = config.node.data_dirs().iter().map(PathBuf::from).collect();
         let is_new = data_dirs::check(&*disk, &data_dirs)?;
+        let first_start = is_new.then(|| Box::new((launch, Existing::list(&*disk, &data_dirs))));
 
         let metrics = Metrics::new(APIS.iter().map(|api| api.name));
         let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
@@ -152,7 +188,9 @@ impl Node {
             // that lost its metadata. If this fails, opening the logs reports the reason.
             let _ = disk.create_durable_dir(&metadata_dir);
         }
-        let (identity, sockets) = identity::find(settings, &disk, &metadata_dir, sockets).await?;
+        let finding = identity::find(settings, &disk, &metadata_dir, sockets, caller);
+        let found = give_up.run_until_cancelled(finding).await;
+        let (identity, sockets) = found.ok_or(StartError::Stopped)??;
         let settings = identity.settings;
         let config = BrokerConfig::of(&settings);
         let id = config.node.node_id;
@@ -165,6 +203,7 @@ impl Node {
             identity.cluster_id,
         )?;
         let peers = Peers::new(id, identity.secret);
+        peers.hold();
         peers.belong_to(logs.cluster_id());
         for (member, address) in identity.members {
             peers.suggest(member, address);
@@ -214,15 +253,13 @@ impl Node {
             started.handle,
             replicas,
         );
-        let is_member = match addresses::learn(&broker, &own).await {
-            Ok(is_member) => is_member,
-            Err(error) => {
-                // Nothing uses the logs yet, so they keep their clean state here, too.
-                let _ = started.running.stop().await;
-                broker.replicas.close(previous_epoch);
-                return Err(error);
-            }
-        };
+        tasks.spawn(others::expire_concerns(broker.clone(), stop.clone()));
+        let learned = addresses::learn(&broker, &own).await;
+        // After a power failure, a member may know no address, or have no log at all.
+        let quorum = broker.controller.quorum();
+        let is_member = !broker.peers.is_alone() || quorum.member_keys() != [quorum.key()];
+        let previous = addresses::previous(&broker, &own).filter(|_| is_member);
+        let places = others::places(&broker, &config, previous.clone());
         let memory = RequestMemory::new(request_memory(config.network.queued_max_request_bytes));
         let connections = Arc::new(Connections::default());
         let mut serve = || {
@@ -238,7 +275,7 @@ impl Node {
         };
         // Clients of a single node wait until it has started. Those of a cluster are better served
         // by another node.
-        let early = is_member.then(&mut serve);
+        let early = (is_member && learned.is_ok()).then(&mut serve);
         let registration = Registration {
             incarnation_id: Uuid::new_v4(),
             listeners: own.registered(broker.peers.own().changes().borrow().ip),
@@ -248,7 +285,39 @@ impl Node {
         };
         let publisher =
             stages::follow_metadata(&broker, registration.incarnation_id, started.changes)?;
-        let epoch = stages::join(&broker, &config, &registration, is_member).await?;
+        let joining = async {
+            learned?;
+            copies::check(&broker.peers, previous).await?;
+            broker.peers.release(quorum.key().dir);
+            let places = is_member.then_some(&places[..]);
+            stages::join(&broker, &config, &registration, places).await
+        };
+        let mut controller = started.running;
+        let (joined, is_running) = tokio::select! {
+            joined = joining => (joined, true),
+            () = give_up.cancelled() => (Err(StartError::Stopped), true),
+            error = controller.failed() => (Err(StartError::Controller(error)), false),
+        };
+        let epoch = match joined {
+            Ok(epoch) => epoch,
+            Err(error) => {
+                stop.cancel();
+                tasks.close();
+                let _ = tokio::time::timeout(ABORTING, tasks.wait()).await;
+                // No client was served, so the logs are as complete as they were.
+                let threads = [Some(publisher), None];
+                let controller = is_running.then_some(controller);
+                stages::close(broker, controller, threads, previous_epoch).await;
+                return Err(error);
+            }
+        };
+        // No cluster can expect a member at a port that the system has chosen.
+        if config.network.listeners()[config.node_listener()].port != 0 && !is_member {
+            broker.peers.recall().listen(Begun {
+                is_new,
+                needs_proof: has_chosen_secret,
+            });
+        }
 
         tasks.spawn(lifecycle::keep_alive(broker.clone(), epoch, stop.clone()));
         tasks.spawn(isr::run(broker.clone(), epoch, stop.clone()));
@@ -262,7 +331,7 @@ impl Node {
         tasks.spawn(repair::run(broker.clone(), stop.clone()));
         tasks.spawn(agreement::run(broker.clone(), stop.clone()));
         tasks.spawn(standing::report(broker.clone(), stop.clone()));
-        tasks.spawn(others::return_to(broker.clone(), stop.clone()));
+        tasks.spawn(others::return_to(broker.clone(), places, stop.clone()));
         let upkeep = stages::start_upkeep(&broker)?;
         let listening = early.unwrap_or_else(serve);
         let _ = observed.set(observe::Observed {
@@ -280,9 +349,10 @@ impl Node {
             data_dirs,
             stop,
             tasks,
-            controller: Some(started.running),
+            controller: Some(controller),
             upkeep,
             publisher: Some(publisher),
+            first_start,
         })
     }
 
@@ -306,20 +376,45 @@ impl Node {
 
     /// How many nodes of the cluster may fail; `None` for a node that is alone.
     pub async fn standing(&self) -> Option<Standing> {
-        if self.broker.peers.addresses().is_empty() {
+        if self.broker.peers.is_alone() {
             return None;
         }
         Standing::settled(&self.broker).await
     }
 
-    /// Waits until the node cannot continue, because the controller has failed.
-    pub async fn failed(&mut self) -> QuorumError {
+    /// Waits until the node cannot continue.
+    pub async fn failed(&mut self) -> Failure {
         let Some(controller) = &mut self.controller else {
             return std::future::pending().await;
         };
-        let error = controller.failed().await;
+        // A running node outlasts a rejection as a copy: the rejecting node may be a copy itself.
+        let is_removal = |rejection: &Rejection| matches!(rejection, Rejection::Removed(_));
+        let peers = &self.broker.peers;
+        let error = tokio::select! {
+            error = controller.failed() => error,
+            rejection = peers.rejected(is_removal) => return Failure::Removed(rejection),
+            () = peers.recall().recalled() => return Failure::Recalled,
+        };
         self.controller = None;
-        error
+        Failure::Controller(error)
+    }
+
+    /// After [`Failure::Recalled`]: gives up the cluster that this node has created, and starts again
+    /// as a member of the cluster that has called.
+    pub async fn rejoin(mut self) -> Result<Self, StartError> {
+        let first_start = self.first_start.take();
+        let (launch, existing) = *first_start.expect("only a new node is recalled");
+        let (broker, dirs) = (self.broker.clone(), self.data_dirs.clone());
+        self.stop().await;
+        let caller = broker.peers.recall().caller();
+        // A topic that was created during the call keeps this node in its own cluster.
+        if let Some(caller) = caller.as_ref().filter(|_| !broker.has_topics()) {
+            let name = format!("unused.{}", broker.clock.wall_ms());
+            existing.set_aside(&*launch.machine.disk, &dirs, &name)?;
+            info!(%caller, "joining the cluster that expects this node; the unused new cluster is in {name} in the data directory, and can be deleted");
+        }
+        drop(broker);
+        Self::launch_for(launch, caller).await
     }
 
     /// Stops cleanly, within `shutdown.timeout.ms`.
@@ -356,31 +451,8 @@ impl Node {
             warn!(left = self.tasks.len(), "closing busy connections: {why}");
         }
         drop(self.upkeep.stop);
-        if let Some(controller) = self.controller.take()
-            && let Err(error) = controller.stop().await
-        {
-            warn!(%error, "the controller did not stop cleanly");
-        }
-        let (publisher, upkeep) = (self.publisher.take(), self.upkeep.thread.take());
-        let (broker, epoch) = (self.broker.clone(), self.epoch);
-        let closing = tokio::task::spawn_blocking(move || {
-            // After the controller has stopped, the publisher ends when it has applied all
-            // decisions.
-            for thread in [publisher, upkeep].into_iter().flatten() {
-                let _ = thread.join();
-            }
-            broker.groups.shutdown();
-            broker.transactions.shutdown();
-            broker.shares.shutdown();
-            broker.replicas.close(epoch)
-        });
-        match closing.await {
-            Ok(true) => info!("all logs are closed"),
-            Ok(false) => {
-                warn!("some logs were not closed cleanly; the next start checks them")
-            }
-            Err(error) => warn!(%error, "closing the logs failed"),
-        }
+        let threads = [self.publisher.take(), self.upkeep.thread.take()];
+        stages::close(self.broker, self.controller, threads, self.epoch).await;
     }
 }
 

@@ -2,76 +2,162 @@
 //! that of this node, may have changed in the meantime; each new connection tells both sides the
 //! current ones.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info};
 
+use super::joining;
+use crate::base::concerns::{Concern, Concerns};
 use crate::broker::Broker;
+use crate::config::BrokerConfig;
 use crate::peer::{Peers, Purpose};
-use crate::remote::{Address, ClientError};
+use crate::remote::Address;
 
-/// Pause before nodes that did not answer are tried again.
-const RETRY_AFTER: Duration = Duration::from_millis(500);
-/// The user learns about nodes that are missing after this many attempts.
-const PATIENCE: usize = 6;
+/// Pause between two connections to a missing node. An empty node at its address waits only briefly
+/// for them ([`crate::peer::recall`]).
+const CALL_EVERY: Duration = Duration::from_millis(100);
+/// Pause between two searches of a starting node.
+const SEARCH_EVERY: Duration = Duration::from_millis(500);
 /// A node that hears of no leader for this time may be lost itself.
 const LOST: Duration = Duration::from_secs(2);
+/// The user learns after this time what a starting node waits for.
+const PATIENCE: Duration = Duration::from_secs(3);
+/// The log repeats that after this time.
+const REMIND_AFTER: Duration = Duration::from_secs(60);
 
-/// Connects to all other nodes again and again. Nodes that do not answer at their last known address
-/// are looked for at `seeds`.
-pub(super) async fn find(peers: &Peers, seeds: &[Address]) -> ! {
-    for attempt in 0.. {
-        let known = peers.addresses();
-        let connecting = known.iter().map(async |(id, address)| {
-            let connected = peers.connection(*id, Purpose::Requests).await;
-            connected.err().map(|error| missing(*id, address, &error))
-        });
-        let missing: Vec<String> = join_all(connecting).await.into_iter().flatten().collect();
-        if !missing.is_empty() {
-            for error in join_all(seeds.iter().map(|seed| peers.meet(seed))).await {
-                if let Err(error) = error {
-                    debug!(%error, "cannot look for other nodes at an address in controller.quorum.bootstrap.servers");
-                }
-            }
-            if attempt == PATIENCE {
-                info!(
-                    "still starting: most voters of the metadata quorum must run. Not reached: {}",
-                    missing.join(", ")
-                );
-            }
-        }
-        sleep(RETRY_AFTER).await;
-    }
-    unreachable!("the loop has no end")
+const NO_MAJORITY: &str = "waiting-for-majority";
+
+/// The addresses at which nodes of the cluster were, or may be. After a restart of all machines, each
+/// may have the address of another one.
+pub(super) fn places(broker: &Broker, config: &BrokerConfig, own: Option<Address>) -> Vec<Address> {
+    let seeds = joining::seeds(&config.cluster.controller_quorum_bootstrap_servers);
+    let known = broker.peers.addresses().into_values();
+    known.chain(own).chain(seeds).collect()
 }
 
-/// Tells the other nodes the address of this one while it hears of no leader of the metadata quorum.
-/// The leader may look for it at a wrong address, for example that of a copy of its data directory
-/// that was started by mistake. This node would not notice, because its own connections still work.
-pub(super) async fn return_to(broker: Arc<Broker>, stop: CancellationToken) {
-    let mut leaders = broker.controller.quorum().leaders();
-    let returning = async {
-        while leaders.wait_for(Option::is_none).await.is_ok() {
-            if timeout(LOST, leaders.wait_for(Option::is_some))
-                .await
-                .is_err()
-            {
-                let known = broker.peers.addresses();
-                join_all(known.values().map(|address| broker.peers.meet(address))).await;
+/// Connects to all other nodes again and again while this one starts, and says what it waits for.
+/// Nodes that do not answer at their last known address are looked for at `places`.
+pub(super) async fn find(broker: &Broker, places: &[Address]) -> ! {
+    let peers = &broker.peers;
+    let searching = async {
+        let _concern = ClearOnDrop(broker.concerns());
+        let (mut told, mut due) = (String::new(), Instant::now() + PATIENCE);
+        let patient_until = due;
+        loop {
+            let missing = connect(peers).await;
+            if !missing.is_empty() || broker.controller.quorum().leader().is_none() {
+                meet(peers, places).await;
             }
+            if Instant::now() >= patient_until {
+                let awaited = report(broker, &missing);
+                if awaited != told || Instant::now() >= due {
+                    info!("still starting: {awaited}");
+                    (told, due) = (awaited, Instant::now() + REMIND_AFTER);
+                }
+            }
+            sleep(SEARCH_EVERY).await;
         }
     };
     tokio::select! {
-        () = stop.cancelled() => {}
-        () = returning => {}
+        never = searching => never,
+        never = call(peers) => never,
     }
 }
 
-fn missing(id: i32, address: &Address, error: &ClientError) -> String {
-    debug!(node = id, %error, "cannot connect to another node");
-    format!("node {id} at {address}")
+/// Raises a concern while the majority is missing. Returns what the start waits for.
+fn report(broker: &Broker, missing: &[String]) -> String {
+    let unreached = match missing {
+        [] => String::new(),
+        _ => format!(" Not reached: {}.", missing.join(", ")),
+    };
+    if let Some(leader) = broker.controller.quorum().leader() {
+        broker.concerns().replace(NO_MAJORITY, []);
+        return format!(
+            "waiting until the controller, node {leader}, accepts this node.{unreached}"
+        );
+    }
+    let id = broker.id;
+    let concern = Concern {
+        problem: format!(
+            "Node {id} waits for a majority of the voters of the metadata quorum.{unreached}"
+        ),
+        advice: "Start the other nodes. If they are lost for good, 'klamm cluster recover' continues without them.".into(),
+    };
+    let awaited = format!("{} {}", concern.problem, concern.advice);
+    broker
+        .concerns()
+        .raise(NO_MAJORITY, &id.to_string(), concern);
+    awaited
+}
+
+struct ClearOnDrop<'a>(&'a Concerns);
+
+impl Drop for ClearOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.replace(NO_MAJORITY, []);
+    }
+}
+
+/// Tells the other nodes the address of this one while it hears of no leader of the metadata quorum.
+/// The leader may look for it at a wrong address, or may have removed it. This node would not notice,
+/// because its own connections still work.
+pub(super) async fn return_to(broker: Arc<Broker>, places: Vec<Address>, stop: CancellationToken) {
+    let (peers, mut leaders) = (&broker.peers, broker.controller.quorum().leaders());
+    let returning = async {
+        while leaders.wait_for(Option::is_none).await.is_ok() {
+            let searching = async {
+                loop {
+                    sleep(LOST).await;
+                    meet(peers, &places).await;
+                }
+            };
+            tokio::select! {
+                _ = leaders.wait_for(Option::is_some) => {}
+                () = searching => {}
+                _ = call(peers) => {}
+            }
+        }
+    };
+    stop.run_until_cancelled(returning).await;
+}
+
+/// Ends the concerns about other nodes that are no longer raised.
+pub(super) async fn expire_concerns(broker: Arc<Broker>, stop: CancellationToken) {
+    let expiring = broker.peers.notices().expire();
+    stop.run_until_cancelled(expiring).await;
+}
+
+/// Connects to missing nodes as often as a leader would.
+async fn call(peers: &Peers) -> ! {
+    loop {
+        sleep(CALL_EVERY).await;
+        connect(peers).await;
+    }
+}
+
+/// Connects to all known nodes. Returns those that were not reached.
+async fn connect(peers: &Peers) -> Vec<String> {
+    let known = peers.addresses();
+    let connecting = known.iter().map(async |(id, address)| {
+        let error = peers.connection(*id, Purpose::Requests).await.err()?;
+        debug!(node = id, %error, "cannot connect to another node");
+        Some(format!("node {id} at {address}"))
+    });
+    join_all(connecting).await.into_iter().flatten().collect()
+}
+
+/// Exchanges addresses with the nodes at `places` and at all known addresses.
+async fn meet(peers: &Peers, places: &[Address]) {
+    let known = peers.addresses();
+    let all: BTreeSet<&Address> = known.values().chain(places).collect();
+    for met in join_all(all.into_iter().map(|address| peers.meet(address))).await {
+        if let Err(error) = met {
+            debug!(%error, "found no other node at an address");
+        }
+    }
 }

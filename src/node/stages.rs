@@ -1,4 +1,4 @@
-//! The stages of a node's start, in the order in which [`Node::start_logged`](super::Node) runs
+//! The stages of a node's start, in the order in which [`Node::launch`](super::Node) runs
 //! them.
 
 use std::path::PathBuf;
@@ -8,16 +8,18 @@ use std::time::Duration;
 
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::timeout;
-use tracing::warn;
+use tracing::{info, warn};
 use uuid::Uuid;
 
-use super::{Machine, StartError, Upkeep, joining, others};
+use super::{Machine, StartError, Upkeep, others};
 use crate::base::kernel;
 use crate::base::tasks::spawn_vital_thread;
 use crate::broker::lifecycle::{self, Registration};
 use crate::broker::{Broker, background, publisher};
 use crate::config::{BrokerConfig, Overrides, Settings, TopicConfig};
+use crate::controller::RunningController;
 use crate::quorum::MetadataChange;
+use crate::remote::Address;
 use crate::storage::{FileCache, Log, LogManager, LogManagerConfig, LogSettings};
 
 /// Warns about an old kernel and about configured values without effect.
@@ -89,23 +91,54 @@ pub(super) fn follow_metadata(
 }
 
 /// Registers the broker and waits until it is unfenced. Returns its epoch. A member of a cluster
-/// looks for the other nodes in the meantime.
+/// looks for the other nodes at `places` in the meantime, and waits for them without a limit.
 pub(super) async fn join(
     broker: &Arc<Broker>,
     config: &BrokerConfig,
     registration: &Registration,
-    is_member: bool,
+    places: Option<&[Address]>,
 ) -> Result<i64, StartError> {
-    let limit = config.replication.initial_broker_registration_timeout_ms;
-    let limit = Duration::from_millis(limit.max(1) as u64);
-    let seeds = joining::seeds(&config.cluster.controller_quorum_bootstrap_servers);
-    let joined = async {
-        tokio::select! {
-            joined = timeout(limit, lifecycle::join(broker, registration)) => joined,
-            _ = others::find(&broker.peers, &seeds), if is_member => unreachable!("it has no end"),
-        }
+    let joining = lifecycle::join(broker, registration);
+    let Some(places) = places else {
+        let limit = config.replication.initial_broker_registration_timeout_ms;
+        let limit = Duration::from_millis(limit.max(1) as u64);
+        let joined = timeout(limit, joining).await;
+        return Ok(joined.map_err(|_| StartError::JoinTimeout(limit))??);
     };
-    Ok(joined.await.map_err(|_| StartError::JoinTimeout(limit))??)
+    tokio::select! {
+        joined = joining => Ok(joined?),
+        rejection = broker.peers.rejected(|_| true) => Err(rejection.into()),
+        _ = others::find(broker, places) => unreachable!("it has no end"),
+    }
+}
+
+/// Stops the controller and the threads, and closes the logs. All tasks must have ended.
+pub(super) async fn close(
+    broker: Arc<Broker>,
+    controller: Option<RunningController>,
+    threads: [Option<JoinHandle<()>>; 2],
+    epoch: i64,
+) {
+    if let Some(controller) = controller
+        && let Err(error) = controller.stop().await
+    {
+        warn!(%error, "the controller did not stop cleanly");
+    }
+    let closing = tokio::task::spawn_blocking(move || {
+        // After the controller has stopped, the publisher ends when it has applied all decisions.
+        for thread in threads.into_iter().flatten() {
+            let _ = thread.join();
+        }
+        broker.groups.shutdown();
+        broker.transactions.shutdown();
+        broker.shares.shutdown();
+        broker.replicas.close(epoch)
+    });
+    match closing.await {
+        Ok(true) => info!("all logs are closed"),
+        Ok(false) => warn!("some logs were not closed cleanly; the next start checks them"),
+        Err(error) => warn!(%error, "closing the logs failed"),
+    }
 }
 
 /// Starts the thread for retention, checkpoints and other regular work.

@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 use super::{Node, StartError};
 use crate::config::{Inputs, load};
 use crate::peer::Purpose;
-use crate::peer::handshake::{greet, open, prove};
+use crate::peer::handshake::{Introduction, greet, introduce, open};
 use crate::peer::secret::Secret;
 use crate::remote::{Address, ClientOptions, Connection};
 
@@ -202,7 +202,8 @@ async fn second_wrong_proof_closes_the_connection() {
     let greeted = greet(&connection, 5).await.unwrap();
     let wrong = Secret::random();
     for is_closed in [false, true] {
-        let proven = prove(&connection, &greeted, &wrong, Purpose::Requests, None);
+        let own = Introduction::default();
+        let proven = introduce(&connection, &greeted, &wrong, Purpose::Requests, own);
         assert!(proven.await.is_err());
         assert_eq!(connection.is_broken(), is_closed);
     }

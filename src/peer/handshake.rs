@@ -8,9 +8,12 @@ use super::secret::{Greeting, Secret, Side};
 use super::{CONNECT_TIMEOUT, Purpose};
 use crate::base::ErrorCode;
 use crate::base::ids::BrokerId;
-use crate::protocol::peer::{PeerHelloRequest, PeerProofRequest, VERSION};
+use crate::protocol::peer::{Member, PeerHelloRequest, PeerProofRequest, VERSION};
 use crate::remote::{Address, ClientError, ClientOptions, Connection};
 use crate::security::tls::TlsClient;
+
+/// How the client ids of connections between nodes begin.
+pub const CLIENT_IDS: [&str; 2] = ["klamm-node-", "klamm-joining-node"];
 
 /// The answer of a node to the first message.
 pub struct Greeted {
@@ -18,6 +21,8 @@ pub struct Greeted {
     pub node_id: BrokerId,
     /// Empty if the node has no cluster yet.
     pub cluster_id: String,
+    /// See [`super::recall`].
+    pub accepts_calls: bool,
     greeting: Greeting,
 }
 
@@ -37,8 +42,8 @@ pub async fn open(
     tls: Option<TlsClient>,
 ) -> Result<Connection, ClientError> {
     let client_id = match id {
-        ..0 => "klamm-joining-node".to_owned(),
-        id => format!("klamm-node-{id}"),
+        ..0 => CLIENT_IDS[1].to_owned(),
+        id => format!("{}{id}", CLIENT_IDS[0]),
     };
     let options = ClientOptions {
         client_id,
@@ -69,6 +74,7 @@ pub async fn greet(connection: &Connection, id: BrokerId) -> Result<Greeted, Cli
     Ok(Greeted {
         node_id: hello.node_id,
         cluster_id: hello.cluster_id.to_string(),
+        accepts_calls: hello.accepts_calls,
         greeting: Greeting {
             caller: id,
             called: hello.node_id,
@@ -79,15 +85,35 @@ pub async fn greet(connection: &Connection, id: BrokerId) -> Result<Greeted, Cli
     })
 }
 
-/// Proves the identity of this node, and checks the proof of the other one.
-pub async fn prove(
+/// What a node says about itself with its proof. A joining node has only an address.
+#[derive(Default)]
+pub struct Introduction {
+    pub address: Option<Address>,
+    pub process_id: Uuid,
+    pub directory_id: Uuid,
+    pub cluster_id: String,
+    /// The member that should have answered, if a node of another cluster has.
+    pub expected_id: Option<BrokerId>,
+}
+
+/// The answer of a node that has proven the secret.
+pub struct Answer {
+    pub process_id: Uuid,
+    /// Why the node does not accept the caller.
+    pub rejection: Option<(ErrorCode, String)>,
+    /// The node that can decide whether the caller is a member.
+    pub leader: Option<(BrokerId, Address)>,
+}
+
+/// Proves that this node knows the secret, and checks the proof of the other one.
+pub async fn introduce(
     connection: &Connection,
     greeted: &Greeted,
     secret: &Secret,
     purpose: Purpose,
-    own_address: Option<Address>,
-) -> Result<(), ClientError> {
-    let (host, port) = own_address.map_or_else(Default::default, |address| {
+    own: Introduction,
+) -> Result<Answer, ClientError> {
+    let (host, port) = own.address.map_or_else(Default::default, |address| {
         (address.host, i32::from(address.port))
     });
     let greeting = &greeted.greeting;
@@ -96,18 +122,30 @@ pub async fn prove(
         purpose: purpose as i8,
         host: StrBytes::from_string(host),
         port,
+        process_id: own.process_id,
+        directory_id: own.directory_id,
+        cluster_id: StrBytes::from_string(own.cluster_id),
+        expected_id: own.expected_id.unwrap_or(-1),
     };
     let answer = connection.send_version(&proof, VERSION).await?;
-    if ErrorCode::try_from_code(answer.error_code).is_some()
-        || !secret.is_proven(Side::Called, greeting, &answer.proof)
-    {
+    if !secret.is_proven(Side::Called, greeting, &answer.proof) {
         return Err(refused(
             connection,
             ErrorCode::ClusterAuthorizationFailed,
             "the two nodes have different cluster secrets (cluster.secret)",
         ));
     }
-    Ok(())
+    let code = ErrorCode::try_from_code(answer.error_code);
+    Ok(Answer {
+        process_id: answer.process_id,
+        rejection: code.map(|code| (code, answer.error_message.to_string())),
+        leader: answer.leader.as_ref().and_then(address_of),
+    })
+}
+
+/// `None` if the member has no valid address.
+pub fn address_of(member: &Member) -> Option<(BrokerId, Address)> {
+    Some((member.node_id, Address::told(&member.host, member.port)?))
 }
 
 pub(super) fn refused(connection: &Connection, code: ErrorCode, message: &str) -> ClientError {

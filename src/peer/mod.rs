@@ -7,13 +7,18 @@
 //! Invariants:
 //! - a node has at most one open connection to another node for each [`Purpose`]; responses arrive
 //!   in order, so a slow request delays only requests of the same purpose
+//! - of several processes with the same node id, one at a time counts as the node ([`occupant`])
 //! - no lock is held across an await
 
 mod address_book;
 pub mod handshake;
 pub mod kept_secret;
 mod machine_address;
+mod notices;
+pub mod occupant;
 pub mod own_address;
+pub mod recall;
+mod recognition;
 pub mod secret;
 
 use std::collections::{BTreeMap, HashMap};
@@ -22,12 +27,19 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use tokio::time::timeout;
+use uuid::Uuid;
 
 use self::address_book::AddressBook;
-use self::handshake::{Greeted, greet, prove, refused};
+use self::handshake::{Greeted, Introduction, greet, introduce, refused};
 use self::kept_secret::KeptSecret;
+pub use self::notices::Notices;
+use self::occupant::Verdict;
 use self::own_address::OwnAddress;
+use self::recall::Recall;
+use self::recognition::WRONG_ADDRESS;
+pub use self::recognition::{COPY_ADVICE, Rejection};
 use crate::base::ErrorCode;
 use crate::base::concerns::Concerns;
 use crate::base::ids::BrokerId;
@@ -99,19 +111,29 @@ pub enum Probe {
 /// The other nodes, from the view of this one.
 pub struct Peers {
     id: BrokerId,
+    /// Tells this process from others that have a copy of its data directory.
+    process_id: Uuid,
+    /// The id of this node's metadata log.
+    directory_id: OnceLock<Uuid>,
     /// The cluster of this node. Another cluster may have the same secret.
     cluster_id: OnceLock<String>,
     secret: KeptSecret,
     /// The TLS of the listeners for nodes; not set if they use none.
     tls: OnceLock<Arc<ServerTls>>,
     own: OwnAddress,
-    concerns: Arc<Concerns>,
+    notices: Notices,
+    recall: Recall,
+    /// New connections wait while this is set.
+    is_held: watch::Sender<bool>,
+    rejection: watch::Sender<Option<Rejection>>,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
     addresses: AddressBook,
+    /// The process that counts as each node.
+    processes: HashMap<BrokerId, Uuid>,
     open: HashMap<(BrokerId, Purpose), Arc<Connection>>,
 }
 
@@ -126,11 +148,16 @@ impl Peers {
     pub fn new(id: BrokerId, secret: impl Into<KeptSecret>) -> Arc<Self> {
         Arc::new(Self {
             id,
+            process_id: Uuid::new_v4(),
+            directory_id: OnceLock::new(),
             cluster_id: OnceLock::new(),
             secret: secret.into(),
             tls: OnceLock::new(),
             own: OwnAddress::default(),
-            concerns: Arc::default(),
+            notices: Notices::default(),
+            recall: Recall::default(),
+            is_held: watch::Sender::default(),
+            rejection: watch::Sender::default(),
             state: Mutex::default(),
         })
     }
@@ -142,7 +169,31 @@ impl Peers {
 
     /// The problems that this node has found.
     pub fn concerns(&self) -> &Arc<Concerns> {
-        &self.concerns
+        self.notices.concerns()
+    }
+
+    /// The problems that end by themselves.
+    pub fn notices(&self) -> &Notices {
+        &self.notices
+    }
+
+    pub fn recall(&self) -> &Recall {
+        &self.recall
+    }
+
+    pub fn process_id(&self) -> Uuid {
+        self.process_id
+    }
+
+    /// Lets new connections wait, until this process has checked that it is not a copy.
+    pub fn hold(&self) {
+        self.is_held.send_replace(true);
+    }
+
+    /// Ends [`hold`](Self::hold). `directory_id` is that of this node's metadata log.
+    pub fn release(&self, directory_id: Uuid) {
+        let _ = self.directory_id.set(directory_id);
+        self.is_held.send_replace(false);
     }
 
     /// From now on, nodes of other clusters are not taken for nodes of this one.
@@ -156,13 +207,13 @@ impl Peers {
     }
 
     async fn open(&self, address: &Address) -> Result<Connection, ClientError> {
+        let _ = self.is_held.subscribe().wait_for(|is_held| !is_held).await;
         let tls = self.tls.get().map(|tls| tls.client());
         handshake::open(address, self.id, tls).await
     }
 
-    fn is_other_cluster(&self, greeted: &Greeted) -> bool {
-        let own = self.cluster_id.get();
-        own.is_some_and(|own| *own != greeted.cluster_id)
+    pub fn is_other_cluster(&self, cluster_id: &str) -> bool {
+        self.cluster_id.get().is_some_and(|own| own != cluster_id)
     }
 
     pub fn secret(&self) -> &KeptSecret {
@@ -210,6 +261,11 @@ impl Peers {
 
     pub fn address_of(&self, id: BrokerId) -> Option<Address> {
         self.state.lock().addresses.get(id).cloned()
+    }
+
+    /// Whether this node knows no other one.
+    pub fn is_alone(&self) -> bool {
+        self.state.lock().addresses.all().is_empty()
     }
 
     /// The known addresses of other nodes.
@@ -260,9 +316,9 @@ impl Peers {
             let connection = self.open(address).await?;
             let greeted = greet(&connection, self.id).await?;
             if greeted.node_id < 0 || greeted.node_id == self.id {
-                return Ok(());
+                return Ok(None);
             }
-            if self.is_other_cluster(&greeted) {
+            if self.is_other_cluster(&greeted.cluster_id) {
                 let message = "it belongs to another cluster";
                 return Err(refused(
                     &connection,
@@ -270,11 +326,17 @@ impl Peers {
                     message,
                 ));
             }
-            self.prove(&connection, &greeted, Purpose::Requests).await?;
-            self.learn(greeted.node_id, address.clone());
-            Ok(())
+            let process_id = self.prove(&connection, &greeted, Purpose::Requests).await?;
+            Ok(Some((greeted.node_id, process_id)))
         };
-        within_limit(address, meeting).await
+        let Some((id, process_id)) = within_limit(address, meeting).await? else {
+            return Ok(());
+        };
+        let met = Some(address.clone());
+        match self.recognize(id, process_id, met, false).await {
+            Verdict::Accepted => Ok(()),
+            Verdict::Duplicate | Verdict::Undecided => Err(ClientError::UnknownBroker(id)),
+        }
     }
 
     /// Finds out whether a node still runs at its address.
@@ -304,31 +366,55 @@ impl Peers {
         let connecting = async {
             let connection = self.open(address).await?;
             let greeted = greet(&connection, self.id).await?;
-            if greeted.node_id != to || self.is_other_cluster(&greeted) {
+            if greeted.node_id != to || self.is_other_cluster(&greeted.cluster_id) {
+                self.met_other(to, &connection, &greeted).await;
                 return Err(ClientError::UnknownBroker(to));
             }
-            self.prove(&connection, &greeted, purpose).await?;
+            let process_id = self.prove(&connection, &greeted, purpose).await?;
+            self.notices.clear(WRONG_ADDRESS, to);
+            let mut state = self.state.lock();
+            if state.addresses.get(to) == Some(address) {
+                state.processes.insert(to, process_id);
+            }
             Ok(connection)
         };
         within_limit(address, connecting).await
     }
 
+    fn introduction(&self) -> Introduction {
+        Introduction {
+            address: self.own.get(),
+            process_id: self.process_id,
+            directory_id: self.directory_id.get().copied().unwrap_or_default(),
+            cluster_id: self.cluster_id.get().cloned().unwrap_or_default(),
+            expected_id: None,
+        }
+    }
+
+    /// Completes the handshake. Returns the id of the other process.
     async fn prove(
         &self,
         connection: &Connection,
         greeted: &Greeted,
         purpose: Purpose,
-    ) -> Result<(), ClientError> {
+    ) -> Result<Uuid, ClientError> {
         let Some(secret) = self.secret.get() else {
             let message = "this node has no cluster secret (cluster.secret)";
             let code = ErrorCode::ClusterAuthorizationFailed;
             return Err(refused(connection, code, message));
         };
-        prove(connection, greeted, secret, purpose, self.own.get()).await?;
+        let answer = introduce(connection, greeted, secret, purpose, self.introduction()).await?;
+        if let Some((code, message)) = answer.rejection {
+            self.on_rejected(greeted.node_id, code, &message);
+            return Err(refused(connection, code, &message));
+        }
+        if let Some((leader, address)) = answer.leader {
+            self.learn(leader, address);
+        }
         if let Some(local) = connection.local() {
             self.own.reached_at(local.ip());
         }
-        Ok(())
+        Ok(answer.process_id)
     }
 }
 

@@ -31,6 +31,9 @@ fields! {
         node_id: i32,
         cluster_id: StrBytes,
         nonce: Uuid,
+        /// The sender is a single node, and wants to know if a cluster expects a member at its
+        /// address; see [`crate::peer::recall`].
+        [tag 0] accepts_calls: bool,
     }
 }
 
@@ -43,14 +46,28 @@ fields! {
         /// The address at which other nodes reach the sender; empty if it is not known.
         host: StrBytes,
         port: i32,
+        /// Chosen at each start. It tells a node from a copy of its data directory.
+        [tag 0] process_id: Uuid,
+        /// The id of the sender's metadata log.
+        [tag 1] directory_id: Uuid,
+        [tag 2] cluster_id: StrBytes,
+        /// The member that the sender expects at this address, if another cluster has answered.
+        [tag 3] expected_id: i32 = -1,
     }
 }
 
 fields! {
     PeerProofResponse {
+        /// DUPLICATE_BROKER_REGISTRATION for a copy of a running node, BROKER_ID_NOT_REGISTERED for
+        /// a node that is no longer a member.
         error_code: i16,
-        /// Proves that the receiver knows the secret, too.
+        /// Proves that the receiver knows the secret, too. Empty if the proof of the sender was wrong.
         proof: Bytes,
+        [tag 0] process_id: Uuid,
+        /// What went wrong, for the user.
+        [tag 1] error_message: StrBytes,
+        /// The leader of the metadata quorum, for a sender that does not seem to be a member.
+        [tag 2] leader: Option<Member>,
     }
 }
 
@@ -77,6 +94,8 @@ fields! {
         /// the sender connects.
         host: StrBytes,
         port: i32,
+        /// The nonce in the sender's responses to PeerHello, which identifies it under any address.
+        [tag 0] nonce: Uuid,
     }
 }
 
@@ -189,8 +208,13 @@ mod tests {
         round_trip(PeerProofRequest {
             proof: Bytes::from_static(b"proof"),
             purpose: 2,
-            host: StrBytes::default(),
-            port: 0,
+            process_id: Uuid::from_u128(7),
+            expected_id: 1,
+            ..Default::default()
+        });
+        round_trip(PeerProofResponse {
+            leader: response().members.pop(),
+            ..Default::default()
         });
         round_trip(QuorumMessageRequest {
             message: Bytes::from(vec![7; 100_000]),

@@ -21,6 +21,8 @@ pub enum Closed {
     Stalled(Stalled),
     /// The client sent something for which Kafka closes the connection. The text says what.
     Refused(String),
+    /// The connection exceeds a limit, and does not come from another node.
+    TooMany,
     Io(io::Error),
 }
 

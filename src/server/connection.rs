@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
+use bytes::BytesMut;
 use smallvec::SmallVec;
 use tokio::time::Sleep;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
@@ -127,8 +128,9 @@ impl Connection {
         }
     }
 
-    /// Serves the connection until it ends.
-    pub async fn serve(mut self) -> Closed {
+    /// Serves the connection until it ends. `received` was read from the stream before.
+    pub async fn serve(mut self, received: BytesMut) -> Closed {
+        self.input.begin_with(received);
         let closed = poll_fn(|cx| {
             self.turn.begin();
             let polled = self.poll(cx);

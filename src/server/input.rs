@@ -88,6 +88,11 @@ impl Input {
         }
     }
 
+    /// Begins with bytes that were read before.
+    pub fn begin_with(&mut self, received: BytesMut) {
+        self.buffer = received;
+    }
+
     /// Takes the next complete frame from the buffer, with its reserved memory.
     pub fn take(
         &mut self,

@@ -1,15 +1,15 @@
 //! Limits that all connections share: their number, and the memory of their requests.
 //!
 //! Invariants: a new connection needs room below `max.connections`, below `max.connections.per.ip`
-//! for its address, and below the limit on open files after the logs have their share. Both
-//! settings follow the current configuration ([`follow`](super::listener::follow)). Frames larger
+//! for its address, and below the limit on open files after the logs and the other nodes have their
+//! share. Both settings follow the current configuration ([`follow`](super::listener::follow)). Frames larger
 //! than [`UNCOUNTED`] in memory exceed `queued.max.request.bytes` by at most one frame.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -26,6 +26,9 @@ pub const UNCOUNTED: usize = 16 * 1024;
 /// File descriptors for everything except sockets and logs: locks, metadata, event queues, small
 /// files that are replaced.
 const OTHER_FILES: usize = 48;
+
+/// Most file descriptors that a member of a cluster keeps for connections of other nodes.
+const FOR_NODES: usize = 1024;
 
 /// Limits on the number of connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,6 +70,8 @@ impl Bounds {
 #[derive(Debug)]
 pub struct ConnectionLimits {
     sockets: usize,
+    /// Whether some of the sockets are kept for other nodes.
+    has_peers: AtomicBool,
     state: Mutex<State>,
     /// Notified when the total may have room again.
     room: Notify,
@@ -97,9 +102,27 @@ impl ConnectionLimits {
         };
         Arc::new(Self {
             sockets,
+            has_peers: AtomicBool::new(false),
             state: Mutex::new(state),
             room: Notify::new(),
         })
+    }
+
+    /// The sockets that a member of a cluster keeps for other nodes.
+    pub fn for_nodes(&self) -> usize {
+        (self.sockets / 4).min(FOR_NODES)
+    }
+
+    /// Sets whether this node is a member of a cluster.
+    pub fn set_has_peers(&self, has_peers: bool) {
+        self.has_peers.store(has_peers, Ordering::Relaxed);
+    }
+
+    fn for_clients(&self) -> usize {
+        match self.has_peers.load(Ordering::Relaxed) {
+            true => self.sockets - self.for_nodes(),
+            false => self.sockets,
+        }
     }
 
     /// Replaces the limits. Existing connections stay open; new ones wait or are rejected.
@@ -116,18 +139,19 @@ impl ConnectionLimits {
             // Registers before the check, so that a concurrent release is not missed.
             let mut room = pin!(self.room.notified());
             room.as_mut().enable();
+            let sockets = self.for_clients();
             {
                 let mut state = self.state.lock();
-                if state.total < state.bounds.total.min(self.sockets) {
+                if state.total < state.bounds.total.min(sockets) {
                     return state.enter(ip).then(|| Admission {
                         limits: self.clone(),
                         ip,
                     });
                 }
             }
-            if self.state.lock().total >= self.sockets {
+            if self.state.lock().total >= sockets {
                 warn!(
-                    connections = self.sockets,
+                    connections = sockets,
                     "new connections wait: the limit on open files (ulimit -n) allows no more"
                 );
             }
@@ -326,6 +350,17 @@ mod tests {
         let limits = ConnectionLimits::new(bounds(10, 10, &[]), 1);
         let _only = limits.admit(ip("10.0.0.1")).await.unwrap();
         limits.set_bounds(bounds(100, 100, &[]));
+        assert!(futures_util::poll!(Box::pin(limits.admit(ip("10.0.0.1")))).is_pending());
+    }
+
+    #[tokio::test]
+    async fn clients_of_a_member_leave_file_descriptors_to_other_nodes() {
+        let limits = ConnectionLimits::new(bounds(10, 10, &[]), 4);
+        limits.set_has_peers(true);
+        let mut admitted = Vec::new();
+        for _ in 0..3 {
+            admitted.push(limits.admit(ip("10.0.0.1")).await.unwrap());
+        }
         assert!(futures_util::poll!(Box::pin(limits.admit(ip("10.0.0.1")))).is_pending());
     }
 

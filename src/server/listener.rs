@@ -1,10 +1,14 @@
 //! A listener: accepts connections at its addresses within the limits, and spawns a task for each.
+//!
+//! At a limit, a listener for clients stops accepting. The one that other nodes use continues, and
+//! looks for them among the connections that exceed the limit ([`screening`](super::screening)).
 
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::BytesMut;
 use futures_util::future::join_all;
 use socket2::{SockRef, Socket};
 use tokio::net::{TcpListener, TcpStream};
@@ -15,7 +19,10 @@ use tracing::{debug, info, warn};
 use super::closed::Closed;
 use super::connection::Connection;
 use super::connections::Connections;
-use super::limits::{Bounds, ConnectionLimits, RequestMemory};
+use super::limits::{Admission, Bounds, ConnectionLimits, RequestMemory};
+use super::lobby::{Entry, Lobby};
+use super::passage::{Passage, pass};
+use super::screening::{Screened, screen};
 use super::stream::Stream;
 use super::tls;
 use crate::api::session::{ProvenNode, Session};
@@ -25,7 +32,6 @@ use crate::config::def::network::NetworkConfig;
 use crate::config::listeners::Listener as ListenerAddress;
 use crate::metrics::{Ended, ListenerMetrics};
 use crate::peer::Purpose;
-use crate::quota::Arrival;
 use crate::security::tls::{ServerTls, binding};
 
 /// Pause before accepting again when the system has no free file descriptor or memory.
@@ -36,6 +42,9 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 pub struct Shared {
     pub broker: Arc<Broker>,
     pub limits: Arc<ConnectionLimits>,
+    /// The name of the listener that other nodes use.
+    pub node_listener: Arc<str>,
+    pub lobby: Arc<Lobby>,
     pub memory: Arc<RequestMemory>,
     /// `socket.request.max.bytes`.
     pub frame_limit: usize,
@@ -169,37 +178,9 @@ impl Listener {
             match accepted {
                 Ok((stream, peer)) => {
                     metrics.accepted();
-                    let admission = tokio::select! {
-                        () = shared.stop.cancelled() => return,
-                        admission = shared.limits.admit(peer.ip()) => admission,
-                    };
-                    match admission {
-                        Some(admission) => {
-                            let now = shared.broker.clock.mono();
-                            match shared.broker.quotas.connected(peer.ip(), now) {
-                                Arrival::Accept => {}
-                                Arrival::AcceptAfter(pause) => tokio::select! {
-                                    () = shared.stop.cancelled() => return,
-                                    () = tokio::time::sleep(pause) => {}
-                                },
-                                // Keeps its place below the limits, so that clients cannot use up
-                                // the file descriptors.
-                                Arrival::CloseAfter(pause) => {
-                                    metrics.closed(Ended::TooMany);
-                                    debug!(%peer, "connection rejected: its address connects faster than its connection_creation_rate");
-                                    tokio::spawn(async move {
-                                        tokio::time::sleep(pause).await;
-                                        drop((stream, admission));
-                                    });
-                                    continue;
-                                }
-                            }
-                            self.start(stream, peer, admission, shared, metrics.clone())
-                        }
-                        None => {
-                            metrics.closed(Ended::TooMany);
-                            info!(%peer, "connection rejected: its address has reached max.connections.per.ip");
-                        }
+                    let entering = self.enter(stream, peer, shared, metrics);
+                    if shared.stop.run_until_cancelled(entering).await.is_none() {
+                        return;
                     }
                 }
                 // The client closed the connection before it was accepted.
@@ -212,11 +193,39 @@ impl Listener {
         }
     }
 
+    /// Applies the limits to a new connection. The next one is accepted when this returns.
+    async fn enter(
+        &self,
+        stream: TcpStream,
+        peer: SocketAddr,
+        shared: &Shared,
+        metrics: &Arc<ListenerMetrics>,
+    ) {
+        let has_peers = !shared.broker.peers.is_alone();
+        shared.limits.set_has_peers(has_peers);
+        let passing = pass(shared.limits.clone(), shared.broker.clone(), peer);
+        let entry = match has_peers && self.name == shared.node_listener {
+            true => shared.lobby.enter(passing).await,
+            false => match passing.await {
+                Passage::Admitted(admission) => Entry::Admitted(admission),
+                rejected => {
+                    metrics.closed(Ended::TooMany);
+                    tokio::spawn(async move {
+                        rejected.into_admission(peer).await;
+                        drop(stream);
+                    });
+                    return;
+                }
+            },
+        };
+        self.start(stream, peer, entry, shared, metrics.clone());
+    }
+
     fn start(
         &self,
         stream: TcpStream,
         peer: SocketAddr,
-        admission: super::limits::Admission,
+        entry: Entry,
         shared: &Shared,
         metrics: Arc<ListenerMetrics>,
     ) {
@@ -235,15 +244,11 @@ impl Listener {
         let (tls, shared) = (self.tls.clone(), shared.clone());
         let connections = shared.connections.clone();
         let connecting = async move {
-            let stream = match tls {
-                None => Stream::Plain(stream),
-                Some(tls) => tokio::select! {
-                    () = shared.stop.cancelled() => return Closed::Stopping,
-                    stream = encrypted(&tls, stream, &session) => match stream {
-                        Ok(stream) => stream,
-                        Err(closed) => return closed,
-                    }
-                },
+            let arriving = Box::pin(arrive(stream, entry, tls.as_deref(), &session));
+            let arrived = shared.stop.run_until_cancelled(arriving).await;
+            let (stream, received, _admission) = match arrived.unwrap_or(Err(Closed::Stopping)) {
+                Ok(arrived) => arrived,
+                Err(closed) => return closed,
             };
             let connection = Connection::new(
                 stream,
@@ -253,7 +258,7 @@ impl Listener {
                 shared.idle_after,
                 shared.stop,
             );
-            connection.serve().await
+            connection.serve(received).await
         };
         connections.spawn(async move {
             let why = match connecting.await {
@@ -274,11 +279,12 @@ impl Listener {
                     debug!(%peer, error = %e, "connection lost");
                     Ended::Error
                 }
+                Closed::TooMany => Ended::TooMany,
                 Closed::ByPeer => Ended::Peer,
                 Closed::Stopping => Ended::Stop,
             };
             metrics.closed(why);
-            if let Some(ProvenNode { id, purpose }) = ended.node()
+            if let Some(ProvenNode { id, purpose, .. }) = ended.node()
                 && matches!(why, Ended::Peer | Ended::Error)
             {
                 match purpose {
@@ -287,17 +293,42 @@ impl Listener {
                     _ => {}
                 }
             }
-            drop((admission, listed));
+            drop(listed);
         });
     }
 }
 
-/// Makes the TLS handshake, and stores who the client is.
-async fn encrypted(
-    tls: &ServerTls,
+/// Prepares a connection for its requests. Returns the bytes that were read from it already, and its
+/// admission, which another node does not need.
+async fn arrive(
+    socket: TcpStream,
+    entry: Entry,
+    tls: Option<&ServerTls>,
+    session: &Arc<Session>,
+) -> Result<(Stream, BytesMut, Option<Admission>), Closed> {
+    let open = |socket| open(tls, socket, session);
+    let screened = match entry {
+        Entry::Admitted(admission) => Screened::Silent(socket, admission),
+        Entry::Waiting(waiting) => screen(socket, open, session, waiting).await?,
+    };
+    Ok(match screened {
+        Screened::Silent(socket, admission) => {
+            (open(socket).await?, BytesMut::new(), Some(admission))
+        }
+        Screened::Client(stream, received, admission) => (stream, received, Some(admission)),
+        Screened::Node(stream, received) => (stream, received, None),
+    })
+}
+
+/// With TLS, makes the handshake, and stores who the client is.
+async fn open(
+    tls: Option<&ServerTls>,
     socket: TcpStream,
     session: &Session,
 ) -> Result<Stream, Closed> {
+    let Some(tls) = tls else {
+        return Ok(Stream::Plain(socket));
+    };
     let stream = tls::accept(tls, socket).await?;
     let connection = stream.get_ref().1;
     if let Some(binding) = binding(connection) {

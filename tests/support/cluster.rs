@@ -15,8 +15,11 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::{MetadataResponse, MetadataResponsePartition};
 use kafka_protocol::messages::{
     CreateTopicsRequest, DescribeQuorumRequest, FindCoordinatorRequest, MetadataRequest,
+    describe_quorum_response,
 };
+use klamm::base::disk::RealDisk;
 use klamm::protocol::ApiRequest;
+use klamm::quorum::inspect;
 use klamm::record::batches::batches;
 
 use super::Client;
@@ -113,19 +116,32 @@ impl Cluster {
         }
         let voters = if count < 3 { 1 } else { 3 };
         self.wait_for(&format!("{voters} voters"), || {
-            (self.voters()? == voters).then_some(())
+            (self.quorum()?.current_voters.len() == voters).then_some(())
         });
     }
 
-    /// Number of voters of the metadata quorum.
-    fn voters(&self) -> Option<usize> {
+    /// Waits until the data directory of a node has a vote, and no replaced one is a member.
+    pub fn wait_until_it_votes(&self, node: usize) {
+        let dir = self.nodes[node].data().join("metadata");
+        let key = inspect::member(&RealDisk, &dir).unwrap().expect("a member");
+        self.wait_for(&format!("a vote for {key}"), || {
+            let quorum = self.quorum()?;
+            let members = quorum.current_voters.iter().chain(&quorum.observers);
+            let same_id = members.filter(|member| member.replica_id.0 == key.id);
+            let mut voters = quorum.current_voters.iter();
+            let votes = voters.any(|voter| voter.replica_directory_id == key.dir);
+            (votes && same_id.count() == 1).then_some(())
+        });
+    }
+
+    /// The metadata quorum, as the first node reports it.
+    pub fn quorum(&self) -> Option<describe_quorum_response::PartitionData> {
         let topic = TopicData::default()
             .with_topic_name(topic_name("__cluster_metadata"))
             .with_partitions(vec![PartitionData::default()]);
         let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
-        let response = self.ask(0, 2, &request)?;
-        let partition = response.topics.first()?.partitions.first()?;
-        Some(partition.current_voters.len())
+        let partition = self.ask(0, 2, &request)?.topics.pop()?.partitions.pop()?;
+        (partition.error_code == 0).then_some(partition)
     }
 
     /// The response of a node; `None` if it does not respond.

@@ -38,6 +38,7 @@ pub struct Launch {
     crash_at: Option<String>,
     joins: Option<SocketAddr>,
     has_own_port: bool,
+    port: Option<u16>,
     host: Option<network::Host>,
 }
 
@@ -108,6 +109,12 @@ impl Launch {
         self
     }
 
+    /// Uses this port, for example that of a broker that has ended.
+    pub fn on_port(mut self, port: u16) -> Self {
+        self.port = Some(port);
+        self
+    }
+
     /// Runs it on a host of a private network.
     pub fn on_host(mut self, host: &network::Host) -> Self {
         self.host = Some(host.clone());
@@ -144,7 +151,11 @@ impl Launch {
             .as_ref()
             .map_or_else(|| self.data.clone(), |dir| vec![dir.path().to_owned()]);
         let launch = Launch { data, ..self };
-        let port = if launch.has_own_port { own_port() } else { 0 };
+        let port = match launch.port {
+            Some(port) => port,
+            None if launch.has_own_port => own_port(),
+            None => 0,
+        };
         let ip = launch
             .host
             .as_ref()
@@ -403,6 +414,39 @@ impl BrokerProcess {
             .wait_for(words);
     }
 
+    /// Empties the data directories of a stopped or killed broker, as a new disk would.
+    pub fn wipe(&self) {
+        assert!(self.running.is_none(), "the broker runs");
+        for dir in &self.launch.data {
+            std::fs::remove_dir_all(dir).expect("the directory can be removed");
+            std::fs::create_dir(dir).expect("the directory can be created");
+        }
+    }
+
+    /// A copy of the first data directory.
+    pub fn back_up(&self) -> TempDir {
+        let beside = self.data().parent().expect("it has a parent");
+        let copy = tempfile::tempdir_in(beside).expect("a temporary directory");
+        let mut command = Command::new("cp");
+        command
+            .arg("-a")
+            .arg(self.data().join("."))
+            .arg(copy.path());
+        assert!(command.status().expect("cp starts").success());
+        copy
+    }
+
+    /// Sets the address for the next start.
+    pub fn move_to(&mut self, address: SocketAddr) {
+        assert!(self.running.is_none(), "the broker runs");
+        self.address = address;
+    }
+
+    /// Leaves out `--join` at the next start.
+    pub fn forget_cluster_address(&mut self) {
+        self.launch.joins = None;
+    }
+
     /// Starts a stopped or killed broker again on its old port.
     pub fn start_again(&mut self) {
         self.start_with(&[]);
@@ -464,6 +508,11 @@ impl BrokerProcess {
         self.signal(Signal::CONT);
     }
 
+    /// Sends SIGTERM without waiting.
+    pub fn terminate(&self) {
+        self.signal(Signal::TERM);
+    }
+
     fn signal(&self, signal: Signal) {
         let running = self.running.as_ref().expect("the broker runs");
         kill_process(Pid::from_child(&running.child), signal).expect("it can be signalled");
@@ -480,7 +529,7 @@ impl BrokerProcess {
     /// Stops it with SIGTERM and returns how long that took. Fails unless it exits with code 0.
     pub fn stop(&mut self) -> Duration {
         let started = Instant::now();
-        self.signal(Signal::TERM);
+        self.terminate();
         let (status, stderr) = self.wait();
         assert!(
             status.success(),

@@ -1,5 +1,6 @@
 //! Forward: another node sends a request that only the active controller can decide.
 
+use super::membership::is_still_member;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
 use crate::protocol::peer::{ForwardRequest, ForwardResponse};
@@ -8,6 +9,9 @@ pub fn handle(cx: &Context, request: ForwardRequest) -> Reply<ForwardResponse> {
     let Some(node) = cx.session.node() else {
         return Reply::Close("a request between nodes from a client");
     };
+    if !is_still_member(cx.broker(), node) {
+        return Reply::Close("a request of a node that was removed or replaced");
+    }
     let controller = cx.broker().controller.clone();
     Reply::later(async move {
         let ForwardRequest {

@@ -3,6 +3,7 @@
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
+use super::call::accepts_calls;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
 use crate::peer::secret::Greeting;
@@ -22,5 +23,6 @@ pub fn handle(cx: &Context, request: PeerHelloRequest) -> Reply<PeerHelloRespons
         node_id: broker.id,
         cluster_id: StrBytes::from_string(broker.replicas.logs.cluster_id().to_owned()),
         nonce,
+        accepts_calls: accepts_calls(broker),
     })
 }

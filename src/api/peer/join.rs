@@ -3,26 +3,29 @@
 //! The node must have proven that it knows the cluster secret. Nodes on the same machine need no
 //! secret, and get it. The leader of the metadata quorum admits the node; other nodes pass the
 //! request on to it.
+//!
+//! A node at the address, or with the id, of a member that has ended gets the id of that member. Its
+//! directory id is new, so it has neither the vote nor the in-sync state of its predecessor.
 
 use std::fmt::Display;
 use std::net::SocketAddr;
 
+use futures_util::future::join_all;
 use kafka_protocol::protocol::StrBytes;
 use tracing::{info, warn};
 
+use super::membership::{Refusal, is_unfenced, may_still_run, member};
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
 use crate::base::ErrorCode;
 use crate::base::ids::BrokerId;
 use crate::broker::Broker;
 use crate::peer::Purpose;
+use crate::peer::occupant::Occupant;
 use crate::peer::own_address::is_loopback;
 use crate::protocol::peer::{JoinClusterRequest, JoinClusterResponse, Member, VERSION};
 use crate::quorum::QuorumError;
 use crate::remote::Address;
-
-/// The error code and the message for the user of the joining node.
-pub(super) type Refusal = (ErrorCode, String);
 
 /// Where a request comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +70,9 @@ async fn admit(
         let message = "nodes on other machines, and all nodes of a cluster with an authorizer, need the cluster secret: use --join HOST:PORT/SECRET or the key cluster.secret. `klamm cluster token` on a running node prints it";
         return Err((ErrorCode::ClusterAuthorizationFailed, message.into()));
     };
+    if let Some(objection) = broker.peers.recall().objection() {
+        return Err((ErrorCode::LeaderNotAvailable, objection.into()));
+    }
     let host = match request.host.is_empty() {
         true => host_of_caller(session),
         false => request.host.to_string(),
@@ -79,13 +85,9 @@ async fn admit(
     }
     // From now on this node needs the secret for connections to the new one.
     let secret = create_secret(broker).await?;
-    let wish = (request.node_id >= 0).then_some(request.node_id);
-    let quorum = broker.controller.quorum();
-    let response = match quorum
-        .admit(request.directory_id, wish, address.clone())
-        .await
-    {
-        Ok(node_id) => {
+    let response = match broker.controller.quorum().leader() {
+        Some(leader) if leader == broker.id => {
+            let node_id = add_member(broker, &request, &address).await?;
             info!(node = node_id, %address, "a node joins the cluster");
             JoinClusterResponse {
                 cluster_id: StrBytes::from_string(broker.replicas.logs.cluster_id().to_owned()),
@@ -94,17 +96,17 @@ async fn admit(
                 ..Default::default()
             }
         }
-        Err(QuorumError::NotLeader { leader }) if origin != Origin::Member => {
+        Some(leader) if origin != Origin::Member => {
             let request = JoinClusterRequest {
                 host: StrBytes::from_string(address.host.clone()),
                 ..request
             };
-            pass_on(broker, leader.map(|leader| leader.id), &request).await?
+            pass_on(broker, leader, &request).await?
         }
-        Err(error @ (QuorumError::NotLeader { .. } | QuorumError::Stopped(_))) => {
-            return Err((ErrorCode::NotController, error.to_string()));
+        _ => {
+            let message = "the cluster has no active controller at the moment";
+            return Err((ErrorCode::NotController, message.into()));
         }
-        Err(error) => return Err(invalid(&error.to_string())),
     };
     if response.error_code == 0 {
         broker.peers.learn(response.node_id, address);
@@ -114,6 +116,62 @@ async fn admit(
         Origin::Proven | Origin::Member => StrBytes::default(),
     };
     Ok(JoinClusterResponse { secret, ..response })
+}
+
+/// Adds the node to the metadata quorum, which this node leads. Returns its id.
+async fn add_member(
+    broker: &Broker,
+    request: &JoinClusterRequest,
+    address: &Address,
+) -> Result<BrokerId, Refusal> {
+    let wish = (request.node_id >= 0).then_some(request.node_id);
+    let id = predecessor(broker, request, address).await?.or(wish);
+    let quorum = broker.controller.quorum();
+    let admitted = quorum.admit(request.directory_id, id, address.clone());
+    admitted.await.map_err(|error| match error {
+        QuorumError::IdTaken { id } if id != broker.id => may_still_run(id),
+        QuorumError::NotLeader { .. } | QuorumError::Stopped(_) => {
+            (ErrorCode::NotController, error.to_string())
+        }
+        _ => (ErrorCode::InvalidRequest, error.to_string()),
+    })
+}
+
+/// The member whose place the node takes. Fails if that member runs, or may still run.
+async fn predecessor(
+    broker: &Broker,
+    request: &JoinClusterRequest,
+    address: &Address,
+) -> Result<Option<BrokerId>, Refusal> {
+    let keys = broker.controller.quorum().member_keys();
+    if keys.iter().any(|key| key.dir == request.directory_id) {
+        return Ok(None);
+    }
+    let mut candidates = broker.peers.addresses();
+    candidates.retain(|id, _| {
+        keys.iter().any(|key| key.id == *id) && (request.node_id < 0 || request.node_id == *id)
+    });
+    let visits = join_all(candidates.values().map(|known| broker.peers.visit(known)));
+    let occupants = visits.await;
+    let mut found = candidates.iter().zip(occupants);
+    let found = found.find(|((id, known), occupant)| {
+        request.node_id == **id
+            || *known == address
+            || *occupant == Occupant::Joining(request.nonce)
+    });
+    let Some(((&id, known), occupant)) = found else {
+        return Ok(None);
+    };
+    match occupant {
+        Occupant::Member { id: running, .. } if running == id => {
+            let message = format!(
+                "node {id} is running at {known}. Give the new node another node.id and another address, or stop node {id} first"
+            );
+            Err((ErrorCode::InvalidRequest, message))
+        }
+        Occupant::Silent if is_unfenced(broker, id) => Err(may_still_run(id)),
+        _ => Ok(Some(id)),
+    }
 }
 
 /// `None` if the caller must not join.
@@ -195,25 +253,15 @@ fn members(broker: &Broker, new: BrokerId) -> Vec<Member> {
     let own = broker.peers.own().get().map(|address| (broker.id, address));
     let others = broker.peers.addresses().into_iter();
     let members = others.chain(own).filter(|(id, _)| *id != new);
-    members
-        .map(|(node_id, address)| Member {
-            node_id,
-            host: StrBytes::from_string(address.host),
-            port: address.port.into(),
-        })
-        .collect()
+    members.map(|(id, address)| member(id, address)).collect()
 }
 
 /// Asks the leader of the metadata quorum.
 async fn pass_on(
     broker: &Broker,
-    leader: Option<BrokerId>,
+    leader: BrokerId,
     request: &JoinClusterRequest,
 ) -> Result<JoinClusterResponse, Refusal> {
-    let Some(leader) = leader else {
-        let message = "the cluster has no active controller at the moment";
-        return Err((ErrorCode::NotController, message.into()));
-    };
     let asking = async {
         let connection = broker.peers.connection(leader, Purpose::Requests).await?;
         connection.send_version(request, VERSION).await

@@ -1,9 +1,11 @@
 //! APIs between the nodes of a cluster ([`crate::protocol::peer`]). Clients do not see them.
 
+mod call;
 pub mod forward;
 pub mod hello;
 pub mod join;
 pub mod join_token;
+mod membership;
 pub mod proof;
 pub mod quorum_message;
 pub mod compare_nodes;

@@ -1,10 +1,13 @@
-//! PeerProof: another node proves that it knows the secret of the cluster. From then on, this
-//! connection may send the requests that only nodes send.
+//! PeerProof: another node proves that it knows the secret of the cluster. If it is a member or wants
+//! to join, this connection may from then on send the requests that only nodes send.
 
+use kafka_protocol::protocol::StrBytes;
 use tracing::warn;
 
+use super::call;
+use super::membership::{self, Claim};
 use crate::api::reply::Reply;
-use crate::api::session::{Context, ProvenNode};
+use crate::api::session::{Context, ProvenNode, Session};
 use crate::base::ErrorCode;
 use crate::peer::Purpose;
 use crate::peer::own_address::is_loopback;
@@ -20,34 +23,67 @@ pub fn handle(cx: &Context, request: PeerProofRequest) -> Reply<PeerProofRespons
         let is_proven = secret.is_proven(Side::Caller, greeting, &request.proof);
         Some((greeting, secret, Purpose::from_code(request.purpose)?)).filter(|_| is_proven)
     });
-    let Some((greeting, secret, purpose)) = proven else {
+    let address = address(cx.session, &request);
+    let is_foreign = !request.cluster_id.is_empty() && peers.is_other_cluster(&request.cluster_id);
+    let Some((greeting, secret, purpose)) = proven.filter(|_| !is_foreign) else {
         if !cx.session.is_first_refusal() {
             return Reply::Close("another wrong proof of the cluster secret");
         }
-        warn!(
-            address = %cx.session.peer,
-            "rejected a connection that claims to be a node of this cluster: it has another cluster secret"
-        );
+        match address.filter(|_| is_foreign && request.expected_id >= 0) {
+            Some(address) => {
+                call::answer(cx.session, request.expected_id, &address, proven.is_some());
+            }
+            None => warn!(
+                address = %cx.session.peer,
+                "rejected a connection that claims to be a node of this cluster: it has another cluster secret or cluster id"
+            ),
+        }
         return Reply::Now(PeerProofResponse {
             error_code: ErrorCode::ClusterAuthorizationFailed.code(),
             ..Default::default()
         });
     };
-    let id = greeting.caller;
-    if id >= 0
-        && let Some(mut address) = Address::told(&request.host, request.port)
-    {
-        // A node on all interfaces may not know yet which address others can use.
-        let ip = cx.session.peer.ip().to_canonical();
-        if is_loopback(&address.host) && !ip.is_loopback() {
-            address.host = ip.to_string();
-        }
-        peers.learn(id, address);
-    }
-    peers.own().reached_at(cx.session.local.ip());
-    cx.session.set_node(ProvenNode { id, purpose });
-    Reply::Now(PeerProofResponse {
-        error_code: 0,
+    let mut response = PeerProofResponse {
         proof: secret.prove(Side::Called, greeting).to_vec().into(),
+        process_id: peers.process_id(),
+        ..Default::default()
+    };
+    let node = ProvenNode {
+        id: greeting.caller,
+        purpose,
+        process_id: request.process_id,
+    };
+    let claim = Claim {
+        id: node.id,
+        directory_id: request.directory_id,
+        process_id: request.process_id,
+        address,
+        from: cx.session.peer.ip().to_canonical(),
+    };
+    let session = cx.session.clone();
+    Reply::alone(async move {
+        match membership::check(&session.broker, claim).await {
+            Ok(leader) => {
+                session.broker.peers.own().reached_at(session.local.ip());
+                session.set_node(node);
+                response.leader = leader;
+            }
+            Err((code, message)) => {
+                response.error_code = code.code();
+                response.error_message = StrBytes::from_string(message);
+            }
+        }
+        response
     })
+}
+
+/// The address at which other nodes reach the caller.
+fn address(session: &Session, request: &PeerProofRequest) -> Option<Address> {
+    let mut address = Address::told(&request.host, request.port)?;
+    // A node on all interfaces may not know yet which address others can use.
+    let ip = session.peer.ip().to_canonical();
+    if is_loopback(&address.host) && !ip.is_loopback() {
+        address.host = ip.to_string();
+    }
+    Some(address)
 }

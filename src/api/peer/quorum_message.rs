@@ -11,6 +11,9 @@ pub fn handle(cx: &Context, request: QuorumMessageRequest) -> Reply<QuorumMessag
     let Some(node) = cx.session.node() else {
         return Reply::Close("a message of the metadata quorum from a client");
     };
+    if !cx.broker().peers.is_current(node.id, node.process_id) {
+        return Reply::Close("another process has become this node");
+    }
     let port = cx.broker().controller.quorum().clone();
     Reply::later(async move {
         match port.receive(node.id, request.message).await {

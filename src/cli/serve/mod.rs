@@ -12,10 +12,12 @@ use std::fmt::Display;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::time::Duration;
 
 use clap::Args;
 use clap::builder::BoolishValueParser;
 use tokio::sync::oneshot;
+use tokio_util::sync::CancellationToken;
 use tracing::info;
 
 use self::configuration::Configuration;
@@ -30,7 +32,10 @@ use crate::base::supervisor;
 use crate::config::listeners::Listener;
 use crate::config::{BrokerConfig, Settings, render};
 use crate::metadata::MetadataRecord;
-use crate::node::Node;
+use crate::node::{Failure, Launch, Machine, Node, StartError};
+
+/// Longest time for a starting node to close its logs after a signal. Docker waits 10 s.
+const GIVING_UP: Duration = Duration::from_secs(8);
 
 const EXAMPLES: &str = "Examples:
   klamm serve                                     # on localhost:9092, data in ./klamm-data
@@ -184,48 +189,89 @@ async fn serve(
     if let Some(secured) = &secured {
         first_records.splice(..0, secured.first_records());
     }
-    let (started, is_started) = oneshot::channel();
-    let listening = tokio::spawn(end_early(signals, is_started));
-    let mut node = match Node::start_with(settings, Some(logging), first_records).await {
-        Ok(node) => node,
-        Err(error) => return failed(&error),
+    let launch = Launch {
+        logging: Some(logging),
+        first_records,
+        ..Launch::new(Machine::real(), settings)
     };
-    let _ = started.send(());
-    let mut signals = listening.await.expect("this task does not panic");
-    let access = secured.and_then(|secured| {
-        let own = greeting::own_address(&node)?;
-        let other = node.broker().peers.own().for_new_nodes();
-        let server = other.map_or_else(|| own.to_string(), |address| address.to_string());
-        Some(secured.access(&server, own))
-    });
-    greet(&node, node.standing().await, access);
-    supervisor::ready(&status(&node));
-    tokio::select! {
-        signal = signals.next() => {
-            info!(signal, "stopping");
-            supervisor::stopping();
-            node.stop_or_cut_off(signals.repeated()).await;
-            ExitCode::SUCCESS
-        }
-        error = node.failed() => {
-            note(format!("error: the controller failed: {error}"));
+    let launch = Launch {
+        has_chosen_secret: security
+            .as_ref()
+            .map_or(launch.has_chosen_secret, Security::has_chosen_secret),
+        ..launch
+    };
+    let give_up = launch.give_up.clone();
+    let mut started = start(Node::launch(launch), signals, &give_up).await;
+    loop {
+        let (mut node, mut signals) = match started {
+            Ok(started) => started,
+            Err(StartError::Stopped) => return ExitCode::SUCCESS,
+            Err(error) => return failed(&error),
+        };
+        let access = secured.as_ref().and_then(|secured| {
+            let own = greeting::own_address(&node)?;
+            let other = node.broker().peers.own().for_new_nodes();
+            let server = other.map_or_else(|| own.to_string(), |address| address.to_string());
+            Some(secured.access(&server, own))
+        });
+        greet(&node, node.standing().await, access);
+        supervisor::ready(&status(&node));
+        let failure = tokio::select! {
+            signal = signals.next() => {
+                info!(signal, "stopping");
+                supervisor::stopping();
+                node.stop_or_cut_off(signals.repeated()).await;
+                return ExitCode::SUCCESS;
+            }
+            failure = node.failed() => failure,
+        };
+        if !matches!(failure, Failure::Recalled) {
+            let code = failed(&failure);
             supervisor::stopping();
             node.stop().await;
-            ExitCode::FAILURE
+            return code;
         }
+        started = start(node.rejoin(), signals, &give_up).await;
     }
 }
 
-/// Ends the process at a signal before the node has started, which may wait for other nodes for any
-/// time. Without this, the first process of a container would ignore the signal.
-async fn end_early(mut signals: Signals, started: oneshot::Receiver<()>) -> Signals {
-    tokio::select! {
+/// Waits for the start of a node, which may wait for other nodes for any time. A signal ends it.
+async fn start(
+    starting: impl Future<Output = Result<Node, StartError>>,
+    signals: Signals,
+    give_up: &CancellationToken,
+) -> Result<(Node, Signals), StartError> {
+    let (started, is_started) = oneshot::channel();
+    // Opening the logs blocks this thread, so another task waits for signals.
+    let listening = tokio::spawn(end_early(signals, is_started, give_up.clone()));
+    let node = starting.await;
+    let _ = started.send(());
+    let signals = listening.await.expect("this task does not panic");
+    let node = node?;
+    if give_up.is_cancelled() {
+        node.stop().await;
+        return Err(StartError::Stopped);
+    }
+    Ok((node, signals))
+}
+
+/// Gives up the start at a signal. Ends the process if the node cannot react soon, because it is
+/// still checking its logs.
+async fn end_early(
+    mut signals: Signals,
+    mut started: oneshot::Receiver<()>,
+    give_up: CancellationToken,
+) -> Signals {
+    let signal = tokio::select! {
         biased;
-        _ = started => {}
-        signal = signals.next() => {
-            note(format!("stopped by {signal} before it served"));
-            std::process::exit(0);
-        }
+        _ = &mut started => return signals,
+        signal = signals.next() => signal,
+    };
+    note(format!("stopped by {signal} before it served"));
+    supervisor::stopping();
+    give_up.cancel();
+    if tokio::time::timeout(GIVING_UP, started).await.is_err() {
+        std::process::exit(0);
     }
     signals
 }

@@ -46,7 +46,8 @@ keys! {
         /// Time after which klamm closes an idle connection; −1 is no limit.
         "connections.max.idle.ms" = "600000" => connections_max_idle_ms: i64 { millis, at_least(-1) }
 
-        /// Maximum number of connections. Further ones wait to be accepted.
+        /// Maximum number of connections. Further ones wait to be accepted. Other nodes of the cluster can
+        /// always connect.
         "max.connections" = "2147483647" => max_connections: i32 { at_least(0), cluster_wide }
 
         /// Maximum number of connections from one address. Further ones are closed at once.

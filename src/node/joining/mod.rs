@@ -28,11 +28,11 @@ use crate::base::disk::Disk;
 use crate::base::ids::BrokerId;
 use crate::metadata::uuid64;
 use crate::peer::Purpose;
-use crate::peer::handshake::{Greeted, greet, open, prove};
+use crate::peer::handshake::{Greeted, Introduction, address_of, greet, introduce, open};
 use crate::peer::kept_secret::KeptSecret;
 use crate::peer::own_address::is_loopback;
 use crate::peer::secret::Secret;
-use crate::protocol::peer::{JoinClusterRequest, Member, VERSION};
+use crate::protocol::peer::{JoinClusterRequest, VERSION};
 use crate::remote::{Address, ClientError, Connection};
 use crate::security::tls::TlsClient;
 use crate::server::listener::Listener;
@@ -101,7 +101,7 @@ impl Joiner<'_> {
             let waits_for = match next_step(&seen) {
                 Step::Found => return Ok(None),
                 Step::Wait => self.awaited(&found),
-                Step::Join(at) => match self.enter(found.swap_remove(at)).await {
+                Step::Join(at) => match self.enter(found.swap_remove(at), nonce).await {
                     Ok(joined) => return Ok(Some(joined)),
                     Err(Refusal::Final(error)) => return Err(error),
                     Err(Refusal::Now(why)) => why,
@@ -163,7 +163,7 @@ impl Joiner<'_> {
     }
 
     /// Asks a node for admission to its cluster.
-    async fn enter(&self, found: Found) -> Result<Joined, Refusal> {
+    async fn enter(&self, found: Found, nonce: Uuid) -> Result<Joined, Refusal> {
         let Found::Member(connection, greeted) = found else {
             return Err(Refusal::Now("the node has left its cluster".into()));
         };
@@ -171,8 +171,11 @@ impl Joiner<'_> {
         let own = self.listeners.for_nodes(ip.filter(|ip| !ip.is_loopback()));
         let proven = self.secret.get();
         if let Some(secret) = proven {
-            let own = Some(own.clone());
-            let proving = prove(&connection, &greeted, secret, Purpose::Requests, own);
+            let own = Introduction {
+                address: Some(own.clone()),
+                ..Introduction::default()
+            };
+            let proving = introduce(&connection, &greeted, secret, Purpose::Requests, own);
             proving.await.map_err(|error| match error {
                 ClientError::Refused { .. } => {
                     Refusal::Final(StartError::OtherSecret(connection.address().clone()))
@@ -190,6 +193,7 @@ impl Joiner<'_> {
             node_id: self.node_id.unwrap_or(-1),
             host: StrBytes::from_string(host),
             port: own.port.into(),
+            nonce,
         };
         let answer = connection.send_version(&request, VERSION).await;
         let answer = answer.map_err(|error| Refusal::Now(error.to_string()))?;
@@ -247,10 +251,6 @@ impl Found {
             Found::Unreachable(_) => Seed::Unreachable,
         }
     }
-}
-
-fn address_of(member: &Member) -> Option<(BrokerId, Address)> {
-    Some((member.node_id, Address::told(&member.host, member.port)?))
 }
 
 /// The id of the data directory, which is chosen before the first request for admission.

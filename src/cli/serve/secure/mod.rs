@@ -65,6 +65,7 @@ pub(super) struct Security {
     /// Whether this start creates the directory.
     is_new: bool,
     is_wanted: bool,
+    has_secret: bool,
     /// Whether the cluster exists already, and the administrator may have another password.
     is_member: bool,
 }
@@ -125,8 +126,14 @@ impl Security {
             secret: kept.unwrap_or_else(Secret::random),
             is_new,
             is_wanted,
+            has_secret,
             is_member,
         }))
+    }
+
+    /// Whether the user has configured the cluster secret.
+    pub(super) fn has_chosen_secret(&self) -> bool {
+        self.has_secret
     }
 
     /// The configuration of a secured node, for keys that the user has not set.

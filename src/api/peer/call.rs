@@ -1,0 +1,54 @@
+//! A node of another cluster says that it expects one of its members at the address of this node; see
+//! [`crate::peer::recall`].
+
+use super::join::is_same_machine;
+use crate::api::session::Session;
+use crate::base::concerns::Concern;
+use crate::base::deliberate_bug::{Bug, has_bug};
+use crate::base::ids::BrokerId;
+use crate::broker::Broker;
+use crate::peer::own_address::is_loopback;
+use crate::peer::recall::{Caller, Reaction};
+use crate::remote::Address;
+
+/// Whether this node may have created its cluster by mistake.
+pub(super) fn accepts_calls(broker: &Broker) -> bool {
+    broker.peers.recall().is_listening()
+        && broker.controller.quorum().member_keys().len() == 1
+        && !has_bug(Bug::EmptyNodeFoundsCluster)
+}
+
+/// A caller at `address` expects node `id` here.
+pub(super) fn answer(session: &Session, id: BrokerId, address: &Address, is_proven: bool) {
+    let broker = &session.broker;
+    if !accepts_calls(broker) {
+        return;
+    }
+    let caller = if is_proven {
+        Caller::Proven
+    } else if session.is_limited() || session.must_log_in() {
+        Caller::Stranger
+    } else if is_same_machine(session) && is_loopback(&address.host) {
+        Caller::SameMachine
+    } else {
+        Caller::Unlimited
+    };
+    let recall = broker.peers.recall();
+    let consequence = match recall.on_call(caller, address, broker.has_topics()) {
+        Reaction::Ignore | Reaction::Rejoin => return,
+        Reaction::Report => "The records of this node are not in that cluster.",
+        Reaction::Hold => "This node creates no topics meanwhile.",
+    };
+    // The advice names no address: the caller may be an attacker's.
+    let concern = Concern {
+        problem: format!(
+            "This node is a cluster of its own, but another cluster expects its node {id} here, and calls from {}. {consequence}",
+            session.peer.ip().to_canonical()
+        ),
+        advice: format!(
+            "If this node has lost its disk, stop it, move its data directory away, and start it with the --join option that 'klamm cluster token' prints on a running node of its cluster. If it is meant to be a new cluster, use 'klamm cluster remove {id}' in the other one."
+        ),
+    };
+    let notices = broker.peers.notices();
+    notices.raise("expected-by-other-cluster", broker.id, concern);
+}

@@ -1,0 +1,54 @@
+//! Keeps a copy of a data directory from starting while the original node runs. A member with a new
+//! address asks at its previous one, before it connects to any other node.
+//!
+//! The other nodes check this too, in the handshake. But they may be copies themselves, and the copies
+//! of a whole cluster would accept each other.
+
+use std::time::Duration;
+
+use tokio::net::TcpStream;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::info;
+
+use super::StartError;
+use crate::base::deliberate_bug::{Bug, has_bug};
+use crate::peer::occupant::Verdict;
+use crate::peer::{Peers, Rejection};
+use crate::remote::Address;
+
+/// Longest time to wait for a process that accepts connections, but does not answer. It may be the
+/// original, paused or overloaded, or any other program.
+const PATIENCE: Duration = Duration::from_secs(30);
+const CONNECTING: Duration = Duration::from_millis(500);
+const RETRY_AFTER: Duration = Duration::from_millis(200);
+
+/// Fails if another process is this node. `previous` is its address before this start.
+pub(super) async fn check(peers: &Peers, previous: Option<Address>) -> Result<(), StartError> {
+    let has_moved = previous != peers.own().get() && !has_bug(Bug::CopyReplacesNode);
+    let Some(previous) = previous.filter(|_| has_moved) else {
+        return Ok(());
+    };
+    let (id, deadline) = (peers.id(), Instant::now() + PATIENCE);
+    let mut is_waiting = false;
+    loop {
+        match peers.find_original(&previous).await {
+            Verdict::Duplicate => {
+                let message = format!("node {id} of this cluster is already running at {previous}");
+                return Err(Rejection::Copy(message).into());
+            }
+            Verdict::Undecided if Instant::now() < deadline && is_listening(&previous).await => {}
+            Verdict::Accepted | Verdict::Undecided => return Ok(()),
+        }
+        if !std::mem::replace(&mut is_waiting, true) {
+            info!(
+                "still starting: a process at {previous}, the previous address of this node, does not answer; waiting up to {PATIENCE:?} to learn whether it is node {id}"
+            );
+        }
+        sleep(RETRY_AFTER).await;
+    }
+}
+
+async fn is_listening(address: &Address) -> bool {
+    let connecting = TcpStream::connect((address.host.as_str(), address.port));
+    matches!(timeout(CONNECTING, connecting).await, Ok(Ok(_)))
+}

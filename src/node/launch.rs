@@ -1,0 +1,37 @@
+//! Everything that the start of a node needs.
+
+use std::sync::Arc;
+
+use tokio_util::sync::CancellationToken;
+
+use super::machine::Machine;
+use crate::base::logging::Logging;
+use crate::config::{BrokerConfig, Settings};
+use crate::metadata::MetadataRecord;
+
+#[derive(Clone)]
+pub struct Launch {
+    pub machine: Machine,
+    pub settings: Settings,
+    /// The logging of this process, so that clients can change its levels.
+    pub logging: Option<Arc<Logging>>,
+    /// Records for a cluster that this node creates, for example its first user.
+    pub first_records: Vec<MetadataRecord>,
+    /// Whether `cluster.secret` comes from the user, so that it is the same after the loss of a disk.
+    pub has_chosen_secret: bool,
+    /// Ends a start that waits for other nodes. The logs are closed cleanly.
+    pub give_up: CancellationToken,
+}
+
+impl Launch {
+    pub fn new(machine: Machine, settings: Settings) -> Self {
+        Self {
+            machine,
+            has_chosen_secret: BrokerConfig::of(&settings).cluster.cluster_secret.is_some(),
+            settings,
+            logging: None,
+            first_records: Vec::new(),
+            give_up: CancellationToken::new(),
+        }
+    }
+}
