@@ -25,6 +25,8 @@ struct Work<L> {
     expected: usize,
     background: VecDeque<Arc<L>>,
     hints: Vec<Hint>,
+    /// Logs whose flush mark has to change.
+    marks: Vec<Arc<L>>,
     /// The journal must be created or removed, or needs space.
     upkeep: bool,
     stopped: bool,
@@ -48,6 +50,7 @@ pub(super) enum Hint {
 pub(super) enum Background<L> {
     Sync(Arc<L>),
     Hints(Vec<Hint>),
+    Marks(Vec<Arc<L>>),
     Upkeep,
 }
 
@@ -60,6 +63,7 @@ impl<L> FlushQueue<L> {
                 expected: 0,
                 background: VecDeque::new(),
                 hints: Vec::new(),
+                marks: Vec::new(),
                 upkeep: false,
                 stopped: false,
             }),
@@ -135,6 +139,19 @@ impl<L> FlushQueue<L> {
         self.background.notify_one();
     }
 
+    pub fn push_mark(&self, log: Arc<L>) {
+        let mut work = self.work.lock();
+        // A stopped queue would keep the log forever.
+        if !work.stopped {
+            work.marks.push(log);
+            self.background.notify_one();
+        }
+    }
+
+    pub fn is_stopped(&self) -> bool {
+        self.work.lock().stopped
+    }
+
     /// Requests that the journal is created or removed, or gets space.
     pub fn push_upkeep(&self) {
         self.work.lock().upkeep = true;
@@ -148,6 +165,7 @@ impl<L> FlushQueue<L> {
         work.stopped = true;
         work.background.clear();
         work.hints.clear();
+        work.marks.clear();
         work.upkeep = false;
         self.urgent.notify_one();
         self.background.notify_one();
@@ -156,6 +174,9 @@ impl<L> FlushQueue<L> {
 
 impl<L> Work<L> {
     fn next_background(&mut self) -> Option<Background<L>> {
+        if !self.marks.is_empty() {
+            return Some(Background::Marks(std::mem::take(&mut self.marks)));
+        }
         if !self.hints.is_empty() {
             return Some(Background::Hints(std::mem::take(&mut self.hints)));
         }

@@ -6,8 +6,9 @@
 //! LogManager::open(disk, config, topic_config, now)? → Opened { manager, logs: [{ log, loss }] }
 //!     manager.create_log(partition, topic_id, config, now)? → Log        manager.delete_logs(logs, now) → failures   .put_aside(log, now)?
 //!     manager.unopened(partition) → UnopenedLog   .unopened_logs()   .delete_unopened(…)?  .put_unopened_aside(…)?   .unusable_directories()
+//!     manager.set_aside_records() → [SetAsideRecords]
 //!     manager.tick(now)  .checkpoint_{recovery_points, high_watermarks, log_start_offsets}()  .shutdown(owners, close, broker_epoch)
-//!     manager.logs() → [Arc<LogShared>]   .directories() → Arc<LogDirectory>   .previous_run()   .set_offline_listener(…)
+//!     manager.logs() → [Arc<LogShared>]   .directories() → Arc<LogDirectory>   .previous_run()   .last_epoch()   .set_offline_listener(…)
 //!
 //! Log, owned by its partition behind a lock:
 //!     append_as_leader(&Validated, epoch, origin, guard, now)?    append_built(&Bytes, epoch, origin, guard, now)?
@@ -18,6 +19,7 @@
 //!     set_high_watermark(o)  maybe_increment_high_watermark(o)  maybe_increment_log_start_offset(o)?
 //!     assign_epoch(epoch, start)    last_offset_for_leader_epoch(epoch)   producers()   start_verification(…)
 //!     truncate_to(o, now)?  truncate_fully_and_start_at(o, now)?  delete_oldest_segment(before, now)?  roll(now)?
+//!     is_complete()  is_damaged()  set_replicated(bool)
 //!     set_flush_on_ack(bool)  set_flush_listener(…)  set_config(…)  checkpoint()?  close()?  shared() → Arc<LogShared>
 //! ```
 //!
@@ -41,6 +43,7 @@ mod directory;
 mod error;
 mod file_cache;
 pub mod file_error;
+mod flush_mark;
 mod flush_queue;
 mod flusher;
 mod index_tail;
@@ -55,6 +58,7 @@ mod free_space;
 pub mod scan;
 pub mod scrub;
 mod segment;
+mod set_aside;
 mod shared;
 mod transaction_marker;
 pub mod time_index;
@@ -74,6 +78,7 @@ pub use log_manager::{
 };
 pub use recovery::Loss;
 pub use segment::Segment;
+pub use set_aside::SetAsideRecords;
 pub use shared::{FlushListener, LogShared};
 
 #[cfg(test)]

@@ -14,6 +14,13 @@ const NAME_MAX: usize = 255;
 /// Kafka's metadata log, stored next to the others. klamm never modifies it.
 pub const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
 
+/// The directory, in a log directory, of the records that truncations have removed.
+pub const SET_ASIDE: &str = "set-aside";
+
+/// An empty file in the directory of a log that lacked flushed or committed records at start. It
+/// exists until the controller knows of the loss.
+pub const DAMAGED: &str = "damaged";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileKind {
     Log,

@@ -244,8 +244,8 @@ pub(super) struct Verifier<'a> {
 }
 
 impl Verifier<'_> {
-    /// Verifies a segment's batches from the recovery point on and rebuilds its indexes. Truncates
-    /// the segment at the first invalid batch.
+    /// Verifies a segment's batches from the recovery point on and rebuilds its indexes. Returns
+    /// the first invalid batch, at which the caller must cut the segment.
     pub fn verify(&mut self, segment: &Arc<Segment>) -> Result<Option<BadBatch>, LookupError> {
         let size = segment.size();
         let file = segment.log_file()?;
@@ -295,9 +295,6 @@ impl Verifier<'_> {
             position = at + header.size() as u64;
         };
         segment.publish(position);
-        if bad.is_some() {
-            segment.cut_at(position, self.next_offset, self.now)?;
-        }
         Ok(bad)
     }
 

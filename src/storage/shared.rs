@@ -14,14 +14,16 @@ use parking_lot::Mutex;
 
 use super::directory::{DirectoryOffline, LogDirectory, LogHome};
 use super::file_error::FileError;
+use super::flush_mark::FlushMark;
 use super::flush_queue::FlushQueue;
 use super::journal::Journal;
 use super::journal::format::LogKey;
 use super::segment::Segment;
 use crate::base::ids::{Offset, TimestampMs, TopicId, TopicPartition};
 
-/// Receives the new durable end after a requested sync, or the error if the directory failed.
-/// Called by the flusher's thread without any storage lock.
+/// Receives the new durable end after a requested sync and when confirmations no longer wait for
+/// the disk, or the error if the directory failed. Called by a flusher's thread without any storage
+/// lock.
 pub type FlushListener = Arc<dyn Fn(Result<Offset, DirectoryOffline>) + Send + Sync>;
 
 /// What the logs of a directory share with the threads of their [flusher](super::flusher).
@@ -76,6 +78,7 @@ pub struct LogShared {
     pub(super) is_rooted: AtomicBool,
     /// A file to sync could not be opened; the next tick tries again.
     pub(super) sync_refused: AtomicBool,
+    pub(super) flush_mark: FlushMark,
     /// Why this log alone is offline, if it is.
     failed: OnceLock<DirectoryOffline>,
     /// Held while the segments are synced. A second sync must not report segments as durable that
@@ -133,6 +136,7 @@ impl LogShared {
             files_are_new: AtomicBool::new(false),
             is_rooted: AtomicBool::new(false),
             sync_refused: AtomicBool::new(false),
+            flush_mark: FlushMark::default(),
             failed: OnceLock::new(),
             syncing: Mutex::default(),
             sync: Mutex::default(),
@@ -205,6 +209,7 @@ impl LogShared {
     /// Takes only this log offline.
     pub(super) fn fail(self: &Arc<Self>, error: &FileError) -> DirectoryOffline {
         let failed = self.failed.get_or_init(|| {
+            self.home.directory.note_failed_write();
             tracing::error!(partition = %self.partition, %error, "the log is offline; fix the cause and restart the broker, which then recovers the log");
             DirectoryOffline {
                 path: self.home.dir(),

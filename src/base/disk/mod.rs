@@ -9,6 +9,7 @@
 //!   ([`DiskMap::watch`] reports that);
 //! - after an error of a write or a sync, the contents on the disk are unknown.
 
+mod page_cache;
 mod page_faults;
 mod real;
 pub mod simulated;
@@ -45,11 +46,12 @@ pub enum OpenMode {
     /// Created if it does not exist; for reading and writing.
     ReadWrite,
     /// As `ReadWrite`, but every write is durable when it returns. Positions, lengths and memory
-    /// addresses of writes must be multiples of [`BLOCK`], and each write must have one part.
+    /// addresses of writes must be multiples of [`DiskFile::write_unit`], and each write must have
+    /// one part.
     Durable,
 }
 
-/// The unit of writes to files opened as [`OpenMode::Durable`].
+/// The smallest unit of writes to files opened as [`OpenMode::Durable`].
 pub const BLOCK: usize = 4096;
 
 /// The result of an attempt to lock a file.
@@ -88,6 +90,38 @@ pub trait Disk: Send + Sync + 'static {
     /// Takes the exclusive lock on a file without waiting. Creates the file and writes `note` to
     /// it, for error messages of the next process that tries.
     fn lock(&self, path: &Path, note: &str) -> io::Result<LockAttempt>;
+
+    /// Identifies a file together with the mount that caches its file system. If two processes of
+    /// one boot get the same text, the second one sees all that the first one wrote there, and the
+    /// file is not a copy. `None` if that cannot be told. The default suits a disk that only a new
+    /// boot can change.
+    fn cache_identity(&self, _file: &Path) -> Option<String> {
+        Some(String::new())
+    }
+
+    /// Fails if the system could not write one of the files directly in `dir`, and no sync of that
+    /// file has reported it. Call it after [`Self::sync_all`], which misses a failure that another
+    /// program has seen.
+    fn check_writes(&self, dir: &Path) -> io::Result<()> {
+        let mut first = Ok(());
+        for entry in self.list(dir).unwrap_or_default() {
+            if !entry.is_dir
+                && let Ok(file) = self.open(&dir.join(entry.name), OpenMode::Read)
+            {
+                first = first.and(file.sync_data());
+            }
+        }
+        first
+    }
+
+    /// Drops the cached contents of the files directly in `dir`, so that reads return what is on
+    /// the disk. The files must be synced and not mapped.
+    fn forget_cache(&self, _dir: &Path) {}
+
+    /// Gives a file a second name. Not every disk can.
+    fn link(&self, _from: &Path, _to: &Path) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 
     /// Creates a directory and its missing parents, so that their names survive a power failure.
     fn create_durable_dir(&self, path: &Path) -> io::Result<()> {
@@ -145,6 +179,11 @@ pub trait DiskFile: Send + Sync {
 
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
+    }
+
+    /// The unit of writes if the file was opened as [`OpenMode::Durable`]: a multiple of [`BLOCK`].
+    fn write_unit(&self) -> usize {
+        BLOCK
     }
 
     /// Writes all `parts` one after the other from `offset` on, with a single system call if

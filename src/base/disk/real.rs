@@ -11,9 +11,10 @@ use std::sync::{Arc, LazyLock, Weak};
 use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
+use rustix::fs::{AtFlags, StatxFlags};
 
 use super::page_faults::Guarded;
-use super::{DirEntry, Disk, DiskFile, DiskMap, LockAttempt, OpenMode, Space};
+use super::{BLOCK, DirEntry, Disk, DiskFile, DiskMap, LockAttempt, OpenMode, Space, page_cache};
 use crate::base::kernel;
 
 fn may_write(path: &Path) -> bool {
@@ -79,6 +80,10 @@ impl Disk for RealDisk {
         fs::rename(from, to)
     }
 
+    fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        fs::hard_link(from, to)
+    }
+
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         fs::remove_file(path)
     }
@@ -101,6 +106,18 @@ impl Disk for RealDisk {
             sync_each_file(path)?;
         }
         Ok(())
+    }
+
+    fn cache_identity(&self, file: &Path) -> Option<String> {
+        page_cache::identity(file)
+    }
+
+    fn check_writes(&self, dir: &Path) -> io::Result<()> {
+        page_cache::check_writes(dir)
+    }
+
+    fn forget_cache(&self, dir: &Path) {
+        page_cache::forget(dir);
     }
 
     fn lock(&self, path: &Path, note: &str) -> io::Result<LockAttempt> {
@@ -199,6 +216,15 @@ struct RealFile(Arc<File>);
 impl DiskFile for RealFile {
     fn len(&self) -> io::Result<u64> {
         Ok(self.0.metadata()?.len())
+    }
+
+    fn write_unit(&self) -> usize {
+        // Kernels that do not report the alignment support no sectors above the page size.
+        let found = rustix::fs::statx(&*self.0, "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN);
+        let align = found.map_or(0, |found| {
+            found.stx_dio_offset_align.max(found.stx_dio_mem_align)
+        });
+        (align as usize).max(1).next_multiple_of(BLOCK)
     }
 
     fn write_all_at(&self, parts: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
@@ -478,7 +504,7 @@ fn has_pages(mapped: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{BLOCK, is_lost, touch};
+    use super::super::{is_lost, touch};
     use super::*;
 
     #[test]

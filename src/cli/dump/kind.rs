@@ -95,12 +95,7 @@ pub fn of(path: &Path) -> Option<Kind> {
         partition_metadata::FILE_NAME => Kind::PartitionMetadata,
         meta_properties::FILE_NAME => Kind::MetaProperties,
         journal::FILE_NAME => Kind::Journal,
-        offsets::RECOVERY_POINT
-        | offsets::HIGH_WATERMARK
-        | offsets::LOG_START
-        | offsets::CLEANER
-        | offsets::DELETE_HORIZON
-        | offsets::ACTIVE_SIZE => Kind::OffsetCheckpoint,
+        _ if offsets::ALL.contains(&name) => Kind::OffsetCheckpoint,
         "voter" | "committed" if is_metadata => Kind::QuorumState,
         // A snapshot of Kafka's metadata: `<end offset>-<epoch>.checkpoint`.
         _ if name.ends_with(".checkpoint") => Kind::Log {

@@ -22,6 +22,7 @@ use self::log::Depth;
 use self::sink::Sink;
 use super::error::{CliError, Result};
 use super::output::Format;
+use crate::storage::names::SET_ASIDE;
 
 #[derive(Args)]
 #[command(
@@ -36,12 +37,13 @@ Examples:
   klamm dump klamm-data/__consumer_offsets-3/*.log --print-data-log --output json
   klamm dump klamm-data/__transaction_state-7/*.log --print-data-log
   klamm dump klamm-data/orders-0/00000000000000000000.index
+  klamm dump klamm-data/set-aside/*/orders-0 --print-data-log
   klamm dump klamm-data/metadata/*.log
   klamm dump --verify klamm-data
   klamm dump --verify klamm-data/orders-0 --deep"
 )]
 pub struct DumpArgs {
-    /// Files to print, or directories to verify
+    /// Files or set-aside records to print, or directories to verify
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
     /// Verify directories: check every checksum, and every index against its log
@@ -93,14 +95,34 @@ pub fn run(args: DumpArgs) -> Result {
         return verify::verify(&args.paths, args.deep, args.format);
     }
     let mut sink = Sink::new(args.format);
-    let many = args.paths.len() > 1;
+    let mut paths = Vec::new();
     for path in &args.paths {
+        paths.extend(files_of(path)?);
+    }
+    let many = paths.len() > 1;
+    for path in &paths {
         if many {
             sink.heading(|| format!("Dumping {}", path.display()))?;
         }
         args.dump(path, &mut sink)?;
     }
     sink.flush()
+}
+
+/// The files of a directory with set-aside records, in offset order; otherwise the path itself.
+fn files_of(path: &Path) -> Result<Vec<PathBuf>> {
+    let is_set_aside = |path: PathBuf| {
+        let root = path.ancestors().nth(2);
+        path.is_dir() && root.is_some_and(|root| root.ends_with(SET_ASIDE))
+    };
+    if !path.canonicalize().is_ok_and(is_set_aside) {
+        return Ok(vec![path.to_owned()]);
+    }
+    let entries = std::fs::read_dir(path).map_err(CliError::file("list", path))?;
+    let files: std::io::Result<Vec<_>> = entries.map(|entry| Ok(entry?.path())).collect();
+    let mut files = files.map_err(CliError::file("list", path))?;
+    files.sort();
+    Ok(files)
 }
 
 impl DumpArgs {

@@ -24,6 +24,26 @@ pub const DELETE_HORIZON: &str = "delete-horizon-checkpoint";
 /// Size in bytes of each log's active segment at the last clean shutdown. Used only by klamm; Kafka
 /// ignores the file.
 pub const ACTIVE_SIZE: &str = "active-size-checkpoint";
+/// Size in bytes of all segments of each log at the last clean shutdown. Used only by klamm.
+pub const LOG_SIZE: &str = "log-size-checkpoint";
+/// Logs whose replicas confirm only durable records; each value is 1. Used only by klamm.
+pub const FLUSH_ON_ACK: &str = "flush-on-ack-checkpoint";
+/// Logs that were complete at a start that has not reached the controller yet; each value is 1.
+/// Used only by klamm.
+pub const COMPLETE: &str = "complete-replicas-checkpoint";
+
+/// All files of this format.
+pub const ALL: [&str; 9] = [
+    RECOVERY_POINT,
+    HIGH_WATERMARK,
+    LOG_START,
+    CLEANER,
+    DELETE_HORIZON,
+    ACTIVE_SIZE,
+    LOG_SIZE,
+    FLUSH_ON_ACK,
+    COMPLETE,
+];
 
 /// Offsets by partition. If a partition occurs twice, the later entry wins.
 pub fn read(disk: &dyn Disk, path: &Path) -> Result<BTreeMap<TopicPartition, Offset>, FileError> {

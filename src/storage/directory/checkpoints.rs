@@ -19,9 +19,10 @@ use crate::storage::file_error::FileError;
 /// Offsets by partition, for the logs of one directory.
 pub(in crate::storage) type Offsets = BTreeMap<TopicPartition, Offset>;
 
-/// Checkpoints whose values must not be applied to a later log of the same name. The sizes of
-/// active segments are not listed: they are written at a clean shutdown and used only after one.
-const OF_A_LOG: [&str; 5] = [
+/// Checkpoints whose values must not be applied to a later log of the same name. Sizes are not
+/// listed: they are written at a clean shutdown and used only after one.
+const OF_A_LOG: [&str; 6] = [
+    offsets::FLUSH_ON_ACK,
     offsets::RECOVERY_POINT,
     offsets::LOG_START,
     offsets::HIGH_WATERMARK,
@@ -33,23 +34,15 @@ pub(super) struct Checkpoints {
     /// The contents of each file; `None` if it was neither read nor written. A file's lock is held
     /// while the file is written and synced, so each has its own. DeleteRecords syncs log start
     /// offsets as often as clients send it; this must not delay changes to other checkpoints.
-    files: [(&'static str, Mutex<Option<Offsets>>); 6],
+    files: [(&'static str, Mutex<Option<Offsets>>); offsets::ALL.len()],
     /// Logs that could not be opened. Only the checkpoint files contain their offsets.
     unopened: Mutex<BTreeSet<TopicPartition>>,
 }
 
 impl Default for Checkpoints {
     fn default() -> Self {
-        let names = [
-            offsets::RECOVERY_POINT,
-            offsets::LOG_START,
-            offsets::HIGH_WATERMARK,
-            offsets::CLEANER,
-            offsets::DELETE_HORIZON,
-            offsets::ACTIVE_SIZE,
-        ];
         Self {
-            files: names.map(|name| (name, Mutex::default())),
+            files: offsets::ALL.map(|name| (name, Mutex::default())),
             unopened: Mutex::default(),
         }
     }
@@ -100,6 +93,21 @@ impl LogDirectory {
             self.write(name, &new)?;
             *old = Some(new);
         }
+        Ok(())
+    }
+
+    /// Changes a checkpoint and always writes it: after a failed write the file may differ from the
+    /// contents in memory.
+    pub(in crate::storage) fn change_checkpoint(
+        &self,
+        name: &'static str,
+        change: impl FnOnce(&mut Offsets),
+    ) -> Result<(), FileError> {
+        let mut file = self.checkpoints.file(name).lock();
+        let mut new = file.clone().unwrap_or_default();
+        change(&mut new);
+        self.write(name, &new)?;
+        *file = Some(new);
         Ok(())
     }
 

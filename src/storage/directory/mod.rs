@@ -9,6 +9,7 @@
 //!   the unreadable block get an error.
 
 mod checkpoints;
+mod verdicts;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,14 +21,20 @@ use uuid::Uuid;
 
 use self::checkpoints::Checkpoints;
 pub(super) use self::checkpoints::Offsets;
+use self::verdicts::Verdicts;
 use super::file_cache::FileCache;
 use super::file_error::FileError;
 use super::free_space::Room;
 use super::names::{FileKind, FileState, SegmentFile};
+use super::set_aside::SetAside;
 use crate::base::disk::{Disk, OpenMode};
 use crate::base::ids::{Offset, TimestampMs};
 pub(super) use crate::base::remedy::{is_out_of_descriptors, is_refusal};
 use crate::metrics::log::FlushMetrics;
+
+/// An empty file in a log directory: a write has failed, so the page cache may show data that is not
+/// on the disk.
+pub(super) const WRITE_FAILED: &str = ".klamm-write-failed";
 
 /// The log directory is offline.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -51,10 +58,12 @@ pub struct LogDirectory {
     listener: Mutex<Option<OfflineListener>>,
     flushes: FlushMetrics,
     pub(super) deletions: Deletions,
+    pub(super) set_aside: SetAside,
     pub(super) room: Room,
     /// Log files found at start that this process has no permission to write.
     pub(super) unwritable: Mutex<Vec<PathBuf>>,
     checkpoints: Checkpoints,
+    verdicts: Mutex<Option<Verdicts>>,
 }
 
 impl LogDirectory {
@@ -69,9 +78,11 @@ impl LogDirectory {
             listener: Mutex::default(),
             flushes: FlushMetrics::default(),
             deletions: Deletions::default(),
+            set_aside: SetAside::default(),
             room: Room::default(),
             unwritable: Mutex::default(),
             checkpoints: Checkpoints::default(),
+            verdicts: Mutex::default(),
         })
     }
 
@@ -163,6 +174,14 @@ impl LogDirectory {
         created.is_ok() && self.disk().remove_file(&probe).is_ok()
     }
 
+    /// Tells the next start not to trust the page cache. The file need not be durable: it matters
+    /// only as long as that cache exists. A file system that cannot create it has to be mounted
+    /// again, which empties the cache.
+    pub(super) fn note_failed_write(&self) {
+        let path = self.path.join(WRITE_FAILED);
+        let _ = self.disk().open(&path, OpenMode::ReadWrite);
+    }
+
     /// Takes the directory offline because of `error`. Returns the first reason if it was already
     /// offline.
     pub(super) fn fail(&self, error: &FileError) -> DirectoryOffline {
@@ -175,6 +194,7 @@ impl LogDirectory {
             }
         });
         if first {
+            self.note_failed_write();
             tracing::error!(path = %self.path.display(), %error, "log directory is offline; its partitions are no longer served");
             let listener = self.listener.lock().clone();
             if let Some(listener) = listener {

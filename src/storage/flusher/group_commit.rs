@@ -135,6 +135,13 @@ fn add(log: &Arc<LogShared>, round: &mut Round<'_, LogShared>) -> Need {
         }
         (std::mem::take(&mut sync.appended), sync.truncations)
     };
+    debug_assert!(
+        appended
+            .windows(2)
+            .all(|parts| parts[0].offsets.end == parts[1].offsets.start),
+        "the entries of {} in the journal would have a gap",
+        log.partition()
+    );
     let mut end = 0;
     for part in &appended {
         let len = (part.bytes.end - part.bytes.start) as usize;
@@ -172,7 +179,9 @@ fn publish(
         if sync.truncations != *truncations {
             return;
         }
+        debug_assert!(log.is_rooted.load(Ordering::Acquire));
         log.durable_end.fetch_max(*end, Ordering::AcqRel);
+        debug_assert!(log.recovery_point() <= log.durable_end());
     }
     tell(log, Ok(log.durable_end()));
 }

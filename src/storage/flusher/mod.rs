@@ -6,7 +6,7 @@
 //!   may first wait for the producers of the previous one ([`gathering`]).
 //! - **Background** (second thread): syncs the segments of logs that rolled a segment, whose
 //!   `flush.ms` has passed, or whose recovery point is to be checkpointed; keeps space free in the
-//!   journal ([`upkeep`]).
+//!   journal ([`upkeep`]); records which logs wait for the disk ([`marks`]).
 //! - **Hints**, also in the background: write-back every 8 MiB, to limit the number of dirty pages,
 //!   and space reservations after the end of the log.
 //!
@@ -16,6 +16,7 @@
 
 mod gathering;
 mod group_commit;
+mod marks;
 mod segments;
 mod upkeep;
 
@@ -66,6 +67,7 @@ pub(super) fn run_pending(flusher: &Flusher) {
 fn perform(flusher: &Flusher, work: Background<LogShared>) {
     match work {
         Background::Hints(hints) => hints.into_iter().for_each(Hint::follow),
+        Background::Marks(logs) => marks::run(flusher, logs),
         Background::Upkeep => upkeep::run(flusher),
         Background::Sync(log) => {
             log.queued.store(false, Ordering::Release);

@@ -98,6 +98,7 @@ pub(in crate::storage) fn sync(log: &Arc<LogShared>) -> Result<Option<Offset>, D
     }
     log.durable_end.fetch_max(end, Ordering::AcqRel);
     log.recovery_point.fetch_max(end, Ordering::AcqRel);
+    debug_assert!(log.recovery_point() <= log.durable_end());
     sync.appended.retain(|appended| appended.offsets.end > end);
     drop(sync);
     release(rounds);

@@ -94,7 +94,10 @@ pub(in crate::storage) fn forget(
     };
     for _ in 0..FORGET_TRIES {
         match flusher.journal.forget(key, offset) {
-            Ok(()) => return Ok(()),
+            Ok(()) => {
+                debug_assert!(!flusher.journal.holds(key, offset));
+                return Ok(());
+            }
             Err(NotWritten::Full) => free_space(flusher)?,
             Err(NotWritten::Failed(error)) => {
                 abandon(flusher, &error);

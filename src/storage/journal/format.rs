@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! file    block 0: "klammjnl" · 8 version u16 · 10 id 16 bytes · 26 size of the file u64 · 34 CRC-32C of bytes 0..34
-//!         then rounds, each at the start of a block of 4096 bytes
+//!         then rounds, each at the start of a block of 4096 bytes, and of a sector if sectors are larger
 //! round    0 "rnd1" · 4 id of the journal 16 bytes · 20 sequence u64 · 28 oldest live sequence u64 · 36 length u32
 //!         40 CRC-32C of bytes 0..40 and 44..length · 44 entries
 //! entry    0 kind u8 · 1 topic id 16 bytes · 17 partition i32 · 21 start offset i64 · 29 end offset i64
@@ -86,21 +86,26 @@ impl FileHeader {
     }
 }
 
-/// Memory for writes: starts at a multiple of the block size and never moves.
+/// Memory for writes: whole units that start at a multiple of the unit and never move.
 pub struct Blocks {
     memory: Vec<u8>,
     start: usize,
+    unit: usize,
 }
 
 impl Blocks {
-    pub fn new(len: usize) -> Self {
-        let memory = vec![0; len.next_multiple_of(BLOCK) + BLOCK];
-        let start = memory.as_ptr().align_offset(BLOCK);
-        Self { memory, start }
+    pub fn new(len: usize, unit: usize) -> Self {
+        let memory = vec![0; len.next_multiple_of(unit) + unit];
+        let start = memory.as_ptr().addr().next_multiple_of(unit) - memory.as_ptr().addr();
+        Self {
+            memory,
+            start,
+            unit,
+        }
     }
 
     pub fn bytes(&mut self) -> &mut [u8] {
-        let end = self.memory.len() - BLOCK + self.start;
+        let end = self.memory.len() - self.unit + self.start;
         &mut self.memory[self.start..end]
     }
 }
@@ -112,9 +117,10 @@ pub struct RoundBuffer {
 }
 
 impl RoundBuffer {
-    pub fn new(capacity: usize) -> Self {
+    /// `unit` is that of writes to the file.
+    pub fn new(capacity: usize, unit: usize) -> Self {
         Self {
-            blocks: Blocks::new(capacity),
+            blocks: Blocks::new(capacity, unit),
             len: ROUND_HEADER_LEN,
         }
     }
@@ -164,10 +170,10 @@ impl RoundBuffer {
         header[37..41].copy_from_slice(&(len as u32).to_be_bytes());
     }
 
-    /// Writes the header, and returns the round as whole blocks.
+    /// Writes the header, and returns the round as whole units.
     pub fn finish(&mut self, id: Uuid, sequence: u64, oldest: u64) -> &[u8] {
-        let len = self.len;
-        let blocks = &mut self.blocks.bytes()[..len.next_multiple_of(BLOCK)];
+        let (len, unit) = (self.len, self.blocks.unit);
+        let blocks = &mut self.blocks.bytes()[..len.next_multiple_of(unit)];
         blocks[len..].fill(0);
         blocks[..4].copy_from_slice(ROUND_MAGIC);
         blocks[4..20].copy_from_slice(id.as_bytes());
@@ -297,7 +303,7 @@ mod tests {
     };
 
     fn round(sequence: u64, oldest: u64, value: &[u8]) -> Vec<u8> {
-        let mut round = RoundBuffer::new(64 << 10);
+        let mut round = RoundBuffer::new(64 << 10, BLOCK);
         round
             .add_records(LOG, 10..20, value.len(), |memory| {
                 memory.copy_from_slice(value);
@@ -331,6 +337,21 @@ mod tests {
             batches: Bytes::from_static(b"some batches"),
         };
         assert_eq!(entries, [records, Entry::Forget { log: LOG, from: 15 }]);
+    }
+
+    #[test]
+    fn rounds_fill_whole_sectors_of_16_kib() {
+        const SECTOR: usize = 16 << 10;
+        let mut file = vec![0; SECTOR];
+        let mut round = RoundBuffer::new(1, SECTOR);
+        for sequence in 0..3 {
+            round.clear();
+            round.add_forget(LOG, 15);
+            let bytes = round.finish(ID, sequence, 0);
+            assert!(bytes.len() == SECTOR && bytes.as_ptr().addr().is_multiple_of(SECTOR));
+            file.extend_from_slice(bytes);
+        }
+        assert_eq!(sequences(file), [0, 1, 2]);
     }
 
     #[test]

@@ -3,14 +3,14 @@
 //!
 //! An append writes to its segment, into the page cache. The flusher copies the new bytes of all
 //! logs whose producers wait into one round of the journal, and acknowledges them when this round
-//! is on the disk. The segments are synced later, in the background. After a power failure,
-//! recovery completes the logs from the journal ([`replay`]).
+//! is on the disk. The segments are synced later, in the background. After every stop that
+//! was not clean, recovery completes the logs from the journal ([`replay`]).
 //!
 //! Each log has two ends: everything below its recovery point is durable in its segments, and
 //! everything below its durable end is durable in the segments or in the journal.
 //! `recovery_point ≤ durable_end ≤ log_end`.
 //!
-//! Invariants:
+//! Invariants, asserted in debug builds:
 //! 1. The entries of a log cover `recovery_point..durable_end` without a gap.
 //! 2. A round is overwritten only when the recovery points of its logs have passed its entries.
 //! 3. An entry belongs to a topic id and a partition, and recovery applies it only at the log end
@@ -54,6 +54,8 @@ pub(super) const LARGEST_PART: u64 = 128 << 10;
 const FULL_ROUND: usize = 1 << 20;
 const WAITS_BEFORE_CREATION: u64 = 1024;
 const SMALLEST_FILE: u64 = 1 << 20;
+/// The size of a new journal is a multiple of this.
+const LARGEST_SECTOR: u64 = 64 << 10;
 /// A new journal takes at most one part in this many of the free space.
 const SHARE_OF_FREE_SPACE: u64 = 16;
 
@@ -80,6 +82,8 @@ struct JournalFile {
     file: Arc<dyn DiskFile>,
     id: Uuid,
     size: u64,
+    /// Bytes of one block of the ring. Rounds share no sector, so a torn write damages only its own.
+    unit: usize,
     round: RoundBuffer,
 }
 
@@ -104,17 +108,19 @@ impl JournalFile {
         write_header(&*file, FileHeader { id, size })?;
         // One log more than a full round fits, and its headers.
         let capacity = FULL_ROUND + LARGEST_PART as usize + BLOCK;
+        let unit = file.write_unit();
         Ok(Self {
             file,
             id,
             size,
-            round: RoundBuffer::new(capacity.min(size as usize)),
+            unit,
+            round: RoundBuffer::new(capacity.min(size as usize).max(1), unit),
         })
     }
 }
 
 fn write_header(file: &dyn DiskFile, header: FileHeader) -> io::Result<()> {
-    let mut block = Blocks::new(BLOCK);
+    let mut block = Blocks::new(1, file.write_unit());
     header.write_to(block.bytes());
     file.write_all_at(&[IoSlice::new(block.bytes())], 0)
 }
@@ -154,8 +160,8 @@ impl<L> Journal<L> {
             wanted => wanted,
         };
         let free = disk.space(dir).map_or(0, |space| space.free);
-        let size = wanted.min(free / SHARE_OF_FREE_SPACE) / BLOCK as u64 * BLOCK as u64;
-        if size < wanted.min(SMALLEST_FILE) || size < 3 * BLOCK as u64 {
+        let size = wanted.min(free / SHARE_OF_FREE_SPACE) / LARGEST_SECTOR * LARGEST_SECTOR;
+        if size < wanted.min(SMALLEST_FILE) {
             return 0;
         }
         size
@@ -210,7 +216,7 @@ impl<L> Journal<L> {
             .open(path, OpenMode::Durable)
             .map_err(FileError::io("create", path))?;
         let write = || {
-            let mut zeros = Blocks::new(SMALLEST_FILE.min(size) as usize);
+            let mut zeros = Blocks::new(SMALLEST_FILE.min(size) as usize, file.write_unit());
             let mut at = 0;
             while at < size {
                 let len = (size - at).min(SMALLEST_FILE) as usize;
@@ -233,8 +239,8 @@ impl<L> Journal<L> {
     }
 
     fn begin(&self, file: Arc<dyn DiskFile>, size: u64) -> io::Result<()> {
-        let blocks = (size / BLOCK as u64).saturating_sub(1);
         let opened = JournalFile::begin(file, size)?;
+        let blocks = (size / opened.unit as u64).saturating_sub(1);
         let mut current = self.file.lock();
         *self.ring.lock() = Ring::new(blocks, self.written.load(Ordering::Relaxed));
         *current = Some(opened);
@@ -288,13 +294,19 @@ impl<L> Journal<L> {
         Ok(())
     }
 
+    /// Whether recovery would find records of a log at or above `offset`.
+    pub fn holds(&self, key: LogKey, offset: Offset) -> bool {
+        self.ring.lock().holds(key, offset)
+    }
+
     pub fn is_half_full(&self) -> bool {
         self.ring.lock().is_half_full()
     }
 
     pub fn space(&self) -> Space {
-        let total = self.size();
-        let used = self.ring.lock().used() * BLOCK as u64;
+        let file = self.file.lock();
+        let (total, unit) = file.as_ref().map_or((0, 0), |file| (file.size, file.unit));
+        let used = self.ring.lock().used() * unit as u64;
         Space {
             total,
             free: total.saturating_sub(used),

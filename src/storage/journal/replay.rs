@@ -1,4 +1,4 @@
-//! Reads the records with which recovery completes logs after a power failure.
+//! Reads the records with which recovery completes logs after a stop that was not clean.
 //!
 //! Invariants: only records that continue the log are appended, after the ordinary checks; the
 //! journal is not changed. So a crash during recovery only repeats it.
@@ -25,6 +25,8 @@ const STEP: usize = 1 << 20;
 #[derive(Debug, Default)]
 pub struct Replay {
     logs: HashMap<LogKey, Vec<Part>>,
+    /// A part of the journal is damaged, so any log may lack flushed records.
+    is_damaged: bool,
 }
 
 /// Consecutive records of one log.
@@ -36,9 +38,20 @@ pub struct Part {
 
 /// The valid rounds of a journal file. Unreadable parts are skipped.
 pub fn read_rounds(disk: &dyn Disk, path: &Path) -> Result<Vec<Round>, FileError> {
-    let file = read_file(disk, path)?;
+    Ok(read_checked(disk, path)?.0)
+}
+
+/// The valid rounds, and whether no other round can be needed.
+fn read_checked(disk: &dyn Disk, path: &Path) -> Result<(Vec<Round>, bool), FileError> {
+    let (file, is_readable) = read_file(disk, path)?;
     match FileHeader::parse(&file) {
-        Ok(header) => Ok(live_rounds(&file, header.id)),
+        Ok(header) => {
+            let rounds = live_rounds(&file, header.id);
+            let has_no_gap = (rounds.first().zip(rounds.last()))
+                .is_none_or(|(first, last)| first.sequence == last.oldest);
+            let is_whole = is_readable && has_no_gap && file.len() as u64 >= header.size;
+            Ok((rounds, is_whole))
+        }
         Err(BadHeader::Damaged) => Err(FileError::damaged(path, "the header is damaged")),
         Err(BadHeader::UnknownVersion(version)) => Err(FileError::Unsupported {
             path: path.to_owned(),
@@ -49,18 +62,21 @@ pub fn read_rounds(disk: &dyn Disk, path: &Path) -> Result<Vec<Round>, FileError
     }
 }
 
-fn read_file(disk: &dyn Disk, path: &Path) -> Result<Bytes, FileError> {
+/// The contents of a file, and whether all of it was readable.
+fn read_file(disk: &dyn Disk, path: &Path) -> Result<(Bytes, bool), FileError> {
     let file = disk
         .open(path, OpenMode::Read)
         .map_err(FileError::io("open", path))?;
     let mut contents = vec![0; file.len().map_err(FileError::io("read", path))? as usize];
+    let mut is_readable = true;
     for (n, part) in contents.chunks_mut(STEP).enumerate() {
         if let Err(error) = file.read_exact_at(part, (n * STEP) as u64) {
             tracing::error!(path = %path.display(), %error, "cannot read a part of the journal; acknowledged records may be missing");
             part.fill(0);
+            is_readable = false;
         }
     }
-    Ok(contents.into())
+    Ok((contents.into(), is_readable))
 }
 
 /// Removes the records of all logs but those that `is_kept` names, for logs that cannot be opened at
@@ -75,7 +91,7 @@ pub fn retain(
     let kept = replay.logs.iter().filter(|(key, _)| is_kept(key));
     let parts = kept.flat_map(|(key, parts)| parts.iter().map(move |part| (*key, part)));
     for (sequence, (key, Part { offsets, batches })) in (0..).zip(parts) {
-        let mut round = RoundBuffer::new(batches.len() + BLOCK);
+        let mut round = RoundBuffer::new(batches.len() + BLOCK, BLOCK);
         let copied = round.add_records(key, offsets.clone(), batches.len(), |memory| {
             memory.copy_from_slice(batches);
             Ok::<_, Infallible>(())
@@ -99,16 +115,30 @@ impl Replay {
         if !disk.exists(&path) {
             return Ok(Self::default());
         }
-        match read_rounds(disk, &path) {
-            Err(error @ FileError::Damaged { .. }) => {
-                tracing::error!(%error, "cannot use the journal; records that were acknowledged shortly before the power failure may be missing");
-                Ok(Self::default())
-            }
-            rounds => Ok(Self::of(&rounds?)),
+        let (rounds, is_whole) = match read_checked(disk, &path) {
+            Err(FileError::Damaged { .. }) => (Vec::new(), false),
+            read => read?,
+        };
+        if !is_whole {
+            tracing::error!(path = %path.display(), "the journal is damaged; records that were acknowledged shortly before the stop may be missing");
         }
+        Ok(Self {
+            logs: Self::parts_by_log(&rounds),
+            is_damaged: !is_whole,
+        })
     }
 
-    fn of(rounds: &[Round]) -> Self {
+    pub fn is_damaged(&self) -> bool {
+        self.is_damaged
+    }
+
+    /// The offset up to which the journal has made a log durable; 0 if it has no entries.
+    pub fn end_of(&self, key: LogKey) -> Offset {
+        let ends = self.parts(key).iter().map(|part| part.offsets.end);
+        ends.max().unwrap_or(0)
+    }
+
+    fn parts_by_log(rounds: &[Round]) -> HashMap<LogKey, Vec<Part>> {
         let mut logs: HashMap<LogKey, Vec<Part>> = HashMap::new();
         for round in rounds {
             for entry in round.entries() {
@@ -128,7 +158,7 @@ impl Replay {
                 }
             }
         }
-        Self { logs }
+        logs
     }
 
     /// Whether the journal contains records of the log that follow `end`.

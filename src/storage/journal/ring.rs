@@ -26,6 +26,7 @@ pub struct Ring<L> {
 
 struct Placed {
     start: u64,
+    end: u64,
     /// Logs whose first needed round is this one.
     first_of: u32,
 }
@@ -83,10 +84,20 @@ impl<L: Clone> Ring<L> {
         oldest: u64,
         logs: impl IntoIterator<Item = (LogKey, L, Offset)>,
     ) {
+        let end = start + blocks;
+        debug_assert!(
+            // The neighbours in the ring are the oldest round and the last one.
+            end <= self.blocks
+                && [self.rounds.front(), self.rounds.back()]
+                    .into_iter()
+                    .flatten()
+                    .all(|used| end <= used.start || used.end <= start),
+            "blocks {start}..{end} of the journal are in use"
+        );
         let sequence = self.next;
         self.recovered_from = oldest;
         self.next += 1;
-        self.head = start + blocks;
+        self.head = end;
         let mut first_of = 0;
         for (key, log, end) in logs {
             let known = self.logs.entry(key).or_insert(InJournal {
@@ -100,7 +111,11 @@ impl<L: Clone> Ring<L> {
             // A log that was deleted and created again has a new handle.
             (known.log, known.last, known.end) = (log, sequence, end);
         }
-        self.rounds.push_back(Placed { start, first_of });
+        self.rounds.push_back(Placed {
+            start,
+            end,
+            first_of,
+        });
         self.drop_unused();
     }
 

@@ -9,7 +9,6 @@ use parking_lot::MappedMutexGuard;
 
 use super::format::LogKey;
 use super::{FULL_ROUND, Journal, JournalFile};
-use crate::base::disk::BLOCK;
 use crate::base::ids::Offset;
 
 /// Why a round was not written.
@@ -70,9 +69,13 @@ impl<'a, L> Round<'a, L> {
     /// Writes the round. On success it is durable.
     pub fn write(&mut self) -> Result<(), NotWritten> {
         let JournalFile {
-            file, id, round, ..
+            file,
+            id,
+            unit,
+            round,
+            ..
         } = &mut *self.file;
-        let blocks = round.size().div_ceil(BLOCK) as u64;
+        let blocks = round.size().div_ceil(*unit) as u64;
         let (start, sequence, oldest) = {
             let ring = self.journal.ring.lock();
             let start = ring.place(blocks).ok_or(NotWritten::Full)?;
@@ -80,10 +83,11 @@ impl<'a, L> Round<'a, L> {
         };
         let bytes = round.finish(*id, sequence, oldest);
         // The first block of the file is its header.
-        file.write_all_at(&[IoSlice::new(bytes)], (start + 1) * BLOCK as u64)
+        file.write_all_at(&[IoSlice::new(bytes)], (start + 1) * *unit as u64)
             .map_err(NotWritten::Failed)?;
         let logs = self.logs.drain(..);
         let mut ring = self.journal.ring.lock();
+        debug_assert_eq!(ring.next(), sequence, "two rounds were written at once");
         ring.written(start, blocks, oldest, logs);
         self.journal.written.store(ring.next(), Ordering::Release);
         Ok(())

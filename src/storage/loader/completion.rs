@@ -1,4 +1,4 @@
-//! Completes a log from the journal after a power failure.
+//! Completes a log from the journal.
 
 use crate::base::ids::TimestampMs;
 use crate::storage::error::AppendError;

@@ -1,8 +1,9 @@
 //! Opens and creates logs (Kafka's `LogLoader`).
 //!
 //! After a clean shutdown no records are read: file names and sizes describe the segments, the
-//! checkpoint contains the log end offset, and the last snapshot the producer state. After any
-//! other stop, the records after the recovery point are verified ([`super::recovery`]).
+//! checkpoint contains the log end offset, and the last snapshot the producer state. If they
+//! disagree, and after any other stop, the records after the recovery point are verified
+//! ([`super::recovery`]).
 
 mod completion;
 mod tidy;
@@ -20,13 +21,14 @@ use super::directory::{LogDirectory, LogHome};
 use super::file_error::FileError;
 use super::journal::replay::Replay;
 use super::leader_epochs::LeaderEpochCache;
-use super::log::{LoadedParts, Log, LogSettings};
-use super::names::{FileKind, FileState, SegmentFile, log_dir_name};
+use super::log::{Condition, LoadedParts, Log, LogSettings, store_damage};
+use super::names::{DAMAGED, FileKind, FileState, SegmentFile, log_dir_name};
 use super::producer_state::ProducerStateManager;
 use super::recovery::{Loss, complete_epochs, next_offset_of, rebuild_epochs, replay_producers};
 use super::segment::{LookupError, Segment, SegmentFiles};
 use super::shared::{Flusher, LogShared};
 use super::unsynced::Unsynced;
+use crate::base::deliberate_bug::{Bug, has_bug};
 use crate::base::disk::DirEntry;
 use crate::base::ids::{Offset, TimestampMs, TopicId, TopicPartition};
 use crate::config::topic::TopicConfig;
@@ -36,9 +38,10 @@ use crate::config::topic::TopicConfig;
 pub enum LastStop {
     /// It closed its logs.
     Clean,
-    /// It was killed, but the machine kept running: no written data is lost.
+    /// It was killed, but the page cache has provably survived: no written data is lost.
     Killed,
-    /// The machine crashed while klamm was running. Data that was not synced may be lost.
+    /// Data that was not synced may be lost: the machine crashed, the file system was mounted again,
+    /// a write failed, or the directory is a copy.
     Lost,
     /// Another program, or an unknown earlier run, did not close its logs.
     Foreign,
@@ -75,7 +78,7 @@ pub(super) enum CreateError {
 pub(super) struct Loader<'a> {
     pub directory: &'a Arc<LogDirectory>,
     pub flusher: &'a Arc<Flusher>,
-    /// After a power failure, records that the segments may lack.
+    /// After a stop that was not clean, records that the segments may lack.
     pub journal: &'a Replay,
     pub settings: &'a Arc<LogSettings>,
     pub last_stop: LastStop,
@@ -194,7 +197,8 @@ impl Loader<'_> {
         let mut segments = self.segments(&home, &listing);
         let first_base = segments.first().map_or(0, |segment| segment.base_offset());
         let mut log_start = checkpoints.log_start.unwrap_or(0).max(first_base);
-        if segments.is_empty() {
+        let is_without_segments = segments.is_empty();
+        if is_without_segments {
             segments.push(Segment::create(
                 &home,
                 log_start,
@@ -216,6 +220,24 @@ impl Loader<'_> {
         segments[..segments.len() - 1]
             .iter()
             .for_each(|segment| segment.mark_sealed());
+        let mut closed_end = None;
+        if self.last_stop == LastStop::Clean {
+            closed_end = self.end_of_closed(&segments, checkpoints)?;
+            if closed_end.is_none() {
+                tracing::warn!(%partition, "a log was changed while the broker was stopped; recovering it");
+                let recovering = Loader {
+                    last_stop: LastStop::Lost,
+                    ..*self
+                };
+                if is_without_segments {
+                    // Otherwise the new segment would hide the loss.
+                    segments
+                        .drain(..)
+                        .try_for_each(|segment| remove(&segment))?;
+                }
+                return recovering.open(partition, config, checkpoints);
+            }
+        }
         let mut epochs = match has(super::leader_epochs::FILE_NAME)
             .then(|| LeaderEpochCache::load(&**disk, &dir))
         {
@@ -247,17 +269,8 @@ impl Loader<'_> {
         shared.files_are_new.store(!is_durable, Ordering::Relaxed);
         shared.is_rooted.store(is_durable, Ordering::Relaxed);
 
-        let (log_end, recovery_point, mut loss) = if self.last_stop == LastStop::Clean {
-            let end = self.end_of_closed(&segments, checkpoints)?;
-            let promised = checkpoints
-                .recovery_point
-                .max(checkpoints.high_watermark)
-                .unwrap_or(0);
-            if end < promised {
-                tracing::warn!(%partition, end, promised, "the log ends below its checkpointed offset; an older copy may have been restored");
-            }
-            let expiration = self.settings.producer_id_expiration_ms();
-            producers.truncate_and_reload(&**disk, &dir, (log_start, end), self.now, expiration)?;
+        let (log_end, recovery_point, mut loss) = if let Some(end) = closed_end {
+            producers.truncate_and_reload(&**disk, &dir, (log_start, end))?;
             if producers.map_end_offset() < end {
                 replay_producers(&mut producers, &segments, log_start, end)?;
             }
@@ -273,6 +286,7 @@ impl Loader<'_> {
             };
             let verified = Verification {
                 loader: self,
+                shared: &shared,
                 home: &home,
                 config,
                 checkpoints,
@@ -296,6 +310,15 @@ impl Loader<'_> {
         let key = shared.journal_key();
         let journaled = key.filter(|key| self.journal.continues(*key, log_end));
         let start_offset = log_start;
+        let promised = checkpoints
+            .promised()
+            .max(key.map_or(0, |key| self.journal.end_of(key)));
+        let is_repaired = loss.is_some() || journaled.is_some();
+        let was_damaged = has(DAMAGED);
+        // Before the checkpoint is lowered, which removes the sign of the loss.
+        if journaled.is_none() && loss.as_ref().is_some_and(|loss| loss.damaged) {
+            store_damage(&home);
+        }
         if journaled.is_some() {
             // Deleted records may be the only ones in the segments. The records after them are
             // appended first.
@@ -304,10 +327,7 @@ impl Loader<'_> {
         if log_end < log_start {
             tracing::warn!(%partition, log_end, log_start, "the log ends below its start offset; restarting it empty at the start offset");
             for segment in segments.drain(..) {
-                for path in segment.mark_deleted()? {
-                    disk.remove_file(&path)
-                        .map_err(FileError::io("remove", &path))?;
-                }
+                remove(&segment)?;
             }
             segments.push(Segment::create(
                 &home,
@@ -357,8 +377,16 @@ impl Loader<'_> {
         if let Some(key) = journaled {
             completion::complete(&mut log, self.journal.parts(key), self.now)?;
             self.restore_offsets(&mut log, start_offset, checkpoints)?;
-            let promised = checkpoints.promised();
             loss = loss.filter(|_| log.log_end_offset() < promised);
+        }
+        if was_damaged || loss.as_ref().is_some_and(|loss| loss.damaged) {
+            log.note_condition(Condition::Damaged);
+        } else if is_repaired {
+            log.note_condition(Condition::Repaired);
+        }
+        if log.log_end_offset() < promised && !has_bug(Bug::MissingLogIsComplete) {
+            tracing::error!(%partition, from = log.log_end_offset(), to = promised, "a log lacks records that were flushed or committed; they are missing on this node");
+            log.mark_damaged();
         }
         if let Some(loss) = &mut loss {
             loss.log_end_offset = log.log_end_offset();
@@ -386,12 +414,12 @@ impl Loader<'_> {
 
     /// The log end offset after a clean shutdown: the checkpointed one if the active segment still
     /// has its checkpointed size. Otherwise (Kafka closed the log, or the file was changed) the end
-    /// of its last batch.
+    /// of its last batch. `None` if the log needs recovery.
     fn end_of_closed(
         &self,
         segments: &[Arc<Segment>],
         checkpoints: Checkpoints,
-    ) -> Result<Offset, FileError> {
+    ) -> Result<Option<Offset>, FileError> {
         let active = segments.last().expect("there is always an active segment");
         let base_offset = active.base_offset();
         if let (Some(end), Some(size)) = (checkpoints.recovery_point, checkpoints.active_size)
@@ -399,12 +427,13 @@ impl Loader<'_> {
             && (end > base_offset) == (size > 0)
             && end >= base_offset
         {
-            return Ok(end);
+            return Ok(Some(end));
         }
         match next_offset_of(active) {
-            Ok(end) => Ok(end),
+            Ok(end) if has_bug(Bug::MissingLogIsComplete) => Ok(Some(end)),
+            Ok(end) => Ok((end >= checkpoints.promised()).then_some(end)),
             Err(LookupError::File(error)) => Err(error),
-            Err(error) => Err(FileError::damaged(&active.path(), error.to_string())),
+            Err(_) => Ok(None),
         }
     }
 
@@ -450,6 +479,15 @@ impl Loader<'_> {
             .map(|(base_offset, files)| Segment::open(home, base_offset, files, self.now))
             .collect()
     }
+}
+
+/// Removes the files of a segment immediately.
+fn remove(segment: &Segment) -> Result<(), FileError> {
+    for path in segment.mark_deleted()? {
+        let removed = segment.home().disk().remove_file(&path);
+        removed.map_err(FileError::io("remove", &path))?;
+    }
+    Ok(())
 }
 
 fn snapshots(listing: &[DirEntry]) -> impl Iterator<Item = Offset> + '_ {

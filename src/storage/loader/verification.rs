@@ -14,10 +14,13 @@ use crate::storage::producer_state::ProducerStateManager;
 use crate::storage::recovery::{Loss, Verifier, replay_producers};
 use crate::storage::scan::{BadBatch, BadBatchReason};
 use crate::storage::segment::{LookupError, Segment};
+use crate::storage::set_aside::{Cut, Piece};
+use crate::storage::shared::LogShared;
 
 /// The verification of one log.
 pub(super) struct Verification<'a> {
     pub loader: &'a Loader<'a>,
+    pub shared: &'a LogShared,
     pub home: &'a Arc<LogHome>,
     pub config: &'a TopicConfig,
     pub checkpoints: Checkpoints,
@@ -36,14 +39,7 @@ impl Verification<'_> {
     ) -> Result<(Offset, Option<Loss>), FileError> {
         let recovery_point = self.check_indexes(segments)?;
         let (disk, dir) = (self.home.disk(), self.home.dir());
-        let expiration = self.loader.settings.producer_id_expiration_ms();
-        producers.truncate_and_reload(
-            &**disk,
-            &dir,
-            (self.log_start, recovery_point),
-            self.loader.now,
-            expiration,
-        )?;
+        producers.truncate_and_reload(&**disk, &dir, (self.log_start, recovery_point))?;
         if producers.map_end_offset() < recovery_point {
             replay_producers(producers, segments, self.log_start, recovery_point)?;
         }
@@ -67,13 +63,12 @@ impl Verification<'_> {
                     base_offset: segment.base_offset(),
                     next_offset: verifier.next_offset,
                 };
-                found = Some((
-                    n,
-                    BadBatch {
-                        position: 0,
-                        reason,
-                    },
-                ));
+                let bad = BadBatch {
+                    position: 0,
+                    reason,
+                };
+                self.set_aside(&segments[n..], bad, verifier.next_offset);
+                found = Some((n, bad));
                 break;
             }
             if segment.base_offset() > recovery_point {
@@ -85,10 +80,16 @@ impl Verification<'_> {
                 );
                 verifier.producers.take_snapshot(&**disk, &dir, false)?;
             }
-            let bad = verifier.verify(&segment).map_err(|error| match error {
+            let file_error = |error| match error {
                 LookupError::File(error) => error,
                 other => FileError::damaged(&segment.path(), other.to_string()),
-            })?;
+            };
+            let bad = verifier.verify(&segment).map_err(file_error)?;
+            if let Some(bad) = bad {
+                self.set_aside(&segments[n..], bad, verifier.next_offset);
+                let cut = segment.cut_at(bad.position, verifier.next_offset, now);
+                cut.map_err(file_error)?;
+            }
             if n + 1 < segments.len() {
                 segment.write_whole_index()?;
                 segment.mark_sealed();
@@ -102,17 +103,47 @@ impl Verification<'_> {
         let loss = self.remove_after(segments, found, end)?;
         if end < recovery_point {
             // The checkpointed recovery point was too high; a producer snapshot may be too new as
-            // well.
-            producers.truncate_and_reload(
-                &**disk,
-                &dir,
-                (self.log_start, end),
-                self.loader.now,
-                expiration,
-            )?;
+            // well. The transaction index may name markers that are gone.
+            let active = segments.last().expect("there is always an active segment");
+            active.truncate_transactions(end)?;
+            producers.truncate_and_reload(&**disk, &dir, (self.log_start, end))?;
             replay_producers(producers, segments, self.log_start, end)?;
         }
         Ok((end, loss))
+    }
+
+    /// Sets aside the bytes from an invalid batch on, if committed records may follow it. The first
+    /// of `segments` contains the batch.
+    fn set_aside(&self, segments: &[Arc<Segment>], bad: BadBatch, end: Offset) {
+        let promised = self.checkpoints.promised();
+        let key = self.shared.journal_key();
+        if end >= promised || key.is_some_and(|key| self.loader.journal.continues(key, end)) {
+            return;
+        }
+        let is_hole = matches!(bad.reason, BadBatchReason::Hole { .. });
+        let pieces = segments.iter().enumerate().map(|(n, segment)| {
+            let is_cut = n == 0 && !is_hole;
+            Piece {
+                path: segment.path(),
+                bytes: if is_cut { bad.position } else { 0 }..segment.size_when_opened(),
+                first_offset: if is_cut { end } else { segment.base_offset() },
+                is_final: !is_cut,
+            }
+        });
+        let (directory, disk) = (&self.home.directory, &**self.home.disk());
+        let cut = Cut {
+            partition: self.shared.partition(),
+            offsets: end..promised,
+            high_watermark: promised,
+            pieces: pieces
+                .filter(|piece| piece.may_have_records(disk))
+                .collect(),
+        };
+        let kept = (directory.set_aside).keep(disk, directory.path(), &cut, self.loader.now);
+        // Without the truncation the log could not be served at all.
+        if let Err(error) = kept {
+            tracing::error!(partition = %cut.partition, %error, "cannot set aside the records after a damaged batch; they are removed");
+        }
     }
 
     /// After a possible power failure, verifies all index files. For the segment that ends at the

@@ -121,7 +121,14 @@ impl Log {
         let mut updates = ProducerUpdates::new(origin);
         self.producers
             .stage(&mut updates, &header, marker_of(&header, body)?.as_ref())?;
-        self.make_room(&header, HEADER_LEN + body.len(), now)?;
+        let (size, segment_bytes) = (HEADER_LEN + body.len(), self.config.segment_bytes);
+        if size as i64 > i64::from(segment_bytes) {
+            return Err(AppendError::LargerThanSegment {
+                size,
+                segment_bytes,
+            });
+        }
+        self.make_room(&header, size, now)?;
         self.reserve_transactions(&updates)?;
         let position = self.write(&[IoSlice::new(stamped), IoSlice::new(body)])?;
         self.active()
@@ -138,12 +145,7 @@ impl Log {
             duplicate: false,
         };
         self.note_epoch(&header);
-        self.complete(
-            position + (HEADER_LEN + body.len()) as u64,
-            header.next_offset(),
-            &updates,
-            now,
-        )?;
+        self.complete(position + size as u64, header.next_offset(), &updates, now)?;
         Ok(appended)
     }
 
@@ -172,19 +174,15 @@ impl Log {
         Ok(due.map_err(|error| self.append_error(error))?.is_some())
     }
 
-    /// Rolls if this batch must not be appended to the active segment.
+    /// Rolls if this batch must not be appended to the active segment. A batch above
+    /// `segment.bytes` gets a segment of its own: the leader may have accepted it under another
+    /// configuration.
     pub(super) fn make_room(
         &mut self,
         header: &BatchHeader,
         size: usize,
         now: TimestampMs,
     ) -> Result<(), AppendError> {
-        if size as i64 > i64::from(self.config.segment_bytes) {
-            return Err(AppendError::LargerThanSegment {
-                size,
-                segment_bytes: self.config.segment_bytes,
-            });
-        }
         self.active()
             .prepare_to_append()
             .map_err(|error| self.append_error(error))?;

@@ -16,6 +16,7 @@
 
 mod append;
 mod compaction;
+mod completeness;
 mod list_offsets;
 mod lifecycle;
 mod mending;
@@ -42,6 +43,7 @@ use crate::config::topic::TopicConfig;
 
 pub use append::LogAppendInfo;
 pub(super) use compaction::CleanerView;
+pub(super) use completeness::{Condition, store_damage};
 pub use list_offsets::{TimestampAndOffset, TimestampSearch};
 pub use read::{FetchDataInfo, ReadPlan};
 
@@ -83,6 +85,11 @@ pub struct Log {
     flush_on_ack: bool,
     /// Another broker leads, and its log start offset decides what is deleted here.
     is_follower: bool,
+    /// The partition has other replicas.
+    is_replicated: bool,
+    condition: Condition,
+    /// The log can have lost confirmed records only in ways that recovery notices.
+    is_proven: bool,
     /// Bytes appended since the last producer snapshot.
     since_snapshot: u64,
 }
@@ -137,6 +144,9 @@ impl Log {
             producers,
             flush_on_ack: false,
             is_follower: false,
+            is_replicated: false,
+            condition: Condition::Intact,
+            is_proven: false,
             since_snapshot: 0,
             config: config.clone(),
         };
@@ -184,6 +194,7 @@ impl Log {
             .flush_ms
             .store(config.flush_ms, Ordering::Relaxed);
         self.config = config;
+        self.request_flush_mark();
     }
 
     /// Sets whether every append is flushed immediately because acknowledgements wait for it
@@ -191,6 +202,7 @@ impl Log {
     /// recovery found and that are not yet durable: no later append would trigger that flush.
     pub fn set_flush_on_ack(&mut self, on_ack: bool) {
         self.flush_on_ack = on_ack;
+        self.request_flush_mark();
         if self.flush_on_ack() && self.durable_end() < self.log_end_offset() {
             self.shared.flush_urgently();
         }
@@ -203,8 +215,14 @@ impl Log {
         self.is_follower = is_follower;
     }
 
-    /// Whether acknowledgements and the high watermark wait for [`Self::durable_end`].
+    /// Whether acknowledgements and the high watermark wait for [`Self::durable_end`]. After it was
+    /// switched off, this stays true until the flusher has removed the log's flush mark. The flusher
+    /// then calls the flush listener.
     pub fn flush_on_ack(&self) -> bool {
+        self.wants_flush_on_ack() || self.shared.flush_mark.is_held()
+    }
+
+    fn wants_flush_on_ack(&self) -> bool {
         self.flush_on_ack || self.config.flush_messages == 1
     }
 

@@ -1,9 +1,10 @@
 //! Truncates the end of a log: for followers whose log has diverged from the leader's.
 //!
-//! The log end offset and the checkpoints are lowered first, so that no reader sees records that
-//! are about to be removed. Then later segments are removed, the last one first, and the segment
-//! with the new end is truncated. Each step is durable before the next. After a crash at any point
-//! the log is only shorter, and truncated records never reappear after newer ones.
+//! The records are [set aside](crate::storage::set_aside) first. Then the log end offset and the
+//! checkpoints are lowered, so that no reader sees records that are about to be removed. Then later
+//! segments are removed, the last one first, and the segment with the new end is truncated. Each
+//! step is durable before the next. After a crash at any point the log is only shorter, and
+//! truncated records never reappear after newer ones.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,11 +17,13 @@ use crate::storage::file_error::FileError;
 use crate::storage::flusher;
 use crate::storage::recovery;
 use crate::storage::segment::Segment;
+use crate::storage::set_aside::{Cut, Piece};
 
 impl Log {
     /// Truncates the log at a batch border so that it ends at `target` or below. Returns whether
     /// anything was removed. If `target` is below the first segment, empties the log and starts it
-    /// there.
+    /// there. After [`LogError::Refused`] the log is unchanged: there was no space to set the
+    /// records aside.
     ///
     /// # Panics
     /// If `target` is negative.
@@ -42,9 +45,53 @@ impl Log {
             self.truncate_fully_and_start_at(target, now)?;
             return Ok(true);
         }
+        self.set_aside(target, self.floor_segment(target) + 1, now)?;
         self.cut_to(target, now)
             .map_err(|error| self.no_way_back(error))?;
         Ok(true)
+    }
+
+    /// Sets aside the records from `target` on. The segments from the index `first_removed` on will
+    /// be removed, and not cut.
+    fn set_aside(
+        &self,
+        target: Offset,
+        first_removed: usize,
+        now: TimestampMs,
+    ) -> Result<(), LogError> {
+        let (from, end) = (target.max(self.log_start_offset()), self.log_end_offset());
+        if from >= end {
+            return Ok(());
+        }
+        let is_durable =
+            first_removed < self.segments.len() && flusher::sync(&self.shared)?.is_some();
+        let segments = self.segments.iter().enumerate();
+        let pieces = segments.skip(self.floor_segment(from)).map(|(n, segment)| {
+            let (base_offset, size) = (segment.base_offset(), segment.size());
+            let found =
+                (from > base_offset).then(|| segment.find(from, size, segment.generation()));
+            let (position, first_offset) = match found {
+                Some(Ok(Some(batch))) => (batch.position, batch.header.base_offset),
+                Some(Ok(None)) => (size, from),
+                // In doubt, the whole segment.
+                Some(Err(_)) | None => (0, base_offset),
+            };
+            Piece {
+                path: segment.path(),
+                bytes: position..size,
+                first_offset,
+                is_final: is_durable && n >= first_removed && position == 0,
+            }
+        });
+        let cut = Cut {
+            partition: self.partition(),
+            offsets: from..end,
+            high_watermark: self.high_watermark(),
+            pieces: pieces.collect(),
+        };
+        let directory = self.directory();
+        let kept = (directory.set_aside).keep(&**directory.disk(), directory.path(), &cut, now);
+        kept.map_err(|error| self.error(error))
     }
 
     fn cut_to(&mut self, target: Offset, now: TimestampMs) -> Result<(), LogError> {
@@ -59,15 +106,13 @@ impl Log {
         segment.mark_active(self.map_len());
         // A batch that contains the target in its middle was removed as a whole. Kafka leaves a gap
         // here, which readers would silently skip.
-        self.after_truncation(
-            cut.map_or(target, |batch| batch.header.base_offset.min(target)),
-            now,
-        )?;
+        self.after_truncation(cut.map_or(target, |batch| batch.header.base_offset.min(target)))?;
         self.shared.mark_dirty(&segment);
         Ok(())
     }
 
-    /// Empties the log and starts it at `offset`.
+    /// Empties the log and starts it at `offset`. Records below `offset` count as deleted, and are
+    /// not set aside.
     ///
     /// # Panics
     /// If `offset` is negative.
@@ -79,6 +124,7 @@ impl Log {
         assert!(offset >= 0, "{} cannot start at {offset}", self.partition());
         self.check_online()?;
         tracing::info!(partition = %self.partition(), offset, "truncating fully");
+        self.set_aside(offset, 0, now)?;
         self.restart_at(offset, now)
             .map_err(|error| self.no_way_back(error))
     }
@@ -147,24 +193,23 @@ impl Log {
     }
 
     /// Truncates everything derived from the records to `end`.
-    fn after_truncation(&mut self, end: Offset, now: TimestampMs) -> Result<(), LogError> {
+    fn after_truncation(&mut self, end: Offset) -> Result<(), LogError> {
         self.lower_end(end, self.log_start_offset().min(end))?;
         self.publish_sizes();
         self.epochs.truncate_from_end(end);
-        self.rebuild_producers(end, now)?;
+        self.rebuild_producers(end)?;
         self.sync_names()?;
         self.write_epochs_if_dirty()?;
         self.assert_offsets();
         Ok(())
     }
 
-    fn rebuild_producers(&mut self, end: Offset, now: TimestampMs) -> Result<(), LogError> {
+    fn rebuild_producers(&mut self, end: Offset) -> Result<(), LogError> {
         let (disk, dir) = (self.home().disk().clone(), self.dir());
         let start = self.log_start_offset();
-        let expiration = self.settings.producer_id_expiration_ms();
-        let reloaded =
-            self.producers
-                .truncate_and_reload(&*disk, &dir, (start, end), now, expiration);
+        let reloaded = self
+            .producers
+            .truncate_and_reload(&*disk, &dir, (start, end));
         reloaded.map_err(|error| self.error(error))?;
         let replayed = recovery::replay_producers(&mut self.producers, &self.segments, start, end);
         replayed.map_err(|error| self.error(error))?;

@@ -3,7 +3,7 @@
 //!
 //! A clean shutdown also writes `active-size-checkpoint` with the size of each log's active
 //! segment. If the file still has this size at the next start, the recovery point is the log end
-//! offset.
+//! offset. `log-size-checkpoint` has the size of all segments, and reveals that one is missing.
 //!
 //! Invariant: a recovery point is checkpointed only after all data below it was synced.
 
@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::logs::judge;
+use super::stop_marker::LastRun;
 use super::{Known, LogManager, ManagedDir};
 use crate::base::ids::{Offset, TopicPartition};
 use crate::storage::checkpoint::offsets;
@@ -26,6 +27,8 @@ pub(super) struct DirCheckpoints {
     log_start: Offsets,
     high_watermark: Offsets,
     active_size: Offsets,
+    pub log_size: Offsets,
+    pub flush_on_ack: Offsets,
 }
 
 /// The high watermark to checkpoint for a log.
@@ -42,26 +45,33 @@ pub(super) fn log_start(log: &LogShared) -> Option<Offset> {
 /// Reads the checkpoints of a directory.
 pub(super) fn read_checkpoints(
     directory: &LogDirectory,
-    stop: LastStop,
+    last_run: &LastRun,
 ) -> Result<DirCheckpoints, FileError> {
     let read = |name| directory.read_checkpoint(name);
     // The cleaner reads these two from the directory's cached contents.
     read(offsets::CLEANER)?;
     read(offsets::DELETE_HORIZON)?;
-    let active_size = if stop == LastStop::Clean {
-        read(offsets::ACTIVE_SIZE)?
-    } else {
-        Offsets::new()
+    let read_if = |is_valid, name| match is_valid {
+        true => read(name),
+        false => Ok(Offsets::new()),
     };
+    let is_clean = last_run.stop == LastStop::Clean;
     Ok(DirCheckpoints {
         recovery_point: read(offsets::RECOVERY_POINT)?,
         log_start: read(offsets::LOG_START)?,
         high_watermark: read(offsets::HIGH_WATERMARK)?,
-        active_size,
+        active_size: read_if(is_clean, offsets::ACTIVE_SIZE)?,
+        log_size: read_if(is_clean && last_run.keeps_proofs, offsets::LOG_SIZE)?,
+        flush_on_ack: read_if(last_run.keeps_proofs, offsets::FLUSH_ON_ACK)?,
     })
 }
 
 impl DirCheckpoints {
+    /// The logs that existed when one of the checkpoints was written.
+    pub fn logs(&self) -> impl Iterator<Item = &TopicPartition> {
+        self.recovery_point.keys().chain(self.high_watermark.keys())
+    }
+
     pub fn of(&self, partition: &TopicPartition) -> Checkpoints {
         Checkpoints {
             recovery_point: self.recovery_point.get(partition).copied(),

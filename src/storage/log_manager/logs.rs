@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::{Known, LogManager, ManagedDir, Undeleted};
+use crate::base::deliberate_bug::{Bug, has_bug};
 use crate::base::ids::{TimestampMs, TopicId, TopicPartition};
 use crate::config::topic::TopicConfig;
 use crate::storage::directory::{LogDirectory, LogHome};
@@ -97,6 +98,11 @@ impl LogManager {
             ));
         };
         let directory = &dir.directory;
+        if !has_bug(Bug::MissingLogIsComplete) {
+            directory
+                .store_verdict_of_new(partition)
+                .map_err(|error| judge(directory, error))?;
+        }
         forget(directory, &[partition.clone()].into())?;
         // A replica that was removed from this broker may return under the same topic ID.
         let key = topic_id.map(|topic| LogKey {
@@ -119,12 +125,18 @@ impl LogManager {
             last_stop: LastStop::Clean,
             now,
         };
-        let log = loader
+        let mut log = loader
             .create(partition, topic_id, config)
             .map_err(|error| match error {
                 CreateError::File(error) => judge(directory, error),
                 CreateError::Occupied { file } => LogError::Occupied { path: file },
             })?;
+        log.set_proven(has_bug(Bug::MissingLogIsComplete));
+        let mut losses = self.losses.lock();
+        if losses.missing.remove(partition) {
+            log.mark_damaged();
+            losses.damaged.push(log.dir());
+        }
         known.insert(partition.clone(), Known::Open(log.shared().clone()));
         Ok(log)
     }

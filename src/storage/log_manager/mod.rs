@@ -15,10 +15,13 @@ mod checkpoints;
 mod dirs;
 mod logs;
 mod opening;
+mod page_cache;
 mod shutdown;
 mod stop_marker;
+mod threads;
+mod verdicts;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
@@ -27,10 +30,12 @@ use std::thread::JoinHandle;
 use parking_lot::Mutex;
 
 use self::dirs::AsideLog;
+use self::stop_marker::LastRun;
 use super::directory::{LogDirectory, OfflineListener};
 use super::loader::LastStop;
 use super::log::{Log, LogSettings};
 use super::recovery::Loss;
+use super::set_aside::SetAsideRecords;
 use super::shared::{Flusher, LogShared};
 use crate::base::deliberate_bug::{Bug, has_bug};
 use crate::base::disk::Space;
@@ -78,16 +83,28 @@ pub struct LogManager {
     dirs: Vec<ManagedDir>,
     unusable: Vec<UnusableDirectory>,
     aside: Vec<AsideLog>,
-    /// Whether a log lacked committed records when it was opened, or could not be opened. Other
-    /// replicas may have these records, so this broker must not count as in sync until it has
-    /// copied them.
+    /// Whether a log was not provably complete at start, was missing, or could not be opened. Other
+    /// replicas may have its records, so this broker must not count as in sync until it has copied
+    /// them.
     lacks_records: bool,
+    losses: Mutex<Losses>,
+    /// The argument of the last [`Self::set_broker_epoch`].
+    broker_epoch: Mutex<Option<i64>>,
     known: Mutex<BTreeMap<TopicPartition, Known>>,
     /// Deleted logs whose directories could not be renamed because the disk was full.
     undeleted: Mutex<Vec<Undeleted>>,
     /// Makes the directory names of deleted logs unique.
     renames: AtomicU64,
     last_tick: AtomicI64,
+}
+
+/// The losses that the controller does not know yet.
+#[derive(Default)]
+struct Losses {
+    /// Logs that had records according to the checkpoints, and have no directory.
+    missing: BTreeSet<TopicPartition>,
+    /// The directories of damaged logs.
+    damaged: Vec<PathBuf>,
 }
 
 /// The log in a partition's directory.
@@ -132,8 +149,8 @@ enum Undeleted {
 /// A log directory with the state that only the manager needs.
 struct ManagedDir {
     directory: Arc<LogDirectory>,
-    previous: PreviousRun,
-    /// Whether all logs are recovered, or were written during this boot of the machine.
+    last_run: LastRun,
+    /// Whether all logs are recovered, or the page cache has all that was written to them.
     repaired: bool,
     flusher: Arc<Flusher>,
     threads: Mutex<Vec<JoinHandle<()>>>,
@@ -170,6 +187,16 @@ impl LogManager {
             .map(|log| (log.topic, log.number, &*log.dir))
     }
 
+    /// The records that truncations have removed and that can still be read, oldest first.
+    pub fn set_aside_records(&self) -> Vec<SetAsideRecords> {
+        let mut all: Vec<_> = self
+            .directories()
+            .flat_map(|directory| directory.set_aside.all())
+            .collect();
+        all.sort_by_key(|records| records.expires);
+        all
+    }
+
     /// How the previous process stopped: the worst case of all directories.
     pub fn previous_run(&self) -> PreviousRun {
         let worst = |stop: LastStop| match stop {
@@ -181,7 +208,10 @@ impl LogManager {
         let previous = self
             .dirs
             .iter()
-            .map(|dir| dir.previous)
+            .map(|dir| PreviousRun {
+                stop: dir.last_run.stop,
+                broker_epoch: dir.last_run.broker_epoch,
+            })
             .max_by_key(|previous| worst(previous.stop));
         previous.expect("there is at least one directory")
     }
@@ -191,18 +221,23 @@ impl LogManager {
         self.lacks_records
     }
 
-    /// The broker epoch of the previous process, or −1 if it may have lost records (KIP-966). After a
-    /// killed process, the page cache still has everything it wrote, so its replicas are as complete as
+    /// The broker epoch of the previous process, or −1 unless all logs are provably complete
+    /// (KIP-966). If the page cache has survived a killed process, its replicas are as complete as
     /// after a clean stop.
     pub fn previous_epoch(&self) -> i64 {
         if self.lacks_records && !has_bug(Bug::DamagedReplicaLeads) {
             return -1;
         }
-        let previous = self.previous_run();
-        match previous.stop {
-            LastStop::Clean | LastStop::Killed => previous.broker_epoch.unwrap_or(-1),
-            LastStop::Lost | LastStop::Foreign => -1,
-        }
+        let epochs = self.dirs.iter().map(|dir| dir.last_run.proven_epoch());
+        epochs.min().flatten().unwrap_or(-1)
+    }
+
+    /// The broker epoch that the directories stored last before this start, however the process
+    /// stopped; the lowest if they differ. If the controller knows a later one, the disk may be an
+    /// older copy.
+    pub fn last_epoch(&self) -> Option<i64> {
+        let epochs = self.dirs.iter().filter_map(|dir| dir.last_run.last_epoch);
+        epochs.min()
     }
 
     /// Sets the listener that is called when a directory goes offline.
@@ -289,12 +324,17 @@ impl LogManager {
         let was_clock_set_back = now < self.last_tick.swap(now, Ordering::Relaxed);
         for log in self.logs() {
             log.flush_if_due(now);
+            if log.flush_mark.needs_retry.swap(false, Ordering::AcqRel) {
+                log.flusher.queue.push_mark(log.clone());
+            }
         }
         self.finish_deletions(now);
         for directory in self
             .directories()
             .filter(|directory| directory.offline().is_none())
         {
+            let disk = &**directory.disk();
+            directory.set_aside.expire(disk, directory.path(), now);
             directory.refresh_room();
             // Remove deleted files immediately if the disk is nearly full. Also if the clock was
             // set back: their time might not come for long.
@@ -303,7 +343,7 @@ impl LogManager {
             } else {
                 now
             };
-            match directory.deletions.run(&**directory.disk(), due) {
+            match directory.deletions.run(disk, due) {
                 Err(error) => drop(directory.judge(error)),
                 Ok(0) => {}
                 Ok(_) => directory.refresh_room(),

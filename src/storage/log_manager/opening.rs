@@ -3,29 +3,36 @@
 //! Invariants: a log that cannot be opened is not modified, and its checkpointed values are kept; a
 //! directory counts as recovered only when all of its logs are.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use rustix::io::Errno;
 
-use super::checkpoints::read_checkpoints;
+use super::checkpoints::{DirCheckpoints, read_checkpoints};
 use super::dirs::{self, AsideLog, Claimed, Contents, OpenError, UnusableDirectory};
 use super::logs::UnopenedLog;
-use super::{Known, LogManager, LogManagerConfig, ManagedDir, Opened, OpenedLog, stop_marker};
+use super::stop_marker::{self, Epochs, LastRun};
+use super::threads::in_parallel;
+use super::verdicts::Evidence;
+use super::{Known, LogManager, LogManagerConfig, ManagedDir, Opened, OpenedLog, page_cache};
+use crate::base::deliberate_bug::{Bug, has_bug};
 use crate::base::disk::Disk;
 use crate::base::ids::{TimestampMs, TopicPartition};
-use crate::base::remedy::explained;
+use crate::base::remedy::{explained, is_refusal};
 use crate::base::tasks::spawn_vital_thread;
 use crate::config::topic::TopicConfig;
-use crate::storage::directory::{LogDirectory, LogHome};
+use crate::storage::checkpoint::offsets;
+use crate::storage::directory::{LogDirectory, LogHome, WRITE_FAILED};
 use crate::storage::file_cache::FileCache;
 use crate::storage::file_error::FileError;
 use crate::storage::flusher;
 use crate::storage::journal;
 use crate::storage::journal::replay::{self, Replay};
 use crate::storage::loader::{LastStop, Loader};
+use crate::storage::log::Condition;
 use crate::storage::names::log_dir_name;
 use crate::storage::shared::Flusher;
 
@@ -34,6 +41,8 @@ struct OpenedDir {
     logs: Vec<OpenedLog>,
     unopened: Vec<(TopicPartition, UnopenedLog)>,
     aside: Vec<AsideLog>,
+    /// Whether every log is complete and none is missing.
+    is_complete: bool,
 }
 
 impl LogManager {
@@ -71,6 +80,8 @@ impl LogManager {
             unusable: Vec::new(),
             aside: Vec::new(),
             lacks_records: false,
+            losses: Mutex::default(),
+            broker_epoch: Mutex::default(),
             known: Mutex::default(),
             undeleted: Mutex::default(),
             renames: AtomicU64::new(0),
@@ -91,6 +102,7 @@ impl LogManager {
                     for (partition, log) in opened.unopened {
                         enter(&mut known, partition, Known::Unopened(Arc::new(log)))?;
                     }
+                    manager.lacks_records |= !opened.is_complete;
                     manager.dirs.push(opened.dir);
                     manager.aside.extend(opened.aside);
                     logs.extend(opened.logs);
@@ -105,8 +117,6 @@ impl LogManager {
                 "cannot use a log directory; its logs are not served. Repair it and restart the broker, or remove it from log.dirs"
             );
         }
-        manager.lacks_records =
-            logs.iter().any(is_damaged) || known.values().any(|log| log.open().is_none());
         manager.known = Mutex::new(known);
         Ok(Opened { manager, logs })
     }
@@ -143,22 +153,25 @@ impl LogManager {
         now: TimestampMs,
     ) -> Result<OpenedDir, FileError> {
         let Claimed { path, id, lock } = claimed;
-        let disk = cache.disk();
-        let previous = stop_marker::begin(&**disk, &path, &self.boot_id)?;
+        let disk = &**cache.disk();
+        let mut last_run = stop_marker::begin(disk, &path, &self.boot_id)?;
         let directory = LogDirectory::new(path, id, cache.clone());
-        let checkpoints = read_checkpoints(&directory, previous.stop)?;
         let Contents {
             logs: partitions,
             deleted,
             aside,
-            mut unwritable,
-        } = dirs::logs_in(&**disk, directory.path())?;
+            unwritable,
+        } = dirs::logs_in(disk, directory.path())?;
         for path in deleted {
             directory.deletions.schedule_dir(path, now);
         }
-        let knows_journal = stop_marker::knows_journal(&**disk, directory.path())?;
-        let replay = if previous.stop == LastStop::Lost && knows_journal {
-            Replay::read(&**disk, directory.path())?
+        directory.set_aside.load(disk, directory.path());
+        self.check_page_cache(&directory, &partitions, &mut last_run);
+        let checkpoints = read_checkpoints(&directory, &last_run)?;
+        let earlier = directory.read_verdicts()?;
+        let is_skipped = last_run.stop == LastStop::Killed && has_bug(Bug::BootIdProvesCache);
+        let replay = if last_run.stop != LastStop::Clean && last_run.knows_journal && !is_skipped {
+            Replay::read(disk, directory.path())?
         } else {
             Replay::default()
         };
@@ -168,105 +181,71 @@ impl LogManager {
             directory: &directory,
             journal: &replay,
             settings: &self.settings,
-            last_stop: previous.stop,
+            last_stop: last_run.stop,
             now,
         };
-        let next = AtomicUsize::new(0);
-        let work = || {
-            let (mut opened, mut failed) = (Vec::new(), Vec::new());
-            while let Some(partition) = partitions.get(next.fetch_add(1, Ordering::Relaxed)) {
-                match loader.open(
-                    partition,
-                    &topic_config(&partition.topic),
-                    checkpoints.of(partition),
-                ) {
-                    Ok((log, loss)) => opened.push(OpenedLog { log, loss }),
-                    Err(error) => failed.push((partition.clone(), error)),
+        let evidence = Evidence {
+            last_run: &last_run,
+            checkpoints: &checkpoints,
+            earlier: earlier.as_ref(),
+            is_journal_intact: !replay.is_damaged(),
+        };
+        let (mut opened, mut unopened) = (Vec::new(), Vec::new());
+        let threads = self.threads_per_dir.load(Ordering::Relaxed);
+        for (partition, result) in in_parallel(&partitions, threads, |partition| {
+            let config = topic_config(&partition.topic);
+            let result = loader.open(partition, &config, checkpoints.of(partition));
+            (partition.clone(), result)
+        }) {
+            match result {
+                Ok((mut log, loss)) => {
+                    evidence.judge(&mut log);
+                    opened.push(OpenedLog { log, loss });
+                }
+                Err(reason) => {
+                    let log = leave_unopened(&directory, &partition, reason);
+                    unopened.push((partition, log));
                 }
             }
-            (opened, failed)
-        };
-        let results: Vec<_> = std::thread::scope(|scope| {
-            let others: Vec<_> = (1..self
-                .threads_per_dir
-                .load(Ordering::Relaxed)
-                .min(partitions.len()))
-                .map(|_| scope.spawn(work))
-                .collect();
-            let mine = work();
-            let others = others
-                .into_iter()
-                .map(|thread| thread.join().expect("opening logs must not panic"));
-            std::iter::once(mine).chain(others).collect()
+        }
+        report_unwritable(&directory, unwritable);
+        begin_journal(&flusher, &last_run, &opened, unopened.is_empty())?;
+        let missing = missing_logs(&directory, &checkpoints, &partitions);
+        let logs = || opened.iter().map(|opened| &opened.log);
+        let is_complete = earlier.is_none()
+            && missing.is_empty()
+            && unopened.is_empty()
+            && logs().all(|log| log.is_complete());
+        // A log that could not be opened keeps the verdict that the next start reaches for it.
+        let may_be_complete = unopened.iter().map(|(log, _)| log).filter(|log| {
+            let earlier = earlier.as_ref();
+            earlier.is_none_or(|complete| complete.contains_key(*log))
         });
-        let (mut opened, mut unopened) = (Vec::new(), Vec::new());
-        for (logs, failed) in results {
-            opened.extend(logs);
-            for (partition, reason) in failed {
-                let dir = directory.path().join(log_dir_name(&partition));
-                tracing::error!(
-                    %partition, path = %dir.display(), error = %reason,
-                    "cannot open a log; it is unchanged and not served. Fix the cause and restart the broker, or delete the topic"
-                );
-                directory.keep_checkpoints_of(partition.clone());
-                unopened.push((
-                    partition,
-                    UnopenedLog {
-                        home: LogHome::new(directory.clone(), dir),
-                        reason,
-                    },
-                ));
-            }
-        }
-        unwritable.append(&mut directory.unwritable.lock());
-        if let Some(first) = unwritable.iter().min() {
-            tracing::error!(
-                path = %directory.path().display(), files = unwritable.len(),
-                "no permission to write log files; their partitions are readable but reject writes until this is fixed: {}: {}",
-                first.display(), explained(&Errno::ACCESS.into(), first)
-            );
-        }
-        // Sync everything that recovery kept before serving it. Otherwise a high watermark that
-        // waits for the disk would temporarily be lower than the one clients saw before.
-        let is_dirty =
-            |opened: &OpenedLog| opened.log.recovery_point() < opened.log.log_end_offset();
-        let has_journal = disk.exists(&directory.path().join(journal::FILE_NAME));
-        if opened.iter().any(is_dirty) || (has_journal && previous.stop != LastStop::Clean) {
-            disk.sync_all(directory.path())
-                .map_err(FileError::io("sync", directory.path()))?;
-            opened
-                .iter()
-                .for_each(|opened| opened.log.shared().all_synced());
-        }
-        if previous.stop == LastStop::Lost && !unopened.is_empty() && has_journal {
-            // The next start completes these logs. Until then there is no journal.
-            let opened: Vec<_> = opened
-                .iter()
-                .filter_map(|opened| opened.log.shared().journal_key())
-                .collect();
-            replay::retain(&**disk, directory.path(), |key| !opened.contains(key))?;
-            flusher.journal.keep_for_unopened();
-        } else {
-            flusher.journal.open(&**disk, directory.path())?;
+        let complete = logs().filter(|log| log.is_complete());
+        directory.set_verdicts(
+            (complete.map(|log| log.partition()).chain(may_be_complete)).cloned(),
+            is_complete,
+        );
+        {
+            let mut losses = self.losses.lock();
+            let had_records = |log: &TopicPartition| checkpoints.of(log).promised() > 0;
+            losses
+                .missing
+                .extend(missing.into_iter().filter(had_records));
+            let damaged = logs().filter(|log| log.is_damaged());
+            losses.damaged.extend(damaged.map(|log| log.dir()));
         }
         // A log that was not recovered needs the same recovery at the next start.
-        let is_of_this_boot = matches!(previous.stop, LastStop::Clean | LastStop::Killed);
-        let repaired = is_of_this_boot || unopened.is_empty();
-        // Without an epoch, the loss is not forgotten if this process ends before it has registered.
-        let is_damaged = opened.iter().any(is_damaged);
-        if repaired && (!is_of_this_boot || is_damaged || !knows_journal) {
-            let is_whole = is_of_this_boot && !is_damaged;
-            let broker_epoch = previous.broker_epoch.filter(|_| is_whole);
-            stop_marker::running(&**disk, directory.path(), &self.boot_id, broker_epoch)?;
-        }
-        if previous.stop == LastStop::Foreign && partitions.is_empty() {
+        let repaired = last_run.kept_all_writes() || unopened.is_empty();
+        self.record_start(&directory, &last_run, repaired, is_complete)?;
+        if last_run.stop == LastStop::Foreign && partitions.is_empty() {
             tracing::info!(path = %directory.path().display(), "opened a new log directory");
         } else {
-            tracing::info!(path = %directory.path().display(), logs = opened.len(), stop = ?previous.stop, "opened a log directory");
+            tracing::info!(path = %directory.path().display(), logs = opened.len(), stop = ?last_run.stop, "opened a log directory");
         }
         let dir = ManagedDir {
             directory,
-            previous,
+            last_run,
             repaired,
             flusher,
             threads: Mutex::default(),
@@ -277,13 +256,152 @@ impl LogManager {
             logs: opened,
             unopened,
             aside,
+            is_complete,
         })
+    }
+
+    /// Writes out what an earlier process of this boot left in the page cache. Unless that proves
+    /// the cache equal to the disk, recovery reads from the disk.
+    fn check_page_cache(
+        &self,
+        directory: &LogDirectory,
+        partitions: &[TopicPartition],
+        last_run: &mut LastRun,
+    ) {
+        if last_run.stop == LastStop::Clean
+            || !last_run.may_be_cached
+            || partitions.is_empty()
+            || has_bug(Bug::BootIdProvesCache)
+        {
+            return;
+        }
+        let home = |partition| directory.path().join(log_dir_name(partition));
+        let logs: Vec<PathBuf> = partitions.iter().map(home).collect();
+        let threads = self.threads_per_dir.load(Ordering::Relaxed);
+        if let Err(error) = page_cache::write_out(directory, &logs, threads) {
+            tracing::warn!(%error, "records of the previous process did not reach the disk; recovering the logs as after a power failure");
+            if last_run.stop == LastStop::Killed {
+                last_run.stop = LastStop::Lost;
+            }
+        }
+        if last_run.stop != LastStop::Killed {
+            page_cache::forget(directory, &logs, threads);
+        }
+    }
+
+    /// Stores the verdicts, and then that the logs are recovered. On a full disk the old marker
+    /// stays, and the next start repeats the recovery.
+    fn record_start(
+        &self,
+        directory: &LogDirectory,
+        last_run: &LastRun,
+        repaired: bool,
+        is_complete: bool,
+    ) -> Result<(), FileError> {
+        let (disk, path) = (&**directory.disk(), directory.path());
+        if !last_run.keeps_proofs {
+            stop_marker::remove(disk, &path.join(offsets::FLUSH_ON_ACK))?;
+        }
+        let is_recorded = last_run.kept_all_writes() && last_run.keeps_proofs && is_complete;
+        let recorded = directory.store_verdicts().and_then(|()| {
+            if !repaired || is_recorded {
+                return Ok(());
+            }
+            let epochs = Epochs {
+                proven: last_run.proven_epoch().filter(|_| is_complete),
+                last: last_run.last_epoch,
+            };
+            stop_marker::running(disk, path, &self.boot_id, epochs)
+        });
+        // The journal must not be used under a marker that disowns it.
+        let has_marker =
+            last_run.stop != LastStop::Foreign && (last_run.knows_journal || last_run.keeps_proofs);
+        match recorded {
+            Err(FileError::Io { source, .. }) if has_marker && is_refusal(&source) => Ok(()),
+            Ok(()) if repaired => stop_marker::remove(disk, &path.join(WRITE_FAILED)),
+            recorded => recorded,
+        }
     }
 }
 
-/// Whether recovery has removed committed records.
-fn is_damaged(opened: &OpenedLog) -> bool {
-    opened.loss.as_ref().is_some_and(|loss| loss.damaged)
+fn leave_unopened(
+    directory: &Arc<LogDirectory>,
+    partition: &TopicPartition,
+    reason: FileError,
+) -> UnopenedLog {
+    let dir = directory.path().join(log_dir_name(partition));
+    tracing::error!(
+        %partition, path = %dir.display(), error = %reason,
+        "cannot open a log; it is unchanged and not served. Fix the cause and restart the broker, or delete the topic"
+    );
+    directory.keep_checkpoints_of(partition.clone());
+    UnopenedLog {
+        home: LogHome::new(directory.clone(), dir),
+        reason,
+    }
+}
+
+fn report_unwritable(directory: &LogDirectory, mut unwritable: Vec<PathBuf>) {
+    unwritable.append(&mut directory.unwritable.lock());
+    if let Some(first) = unwritable.iter().min() {
+        tracing::error!(
+            path = %directory.path().display(), files = unwritable.len(),
+            "no permission to write log files; their partitions are readable but reject writes until this is fixed: {}: {}",
+            first.display(), explained(&Errno::ACCESS.into(), first)
+        );
+    }
+}
+
+/// Syncs everything that recovery kept, and then invalidates the rounds of the journal. Without the
+/// sync, a high watermark that waits for the disk would also be lower than the one clients saw.
+fn begin_journal(
+    flusher: &Flusher,
+    last_run: &LastRun,
+    opened: &[OpenedLog],
+    are_all: bool,
+) -> Result<(), FileError> {
+    let directory = &flusher.directory;
+    let (disk, path) = (&**directory.disk(), directory.path());
+    let logs = || opened.iter().map(|opened| opened.log.shared());
+    let has_journal = disk.exists(&path.join(journal::FILE_NAME));
+    if logs().any(|log| log.is_dirty()) || (has_journal && last_run.stop != LastStop::Clean) {
+        // After a kill, recovery has written nothing that the next one could not rebuild.
+        let is_changed = |log: &&OpenedLog| {
+            log.log.condition() != Condition::Intact || last_run.stop != LastStop::Killed
+        };
+        let dirty = opened
+            .iter()
+            .filter(|opened| opened.log.shared().is_dirty());
+        let changed: Vec<PathBuf> = dirty.filter(is_changed).map(|o| o.log.dir()).collect();
+        page_cache::write_out(directory, &changed, 1)?;
+        logs().for_each(|log| log.all_synced());
+    }
+    if last_run.kept_all_writes() || are_all || !has_journal {
+        return flusher.journal.open(disk, path);
+    }
+    // The next start completes the other logs. Until then there is no journal.
+    let opened: BTreeSet<_> = logs().filter_map(|log| log.journal_key()).collect();
+    replay::retain(disk, path, |key| !opened.contains(key))?;
+    flusher.journal.keep_for_unopened();
+    Ok(())
+}
+
+/// The logs that the checkpoints name, and that have no directory. `found` is sorted.
+fn missing_logs(
+    directory: &LogDirectory,
+    checkpoints: &DirCheckpoints,
+    found: &[TopicPartition],
+) -> BTreeSet<TopicPartition> {
+    if has_bug(Bug::MissingLogIsComplete) {
+        return BTreeSet::new();
+    }
+    let is_missing = |log: &&TopicPartition| found.binary_search(log).is_err();
+    let missing: BTreeSet<_> = checkpoints.logs().filter(is_missing).cloned().collect();
+    for partition in &missing {
+        let log_end_offset = checkpoints.of(partition).promised();
+        tracing::warn!(%partition, path = %directory.path().display(), log_end_offset, "the directory of a log is missing; its records are missing on this node");
+    }
+    missing
 }
 
 /// Adds a log; a second log of the same partition is an error.

@@ -1,37 +1,62 @@
-//! Clean shutdown: writes everything, makes it durable with one sync per file system, and only then
-//! writes the clean shutdown marker.
+//! Clean shutdown: writes everything, makes it durable with one sync per file system, checks that
+//! no write has failed, and only then writes the clean shutdown marker.
 
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 
-use super::{Known, LogManager, ManagedDir, checkpoints, stop_marker};
+use super::stop_marker::{self, Epochs};
+use super::threads::in_parallel;
+use super::{Known, LogManager, ManagedDir, checkpoints, page_cache};
 use crate::storage::checkpoint::offsets;
 use crate::storage::error::LogError;
 use crate::storage::file_error::FileError;
 use crate::storage::journal;
+use crate::storage::names::DAMAGED;
 use crate::storage::shared::LogShared;
 
 impl LogManager {
-    /// Records the broker epoch of this process. After a crash, the next start reports it to the
-    /// controller. If recovery has found a loss, this also writes the high watermarks.
+    /// Records the broker epoch of this process, which the next start reports to the controller.
+    /// Call it after the controller has stored which logs are not complete: the directories forget
+    /// that here.
     pub fn set_broker_epoch(&self, broker_epoch: i64) {
+        *self.broker_epoch.lock() = Some(broker_epoch);
         if self.lacks_records {
-            // The controller knows of the loss now. After another crash, the old checkpoint would make
-            // new records at the lost offsets look committed.
+            // After another crash, the old checkpoints would make new records at the lost offsets
+            // look committed, and would still name the missing logs.
             self.checkpoint_high_watermarks();
+            self.checkpoint_recovery_points();
         }
-        for dir in self
-            .dirs
-            .iter()
-            .filter(|dir| dir.repaired && dir.directory.offline().is_none())
-        {
-            let (disk, path) = (dir.directory.disk(), dir.directory.path());
-            if let Err(error) =
-                stop_marker::running(&**disk, path, &self.boot_id, Some(broker_epoch))
+        let losses = std::mem::take(&mut *self.losses.lock());
+        for dir in &self.dirs {
+            if dir.directory.offline().is_none()
+                && let Err(error) = self.store_epoch(dir, broker_epoch, &losses.damaged)
             {
                 tracing::warn!(%error, "cannot store the broker epoch");
             }
         }
+    }
+
+    fn store_epoch(
+        &self,
+        dir: &ManagedDir,
+        broker_epoch: i64,
+        damaged: &[PathBuf],
+    ) -> Result<(), FileError> {
+        let (disk, path) = (&**dir.directory.disk(), dir.directory.path());
+        for log in damaged.iter().filter(|log| log.parent() == Some(path)) {
+            stop_marker::remove(disk, &log.join(DAMAGED))?;
+        }
+        if dir.repaired {
+            let epochs = Epochs {
+                proven: Some(broker_epoch),
+                last: Some(broker_epoch),
+            };
+            stop_marker::running(disk, path, &self.boot_id, epochs)?;
+        } else {
+            stop_marker::unrecovered(disk, path, &dir.last_run, Some(broker_epoch))?;
+        }
+        dir.directory.forget_verdicts()
     }
 
     /// Shuts down cleanly: calls `close` for every log's owner on several threads, makes everything
@@ -43,21 +68,11 @@ impl LogManager {
         close: impl Fn(&O) -> Result<(), LogError> + Sync,
         broker_epoch: Option<i64>,
     ) -> bool {
-        let next = AtomicUsize::new(0);
-        let work = || {
-            while let Some(owner) = owners.get(next.fetch_add(1, Ordering::Relaxed)) {
-                if let Err(error) = close(owner) {
-                    tracing::warn!(%error, "cannot close a log cleanly; the next start recovers it");
-                }
+        let threads = self.threads_per_dir.load(Ordering::Relaxed) * self.dirs.len();
+        in_parallel(owners, threads, |owner| {
+            if let Err(error) = close(owner) {
+                tracing::warn!(%error, "cannot close a log cleanly; the next start recovers it");
             }
-        };
-        std::thread::scope(|scope| {
-            for _ in 1..(self.threads_per_dir.load(Ordering::Relaxed) * self.dirs.len())
-                .min(owners.len())
-            {
-                scope.spawn(work);
-            }
-            work();
         });
         self.stop_flushers();
         let mut all = true;
@@ -78,8 +93,10 @@ impl LogManager {
             return Ok(false);
         }
         let (disk, path) = (dir.directory.disk(), dir.directory.path());
-        disk.sync_all(path).map_err(FileError::io("sync", path))?;
         let logs = self.logs_of(dir);
+        let homes: Vec<PathBuf> = logs.iter().map(|log| log.home.dir()).collect();
+        let threads = self.threads_per_dir.load(Ordering::Relaxed);
+        page_cache::write_out(&dir.directory, &homes, threads)?;
         let closed = |log: &&Arc<LogShared>| log.closed.load(Ordering::Acquire);
         for log in logs.iter().filter(closed) {
             log.all_synced();
@@ -103,12 +120,20 @@ impl LogManager {
         dir.write_checkpoint(offsets::ACTIVE_SIZE, &logs, |log| {
             Some(log.active_size.load(Ordering::Relaxed) as i64)
         })?;
+        dir.write_checkpoint(offsets::LOG_SIZE, &logs, |log| Some(log.size() as i64))?;
+        dir.directory.store_verdicts()?;
         let journal = path.join(journal::FILE_NAME);
         dir.flusher
             .journal
             .close()
             .map_err(FileError::io("write", &journal))?;
-        stop_marker::end(&**disk, path, &self.boot_id, broker_epoch)?;
+        let proven = broker_epoch.filter(|epoch| *epoch >= 0);
+        let stored = self.broker_epoch.lock().or(dir.last_run.last_epoch);
+        let epochs = Epochs {
+            proven,
+            last: stored.or(proven),
+        };
+        stop_marker::end(&**disk, path, &self.boot_id, epochs)?;
         Ok(true)
     }
 

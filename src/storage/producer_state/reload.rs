@@ -12,9 +12,9 @@ use smallvec::SmallVec;
 
 use super::append::TxnMetadata;
 use super::entry::ProducerStateEntry;
-use super::{ProducerStateManager, is_expired, snapshot};
+use super::{ProducerStateManager, snapshot};
 use crate::base::disk::{Disk, OpenMode};
-use crate::base::ids::{Offset, ProducerId, TimestampMs};
+use crate::base::ids::{Offset, ProducerId};
 use crate::storage::file_error::FileError;
 
 impl ProducerStateManager {
@@ -65,8 +65,6 @@ impl ProducerStateManager {
         disk: &dyn Disk,
         dir: &Path,
         (log_start, log_end): (Offset, Offset),
-        now: TimestampMs,
-        expiration_ms: i64,
     ) -> Result<(), FileError> {
         self.remove_snapshots(disk, dir, |offset| offset > log_end || offset <= log_start)?;
         if log_end == self.map_end_offset {
@@ -74,7 +72,7 @@ impl ProducerStateManager {
             return Ok(());
         }
         self.forget();
-        self.load(disk, dir, log_start, now, expiration_ms)
+        self.load(disk, dir, log_start)
     }
 
     /// Clears the state and restarts at `offset` without any snapshot.
@@ -139,14 +137,7 @@ impl ProducerStateManager {
         self.unreplicated.clear();
     }
 
-    fn load(
-        &mut self,
-        disk: &dyn Disk,
-        dir: &Path,
-        log_start: Offset,
-        now: TimestampMs,
-        expiration_ms: i64,
-    ) -> Result<(), FileError> {
+    fn load(&mut self, disk: &dyn Disk, dir: &Path, log_start: Offset) -> Result<(), FileError> {
         while let Some(offset) = self.latest_snapshot_offset() {
             let path = dir.join(snapshot::file_name(offset));
             let decoded = match disk.read(&path) {
@@ -158,10 +149,10 @@ impl ProducerStateManager {
             };
             match decoded {
                 Ok(entries) => {
-                    let live = entries
-                        .into_iter()
-                        .filter(|(_, entry)| !is_expired(entry, now, expiration_ms));
-                    live.for_each(|(id, entry)| self.load_entry(id, entry));
+                    // Idle producers expire later. At start, the clock has not been checked yet.
+                    for (id, entry) in entries {
+                        self.load_entry(id, entry);
+                    }
                     self.last_snapshot_offset = offset;
                     self.map_end_offset = offset;
                     return Ok(());

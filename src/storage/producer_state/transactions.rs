@@ -8,6 +8,7 @@
 use super::ProducerStateManager;
 use super::append::{CompletedTxn, ProducerStateError, TxnMetadata};
 use super::verification::{FirstOfTransaction, VerificationGuard, VerificationState};
+use crate::base::deliberate_bug::{Bug, has_bug};
 use crate::base::ids::{NO_TIMESTAMP, Offset, ProducerEpoch, ProducerId, TimestampMs};
 use crate::record::batch::BatchHeader;
 
@@ -17,13 +18,17 @@ pub const LATE_TRANSACTION_BUFFER_MS: i64 = 5 * 60 * 1000;
 
 impl ProducerStateManager {
     /// The last stable offset after `txn` is complete, ignoring replication; for its entry in the
-    /// transaction index.
+    /// transaction index. A follower applies several batches at once, so open transactions may begin
+    /// after the marker. They do not count.
     pub fn last_stable_offset(&self, txn: &CompletedTxn) -> Offset {
-        let next = self
-            .ongoing
-            .values()
-            .find(|open| open.producer_id != txn.producer_id);
-        next.map_or(txn.last_offset + 1, |open| open.first_offset)
+        let after_marker = txn.last_offset + 1;
+        let mut open = self.ongoing.values();
+        if has_bug(Bug::WrongTransactionIndex) {
+            let next = open.find(|open| open.producer_id != txn.producer_id);
+            return next.map_or(after_marker, |open| open.first_offset);
+        }
+        let next = open.find(|open| open.first_offset != txn.first_offset);
+        next.map_or(after_marker, |open| open.first_offset.min(after_marker))
     }
 
     /// Marks a transaction as completed. It stays unstable until the high watermark is above its

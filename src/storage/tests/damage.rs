@@ -291,11 +291,7 @@ fn missing_segments_are_reported_and_offsets_are_not_reused() {
                 .unwrap();
         }
         let (mut log, loss) = bench.open(stop, checkpoints);
-        assert_eq!(
-            loss.is_some_and(|loss| loss.damaged),
-            stop != LastStop::Clean,
-            "{stop:?}"
-        );
+        assert!(loss.is_some_and(|loss| loss.damaged), "{stop:?}");
         assert_eq!(
             (log.log_start_offset(), log.log_end_offset()),
             (RECORDS, RECORDS),

@@ -8,7 +8,7 @@ use crate::base::disk::simulated::{Crash, Operation};
 const EPOCH: LeaderEpoch = 10;
 
 /// All batches of the leader's log, as in a fetch response.
-fn fetched(log: &Log) -> Bytes {
+pub(super) fn fetched(log: &Log) -> Bytes {
     let end = log.log_end_offset();
     let mut all = Vec::new();
     let mut offset = log.log_start_offset();
@@ -99,6 +99,20 @@ fn follower_deletes_only_what_its_leader_has_deleted() {
     log.set_follower(false);
     delete_old_segments(&mut log, later).unwrap();
     assert_eq!(log.log_start_offset(), 60);
+}
+
+#[test]
+fn follower_accepts_a_batch_above_its_segment_size() {
+    let (_leader_bench, mut leader) = leader(1);
+    append(&mut leader, &[&"x".repeat(2000)]).unwrap();
+    append(&mut leader, &["after"]).unwrap();
+    let mut bench = Bench::small_segments(600);
+    let mut log = bench.create();
+    log.append_as_follower(&fetched(&leader), EPOCH, NOW)
+        .unwrap();
+    assert_eq!(log.segments().len(), 3);
+    let log = bench.reopen(log);
+    assert_eq!(read_all(&log, 0, 3, 100), read_all(&leader, 0, 3, 100));
 }
 
 #[test]
@@ -409,6 +423,7 @@ fn truncation_on_a_full_disk_is_complete_or_takes_the_log_offline() {
                 append(&mut log, &["next"]).is_err(),
                 "at operation {strike}"
             ),
+            Err(LogError::Refused { .. }) => assert_eq!(read_all(&log, 0, 30, 1000).len(), 30),
             other => panic!("at operation {strike}: {other:?}"),
         }
         drop(held);

@@ -149,7 +149,7 @@ fn loss_of_committed_records_is_remembered_until_the_broker_has_registered_again
     drop(manager);
     disk.crash(Crash::Process);
     let (manager, found) = reopen();
-    assert_eq!(found, (false, None), "the log is repaired, but shorter");
+    assert_eq!(found, (true, None), "the log is repaired, but shorter");
     manager.set_broker_epoch(4);
     drop(manager);
     disk.crash(Crash::Process);

@@ -1,10 +1,12 @@
 //! Tests of a complete log on the simulated disk.
 
+mod aborted;
 mod basics;
 mod compaction;
 mod compaction_meanwhile;
 mod compaction_model;
 mod compaction_stops;
+mod completeness;
 mod damage;
 mod following;
 mod journal;
@@ -12,6 +14,7 @@ mod left_alone;
 mod manager;
 mod model;
 mod reading;
+mod set_aside;
 mod space;
 mod times;
 mod unreadable;

@@ -5,8 +5,9 @@
 //! ```
 //!
 //! Invariants: `first_offset ≤ last_offset`; `last_offset` strictly increases from entry to entry,
-//! and `last_stable_offset` never decreases. The file is created with the first aborted
-//! transaction. Most segments have none and need neither a descriptor nor a read.
+//! and `last_stable_offset` never decreases, unless an earlier release wrote it. The file is created
+//! with the first aborted transaction. Most segments have none and need neither a descriptor nor a
+//! read.
 
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
@@ -14,6 +15,7 @@ use std::sync::Arc;
 
 use super::file_error::FileError;
 use super::producer_state::CompletedTxn;
+use crate::base::deliberate_bug::{Bug, has_bug};
 use crate::base::disk::{Disk, DiskFile, OpenMode};
 use crate::base::ids::{Offset, ProducerId};
 
@@ -43,6 +45,17 @@ impl AbortedTxn {
             last_offset: txn.last_offset,
             last_stable_offset,
         }
+    }
+
+    /// All transactions that begin below this offset had ended with this one. Followers of earlier
+    /// releases stored the start of a later transaction as the last stable offset, which hid the
+    /// transactions in between. Only such a wrong value lies beyond the marker.
+    fn decided_until(&self) -> Offset {
+        if has_bug(Bug::WrongTransactionIndex) {
+            return self.last_stable_offset;
+        }
+        self.last_stable_offset
+            .min(self.last_offset.saturating_add(1))
     }
 
     pub fn encode(&self) -> [u8; ENTRY_LEN] {
@@ -179,7 +192,7 @@ impl TransactionIndex {
             if txn.first_offset < to {
                 found.push(txn);
             }
-            complete = txn.last_stable_offset >= to;
+            complete = txn.decided_until() >= to;
             !complete
         })?;
         Ok(complete)

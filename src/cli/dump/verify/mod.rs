@@ -25,7 +25,7 @@ use crate::storage;
 use crate::storage::checkpoint::{meta_properties, offsets, partition_metadata};
 use crate::storage::file_error::FileError;
 use crate::storage::leader_epochs::LeaderEpochCache;
-use crate::storage::names::{CLUSTER_METADATA_TOPIC, FileKind, FileState, SegmentFile};
+use crate::storage::names::{CLUSTER_METADATA_TOPIC, FileKind, FileState, SET_ASIDE, SegmentFile};
 
 /// What was checked, and what was found.
 #[derive(Debug, Default, Serialize)]
@@ -169,8 +169,9 @@ fn collect(
         });
     }
     dirs.sort();
-    // Directories that are being deleted may be incomplete.
-    let live = |dir: &PathBuf| !dir.to_string_lossy().ends_with("-delete");
+    // Directories that are being deleted may be incomplete. Set-aside records belong to no log.
+    let live =
+        |dir: &PathBuf| !dir.to_string_lossy().ends_with("-delete") && !dir.ends_with(SET_ASIDE);
     dirs.iter()
         .filter(|dir| live(dir))
         .try_for_each(|dir| collect(dir, partitions, promised, report))
@@ -185,14 +186,7 @@ fn top_level(dir: &Path, report: &mut Report) {
             report.findings.extend(findings.into_vec());
         }
     };
-    for name in [
-        offsets::RECOVERY_POINT,
-        offsets::HIGH_WATERMARK,
-        offsets::LOG_START,
-        offsets::CLEANER,
-        offsets::DELETE_HORIZON,
-        offsets::ACTIVE_SIZE,
-    ] {
+    for name in offsets::ALL {
         let path = dir.join(name);
         let read: Result<BTreeMap<TopicPartition, Offset>, FileError> =
             offsets::read(&RealDisk, &path);

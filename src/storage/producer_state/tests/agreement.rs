@@ -176,7 +176,7 @@ proptest! {
 
         // The log is truncated to `kept` batches: before or after the snapshot.
         let log_end = kept.checked_sub(1).map_or(0, |last| log[last].0.next_offset());
-        manager.truncate_and_reload(&RealDisk, dir.path(), (0, log_end), NOW, EXPIRATION_MS).unwrap();
+        manager.truncate_and_reload(&RealDisk, dir.path(), (0, log_end)).unwrap();
         prop_assert!(manager.map_end_offset() <= log_end);
         follow(&mut manager, &log[..kept]);
         let mut fresh = ProducerStateManager::default();

@@ -17,21 +17,10 @@ fn files(dir: &TempDir) -> BTreeSet<Offset> {
 }
 
 /// The state after a restart of the broker.
-fn reopened(
-    dir: &TempDir,
-    log_start: Offset,
-    log_end: Offset,
-    now: TimestampMs,
-) -> ProducerStateManager {
+fn reopened(dir: &TempDir, log_start: Offset, log_end: Offset) -> ProducerStateManager {
     let mut manager = ProducerStateManager::new(files(dir));
     manager
-        .truncate_and_reload(
-            &RealDisk,
-            dir.path(),
-            (log_start, log_end),
-            now,
-            EXPIRATION_MS,
-        )
+        .truncate_and_reload(&RealDisk, dir.path(), (log_start, log_end))
         .unwrap();
     manager
 }
@@ -100,7 +89,7 @@ fn open_transaction_survives_a_restart() {
     client(&mut manager, data(0, 0, 0).txn()).unwrap();
     client(&mut manager, data(0, 1, 1).txn()).unwrap();
     snapshot(&mut manager, &dir);
-    let mut recovered = reopened(&dir, 0, 3, NOW);
+    let mut recovered = reopened(&dir, 0, 3);
     assert_eq!(recovered.map_end_offset(), 2, "the log replays from here");
     assert_eq!(recovered.first_unstable_offset(), Some(0));
     let entry = recovered.entry(PID).unwrap();
@@ -126,7 +115,7 @@ fn completed_transaction_and_coordinator_epoch_survive_a_restart() {
     client(&mut manager, data(0, 0, 0).txn()).unwrap();
     end_with(&mut manager, MARKERS, data(0, 0, 1), marker(Abort, 9)).unwrap();
     snapshot(&mut manager, &dir);
-    let mut recovered = reopened(&dir, 0, 2, NOW);
+    let mut recovered = reopened(&dir, 0, 2);
     assert_eq!(recovered.first_unstable_offset(), None);
     assert_eq!(recovered.entry(PID).unwrap().last_sequence(), 0);
     let fenced = end_with(&mut recovered, MARKERS, data(0, 0, 2), marker(Commit, 8));
@@ -134,13 +123,15 @@ fn completed_transaction_and_coordinator_epoch_survive_a_restart() {
 }
 
 #[test]
-fn expired_producers_are_not_loaded() {
+fn idle_producers_are_loaded_and_expire_later() {
     let dir = tempfile::tempdir().unwrap();
     let mut manager = ProducerStateManager::default();
     client(&mut manager, data(0, 0, 0).at(0)).unwrap();
     client(&mut manager, data(0, 0, 1).pid(2).at(0).txn()).unwrap();
     snapshot(&mut manager, &dir);
-    let mut recovered = reopened(&dir, 0, 2, 70_000);
+    let mut recovered = reopened(&dir, 0, 2);
+    assert_eq!(recovered.producer_count(), 2);
+    recovered.remove_expired(70_000, EXPIRATION_MS);
     assert_eq!(
         recovered.producers().map(|(id, _)| id).collect::<Vec<_>>(),
         [2]
@@ -159,7 +150,7 @@ fn truncation_loads_the_latest_snapshot_in_range() {
     }
     assert_eq!(files(&dir), BTreeSet::from([1, 2, 3, 4, 5]));
     manager
-        .truncate_and_reload(&RealDisk, dir.path(), (1, 3), NOW, EXPIRATION_MS)
+        .truncate_and_reload(&RealDisk, dir.path(), (1, 3))
         .unwrap();
     assert_eq!(files(&dir), BTreeSet::from([2, 3]));
     assert_eq!(
@@ -178,7 +169,7 @@ fn truncation_loads_the_latest_snapshot_in_range() {
     );
 
     manager
-        .truncate_and_reload(&RealDisk, dir.path(), (3, 3), NOW, EXPIRATION_MS)
+        .truncate_and_reload(&RealDisk, dir.path(), (3, 3))
         .unwrap();
     assert!(
         files(&dir).is_empty(),
@@ -190,7 +181,7 @@ fn truncation_loads_the_latest_snapshot_in_range() {
         "the state in memory is kept"
     );
     manager
-        .truncate_and_reload(&RealDisk, dir.path(), (0, 2), NOW, EXPIRATION_MS)
+        .truncate_and_reload(&RealDisk, dir.path(), (0, 2))
         .unwrap();
     assert_eq!((manager.is_empty(), manager.map_end_offset()), (true, 0));
 }
@@ -206,11 +197,11 @@ fn truncation_restores_a_transaction_that_was_open() {
     snapshot(&mut manager, &dir);
     client(&mut manager, data(0, 1, 106)).unwrap();
     manager
-        .truncate_and_reload(&RealDisk, dir.path(), (0, 106), NOW, EXPIRATION_MS)
+        .truncate_and_reload(&RealDisk, dir.path(), (0, 106))
         .unwrap();
     assert_eq!(manager.first_unstable_offset(), None);
     manager
-        .truncate_and_reload(&RealDisk, dir.path(), (0, 100), NOW, EXPIRATION_MS)
+        .truncate_and_reload(&RealDisk, dir.path(), (0, 100))
         .unwrap();
     assert_eq!(manager.first_unstable_offset(), Some(99));
     manager
@@ -255,7 +246,7 @@ fn damaged_snapshot_is_replaced_by_the_previous_one() {
         let mut bytes = std::fs::read(&path).unwrap();
         damage(&mut bytes);
         std::fs::write(&path, &bytes).unwrap();
-        let recovered = reopened(&dir, 0, 20, NOW);
+        let recovered = reopened(&dir, 0, 20);
         assert_eq!(
             (
                 recovered.map_end_offset(),
