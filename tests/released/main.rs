@@ -1,7 +1,9 @@
 //! What was released goes on to work: data directories of commit 09f4566 open with everything in
 //! them, and programs written against its commands, JSON fields, configuration keys, metrics and
 //! API versions find all of them. `make` wrote the fixtures with that commit's binary.
+//! [`format_2`] covers the data of the next release.
 
+mod format_2;
 #[allow(unused)]
 #[path = "../support/mod.rs"]
 mod support;
@@ -26,13 +28,18 @@ fn json(name: &str) -> Value {
     serde_json::from_slice(&text).unwrap()
 }
 
-/// A broker on a copy of a released data directory.
-fn open(archive: &str) -> (BrokerProcess, TempDir) {
+fn unpack(archive: &str) -> TempDir {
     let dir = tempfile::tempdir().unwrap();
     let file = std::fs::File::open(fixture(archive)).unwrap();
     tar::Archive::new(GzDecoder::new(file))
         .unpack(dir.path())
         .unwrap();
+    dir
+}
+
+/// A broker on a copy of a released data directory.
+fn open(archive: &str) -> (BrokerProcess, TempDir) {
+    let dir = unpack(archive);
     let broker = Launch::default().data(dir.path().join("data")).start();
     (broker, dir)
 }
