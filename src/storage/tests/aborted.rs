@@ -49,18 +49,20 @@ fn leader(bench: &Bench, seed: u64) -> (Log, Vec<(Offset, Offset)>) {
     (log, aborted)
 }
 
-/// Whether a read of each single batch names the aborted transactions that contain it.
+/// Whether short reads from every offset name the aborted transactions that overlap their records.
 fn names_all(log: &Log, aborted: &[(Offset, Offset)]) -> bool {
     let end = log.log_end_offset();
     (0..end).all(|offset| {
-        let mut plan = log.read(offset, 1, true, end).unwrap();
-        plan.finish().unwrap();
-        let named = plan.aborted_transactions().unwrap();
-        let is_named = |first| named.iter().any(|txn| txn.first_offset == first);
-        let mut around = aborted
-            .iter()
-            .filter(|txn| (txn.0..=txn.1).contains(&offset));
-        around.all(|txn| is_named(txn.0))
+        [1, 160, 240, 400].into_iter().all(|max_bytes| {
+            let mut plan = log.read(offset, max_bytes, true, end).unwrap();
+            let records = plan.finish().unwrap().records;
+            let until = offset + batches(&records).map_while(Result::ok).count() as Offset;
+            let named = plan.aborted_transactions().unwrap();
+            let mut overlapping = aborted
+                .iter()
+                .filter(|txn| txn.0 < until && txn.1 >= offset);
+            overlapping.all(|txn| named.iter().any(|named| named.first_offset == txn.0))
+        })
     })
 }
 
