@@ -2,6 +2,7 @@
 
 /// A bug that would lose or hide committed records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(test, derive(serde::Deserialize))]
 pub enum Bug {
     /// Acknowledgements do not wait for the high watermark.
     EarlyAcknowledgement,
@@ -68,6 +69,15 @@ thread_local! {
     static SWITCHED_ON: std::cell::Cell<Option<Bug>> = const { std::cell::Cell::new(None) };
 }
 
+#[cfg(test)]
+static SWITCHED_ON_EVERYWHERE: std::sync::OnceLock<Bug> = std::sync::OnceLock::new();
+
+/// Switches a bug on for all threads, for good. Only for a process that runs a single test.
+#[cfg(test)]
+pub fn switch_on_everywhere(bug: Bug) {
+    SWITCHED_ON_EVERYWHERE.get_or_init(|| bug);
+}
+
 /// Switches a bug on for this thread.
 #[cfg(test)]
 pub fn switch_on(bug: Option<Bug>) {
@@ -76,7 +86,7 @@ pub fn switch_on(bug: Option<Bug>) {
 
 #[cfg(test)]
 pub fn has_bug(bug: Bug) -> bool {
-    SWITCHED_ON.get() == Some(bug)
+    SWITCHED_ON.get() == Some(bug) || SWITCHED_ON_EVERYWHERE.get() == Some(&bug)
 }
 
 #[cfg(not(test))]

@@ -1,1 +1,122 @@
 //! Whole nodes in one process, on simulated disks, under seeded mishaps.
+//!
+//! [`generator`] turns a seed into a [`plan`]. [`run`] takes its steps on a [`cluster`] of real nodes
+//! while [`clients`] work, [`inspection`] reads every replica, and the [`judge`] compares the
+//! [`history`] with docs/guarantees.md. A seed repeats the plan, but not the timing.
+//!
+//! | Variable | Effect |
+//! |---|---|
+//! | `MISHAPS=0..2000` | these seeds, instead of as many as fit into a minute |
+//! | `MISHAPS_ONLY=Wipe,PowerAll` | only these [mishaps](generator::Mishap) |
+//! | `MISHAPS_PLAN='{…}'` | this plan, as a failure prints it; with `MISHAPS` once for each seed |
+//! | `MISHAPS_BUG=DamageStays` | with this deliberate bug |
+//! | `MISHAPS_PARALLEL=4` | this many runs at a time |
+//! | `MISHAPS_PATIENCE=10` | seconds that a cluster has to heal |
+//! | `MISHAPS_SET='key=value …'` | more settings for all nodes |
+//! | `MISHAPS_LOG=debug,openraft=off` | these log levels, and a log file for passed runs, too |
+
+mod clients;
+mod cluster;
+mod commands;
+mod generator;
+mod history;
+mod inspection;
+mod judge;
+mod known;
+mod machine;
+mod network;
+mod patience;
+mod plan;
+mod process;
+mod run;
+mod trial;
+mod wire;
+
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use self::generator::Mishap;
+use self::plan::Plan;
+use self::trial::{Trial, in_parallel, variants};
+use crate::base::deliberate_bug::Bug;
+
+/// Without a range of seeds, no run begins after this time.
+const DEFAULT_TIME: Duration = Duration::from_secs(50);
+/// Some bugs depend on the timing of a run, so their plans are repeated.
+const ATTEMPTS: u64 = 6;
+
+fn chosen_seeds() -> Option<Range<u64>> {
+    let range = std::env::var("MISHAPS").ok()?;
+    let parsed = range
+        .split_once("..")
+        .and_then(|(from, to)| Some(from.parse().ok()?..to.parse().ok()?));
+    Some(parsed.expect("MISHAPS is a range, for example 0..100"))
+}
+
+/// Prints the report of a failed run. Returns whether the run has passed.
+fn passes(trial: &Trial) -> bool {
+    if !trial.violations.is_empty() || std::env::var_os("MISHAPS_LOG").is_some() {
+        println!("{}", trial.report());
+    }
+    trial.violations.is_empty()
+}
+
+#[test]
+fn seeds() {
+    let written: Option<Plan> = std::env::var("MISHAPS_PLAN")
+        .ok()
+        .map(|json| serde_json::from_str(&json).expect("MISHAPS_PLAN is a plan"));
+    let chosen = chosen_seeds().or(written.as_ref().map(|plan| plan.seed..plan.seed + 1));
+    let allowed = variants("MISHAPS_ONLY").unwrap_or(Mishap::ALL.to_vec());
+    let bug = variants("MISHAPS_BUG").map(|bugs| bugs[0]);
+    let (begun, results) = (Instant::now(), Mutex::new(Vec::new()));
+    in_parallel(|n| {
+        let seed = match &chosen {
+            Some(seeds) => seeds.clone().nth(n),
+            None => (begun.elapsed() < DEFAULT_TIME).then_some(n as u64),
+        };
+        let Some(seed) = seed else { return false };
+        let plan = match written.clone() {
+            Some(plan) => Plan { seed, ..plan },
+            None => generator::plan(seed, &allowed),
+        };
+        let has_passed = passes(&Trial::run(plan, bug));
+        results.lock().push((seed, has_passed));
+        true
+    });
+    let results = results.into_inner();
+    let failed = results.iter().filter(|(_, has_passed)| !has_passed);
+    let failed: Vec<u64> = failed.map(|(seed, _)| *seed).collect();
+    println!("{} runs in {:.0?}", results.len(), begun.elapsed());
+    assert!(failed.is_empty(), "{} failed: {failed:?}", failed.len());
+}
+
+#[test]
+fn deliberate_bugs_are_found() {
+    let chosen: Option<Vec<Bug>> = variants("MISHAPS_BUG");
+    let mut plans = known::plans();
+    plans.retain(|(bug, _)| chosen.as_ref().is_none_or(|bugs| bugs.contains(bug)));
+    let problems = Mutex::new(Vec::new());
+    in_parallel(|n| {
+        let Some((bug, plan)) = plans.get(n) else {
+            return false;
+        };
+        let with_seed = |seed| Plan {
+            seed,
+            ..plan.clone()
+        };
+        if !passes(&Trial::run(with_seed(n as u64), None)) {
+            problems.lock().push(format!("{bug:?}: fails without it"));
+            return true;
+        }
+        let mut trials = (0..ATTEMPTS).map(|seed| (seed, Trial::run(with_seed(seed), Some(*bug))));
+        match trials.find(|(_, trial)| !trial.violations.is_empty()) {
+            Some((seed, trial)) => println!("{bug:?}, seed {seed}: {}", trial.violations[0]),
+            None => problems.lock().push(format!("{bug:?}: not found")),
+        }
+        true
+    });
+    assert_eq!(problems.into_inner(), [""; 0]);
+}

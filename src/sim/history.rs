@@ -217,7 +217,7 @@ impl Committed {
         }
         let verified = match before {
             Some(seen) if seen.high_watermark > high_watermark => {
-                if self.lost.is_empty() {
+                if !(high_watermark..seen.high_watermark).all(|offset| self.was_lost(offset)) {
                     return Err(format!(
                         "the high watermark went back from {} to {high_watermark}",
                         seen.high_watermark
@@ -243,6 +243,12 @@ impl Committed {
             },
         );
         Ok(())
+    }
+
+    /// Whether a committed record at this offset was lost legally.
+    fn was_lost(&self, offset: Offset) -> bool {
+        let mut headers = self.lost.iter().map(header_of);
+        headers.any(|header| (header.base_offset..header.next_offset()).contains(&offset))
     }
 
     /// Compares a batch below a high watermark with the committed ones.
@@ -295,7 +301,9 @@ impl Committed {
         self.end = missing;
         self.may_be_lost_from = None;
         self.power_lost.remove(&id);
-        self.told_ends.clear();
+        for told in self.told_ends.values_mut() {
+            *told = missing.min(*told);
+        }
         Ok(())
     }
 }

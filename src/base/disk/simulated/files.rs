@@ -23,7 +23,14 @@ pub(super) struct SimulatedFile {
 
 impl SimulatedFile {
     fn state(&self) -> io::Result<MutexGuard<'_, State>> {
-        let state = self.disk.state.lock();
+        self.if_alive(self.disk.state.lock())
+    }
+
+    fn state_for(&self, change: Operation) -> io::Result<MutexGuard<'_, State>> {
+        self.if_alive(self.disk.state_for(change))
+    }
+
+    fn if_alive<'a>(&self, state: MutexGuard<'a, State>) -> io::Result<MutexGuard<'a, State>> {
         if state.generation != self.generation {
             return Err(io::Error::other("the process that held this file is dead"));
         }
@@ -46,7 +53,11 @@ impl DiskFile for SimulatedFile {
     }
 
     fn write_all_at(&self, parts: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
-        let mut state = self.state()?;
+        // A durable write waits for the disk, as a sync does.
+        let mut state = self.state_for(match self.is_durable {
+            true => Operation::Sync,
+            false => Operation::Write,
+        })?;
         let at = offset as usize;
         let mut data = Vec::new();
         parts.iter().for_each(|part| data.extend_from_slice(part));
@@ -98,7 +109,7 @@ impl DiskFile for SimulatedFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        let mut state = self.state()?;
+        let mut state = self.state_for(Operation::Sync)?;
         state.change(Operation::Sync, &self.path)?;
         state.file(self.ino).make_durable();
         Ok(())
@@ -122,7 +133,7 @@ impl DiskFile for SimulatedFile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        let mut state = self.state()?;
+        let mut state = self.state_for(Operation::SetLen)?;
         state.change(Operation::SetLen, &self.path)?;
         let now = state.now;
         let file = state.file(self.ino);

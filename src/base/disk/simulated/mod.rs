@@ -6,6 +6,8 @@
 //!   bytes, and loses names whose directory was not synced;
 //! - a test can stop the disk at the k-th change ([`SimulatedDisk::stop_after`]), let any operation
 //!   fail ([`SimulatedDisk::fail_when`]), and limit the space ([`SimulatedDisk::set_capacity`]);
+//! - a test can delay changes ([`SimulatedDisk::with_delay`]) and copy the disk with its page cache
+//!   ([`SimulatedDisk::copy`]);
 //! - it enforces the rules of [`super::DiskMap`]: changing or truncating bytes of a slice in use
 //!   panics. So does a slice beyond the end of a file, where the real disk would raise SIGBUS.
 
@@ -17,7 +19,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use self::state::{Inode, ROOT, State, names};
 use crate::base::ids::TimestampMs;
@@ -60,17 +62,43 @@ type FaultRule = Box<dyn FnMut(Operation, &Path) -> Option<io::Error> + Send>;
 #[derive(Clone)]
 pub struct SimulatedDisk {
     state: Arc<Mutex<State>>,
+    delay: Option<Arc<dyn Fn(Operation) + Send + Sync>>,
 }
 
 impl Default for SimulatedDisk {
     fn default() -> Self {
         Self {
             state: Arc::new(Mutex::new(State::with_root())),
+            delay: None,
         }
     }
 }
 
 impl SimulatedDisk {
+    /// A handle of the same disk that calls `delay` before each change. It may block, like a disk that
+    /// hangs. Other handles are not affected.
+    pub fn with_delay(&self, delay: impl Fn(Operation) + Send + Sync + 'static) -> Self {
+        Self {
+            state: self.state.clone(),
+            delay: Some(Arc::new(delay)),
+        }
+    }
+
+    /// A separate disk with the same contents, page cache and capacity, but without handles and locks.
+    pub fn copy(&self) -> Self {
+        Self {
+            state: Arc::new(Mutex::new(self.state.lock().copy())),
+            delay: None,
+        }
+    }
+
+    fn state_for(&self, change: Operation) -> MutexGuard<'_, State> {
+        if let Some(delay) = &self.delay {
+            delay(change);
+        }
+        self.state.lock()
+    }
+
     /// Number of changes so far (writes, syncs, names).
     pub fn changes(&self) -> u64 {
         self.state.lock().changes
@@ -180,14 +208,22 @@ impl SimulatedDisk {
 
     /// Overwrites bytes of a file durably and without notice, as damage.
     pub fn damage(&self, path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
+        assert!(self.damage_if_exists(path, change), "no file to damage");
+    }
+
+    /// Like [`Self::damage`]. Returns whether the file exists.
+    pub fn damage_if_exists(&self, path: &Path, change: impl FnOnce(&mut Vec<u8>)) -> bool {
         let mut state = self.state.lock();
-        let ino = state.lookup(path).expect("file to damage");
+        let Ok(ino) = state.lookup(path) else {
+            return false;
+        };
         let Some(Inode::File(file)) = state.inodes.get_mut(&ino) else {
             panic!("{} is no file", path.display())
         };
         change(&mut file.content);
         file.durable = file.content.clone();
         file.pending.clear();
+        true
     }
 }
 
@@ -246,6 +282,16 @@ mod tests {
         write(&disk, "/f", b"abc", 0);
         disk.crash(Crash::Process);
         assert_eq!(disk.read(Path::new("/f")).unwrap(), b"abc");
+    }
+
+    #[test]
+    fn copy_keeps_unsynced_writes_and_gets_no_later_ones() {
+        let disk = SimulatedDisk::default();
+        let file = write(&disk, "/f", b"abc", 0);
+        let copy = disk.copy();
+        file.write_all_at(&[IoSlice::new(b"def")], 3).unwrap();
+        assert_eq!(copy.read(Path::new("/f")).unwrap(), b"abc");
+        assert_eq!(copy.durable_contents(Path::new("/f")), None);
     }
 
     #[test]

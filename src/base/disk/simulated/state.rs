@@ -31,12 +31,13 @@ pub(super) struct State {
     pub locks: HashMap<PathBuf, (Weak<()>, String)>,
 }
 
+#[derive(Clone)]
 pub(super) enum Inode {
     File(FileInode),
     Dir(DirInode),
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct FileInode {
     pub content: Vec<u8>,
     pub durable: Vec<u8>,
@@ -48,18 +49,20 @@ pub(super) struct FileInode {
     pub unlinked: bool,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct DirInode {
     pub entries: BTreeMap<String, u64>,
     pub durable: BTreeMap<String, u64>,
     pub pending: Vec<NameChange>,
 }
 
+#[derive(Clone)]
 pub(super) enum FileChange {
     Write { at: usize, data: Vec<u8> },
     SetLen(usize),
 }
 
+#[derive(Clone)]
 pub(super) enum NameChange {
     Set(String, u64),
     Unset(String),
@@ -90,8 +93,12 @@ pub(super) struct Held {
 }
 impl FileInode {
     pub fn make_durable(&mut self) {
-        self.durable.clone_from(&self.content);
-        self.pending.clear();
+        for change in self.pending.drain(..) {
+            match change {
+                FileChange::Write { at, data } => put(&mut self.durable, at, &data),
+                FileChange::SetLen(len) => self.durable.resize(len, 0),
+            }
+        }
     }
 
     pub fn lose_power(&mut self, rng: &mut Random) {
@@ -164,6 +171,21 @@ impl State {
     pub fn with_root() -> Self {
         Self {
             inodes: HashMap::from([(ROOT, Inode::Dir(DirInode::default()))]),
+            ..Self::default()
+        }
+    }
+
+    pub fn copy(&self) -> Self {
+        let mut inodes = self.inodes.clone();
+        for inode in inodes.values_mut() {
+            if let Inode::File(file) = inode {
+                file.held.clear();
+            }
+        }
+        Self {
+            inodes,
+            capacity: self.capacity,
+            now: self.now,
             ..Self::default()
         }
     }

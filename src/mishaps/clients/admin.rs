@@ -1,0 +1,249 @@
+//! The requests of an administrator: topics, settings, replicas and leaders.
+
+use std::net::SocketAddr;
+
+use kafka_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use kafka_protocol::messages::{
+    AlterPartitionReassignmentsRequest, CreateTopicsRequest, DescribeConfigsRequest,
+    DescribeQuorumRequest, ElectLeadersRequest, IncrementalAlterConfigsRequest, MetadataResponse,
+    describe_quorum_request,
+};
+
+use super::client::Client;
+use super::groups::SHARE_GROUP;
+use crate::base::ErrorCode;
+use crate::base::ids::BrokerId;
+use crate::client::cluster::topic_name;
+use crate::controller::CLUSTER_METADATA_TOPIC;
+use crate::mishaps::history::Register;
+use crate::mishaps::plan::{Flush, Plan, Topic};
+use crate::mishaps::wire::{Attempt, Failure, check, text};
+
+const TIMEOUT_MS: i32 = 10_000;
+/// Resource types.
+const TOPIC: i8 = 2;
+const GROUP: i8 = 32;
+/// The key behind [`Register::Setting`], and its default.
+const SETTING: &str = "max.message.bytes";
+pub const FIRST_SETTING: i64 = 1_048_588;
+
+/// Creates the topics of the plan that do not exist yet.
+pub async fn create_topics(client: &mut Client, plan: &Plan) -> Attempt<()> {
+    let flush = match plan.flush {
+        Flush::Auto => "auto",
+        Flush::OnAck => "on-ack",
+        Flush::Background => "background",
+    };
+    let min_in_sync = plan.min_in_sync().to_string();
+    let topic = |topic: Topic| {
+        let own: &[_] = match topic {
+            Topic::Compacted => &[
+                ("cleanup.policy", "compact"),
+                ("segment.ms", "300"),
+                ("delete.retention.ms", "200"),
+                ("min.cleanable.dirty.ratio", "0.01"),
+            ],
+            _ => &[("segment.ms", "2000")],
+        };
+        let common = [("flush", flush), ("min.insync.replicas", &min_in_sync)];
+        let configs = common.iter().chain(own).map(|(key, value)| {
+            CreatableTopicConfig::default()
+                .with_name(text(key))
+                .with_value(Some(text(value)))
+        });
+        CreatableTopic::default()
+            .with_name(topic_name(topic.name()))
+            .with_num_partitions(topic.partitions().count() as i32)
+            .with_replication_factor(plan.replicas as i16)
+            .with_configs(configs.collect())
+    };
+    let request = CreateTopicsRequest::default()
+        .with_topics(plan.topics().into_iter().map(topic).collect())
+        .with_timeout_ms(TIMEOUT_MS);
+    let response = client
+        .wire
+        .send(client.wire.view.any(), 7, &request)
+        .await?;
+    for topic in response.topics {
+        if topic.error_code != ErrorCode::TopicAlreadyExists.code() {
+            check("CreateTopics", topic.error_code)?;
+        }
+    }
+    let (node, reset) = (client.wire.view.any(), "share.auto.offset.reset");
+    configure(client, node, (GROUP, SHARE_GROUP), reset, "earliest").await
+}
+
+async fn configure(
+    client: &mut Client,
+    node: SocketAddr,
+    (kind, name): (i8, &str),
+    key: &str,
+    value: &str,
+) -> Attempt<()> {
+    let config = AlterableConfig::default()
+        .with_name(text(key))
+        .with_value(Some(text(value)));
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(kind)
+        .with_resource_name(text(name))
+        .with_configs(vec![config]);
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    let response = client.wire.send(node, 1, &request).await?;
+    check("IncrementalAlterConfigs", response.responses[0].error_code)
+}
+
+pub async fn raise_setting(client: &mut Client, value: &mut i64) -> Attempt<()> {
+    *value += 1;
+    let update = client.begin_update(Register::Setting, *value, None);
+    let (node, topic) = (client.wire.view.any(), (TOPIC, Topic::Plain.name()));
+    configure(client, node, topic, SETTING, &value.to_string()).await?;
+    client.end_update(update);
+    Ok(())
+}
+
+/// The node must have applied the metadata up to the last change.
+pub async fn look_up_setting(client: &mut Client, node: SocketAddr) -> Attempt<()> {
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(TOPIC)
+        .with_resource_name(text(Topic::Plain.name()))
+        .with_configuration_keys(Some(vec![text(SETTING)]));
+    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+    let asked = client.recorder.now();
+    let response = client.wire.send(node, 4, &request).await?;
+    check("DescribeConfigs", response.results[0].error_code)?;
+    let value = response.results[0].configs[0].value.as_deref();
+    let value = value.and_then(|value| value.parse().ok());
+    client.record_lookup(Register::Setting, asked, value.expect("a number"));
+    Ok(())
+}
+
+/// Keeps tombstones from now on, so that slow readers get them. Returns when `node` has applied this
+/// and all earlier changes of the metadata.
+pub async fn keep_tombstones(client: &mut Client, topic: Topic, node: SocketAddr) -> Attempt<()> {
+    // A new value for each node, because a node does not wait for a change without effect.
+    let retention = (86_400_000 + u32::from(node.port())).to_string();
+    let topic = (TOPIC, topic.name());
+    configure(client, node, topic, "delete.retention.ms", &retention).await
+}
+
+/// Reassigns the partitions for which `change` returns other replicas.
+pub async fn reassign(
+    client: &mut Client,
+    metadata: &MetadataResponse,
+    change: impl Fn(&[BrokerId]) -> Vec<BrokerId>,
+) -> Attempt<()> {
+    let mut topics = Vec::new();
+    for topic in &metadata.topics {
+        let partitions = topic.partitions.iter().filter_map(|partition| {
+            let old: Vec<BrokerId> = partition.replica_nodes.iter().map(|id| id.0).collect();
+            let new = Some(change(&old)).filter(|new| *new != old)?;
+            let partition = ReassignablePartition::default()
+                .with_partition_index(partition.partition_index)
+                .with_replicas(Some(new.into_iter().map(Into::into).collect()));
+            Some(partition)
+        });
+        let topic = ReassignableTopic::default()
+            .with_name(topic.name.clone().expect("all topics have names"))
+            .with_partitions(partitions.collect());
+        topics.extend((!topic.partitions.is_empty()).then_some(topic));
+    }
+    if topics.is_empty() {
+        return Ok(());
+    }
+    let request = AlterPartitionReassignmentsRequest::default()
+        .with_topics(topics)
+        .with_timeout_ms(TIMEOUT_MS);
+    let response = client
+        .wire
+        .send(client.wire.view.any(), 0, &request)
+        .await?;
+    check("AlterPartitionReassignments", response.error_code)?;
+    let mut results = response.responses.iter().flat_map(|it| &it.partitions);
+    results.try_for_each(|result| check("AlterPartitionReassignments", result.error_code))
+}
+
+/// Makes a node the leader of all partitions that it has a replica of. Succeeds when the node itself
+/// reports that, and returns its metadata.
+pub async fn lead(client: &mut Client, id: BrokerId, at: SocketAddr) -> Attempt<MetadataResponse> {
+    let mut metadata = client.wire.metadata(at).await?;
+    if not_led_by(&metadata, id).is_some() {
+        let own_first = |replicas: &[BrokerId]| {
+            let mut replicas = replicas.to_vec();
+            replicas.sort_by_key(|replica| *replica != id);
+            replicas
+        };
+        reassign(client, &metadata, own_first).await?;
+        let preferred = ElectLeadersRequest::default()
+            .with_topic_partitions(None)
+            .with_timeout_ms(TIMEOUT_MS);
+        client.wire.send(at, 2, &preferred).await?;
+        metadata = client.wire.metadata(at).await?;
+    }
+    not_led_by(&metadata, id).map_or(Ok(metadata), |partition| Err(Failure::Other(partition)))
+}
+
+fn not_led_by(metadata: &MetadataResponse, id: BrokerId) -> Option<String> {
+    metadata.topics.iter().find_map(|topic| {
+        let mut partitions = topic.partitions.iter();
+        let other =
+            partitions.find(|it| it.replica_nodes.contains(&id.into()) && it.leader_id != id);
+        other.map(|partition| format!("{:?} has {partition:?}", topic.name))
+    })
+}
+
+/// Returns the leader of the metadata quorum, if it has as many voters as the plan allows.
+pub async fn controller(client: &mut Client, plan: &Plan) -> Attempt<BrokerId> {
+    let topic = describe_quorum_request::TopicData::default()
+        .with_topic_name(topic_name(CLUSTER_METADATA_TOPIC))
+        .with_partitions(vec![Default::default()]);
+    let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
+    let response = client
+        .wire
+        .send(client.wire.view.any(), 1, &request)
+        .await?;
+    check("DescribeQuorum", response.error_code)?;
+    let quorum = &response.topics[0].partitions[0];
+    check("DescribeQuorum", quorum.error_code)?;
+    match quorum.current_voters.len() {
+        voters if voters == plan.nodes.min(3) => Ok(quorum.leader_id.0),
+        voters => Err(Failure::Other(format!("the quorum has {voters} voters"))),
+    }
+}
+
+/// Succeeds if a node reports that all nodes run, and that all replicas are in sync.
+pub async fn check_whole(client: &mut Client, plan: &Plan, node: SocketAddr) -> Attempt<()> {
+    let metadata = client.wire.metadata(node).await?;
+    let fail = |what: String| Err(Failure::Other(format!("{node} reports {what}")));
+    if metadata.brokers.len() != plan.nodes {
+        return fail(format!("{} brokers", metadata.brokers.len()));
+    }
+    if metadata.topics.is_empty() {
+        return fail("no topics".into());
+    }
+    for topic in &metadata.topics {
+        let expected = match topic.is_internal {
+            true => plan.nodes.min(3),
+            false => plan.replicas,
+        };
+        for partition in &topic.partitions {
+            let (replicas, in_sync) = (&partition.replica_nodes, &partition.isr_nodes);
+            if partition.leader_id.0 < 0 || replicas.len() != expected || in_sync.len() != expected
+            {
+                return fail(format!(
+                    "{}-{} with leader {}, replicas {replicas:?} and in-sync replicas {in_sync:?}",
+                    topic.name.as_ref().map_or("", |name| name.as_str()),
+                    partition.partition_index,
+                    partition.leader_id.0,
+                ));
+            }
+        }
+    }
+    Ok(())
+}

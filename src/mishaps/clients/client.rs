@@ -1,0 +1,296 @@
+//! What all clients have in common: the history, and writing and reading of records.
+
+use std::cell::{RefCell, RefMut};
+use std::rc::Rc;
+use std::time::Instant;
+
+use bytes::Bytes;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
+use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use kafka_protocol::messages::{
+    FetchRequest, InitProducerIdRequest, ListOffsetsRequest, OffsetFetchRequest, ProduceRequest,
+};
+
+use crate::base::ids::{Offset, ProducerEpoch, ProducerId};
+use crate::base::random::Random;
+use crate::base::time::Clock;
+use crate::client::aborted::AbortedTransactions;
+use crate::client::cluster::topic_name;
+use crate::mishaps::history::{
+    History, Key, Lookup, RecordId, Register, Span, Time, Update, Write,
+};
+use crate::mishaps::plan::{Partition, Topic};
+use crate::mishaps::wire::{Attempt, Coordinator, Failure, View, Wire, check, text};
+use crate::record::builder::{BatchBuilder, Producer};
+use crate::record::compression::Codec;
+use crate::record::owned::{DecodedBatch, decode};
+
+/// Groups commit their offsets for this partition.
+pub const COMMITTED: Partition = Partition(Topic::Plain, 0);
+pub const EARLIEST: i64 = -2;
+pub const LATEST: i64 = -1;
+/// Longer than a run, so that only producers end transactions.
+const TRANSACTION_TIMEOUT_MS: i32 = 600_000;
+
+/// The history, with the clock for its times.
+pub struct Recorder {
+    history: RefCell<History>,
+    start: Instant,
+}
+
+impl Recorder {
+    pub fn since(start: Instant) -> Self {
+        Self {
+            history: RefCell::default(),
+            start,
+        }
+    }
+
+    pub fn now(&self) -> Time {
+        self.start.elapsed()
+    }
+
+    pub fn history(&self) -> RefMut<'_, History> {
+        self.history.borrow_mut()
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Isolation {
+    Uncommitted = 0,
+    Committed = 1,
+}
+
+pub struct Batch {
+    pub partition: Partition,
+    pub ids: std::ops::Range<RecordId>,
+    bytes: Bytes,
+}
+
+pub struct Client {
+    pub wire: Wire,
+    pub recorder: Rc<Recorder>,
+    pub random: Random,
+}
+
+impl Client {
+    pub fn new(view: &Rc<View>, recorder: &Rc<Recorder>, seed: u64) -> Self {
+        Self {
+            wire: Wire::new(view),
+            recorder: recorder.clone(),
+            random: Random(seed),
+        }
+    }
+
+    /// Passes a result on. After a failure, the next attempt has newer metadata.
+    pub async fn refreshing<T>(&mut self, attempt: Attempt<T>) -> Attempt<T> {
+        if attempt.is_err() {
+            self.wire.refresh().await;
+        }
+        attempt
+    }
+
+    /// With a transactional id, this ends its open transaction.
+    pub async fn init_producer(
+        &mut self,
+        transactional_id: Option<&'static str>,
+    ) -> Attempt<(ProducerId, ProducerEpoch)> {
+        let request = InitProducerIdRequest::default()
+            .with_transactional_id(transactional_id.map(|id| text(id).into()))
+            .with_transaction_timeout_ms(TRANSACTION_TIMEOUT_MS);
+        let node = match transactional_id {
+            Some(id) => self.wire.find(Coordinator::Transaction(id)).await?,
+            None => self.wire.view.any(),
+        };
+        let response = self.wire.send(node, 4, &request).await?;
+        check("InitProducerId", response.error_code)?;
+        Ok((response.producer_id.0, response.producer_epoch))
+    }
+
+    /// Adds a record for each of `keys` to the history. Records without a key get a unique one.
+    pub fn batch(
+        &self,
+        partition: Partition,
+        producer: Producer,
+        transaction: Option<usize>,
+        keys: &[Option<Key>],
+    ) -> Batch {
+        let mut builder = BatchBuilder::new(Codec::None);
+        builder.producer = producer;
+        builder.transactional = transaction.is_some();
+        let (span, timestamp) = (Span::begun(self.recorder.now()), Clock::system().wall_ms());
+        let writes = &mut self.recorder.history().writes;
+        let ids = writes.len()..writes.len() + keys.len();
+        for (id, &key) in ids.clone().zip(keys) {
+            writes.push(Write {
+                partition,
+                key,
+                transaction,
+                span,
+                offset: None,
+            });
+            let id = id.to_string();
+            let name = key.map_or(id.clone(), |key| format!("key {}", key.number()));
+            let value = (!matches!(key, Some(Key::Deleted(_)))).then_some(&[b'v'; 40][..]);
+            let header = [(&b"id"[..], Some(id.as_bytes()))];
+            builder.push(timestamp, Some(name.as_bytes()), value, header.into_iter());
+        }
+        Batch {
+            partition,
+            ids,
+            bytes: builder.build(),
+        }
+    }
+
+    /// Returns the offset after the batch.
+    pub async fn produce(
+        &mut self,
+        batch: &Batch,
+        version: i16,
+        transactional_id: Option<&str>,
+    ) -> Attempt<Offset> {
+        let Partition(topic, index) = batch.partition;
+        let partition = PartitionProduceData::default()
+            .with_index(index)
+            .with_records(Some(batch.bytes.clone()));
+        let topic = TopicProduceData::default()
+            .with_name(topic_name(topic.name()))
+            .with_partition_data(vec![partition]);
+        let request = ProduceRequest::default()
+            .with_transactional_id(transactional_id.map(|id| text(id).into()))
+            .with_acks(-1)
+            .with_timeout_ms(10_000)
+            .with_topic_data(vec![topic]);
+        let asking = self.wire.ask_leader(batch.partition, version, &request);
+        let response = asking.await?;
+        let result = &response.responses[0].partition_responses[0];
+        check("Produce", result.error_code)?;
+        let writes = &mut self.recorder.history().writes[batch.ids.clone()];
+        for (write, offset) in writes.iter_mut().zip(result.base_offset..) {
+            write.offset = Some(offset);
+            write.span.until = Some(self.recorder.now());
+        }
+        Ok(result.base_offset + batch.ids.len() as i64)
+    }
+
+    /// Returns the records from `position` on, and moves it.
+    pub async fn fetch(
+        &mut self,
+        partition: Partition,
+        isolation: Isolation,
+        position: &mut Offset,
+        max_bytes: i32,
+    ) -> Attempt<Vec<(Offset, RecordId)>> {
+        let wanted = FetchPartition::default()
+            .with_partition(partition.1)
+            .with_fetch_offset(*position)
+            .with_partition_max_bytes(max_bytes);
+        let topic = FetchTopic::default()
+            .with_topic(topic_name(partition.0.name()))
+            .with_partitions(vec![wanted]);
+        let request = FetchRequest::default()
+            .with_isolation_level(isolation as i8)
+            .with_topics(vec![topic]);
+        let mut response = self.wire.ask_leader(partition, 12, &request).await?;
+        check("Fetch", response.error_code)?;
+        let result = response.responses[0].partitions.remove(0);
+        check("Fetch", result.error_code)?;
+        let aborted = result.aborted_transactions.into_iter().flatten();
+        let mut aborted =
+            AbortedTransactions::new(aborted.map(|it| (it.first_offset, it.producer_id.0)));
+        let mut records = Vec::new();
+        for batch in batches(&result.records.unwrap_or_default())? {
+            if !aborted.skips(&batch) {
+                records.extend(records_of(&batch).filter(|(offset, _)| offset >= position));
+            }
+            *position = batch.header.next_offset().max(*position);
+        }
+        Ok(records)
+    }
+
+    pub async fn list_offset(
+        &mut self,
+        partition: Partition,
+        isolation: Isolation,
+        timestamp: i64,
+    ) -> Attempt<Offset> {
+        let wanted = ListOffsetsPartition::default()
+            .with_partition_index(partition.1)
+            .with_timestamp(timestamp);
+        let topic = ListOffsetsTopic::default()
+            .with_name(topic_name(partition.0.name()))
+            .with_partitions(vec![wanted]);
+        let request = ListOffsetsRequest::default()
+            .with_replica_id((-1).into())
+            .with_isolation_level(isolation as i8)
+            .with_topics(vec![topic]);
+        let response = self.wire.ask_leader(partition, 7, &request).await?;
+        let result = &response.topics[0].partitions[0];
+        check("ListOffsets", result.error_code)?;
+        Ok(result.offset)
+    }
+
+    /// Adds the committed offset of a group to the history.
+    pub async fn look_up_offset(&mut self, group: &'static str, register: Register) -> Attempt<()> {
+        let topic = OffsetFetchRequestTopic::default()
+            .with_name(topic_name(COMMITTED.0.name()))
+            .with_partition_indexes(vec![COMMITTED.1]);
+        let request = OffsetFetchRequest::default()
+            .with_group_id(text(group).into())
+            .with_topics(Some(vec![topic]))
+            .with_require_stable(true);
+        let (asked, coordinator) = (self.recorder.now(), Coordinator::Group(group));
+        let response = self.wire.ask_coordinator(coordinator, 7, &request).await?;
+        check("OffsetFetch", response.error_code)?;
+        let result = &response.topics[0].partitions[0];
+        check("OffsetFetch", result.error_code)?;
+        self.record_lookup(register, asked, result.committed_offset);
+        Ok(())
+    }
+
+    pub fn record_lookup(&self, register: Register, asked: Time, value: i64) {
+        self.recorder.history().lookups.push(Lookup {
+            register,
+            asked,
+            value,
+        });
+    }
+
+    /// Adds an update to the history before it is sent. Returns its position.
+    pub fn begin_update(
+        &self,
+        register: Register,
+        value: i64,
+        transaction: Option<usize>,
+    ) -> usize {
+        let updates = &mut self.recorder.history().updates;
+        updates.push(Update {
+            register,
+            value,
+            span: Span::begun(self.recorder.now()),
+            transaction,
+        });
+        updates.len() - 1
+    }
+
+    pub fn end_update(&self, update: usize) {
+        self.recorder.history().updates[update].span.until = Some(self.recorder.now());
+    }
+}
+
+/// Fails for damaged batches, as a consumer does.
+pub fn batches(bytes: &Bytes) -> Attempt<Vec<DecodedBatch>> {
+    let batches: Result<_, _> = decode(bytes, usize::MAX).collect();
+    batches.map_err(|error| Failure::Other(error.to_string()))
+}
+
+pub fn records_of(batch: &DecodedBatch) -> impl Iterator<Item = (Offset, RecordId)> {
+    batch.records().map(|record| {
+        let record = record.expect("the checksum is right");
+        let header = record.headers[0].1.as_deref().expect("an id");
+        let id = String::from_utf8_lossy(header).parse().expect("a number");
+        (record.offset, id)
+    })
+}

@@ -1,0 +1,156 @@
+//! A member of a consumer group that commits offsets, and a member of a share group.
+
+use std::net::SocketAddr;
+
+use kafka_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use kafka_protocol::messages::{
+    ConsumerGroupHeartbeatRequest, OffsetCommitRequest, ShareGroupHeartbeatRequest,
+};
+use uuid::Uuid;
+
+use super::client::{COMMITTED, Client, batches, records_of};
+use crate::client::cluster::topic_name;
+use crate::mishaps::history::Register;
+use crate::mishaps::plan::{Partition, Topic};
+use crate::mishaps::wire::{Attempt, Coordinator, Failure, check, text, topic_in};
+use crate::protocol::fields::ByTopic;
+use crate::protocol::share::{AcknowledgementBatch, PartitionAcknowledgements, ShareFetchRequest};
+
+pub const GROUP: &str = "readers";
+pub const SHARE_GROUP: &str = "workers";
+const ACCEPT: i8 = 1;
+
+#[derive(Default)]
+pub struct GroupMember {
+    /// 0 after a failure, to join again.
+    epoch: i32,
+    offset: i64,
+}
+
+impl GroupMember {
+    pub async fn round(&mut self, client: &mut Client) -> Attempt<()> {
+        let coordinator = Coordinator::Group(GROUP);
+        let register = Register::CommittedOffset;
+        client.look_up_offset(GROUP, register).await?;
+
+        let mut heartbeat = ConsumerGroupHeartbeatRequest::default()
+            .with_group_id(text(GROUP).into())
+            .with_member_id(text("reader"))
+            .with_member_epoch(std::mem::take(&mut self.epoch));
+        if heartbeat.member_epoch == 0 {
+            heartbeat = heartbeat
+                .with_rebalance_timeout_ms(60_000)
+                .with_subscribed_topic_names(Some(vec![topic_name(COMMITTED.0.name())]))
+                .with_topic_partitions(Some(Vec::new()));
+        }
+        let asking = client.wire.ask_coordinator(coordinator, 1, &heartbeat);
+        let member = asking.await?;
+        check("ConsumerGroupHeartbeat", member.error_code)?;
+
+        self.offset += 1;
+        let partition = OffsetCommitRequestPartition::default()
+            .with_partition_index(COMMITTED.1)
+            .with_committed_offset(self.offset);
+        let topic = OffsetCommitRequestTopic::default()
+            .with_name(topic_name(COMMITTED.0.name()))
+            .with_partitions(vec![partition]);
+        let commit = OffsetCommitRequest::default()
+            .with_group_id(heartbeat.group_id)
+            .with_member_id(heartbeat.member_id)
+            .with_generation_id_or_member_epoch(member.member_epoch)
+            .with_topics(vec![topic]);
+        let update = client.begin_update(register, self.offset, None);
+        let response = client.wire.ask_coordinator(coordinator, 9, &commit).await?;
+        check("OffsetCommit", response.topics[0].partitions[0].error_code)?;
+        client.end_update(update);
+        self.epoch = member.member_epoch;
+        Ok(())
+    }
+}
+
+/// Accepts every record with its next fetch.
+#[derive(Default)]
+pub struct ShareMember {
+    /// `None` after a failure.
+    session: Option<ShareSession>,
+}
+
+struct ShareSession {
+    leader: SocketAddr,
+    member: String,
+    epoch: i32,
+    acquired: Vec<AcknowledgementBatch>,
+}
+
+impl ShareMember {
+    const PARTITION: Partition = Partition(Topic::Queue, 0);
+
+    pub async fn round(&mut self, client: &mut Client) -> Attempt<()> {
+        let mut session = match self.session.take() {
+            Some(session) => session,
+            None => Self::join(client).await?,
+        };
+        let topic =
+            topic_in(&client.wire.view.metadata.borrow(), Topic::Queue).map(|it| it.topic_id);
+        let topic = topic.ok_or(Failure::Other("the topic is unknown".into()))?;
+        let acknowledgements = PartitionAcknowledgements {
+            partition_index: Self::PARTITION.1,
+            acknowledgement_batches: std::mem::take(&mut session.acquired),
+        };
+        let request = ShareFetchRequest {
+            group_id: Some(text(SHARE_GROUP)),
+            member_id: Some(text(&session.member)),
+            share_session_epoch: session.epoch,
+            max_wait_ms: 50,
+            min_bytes: 1,
+            max_records: 50,
+            batch_size: 50,
+            topics: ByTopic::group([(topic, acknowledgements)]),
+            ..Default::default()
+        };
+        let response = client.wire.send(session.leader, 1, &request).await?;
+        check("ShareFetch", response.error_code)?;
+        for (_, partition) in ByTopic::each(&response.responses) {
+            check("ShareFetch", partition.error_code)?;
+            let batches = batches(&partition.records)?;
+            for range in &partition.acquired_records {
+                let offsets = range.first_offset..=range.last_offset;
+                let records = batches.iter().flat_map(records_of);
+                let ids = records.filter_map(|(at, id)| offsets.contains(&at).then_some(id));
+                client.recorder.history().delivered.extend(ids);
+                session.acquired.push(AcknowledgementBatch {
+                    first_offset: range.first_offset,
+                    last_offset: range.last_offset,
+                    acknowledge_types: vec![ACCEPT],
+                });
+            }
+        }
+        session.epoch += 1;
+        self.session = Some(session);
+        Ok(())
+    }
+
+    async fn join(client: &mut Client) -> Attempt<ShareSession> {
+        let heartbeat = ShareGroupHeartbeatRequest::default()
+            .with_group_id(text(SHARE_GROUP).into())
+            .with_member_id(text("worker"))
+            .with_subscribed_topic_names(Some(vec![topic_name(Topic::Queue.name())]));
+        let coordinator = Coordinator::Group(SHARE_GROUP);
+        let asking = client.wire.ask_coordinator(coordinator, 1, &heartbeat);
+        let member = asking.await?;
+        check("ShareGroupHeartbeat", member.error_code)?;
+        let assigned = member.assignment.map(|it| it.topic_partitions);
+        if assigned.is_none_or(|topics| topics.is_empty()) {
+            return Err(Failure::Other("the member has no assignment".into()));
+        }
+        Ok(ShareSession {
+            leader: client.wire.view.leader(Self::PARTITION)?.0,
+            // Leaders do not check membership. A new name keeps late requests out of the session.
+            member: Uuid::new_v4().to_string(),
+            epoch: 0,
+            acquired: Vec::new(),
+        })
+    }
+}

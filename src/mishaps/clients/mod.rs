@@ -1,0 +1,166 @@
+//! The clients of a run. Each repeats a round of work, and adds what it sends and gets to the history.
+//! They can be cancelled at any await.
+
+pub mod admin;
+pub mod client;
+pub mod groups;
+mod records;
+pub mod transactions;
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use self::client::{Client, Recorder};
+use self::groups::{GroupMember, ShareMember};
+use self::records::IdempotentProducer;
+use self::transactions::TransactionalProducer;
+use super::history::Time;
+use super::plan::{Partition, Plan, Topic, Workload};
+use super::wire::{Attempt, View};
+
+const FIRST_BACKOFF: Duration = Duration::from_millis(20);
+const LONGEST_BACKOFF: Duration = Duration::from_millis(300);
+
+#[derive(Default)]
+struct Progress {
+    /// When the last complete round began.
+    served: Option<Time>,
+    last_failure: String,
+}
+
+/// Dropping it stops the clients.
+pub struct Clients {
+    view: Rc<View>,
+    recorder: Rc<Recorder>,
+    seed: u64,
+    progress: Rc<RefCell<BTreeMap<String, Progress>>>,
+    tasks: JoinSet<()>,
+}
+
+impl Clients {
+    pub fn start(plan: &Plan, view: &Rc<View>, recorder: &Rc<Recorder>) -> Self {
+        let mut clients = Self {
+            view: view.clone(),
+            recorder: recorder.clone(),
+            seed: plan.seed,
+            progress: Rc::default(),
+            tasks: JoinSet::new(),
+        };
+        for partition in plan.topics().into_iter().flat_map(Topic::partitions) {
+            if partition.0 != Topic::Ledger {
+                let mut producer = IdempotentProducer::new(partition);
+                let round = async move |client: &mut Client| producer.round(client).await;
+                clients.add(format!("producer of {partition}"), 150, round);
+            }
+            if matches!(partition, Partition(Topic::Plain | Topic::Ledger, 0)) {
+                let mut position = 0;
+                let round = async move |client: &mut Client| {
+                    records::consume(client, partition, &mut position).await
+                };
+                clients.add(format!("consumer of {partition}"), 250, round);
+            }
+        }
+        for workload in &plan.workloads {
+            clients.add_workload(plan, *workload);
+        }
+        clients
+    }
+
+    fn add_workload(&mut self, plan: &Plan, workload: Workload) {
+        let name = format!("{workload:?}");
+        match workload {
+            Workload::Transactions => {
+                let mut topics = plan.topics();
+                topics.retain(|topic| matches!(topic, Topic::Ledger | Topic::Compacted));
+                let partitions: Vec<_> = topics.into_iter().flat_map(Topic::partitions).collect();
+                for version in transactions::VERSIONS {
+                    let mut producer = TransactionalProducer::new(version, partitions.clone());
+                    let round = async move |client: &mut Client| producer.round(client).await;
+                    self.add(format!("{name} {version}"), 300, round);
+                }
+            }
+            // The producer of the compacted topic is all that it needs.
+            Workload::Compaction => {}
+            Workload::Deletions => {
+                let mut epoch = 0;
+                let round = async move |client: &mut Client| {
+                    records::delete_records(client, &mut epoch).await
+                };
+                self.add(name, 400, round);
+            }
+            Workload::Group => {
+                let mut member = GroupMember::default();
+                let round = async move |client: &mut Client| member.round(client).await;
+                self.add(name, 250, round);
+            }
+            Workload::ShareGroup => {
+                let mut member = ShareMember::default();
+                let round = async move |client: &mut Client| member.round(client).await;
+                self.add(name, 200, round);
+            }
+            Workload::Settings => {
+                let mut value = admin::FIRST_SETTING;
+                let round =
+                    async move |client: &mut Client| admin::raise_setting(client, &mut value).await;
+                self.add(name, 300, round);
+            }
+        }
+    }
+
+    /// `pause_ms` is the average time between two rounds.
+    fn add(
+        &mut self,
+        name: String,
+        pause_ms: u64,
+        mut round: impl AsyncFnMut(&mut Client) -> Attempt<()> + 'static,
+    ) {
+        let seed = self.seed ^ ((self.tasks.len() as u64 + 1) << 32);
+        let mut client = Client::new(&self.view, &self.recorder, seed);
+        let progress = self.progress.clone();
+        progress.borrow_mut().entry(name.clone()).or_default();
+        self.tasks.spawn_local(async move {
+            let mut backoff = FIRST_BACKOFF;
+            loop {
+                let begun = client.recorder.now();
+                let result = round(&mut client).await;
+                let result = client.refreshing(result).await;
+                let pause = {
+                    let mut all = progress.borrow_mut();
+                    let own = all.get_mut(&name).expect("added above");
+                    match result {
+                        Ok(()) => {
+                            (own.served, backoff) = (Some(begun), FIRST_BACKOFF);
+                            Duration::from_millis(client.random.below(2 * pause_ms))
+                        }
+                        Err(failure) => {
+                            tracing::debug!("{name}: {failure}");
+                            own.last_failure = failure.to_string();
+                            backoff = (backoff * 2).min(LONGEST_BACKOFF);
+                            backoff
+                        }
+                    }
+                };
+                sleep(pause).await;
+            }
+        });
+    }
+
+    /// Fails with the clients that have not completed a round that began after `time`.
+    pub fn check_served_since(&self, time: Time) -> Result<(), String> {
+        let progress = self.progress.borrow();
+        let waiting: Vec<String> = progress
+            .iter()
+            .filter(|(_, progress)| progress.served < Some(time))
+            .map(|(name, progress)| format!("{name} ({})", progress.last_failure))
+            .collect();
+        match waiting.is_empty() {
+            true => Ok(()),
+            false => Err(waiting.join(", ")),
+        }
+    }
+}

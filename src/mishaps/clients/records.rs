@@ -1,0 +1,127 @@
+//! Clients of single partitions: an idempotent producer, a consumer, and one that deletes records.
+
+use kafka_protocol::messages::DeleteRecordsRequest;
+use kafka_protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
+};
+
+use super::client::{Batch, Client, EARLIEST, Isolation, LATEST};
+use crate::base::ErrorCode;
+use crate::base::ids::{LeaderEpoch, Offset};
+use crate::client::cluster::topic_name;
+use crate::mishaps::history::{Key, Register};
+use crate::mishaps::plan::{Partition, Topic};
+use crate::mishaps::wire::{Attempt, Failure, check};
+use crate::record::builder::Producer;
+
+/// A key is deleted this many batches after it was first written, so that a node can miss only the
+/// tombstone.
+const LIFE_OF_A_KEY: u64 = 6;
+
+pub struct IdempotentProducer {
+    partition: Partition,
+    producer: Option<Producer>,
+    /// Sent again until it is acknowledged.
+    pending: Option<Batch>,
+    batches: u64,
+}
+
+impl IdempotentProducer {
+    pub fn new(partition: Partition) -> Self {
+        Self {
+            partition,
+            producer: None,
+            pending: None,
+            batches: 0,
+        }
+    }
+
+    pub async fn round(&mut self, client: &mut Client) -> Attempt<()> {
+        let mut producer = match self.producer {
+            Some(producer) => producer,
+            None => {
+                let (id, epoch) = client.init_producer(None).await?;
+                *self.producer.insert(Producer {
+                    id,
+                    epoch,
+                    base_sequence: 0,
+                })
+            }
+        };
+        let batch = self.pending.take().unwrap_or_else(|| {
+            let keys = self.next_keys(1 + client.random.below(3) as usize);
+            client.batch(self.partition, producer, None, &keys)
+        });
+        let produced = client.produce(&batch, 11, None).await;
+        match &produced {
+            Ok(_) => {
+                producer.base_sequence += batch.ids.len() as i32;
+                self.producer = Some(producer);
+            }
+            Err(Failure::Refused(_, code)) if !code.is_retriable() => self.producer = None,
+            Err(_) => self.pending = Some(batch),
+        }
+        produced.map(drop)
+    }
+
+    fn next_keys(&mut self, count: usize) -> Vec<Option<Key>> {
+        if self.partition.0 != Topic::Compacted {
+            return vec![None; count];
+        }
+        self.batches += 1;
+        let old = self.batches.checked_sub(LIFE_OF_A_KEY);
+        let end = old.map(|old| match old % 3 {
+            0 => Key::Set(old),
+            _ => Key::Deleted(old),
+        });
+        let keys = [Key::Set(self.batches)].into_iter().chain(end);
+        keys.map(Some).collect()
+    }
+}
+
+pub async fn consume(
+    client: &mut Client,
+    partition: Partition,
+    position: &mut Offset,
+) -> Attempt<()> {
+    let fetching = client.fetch(partition, Isolation::Committed, position, 8 << 10);
+    let fetched = fetching.await;
+    if let Err(Failure::Refused(_, ErrorCode::OffsetOutOfRange)) = fetched {
+        let listing = client.list_offset(partition, Isolation::Committed, EARLIEST);
+        *position = listing.await?;
+    }
+    let (now, mut history) = (client.recorder.now(), client.recorder.history());
+    for (offset, id) in fetched? {
+        history.consumed.entry(id).or_insert((offset, now));
+    }
+    Ok(())
+}
+
+/// Deletes all records but the last ones. `epoch` is that of the leader at the last deletion.
+pub async fn delete_records(client: &mut Client, epoch: &mut LeaderEpoch) -> Attempt<()> {
+    let partition = Partition(Topic::Trimmed, 0);
+    let (asked, (_, current)) = (client.recorder.now(), client.wire.view.leader(partition)?);
+    let listing = client.list_offset(partition, Isolation::Uncommitted, EARLIEST);
+    let start = listing.await?;
+    // A replaced leader cannot know about later deletions.
+    if current >= *epoch {
+        client.record_lookup(Register::LogStartOffset, asked, start);
+    }
+    let listing = client.list_offset(partition, Isolation::Uncommitted, LATEST);
+    let offset = listing.await? - 5;
+    if offset <= start {
+        return Ok(());
+    }
+    let topic = DeleteRecordsTopic::default()
+        .with_name(topic_name(partition.0.name()))
+        .with_partitions(vec![DeleteRecordsPartition::default().with_offset(offset)]);
+    let request = DeleteRecordsRequest::default()
+        .with_topics(vec![topic])
+        .with_timeout_ms(10_000);
+    *epoch = client.wire.view.leader(partition)?.1.max(*epoch);
+    let update = client.begin_update(Register::LogStartOffset, offset, None);
+    let response = client.wire.ask_leader(partition, 2, &request).await?;
+    check("DeleteRecords", response.topics[0].partitions[0].error_code)?;
+    client.end_update(update);
+    Ok(())
+}

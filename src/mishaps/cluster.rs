@@ -1,0 +1,199 @@
+//! The machines of a run, and what their operator does to bring the cluster back.
+
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Duration;
+
+use tracing::info;
+
+use super::clients::admin;
+use super::clients::client::{Client, Recorder};
+use super::commands::klamm;
+use super::history::{Event, Loss};
+use super::machine::Machine;
+use super::network::Network;
+use super::patience::Patience;
+use super::plan::Plan;
+use super::process::{Conditions, State};
+use super::wire::View;
+use crate::base::ids::BrokerId;
+
+/// The operator asks for the status if the cluster has not healed by itself in this time.
+const SELF_HEALING: Duration = Duration::from_secs(5);
+const UNCLEAN_ELECTION: &str = "klamm cluster elect --unclean";
+
+pub struct Cluster {
+    pub plan: Plan,
+    pub network: Rc<Network>,
+    /// The node on the first one has the id 1.
+    pub machines: Vec<Machine>,
+    /// Machines that run on a copy of another one's disk.
+    pub copies: Vec<Machine>,
+    pub operator: Client,
+    pub patience: Patience,
+    /// For all nodes.
+    settings: Vec<String>,
+}
+
+impl Cluster {
+    pub fn new(
+        plan: Plan,
+        settings: Vec<String>,
+        patience: Patience,
+        recorder: &Rc<Recorder>,
+    ) -> Self {
+        let network = Rc::new(Network::default());
+        let machines = (1..=plan.nodes).map(|id| Machine::new(id as BrokerId, &network));
+        Self {
+            machines: machines.collect(),
+            copies: Vec::new(),
+            network,
+            operator: Client::new(&Rc::new(View::default()), recorder, plan.seed),
+            patience,
+            settings,
+            plan,
+        }
+    }
+
+    pub fn nodes(&self) -> Vec<(BrokerId, SocketAddr)> {
+        let machines = self.machines.iter();
+        machines.map(|it| (it.id(), it.address)).collect()
+    }
+
+    pub fn record(&self, event: Event) {
+        let recorder = &self.operator.recorder;
+        recorder.history().events.push((recorder.now(), event));
+    }
+
+    /// The settings with which a node on this machine starts.
+    pub fn settings_of(&self, machine: &Machine) -> Vec<String> {
+        let was_alone = self.plan.first_was_alone && machine.is_first();
+        let mut settings = self.settings.clone();
+        if self.plan.nodes > 1 && !was_alone {
+            let addresses = self.machines.iter().map(|it| it.address.to_string());
+            let addresses = addresses.collect::<Vec<_>>().join(",");
+            settings.push(format!("controller.quorum.bootstrap.servers={addresses}"));
+        }
+        settings
+    }
+
+    /// Starts the node of a machine, unless it runs.
+    pub async fn start(&mut self, n: usize) -> Result<(), String> {
+        let State::Ended(error) = self.machines[n].state() else {
+            return Ok(());
+        };
+        if let Some(error) = error {
+            info!("node {} has ended: {error}", self.machines[n].id());
+        }
+        let settings = self.settings_of(&self.machines[n]);
+        let machine = &mut self.machines[n];
+        machine.kill();
+        let ended = async || match machine.is_ending() {
+            true => Err("its threads still run"),
+            false => Ok(()),
+        };
+        self.patience.until("a killed node ends", ended).await?;
+        machine.start(&settings).await;
+        let addresses = self.machines.iter().map(|it| it.address).collect();
+        self.operator.wire.view.bootstrap.replace(addresses);
+        Ok(())
+    }
+
+    pub async fn stop(&mut self, n: usize) -> Result<(), String> {
+        let machine = &mut self.machines[n];
+        if machine.terminate() {
+            let stopped = async || match machine.state() {
+                State::Ended(_) => Ok(()),
+                _ => Err("it still runs"),
+            };
+            self.patience.until("a node stops", stopped).await?;
+        }
+        machine.kill();
+        Ok(())
+    }
+
+    pub fn wipe(&mut self, n: usize) {
+        self.machines[n].kill();
+        self.machines[n].disk = Default::default();
+        self.record(Event::Harm(self.machines[n].id(), Loss::Anything));
+    }
+
+    /// Starts all nodes, and waits until they serve clients.
+    pub async fn start_all(&mut self) -> Result<(), String> {
+        let patience = self.patience.clone();
+        let start = async || self.try_to_start_all().await;
+        patience.until("all nodes start", start).await
+    }
+
+    async fn try_to_start_all(&mut self) -> Result<(), String> {
+        let mut result = Ok(());
+        for n in 0..self.machines.len() {
+            match self.machines[n].state() {
+                State::Serving => {}
+                State::Ended(Some(error)) => result = Err(format!("node {}: {error}", n + 1)),
+                _ => result = result.and(Err(format!("node {} is starting", n + 1))),
+            }
+            self.start(n).await?;
+        }
+        result
+    }
+
+    /// Ends all mishaps, and waits until all nodes report that all replicas are in sync.
+    pub async fn heal(&mut self) -> Result<(), String> {
+        self.network.mend();
+        for mut copy in std::mem::take(&mut self.copies) {
+            copy.kill();
+            // The original lacks what the copy got in its place.
+            self.record(Event::Harm(copy.id(), Loss::Anything));
+        }
+        for machine in &mut self.machines {
+            if machine.is_lost {
+                *machine = machine.replacement();
+            }
+            machine.disk.set_capacity(None);
+            machine.change(|conditions| *conditions = Conditions::default());
+        }
+        let patience = self.patience.clone();
+        let mut ask_at = patience.now() + SELF_HEALING;
+        let heal = async || {
+            let result = self.check_whole().await;
+            if result.is_err() && patience.now() >= ask_at {
+                self.follow_advice().await;
+                ask_at = patience.now() + SELF_HEALING;
+            }
+            result
+        };
+        patience.until("the cluster heals", heal).await
+    }
+
+    async fn check_whole(&mut self) -> Result<(), String> {
+        self.try_to_start_all().await?;
+        for machine in &self.machines {
+            let whole = admin::check_whole(&mut self.operator, &self.plan, machine.address);
+            whole.await.map_err(|failure| failure.to_string())?;
+        }
+        let controller = admin::controller(&mut self.operator, &self.plan).await;
+        controller.map(drop).map_err(|failure| failure.to_string())
+    }
+
+    /// Runs the commands that the status names. They excuse no loss.
+    async fn follow_advice(&mut self) {
+        let status = self.status().await;
+        info!("klamm cluster status:\n{status}");
+        // An unclean election chooses among the replicas that run.
+        let all_run = self.machines.iter().all(|it| it.state() == State::Serving);
+        if all_run && status.contains(UNCLEAN_ELECTION) {
+            let output = self.command(&format!("{UNCLEAN_ELECTION} --yes")).await;
+            info!("{UNCLEAN_ELECTION}:\n{output}");
+        }
+    }
+
+    pub async fn status(&self) -> String {
+        self.command("klamm cluster status").await
+    }
+
+    async fn command(&self, line: &str) -> String {
+        let node = self.operator.wire.view.any();
+        klamm(format!("{line} --timeout 5 --bootstrap-server {node}")).await
+    }
+}

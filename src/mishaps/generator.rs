@@ -1,0 +1,295 @@
+//! Turns a seed into a plan: a cluster, workloads, and episodes of one or two mishaps.
+
+use serde::Deserialize;
+
+use super::plan::{Flush, Hang, Nth, Plan, Step, Target, Topic, Workload};
+use crate::base::random::Random;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+pub enum Mishap {
+    Kill,
+    KillAll,
+    Pause,
+    Stop,
+    StopAll,
+    RollingRestart,
+    PowerOne,
+    PowerTwo,
+    PowerAll,
+    Remount,
+    /// For longer than `delete.retention.ms`.
+    Away,
+    Lost,
+    Wipe,
+    Full,
+    Hung,
+    Damage,
+    Shortened,
+    DeletedDirectory,
+    RollBack,
+    Copy,
+    WrongClock,
+    Misconfigured,
+    Cut,
+    Isolated,
+    Reassignment,
+}
+
+use Mishap::*;
+
+impl Mishap {
+    pub const ALL: &[Self] = &[
+        Kill,
+        KillAll,
+        Pause,
+        Stop,
+        StopAll,
+        RollingRestart,
+        PowerOne,
+        PowerTwo,
+        PowerAll,
+        Remount,
+        Away,
+        Lost,
+        Wipe,
+        Full,
+        Hung,
+        Damage,
+        Shortened,
+        DeletedDirectory,
+        RollBack,
+        Copy,
+        WrongClock,
+        Misconfigured,
+        Cut,
+        Isolated,
+        Reassignment,
+    ];
+
+    fn fits(self, plan: &Plan) -> bool {
+        match self {
+            Kill | Pause | Stop | PowerAll | Remount | Full | Hung | RollBack => true,
+            // The last copy of a damaged record stays unreadable.
+            Damage => plan.replicas == 3,
+            _ => plan.nodes > 1,
+        }
+    }
+
+    /// Whether the other nodes must serve all clients meanwhile, if partitions have three replicas.
+    fn is_tolerated(self) -> bool {
+        !matches!(self, KillAll | StopAll | PowerTwo | PowerAll | Cut | Damage)
+    }
+
+    /// Whether a node loses what it has stored for the metadata quorum.
+    fn destroys_a_member(self) -> bool {
+        matches!(self, Lost | Wipe | RollBack | Copy)
+    }
+}
+
+/// Mishaps after which a damaged node competes with intact ones for the lead.
+const OUTAGES: [Mishap; 3] = [KillAll, StopAll, PowerAll];
+
+/// The plan has only mishaps among `allowed`, and none if its cluster allows none of them.
+pub fn plan(seed: u64, allowed: &[Mishap]) -> Plan {
+    let mut random = Random(seed);
+    let nodes = random.pick(&[1, 3, 3, 3, 3, 3, 3, 5]);
+    let (replicas, flush) = match nodes {
+        1 => (
+            1,
+            random.pick(&[Flush::Auto, Flush::OnAck, Flush::Background]),
+        ),
+        _ if random.chance(8) => (2, Flush::Auto),
+        _ => (3, random.pick(&[Flush::Auto, Flush::OnAck])),
+    };
+    let workloads = Workload::ALL.into_iter().filter(|_| random.chance(2));
+    let workloads = workloads.collect();
+    let mut generator = Generator {
+        plan: Plan {
+            seed,
+            nodes,
+            replicas,
+            flush,
+            first_was_alone: random.chance(2),
+            workloads,
+            steps: Vec::new(),
+        },
+        random,
+    };
+    let mut possible = allowed.to_vec();
+    possible.retain(|mishap| mishap.fits(&generator.plan));
+    for _ in 0..generator.random.pick(&[1, 1, 2]) {
+        if !possible.is_empty() {
+            let mishaps = generator.choose(&possible);
+            generator.episode(&mishaps);
+            // Nothing tells when damage is repaired, so more of it could hit the last copy.
+            possible.retain(|mishap| *mishap != Damage || !mishaps.contains(&Damage));
+        }
+    }
+    generator.plan
+}
+
+struct Generator {
+    plan: Plan,
+    random: Random,
+}
+
+impl Generator {
+    fn choose(&mut self, possible: &[Mishap]) -> Vec<Mishap> {
+        let first = self.random.pick(possible);
+        let outage = self.random.pick(&OUTAGES);
+        let second = self.random.pick(possible);
+        let is_too_much = first.destroys_a_member() && second.destroys_a_member();
+        match self.random.below(5) {
+            0 if possible.contains(&outage) && outage != first => vec![outage, first],
+            1 | 2 if first != second && !is_too_much => vec![first, second],
+            _ => vec![first],
+        }
+    }
+
+    fn episode(&mut self, mishaps: &[Mishap]) {
+        let nodes = self.plan.nodes;
+        let node = Target::Node(1 + self.random.below(nodes as u64) as i32);
+        let leader = Target::Leader(self.topic());
+        let target = self.random.pick(&[node, leader, Target::Controller]);
+        self.add([Step::Aim(target)]);
+        let other = self.random.below(nodes as u64) as Nth;
+        let victims = || mishaps.iter().copied().zip([0, other]);
+        for (_, victim) in victims().filter(|(mishap, _)| matches!(mishap, RollBack | Copy)) {
+            self.add([Step::Snapshot(victim)]);
+        }
+        for (mishap, victim) in victims() {
+            self.wait(0, 600);
+            self.strike(mishap, victim, mishaps.len() == 1);
+        }
+        match mishaps {
+            [only] if only.is_tolerated() && self.plan.replicas == 3 => self.add([Step::Serve]),
+            _ => self.wait(100, 1500),
+        }
+        if self.random.chance(2) {
+            self.start_one_by_one();
+        }
+        self.add([Step::Heal]);
+    }
+
+    fn strike(&mut self, mishap: Mishap, victim: Nth, is_alone: bool) {
+        let nodes = self.plan.nodes;
+        let all = (0..nodes).map(|n| (victim + n) % nodes);
+        let next = (victim + 1) % nodes;
+        let end = self.random.pick(&[Step::Stop(victim), Step::Kill(victim)]);
+        let topic = self.topic();
+        match mishap {
+            Kill => self.add([Step::Kill(victim)]),
+            KillAll => self.add(all.map(Step::Kill)),
+            Pause => self.add([Step::Pause(victim)]),
+            Stop => self.add([Step::Stop(victim)]),
+            StopAll => self.add(all.map(Step::Stop)),
+            RollingRestart => {
+                for node in all.take(3) {
+                    // `Heal` would end the other mishap.
+                    let back = if is_alone {
+                        Step::Heal
+                    } else {
+                        Step::Wait(500)
+                    };
+                    self.add([Step::Stop(node), Step::Wait(200), Step::Start(node), back]);
+                }
+            }
+            PowerOne => self.add([Step::PowerOff(victim)]),
+            PowerTwo => self.add(all.take(2).map(Step::PowerOff)),
+            PowerAll => {
+                self.add(all.clone().map(Step::PowerOff));
+                let is_durable = self.plan.flush == Flush::OnAck && self.plan.replicas == 3;
+                if is_alone && is_durable && self.random.chance(2) {
+                    self.add(all.skip(1).map(Step::Start).chain([Step::Serve]));
+                }
+            }
+            Remount => self.add([Step::Remount(victim)]),
+            Away => self.add([end, Step::Wait(2500)]),
+            Lost => self.add([Step::Lose(victim)]),
+            Wipe => self.add([end, Step::Wipe(victim)]),
+            Full => {
+                let free = self.random.pick(&[0, 2_000, 500_000]);
+                self.add([Step::Fill(victim, free), Step::Wait(1000)]);
+            }
+            Hung => {
+                let hang = self.random.pick(&[Hang::Syncs, Hang::Changes]);
+                self.add([Step::Hang(victim, hang)]);
+            }
+            Damage if self.random.chance(2) => self.add([Step::Damage(victim, topic)]),
+            Damage => self.add([end, Step::Damage(victim, topic)]),
+            Shortened => self.add([end, Step::Shorten(victim, topic)]),
+            DeletedDirectory => self.add([end, Step::DeleteDirectory(victim, topic)]),
+            RollBack => self.add([end, Step::RollBack(victim)]),
+            Copy => self.add([Step::StartCopy(victim), Step::Wait(1000)]),
+            WrongClock => {
+                let restarts = self.random.chance(2);
+                self.add(restarts.then_some(end));
+                self.add([Step::SetClock(victim, 30), Step::Start(victim)]);
+                self.lead_for_a_while(victim, is_alone);
+            }
+            Misconfigured => {
+                self.add([end, Step::Misconfigure(victim), Step::Start(victim)]);
+                self.lead_for_a_while(victim, is_alone);
+            }
+            Cut if self.random.chance(2) => self.add([Step::Cut(victim, next)]),
+            Cut => self.add([Step::Cut(victim, next), Step::Cut(next, victim)]),
+            Isolated => self.add([Step::Isolate(victim)]),
+            Reassignment => self.add([Step::Reassign]),
+        }
+    }
+
+    /// Long enough for a check of the retention. Another mishap could prevent the election.
+    fn lead_for_a_while(&mut self, node: Nth, is_alone: bool) {
+        self.add(is_alone.then_some(Step::Lead(node)));
+        self.add([Step::Wait(1500)]);
+    }
+
+    fn start_one_by_one(&mut self) {
+        let mut left: Vec<Nth> = (0..self.plan.nodes).collect();
+        while !left.is_empty() {
+            let node = left.swap_remove(self.random.below(left.len() as u64) as usize);
+            self.add([Step::Resume(node), Step::Start(node)]);
+            // The last node comes late, so that the others decide without it.
+            match left.len() {
+                0 => {}
+                1 => self.wait(0, 1500),
+                _ => self.wait(0, 200),
+            }
+        }
+    }
+
+    fn topic(&mut self) -> Topic {
+        let mut topics = self.plan.topics();
+        if self.plan.has(Workload::Transactions) {
+            topics.push(Topic::TransactionState);
+        }
+        if self.plan.has(Workload::Group) {
+            topics.push(Topic::Offsets);
+        }
+        self.random.pick(&topics)
+    }
+
+    fn wait(&mut self, least_ms: u64, most_ms: u64) {
+        let ms = least_ms + self.random.below(most_ms - least_ms);
+        self.add([Step::Wait(ms)]);
+    }
+
+    fn add(&mut self, steps: impl IntoIterator<Item = Step>) {
+        self.plan.steps.extend(steps);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plan_is_read_as_it_is_printed() {
+        for seed in 0..100 {
+            let plan = plan(seed, Mishap::ALL);
+            let printed = serde_json::to_string(&plan).unwrap();
+            assert_eq!(serde_json::from_str::<Plan>(&printed).unwrap(), plan);
+            assert_eq!(plan.steps.last(), Some(&Step::Heal));
+        }
+    }
+}

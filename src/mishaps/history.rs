@@ -1,0 +1,139 @@
+//! What happened in a run, as the clients and the operator saw it. Nothing here comes from inside a
+//! node.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::plan::Partition;
+use crate::base::ids::{BrokerId, Offset};
+
+/// Since the start of the run.
+pub type Time = Duration;
+/// The position of a record in [`History::writes`]. Each record has it in a header.
+pub type RecordId = usize;
+
+#[derive(Debug, Default)]
+pub struct History {
+    pub writes: Vec<Write>,
+    pub transactions: Vec<Transaction>,
+    pub updates: Vec<Update>,
+    pub lookups: Vec<Lookup>,
+    /// Where a consumer at `read_committed` first got a record during the run, and when.
+    pub consumed: BTreeMap<RecordId, (Offset, Time)>,
+    /// The records that the share group got.
+    pub delivered: BTreeSet<RecordId>,
+    /// In the order of their times.
+    pub events: Vec<(Time, Event)>,
+    /// When the clients had stopped and all transactions had ended.
+    pub finished: Time,
+    pub readings: Vec<Reading>,
+}
+
+/// From the first request for a change until its acknowledgement, if there was one.
+#[derive(Clone, Copy, Debug)]
+pub struct Span {
+    pub from: Time,
+    pub until: Option<Time>,
+}
+
+impl Span {
+    pub fn begun(from: Time) -> Self {
+        Self { from, until: None }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct Write {
+    pub partition: Partition,
+    /// Only for keys that are written more than once.
+    pub key: Option<Key>,
+    pub transaction: Option<usize>,
+    pub span: Span,
+    /// From the acknowledgement.
+    pub offset: Option<Offset>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Key {
+    Set(u64),
+    Deleted(u64),
+}
+
+impl Key {
+    pub fn number(self) -> u64 {
+        match self {
+            Self::Set(number) | Self::Deleted(number) => number,
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct Transaction {
+    /// Ends when the markers are known to be written, which is after the acknowledgement.
+    pub span: Span,
+    pub outcome: Outcome,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The producer has not asked to commit.
+    Aborted,
+    /// The producer has asked to commit, and got no acknowledgement.
+    Unknown,
+    Committed(Time),
+}
+
+/// A number in the cluster that a single client raises.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Register {
+    CommittedOffset,
+    /// Of the producer with this version of the transaction protocol.
+    TransactionalOffset(u8),
+    LogStartOffset,
+    Setting,
+}
+
+#[derive(Clone, Debug)]
+pub struct Update {
+    pub register: Register,
+    pub value: i64,
+    pub span: Span,
+    pub transaction: Option<usize>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Lookup {
+    pub register: Register,
+    pub asked: Time,
+    pub value: i64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Event {
+    /// A machine, by the id of its node, may have lost data.
+    Harm(BrokerId, Loss),
+    /// All replicas were in sync, and have written back what they had then.
+    Settled,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Loss {
+    /// What was only in the page cache.
+    Unflushed,
+    /// What was written after this time.
+    Since(Time),
+    Anything,
+    /// As `Anything`, but the node may notice it at any later time.
+    Unnoticed,
+}
+
+/// A whole partition at the end of the run, from one of its replicas.
+#[derive(Clone, Debug)]
+pub struct Reading {
+    pub partition: Partition,
+    pub node: BrokerId,
+    pub start: Offset,
+    pub end: Offset,
+    pub uncommitted: Vec<(Offset, RecordId)>,
+    pub committed: Vec<(Offset, RecordId)>,
+}

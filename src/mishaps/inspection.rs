@@ -1,0 +1,169 @@
+//! The end of a run: makes each replica the leader in turn, and adds its answers to the history.
+
+use std::net::SocketAddr;
+
+use super::clients::client::{Client, EARLIEST, Isolation, LATEST};
+use super::clients::groups::{GROUP, ShareMember};
+use super::clients::{admin, transactions};
+use super::history::{Reading, RecordId, Register};
+use super::judge::may_have_lost_a_transaction;
+use super::patience::Patience;
+use super::plan::{Partition, Plan, Topic, Workload};
+use super::wire::{Attempt, Failure, partition_in};
+use crate::base::ids::{BrokerId, Offset, TopicPartition};
+use crate::remote::{Address, ClientError, ClientOptions};
+
+/// Small fetches begin and end inside transactions, which tests the transaction index.
+const LARGEST_FETCH: u64 = 1500;
+
+/// The clients must have stopped. Fails if the cluster does not answer.
+pub async fn inspect(
+    plan: &Plan,
+    client: &mut Client,
+    patience: &Patience,
+    nodes: &[(BrokerId, SocketAddr)],
+) -> Result<(), String> {
+    if plan.has(Workload::Transactions) {
+        for id in transactions::VERSIONS.map(transactions::id_of) {
+            let end = async || {
+                let ended = client.init_producer(Some(id)).await;
+                client.refreshing(ended).await
+            };
+            patience.until("transactions end", end).await?;
+        }
+        if may_have_lost_a_transaction(plan, &client.recorder.history()) {
+            let abort = async || abort_hanging(plan, nodes[0].1).await;
+            patience.until("hanging transactions end", abort).await?;
+        }
+    }
+    client.recorder.history().finished = client.recorder.now();
+    for &(id, address) in nodes {
+        tracing::info!("reading from node {id}");
+        let answer = async || read_node(plan, client, id, address).await;
+        patience.until(format!("node {id} answers"), answer).await?;
+    }
+    if plan.has(Workload::ShareGroup) {
+        let mut member = ShareMember::default();
+        let drain = async || {
+            let fetched = member.round(client).await;
+            client.refreshing(fetched).await?;
+            let history = client.recorder.history();
+            let queues = history.readings.iter();
+            let queues = queues.filter(|reading| reading.partition.0 == Topic::Queue);
+            let mut records = queues.flat_map(|reading| &reading.committed);
+            match records.find(|(_, id)| !history.delivered.contains(id)) {
+                Some((offset, _)) => Err(Failure::Other(format!("not the one at {offset}"))),
+                None => Ok(()),
+            }
+        };
+        patience
+            .until("the share group gets all records", drain)
+            .await?;
+    }
+    Ok(())
+}
+
+/// Does what `klamm transaction abort` does, for transactions that their coordinator has lost.
+async fn abort_hanging(plan: &Plan, node: SocketAddr) -> Result<(), ClientError> {
+    let address = Address::new(node.ip().to_string(), node.port());
+    let client = crate::client::Client::new(vec![address], ClientOptions::default());
+    let topics = plan.topics().into_iter().chain([Topic::Offsets]);
+    let partitions = topics.flat_map(Topic::partitions);
+    let partitions = partitions.map(|it| TopicPartition::new(it.0.name(), it.1));
+    for (partition, producers) in client.describe_producers(partitions).await? {
+        let producers = producers.map_err(|code| ClientError::refused("the producers", code))?;
+        for producer in producers {
+            if producer.transaction_start_offset.is_some() {
+                tracing::info!("aborting the hanging transaction of {producer:?} in {partition}");
+                client.abort_transaction(&partition, &producer).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Continues with the partitions that an earlier attempt has not read.
+async fn read_node(
+    plan: &Plan,
+    client: &mut Client,
+    node: BrokerId,
+    address: SocketAddr,
+) -> Attempt<()> {
+    let topic = match plan.has(Workload::Compaction) {
+        true => Topic::Compacted,
+        false => Topic::Plain,
+    };
+    admin::keep_tombstones(client, topic, address).await?;
+    let metadata = admin::lead(client, node, address).await?;
+    client.wire.view.metadata.replace(metadata.clone());
+    client.wire.forget_coordinators();
+    for partition in plan.topics().into_iter().flat_map(Topic::partitions) {
+        let Some(state) = partition_in(&metadata, partition) else {
+            return Err(Failure::Other(format!("{partition} does not exist")));
+        };
+        let is_same = |it: &Reading| it.node == node && it.partition == partition;
+        let is_read = client.recorder.history().readings.iter().any(is_same);
+        if state.leader_id == node && !is_read {
+            let reading = read(client, node, partition).await;
+            let reading = reading.map_err(|it| Failure::Other(format!("{partition}: {it}")))?;
+            client.recorder.history().readings.push(reading);
+        }
+    }
+    if plan.has(Workload::Settings) {
+        admin::look_up_setting(client, address).await?;
+    }
+    if plan.has(Workload::Group) {
+        let register = Register::CommittedOffset;
+        client.look_up_offset(GROUP, register).await?;
+    }
+    if plan.has(Workload::Transactions) {
+        for version in transactions::VERSIONS {
+            let register = Register::TransactionalOffset(version);
+            let group = transactions::id_of(version);
+            client.look_up_offset(group, register).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn read(client: &mut Client, node: BrokerId, partition: Partition) -> Attempt<Reading> {
+    let (asked, isolation) = (client.recorder.now(), Isolation::Uncommitted);
+    let start = client.list_offset(partition, isolation, EARLIEST).await?;
+    let end = client.list_offset(partition, isolation, LATEST).await?;
+    if partition.0 == Topic::Trimmed {
+        client.record_lookup(Register::LogStartOffset, asked, start);
+    }
+    let stable = client.list_offset(partition, Isolation::Committed, LATEST);
+    let stable = stable.await?;
+    if stable < end {
+        return Err(Failure::Other(format!("a transaction hangs at {stable}")));
+    }
+    Ok(Reading {
+        partition,
+        node,
+        start,
+        end,
+        uncommitted: fetch_all(client, partition, isolation, start, end).await?,
+        committed: fetch_all(client, partition, Isolation::Committed, start, end).await?,
+    })
+}
+
+async fn fetch_all(
+    client: &mut Client,
+    partition: Partition,
+    isolation: Isolation,
+    mut position: Offset,
+    end: Offset,
+) -> Attempt<Vec<(Offset, RecordId)>> {
+    let mut records = Vec::new();
+    while position < end {
+        let (before, max_bytes) = (position, 1 + client.random.below(LARGEST_FETCH) as i32);
+        let fetching = client.fetch(partition, isolation, &mut position, max_bytes);
+        records.extend(fetching.await?);
+        if position == before {
+            let what = format!("a fetch at {position} is empty, but the log ends at {end}");
+            return Err(Failure::Other(what));
+        }
+    }
+    Ok(records)
+}

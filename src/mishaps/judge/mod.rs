@@ -1,0 +1,307 @@
+//! Compares a history with docs/guarantees.md. It uses no clock, socket or file, and knows nothing
+//! about elections: only the mishaps of the run can excuse a loss ([`table`]).
+//!
+//! Each record is judged on its own, so an excused loss does not hide another one.
+
+mod table;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use self::table::Row;
+use super::history::{History, Key, Lookup, Outcome, Reading, RecordId, Register, Span, Time};
+use super::history::{Update, Write};
+use super::plan::{Flush, Plan, Topic};
+use crate::base::ids::Offset;
+
+/// Returns a sentence for each broken promise.
+pub fn judge(plan: &Plan, history: &History) -> Vec<String> {
+    let mut judge = Judge {
+        plan,
+        history,
+        commits: commits(history),
+        violations: Vec::new(),
+    };
+    for reading in &history.readings {
+        judge.order(reading);
+        judge.presence(reading);
+        judge.isolation(reading);
+        judge.keys(reading);
+        judge.equality(reading);
+        judge.deliveries(reading);
+    }
+    judge.consumed();
+    for lookup in &history.lookups {
+        judge.lookup(lookup);
+    }
+    judge.violations
+}
+
+/// Whether the coordinator may have lost a transaction, which then needs an operator to end.
+pub fn may_have_lost_a_transaction(plan: &Plan, history: &History) -> bool {
+    let mut transactions = history.transactions.iter();
+    transactions.any(|transaction| may_lose_outcome(plan, history, transaction.span))
+}
+
+fn may_lose_outcome(plan: &Plan, history: &History, span: Span) -> bool {
+    let rows = [Row::of_records(plan), Row::of_coordinators(plan)];
+    rows.iter().any(|row| row.may_lose(span, &history.events))
+}
+
+/// For each transaction, since when it is known to be committed. One with an unknown outcome is
+/// committed if a consumer got any of its records.
+fn commits(history: &History) -> Vec<Option<Time>> {
+    let read = history.readings.iter().flat_map(|it| &it.committed);
+    let seen = read.map(|(_, id)| id).chain(history.consumed.keys());
+    let seen: BTreeSet<usize> = seen
+        .filter_map(|id| history.writes[*id].transaction)
+        .collect();
+    let transactions = history.transactions.iter().enumerate();
+    transactions
+        .map(|(n, transaction)| match transaction.outcome {
+            Outcome::Committed(at) => Some(at),
+            Outcome::Unknown if seen.contains(&n) => Some(history.finished),
+            _ => None,
+        })
+        .collect()
+}
+
+struct Judge<'a> {
+    plan: &'a Plan,
+    history: &'a History,
+    commits: Vec<Option<Time>>,
+    violations: Vec<String>,
+}
+
+impl Judge<'_> {
+    fn report(&mut self, reading: &Reading, what: String) {
+        let Reading {
+            partition, node, ..
+        } = reading;
+        self.violations
+            .push(format!("{partition} on node {node}: {what}"));
+    }
+
+    /// The offset of a record that must not be lost: it was acknowledged or consumed.
+    fn promised_offset(&self, id: RecordId) -> Option<Offset> {
+        let write = &self.history.writes[id];
+        let consumed = self.history.consumed.get(&id);
+        let offset = write.offset.or(consumed.map(|(offset, _)| *offset))?;
+        let span = Span {
+            from: write.span.from,
+            until: write.span.until.or(consumed.map(|(_, at)| *at)),
+        };
+        let may_be_lost = Row::of_records(self.plan).may_lose(span, &self.history.events);
+        (!may_be_lost).then_some(offset)
+    }
+
+    /// Whether the transaction of a record is committed; `None` if its outcome may be lost.
+    fn is_committed(&self, transaction: Option<usize>) -> Option<bool> {
+        let Some(n) = transaction else {
+            return Some(true);
+        };
+        let span = self.history.transactions[n].span;
+        (!may_lose_outcome(self.plan, self.history, span)).then(|| self.commits[n].is_some())
+    }
+
+    /// Each record is in the log once, and those of an idempotent producer are in order.
+    fn order(&mut self, reading: &Reading) {
+        let mut seen = BTreeSet::new();
+        let mut last = None;
+        for &(offset, id) in &reading.uncommitted {
+            let write = &self.history.writes[id];
+            if !seen.insert(id) || write.partition != reading.partition {
+                self.report(reading, format!("record {id} is repeated at {offset}"));
+            }
+            let is_ordered = write.transaction.is_none() && write.offset.is_some();
+            if is_ordered && last.replace(id).is_some_and(|last| last > id) {
+                self.report(reading, format!("record {id} is out of order at {offset}"));
+            }
+        }
+    }
+
+    /// Acknowledged records are at their offsets, unless a client has deleted or replaced them.
+    fn presence(&mut self, reading: &Reading) {
+        let history = self.history;
+        let deletions = history.updates.iter().filter(|update| {
+            update.register == Register::LogStartOffset && reading.partition.0 == Topic::Trimmed
+        });
+        let deleted_below = deletions.map(|update| update.value).max().unwrap_or(0);
+        let [uncommitted, committed] = [&reading.uncommitted, &reading.committed]
+            .map(|records| records.iter().copied().collect::<BTreeSet<_>>());
+        for (id, write) in writes_of(history, reading).filter(|(_, write)| write.key.is_none()) {
+            let Some(offset) = self.promised_offset(id).filter(|at| *at >= deleted_below) else {
+                continue;
+            };
+            let is_committed = self.is_committed(write.transaction) == Some(true);
+            // Compaction removes aborted records.
+            let is_kept = is_committed || reading.partition.0 != Topic::Compacted;
+            let level = if is_kept && !uncommitted.contains(&(offset, id)) {
+                "read_uncommitted"
+            } else if is_committed && !committed.contains(&(offset, id)) {
+                "read_committed"
+            } else {
+                continue;
+            };
+            let sent = write.span.from;
+            let what = format!("record {id}, sent at {sent:.3?}, is missing at {offset} ({level})");
+            self.report(reading, what);
+        }
+    }
+
+    fn isolation(&mut self, reading: &Reading) {
+        for &(offset, id) in &reading.committed {
+            if self.is_committed(self.history.writes[id].transaction) == Some(false) {
+                let what = format!("aborted record {id} at {offset} is read as committed");
+                self.report(reading, what);
+            }
+        }
+    }
+
+    /// A key has the value of its last acknowledged record, or of one that may have followed.
+    fn keys(&mut self, reading: &Reading) {
+        let history = self.history;
+        let mut by_key = BTreeMap::<u64, Vec<(RecordId, &Write)>>::new();
+        for (id, write) in writes_of(history, reading) {
+            if let Some(key) = write.key {
+                by_key.entry(key.number()).or_default().push((id, write));
+            }
+        }
+        let latest = [&reading.uncommitted, &reading.committed].map(|records| {
+            let key = |(_, id): &(Offset, RecordId)| Some((history.writes[*id].key?.number(), *id));
+            records.iter().filter_map(key).collect::<BTreeMap<_, _>>()
+        });
+        for (key, writes) in by_key {
+            let mut ids = writes.iter().map(|(id, _)| *id);
+            let Some(last) = ids.rfind(|id| self.promised_offset(*id).is_some()) else {
+                continue;
+            };
+            let may_be_last = |id: RecordId| id >= last || history.writes[id].offset.is_none();
+            let is_deleted = |(id, write): &(RecordId, &Write)| {
+                write.key == Some(Key::Deleted(key)) && may_be_last(*id)
+            };
+            let is_right = |latest: &BTreeMap<u64, RecordId>| match latest.get(&key) {
+                Some(id) => may_be_last(*id),
+                None => writes.iter().any(is_deleted),
+            };
+            // One of the two readers may have passed a value just before compaction removed it and
+            // its tombstone.
+            if !latest.iter().any(is_right) {
+                let found = latest[1].get(&key);
+                let what = format!("key {key} has record {found:?} instead of record {last}");
+                self.report(reading, what);
+            }
+        }
+    }
+
+    /// Replicas give the same answers, also after an excused loss.
+    fn equality(&mut self, reading: &Reading) {
+        let history = self.history;
+        let mut readings = history.readings.iter();
+        let first = readings.find(|other| other.partition == reading.partition);
+        let first = first.expect("it is among the readings");
+        // A request that a client has given up may still append or delete.
+        let common = first.start.max(reading.start)..first.end.min(reading.end);
+        let lasting = |records: &[(Offset, RecordId)]| -> BTreeSet<(Offset, RecordId)> {
+            let lasts = |(offset, id): &(Offset, RecordId)| {
+                common.contains(offset) && history.writes[*id].key.is_none()
+            };
+            records.iter().copied().filter(lasts).collect()
+        };
+        let mut pairs = vec![(&first.committed, &reading.committed)];
+        if reading.partition.0 != Topic::Compacted {
+            pairs.push((&first.uncommitted, &reading.uncommitted));
+        }
+        for (theirs, ours) in pairs {
+            if let Some((offset, _)) = lasting(theirs).symmetric_difference(&lasting(ours)).next() {
+                let what = format!("differs from node {} at {offset}", first.node);
+                self.report(reading, what);
+            }
+        }
+    }
+
+    fn deliveries(&mut self, reading: &Reading) {
+        if reading.partition.0 != Topic::Queue {
+            return;
+        }
+        for &(offset, id) in &reading.committed {
+            if !self.history.delivered.contains(&id) {
+                let what = format!("the share group never got record {id} at {offset}");
+                self.report(reading, what);
+            }
+        }
+    }
+
+    fn consumed(&mut self) {
+        for (&id, &(offset, at)) in &self.history.consumed {
+            let write = &self.history.writes[id];
+            let what = if self.is_committed(write.transaction) == Some(false) {
+                "it is aborted"
+            } else if self.promised_offset(id).is_some_and(|it| it != offset) {
+                "it was acknowledged at another offset"
+            } else {
+                continue;
+            };
+            self.violations.push(format!(
+                "{}: a consumer got record {id} at {offset} after {at:.3?}, but {what}",
+                write.partition
+            ));
+        }
+    }
+
+    /// When an update was acknowledged; `None` if it was not, or may be lost.
+    fn promised_since(&self, update: &Update) -> Option<Time> {
+        if let Some(n) = update.transaction {
+            return self.is_committed(Some(n)).and(self.commits[n]);
+        }
+        let row = match update.register {
+            Register::Setting => Row::of_metadata(self.plan),
+            Register::LogStartOffset => Row {
+                flush: Flush::OnAck,
+                ..Row::of_records(self.plan)
+            },
+            _ => Row::of_coordinators(self.plan),
+        };
+        let may_be_lost = row.may_lose(update.span, &self.history.events);
+        update.span.until.filter(|_| !may_be_lost)
+    }
+
+    /// Offsets, deletions and settings do not go back, and offsets of aborted transactions do not
+    /// appear.
+    fn lookup(&mut self, lookup: &Lookup) {
+        let &Lookup {
+            register,
+            asked,
+            value,
+        } = lookup;
+        let updates = self.history.updates.iter();
+        let mut updates = updates.filter(|update| update.register == register);
+        let source = updates.clone().find(|update| update.value == value);
+        if source.is_some_and(|update| self.is_committed(update.transaction) == Some(false)) {
+            let what = format!("{register:?} is {value} at {asked:.3?}, which is aborted");
+            self.violations.push(what);
+        }
+        // A request without a response may take effect after later ones, and replace their values.
+        let may_be_late = matches!(register, Register::CommittedOffset | Register::Setting)
+            && source.is_some_and(|update| update.span.until.is_none());
+        let is_undone = |update: &&Update| {
+            update.value > value && self.promised_since(update).is_some_and(|at| at <= asked)
+        };
+        if !may_be_late && let Some(undone) = updates.rfind(is_undone) {
+            self.violations.push(format!(
+                "{register:?} is {value} at {asked:.3?}, after {} was acknowledged",
+                undone.value
+            ));
+        }
+    }
+}
+
+fn writes_of<'a>(
+    history: &'a History,
+    reading: &Reading,
+) -> impl Iterator<Item = (RecordId, &'a Write)> + use<'a> {
+    let partition = reading.partition;
+    let writes = history.writes.iter().enumerate();
+    writes.filter(move |(_, write)| write.partition == partition)
+}

@@ -1,0 +1,86 @@
+//! The table "What a cluster survives" of docs/guarantees.md: whether the mishaps of a run could
+//! destroy every copy that an acknowledgement promises.
+
+use std::collections::BTreeSet;
+
+use crate::mishaps::history::{Event, Loss, Span, Time};
+use crate::mishaps::plan::{Flush, Plan};
+
+/// A row of the table.
+#[derive(Clone, Copy, Debug)]
+pub struct Row {
+    pub replicas: usize,
+    pub min_in_sync: usize,
+    pub flush: Flush,
+}
+
+impl Row {
+    pub fn of_records(plan: &Plan) -> Self {
+        Self {
+            replicas: plan.replicas,
+            min_in_sync: plan.min_in_sync(),
+            flush: plan.flush,
+        }
+    }
+
+    /// Offsets and transactions survive the same failures as records.
+    pub fn of_coordinators(plan: &Plan) -> Self {
+        Self {
+            flush: plan.flush,
+            ..Self::of_metadata(plan)
+        }
+    }
+
+    pub fn of_metadata(plan: &Plan) -> Self {
+        Self {
+            replicas: plan.nodes.min(3),
+            min_in_sync: plan.nodes.min(2),
+            flush: Flush::OnAck,
+        }
+    }
+
+    /// Whether the change in `span` may be lost. Clients cannot know which nodes have the promised
+    /// copies, so every harmed node counts.
+    pub fn may_lose(self, span: Span, events: &[(Time, Event)]) -> bool {
+        let acknowledged_before = |time: Time| span.until.is_some_and(|until| until < time);
+        let both = self.replicas.min(2);
+        let is_flushed = match self.flush {
+            Flush::OnAck => true,
+            Flush::Auto => self.replicas == 1,
+            Flush::Background => false,
+        };
+        let mut is_settled = false;
+        // The nodes that have lost the copy on their disk, and those that have lost any copy.
+        let (mut disks, mut copies) = (BTreeSet::new(), BTreeSet::new());
+        let mut unnoticed = BTreeSet::new();
+        for &(time, event) in events {
+            match event {
+                Event::Harm(node, Loss::Unnoticed) => {
+                    for nodes in [&mut unnoticed, &mut disks, &mut copies] {
+                        nodes.insert(node);
+                    }
+                }
+                _ if time < span.from => {}
+                Event::Settled => {
+                    is_settled |= acknowledged_before(time);
+                    (disks, copies) = (unnoticed.clone(), unnoticed.clone());
+                }
+                Event::Harm(node, Loss::Unflushed) => {
+                    copies.insert(node);
+                }
+                Event::Harm(_, Loss::Since(taken)) if acknowledged_before(taken) => {}
+                Event::Harm(node, Loss::Since(_) | Loss::Anything) => {
+                    disks.insert(node);
+                    copies.insert(node);
+                }
+            }
+            let promised = if is_settled { both } else { self.min_in_sync };
+            // With `auto`, a record is on two nodes or on a disk.
+            let is_cached = !is_flushed && !is_settled;
+            if disks.len() >= promised || (is_cached && copies.len() >= both) {
+                return true;
+            }
+        }
+        false
+    }
+}

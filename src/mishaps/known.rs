@@ -1,0 +1,140 @@
+//! For each deliberate bug, a plan that shows it.
+
+use super::plan::Step::*;
+use super::plan::{Flush, Hang, Plan, Step, Target, Topic, Workload};
+use crate::base::deliberate_bug::Bug;
+
+const ALL_OFF: [Step; 3] = [PowerOff(0), PowerOff(1), PowerOff(2)];
+
+pub fn plans() -> Vec<(Bug, Plan)> {
+    use Flush::{Auto, Background, OnAck};
+    use Workload::*;
+    let leader = |topic| Aim(Target::Leader(topic));
+    let plain = leader(Topic::Plain);
+    vec![
+        (
+            Bug::BootIdProvesCache,
+            plan(1, OnAck, &[], &[&[Wait(1000), Remount(0)]]),
+        ),
+        (
+            Bug::WrongTransactionIndex,
+            plan(3, Auto, &[Transactions], &[&[Stop(0)], &[Serve; 12]]),
+        ),
+        (
+            Bug::CompactionIgnoresAbsentReplica,
+            plan(
+                3,
+                Auto,
+                &[Compaction],
+                &[&[Serve; 4], &[Stop(0), Wait(7000)]],
+            ),
+        ),
+        (
+            Bug::UnsyncedLogStart,
+            plan(
+                3,
+                Auto,
+                &[Deletions],
+                &[
+                    &[leader(Topic::Trimmed)],
+                    &[Serve; 5],
+                    &[Kill(0), Kill(1), Kill(2), Start(1), Start(2), Serve],
+                ],
+            ),
+        ),
+        (
+            Bug::UnflushedCoordinators,
+            plan(3, OnAck, &[Transactions, Group], &[&[Serve; 4], &ALL_OFF]),
+        ),
+        (
+            Bug::ShareSkipsNewRecords,
+            plan(1, Background, &[ShareGroup], &[&[Serve; 6], &[PowerOff(0)]]),
+        ),
+        (
+            Bug::OwnTopicDefaults,
+            plan(
+                3,
+                Auto,
+                &[],
+                &[&[Stop(1), Misconfigure(1), Heal, Lead(1), Wait(3000)]],
+            ),
+        ),
+        (
+            Bug::WrongClockDeletes,
+            plan(
+                3,
+                Auto,
+                &[],
+                &[&[Stop(1), SetClock(1, 30), Start(1), Lead(1), Wait(3000)]],
+            ),
+        ),
+        (
+            Bug::HungControllerLeads,
+            plan(
+                3,
+                OnAck,
+                &[Settings],
+                &[&[Aim(Target::Controller), Step::Hang(0, Hang::Syncs), Serve]],
+            ),
+        ),
+        (
+            Bug::FullLeaderStays,
+            plan(3, Auto, &[], &[&[plain, Fill(0, 0), Wait(2000), Serve]]),
+        ),
+        (
+            Bug::DamageStays,
+            plan(3, Auto, &[], &[&[plain, Damage(0, Topic::Plain)]]),
+        ),
+        (
+            Bug::LostFlushWakeUp,
+            plan(3, OnAck, &[Settings], &[&[Serve; 10]]),
+        ),
+        (
+            Bug::MissingLogIsComplete,
+            plan(
+                3,
+                Auto,
+                &[],
+                &[
+                    &[Aim(Target::Controller), Stop(1), Stop(2), Stop(0)],
+                    &[DeleteDirectory(0, Topic::Plain)],
+                ],
+            ),
+        ),
+        (
+            Bug::ElectionIgnoresLogs,
+            plan(
+                3,
+                Auto,
+                &[],
+                &[
+                    &[plain, Serve],
+                    &ALL_OFF,
+                    &[DeleteDirectory(0, Topic::Plain), Start(1), Start(2)],
+                    &[Wait(1500)],
+                ],
+            ),
+        ),
+        (
+            Bug::CopyReplacesNode,
+            plan(3, Auto, &[], &[&[Snapshot(1), StartCopy(1), Wait(3000)]]),
+        ),
+        (
+            Bug::EmptyNodeFoundsCluster,
+            plan(3, Auto, &[], &[&[Wipe(0)]]),
+        ),
+    ]
+}
+
+/// The steps are followed by [`Heal`].
+fn plan(nodes: usize, flush: Flush, workloads: &[Workload], steps: &[&[Step]]) -> Plan {
+    Plan {
+        seed: 0,
+        nodes,
+        replicas: nodes,
+        flush,
+        first_was_alone: true,
+        workloads: workloads.to_vec(),
+        steps: [&steps.concat()[..], &[Heal]].concat(),
+    }
+}

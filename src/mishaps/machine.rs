@@ -1,0 +1,255 @@
+//! A machine of the cluster: its address, its simulated disk, and the process of its node.
+//!
+//! Invariant: when a process is killed, its links are closed first, and then the machine continues
+//! with a copy of the disk. The copy therefore has everything that the process has acknowledged, and
+//! nothing that its remaining threads write.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+use tokio::task::{JoinHandle, spawn_local};
+
+use super::network::{Network, Place, Presence};
+use super::plan::{Partition, Topic};
+use super::process::{Conditions, Process, Signal, State};
+use crate::base::disk::Disk;
+use crate::base::disk::simulated::{Crash, SimulatedDisk};
+use crate::base::ids::BrokerId;
+use crate::base::random::Random;
+use crate::base::time::Clock;
+use crate::config::{Inputs, load};
+use crate::peer::kept_secret;
+
+const SECRET: &str = "the-secret-of-the-mishaps";
+
+/// Short timeouts and small files, so that a run takes seconds.
+const SETTINGS: &[&str] = &[
+    "auto.create.topics.enable=false",
+    "auto.leader.rebalance.enable=false",
+    "broker.heartbeat.interval.ms=250",
+    "broker.session.timeout.ms=1250",
+    "replica.lag.time.max.ms=1500",
+    "replica.fetch.backoff.ms=100",
+    "replica.socket.timeout.ms=3000",
+    "replica.high.watermark.checkpoint.interval.ms=1000",
+    "shutdown.timeout.ms=3000",
+    "log.retention.check.interval.ms=1000",
+    "log.journal.bytes=1048576",
+    "log.index.interval.bytes=512",
+    "log.cleaner.backoff.ms=500",
+    "log.cleaner.dedupe.buffer.size=1100000",
+    "num.recovery.threads.per.data.dir=1",
+    "offsets.topic.num.partitions=1",
+    "transaction.state.log.num.partitions=1",
+    "share.coordinator.state.topic.num.partitions=1",
+    "group.share.min.record.lock.duration.ms=1000",
+    "group.share.record.lock.duration.ms=1000",
+    "group.share.max.delivery.count.limit=25",
+    "group.share.delivery.count.limit=25",
+];
+
+pub struct Machine {
+    place: Place,
+    network: Rc<Network>,
+    /// The address of the proxy.
+    pub address: SocketAddr,
+    pub disk: SimulatedDisk,
+    /// In addition to those that all nodes have.
+    pub settings: Vec<String>,
+    /// It must not start again.
+    pub is_lost: bool,
+    is_replacement: bool,
+    boots: u64,
+    starts: u64,
+    conditions: Conditions,
+    /// With the task that closes the links when the process ends.
+    process: Option<(Process, JoinHandle<()>)>,
+    killed: Option<Process>,
+}
+
+impl Machine {
+    /// A machine with an empty disk and a new address.
+    pub fn new(place: Place, network: &Rc<Network>) -> Self {
+        Self {
+            place,
+            network: network.clone(),
+            address: network.new_address(),
+            disk: SimulatedDisk::default(),
+            settings: Vec::new(),
+            is_lost: false,
+            is_replacement: false,
+            boots: 0,
+            starts: 0,
+            conditions: Conditions::default(),
+            process: None,
+            killed: None,
+        }
+    }
+
+    /// An empty machine for the node of this lost one.
+    pub fn replacement(&mut self) -> Self {
+        Self {
+            is_replacement: true,
+            starts: self.starts,
+            killed: self.killed.take(),
+            ..Self::new(self.place, &self.network)
+        }
+    }
+
+    /// Whether the cluster was created with this machine's configuration.
+    pub fn is_first(&self) -> bool {
+        self.id() == 1 && !self.is_replacement
+    }
+
+    pub fn id(&self) -> BrokerId {
+        self.place.abs()
+    }
+
+    pub fn state(&self) -> State {
+        let process = self.process.as_ref();
+        process.map_or(State::Ended(None), |(it, _)| it.state.borrow().clone())
+    }
+
+    /// Whether the threads of the last process still run, so that the next one cannot start yet.
+    pub fn is_ending(&self) -> bool {
+        let state = self.killed.as_ref().map(|it| it.state.borrow().clone());
+        state.is_some_and(|state| !matches!(state, State::Ended(_)))
+    }
+
+    pub async fn start(&mut self, others: &[String]) {
+        assert!(self.process.is_none() && !self.is_ending());
+        // A new port, because the previous runtime may not have closed its sockets yet.
+        let listener = self.network.new_address();
+        let own = [
+            format!("node.id={}", self.id()),
+            format!("log.dirs={}", data_dir().display()),
+            format!("cluster.secret={SECRET}"),
+            format!("listeners=PLAINTEXT://{listener}"),
+            format!("advertised.listeners=PLAINTEXT://{}", self.address),
+        ];
+        let common = SETTINGS.iter().map(|setting| setting.to_string());
+        let settings = load(Inputs {
+            set: [
+                &common.collect::<Vec<_>>()[..],
+                &own,
+                others,
+                &self.settings,
+            ]
+            .concat(),
+            ..Inputs::default()
+        });
+        self.network.open(self.place, self.address, listener).await;
+        self.disk.set_now(Clock::system().wall_ms());
+        self.starts += 1;
+        let kind = if self.place < 0 { "copy" } else { "node" };
+        let process = Process::start(
+            format!("{kind} {}.{}", self.id(), self.starts),
+            settings.expect("valid settings"),
+            &self.disk,
+            format!("boot-{}-{}", self.address.port(), self.boots),
+            self.conditions,
+        );
+        let (network, place, mut state) = (self.network.clone(), self.place, process.state.clone());
+        let closing = spawn_local(async move {
+            let _ = state.wait_for(|it| matches!(it, State::Ended(_))).await;
+            network.set(place, Presence::Closed);
+        });
+        self.process = Some((process, closing));
+    }
+
+    /// Begins an orderly stop. Returns false if the node cannot react.
+    pub fn terminate(&mut self) -> bool {
+        let is_responsive = self.state() == State::Serving
+            && !self.conditions.is_paused
+            && self.conditions.hang.is_none();
+        if is_responsive && let Some((process, _)) = &mut self.process {
+            process.send(Signal::Terminate);
+        }
+        is_responsive
+    }
+
+    pub fn kill(&mut self) {
+        self.end(Presence::Closed);
+    }
+
+    pub fn power_off(&mut self, random: &mut Random) {
+        self.end(Presence::Silent);
+        self.remount(random);
+        self.boots += 1;
+    }
+
+    pub fn remount(&mut self, random: &mut Random) {
+        self.kill();
+        let seed = random.number();
+        self.disk.crash(Crash::Power { seed });
+    }
+
+    fn end(&mut self, presence: Presence) {
+        let Some((mut process, closing)) = self.process.take() else {
+            return;
+        };
+        closing.abort();
+        self.network.set(self.place, presence);
+        let copy = self.disk.copy();
+        // The old process must not wait for space while it ends.
+        std::mem::replace(&mut self.disk, copy).set_capacity(None);
+        self.conditions.is_paused = false;
+        process.send(Signal::Kill);
+        process.set(Conditions::default());
+        self.killed = Some(process);
+    }
+
+    pub fn change(&mut self, change: impl FnOnce(&mut Conditions)) {
+        change(&mut self.conditions);
+        let Some((process, _)) = &self.process else {
+            self.conditions.is_paused = false;
+            return;
+        };
+        process.set(self.conditions);
+        let presence = match self.conditions.is_paused {
+            true => Presence::Silent,
+            false => Presence::Running,
+        };
+        self.network.set(self.place, presence);
+    }
+
+    /// Changes one of the segments of a topic's first partition, if the machine has one with records.
+    pub fn damage(&self, topic: Topic, choice: u64, change: impl FnOnce(&mut Vec<u8>)) {
+        let dir = directory(topic);
+        let mut segments = self.disk.list(&dir).unwrap_or_default();
+        segments.retain(|file| file.name.ends_with(".log") && file.len > 0);
+        if let Some(n) = choice.checked_rem(segments.len() as u64) {
+            let path = dir.join(&segments[n as usize].name);
+            // A running node may just have removed the segment.
+            self.disk.damage_if_exists(&path, change);
+        }
+    }
+
+    pub fn delete_directory(&self, topic: Topic) {
+        if self.disk.remove_dir_all(&directory(topic)).is_ok() {
+            self.disk.sync_dir(&data_dir()).expect("it exists");
+        }
+    }
+
+    pub fn write_back(&self) {
+        self.disk.sync_all(Path::new("/")).expect("the disk works");
+    }
+}
+
+fn directory(topic: Topic) -> PathBuf {
+    data_dir().join(Partition(topic, 0).to_string())
+}
+
+/// The path of the data directory on every simulated disk.
+pub fn data_dir() -> PathBuf {
+    std::env::current_dir().expect("it exists").join("data")
+}
+
+/// The secret is the only file that a node does not reach through [`Disk`]. If it exists, no node
+/// writes it.
+pub fn keep_secret() -> std::io::Result<()> {
+    let dir = data_dir().join("metadata");
+    std::fs::create_dir_all(&dir)?;
+    std::fs::write(dir.join(kept_secret::FILE_NAME), SECRET)
+}

@@ -1,0 +1,185 @@
+//! The links of a run. Nodes and clients reach a node only through its proxy, which holds bytes back
+//! as a cut link does, and closes connections as the end of a process does.
+//!
+//! Invariant: proxies run on the thread that changes the links, so no byte passes after a change.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::tcp::{ReadHalf, WriteHalf};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio::task::{JoinHandle, spawn_local};
+
+use crate::base::ids::BrokerId;
+
+/// Below the ports that Linux gives to outgoing connections.
+const FIRST_PORT: u16 = 26_000;
+
+/// A machine in the network: the id of its node, or the negated id for a copy of that node.
+pub type Place = BrokerId;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Presence {
+    Running,
+    /// Paused or without power: its connections stay open, and nothing passes.
+    Silent,
+    /// The process has ended, and the machine rejects connections.
+    Closed,
+}
+
+#[derive(Default)]
+struct Links {
+    /// With the number of the process, which changes at each start.
+    places: BTreeMap<Place, (u32, Presence)>,
+    /// Callers, and the nodes that they cannot reach.
+    cuts: BTreeSet<(Place, Place)>,
+}
+
+#[derive(Default)]
+pub struct Network {
+    links: watch::Sender<Links>,
+    proxies: RefCell<BTreeMap<Place, JoinHandle<()>>>,
+    addresses: RefCell<u16>,
+}
+
+impl Network {
+    /// Each process has a loopback address of its own. The address of a stopped node therefore stays
+    /// free, however many runs there are.
+    pub fn new_address(&self) -> SocketAddr {
+        let ip = Ipv4Addr::from(0x7f40_0000 | (std::process::id() & 0x3f_ffff));
+        (ip, FIRST_PORT + self.addresses.replace_with(|n| *n + 1)).into()
+    }
+
+    /// Connects a new process. Connections of the previous one end.
+    pub async fn open(&self, place: Place, public: SocketAddr, node: SocketAddr) {
+        let previous = self.proxies.borrow_mut().remove(&place);
+        if let Some(previous) = previous {
+            previous.abort();
+            let _ = previous.await;
+        }
+        let listener = TcpListener::bind(public).await.expect("a free address");
+        self.links.send_modify(|links| {
+            let process = links.places.get(&place).map_or(0, |(last, _)| last + 1);
+            links.places.insert(place, (process, Presence::Running));
+        });
+        let links = self.links.subscribe();
+        let proxy = spawn_local(async move {
+            while let Ok((caller, _)) = listener.accept().await {
+                spawn_local(relay(caller, place, node, links.clone()));
+            }
+        });
+        self.proxies.borrow_mut().insert(place, proxy);
+    }
+
+    pub fn set(&self, place: Place, presence: Presence) {
+        self.links.send_modify(|links| {
+            let known = links.places.get_mut(&place).expect("it has started");
+            if known.1 != Presence::Closed {
+                known.1 = presence;
+            }
+        });
+        if presence == Presence::Closed {
+            self.proxies.borrow()[&place].abort();
+        }
+    }
+
+    pub fn cut(&self, caller: Place, called: Place) {
+        self.links.send_modify(|links| {
+            links.cuts.insert((caller, called));
+        });
+    }
+
+    pub fn mend(&self) {
+        self.links.send_modify(|links| links.cuts.clear());
+    }
+}
+
+/// The ends of a connection, with the numbers of their processes. Clients have no place.
+struct Route {
+    caller: Option<(Place, u32)>,
+    called: (Place, u32),
+}
+
+impl Route {
+    fn presence(&self, links: &Links) -> Presence {
+        let is_cut = |(caller, _)| links.cuts.contains(&(caller, self.called.0));
+        let mut worst = match self.caller.is_some_and(is_cut) {
+            true => Presence::Silent,
+            false => Presence::Running,
+        };
+        for (place, process) in self.caller.into_iter().chain([self.called]) {
+            match links.places[&place] {
+                (current, _) if current != process => return Presence::Closed,
+                (_, Presence::Closed) => return Presence::Closed,
+                (_, Presence::Silent) => worst = Presence::Silent,
+                (_, Presence::Running) => {}
+            }
+        }
+        worst
+    }
+
+    async fn wait_until_open(&self, links: &mut watch::Receiver<Links>) -> io::Result<()> {
+        let is_decided = |links: &Links| self.presence(links) != Presence::Silent;
+        match links.wait_for(is_decided).await {
+            Ok(links) if self.presence(&links) == Presence::Running => Ok(()),
+            _ => Err(io::ErrorKind::ConnectionReset.into()),
+        }
+    }
+}
+
+async fn relay(
+    mut caller: TcpStream,
+    place: Place,
+    node: SocketAddr,
+    mut links: watch::Receiver<Links>,
+) -> io::Result<()> {
+    let length = caller.read_u32().await?;
+    let mut first = length.to_be_bytes().to_vec();
+    first.resize(4 + length as usize, 0);
+    caller.read_exact(&mut first[4..]).await?;
+    let with_process = |place| Some((place, links.borrow().places.get(&place)?.0));
+    let route = Route {
+        caller: calling_node(&first).and_then(with_process),
+        called: with_process(place).expect("it has a proxy"),
+    };
+    route.wait_until_open(&mut links).await?;
+    let mut called = TcpStream::connect(node).await?;
+    caller.set_nodelay(true)?;
+    called.set_nodelay(true)?;
+    called.write_all(&first).await?;
+    let ((requests, to_caller), (responses, to_called)) = (caller.split(), called.split());
+    let (there, back) = (links.clone(), links.clone());
+    tokio::select! {
+        ended = pump(requests, to_called, &route, there) => ended,
+        ended = pump(responses, to_caller, &route, back) => ended,
+        _ = links.wait_for(|links| route.presence(links) == Presence::Closed) => Ok(()),
+    }
+}
+
+async fn pump(
+    mut from: ReadHalf<'_>,
+    mut to: WriteHalf<'_>,
+    route: &Route,
+    mut links: watch::Receiver<Links>,
+) -> io::Result<()> {
+    let mut buffer = vec![0; 16 << 10];
+    loop {
+        let read = from.read(&mut buffer).await.unwrap_or(0);
+        route.wait_until_open(&mut links).await?;
+        if read == 0 {
+            return Ok(());
+        }
+        to.write_all(&buffer[..read]).await?;
+    }
+}
+
+/// Nodes name themselves in the client id of their requests.
+fn calling_node(frame: &[u8]) -> Option<BrokerId> {
+    let length = u16::from_be_bytes(frame.get(12..14)?.try_into().ok()?);
+    let client_id = str::from_utf8(frame.get(14..14 + usize::from(length))?).ok()?;
+    client_id.strip_prefix("klamm-node-")?.parse().ok()
+}

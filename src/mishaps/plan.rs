@@ -1,0 +1,188 @@
+//! What a run does: its cluster, its workloads and its steps. A plan is printed and read as JSON.
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Plan {
+    /// For the choices within the steps, such as the writes that a power failure loses.
+    pub seed: u64,
+    pub nodes: usize,
+    /// Of the topics of the workloads.
+    pub replicas: usize,
+    pub flush: Flush,
+    /// The first node was started alone, so its configuration names no other node.
+    pub first_was_alone: bool,
+    /// In addition to idempotent producers and a consumer, which always run.
+    pub workloads: Vec<Workload>,
+    pub steps: Vec<Step>,
+}
+
+impl Plan {
+    pub fn min_in_sync(&self) -> usize {
+        self.replicas.div_ceil(2)
+    }
+
+    pub fn has(&self, workload: Workload) -> bool {
+        self.workloads.contains(&workload)
+    }
+
+    /// The topics that the clients write to.
+    pub fn topics(&self) -> Vec<Topic> {
+        let of_workload = |workload: &Workload| match workload {
+            Workload::Transactions => Some(Topic::Ledger),
+            Workload::Compaction => Some(Topic::Compacted),
+            Workload::Deletions => Some(Topic::Trimmed),
+            Workload::ShareGroup => Some(Topic::Queue),
+            Workload::Group | Workload::Settings => None,
+        };
+        let others = self.workloads.iter().filter_map(of_workload);
+        std::iter::once(Topic::Plain).chain(others).collect()
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Flush {
+    Auto,
+    OnAck,
+    Background,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Workload {
+    /// Both versions of the protocol, with offsets.
+    Transactions,
+    Compaction,
+    /// DeleteRecords.
+    Deletions,
+    Group,
+    ShareGroup,
+    /// Changes of the configuration of a topic.
+    Settings,
+}
+
+impl Workload {
+    pub const ALL: [Self; 6] = [
+        Self::Transactions,
+        Self::Compaction,
+        Self::Deletions,
+        Self::Group,
+        Self::ShareGroup,
+        Self::Settings,
+    ];
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Topic {
+    Plain,
+    Ledger,
+    Compacted,
+    Trimmed,
+    Queue,
+    Offsets,
+    TransactionState,
+}
+
+impl Topic {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Plain => "plain",
+            Self::Ledger => "ledger",
+            Self::Compacted => "compacted",
+            Self::Trimmed => "trimmed",
+            Self::Queue => "queue",
+            Self::Offsets => "__consumer_offsets",
+            Self::TransactionState => "__transaction_state",
+        }
+    }
+
+    pub fn partitions(self) -> impl Iterator<Item = Partition> {
+        let count = match self {
+            Self::Plain | Self::Ledger => 2,
+            _ => 1,
+        };
+        (0..count).map(move |index| Partition(self, index))
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Partition(pub Topic, pub i32);
+
+impl std::fmt::Display for Partition {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}-{}", self.0.name(), self.1)
+    }
+}
+
+/// A machine, counted from the one that the last [`Step::Aim`] has chosen.
+pub type Nth = usize;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Target {
+    /// The machine of the node with this id.
+    Node(i32),
+    Controller,
+    /// The leader of the first partition.
+    Leader(Topic),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Hang {
+    /// Writes reach the page cache, but syncs do not return.
+    Syncs,
+    /// No change returns, as on a frozen file system.
+    Changes,
+}
+
+/// A step that needs a stopped node kills it first. A step that does not apply has no effect, for
+/// example the start of a running node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Step {
+    /// Chooses machine 0 of the following steps.
+    Aim(Target),
+    /// Lets the clients work for some milliseconds.
+    Wait(u64),
+    /// Every client must complete a round of its work.
+    Serve,
+    /// Ends all mishaps and starts all nodes. All replicas must get in sync, and every client must
+    /// be served. Then the page caches are written back.
+    Heal,
+    /// Does not wait until the node serves clients.
+    Start(Nth),
+    /// An orderly stop.
+    Stop(Nth),
+    Kill(Nth),
+    Pause(Nth),
+    Resume(Nth),
+    PowerOff(Nth),
+    /// The disk loses its page cache, but the machine keeps its boot id.
+    Remount(Nth),
+    /// The machine never returns. `Heal` starts an empty one at another address.
+    Lose(Nth),
+    Wipe(Nth),
+    /// Leaves this number of bytes free.
+    Fill(Nth, u64),
+    Hang(Nth, Hang),
+    /// Changes a byte of a segment, also while the node runs.
+    Damage(Nth, Topic),
+    /// Cuts off the second half of a segment.
+    Shorten(Nth, Topic),
+    DeleteDirectory(Nth, Topic),
+    /// Takes a snapshot of the disk, without its page cache.
+    Snapshot(Nth),
+    /// Puts the snapshot back.
+    RollBack(Nth),
+    /// Starts a second node on the snapshot, at another address.
+    StartCopy(Nth),
+    /// Sets the error of the wall clock, in days.
+    SetClock(Nth, i64),
+    /// From its next start on, the node has a retention of one millisecond in its configuration.
+    Misconfigure(Nth),
+    /// Blocks the connections that the first node opens to the second one.
+    Cut(Nth, Nth),
+    /// Cuts all links of a node. Clients still reach it.
+    Isolate(Nth),
+    /// Makes the node the leader of all partitions that it has a replica of.
+    Lead(Nth),
+    /// Starts to move one replica of each partition, or changes their order if all nodes have one.
+    Reassign,
+}

@@ -1,0 +1,194 @@
+//! What would be the process of a node: a real [`Node`] with a runtime and threads of its own.
+//!
+//! Threads cannot be stopped from outside. A paused node's threads wait at their next use of the
+//! clock or the disk. A killed node has already lost its links and its disk ([`super::machine`]), so
+//! it ends in the ordinary way without any effect.
+
+use std::cell::RefCell;
+use std::sync::Arc;
+use std::thread;
+
+use parking_lot::{Condvar, Mutex};
+use tokio::sync::{oneshot, watch};
+
+use super::plan::Hang;
+use crate::base::disk::simulated::{Operation, SimulatedDisk};
+use crate::base::time::Clock;
+use crate::config::Settings;
+use crate::node::{Machine, Node};
+
+/// How a machine treats its process.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Conditions {
+    pub is_paused: bool,
+    pub hang: Option<Hang>,
+    pub clock_error_ms: i64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum State {
+    Starting,
+    Serving,
+    /// With the error message, if the node has ended by itself.
+    Ended(Option<String>),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Signal {
+    Terminate,
+    Kill,
+}
+
+pub struct Process {
+    gate: Arc<Gate>,
+    signal: Option<oneshot::Sender<Signal>>,
+    pub state: watch::Receiver<State>,
+}
+
+impl Process {
+    pub fn start(
+        name: String,
+        settings: Settings,
+        disk: &SimulatedDisk,
+        boot_id: String,
+        conditions: Conditions,
+    ) -> Self {
+        let gate = Arc::new(Gate {
+            name,
+            conditions: Mutex::new(conditions),
+            changed: Condvar::new(),
+            controllers: watch::Sender::new(0),
+        });
+        let (for_disk, for_clock, own) = (gate.clone(), gate.clone(), gate.clone());
+        let machine = Machine {
+            disk: Arc::new(disk.with_delay(move |change| {
+                for_disk.pass(Some(change));
+            })),
+            clock: Clock::disturbed(move || for_clock.pass(None).clock_error_ms),
+            boot_id,
+        };
+        let (signal, signalled) = oneshot::channel();
+        let (report, state) = watch::channel(State::Starting);
+        thread::spawn(move || {
+            own.adopt_thread();
+            let for_threads = own.clone();
+            let runtime = tokio::runtime::Builder::new_multi_thread()
+                .worker_threads(2)
+                .on_thread_start(move || for_threads.adopt_thread())
+                .enable_all()
+                .build()
+                .expect("a runtime");
+            let error = runtime.block_on(run(machine, settings, signalled, &report));
+            // The controller has a runtime of its own, and ends soon after an interrupted start. It
+            // must not use the links of the next process.
+            let mut controllers = own.controllers.subscribe();
+            let _ = runtime.block_on(controllers.wait_for(|running| *running == 0));
+            runtime.shutdown_background();
+            report.send_replace(State::Ended(error));
+        });
+        Self {
+            gate,
+            signal: Some(signal),
+            state,
+        }
+    }
+
+    pub fn set(&self, conditions: Conditions) {
+        *self.gate.conditions.lock() = conditions;
+        self.gate.changed.notify_all();
+    }
+
+    /// Only the first signal counts.
+    pub fn send(&mut self, signal: Signal) {
+        if let Some(sender) = self.signal.take() {
+            let _ = sender.send(signal);
+        }
+    }
+}
+
+/// Does what `klamm serve` does. Returns its error message.
+async fn run(
+    machine: Machine,
+    settings: Settings,
+    mut signal: oneshot::Receiver<Signal>,
+    report: &watch::Sender<State>,
+) -> Option<String> {
+    let mut node = tokio::select! {
+        started = Node::start_on(machine, settings, None, Vec::new()) => match started {
+            Ok(node) => node,
+            Err(error) => return Some(error.to_string()),
+        },
+        _ = &mut signal => return None,
+    };
+    report.send_replace(State::Serving);
+    let (signal, error) = tokio::select! {
+        signal = signal => (signal.unwrap_or(Signal::Kill), None),
+        error = node.failed() => (Signal::Terminate, Some(error.to_string())),
+    };
+    match signal {
+        Signal::Terminate => node.stop().await,
+        Signal::Kill => node.stop_or_cut_off(async {}).await,
+    }
+    error
+}
+
+/// Where the threads of a process wait while it is paused or its disk hangs.
+struct Gate {
+    name: String,
+    conditions: Mutex<Conditions>,
+    changed: Condvar,
+    /// The number of running threads of the controller.
+    controllers: watch::Sender<usize>,
+}
+
+impl Gate {
+    fn pass(self: &Arc<Self>, change: Option<Operation>) -> Conditions {
+        self.adopt_thread();
+        let is_closed = |conditions: &mut Conditions| match (conditions.hang, change) {
+            (Some(Hang::Changes), Some(_)) => true,
+            (Some(Hang::Syncs), Some(Operation::Sync | Operation::SyncDir)) => true,
+            _ => conditions.is_paused,
+        };
+        let mut conditions = self.conditions.lock();
+        self.changed.wait_while(&mut conditions, is_closed);
+        *conditions
+    }
+
+    fn adopt_thread(self: &Arc<Self>) {
+        // Fails while the thread ends.
+        let _ = OWNER.try_with(|owner| {
+            owner.borrow_mut().get_or_insert_with(|| {
+                let is_controller = thread::current().name() == Some("controller");
+                self.controllers
+                    .send_modify(|running| *running += usize::from(is_controller));
+                Owner {
+                    gate: self.clone(),
+                    is_controller,
+                }
+            });
+        });
+    }
+}
+
+/// The process that a thread belongs to.
+struct Owner {
+    gate: Arc<Gate>,
+    is_controller: bool,
+}
+
+impl Drop for Owner {
+    fn drop(&mut self) {
+        let controllers = &self.gate.controllers;
+        controllers.send_modify(|running| *running -= usize::from(self.is_controller));
+    }
+}
+
+thread_local! {
+    static OWNER: RefCell<Option<Owner>> = const { RefCell::new(None) };
+}
+
+/// The name of the process of this thread, for the log.
+pub fn current_name() -> Option<String> {
+    let name = |owner: &RefCell<Option<Owner>>| Some(owner.borrow().as_ref()?.gate.name.clone());
+    OWNER.try_with(name).ok()?
+}

@@ -1,0 +1,276 @@
+//! Runs one plan: creates the cluster, starts the clients, takes the steps, and asks the judge.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use tokio::time::sleep;
+use tracing::info;
+
+use super::clients::client::Recorder;
+use super::clients::{Clients, admin};
+use super::cluster::Cluster;
+use super::history::{Event, Loss, Time};
+use super::inspection::inspect;
+use super::judge::judge;
+use super::machine::Machine;
+use super::patience::Patience;
+use super::plan::{Nth, Partition, Plan, Step, Target};
+use super::wire::{Failure, partition_in};
+use crate::base::disk::simulated::{Crash, SimulatedDisk};
+use crate::base::ids::BrokerId;
+use crate::base::random::Random;
+
+const DAY_MS: i64 = 86_400_000;
+
+/// Returns the violations. `limit` is the time that the cluster has for each expectation, and
+/// `settings` apply to all nodes.
+pub async fn run(
+    plan: Plan,
+    settings: Vec<String>,
+    limit: Duration,
+    start: Instant,
+) -> Vec<String> {
+    let recorder = Rc::new(Recorder::since(start));
+    let mut run = Run {
+        random: Random(plan.seed),
+        cluster: Cluster::new(plan, settings, Patience::start(limit), &recorder),
+        clients: None,
+        first: 0,
+        snapshots: BTreeMap::new(),
+    };
+    let stuck = run.take_steps().await.err();
+    if stuck.is_some() {
+        info!("klamm cluster status:\n{}", run.cluster.status().await);
+    }
+    let history = recorder.history();
+    info!(
+        records = history.writes.len(),
+        transactions = history.transactions.len(),
+        updates = history.updates.len(),
+        readings = history.readings.len(),
+        "the run has ended"
+    );
+    let violations = judge(&run.cluster.plan, &history);
+    stuck.into_iter().chain(violations).collect()
+}
+
+struct Run {
+    cluster: Cluster,
+    clients: Option<Clients>,
+    random: Random,
+    /// The machine that the steps call 0.
+    first: usize,
+    snapshots: BTreeMap<usize, (Time, SimulatedDisk)>,
+}
+
+impl Run {
+    async fn take_steps(&mut self) -> Result<(), String> {
+        self.create().await.map_err(|it| format!("start: {it}"))?;
+        for (n, step) in self.cluster.plan.steps.clone().into_iter().enumerate() {
+            info!("step {n}: {step:?}, where 0 is node {}", self.first + 1);
+            let taken = self.take(step).await;
+            taken.map_err(|violation| format!("step {n}, {step:?}: {violation}"))?;
+        }
+        self.clients = None;
+        let nodes = self.cluster.nodes();
+        let Cluster {
+            plan,
+            operator,
+            patience,
+            ..
+        } = &mut self.cluster;
+        inspect(plan, operator, patience, &nodes).await
+    }
+
+    async fn create(&mut self) -> Result<(), String> {
+        self.cluster.start_all().await?;
+        let Cluster {
+            plan,
+            operator,
+            patience,
+            ..
+        } = &mut self.cluster;
+        let create = async || admin::create_topics(operator, plan).await;
+        patience.until("topics are created", create).await?;
+        operator.wire.refresh().await;
+        let (view, recorder) = (&operator.wire.view, &operator.recorder);
+        self.clients = Some(Clients::start(plan, view, recorder));
+        // The first requests create the topics of the coordinators.
+        self.serve().await?;
+        self.heal().await
+    }
+
+    fn now(&self) -> Time {
+        self.cluster.operator.recorder.now()
+    }
+
+    fn index(&self, nth: Nth) -> usize {
+        (self.first + nth) % self.cluster.machines.len()
+    }
+
+    fn id(&self, nth: Nth) -> BrokerId {
+        self.cluster.machines[self.index(nth)].id()
+    }
+
+    fn machine(&mut self, nth: Nth) -> &mut Machine {
+        let n = self.index(nth);
+        &mut self.cluster.machines[n]
+    }
+
+    fn harm(&self, nth: Nth, loss: Loss) {
+        self.cluster.record(Event::Harm(self.id(nth), loss));
+    }
+
+    async fn take(&mut self, step: Step) -> Result<(), String> {
+        let mut random = Random(self.random.number());
+        match step {
+            Step::Aim(target) => self.first = self.find(target).await? as usize - 1,
+            Step::Wait(ms) => sleep(Duration::from_millis(ms)).await,
+            Step::Serve => self.serve().await?,
+            Step::Heal => self.heal().await?,
+            Step::Start(n) if self.machine(n).is_lost => {}
+            Step::Start(n) => self.cluster.start(self.index(n)).await?,
+            Step::Stop(n) => self.cluster.stop(self.index(n)).await?,
+            Step::Kill(n) => self.machine(n).kill(),
+            Step::Pause(n) => self.machine(n).change(|it| it.is_paused = true),
+            Step::Resume(n) => self.machine(n).change(|it| it.is_paused = false),
+            Step::PowerOff(n) => {
+                self.machine(n).power_off(&mut random);
+                self.harm(n, Loss::Unflushed);
+            }
+            Step::Remount(n) => {
+                self.machine(n).remount(&mut random);
+                self.harm(n, Loss::Unflushed);
+            }
+            Step::Lose(n) => {
+                self.machine(n).power_off(&mut random);
+                self.machine(n).is_lost = true;
+                self.harm(n, Loss::Anything);
+            }
+            Step::Wipe(n) => self.cluster.wipe(self.index(n)),
+            Step::Fill(n, free) => {
+                let disk = &self.machine(n).disk;
+                disk.set_capacity(Some(disk.used() + free));
+            }
+            Step::Hang(n, hang) => self.machine(n).change(|it| it.hang = Some(hang)),
+            Step::Damage(n, topic) => {
+                self.machine(n).damage(topic, random.number(), |bytes| {
+                    if let Some(at) = random.number().checked_rem(bytes.len() as u64) {
+                        bytes[at as usize] ^= 0x55;
+                    }
+                });
+                self.harm(n, Loss::Unnoticed);
+            }
+            Step::Shorten(n, topic) => {
+                self.machine(n).kill();
+                let shorten = |bytes: &mut Vec<u8>| bytes.truncate(bytes.len() / 2);
+                self.machine(n).damage(topic, random.number(), shorten);
+                self.harm(n, Loss::Anything);
+            }
+            Step::DeleteDirectory(n, topic) => {
+                self.machine(n).kill();
+                self.machine(n).delete_directory(topic);
+                self.harm(n, Loss::Anything);
+            }
+            Step::Snapshot(n) => {
+                let (taken, disk) = (self.now(), self.machine(n).disk.copy());
+                let seed = random.number();
+                disk.crash(Crash::Power { seed });
+                self.snapshots.insert(self.index(n), (taken, disk));
+            }
+            Step::RollBack(n) => {
+                self.machine(n).kill();
+                self.machine(n).disk = self.restore(n);
+            }
+            Step::StartCopy(n) => {
+                let mut copy = Machine::new(-self.id(n), &self.cluster.network);
+                copy.disk = self.restore(n);
+                copy.start(&self.cluster.settings_of(&copy)).await;
+                self.cluster.copies.push(copy);
+            }
+            Step::SetClock(n, days) => {
+                let machine = self.machine(n);
+                machine.change(|it| it.clock_error_ms = days * DAY_MS);
+            }
+            Step::Misconfigure(n) => self.machine(n).settings = vec!["log.retention.ms=1".into()],
+            Step::Cut(from, to) => self.cluster.network.cut(self.id(from), self.id(to)),
+            Step::Isolate(n) => {
+                for (other, _) in self.cluster.nodes() {
+                    self.cluster.network.cut(self.id(n), other);
+                    self.cluster.network.cut(other, self.id(n));
+                }
+            }
+            Step::Lead(n) => {
+                let (id, address) = (self.id(n), self.machine(n).address);
+                let Cluster {
+                    operator, patience, ..
+                } = &mut self.cluster;
+                let lead = async || admin::lead(operator, id, address).await;
+                patience.until("the node leads", lead).await?;
+            }
+            Step::Reassign => self.reassign().await,
+        }
+        Ok(())
+    }
+
+    /// A copy of the snapshot. It is a loss for the node, even if it only runs beside it: it may take
+    /// the place of a node that does not answer.
+    fn restore(&self, nth: Nth) -> SimulatedDisk {
+        let (taken, snapshot) = &self.snapshots[&self.index(nth)];
+        self.harm(nth, Loss::Since(*taken));
+        self.harm(nth, Loss::Unflushed);
+        snapshot.copy()
+    }
+
+    async fn serve(&mut self) -> Result<(), String> {
+        let (since, clients) = (self.now(), self.clients.as_ref().expect("they run"));
+        let served = async || clients.check_served_since(since);
+        let patience = &self.cluster.patience;
+        patience.until("all clients are served", served).await
+    }
+
+    async fn heal(&mut self) -> Result<(), String> {
+        self.cluster.heal().await?;
+        let whole = self.now();
+        self.serve().await?;
+        self.cluster.machines.iter().for_each(Machine::write_back);
+        let mut history = self.cluster.operator.recorder.history();
+        history.events.push((whole, Event::Settled));
+        Ok(())
+    }
+
+    async fn find(&mut self, target: Target) -> Result<BrokerId, String> {
+        let Cluster {
+            plan,
+            operator,
+            patience,
+            ..
+        } = &mut self.cluster;
+        let find = async || match target {
+            Target::Node(id) => Ok(id),
+            Target::Controller => admin::controller(operator, plan).await,
+            Target::Leader(topic) => {
+                let metadata = operator.wire.metadata(operator.wire.view.any()).await?;
+                let partition = partition_in(&metadata, Partition(topic, 0));
+                let leader = partition.map(|it| it.leader_id.0).filter(|id| *id > 0);
+                leader.ok_or(Failure::Other("there is no leader".into()))
+            }
+        };
+        patience.until("the target exists", find).await
+    }
+
+    /// One attempt, because another mishap may prevent it.
+    async fn reassign(&mut self) {
+        let (nodes, operator) = (self.cluster.nodes(), &mut self.cluster.operator);
+        let metadata = operator.wire.view.metadata.borrow().clone();
+        let shifted = |replicas: &[BrokerId]| {
+            let mut ids = nodes.iter().map(|(id, _)| *id);
+            let other = ids.find(|id| !replicas.contains(id));
+            [&replicas[1..], &[other.unwrap_or(replicas[0])]].concat()
+        };
+        if let Err(failure) = admin::reassign(operator, &metadata, shifted).await {
+            info!("no reassignment: {failure}");
+        }
+    }
+}
