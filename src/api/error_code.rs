@@ -3,7 +3,7 @@
 
 use kafka_protocol::messages::*;
 
-use crate::protocol::agreement::CompareNodesResponse;
+use crate::protocol::agreement::{CompareNodesResponse, CompareTransactionsResponse};
 use crate::protocol::peer::*;
 use crate::protocol::repair::ReadReplicaResponse;
 use crate::protocol::share::{
@@ -115,6 +115,7 @@ first_errors! {
     QuorumMessageResponse: own;
     ForwardResponse: own;
     CompareNodesResponse: own;
+    CompareTransactionsResponse: own;
     ReadReplicaResponse: own;
 }
 

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::metadata::access::AclOperation;
 use crate::protocol::ApiRequest;
-use crate::protocol::agreement::CompareNodesRequest;
+use crate::protocol::agreement::{CompareNodesRequest, CompareTransactionsRequest};
 use crate::protocol::header::RequestHeader;
 use crate::protocol::outbox::Outbox;
 use crate::protocol::peer::{
@@ -182,6 +182,7 @@ apis! {
     JoinToken(JoinTokenRequest) 0..=0 => peer::join_token [access: Strangers];
     CompareNodes(CompareNodesRequest) 0..=0 => peer::compare_nodes [access: Nodes];
     ReadReplica(ReadReplicaRequest) 0..=0 => peer::read_replica [access: Nodes];
+    CompareTransactions(CompareTransactionsRequest) 0..=0 => transaction::compare_transactions [access: Nodes];
 }
 
 /// The APIs for clients, which ApiVersions lists.

@@ -2,6 +2,7 @@
 
 pub mod base64;
 pub mod bind;
+pub mod cluster_clock;
 pub mod concerns;
 #[cfg(test)]
 pub mod generated_page;

@@ -10,7 +10,6 @@ use std::time::Duration;
 use super::cleaning::CleanerThreads;
 use super::{Broker, publisher};
 use crate::base::time::{ExpiryClock, Mono};
-use crate::replica::partition::Partition;
 use crate::storage::{Log, cleaner};
 
 /// Interval for checking what is due. By default, nothing is due more often.
@@ -28,7 +27,8 @@ pub fn run(broker: &Arc<Broker>, stop: &Receiver<()>) {
     let mut recovery_points = Due::at(start);
     let mut high_watermarks = Due::at(start);
     let mut log_starts = Due::at(start);
-    let mut producers = Due::at(start);
+    // Logs are opened before the clock is compared, so they still have their expired producers.
+    let mut next_producer_expiry = start;
     let mut producer_expiry = ExpiryClock::new(start, broker.clock.wall_ms());
     let mut cleaners = CleanerThreads::default();
     cleaners.adjust(broker);
@@ -64,10 +64,13 @@ pub fn run(broker: &Arc<Broker>, stop: &Receiver<()>) {
         ) {
             logs.checkpoint_log_start_offsets();
         }
-        if producers.is_due(now, PRODUCER_EXPIRATION_INTERVAL.as_millis() as i64) {
+        if now >= next_producer_expiry
+            && let Some(time) = broker.deletion_time()
+        {
+            next_producer_expiry = now + PRODUCER_EXPIRATION_INTERVAL;
             let expiration = Duration::from_millis(upkeep.producer_id_expiration_ms.max(0) as u64);
-            let now = producer_expiry.at(now, broker.clock.wall_ms(), expiration);
-            each_partition(broker, |partition| {
+            let now = producer_expiry.at(now, time, expiration);
+            broker.each_partition(|partition| {
                 partition.with_log(|log| log.remove_expired_producers(now));
             });
         }
@@ -77,21 +80,14 @@ pub fn run(broker: &Arc<Broker>, stop: &Receiver<()>) {
 
 /// Compacted logs are handled by the cleaner, which knows which one it is working on.
 fn delete_old_segments(broker: &Broker) {
-    let (now, cleaner_runs) = (broker.clock.wall_ms(), broker.config().cleaner.enable);
-    let is_ours = |log: &Log| !(log.config().cleanup_compact && cleaner_runs);
-    each_partition(broker, |partition| {
-        cleaner::delete_old_segments(partition, now, is_ours)
-    });
-}
-
-fn each_partition(broker: &Broker, mut visit: impl FnMut(&Partition)) {
-    for topic in broker.replicas.topics() {
-        topic
-            .partitions()
-            .iter()
-            .flatten()
-            .for_each(|partition| visit(partition));
+    if !broker.knows_defaults() {
+        return;
     }
+    // No record is too old at time zero, but the limits on size still apply.
+    let now = broker.deletion_time().unwrap_or(0);
+    let cleaner_runs = broker.config().cleaner.enable;
+    let is_ours = |log: &Log| !(log.config().cleanup_compact && cleaner_runs);
+    broker.each_partition(|partition| cleaner::delete_old_segments(partition, now, is_ours));
 }
 
 /// A periodic task.

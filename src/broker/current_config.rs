@@ -1,27 +1,38 @@
-//! The current configuration: the startup configuration with the dynamic changes, replaced as a
-//! whole.
+//! The current configuration: the startup configuration with the dynamic changes and the defaults of
+//! the cluster, replaced as a whole.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tracing::warn;
 
+use crate::base::deliberate_bug::{Bug, has_bug};
 use crate::base::ids::{BrokerId, Offset};
+use crate::config::agreed::Difference;
 use crate::config::broker::BrokerConfig;
 use crate::config::settings::{Overrides, Settings};
-use crate::config::topic::TopicConfig;
+use crate::config::topic::{Flush, TopicConfig};
 use crate::config::{ConsumerGroupConfig, ShareGroupConfig, StreamsGroupConfig};
-use crate::controller::coordinator_topics;
+use crate::controller::{ClusterSettings, coordinator_topics};
 use crate::metadata::{ConfigMap, ConfigResource, MetadataImage, ResourceType};
+
+const FLUSH: &str = "flush";
+const FLUSH_MESSAGES: &str = "flush.messages";
 
 pub struct Effective {
     id: BrokerId,
     settings: ArcSwap<Settings>,
     config: ArcSwap<BrokerConfig>,
     changed: watch::Sender<()>,
+    differences: Mutex<Vec<Difference>>,
+    /// The topics whose own configuration asks for a flush before each acknowledgement.
+    on_ack_topics: Mutex<BTreeSet<Arc<str>>>,
+    /// Whether one of them exists. A default that asks for the same also applies to coordinators.
+    flushes_coordinators: AtomicBool,
     /// Topics whose `cleanup.policy` is ignored; each is logged once.
     protected: Mutex<BTreeSet<String>>,
     /// Every ShareFetch needs these. They are valid for one metadata offset. Groups without values of
@@ -37,6 +48,9 @@ impl Effective {
             settings: ArcSwap::from_pointee(started_with),
             config: ArcSwap::from_pointee(config),
             changed: watch::channel(()).0,
+            differences: Mutex::default(),
+            on_ack_topics: Mutex::default(),
+            flushes_coordinators: AtomicBool::new(false),
             protected: Mutex::default(),
             share_groups: Mutex::default(),
         }
@@ -50,21 +64,48 @@ impl Effective {
         self.settings.load()
     }
 
-    /// Applies the dynamic values of a metadata image.
-    pub fn follow(&self, image: &MetadataImage) {
-        let of = |name: String| {
-            overrides(image.configs_of(&ConfigResource::new(ResourceType::Broker, name)))
-        };
-        let (settings, problems) = self
-            .settings
-            .load()
-            .with_dynamic(&of(String::new()), &of(self.id.to_string()));
-        for problem in problems {
+    /// The defaults of this node that do not apply, because other nodes have different ones.
+    pub fn differences(&self) -> Vec<Difference> {
+        self.differences.lock().clone()
+    }
+
+    /// Applies the dynamic values and the defaults of a metadata image. Returns whether a setting has
+    /// changed.
+    pub fn follow(&self, image: &MetadataImage) -> bool {
+        let before = self.settings.load_full();
+        let found = ClusterSettings::of(self.id, &before, image);
+        for problem in found.problems {
             warn!(%problem, "a dynamic configuration value is ignored");
         }
-        self.config.store(Arc::new(BrokerConfig::of(&settings)));
-        self.settings.store(Arc::new(settings));
+        *self.differences.lock() = found.differences;
+        if found.settings == *before {
+            return false;
+        }
+        let config = BrokerConfig::of(&found.settings);
+        self.config.store(Arc::new(config));
+        self.settings.store(Arc::new(found.settings));
         self.changed.send_replace(());
+        true
+    }
+
+    /// Decides whether the topics of coordinators wait for the disk (decision 0021). `changed` has the
+    /// topics that were deleted or have another configuration. Returns whether the decision has changed.
+    pub fn follow_flush<'a>(
+        &self,
+        image: &MetadataImage,
+        changed: impl Iterator<Item = &'a Arc<str>>,
+    ) -> bool {
+        let mut topics = self.on_ack_topics.lock();
+        for name in changed.filter(|name| coordinator_topics::content(name).is_none()) {
+            let own = image.configs().get(ResourceType::Topic, name);
+            let has = |key, value| own.get(key).is_some_and(|text| text.trim() == value);
+            match has(FLUSH, "on-ack") || has(FLUSH_MESSAGES, "1") {
+                true => topics.insert(name.clone()),
+                false => topics.remove(name),
+            };
+        }
+        let flushes = !topics.is_empty() && !has_bug(Bug::UnflushedCoordinators);
+        self.flushes_coordinators.swap(flushes, Ordering::Relaxed) != flushes
     }
 
     /// Notifies after every change. The first notification comes immediately.
@@ -102,6 +143,13 @@ impl Effective {
     pub fn topic(&self, image: &MetadataImage, name: &str) -> TopicConfig {
         let own = overrides(image.configs_of(&ConfigResource::topic(name)));
         let mut config = TopicConfig::resolve(&self.settings.load(), &own);
+        let is_refused = own.contains_key(FLUSH) && config.flush == Flush::Background;
+        if self.flushes_coordinators.load(Ordering::Relaxed)
+            && coordinator_topics::content(name).is_some()
+            && !is_refused
+        {
+            config.flush = Flush::OnAck;
+        }
         if coordinator_topics::protect(name, &mut config)
             && self.protected.lock().insert(name.to_owned())
         {
@@ -123,4 +171,45 @@ pub fn overrides(map: &ConfigMap) -> Overrides {
     map.iter()
         .map(|(key, value)| (key.to_string(), value.to_string()))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::controller::coordinator_topics::{
+        CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE,
+    };
+    use crate::controller::testing::apply;
+    use crate::metadata::MetadataRecord;
+
+    #[test]
+    fn coordinators_wait_for_the_disk_while_a_topic_does() {
+        let effective = Effective::new(1, Settings::default());
+        let mut image = MetadataImage::default();
+        let mut set = |topic: &str, key: &str, value: Option<&str>| {
+            let resource = ConfigResource::topic(topic);
+            let record = MetadataRecord::Config {
+                resource: resource.clone(),
+                key: key.into(),
+                value: value.map(Into::into),
+            };
+            apply(&mut image, &[record]);
+            effective.follow_flush(&image, [&resource.name].into_iter());
+            [
+                CONSUMER_OFFSETS,
+                TRANSACTION_STATE,
+                SHARE_GROUP_STATE,
+                "other",
+            ]
+            .map(|name| effective.topic(&image, name).flush == Flush::OnAck)
+        };
+        let (all, none) = ([true, true, true, false], [false; 4]);
+        assert_eq!(set("a", FLUSH, Some("background")), none);
+        assert_eq!(set("a", FLUSH, Some("on-ack")), all);
+        assert_eq!(set("b", FLUSH_MESSAGES, Some("1")), all);
+        assert_eq!(set("a", FLUSH, None), all);
+        let refused = set(CONSUMER_OFFSETS, FLUSH, Some("background"));
+        assert_eq!(refused, [false, true, true, false]);
+        assert_eq!(set("b", FLUSH_MESSAGES, None), none);
+    }
 }

@@ -21,7 +21,9 @@ use super::Broker;
 use super::current_config::overrides;
 use super::groups::group_config;
 use super::markers;
-use super::topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE, is_internal};
+use super::topics::{
+    CONSUMER_OFFSETS, INTERNAL, SHARE_GROUP_STATE, TRANSACTION_STATE, is_internal,
+};
 use super::transactions::transaction_config;
 use crate::base::ids::TopicId;
 use crate::base::time::millis;
@@ -97,13 +99,17 @@ fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
         .lock()
         .follow(old, new, broker.clock.mono());
     // At the start, the configuration file must be applied even if no value was set dynamically.
-    let configured = !is_new
+    let mut configured = !is_new
         || delta
             .configs
             .iter()
             .any(|resource| resource.kind == ResourceType::Broker);
+    let compares = configured || delta.defaults || delta.features || !delta.brokers.is_empty();
+    if compares {
+        broker.prepare_agreement(new);
+        configured |= broker.effective.follow(new);
+    }
     if configured {
-        broker.effective.follow(new);
         broker
             .replicas
             .logs
@@ -174,13 +180,27 @@ fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
         .configs
         .iter()
         .filter(|resource| resource.kind == ResourceType::Topic);
-    touched.extend(renamed.filter_map(|resource| new.topics().id_of(&resource.name)));
+    let renamed = renamed.map(|resource| &resource.name);
+    touched.extend(renamed.clone().filter_map(|name| new.topics().id_of(name)));
+    let gone = delta
+        .topics
+        .keys()
+        .filter(|id| new.topic_by_id(**id).is_none());
+    let gone = gone.filter_map(|id| Some(&old.topic_by_id(*id)?.name));
+    if broker.effective.follow_flush(new, renamed.chain(gone)) {
+        // First, so that they wait for the disk before any other topic does.
+        let ids = INTERNAL.iter().filter_map(|name| new.topics().id_of(name));
+        touched.splice(0..0, ids);
+    }
     // Deletions first: one controller round may delete a topic and create another with the same
     // name.
     touched.sort_by_key(|id| new.topic_by_id(*id).is_some());
     let mut deleted = Vec::new();
     for id in touched {
         deleted.extend(follow_topic(broker, old, new, id, is_new));
+    }
+    if compares {
+        broker.complete_agreement(new);
     }
     broker.metadata.show(new.clone());
     broker.isr_changes.follow(&broker.replicas, delta);

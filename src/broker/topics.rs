@@ -10,13 +10,14 @@ use super::Broker;
 use crate::base::ErrorCode;
 use crate::base::ids::{BrokerId, TopicPartition};
 use crate::metadata::MetadataImage;
+use crate::replica::partition::Partition;
 
 pub use crate::controller::coordinator_topics::{
     CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE,
 };
 
 /// Topics that only coordinators write to (`Topic.INTERNAL_TOPICS`).
-const INTERNAL: &[&str] = &[CONSUMER_OFFSETS, TRANSACTION_STATE, SHARE_GROUP_STATE];
+pub(super) const INTERNAL: &[&str] = &[CONSUMER_OFFSETS, TRANSACTION_STATE, SHARE_GROUP_STATE];
 
 /// Timeout of CreateTopics requests for automatic creation, in milliseconds.
 const TIMEOUT_MS: i32 = 30_000;
@@ -34,6 +35,10 @@ impl Broker {
     /// Creates missing topics that clients have requested (`AutoTopicCreationManager`). Returns
     /// when they are usable, with the topics that could not be created.
     pub async fn create_missing_topics(&self, names: Vec<Arc<str>>) -> Vec<(Arc<str>, ErrorCode)> {
+        if !names.iter().all(|name| is_internal(name)) && !self.is_intended_cluster().await {
+            let refused = |name| (name, ErrorCode::LeaderNotAvailable);
+            return names.into_iter().map(refused).collect();
+        }
         let topics = names.iter().map(|name| self.missing_topic(name)).collect();
         let request = CreateTopicsRequest::default()
             .with_topics(topics)
@@ -63,6 +68,14 @@ impl Broker {
         self.metadata
             .wait_until(|image| image.offset() >= offset)
             .await;
+    }
+
+    /// Visits all partitions that have a replica on this broker.
+    pub(super) fn each_partition(&self, mut visit: impl FnMut(&Partition)) {
+        for topic in self.replicas.topics() {
+            let partitions = topic.partitions();
+            partitions.iter().flatten().for_each(|it| visit(it));
+        }
     }
 
     /// The leader of a partition as far as this broker knows: [`NO_LEADER`] if it has none, `None` if

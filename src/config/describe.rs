@@ -4,6 +4,9 @@
 //! One deliberate difference from Kafka: a topic key that follows a broker key in another unit
 //! names that key as its source. Kafka reports `DEFAULT_CONFIG` for a `retention.ms` that
 //! `log.retention.hours` sets.
+//!
+//! A topic shows the values that apply in the cluster. A broker shows its own values, so that the node
+//! with a different one can be found.
 
 use super::def::{BROKER, TOPIC};
 use super::key::{Key, Type, Update};
@@ -84,8 +87,16 @@ fn of_resource(
         source: own,
     });
     let names: Vec<&'static str> = key.synonyms.iter().map(|synonym| synonym.name).collect();
-    let mut synonyms: Vec<SynonymValue> =
-        set.into_iter().chain(in_layers(settings, &names)).collect();
+    let agreed = names.first().and_then(|name| {
+        let agreed = settings.agreed.get(name)?;
+        Some(SynonymValue {
+            name,
+            value: agreed.value.clone(),
+            source: agreed.source,
+        })
+    });
+    let first = set.into_iter().chain(agreed);
+    let mut synonyms: Vec<SynonymValue> = first.chain(in_layers(settings, &names)).collect();
     // A group key without a broker key has its own default, as in Kafka.
     if synonyms.is_empty()
         && own == Source::Group
@@ -113,7 +124,7 @@ fn of_broker(key: &'static Key, settings: &Settings) -> Described {
         .collect();
     described(
         key,
-        settings.text(key).map(str::to_owned),
+        settings.own_text(key).map(str::to_owned),
         synonyms,
         key.update == Update::ReadOnly,
     )

@@ -13,7 +13,7 @@ impl Settings {
     /// because a node of another version may have written them.
     pub fn with_dynamic(&self, default: &Overrides, own: &Overrides) -> (Settings, Vec<Problem>) {
         let mut problems = Vec::new();
-        let mut settings = self.clone();
+        let mut settings = self.alone();
         settings.dynamic_default = usable(default, &mut problems);
         settings.dynamic_own = usable(own, &mut problems);
         // Without one value, another may contradict the layer below.
@@ -34,12 +34,20 @@ impl Settings {
 
     /// These settings with a replaced dynamic layer. Invalid values are omitted.
     pub(super) fn with_layer(&self, resource: Resource, overrides: &Overrides) -> Settings {
-        let mut settings = self.clone();
+        let mut settings = self.alone();
         let layer = usable(overrides, &mut Vec::new());
         match resource {
             Resource::BrokerDefault => settings.dynamic_default = layer,
             _ => settings.dynamic_own = layer,
         }
+        settings
+    }
+
+    /// These settings without the values of other nodes.
+    fn alone(&self) -> Settings {
+        let mut settings = self.clone();
+        settings.agreed.clear();
+        settings.not_set_by_all.clear();
         settings
     }
 

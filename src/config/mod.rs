@@ -3,6 +3,7 @@
 //! Does no I/O: files, environment variables and arguments are passed in as text. `def` has the
 //! declarations, `settings` the layers of values, and `broker` and `topic` the typed settings.
 
+pub mod agreed;
 pub mod alter;
 pub mod broker;
 pub mod check;

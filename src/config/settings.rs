@@ -5,12 +5,13 @@
 //! group values override all of them. If a topic key has several broker keys (`log.retention.ms`,
 //! `.minutes`, `.hours`), the first one with a value in any layer applies. A value for one listener
 //! (`listener.name.internal.ssl.keystore.location`) overrides all layers of its key.
+//! In a cluster, the value that the nodes agree on replaces a different own one (`agreed.rs`).
 //!
 //! Invariant: every text in a layer has passed [`Key::check`] of its key, so it is in plain form
 //! and can be parsed as the key's type.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::def::BROKER;
 use super::key::{Key, Synonym};
@@ -45,6 +46,14 @@ pub struct Fixed {
     pub place: Place,
 }
 
+/// A value that applies in the whole cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Agreed {
+    pub value: String,
+    /// Its source on the node that has it.
+    pub source: Source,
+}
+
 /// Checked values by key, in plain form.
 pub(super) type Layer = BTreeMap<&'static str, String>;
 
@@ -53,6 +62,10 @@ pub struct Settings {
     fixed: BTreeMap<&'static str, Fixed>,
     pub(super) dynamic_default: Layer,
     pub(super) dynamic_own: Layer,
+    /// Only values that differ from this node's own.
+    pub(super) agreed: BTreeMap<&'static str, Agreed>,
+    /// Keys that the startup configuration of some node does not set.
+    pub(super) not_set_by_all: BTreeSet<&'static str>,
 }
 
 impl Settings {
@@ -80,6 +93,12 @@ impl Settings {
 
     /// The effective value of a broker key, in plain form; `None` is null.
     pub fn text(&self, key: &Key) -> Option<&str> {
+        let agreed = self.agreed.get(key.name);
+        agreed.map_or_else(|| self.own_text(key), |it| Some(it.value.as_str()))
+    }
+
+    /// The same without the values of other nodes.
+    pub(super) fn own_text(&self, key: &Key) -> Option<&str> {
         self.dynamic(key)
             .or_else(|| self.fixed.get(key.name).map(|fixed| fixed.value.as_str()))
             .or(key.default)
@@ -175,7 +194,7 @@ impl Settings {
 }
 
 /// A broker value in the unit of its topic key; −1 stays −1.
-fn scaled<'a>(text: &'a str, synonym: &Synonym) -> Cow<'a, str> {
+pub(super) fn scaled<'a>(text: &'a str, synonym: &Synonym) -> Cow<'a, str> {
     match text.parse::<i64>() {
         Ok(number) if synonym.factor != 1 && number >= 0 => {
             number.saturating_mul(synonym.factor).to_string().into()

@@ -28,6 +28,7 @@ mod topics;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use cluster::defaults::ClusterSettings;
 pub use decision::{ApiError, Decision, MAX_RECORDS_PER_USER_OP};
 pub use partitions::reassign_placement;
 pub use runtime::{
@@ -62,7 +63,7 @@ pub struct Controller {
     node_id: BrokerId,
     /// The settings at startup, without dynamic values.
     started_with: Arc<Settings>,
-    /// `started_with`, overridden by the dynamic values in the draft.
+    /// `started_with`, overridden by the dynamic values and the cluster's defaults in the draft.
     settings: Settings,
     config: BrokerConfig,
     /// Apply to topics that do not override them.
@@ -133,7 +134,18 @@ impl Controller {
     pub fn observe(&mut self, record: &MetadataRecord, draft: &MetadataImage, now: Mono) {
         match record {
             MetadataRecord::RegisterBroker(broker) => {
-                self.heartbeats.register(broker.id, broker.fenced, now)
+                self.heartbeats.register(broker.id, broker.fenced, now);
+                if !draft.defaults().is_empty() && draft.defaults_of(broker.id).is_none() {
+                    // The broker may have replaced a node with other defaults.
+                    self.load_settings(draft);
+                }
+            }
+            MetadataRecord::NodeDefaults { .. } => {
+                let before = self.topic_defaults;
+                self.load_settings(draft);
+                if self.topic_defaults != before {
+                    self.next_election = now;
+                }
             }
             MetadataRecord::BrokerRegistrationChange { broker_id, .. } => {
                 if let Some(broker) = draft.broker(*broker_id) {
@@ -154,6 +166,7 @@ impl Controller {
             }
             MetadataRecord::UnregisterBroker { broker_id, .. } => {
                 self.heartbeats.remove(*broker_id);
+                self.load_settings(draft);
                 self.look_for_raise(draft, now);
             }
             MetadataRecord::FeatureLevel { .. } => self.look_for_raise(draft, now),
@@ -246,10 +259,9 @@ impl Controller {
     }
 
     fn load_settings(&mut self, image: &MetadataImage) {
-        let of = |name: &str| overrides(image.configs().get(ResourceType::Broker, name));
-        let (settings, problems) = self
-            .started_with
-            .with_dynamic(&of(""), &of(&self.node_id.to_string()));
+        let ClusterSettings {
+            settings, problems, ..
+        } = ClusterSettings::of(self.node_id, &self.started_with, image);
         for problem in problems {
             tracing::warn!(%problem, "ignoring an invalid dynamic configuration value");
         }

@@ -22,6 +22,7 @@ use crate::base::ids::{BrokerId, TimestampMs};
 use crate::base::time::Mono;
 use crate::metadata::MetadataImage;
 use crate::peer::Purpose;
+use crate::protocol::agreement::PublishDefaultsRequest;
 use crate::protocol::{ApiMessage, ApiRequest, decode_request, encode_response};
 use crate::quorum::QuorumDescription;
 
@@ -145,7 +146,7 @@ macro_rules! requests {
         }
     };
     (@sender Vital $asked:ident) => { Some($asked.broker_id.0) };
-    (@sender Broker $asked:ident) => { Some($asked.broker_id.0) };
+    (@sender Broker $asked:ident) => { Some(BrokerId::from($asked.broker_id)) };
     (@sender $other:ident $asked:ident) => { None };
 }
 
@@ -196,6 +197,7 @@ requests! {
     Broker AlterPartitionRequest |c, request, at, call| Ok(c.alter_partition(at.draft, request, call.version));
     Broker AssignReplicasToDirsRequest |c, request, at, _| Ok(c.assign_replicas_to_dirs(at.draft, request));
     Broker AllocateProducerIdsRequest |c, request, at, _| Ok(c.allocate_producer_ids(at.draft, request));
+    Broker PublishDefaultsRequest |c, request, at, _| c.publish_defaults(at.draft, request);
     Question DescribeQuorumRequest |_, request, at, _| Ok(Decision::reply(describe_quorum(request, at.draft, &(at.quorum)(), at.wall_ms)));
     Change AlterPartitionReassignmentsRequest |c, request, at, _| Ok(c.alter_partition_reassignments(at.draft, request));
     Question ListPartitionReassignmentsRequest |c, request, at, _| Ok(c.list_partition_reassignments(at.draft, request));

@@ -15,8 +15,9 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::base::ErrorCode;
+use crate::base::cluster_clock::ClusterClock;
 use crate::base::ids::{LeaderEpoch, Offset};
-use crate::base::time::{Clock, Mono};
+use crate::base::time::Mono;
 use crate::record::builder::{self, BatchBuilder};
 use crate::record::compression::Codec;
 use crate::record::control::EndTransactionMarker;
@@ -39,7 +40,7 @@ type Answered<R> = (Reply<R>, Result<R, ErrorCode>);
 pub struct Place<L> {
     pub log: Arc<L>,
     pub leader_epoch: LeaderEpoch,
-    pub clock: Clock,
+    pub clock: ClusterClock,
     /// Longest time that a reply waits for its commit (`offsets.commit.timeout.ms`).
     pub write_timeout: Duration,
 }
@@ -144,7 +145,8 @@ impl<S: Shard, L: CoordinatorLog> Active<S, L> {
     pub fn at(&self) -> At {
         At {
             now: self.place.clock.mono(),
-            wall_ms: self.place.clock.wall_ms(),
+            wall_ms: self.place.clock.record_time(),
+            deletion_time: None,
             max_batch_bytes: self.place.log.max_batch_bytes(),
             next_offset: self.next_offset,
         }
@@ -174,7 +176,10 @@ impl<S: Shard, L: CoordinatorLog> Active<S, L> {
 
     pub fn on_time(&mut self) -> Result<(), ErrorCode> {
         self.expire();
-        let at = self.at();
+        let at = At {
+            deletion_time: self.place.clock.deletion_time(),
+            ..self.at()
+        };
         for _ in 0..TIMERS_AT_ONCE {
             if self
                 .shard
@@ -326,7 +331,7 @@ impl<S: Shard, L: CoordinatorLog> Active<S, L> {
             batch,
             authority,
             self.place.leader_epoch,
-            self.place.clock.wall_ms(),
+            self.place.clock.record_time(),
         )?;
         if end != expected {
             tracing::error!(partition = %self.place.log.topic_partition(), expected, end, "the state of the coordinator does not match its log");

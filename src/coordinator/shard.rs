@@ -22,8 +22,10 @@ pub struct RequestId(pub u64);
 pub struct At {
     /// For timeouts and sessions.
     pub now: Mono,
-    /// For timestamps in records, and for retention.
+    /// For timestamps in records.
     pub wall_ms: TimestampMs,
+    /// For retention. Only timers get it, and only while this node may delete by time.
+    pub deletion_time: Option<TimestampMs>,
     /// Most bytes of an appended batch (`max.message.bytes` of the topic). Records that must be
     /// written together have to fit.
     pub max_batch_bytes: usize,

@@ -15,8 +15,8 @@ use super::log::CoordinatorLog;
 use super::mailbox::Mailbox;
 use super::runtime::{self, Place};
 use super::shard::Shard;
+use crate::base::cluster_clock::ClusterClock;
 use crate::base::ids::LeaderEpoch;
-use crate::base::time::Clock;
 
 struct Led<S: Shard> {
     leader_epoch: LeaderEpoch,
@@ -36,12 +36,12 @@ pub struct Started<S: Shard> {
 pub struct Shards<S: Shard> {
     led: RwLock<HashMap<i32, Led<S>>>,
     partitions: AtomicI32,
-    clock: Clock,
+    clock: ClusterClock,
 }
 
 impl<S: Shard> Shards<S> {
     /// `partitions`: the number of partitions that the topic would be created with.
-    pub fn new(partitions: i32, clock: Clock) -> Self {
+    pub fn new(partitions: i32, clock: ClusterClock) -> Self {
         Self {
             led: RwLock::default(),
             partitions: AtomicI32::new(partitions),
@@ -127,6 +127,11 @@ impl<S: Shard> Shards<S> {
             .read()
             .get(&partition)
             .map(|led| led.mailbox.clone())
+    }
+
+    /// The partitions that have a running shard.
+    pub fn led(&self) -> Vec<i32> {
+        self.led.read().keys().copied().collect()
     }
 
     pub fn mailboxes(&self) -> Vec<Mailbox<S>> {

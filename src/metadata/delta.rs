@@ -23,6 +23,7 @@ pub struct MetadataDelta {
     pub configs: BTreeSet<ConfigResource>,
     pub brokers: BTreeSet<BrokerId>,
     pub features: bool,
+    pub defaults: bool,
     pub producer_ids: bool,
     /// ACLs, credentials, quotas or delegation tokens.
     pub access: bool,
@@ -35,6 +36,7 @@ impl MetadataDelta {
     pub fn between(old: &MetadataImage, new: &MetadataImage) -> Self {
         let mut delta = Self {
             features: old.features != new.features,
+            defaults: old.defaults != new.defaults,
             access: old.access != new.access,
             producer_ids: old.next_producer_id() != new.next_producer_id(),
             controller: old.claim_epoch() != new.claim_epoch(),

@@ -7,9 +7,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use uuid::Uuid;
+
 use super::access::AccessImage;
 use super::broker::BrokerRegistration;
 use super::configs::{ConfigMap, ConfigResource, ConfigsImage};
+use super::defaults::{NodeDefaults, PublishedDefaults};
 use super::features::KLAMM_VERSION;
 use super::topics::{TopicImage, TopicsImage};
 use crate::base::ids::{BrokerId, Offset, ProducerId, TimestampMs, TopicId};
@@ -34,6 +37,7 @@ pub struct MetadataImage {
     pub(super) brokers: Arc<BTreeMap<BrokerId, Arc<BrokerRegistration>>>,
     pub(super) topics: TopicsImage,
     pub(super) configs: ConfigsImage,
+    pub(super) defaults: Arc<PublishedDefaults>,
     pub(super) access: AccessImage,
     pub(super) next_producer_id: ProducerId,
     pub(super) next_broker_epoch: i64,
@@ -51,6 +55,7 @@ impl Default for MetadataImage {
             brokers: Arc::default(),
             topics: TopicsImage::default(),
             configs: ConfigsImage::default(),
+            defaults: Arc::default(),
             access: AccessImage::default(),
             next_producer_id: 0,
             next_broker_epoch: 1,
@@ -128,6 +133,18 @@ impl MetadataImage {
 
     pub fn configs(&self) -> &ConfigsImage {
         &self.configs
+    }
+
+    /// The defaults of present and former nodes.
+    pub fn defaults(&self) -> &PublishedDefaults {
+        &self.defaults
+    }
+
+    /// The defaults of a registered broker, with the directory that they belong to.
+    pub fn defaults_of(&self, id: BrokerId) -> Option<(Uuid, &Arc<NodeDefaults>)> {
+        let directories = self.broker(id)?.log_dirs.iter();
+        let mut entries = directories.filter_map(|dir| Some((*dir, self.defaults.get(dir)?)));
+        entries.find(|(_, defaults)| defaults.broker_id == id)
     }
 
     /// ACLs, credentials, quotas and delegation tokens.

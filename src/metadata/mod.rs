@@ -11,6 +11,7 @@ pub mod access;
 mod batch;
 mod broker;
 mod configs;
+mod defaults;
 mod delta;
 pub mod features;
 mod image;
@@ -32,6 +33,7 @@ pub use broker::{
     VersionRange,
 };
 pub use configs::{ConfigMap, ConfigResource, ConfigsImage, ResourceType};
+pub use defaults::{NodeDefaults, PublishedDefaults};
 pub use delta::{MetadataDelta, TopicDelta};
 pub use features::{
     ELIGIBLE_LEADER_REPLICAS_VERSION, GROUP_VERSION, METADATA_VERSION, SHARE_VERSION,

@@ -13,6 +13,7 @@ use super::access::{
 };
 use super::broker::BrokerRegistration;
 use super::configs::ConfigResource;
+use super::defaults::NodeDefaults;
 use super::partition::{PartitionChange, PartitionRegistration};
 use crate::base::ids::{BrokerId, ProducerId, TimestampMs, TopicId};
 
@@ -96,5 +97,10 @@ pub enum MetadataRecord {
     DelegationToken(Arc<DelegationToken>),
     RemoveDelegationToken {
         id: Arc<str>,
+    },
+    /// `None` removes the entry. Needs level 1 of `klamm.version`.
+    NodeDefaults {
+        directory: Uuid,
+        defaults: Option<Arc<NodeDefaults>>,
     },
 }

@@ -233,6 +233,17 @@ impl MetadataImage {
                 self.configs.set(resource, key, value.clone());
                 delta.configs.insert(resource.clone());
             }
+            MetadataRecord::NodeDefaults {
+                directory,
+                defaults,
+            } => {
+                let published = Arc::make_mut(&mut self.defaults);
+                match defaults {
+                    Some(defaults) => published.insert(*directory, defaults.clone()),
+                    None => published.remove(directory),
+                };
+                delta.defaults = true;
+            }
             MetadataRecord::ProducerIds { next, .. } => {
                 if *next <= self.next_producer_id {
                     return Err(ReplayError::ProducerIdsGoBack {

@@ -126,6 +126,14 @@ pub fn records(image: &MetadataImage) -> impl Iterator<Item = MetadataRecord> {
         .access
         .tokens()
         .map(|token| MetadataRecord::DelegationToken(token.clone()));
+    let defaults =
+        image
+            .defaults
+            .iter()
+            .map(|(directory, defaults)| MetadataRecord::NodeDefaults {
+                directory: *directory,
+                defaults: Some(defaults.clone()),
+            });
     cluster
         .chain(features)
         .chain(brokers)
@@ -136,6 +144,7 @@ pub fn records(image: &MetadataImage) -> impl Iterator<Item = MetadataRecord> {
         .chain(credentials)
         .chain(quotas)
         .chain(tokens)
+        .chain(defaults)
 }
 
 /// Appends records to `out` until it has at least `enough` bytes. Returns the number of records

@@ -270,6 +270,13 @@ fn any_access_record() -> impl Strategy<Value = MetadataRecord> {
             }
         ),
         any_text().prop_map(|id| MetadataRecord::RemoveDelegationToken { id }),
+        (any::<i32>(), any_text(), any::<bool>()).prop_map(|(broker_id, text, is_set)| {
+            let values = BTreeMap::from([(text.to_string(), broker_id.to_string())]);
+            MetadataRecord::NodeDefaults {
+                directory: Uuid::from_u128(500),
+                defaults: is_set.then(|| Arc::new(NodeDefaults { broker_id, values })),
+            }
+        }),
     ]
 }
 

@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use crate::base::cluster_clock::ClusterClock;
 use crate::base::logging::Logging;
 use crate::base::time::Clock;
 use crate::broker::Broker;
 use crate::broker::access::Access;
+use crate::broker::agreement::Agreement;
 use crate::broker::current_config::Effective;
 use crate::broker::endpoints::Endpoints;
 use crate::broker::groups::group_config;
@@ -39,6 +41,7 @@ pub(super) fn assemble(
 ) -> Arc<Broker> {
     let id = config.node.node_id;
     let session_slots = config.network.max_incremental_fetch_session_cache_slots;
+    let cluster_clock = ClusterClock::new(clock.clone());
     Arc::new(Broker {
         id,
         metrics,
@@ -58,18 +61,18 @@ pub(super) fn assemble(
         replicas,
         replication: Default::default(),
         repair: Default::default(),
-        agreement: Default::default(),
+        agreement: Agreement::new(cluster_clock.clone()),
         cleaner: LogCleaner::new(clock.clone(), config.cleaner.clone()),
         fetch_sessions: Mutex::new(FetchSessionCache::new(session_slots.max(0) as usize)),
         follower_sessions: Default::default(),
         isr_changes: Default::default(),
         producer_ids: Default::default(),
-        groups: GroupCoordinator::new(group_config(config), clock.clone()),
+        groups: GroupCoordinator::new(group_config(config), cluster_clock.clone()),
         remote_coordinators: remote_coordinators(),
         remote_markers: remote_markers(),
-        shares: Shares::new(config, clock.clone()),
+        shares: Shares::new(config, cluster_clock.clone()),
         client_metrics: Mutex::default(),
-        transactions: TransactionCoordinator::new(transaction_config(config, 0), clock.clone()),
+        transactions: TransactionCoordinator::new(transaction_config(config, 0), cluster_clock),
         following: Mutex::default(),
         joined: Default::default(),
         failovers: Default::default(),

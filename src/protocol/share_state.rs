@@ -5,7 +5,7 @@ use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
 use kafka_protocol::protocol::{HeaderVersion, StrBytes, VersionRange};
 
 use super::codec::{ApiMessage, ApiRequest, CodecError};
-use super::fields::{ByTopic, Field, fields};
+use super::fields::{ByTopic, Field, Tags, fields};
 use super::wire::*;
 
 pub const INITIALIZE: i16 = 83;
@@ -54,7 +54,15 @@ pub struct PartitionState {
     /// Complete records after the start offset.
     pub complete_count: i32,
     pub batches: Vec<StateBatch>,
+    /// The latest leader epoch of the partition's log when this state was written. Only klamm has it.
+    pub log_epoch: Option<i32>,
+    /// In a write: the log has lost its records from this offset on. Only klamm has it.
+    pub lost_from: Option<i64>,
 }
+
+/// Tags of the fields that only klamm has, far above those of Kafka.
+const LOG_EPOCH_TAG: i32 = 10_000;
+const LOST_FROM_TAG: i32 = 10_001;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StateRequest<const KEY: i16> {
@@ -129,7 +137,10 @@ fn get_topics<B: ByteBuf>(
                 Part::Batches => state.batches = Field::get(buf, 0)?,
             }
         }
-        get_tagged(buf).map(|_| state)
+        let tags = Tags::get(buf)?;
+        tags.read(LOG_EPOCH_TAG, &mut state.log_epoch)?;
+        tags.read(LOST_FROM_TAG, &mut state.lost_from)?;
+        Ok::<_, CodecError>(state)
     };
     let topics = get_array(buf, |buf| {
         let (topic_id, partitions) = (get_uuid(buf)?, get_array(buf, partition)?);
@@ -162,7 +173,10 @@ fn put_topics<B: ByteBufMut>(buf: &mut B, topics: &[ByTopic<PartitionState>], pa
                     Part::Batches => state.batches.put(buf, 0),
                 }
             }
-            put_tagged(buf, &no_tags);
+            Tags::default()
+                .with(LOG_EPOCH_TAG, &state.log_epoch, &None)
+                .with(LOST_FROM_TAG, &state.lost_from, &None)
+                .put(buf);
         }
         put_tagged(buf, &no_tags);
     }

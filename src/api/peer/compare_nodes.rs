@@ -1,9 +1,12 @@
-//! CompareNodes.
+//! CompareNodes: another node reads the clock of this one.
 
 use crate::api::reply::Reply;
 use crate::api::session::Context;
 use crate::protocol::agreement::{CompareNodesRequest, CompareNodesResponse};
 
-pub fn handle(_: &Context, _: CompareNodesRequest) -> Reply<CompareNodesResponse> {
-    Reply::Now(CompareNodesResponse::default())
+pub fn handle(cx: &Context, _: CompareNodesRequest) -> Reply<CompareNodesResponse> {
+    Reply::Now(CompareNodesResponse {
+        error_code: 0,
+        wall_ms: cx.broker().clock.wall_ms(),
+    })
 }

@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages::*;
 
-use crate::protocol::agreement::CompareNodesResponse;
+use crate::protocol::agreement::{CompareNodesResponse, CompareTransactionsResponse};
 use crate::protocol::peer::*;
 use crate::protocol::repair::ReadReplicaResponse;
 use crate::protocol::share::{
@@ -110,6 +110,7 @@ throttle_times! {
         JoinTokenResponse
         QuorumMessageResponse
         CompareNodesResponse
+        CompareTransactionsResponse
         ReadReplicaResponse
         ForwardResponse;
 }

@@ -2,15 +2,17 @@
 //! coordinator puts it into the shard's mailbox before the connection's next request is handled, so
 //! the order is kept.
 //!
-//! Exceptions: a request that needs a new producer id is put into the mailbox again after the id
-//! was allocated, behind later requests. TxnOffsetCommit goes to two coordinators in sequence, and
-//! the connection's next request waits for both.
+//! Exceptions: InitProducerId first compares its epoch with the partitions. A request that needs a new
+//! producer id is put into the mailbox again after the id was allocated, after later requests.
+//! TxnOffsetCommit goes to two coordinators in sequence, and the connection's next request waits for
+//! both.
 //!
 //! Old client versions do not know PRODUCER_FENCED and get INVALID_PRODUCER_EPOCH instead
 //! (KIP-588).
 
 pub mod add_offsets_to_txn;
 pub mod add_partitions_to_txn;
+pub mod compare_transactions;
 pub mod describe_transactions;
 pub mod end_txn;
 pub mod init_producer_id;

@@ -147,7 +147,7 @@ async fn verify(
         sequence: NO_SEQUENCE,
         supports_epoch_bump: membership.adds(),
     };
-    let Some(guard) = partition.start_verification(&first, broker.clock.wall_ms())? else {
+    let Some(guard) = partition.start_verification(&first, broker.record_time())? else {
         return Ok(None);
     };
     let request = AddPartitions {

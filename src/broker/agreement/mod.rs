@@ -1,12 +1,83 @@
-//! What the nodes of a cluster must agree on: the time, and the defaults of topics.
+//! What the nodes of a cluster must agree on: the time, and the defaults of topics. Nodes compare
+//! neither before level 1 of `klamm.version`.
+
+mod clocks;
+mod defaults;
 
 use std::sync::Arc;
 
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use super::Broker;
+use super::transactions::hanging;
+use crate::base::cluster_clock::ClusterClock;
+use crate::base::ids::TimestampMs;
+use crate::metadata::MetadataImage;
 
-#[derive(Default)]
-pub struct Agreement {}
+pub struct Agreement {
+    clock: ClusterClock,
+    /// Notified when the set of other nodes has changed.
+    nodes_changed: Notify,
+}
 
-pub async fn run(_broker: Arc<Broker>, _stop: CancellationToken) {}
+impl Agreement {
+    pub fn new(clock: ClusterClock) -> Self {
+        Self {
+            clock,
+            nodes_changed: Notify::new(),
+        }
+    }
+}
+
+impl Broker {
+    /// The time for timestamps of records: the wall clock, or that of the other nodes if it is wrong.
+    pub fn record_time(&self) -> TimestampMs {
+        self.agreement.clock.record_time()
+    }
+
+    /// The time to compare with retention limits. `None` while this node must not delete by time,
+    /// because its clock may be wrong or it does not [know the defaults](Self::knows_defaults).
+    pub fn deletion_time(&self) -> Option<TimestampMs> {
+        self.agreement.clock.deletion_time()
+    }
+
+    /// Whether all other nodes have published their defaults.
+    pub fn knows_defaults(&self) -> bool {
+        !self.agreement.clock.is_held()
+    }
+
+    /// Stops deletion if the image has new nodes. Call this before the image is applied.
+    pub(super) fn prepare_agreement(&self, image: &MetadataImage) {
+        let clock = &self.agreement.clock;
+        let ids = image.brokers().keys().copied();
+        let others = ids.filter(|id| *id != self.id && image.klamm_version() >= 1);
+        if !others.clone().eq(clock.others()) {
+            clock.compare_with(others);
+            self.agreement.nodes_changed.notify_one();
+        }
+        if !defaults::unpublished(image, self.id).is_empty() {
+            clock.hold(true);
+        }
+    }
+
+    /// Allows deletion if all defaults are known. Call this after the image is applied.
+    pub(super) fn complete_agreement(&self, image: &MetadataImage) {
+        let is_known = defaults::unpublished(image, self.id).is_empty();
+        self.agreement.clock.hold(!is_known);
+        defaults::report_differences(self, image);
+    }
+}
+
+/// Runs all comparisons with other nodes, including that of open transactions, until `stop`.
+pub async fn run(broker: Arc<Broker>, stop: CancellationToken) {
+    let all = async {
+        tokio::join!(
+            clocks::compare(&broker),
+            defaults::publish(&broker),
+            defaults::report_unpublished(&broker),
+            hanging::abort_regularly(&broker),
+        )
+    };
+    stop.run_until_cancelled(all).await;
+}

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use futures_util::future::try_join_all;
+use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use tracing::{debug, warn};
 
@@ -171,10 +171,7 @@ async fn end(
         .partitions
         .iter()
         .map(|partition| write_at_last(&broker, &markers.id, partition, markers.end));
-    if let Err(error) = try_join_all(written).await {
-        warn!(transactional_id = %markers.id, ?error, "this transaction was already ended");
-        return Some(finished);
-    }
+    join_all(written).await;
     crash_point("transaction-markers-written");
     tell_finished(&mailbox, &finished).await;
     crash_point("transaction-complete");
@@ -183,29 +180,32 @@ async fn end(
 
 /// Writes the marker of one partition. Retries until it is committed or no longer needed.
 ///
-/// # Errors
-/// TRANSACTION_COORDINATOR_FENCED and INVALID_PRODUCER_EPOCH: the transaction was already ended.
+/// A partition that has later epochs rejects the marker. Either this shard has been replaced, and cannot
+/// commit the end of the transaction. Or it has lost records, and repeats an end that the partition has.
 async fn write_at_last(
     broker: &Broker,
     id: &str,
     partition: &TopicPartition,
     end: EndOfTransaction,
-) -> Result<(), ErrorCode> {
+) {
     let mut pause = RETRY_MIN;
     loop {
         let leader = broker.leader_of(partition);
         match broker.write_marker(partition, leader, end).await {
             Ok(()) => {
                 crash_point("transaction-marker-written");
-                return Ok(());
+                return;
             }
             Err(ErrorCode::UnknownTopicOrPartition) if broker.joined.is_set() => {
                 debug!(%partition, transactional_id = id, "the partition no longer exists, so it needs no marker");
-                return Ok(());
+                return;
             }
             Err(
                 error @ (ErrorCode::TransactionCoordinatorFenced | ErrorCode::InvalidProducerEpoch),
-            ) => return Err(error),
+            ) => {
+                warn!(%partition, transactional_id = id, ?error, "the partition has later epochs than this transaction, so it needs no marker");
+                return;
+            }
             Err(error) => {
                 debug!(%partition, transactional_id = id, ?leader, ?error, "cannot write a transaction marker; retrying");
             }
@@ -331,7 +331,7 @@ impl Broker {
             transaction_version,
             result,
         } = end;
-        let now = self.clock.wall_ms();
+        let now = self.record_time();
         let batch = EndTransactionMarker {
             result,
             coordinator_epoch,

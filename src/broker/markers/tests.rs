@@ -12,6 +12,7 @@ use tokio::task::block_in_place;
 use tokio::time::timeout;
 
 use super::*;
+use crate::base::cluster_clock::ClusterClock;
 use crate::base::ids::ProducerId;
 use crate::base::time::Clock;
 use crate::coordinator::memory_log::MemoryLog;
@@ -30,7 +31,7 @@ async fn coordinator(log: Arc<MemoryLog>) -> (TransactionCoordinator, Started<Tr
         log_partitions: 1,
         ..TransactionConfig::default()
     };
-    let coordinator = TransactionCoordinator::new(config, Clock::system());
+    let coordinator = TransactionCoordinator::new(config, ClusterClock::new(Clock::system()));
     let shard = coordinator.on_elected(0, 1, log).expect("no other leader");
     while coordinator
         .list(TransactionFilter::default())

@@ -88,7 +88,7 @@ async fn send_some(
         source,
         batch: BatchBuilder::new(Codec::None),
         max_bytes: topic.max_message_bytes.max(0) as usize,
-        now: broker.clock.wall_ms(),
+        now: broker.record_time(),
     };
     let (mut originals, mut end) = match config.copies_dead_letters {
         true => read_originals(source, waiting).await?,
@@ -289,7 +289,7 @@ async fn produce(
         broker
             .replicas
             .partition_or_error(&target.topic, target.partition)?,
-        broker.clock.wall_ms(),
+        broker.record_time(),
     );
     let appended = validate(Some(&batch), config, PRODUCE_VERSION, now)
         .and_then(|batch| partition.append_records_to_leader(&batch, None, Acks::All, now))

@@ -9,6 +9,12 @@
 //!
 //! Records from `end` on are new. Earlier ones are complete unless they are in a run. So work and
 //! memory depend on the number of runs, not on the number of records.
+//!
+//! Invariants, which debug builds assert after each change:
+//! - runs are not empty, do not overlap, and end at or before `end`;
+//! - `incomplete` is the number of records in runs;
+//! - a locked record has been delivered at least once;
+//! - changes for the share coordinator concern no new record.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -24,7 +30,7 @@ use crate::config::ShareGroupConfig;
 use crate::controller::ApiError;
 use crate::coordinator::group::refusal::refuse;
 use crate::coordinator::share::batches::combine;
-use crate::protocol::share::{AcknowledgementBatch, AcquiredRecords};
+use crate::protocol::share::AcquiredRecords;
 use crate::protocol::share_state::StateBatch;
 
 /// The types of acknowledgements. A gap is an offset without a record.
@@ -116,7 +122,25 @@ impl Deliveries {
                 this.extend(end, count, this.delayed(count, now));
             }
         }
+        this.assert_invariants();
         this
+    }
+
+    pub fn assert_invariants(&self) {
+        if !cfg!(debug_assertions) {
+            return;
+        }
+        let (mut previous_end, mut records) = (Offset::MIN, 0);
+        for (first, run) in &self.runs {
+            assert!(previous_end <= *first && *first < run.end, "{self:?}");
+            let is_locked = matches!(run.state, State::Acquired { .. });
+            assert!(!is_locked || run.count > 0, "{self:?}");
+            (previous_end, records) = (run.end, records + run.end - first);
+        }
+        assert!(previous_end <= self.end, "{self:?}");
+        assert_eq!(records, self.incomplete, "{self:?}");
+        let is_delivered = |change: &StateBatch| change.last_offset < self.end;
+        assert!(self.changes.iter().all(is_delivered), "{self:?}");
     }
 
     /// All earlier records are complete.
@@ -138,6 +162,7 @@ impl Deliveries {
     }
 
     pub fn take_changes(&mut self) -> Vec<StateBatch> {
+        self.assert_invariants();
         combine(self.start(), std::mem::take(&mut self.changes).iter())
     }
 
@@ -470,33 +495,4 @@ impl Demand {
 pub fn not_held() -> ApiError {
     let message = "The member does not hold these records. Its lock has expired, or the partition has a new leader.";
     ApiError::new(ErrorCode::InvalidRecordState, message)
-}
-
-/// The acknowledgements of a request as ranges of one type each. `None` if they are malformed.
-pub fn ranges(
-    batches: &[AcknowledgementBatch],
-    may_renew: bool,
-) -> Option<Vec<(Range<Offset>, i8)>> {
-    let known = GAP..=if may_renew { RENEW } else { REJECT };
-    let (mut ranges, mut next) = (Vec::new(), 0);
-    for batch in batches {
-        let (kinds, end) = (&batch.acknowledge_types, batch.last_offset.checked_add(1)?);
-        let is_valid = (next..end).contains(&batch.first_offset)
-            && [1, end - batch.first_offset].contains(&(kinds.len() as i64))
-            && kinds.iter().all(|kind| known.contains(kind));
-        if !is_valid {
-            return None;
-        }
-        next = batch.first_offset;
-        for same in kinds.chunk_by(i8::eq) {
-            let to = if kinds.len() == 1 {
-                end
-            } else {
-                next + same.len() as i64
-            };
-            ranges.push((next..to, same[0]));
-            next = to;
-        }
-    }
-    Some(ranges)
 }

@@ -12,6 +12,8 @@
 //! - locks are not stored. After an error or a new leader, all incomplete records are delivered again.
 
 pub mod deliveries;
+pub mod acknowledgements;
+mod rewind;
 pub mod partition;
 pub mod sessions;
 pub mod state;
@@ -30,8 +32,9 @@ use uuid::Uuid;
 use self::partition::SharePartition;
 use self::sessions::{MemberKey, Sessions};
 use crate::base::ErrorCode;
+use crate::base::cluster_clock::ClusterClock;
 use crate::base::ids::TopicId;
-use crate::base::time::{Clock, Mono};
+use crate::base::time::Mono;
 use crate::broker::Broker;
 use crate::config::{BrokerConfig, ShareGroupConfig};
 use crate::coordinator::shards::Shards;
@@ -47,7 +50,7 @@ pub struct Shares {
 }
 
 impl Shares {
-    pub fn new(config: &BrokerConfig, clock: Clock) -> Self {
+    pub fn new(config: &BrokerConfig, clock: ClusterClock) -> Self {
         Self {
             coordinator: Shards::new(config.share.state_topic_num_partitions, clock),
             sessions: Mutex::default(),

@@ -140,6 +140,7 @@ impl SharePartition {
         let next_offset = |it: &Deliveries| it.next_offset().unwrap_or(Offset::MAX);
         let before = next_offset(deliveries);
         let result = change(deliveries);
+        deliveries.assert_invariants();
         let has_changes = deliveries.has_changes();
         if has_changes || deliveries.next_deadline().is_some_and(|at| at < alarm) {
             self.work.notify_one();

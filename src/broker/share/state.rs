@@ -8,7 +8,7 @@ use kafka_protocol::protocol::StrBytes;
 use tokio::time::{sleep, timeout};
 
 use crate::base::ErrorCode;
-use crate::base::ids::TopicPartition;
+use crate::base::ids::{LeaderEpoch, TopicPartition};
 use crate::base::time::millis;
 use crate::broker::Broker;
 use crate::controller::ApiError;
@@ -148,6 +148,12 @@ impl Broker {
         task.await.unwrap_or(Err(ErrorCode::NotCoordinator.into()))
     }
 
+    fn leader_epoch_of(&self, key: &ShareKey) -> Option<LeaderEpoch> {
+        let image = self.metadata.image();
+        let partition = image.topic_by_id(key.topic_id)?.partition(key.partition)?;
+        Some(partition.leader_epoch)
+    }
+
     async fn apply_state_change(&self, change: &StateChange) -> Result<(), ErrorCode> {
         if self.metadata.image().topic(SHARE_GROUP_STATE).is_none() {
             self.create_missing_topics(vec![SHARE_GROUP_STATE.into()])
@@ -168,6 +174,7 @@ impl Broker {
             let asked = PartitionState {
                 state_epoch: change.state_epoch,
                 start_offset,
+                log_epoch: self.leader_epoch_of(&key),
                 ..PartitionState::default()
             };
             self.ask_share_coordinator::<INITIALIZE>(&key, asked)

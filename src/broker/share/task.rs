@@ -11,6 +11,7 @@ use tracing::warn;
 use super::dead_letters;
 use super::deliveries::Deliveries;
 use super::partition::{SharePartition, Work};
+use super::rewind::rewind;
 use crate::base::ErrorCode;
 use crate::base::ids::{Offset, TimestampMs};
 use crate::broker::Broker;
@@ -70,7 +71,7 @@ pub async fn run(
     }
 }
 
-/// Returns the epochs that writes must have.
+/// Returns the epochs that writes must have, and the offset from which the first one removes the state.
 async fn load(
     broker: &Broker,
     partition: &SharePartition,
@@ -80,15 +81,26 @@ async fn load(
         leader_epoch: partition.led_since,
         ..PartitionState::default()
     };
-    let stored = broker
+    let mut stored = broker
         .ask_share_coordinator::<READ>(&partition.key, asked.clone())
         .await?;
+    let lost_from = partition.log.with_log(|log| {
+        let epochs = log.epochs().iter().map(|it| (it.epoch, it.start_offset));
+        rewind(&mut stored, epochs, log.log_end_offset())
+    });
+    let lost_from = lost_from.ok_or(ErrorCode::NotLeaderOrFollower)?;
+    if let Some(offset) = lost_from {
+        warn!(
+            group = %partition.key.group, partition = %partition.log.name(), offset,
+            "the log has lost records that this share group had reached; the group continues at this offset"
+        );
+    }
     let start = match stored.start_offset {
         NO_START => {
             let (log, reset, now) = (
                 partition.log.clone(),
                 config.auto_offset_reset,
-                broker.clock.wall_ms(),
+                broker.record_time(),
             );
             let found = tokio::task::spawn_blocking(move || first_offset(&log, reset, now)).await;
             found.ok().flatten().ok_or(ErrorCode::NotLeaderOrFollower)?
@@ -103,6 +115,7 @@ async fn load(
     ));
     Ok(PartitionState {
         state_epoch: stored.state_epoch,
+        lost_from,
         ..asked
     })
 }
@@ -132,7 +145,7 @@ fn first_offset(log: &Partition, reset: OffsetReset, now: TimestampMs) -> Option
 async fn store_changes(
     broker: &Broker,
     partition: &SharePartition,
-    epochs: PartitionState,
+    mut epochs: PartitionState,
 ) -> Result<(), ErrorCode> {
     while partition.log.led_since() == Ok(partition.led_since) {
         match partition.next_work(broker.clock.mono(), IDLE) {
@@ -140,9 +153,16 @@ async fn store_changes(
                 start_offset,
                 batches,
             } => {
+                let log_epoch = partition.log.with_log(|log| log.latest_epoch()).flatten();
+                // Checked after the epoch was read, which must not be that of another leader.
+                if partition.log.led_since() != Ok(partition.led_since) {
+                    break;
+                }
                 let asked = PartitionState {
                     start_offset,
                     batches,
+                    log_epoch: log_epoch.max(Some(partition.led_since)),
+                    lost_from: epochs.lost_from.take(),
                     ..epochs
                 };
                 broker

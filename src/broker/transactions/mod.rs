@@ -1,6 +1,8 @@
 //! Settings of the transaction coordinator, from the configuration and the cluster's features, and
 //! the verification of transactional writes with their coordinator (`AddPartitionsToTxnManager`).
 
+mod compare;
+pub(super) mod hanging;
 pub mod remote;
 
 use std::sync::Arc;
@@ -61,11 +63,12 @@ impl Broker {
         membership: Membership,
     ) -> Verified {
         let partitions: Vec<_> = request.partitions.iter().cloned().collect();
+        let producer = request.producer;
         let log = TopicPartition::new(
             TRANSACTION_STATE,
             self.transactions.partition_for(&request.id),
         );
-        let answer = match self.leader_of(&log) {
+        let mut answer = match self.leader_of(&log) {
             Some(NO_LEADER) => Err(ErrorCode::CoordinatorNotAvailable),
             Some(coordinator) if coordinator != self.id => {
                 let inclusion = Inclusion {
@@ -83,6 +86,12 @@ impl Broker {
             }
             _ => self.include_here(request, membership).await,
         };
+        for (partition, error) in answer.iter_mut().flatten() {
+            // The abort marker ends the verification, so the producer must repeat its request.
+            if error.is_none() && self.abort_earlier(partition, producer).await {
+                *error = Some(ErrorCode::ConcurrentTransactions);
+            }
+        }
         let known = |error| match error {
             // A write never reports a fenced producer, so that the client can abort (KIP-360).
             ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,

@@ -25,12 +25,14 @@ use kafka_protocol::messages::{
 use tokio::sync::{mpsc, watch};
 
 use super::mailbox::Post;
+use crate::base::ErrorCode;
 use crate::base::ids::{BrokerId, Offset};
 use crate::controller::decision::ApiError;
 use crate::controller::request::ControllerRequest;
 use crate::metadata::MetadataImage;
 use crate::metrics::controller::ControllerMetrics;
 use crate::peer::Peers;
+use crate::protocol::agreement::{PublishDefaultsRequest, PublishDefaultsResponse};
 use crate::quorum::QuorumPort;
 
 /// Sends requests to the active controller. Cheap to clone.
@@ -129,6 +131,9 @@ impl ControllerHandle {
         &self,
         request: CreateTopicsRequest,
     ) -> Result<CreateTopicsResponse, ApiError> {
+        if let Some(why) = self.shared.peers.recall().objection() {
+            return Err(ApiError::new(ErrorCode::PolicyViolation, why));
+        }
         self.ask(request).await
     }
 
@@ -281,6 +286,13 @@ impl ControllerHandle {
         &self,
         request: AssignReplicasToDirsRequest,
     ) -> Result<AssignReplicasToDirsResponse, ApiError> {
+        self.ask(request).await
+    }
+
+    pub async fn publish_defaults(
+        &self,
+        request: PublishDefaultsRequest,
+    ) -> Result<PublishDefaultsResponse, ApiError> {
         self.ask(request).await
     }
 

@@ -20,7 +20,6 @@ use kafka_protocol::protocol::StrBytes;
 use super::topic_name::{self, CLUSTER_METADATA_TOPIC};
 use super::{coordinator_topics, replica_placement};
 use crate::base::ErrorCode;
-use crate::config::def::BROKER;
 use crate::config::describe::describe;
 use crate::config::{Overrides, Resource, alter};
 use crate::controller::decision::{ApiError, Decision, MAX_RECORDS_PER_USER_OP};
@@ -212,12 +211,13 @@ impl Controller {
 
 impl Controller {
     /// The replication factor of topics that are created without one. In a cluster of three or more
-    /// brokers it is 3, unless the user has chosen another.
+    /// brokers it is 3, unless all nodes are configured with fewer, or one with more.
     fn default_replication_factor(&self, draft: &MetadataImage) -> i32 {
-        let is_chosen = self.is_configured("default.replication.factor");
+        let is_chosen = self.settings.is_set_by_all("default.replication.factor");
+        let configured = self.config.log.default_replication_factor;
         match draft.brokers().len() {
-            3.. if !is_chosen => SAFE_REPLICAS as i32,
-            _ => self.config.log.default_replication_factor,
+            3.. if !is_chosen => configured.max(SAFE_REPLICAS as i32),
+            _ => configured,
         }
     }
 
@@ -228,15 +228,9 @@ impl Controller {
     /// Every cluster has a dynamic default, because all nodes must use the same one (KIP-966). It
     /// is 1 from the start, so this value counts as not chosen.
     pub(in crate::controller) fn own_min_isr(&self, replicas: usize) -> Option<&'static str> {
-        let is_chosen =
-            self.topic_defaults.min_insync_replicas != 1 || self.is_configured(MIN_INSYNC_REPLICAS);
+        let is_chosen = self.topic_defaults.min_insync_replicas != 1
+            || self.settings.is_set_by_all(MIN_INSYNC_REPLICAS);
         (replicas >= SAFE_REPLICAS && !is_chosen).then_some("2")
-    }
-
-    /// Whether the startup configuration has a value for this key.
-    fn is_configured(&self, key: &str) -> bool {
-        let key = BROKER.find(key).expect("the key is declared");
-        self.settings.fixed(key).is_some()
     }
 }
 

@@ -29,8 +29,8 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use crate::base::ErrorCode;
+use crate::base::cluster_clock::ClusterClock;
 use crate::base::ids::{LeaderEpoch, TopicId};
-use crate::base::time::Clock;
 use crate::controller::ApiError;
 use crate::coordinator::log::CoordinatorLog;
 use crate::coordinator::mailbox::{Mailbox, client_error};
@@ -66,7 +66,7 @@ pub struct GroupCoordinator {
 }
 
 impl GroupCoordinator {
-    pub fn new(config: GroupConfig, clock: Clock) -> Self {
+    pub fn new(config: GroupConfig, clock: ClusterClock) -> Self {
         Self {
             shards: Shards::new(config.offsets_topic_partitions, clock),
             config: Arc::new(ArcSwap::from_pointee(config)),

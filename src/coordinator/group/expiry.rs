@@ -72,9 +72,13 @@ struct Found {
 
 impl GroupShard {
     pub(super) fn expire(&mut self, at: &At) -> Effects<Self> {
+        let Some(time) = at.deletion_time else {
+            self.schedule_expiry_check(at);
+            return Effects::default();
+        };
         let retention = Duration::from_millis(self.config.offsets_retention_ms.max(0) as u64);
         let at = &At {
-            wall_ms: self.expiry_clock.at(at.now, at.wall_ms, retention),
+            wall_ms: self.expiry_clock.at(at.now, time, retention),
             ..*at
         };
         let mut records = Vec::new();

@@ -214,7 +214,7 @@ impl<S: Shard, L: CoordinatorLog> Runtime<S, L> {
                     outcome?;
                     committed = Committed::nothing();
                 }
-                () = clock.sleep_until(active.next_deadline(can_append)) => {
+                () = clock.own().sleep_until(active.next_deadline(can_append)) => {
                     match can_append && active.can_append()? {
                         true => active.on_time()?,
                         false => active.expire(),

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 
 use super::*;
+use crate::base::cluster_clock::ClusterClock;
 use crate::base::ids::ProducerId;
 use crate::base::time::{Clock, Mono};
 use crate::coordinator::log::Authority;
@@ -144,7 +145,7 @@ impl Running {
         let place = Place {
             log: log.clone(),
             leader_epoch: 1,
-            clock: Clock::system(),
+            clock: ClusterClock::new(Clock::system()),
             write_timeout,
         };
         let mailbox = spawn(place, Words::default, stop.clone());

@@ -61,6 +61,16 @@ pub fn combine<'a>(
     combined
 }
 
+/// The parts of the batches that are below `end`.
+pub fn below(end: Offset, batches: &[StateBatch]) -> Vec<StateBatch> {
+    let begun = batches.iter().filter(|batch| batch.first_offset < end);
+    let truncated = begun.map(|batch| StateBatch {
+        last_offset: batch.last_offset.min(end - 1),
+        ..*batch
+    });
+    truncated.collect()
+}
+
 /// The number of complete records in combined batches.
 pub fn complete_count(batches: &[StateBatch]) -> i32 {
     let complete = batches.iter().filter(|it| it.is_complete());

@@ -62,6 +62,8 @@ fields! {
         leader_epoch: i32,
         start_offset: i64,
         [tag 0] delivery_complete_count: i32 = -1,
+        /// See [`PartitionState::log_epoch`](crate::protocol::share_state::PartitionState::log_epoch).
+        [tag 10_000] log_epoch: Option<i32>,
         create_timestamp: i64,
         write_timestamp: i64,
         state_batches: Vec<StateBatch>,

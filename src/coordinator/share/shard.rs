@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::batches::{combine, complete_count};
+use super::batches::{below, combine, complete_count};
 use super::record::{Record, ShareKey, Snapshot, Update};
 use crate::base::ErrorCode;
 use crate::base::ids::{Offset, ProducerId, TopicId};
@@ -95,12 +95,17 @@ impl State {
         if (asked.state_epoch, asked.leader_epoch) != (current.state_epoch, current.leader_epoch) {
             return Err(ErrorCode::FencedStateEpoch);
         }
-        let start_offset = current.start_offset.max(asked.start_offset);
-        let all = combine(
-            start_offset,
-            current.state_batches.iter().chain(&asked.batches),
-        );
-        if start_offset == current.start_offset && all == current.state_batches {
+        // A leader of an older version sends no epoch, and the stored one would become outdated.
+        let log_epoch = asked.log_epoch.max(asked.log_epoch.and(current.log_epoch));
+        // A late copy of the write that has truncated the state must not do so again.
+        let lost_from = asked.lost_from.filter(|_| log_epoch > current.log_epoch);
+        let kept = lost_from.map(|end| below(end, &current.state_batches));
+        let kept = kept.as_ref().unwrap_or(&current.state_batches);
+        let start_offset = current.start_offset.min(lost_from.unwrap_or(Offset::MAX));
+        let start_offset = start_offset.max(asked.start_offset);
+        let all = combine(start_offset, kept.iter().chain(&asked.batches));
+        let is_same_log = log_epoch == current.log_epoch;
+        if is_same_log && start_offset == current.start_offset && all == current.state_batches {
             return Ok(None);
         }
         if !at.fits([key.group.len() + OTHER_BYTES + BATCH_BYTES * all.len()].into_iter()) {
@@ -108,13 +113,14 @@ impl State {
         }
         // Updates grow with each write. At this size, they have cost as much as a snapshot.
         let changed = combine(start_offset, self.changed.iter().chain(&asked.batches));
-        if changed.len().pow(2) / 2 >= all.len() {
+        if !is_same_log || changed.len().pow(2) / 2 >= all.len() {
             return Ok(Some(snapshot(
                 at,
                 key,
                 Snapshot {
                     start_offset,
                     state_batches: all,
+                    log_epoch,
                     ..*current
                 },
             )));
@@ -150,6 +156,7 @@ impl ShareShard {
                     state_epoch: asked.state_epoch,
                     leader_epoch: -1,
                     start_offset: asked.start_offset.max(NO_START),
+                    log_epoch: asked.log_epoch,
                     ..Snapshot::default()
                 };
                 records.push(snapshot(at, key, new));
@@ -171,6 +178,7 @@ impl ShareShard {
                 }
                 return Ok(PartitionState {
                     batches: state.current.state_batches.clone(),
+                    log_epoch: state.current.log_epoch,
                     ..state.summary()
                 });
             }

@@ -23,6 +23,7 @@ impl World {
         let at = At {
             now: Mono::ZERO,
             wall_ms: 1,
+            deletion_time: Some(1),
             max_batch_bytes: 1 << 20,
             next_offset: 0,
         };
@@ -131,5 +132,41 @@ fn each_record_keeps_its_most_advanced_state() {
                 "seed {seed}"
             );
         }
+    }
+}
+
+#[test]
+fn write_after_a_loss_truncates_the_state_once() {
+    let mut world = World::default();
+    let write = |leader_epoch, start_offset, lost_from| PartitionState {
+        start_offset,
+        log_epoch: Some(leader_epoch),
+        lost_from,
+        ..epochs(1, leader_epoch)
+    };
+    world.ask(INITIALIZE, epochs(1, 0)).unwrap();
+    world.ask(READ, epochs(0, 4)).unwrap();
+    let batches = vec![StateBatch {
+        first_offset: 110,
+        last_offset: 119,
+        delivery_state: StateBatch::ACKNOWLEDGED,
+        delivery_count: 1,
+    }];
+    let old = PartitionState {
+        batches,
+        ..write(4, 100, None)
+    };
+    world.ask(WRITE, old).unwrap();
+    // A leader may fail between its read and its first write.
+    world.ask(READ, epochs(0, 5)).unwrap();
+    assert_eq!(world.ask(READ, epochs(0, 6)).unwrap().log_epoch, Some(4));
+    for (asked, start) in [
+        (write(6, 7, Some(7)), 7),
+        (write(6, 9, None), 9),
+        (write(6, 7, Some(7)), 9),
+    ] {
+        world.ask(WRITE, asked).unwrap();
+        let state = world.ask(READ, epochs(0, 6)).unwrap();
+        assert_eq!((state.start_offset, state.batches), (start, vec![]));
     }
 }

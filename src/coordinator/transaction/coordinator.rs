@@ -19,13 +19,13 @@ use kafka_protocol::protocol::StrBytes;
 use super::config::TransactionConfig;
 use super::describe::{TransactionFilter, describe_error};
 use super::request::{
-    AddPartitions, EndTransaction, InitProducerId, Refused, TransactionRequest,
+    AddPartitions, EndTransaction, InitProducerId, Refused, SeenEpoch, TransactionRequest,
     TransactionResponse, Verified,
 };
 use super::shard::TransactionShard;
 use crate::base::ErrorCode;
-use crate::base::ids::LeaderEpoch;
-use crate::base::time::Clock;
+use crate::base::cluster_clock::ClusterClock;
+use crate::base::ids::{LeaderEpoch, ProducerId, TopicPartition};
 use crate::coordinator::log::CoordinatorLog;
 use crate::coordinator::mailbox::client_error;
 use crate::coordinator::shard::Producer;
@@ -45,7 +45,7 @@ pub struct TransactionCoordinator {
 }
 
 impl TransactionCoordinator {
-    pub fn new(config: TransactionConfig, clock: Clock) -> Self {
+    pub fn new(config: TransactionConfig, clock: ClusterClock) -> Self {
         Self {
             shards: Shards::new(config.log_partitions, clock),
             config: Arc::new(ArcSwap::from_pointee(config)),
@@ -151,6 +151,30 @@ impl TransactionCoordinator {
         self.ask(&id, TransactionRequest::End(request), |error| {
             Err(error.into())
         })
+    }
+
+    /// The producer id of a transactional id, if its epoch must be compared with the partitions.
+    pub fn uncompared(&self, id: &StrBytes) -> Later<Option<ProducerId>> {
+        self.ask(id, TransactionRequest::Uncompared(id.clone()), |_| None)
+    }
+
+    pub fn compare(&self, seen: SeenEpoch) -> Later<()> {
+        let id = seen.id.clone();
+        self.ask(&id, TransactionRequest::Compare(seen), |_| ())
+    }
+
+    /// The shards that can answer, each with the indexes of the open transactions that it will end.
+    pub fn will_end(
+        &self,
+        open: Arc<[(ProducerId, TopicPartition)]>,
+    ) -> Later<Vec<(i32, Vec<usize>)>> {
+        let ask = |partition: i32| {
+            let mailbox = self.shards.mailbox(partition)?;
+            let answer = mailbox.submit(TransactionRequest::WillEnd(open.clone()));
+            Some(async move { Some((partition, Vec::<usize>::from(answer.await.ok()?))) })
+        };
+        let answers: Vec<_> = self.shards.led().into_iter().filter_map(ask).collect();
+        Box::pin(async move { join_all(answers).await.into_iter().flatten().collect() })
     }
 
     pub fn describe(

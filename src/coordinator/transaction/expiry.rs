@@ -10,8 +10,12 @@ impl TransactionShard {
     /// Writes tombstones for expired ids. If a crash loses some of them, the next check writes them
     /// again.
     pub(super) fn expire(&mut self, at: &At) -> Effects<Self> {
+        let Some(time) = at.deletion_time else {
+            self.look_for_expired_later(at);
+            return Effects::default();
+        };
         let retention = millis(self.config.id_expiration_ms);
-        let now = self.expiry_clock.at(at.now, at.wall_ms, retention);
+        let now = self.expiry_clock.at(at.now, time, retention);
         let oldest = now - i64::from(self.config.id_expiration_ms);
         let expired = self
             .transactions

@@ -26,6 +26,7 @@ mod init_producer_id;
 mod add_partitions;
 mod end_transaction;
 mod expiry;
+mod compare;
 pub mod describe;
 pub mod coordinator;
 

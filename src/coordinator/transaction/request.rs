@@ -46,6 +46,15 @@ pub struct EndTransaction {
     pub fresh: Option<ProducerId>,
 }
 
+/// The highest epoch of a producer in the logs of partitions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SeenEpoch {
+    pub id: StrBytes,
+    pub producer: Producer,
+    /// Whether all nodes have searched their logs.
+    pub is_complete: bool,
+}
+
 #[derive(Clone, Debug)]
 pub enum TransactionRequest {
     Init(InitProducerId),
@@ -66,6 +75,11 @@ pub enum TransactionRequest {
     },
     /// All markers of a transaction are written.
     Finished(Finished),
+    /// The producer id of a transactional id, if its epoch must be compared with the partitions.
+    Uncompared(StrBytes),
+    Compare(SeenEpoch),
+    /// Which of these transactions, each open in a partition, get a marker from this shard.
+    WillEnd(Arc<[(ProducerId, TopicPartition)]>),
     Describe(Vec<StrBytes>),
     List(Arc<TransactionFilter>),
     Reconfigure(Arc<TransactionConfig>),
@@ -124,5 +138,7 @@ responses! {
     Work(Work),
     Described(Vec<describe_transactions_response::TransactionState>),
     Listed(Vec<list_transactions_response::TransactionState>),
+    Uncompared(Option<ProducerId>),
+    Known(Vec<usize>),
     Done(()),
 }

@@ -8,7 +8,7 @@
 //! - requests that wait for the end of a transaction are decided together with that end, or
 //!   rejected when their time is over.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -48,6 +48,8 @@ pub struct TransactionShard {
     pub(super) transactions: BTreeMap<StrBytes, TransactionMetadata>,
     /// Offsets of the records that prepared the current transactions.
     pub(super) decisions: BTreeMap<StrBytes, Offset>,
+    /// The ids whose epoch was compared with the logs of all nodes since the load.
+    pub(super) compared: HashSet<StrBytes>,
     pub(super) waiting: HashMap<StrBytes, Vec<Waiting>>,
     pub(super) timers: Timers<Timer>,
     pub(super) expiry_clock: ExpiryClock,
@@ -61,6 +63,7 @@ impl TransactionShard {
             coordinator_epoch,
             transactions: BTreeMap::new(),
             decisions: BTreeMap::new(),
+            compared: HashSet::new(),
             waiting: HashMap::new(),
             timers: Timers::default(),
             expiry_clock: ExpiryClock::default(),
@@ -237,7 +240,10 @@ impl Shard for TransactionShard {
         };
         match record.value {
             Some(value) => self.transactions.insert(record.id, value),
-            None => self.transactions.remove(&record.id),
+            None => {
+                self.compared.remove(&record.id);
+                self.transactions.remove(&record.id)
+            }
         };
     }
 
@@ -261,6 +267,8 @@ impl Shard for TransactionShard {
             request,
             TransactionRequest::Verify(_)
                 | TransactionRequest::TakeWork { .. }
+                | TransactionRequest::Uncompared(_)
+                | TransactionRequest::WillEnd(_)
                 | TransactionRequest::Describe(_)
                 | TransactionRequest::List(_)
         )
@@ -281,6 +289,11 @@ impl Shard for TransactionShard {
             } => self.fence_timed_out(at, id, &name, producer, fresh),
             TransactionRequest::TakeWork { again } => self.take_work(at, id, again),
             TransactionRequest::Finished(finished) => self.finish(at, id, &finished),
+            TransactionRequest::Uncompared(name) => {
+                Effects::reply(id, self.uncompared(&name).into())
+            }
+            TransactionRequest::Compare(seen) => self.compare_epoch(at, id, &seen),
+            TransactionRequest::WillEnd(open) => Effects::reply(id, self.will_end(&open).into()),
             TransactionRequest::Describe(ids) => Effects::reply(id, self.describe(&ids).into()),
             TransactionRequest::List(filter) => Effects::reply(id, self.list(at, &filter).into()),
             TransactionRequest::Reconfigure(config) => {

@@ -1,7 +1,8 @@
 //! The body of a RegisterBroker record: identity, endpoints, features, rack and log directories.
-//! Flags are tagged fields.
+//! Flags are tagged fields. Also the defaults that a broker publishes.
 
 use crate::metadata::broker::{BrokerRegistration, Endpoint, VersionRange};
+use crate::metadata::defaults::NodeDefaults;
 use crate::metadata::wire::{DecodeError, Reader, Writer};
 
 mod tag {
@@ -88,4 +89,20 @@ pub fn read_broker(r: &mut Reader<'_>) -> Result<BrokerRegistration, DecodeError
         Ok(())
     })?;
     Ok(broker)
+}
+
+pub fn write_defaults(w: &mut Writer<'_>, defaults: &NodeDefaults) {
+    w.i64(i64::from(defaults.broker_id));
+    w.uvarint(defaults.values.len() as u64);
+    for (key, value) in &defaults.values {
+        w.str(key);
+        w.str(value);
+    }
+}
+
+pub fn read_defaults(r: &mut Reader<'_>) -> Result<NodeDefaults, DecodeError> {
+    Ok(NodeDefaults {
+        broker_id: r.i32()?,
+        values: r.list(2, |r| Ok((r.str()?.to_owned(), r.str()?.to_owned())))?,
+    })
 }

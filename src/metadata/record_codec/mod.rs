@@ -11,7 +11,7 @@ mod partition;
 use std::sync::Arc;
 
 use self::access::*;
-use self::broker::{read_broker, write_broker};
+use self::broker::{read_broker, read_defaults, write_broker, write_defaults};
 use self::partition::{
     read_partition, read_partition_change, write_partition, write_partition_change,
 };
@@ -38,6 +38,7 @@ mod kind {
     pub const CLIENT_QUOTA: u64 = 16;
     pub const DELEGATION_TOKEN: u64 = 17;
     pub const REMOVE_DELEGATION_TOKEN: u64 = 18;
+    pub const NODE_DEFAULTS: u64 = 19;
 }
 
 /// All types are still at their first version.
@@ -178,6 +179,14 @@ impl MetadataRecord {
                 w.str(id);
                 w.tagged(&[]);
             }),
+            Self::NodeDefaults {
+                directory,
+                defaults,
+            } => framed(kind::NODE_DEFAULTS, &|w| {
+                w.uuid(*directory);
+                w.option(defaults.as_deref(), write_defaults);
+                w.tagged(&[]);
+            }),
         }
     }
 
@@ -187,7 +196,7 @@ impl MetadataRecord {
         let version = input.uvarint()?;
         let len = input.len(1)?;
         let r = &mut Reader::new(input.bytes(len)?);
-        if !(kind::CLAIM_CONTROLLER..=kind::REMOVE_DELEGATION_TOKEN).contains(&kind) {
+        if !(kind::CLAIM_CONTROLLER..=kind::NODE_DEFAULTS).contains(&kind) {
             return Err(DecodeError::UnknownType(kind));
         }
         if version != VERSION {
@@ -272,6 +281,10 @@ impl MetadataRecord {
             },
             kind::DELEGATION_TOKEN => Self::DelegationToken(Arc::new(read_token(r)?)),
             kind::REMOVE_DELEGATION_TOKEN => Self::RemoveDelegationToken { id: r.text()? },
+            kind::NODE_DEFAULTS => Self::NodeDefaults {
+                directory: r.uuid()?,
+                defaults: r.option(read_defaults)?.map(Arc::new),
+            },
             _ => return Err(DecodeError::UnknownType(kind)),
         };
         r.tagged(|_, _| Ok(()))?;

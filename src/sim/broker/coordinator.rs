@@ -15,6 +15,7 @@ use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use crate::base::ErrorCode;
+use crate::base::cluster_clock::ClusterClock;
 use crate::base::ids::{LeaderEpoch, Offset};
 use crate::base::time::Clock;
 use crate::coordinator::active::{Active, Place};
@@ -53,7 +54,7 @@ impl Coordinator {
         let place = Place {
             log,
             leader_epoch: led_since,
-            clock: Clock::manual(0).0,
+            clock: ClusterClock::new(Clock::manual(0).0),
             write_timeout: Duration::from_secs(5),
         };
         let mut active = Active::new(place, shard, loaded);

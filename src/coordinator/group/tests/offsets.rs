@@ -148,6 +148,14 @@ fn offsets_survive_changes_of_the_wall_clock() {
 }
 
 #[test]
+fn offsets_expire_only_while_the_node_may_delete() {
+    check(
+        "commit - t0=5; distrust; wait 30d; fetch all; trust; wait 10m; fetch all",
+        "-: ok; fetch: t0=5; fetch:",
+    );
+}
+
+#[test]
 fn offsets_of_simple_groups_expire_separately() {
     check(
         "commit - t0=5; wait 3d; commit - t1=6; wait 4d; wait 10m; fetch all; state; wait 3d; state",

@@ -49,6 +49,7 @@ fn log_written_by_kafka_is_loaded() {
     shard.loaded(&At {
         now: Mono::ZERO,
         wall_ms: 0,
+        deletion_time: Some(0),
         max_batch_bytes: 1 << 20,
         next_offset: 36,
     });

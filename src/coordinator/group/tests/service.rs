@@ -20,6 +20,7 @@ use uuid::Uuid;
 
 use super::{subscription, text};
 use crate::base::ErrorCode;
+use crate::base::cluster_clock::ClusterClock;
 use crate::base::time::Clock;
 use crate::coordinator::group::config::GroupConfig;
 use crate::coordinator::group::coordinator::GroupCoordinator;
@@ -33,7 +34,7 @@ fn coordinator() -> GroupCoordinator {
         offsets_topic_partitions: 4,
         ..GroupConfig::default()
     };
-    GroupCoordinator::new(config, Clock::system())
+    GroupCoordinator::new(config, ClusterClock::new(Clock::system()))
 }
 
 /// The coordinator leads all partitions and has loaded them.

@@ -66,6 +66,8 @@ impl World {
             // Changes the wall clock.
             "ahead" => self.wall_ms += duration(who).as_millis() as i64,
             "back" => self.wall_ms -= duration(who).as_millis() as i64,
+            // Whether the node may delete by time.
+            "trust" | "distrust" => self.may_delete = *verb == "trust",
             "commit" => self.commit(who, &args[1..]),
             "end" => {
                 let result = if args[1] == "commit" {

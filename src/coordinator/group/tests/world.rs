@@ -50,6 +50,7 @@ pub struct World {
     pub group: StrBytes,
     /// Whether the log contains records of other programs.
     pub has_foreign_records: bool,
+    pub may_delete: bool,
 }
 
 impl World {
@@ -71,6 +72,7 @@ impl World {
             generations: BTreeMap::new(),
             group: text("g"),
             has_foreign_records: false,
+            may_delete: true,
         };
         let effects = world.shard.loaded(&world.at());
         assert!(effects.replies.is_empty());
@@ -81,6 +83,7 @@ impl World {
         At {
             now: self.now,
             wall_ms: self.wall_ms,
+            deletion_time: self.may_delete.then_some(self.wall_ms),
             max_batch_bytes: 1 << 20,
             next_offset: self.next_offset,
         }

@@ -1,6 +1,7 @@
 //! Drives the state machine of transactions directly. Decisions are replayed from their encoded
 //! bytes, as in the runtime.
 
+mod comparing;
 mod ending;
 mod initializing;
 mod partitions;
@@ -53,6 +54,7 @@ struct World {
     now_ms: u64,
     /// How far the wall clock was set forward.
     wall_step_ms: i64,
+    may_delete: bool,
     log_end: Offset,
     /// Offset of the last record of each id.
     offsets: HashMap<StrBytes, Offset>,
@@ -74,6 +76,7 @@ impl World {
             config,
             now_ms: 1_000_000,
             wall_step_ms: 0,
+            may_delete: true,
             log_end: 0,
             offsets: HashMap::new(),
             max_batch_bytes: 1 << 20,
@@ -90,6 +93,9 @@ impl World {
         At {
             now: Mono::from_millis(self.now_ms),
             wall_ms: self.now_ms as i64 + self.wall_step_ms,
+            deletion_time: self
+                .may_delete
+                .then_some(self.now_ms as i64 + self.wall_step_ms),
             max_batch_bytes: self.max_batch_bytes,
             next_offset: self.log_end,
         }

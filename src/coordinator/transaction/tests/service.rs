@@ -1,6 +1,7 @@
 //! The coordinator from its callers' view, with its only shard on a log in memory.
 
 use super::*;
+use crate::base::cluster_clock::ClusterClock;
 use crate::base::time::Clock;
 use crate::coordinator::mailbox::Mailbox;
 use crate::coordinator::memory_log::MemoryLog;
@@ -18,7 +19,7 @@ async fn leading(
             log_partitions: 1,
             ..config
         },
-        Clock::system(),
+        ClusterClock::new(Clock::system()),
     );
     let shard = coordinator.on_elected(0, 1, log).expect("no other leader");
     loaded(&coordinator).await;

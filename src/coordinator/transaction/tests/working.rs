@@ -295,6 +295,18 @@ fn forward_clock_step_expires_no_transactional_id() {
 }
 
 #[test]
+fn ids_expire_only_while_the_node_may_delete() {
+    let mut world = World::new();
+    world.init("t", None).unwrap();
+    world.may_delete = false;
+    world.wait(2 * world.config.id_expiration_ms as u64);
+    assert_eq!(world.shard.durable().len(), 1);
+    world.may_delete = true;
+    world.wait(minutes(120));
+    assert!(world.shard.durable().is_empty());
+}
+
+#[test]
 fn unused_ids_expire_unless_a_transaction_is_open() {
     let mut world = World::new();
     world.init("idle", None).unwrap();

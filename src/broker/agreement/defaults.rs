@@ -1,0 +1,133 @@
+//! Publishes the defaults of this node, and reports those that differ from the cluster's.
+
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+use tracing::{debug, warn};
+
+use crate::base::concerns::Concern;
+use crate::base::ids::BrokerId;
+use crate::broker::Broker;
+use crate::config::agreed::Difference;
+use crate::metadata::MetadataImage;
+use crate::protocol::agreement::{PublishDefaultsRequest, StartupValue};
+
+const RETRY_AFTER: Duration = Duration::from_millis(200);
+/// A running node publishes its defaults within this time.
+const UNPUBLISHED_REPORTED_AFTER: Duration = Duration::from_secs(30);
+const DIFFERENT: &str = "different-defaults";
+const UNKNOWN: &str = "unknown-defaults";
+
+/// The other nodes that can publish their defaults and have never done so.
+pub(super) fn unpublished(image: &MetadataImage, own: BrokerId) -> Vec<BrokerId> {
+    let others = image.brokers().keys().copied().filter(|id| *id != own);
+    let is_missing = |id: &BrokerId| image.klamm_version() >= 1 && image.defaults_of(*id).is_none();
+    others.filter(is_missing).collect()
+}
+
+/// Never returns. A node that has always been alone publishes nothing.
+pub(super) async fn publish(broker: &Broker) {
+    let values = broker.effective.settings().shared_values();
+    let is_due = |image: &MetadataImage| match image.defaults_of(broker.id) {
+        _ if image.klamm_version() < 1 || image.broker(broker.id).is_none() => false,
+        Some((_, published)) => published.values != values,
+        None => image.brokers().len() > 1 || !image.defaults().is_empty(),
+    };
+    // The registration of this process. A later one belongs to a process that has replaced it.
+    let epoch = broker.metadata.image().broker(broker.id).map(|it| it.epoch);
+    loop {
+        broker.metadata.wait_until(is_due).await;
+        let values = values.iter().map(|(key, value)| StartupValue {
+            key: key.clone().into(),
+            value: value.clone().into(),
+        });
+        let request = PublishDefaultsRequest {
+            broker_id: broker.id,
+            broker_epoch: epoch.unwrap_or(-1),
+            values: values.collect(),
+        };
+        if let Err(error) = broker.controller.publish_defaults(request).await {
+            debug!(%error, "cannot publish the defaults of this node; retrying");
+        }
+        sleep(RETRY_AFTER).await;
+    }
+}
+
+/// Never returns.
+pub(super) async fn report_unpublished(broker: &Broker) {
+    let missing = |image: &MetadataImage| unpublished(image, broker.id);
+    loop {
+        let nodes = missing(&broker.metadata.image());
+        let changed = || broker.metadata.wait_until(|image| missing(image) != nodes);
+        if !nodes.is_empty()
+            && timeout(UNPUBLISHED_REPORTED_AFTER, changed())
+                .await
+                .is_err()
+        {
+            let concern = Concern {
+                problem: format!(
+                    "Node {} deletes no old records, because it does not know the retention settings of {}.",
+                    broker.id,
+                    list(&nodes)
+                ),
+                advice: "Start that node. If it is lost for good, check the retention with 'klamm \
+                         topic describe', then remove the node with 'klamm cluster remove'."
+                    .into(),
+            };
+            warn!("{} {}", concern.problem, concern.advice);
+            broker.concerns().raise(UNKNOWN, "", concern);
+        }
+        changed().await;
+        broker.concerns().clear(UNKNOWN, "");
+    }
+}
+
+pub(super) fn report_differences(broker: &Broker, image: &MetadataImage) {
+    let differences = broker.effective.differences();
+    let concerns = differences.iter().map(|difference| {
+        let concern = concern(broker.id, difference, image);
+        if broker
+            .concerns()
+            .raise(DIFFERENT, difference.key, concern.clone())
+        {
+            warn!("{} {}", concern.problem, concern.advice);
+        }
+        (difference.key.to_owned(), concern)
+    });
+    let concerns: Vec<_> = concerns.collect();
+    broker.concerns().replace(DIFFERENT, concerns);
+}
+
+fn concern(id: BrokerId, difference: &Difference, image: &MetadataImage) -> Concern {
+    let Difference {
+        key, own, agreed, ..
+    } = difference;
+    let is_former = |node: &BrokerId| *node == id || image.broker(*node).is_none();
+    let former = match difference.nodes.iter().all(is_former) {
+        true => "the former ",
+        false => "",
+    };
+    let mut advice = match difference.is_dynamic {
+        true => format!(
+            "Set one value for all nodes: 'klamm config alter --broker-defaults --add-config {key}={agreed}'."
+        ),
+        false => {
+            format!("Set {key}={agreed} in the configuration of every node, and restart them.")
+        }
+    };
+    for node in &difference.dynamic_on {
+        advice += &format!(" Then run 'klamm config alter --broker {node} --delete-config {key}'.");
+    }
+    Concern {
+        problem: format!(
+            "Node {id} is configured with {key}={own}, but all nodes apply {key}={agreed}, because of {former}{}.",
+            list(&difference.nodes)
+        ),
+        advice,
+    }
+}
+
+fn list(nodes: &[BrokerId]) -> String {
+    let nodes: Vec<_> = nodes.iter().map(|node| format!("node {node}")).collect();
+    nodes.join(" and ")
+}

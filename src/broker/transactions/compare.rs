@@ -1,0 +1,122 @@
+//! Questions between transaction coordinators and the logs of partitions, on this node or another one
+//! (decision 0021).
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use kafka_protocol::protocol::StrBytes;
+use tokio::time::timeout;
+
+use crate::base::ids::{BrokerId, NO_PRODUCER_EPOCH, ProducerEpoch, ProducerId, TopicPartition};
+use crate::broker::Broker;
+use crate::coordinator::shard::Producer;
+use crate::coordinator::transaction::request::SeenEpoch;
+use crate::peer::Purpose;
+use crate::protocol::agreement::{CompareTransactionsRequest, CompareTransactionsResponse};
+use crate::protocol::peer::VERSION;
+use crate::storage::Log;
+
+/// Longest wait for the shards of this node. Later responses on the connection wait as well.
+const SHARD_PATIENCE: Duration = Duration::from_secs(1);
+/// Longest wait for another node.
+const NODE_PATIENCE: Duration = Duration::from_secs(2);
+
+impl Broker {
+    /// Compares the epoch of a transactional id with the logs of all nodes, once for each load of its
+    /// shard. Call this before a producer takes the id.
+    pub async fn compare_epoch(self: &Arc<Self>, id: &StrBytes) {
+        let Some(producer_id) = self.transactions.uncompared(id).await else {
+            return;
+        };
+        let request = CompareTransactionsRequest {
+            producer_ids: vec![producer_id],
+            ..Default::default()
+        };
+        let image = self.metadata.image().clone();
+        let running = image.brokers().values().filter(|it| !it.fenced);
+        let answers = running.map(|node| self.compare_transactions_at(node.id, &request));
+        let answers = join_all(answers).await.into_iter().flatten();
+        let epochs: Vec<_> = answers
+            .filter_map(|it| it.epochs.first().copied())
+            .collect();
+        let seen = SeenEpoch {
+            id: id.clone(),
+            producer: Producer {
+                id: producer_id,
+                epoch: epochs.iter().copied().max().unwrap_or(NO_PRODUCER_EPOCH),
+            },
+            is_complete: epochs.len() == image.brokers().len(),
+        };
+        self.transactions.compare(seen).await;
+    }
+
+    /// `None` if the node does not answer in time, or may not know the request.
+    pub(super) async fn compare_transactions_at(
+        self: &Arc<Self>,
+        node: BrokerId,
+        request: &CompareTransactionsRequest,
+    ) -> Option<CompareTransactionsResponse> {
+        let asking = async {
+            if node == self.id {
+                return Some(self.compare_transactions_here(request).await);
+            }
+            if self.metadata.image().klamm_version() < 1 {
+                return None;
+            }
+            let connection = self.peers.connection(node, Purpose::Requests).await;
+            connection.ok()?.send_version(request, VERSION).await.ok()
+        };
+        timeout(NODE_PATIENCE, asking).await.ok()?
+    }
+
+    pub async fn compare_transactions_here(
+        self: &Arc<Self>,
+        request: &CompareTransactionsRequest,
+    ) -> CompareTransactionsResponse {
+        let mut response = CompareTransactionsResponse::default();
+        // Before the broker has joined, it may not have opened its partitions.
+        if !request.producer_ids.is_empty() && self.joined.is_set() {
+            let (broker, ids) = (self.clone(), request.producer_ids.clone());
+            let search = tokio::task::spawn_blocking(move || broker.highest_epochs(&ids));
+            response.epochs = search.await.unwrap_or_default();
+        }
+        if !request.open.is_empty() {
+            let answers = timeout(SHARD_PATIENCE, self.ask_shards(request)).await;
+            for (shard, known) in answers.unwrap_or_default() {
+                response.shards.push(shard);
+                response.known.extend(known.into_iter().map(|it| it as i32));
+            }
+        }
+        response
+    }
+
+    async fn ask_shards(&self, request: &CompareTransactionsRequest) -> Vec<(i32, Vec<usize>)> {
+        // A shard that has been replaced does not know later transactions.
+        self.metadata
+            .wait_until(|image| image.offset() >= request.metadata_offset)
+            .await;
+        let open = request.open.iter().map(|open| {
+            let partition = TopicPartition::new(open.topic.as_str(), open.partition);
+            (open.producer_id, partition)
+        });
+        let answers = self.transactions.will_end(open.collect());
+        answers.await
+    }
+
+    /// Followers count, too, because their partition may have no leader now.
+    fn highest_epochs(&self, ids: &[ProducerId]) -> Vec<ProducerEpoch> {
+        let mut epochs: HashMap<_, _> = ids.iter().map(|id| (*id, NO_PRODUCER_EPOCH)).collect();
+        let mut search = |log: &mut Log| {
+            for (id, highest) in &mut epochs {
+                let entry = log.producers().entry(*id);
+                *highest = entry.map_or(*highest, |entry| entry.epoch.max(*highest));
+            }
+        };
+        self.each_partition(|partition| {
+            partition.with_log(&mut search);
+        });
+        ids.iter().map(|id| epochs[id]).collect()
+    }
+}

@@ -1,0 +1,189 @@
+//! Aborts transactions that are open in a partition although no coordinator will end them
+//! (decision 0021). They remain when the partition has lost a marker, or the coordinator its latest
+//! records, and consumers at `read_committed` cannot read past them.
+//!
+//! Invariant: a transaction is aborted only with proof that it hangs. One proof is a later epoch that
+//! the coordinator has confirmed. The other is that every shard has denied the transaction after it was
+//! seen, and that it is still open and unchanged afterwards.
+
+use std::collections::{BTreeSet, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use kafka_protocol::messages::DescribeQuorumRequest;
+use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
+use kafka_protocol::protocol::StrBytes;
+use tokio::time::{sleep, timeout};
+use tracing::warn;
+
+use crate::base::ids::{NO_LEADER, Offset, ProducerId, TimestampMs, TopicPartition};
+use crate::base::time::millis;
+use crate::broker::Broker;
+use crate::broker::topics::TRANSACTION_STATE;
+use crate::controller::CLUSTER_METADATA_TOPIC;
+use crate::coordinator::shard::{EndOfTransaction, Producer, TransactionResult};
+use crate::protocol::agreement::{CompareTransactionsRequest, OpenTransaction};
+use crate::storage::Log;
+
+/// Shortest pause between two searches of all partitions.
+const INTERVAL_MIN: Duration = Duration::from_millis(250);
+/// Transactions in one question.
+const AT_ONCE: usize = 1000;
+/// Longest wait for the commit of an abort marker. The next search repeats a lost one.
+const COMMIT_PATIENCE: Duration = Duration::from_secs(1);
+
+/// A transaction in a partition. Every further record makes it another value.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Open {
+    partition: TopicPartition,
+    producer: Producer,
+    coordinator_epoch: i32,
+    first_offset: Offset,
+    last_offset: Offset,
+    last_timestamp: TimestampMs,
+}
+
+impl Open {
+    fn in_log(log: &Log, id: ProducerId) -> Option<Self> {
+        let entry = log.producers().entry(id)?;
+        let (epoch, first_offset) = (entry.epoch, entry.txn_first_offset?);
+        Some(Self {
+            partition: log.partition().clone(),
+            producer: Producer { id, epoch },
+            coordinator_epoch: entry.coordinator_epoch,
+            first_offset,
+            last_offset: entry.last_offset(),
+            last_timestamp: entry.last_timestamp,
+        })
+    }
+}
+
+/// Never returns. Asks only about transactions that had no record for a whole interval.
+pub async fn abort_regularly(broker: &Arc<Broker>) {
+    let mut before = HashSet::new();
+    loop {
+        let interval = millis(broker.config().transaction.abort_timed_out_interval_ms);
+        sleep(interval.max(INTERVAL_MIN)).await;
+        if broker.metadata.image().topic(TRANSACTION_STATE).is_none() {
+            continue;
+        }
+        let searcher = broker.clone();
+        let open = tokio::task::spawn_blocking(move || searcher.open_transactions());
+        let open = open.await.unwrap_or_default();
+        let quiet: Vec<Open> = open.intersection(&before).cloned().collect();
+        before = open;
+        for some in quiet.chunks(AT_ONCE) {
+            let hanging = broker.find_hanging(some).await.unwrap_or_default();
+            join_all(hanging.into_iter().map(|open| broker.abort_hanging(open))).await;
+        }
+    }
+}
+
+impl Broker {
+    /// Aborts the transaction of an earlier epoch, after the coordinator has confirmed `producer`.
+    /// Otherwise the next marker would also apply to its records, which may have been aborted. Returns
+    /// whether there was one.
+    pub(super) async fn abort_earlier(
+        &self,
+        partition: &TopicPartition,
+        producer: Producer,
+    ) -> bool {
+        let open = self.open_transaction(partition, producer.id);
+        let Some(earlier) = open.filter(|open| open.producer.epoch < producer.epoch) else {
+            return false;
+        };
+        self.abort_hanging(&earlier).await;
+        true
+    }
+
+    fn open_transaction(&self, partition: &TopicPartition, id: ProducerId) -> Option<Open> {
+        let hosted = self
+            .replicas
+            .partition(&partition.topic, partition.partition)?;
+        hosted.with_log(|log| Open::in_log(log, id))?
+    }
+
+    /// The open transactions in the partitions that this broker leads.
+    fn open_transactions(&self) -> HashSet<Open> {
+        let mut open = HashSet::new();
+        self.each_partition(|partition| {
+            if partition.led_since().is_ok() {
+                partition.with_log(|log| {
+                    let log = &*log;
+                    let ongoing = log.producers().ongoing();
+                    open.extend(ongoing.filter_map(|it| Open::in_log(log, it.producer_id)));
+                });
+            }
+        });
+        open
+    }
+
+    /// The transactions that no shard knows. `None` unless all shards have answered.
+    async fn find_hanging<'a>(self: &Arc<Self>, open: &'a [Open]) -> Option<Vec<&'a Open>> {
+        self.learn_latest_metadata().await?;
+        let image = self.metadata.image().clone();
+        let shards = &image.topic(TRANSACTION_STATE)?.partitions;
+        let leaders: BTreeSet<_> = shards.iter().map(|shard| shard.leader).collect();
+        if leaders.contains(&NO_LEADER) {
+            return None;
+        }
+        let question = |open: &Open| OpenTransaction {
+            producer_id: open.producer.id,
+            topic: open.partition.topic.to_string().into(),
+            partition: open.partition.partition,
+        };
+        let request = CompareTransactionsRequest {
+            open: open.iter().map(question).collect(),
+            metadata_offset: image.offset(),
+            ..Default::default()
+        };
+        let answers = leaders.iter();
+        let answers = answers.map(|node| self.compare_transactions_at(*node, &request));
+        let (mut answered, mut known) = (HashSet::new(), HashSet::new());
+        for answer in join_all(answers).await.into_iter().flatten() {
+            answered.extend(answer.shards);
+            known.extend(answer.known);
+        }
+        let is_complete = (0..shards.len() as i32).all(|shard| answered.contains(&shard));
+        let unknown = (0..).zip(open).filter(|(index, _)| !known.contains(index));
+        is_complete.then(|| unknown.map(|(_, open)| open).collect())
+    }
+
+    /// Waits until this broker has applied everything that the controller has decided by now.
+    async fn learn_latest_metadata(&self) -> Option<()> {
+        let topic = TopicData::default()
+            .with_topic_name(StrBytes::from_static_str(CLUSTER_METADATA_TOPIC).into())
+            .with_partitions(vec![PartitionData::default()]);
+        let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
+        self.controller.describe_quorum(request).await.ok()?;
+        self.catch_up().await;
+        Some(())
+    }
+
+    async fn abort_hanging(&self, open: &Open) {
+        let Open {
+            partition,
+            producer,
+            first_offset,
+            ..
+        } = open;
+        if self.open_transaction(partition, producer.id).as_ref() != Some(open) {
+            return;
+        }
+        // The marker keeps both epochs, so that it fences neither a producer nor a coordinator.
+        let end = EndOfTransaction {
+            producer: *producer,
+            coordinator_epoch: open.coordinator_epoch.max(0),
+            transaction_version: 0,
+            result: TransactionResult::Abort,
+        };
+        let written = timeout(COMMIT_PATIENCE, self.write_marker_here(partition, end)).await;
+        if !matches!(written, Ok(Err(_))) {
+            warn!(
+                %partition, producer_id = producer.id, first_offset,
+                "aborted a transaction that no coordinator knows; the partition or the coordinator has lost records"
+            );
+        }
+    }
+}

@@ -1,0 +1,374 @@
+//! One value in a cluster for each default of topics, and for the retention of coordinators
+//! (decision 0022). Every node computes it from the values of all nodes.
+//!
+//! Invariant: the result depends neither on the order of the nodes nor on the node that computes it.
+
+use std::cmp::Ordering;
+
+use super::def::{BROKER, TOPIC};
+use super::key::{Key, Synonym, Update};
+use super::settings::{Agreed, Overrides, Settings, Source, scaled};
+use crate::base::deliberate_bug::{Bug, has_bug};
+use crate::base::ids::BrokerId;
+
+/// Broker keys that must have one value, although no topic key has them as its default.
+const BROKER_KEYS: [&str; 5] = [
+    "num.partitions",
+    "default.replication.factor",
+    "offsets.retention.minutes",
+    "transactional.id.expiration.ms",
+    "producer.id.expiration.ms",
+];
+
+/// The values of one node.
+pub struct NodeValues<'a> {
+    pub id: BrokerId,
+    /// From its startup configuration: see [`Settings::shared_values`].
+    pub started_with: &'a Overrides,
+    /// Its own dynamic values.
+    pub dynamic: Overrides,
+    /// Whether it was removed or replaced.
+    pub is_gone: bool,
+}
+
+/// A key whose value on a node is not the one that applies.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Difference {
+    /// The broker key, in its finest unit.
+    pub key: &'static str,
+    pub own: String,
+    pub agreed: String,
+    /// The nodes that have the agreed value, or the parts of it.
+    pub nodes: Vec<BrokerId>,
+    /// The nodes that have a dynamic value of their own.
+    pub dynamic_on: Vec<BrokerId>,
+    /// Whether the key can be changed while the brokers run.
+    pub is_dynamic: bool,
+}
+
+/// How different values are combined.
+#[derive(Clone, Copy, PartialEq)]
+enum Rule {
+    /// The largest number. A negative one is unlimited.
+    Largest,
+    Smallest,
+    /// The earliest in this list.
+    FirstOf(&'static [&'static str]),
+    /// The elements that all lists have.
+    Common,
+    /// The key loses no data: the largest value that was set.
+    LargestSet,
+}
+
+/// A setting, which may have several broker keys for different units.
+struct Family {
+    keys: Vec<Synonym>,
+    /// The default if no broker key has one.
+    default: Option<&'static str>,
+}
+
+/// The value of a family on one node.
+struct Candidate {
+    node: BrokerId,
+    value: String,
+    source: Source,
+    is_gone: bool,
+}
+
+fn families() -> impl Iterator<Item = Family> {
+    let of_topics = TOPIC.keys().filter(|key| !key.synonyms.is_empty());
+    let of_topics = of_topics.map(|key| Family {
+        keys: key.synonyms.to_vec(),
+        default: key.default,
+    });
+    of_topics.chain(BROKER_KEYS.map(|name| Family {
+        keys: vec![Synonym { name, factor: 1 }],
+        default: None,
+    }))
+}
+
+fn declared(name: &str) -> &'static Key {
+    BROKER.find(name).expect("families have broker keys")
+}
+
+impl Family {
+    fn name(&self) -> &'static str {
+        self.keys[0].name
+    }
+
+    /// For keys that can lose data, the built-in default of a node counts like a value that was set.
+    fn rule(&self) -> Rule {
+        match self.name() {
+            "log.retention.ms"
+            | "log.retention.bytes"
+            | "log.cleaner.delete.retention.ms"
+            | "log.cleaner.min.compaction.lag.ms"
+            | "log.cleaner.max.compaction.lag.ms"
+            | "min.insync.replicas"
+            | "offsets.retention.minutes"
+            | "transactional.id.expiration.ms"
+            | "producer.id.expiration.ms" => Rule::Largest,
+            "log.flush.interval.messages" | "log.flush.interval.ms" => Rule::Smallest,
+            "log.flush.policy" => Rule::FirstOf(&["on-ack", "auto", "background"]),
+            "unclean.leader.election.enable" => Rule::FirstOf(&["false", "true"]),
+            "log.cleanup.policy" => Rule::Common,
+            _ => Rule::LargestSet,
+        }
+    }
+
+    fn is_set_in(&self, values: &Overrides) -> bool {
+        self.keys.iter().any(|key| values.contains_key(key.name))
+    }
+
+    /// Applies the precedence of [`Settings`]. Invalid values, from another version, are ignored.
+    fn candidate(&self, node: &NodeValues, dynamic_default: &Overrides) -> Candidate {
+        let of_key = |synonym: &Synonym| {
+            let key = declared(synonym.name);
+            let layers = [
+                (Source::DynamicBroker, &node.dynamic),
+                (Source::DynamicDefaultBroker, dynamic_default),
+                (Source::StaticBroker, node.started_with),
+            ];
+            let set = layers
+                .into_iter()
+                .find_map(|(source, layer)| Some((source, key.check(layer.get(key.name)?).ok()?)));
+            let (source, text) = set.or(key.default.map(|it| (Source::Default, it.to_owned())))?;
+            Some((source, scaled(&text, synonym).into_owned()))
+        };
+        let default = || (Source::Default, self.default.unwrap_or("").to_owned());
+        let (source, value) = self.keys.iter().find_map(of_key).unwrap_or_else(default);
+        Candidate {
+            node: node.id,
+            value,
+            source,
+            is_gone: node.is_gone,
+        }
+    }
+
+    /// A node that is gone counts only with what it has set, and only until all others set it, too.
+    fn candidates(&self, nodes: &[NodeValues], dynamic_default: &Overrides) -> Vec<Candidate> {
+        let is_replaced = self.is_set_by_all(nodes);
+        let counts = |node: &&NodeValues| {
+            !node.is_gone || (self.is_set_in(node.started_with) && !is_replaced)
+        };
+        let counted = nodes.iter().filter(counts);
+        counted
+            .map(|node| self.candidate(node, dynamic_default))
+            .collect()
+    }
+
+    fn is_set_by_all(&self, nodes: &[NodeValues]) -> bool {
+        let mut present = nodes.iter().filter(|node| !node.is_gone);
+        present.all(|node| self.is_set_in(node.started_with))
+    }
+}
+
+impl Rule {
+    /// `Greater` if `a` wins over `b`.
+    fn compare(self, a: &Candidate, b: &Candidate) -> Ordering {
+        let number = |it: &Candidate| it.value.parse::<i64>().ok();
+        let limit = |it: &Candidate| number(it).map(|n| (n < 0, n));
+        let is_set = |it: &Candidate| it.source != Source::Default;
+        let place = |words: &[&str], it: &Candidate| words.iter().position(|w| *w == it.value);
+        let order = match self {
+            Rule::Largest => limit(a).cmp(&limit(b)),
+            Rule::Smallest => number(b).cmp(&number(a)),
+            Rule::FirstOf(words) => place(words, b).cmp(&place(words, a)),
+            Rule::Common => b.value.len().cmp(&a.value.len()),
+            Rule::LargestSet => (is_set(a), number(a)).cmp(&(is_set(b), number(b))),
+        };
+        order
+            .then_with(|| a.value.cmp(&b.value))
+            .then_with(|| (b.source as i8).cmp(&(a.source as i8)))
+    }
+
+    fn combine(self, candidates: &[Candidate]) -> Option<Agreed> {
+        let winner = candidates.iter().max_by(|a, b| self.compare(a, b))?;
+        let has = |it: &Candidate, word: &str| it.value.split(',').any(|own| own == word);
+        let is_common = |word: &&str| candidates.iter().all(|it| has(it, word));
+        let value = match self {
+            Rule::Common => {
+                let common: Vec<_> = winner.value.split(',').filter(is_common).collect();
+                common.join(",")
+            }
+            _ => winner.value.clone(),
+        };
+        let source = winner.source;
+        Some(Agreed { value, source })
+    }
+}
+
+impl Settings {
+    /// The values of the startup configuration that the other nodes must know.
+    pub fn shared_values(&self) -> Overrides {
+        let names = families().flat_map(|family| family.keys);
+        let set = |Synonym { name, .. }| {
+            let fixed = self.fixed(declared(name))?;
+            Some((name.to_owned(), fixed.value.clone()))
+        };
+        names.filter_map(set).collect()
+    }
+
+    /// These settings with the values of the cluster, and the keys for which node `id` has others.
+    /// `nodes` includes this node. Call it after [`Settings::with_dynamic`].
+    pub fn agree(mut self, id: BrokerId, nodes: &[NodeValues]) -> (Settings, Vec<Difference>) {
+        let mut differences = Vec::new();
+        if nodes.len() < 2 || has_bug(Bug::OwnTopicDefaults) {
+            return (self, differences);
+        }
+        let dynamic_default = self.dynamic_default.iter();
+        let dynamic_default: Overrides = dynamic_default
+            .map(|(name, value)| ((*name).to_owned(), value.clone()))
+            .collect();
+        for family in families() {
+            let candidates = family.candidates(nodes, &dynamic_default);
+            let own = candidates.iter().find(|it| it.node == id && !it.is_gone);
+            let (Some(own), Some(agreed)) = (own, family.rule().combine(&candidates)) else {
+                continue;
+            };
+            if !family.is_set_by_all(nodes) {
+                self.not_set_by_all.insert(family.name());
+            }
+            if own.value == agreed.value {
+                continue;
+            }
+            let nodes = |test: &dyn Fn(&Candidate) -> bool| -> Vec<BrokerId> {
+                let chosen = candidates.iter().filter(|it| test(it));
+                chosen.map(|it| it.node).collect()
+            };
+            let mut sources = nodes(&|it| it.value == agreed.value);
+            if sources.is_empty() {
+                sources = nodes(&|it| it.value != own.value);
+            }
+            differences.push(Difference {
+                key: family.name(),
+                own: own.value.clone(),
+                agreed: agreed.value.clone(),
+                nodes: sources,
+                dynamic_on: nodes(&|it| it.source == Source::DynamicBroker),
+                is_dynamic: declared(family.name()).update == Update::ClusterWide,
+            });
+            self.agreed.insert(family.name(), agreed);
+        }
+        (self, differences)
+    }
+
+    /// Whether the startup configuration of every node sets this key.
+    pub fn is_set_by_all(&self, name: &str) -> bool {
+        self.fixed(declared(name)).is_some() && !self.not_set_by_all.contains(name)
+    }
+}
+
+/// The values of a node that is gone, without those that all present nodes have set themselves.
+pub fn without_replaced(gone: &Overrides, nodes: &[NodeValues]) -> Overrides {
+    let mut rest = gone.clone();
+    for family in families().filter(|family| family.is_set_by_all(nodes)) {
+        rest.retain(|name, _| family.keys.iter().all(|key| key.name != name));
+    }
+    rest
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::describe::describe;
+    use crate::config::testing::{overrides, started};
+    use crate::config::{BrokerConfig, Resource};
+
+    type Values<'a> = &'a [(&'static str, &'a str)];
+
+    /// The settings and differences of each node. The first `gone` nodes were removed.
+    fn cluster(files: &[Values], dynamic: Values, gone: usize) -> Vec<(Settings, Vec<Difference>)> {
+        let shared: Vec<_> = files.iter().map(|it| started(it).shared_values()).collect();
+        let node = |(index, started_with)| NodeValues {
+            id: index as BrokerId,
+            started_with,
+            dynamic: Overrides::new(),
+            is_gone: index < gone,
+        };
+        let nodes: Vec<_> = shared.iter().enumerate().map(node).collect();
+        let settings = |index: usize| {
+            let own = started(files[index]).with_dynamic(&overrides(dynamic), &Overrides::new());
+            own.0.agree(index as BrokerId, &nodes)
+        };
+        (gone..files.len()).map(settings).collect()
+    }
+
+    /// What all nodes describe for a key of a topic.
+    fn topic_value(cluster: &[(Settings, Vec<Difference>)], key: &str) -> String {
+        let described = cluster.iter().map(|(settings, _)| {
+            let found = describe(Resource::Topic, settings, &Overrides::new(), |it| it == key);
+            found[0].value.clone().unwrap()
+        });
+        let mut values: Vec<_> = described.collect();
+        values.dedup();
+        assert_eq!(values.len(), 1, "{key}: {values:?}");
+        values.remove(0)
+    }
+
+    #[test]
+    fn all_nodes_apply_the_value_that_keeps_the_most_data() {
+        #[rustfmt::skip]
+        let cases: &[(Values, Values, &str, &str)] = &[
+            (&[("log.retention.hours", "-1")], &[], "retention.ms", "-1"),
+            (&[("log.retention.hours", "1")], &[], "retention.ms", "604800000"),
+            (&[("log.retention.hours", "1")], &[("log.retention.minutes", "61")], "retention.ms", "3660000"),
+            (&[("log.retention.bytes", "5")], &[], "retention.bytes", "-1"),
+            (&[("log.cleanup.policy", "compact")], &[], "cleanup.policy", ""),
+            (&[("log.cleanup.policy", "compact,delete")], &[], "cleanup.policy", "delete"),
+            (&[("log.flush.policy", "on-ack")], &[], "flush", "on-ack"),
+            (&[("log.flush.policy", "background")], &[], "flush", "auto"),
+            (&[("log.flush.interval.ms", "5")], &[], "flush.ms", "5"),
+            (&[("unclean.leader.election.enable", "true")], &[], "unclean.leader.election.enable", "false"),
+            (&[("message.max.bytes", "900")], &[], "max.message.bytes", "900"),
+            (&[("message.max.bytes", "900")], &[("message.max.bytes", "1000")], "max.message.bytes", "1000"),
+            (&[("compression.type", "gzip")], &[], "compression.type", "gzip"),
+        ];
+        for &(first, others, key, expected) in cases {
+            for files in [[first, others, others], [others, others, first]] {
+                assert_eq!(topic_value(&cluster(&files, &[], 0), key), expected);
+            }
+        }
+    }
+
+    #[test]
+    fn offsets_are_kept_for_the_longest_time_of_any_node() {
+        let nodes = cluster(&[&[("offsets.retention.minutes", "99999")], &[]], &[], 0);
+        let config = BrokerConfig::of(&nodes[1].0);
+        assert_eq!(config.group.offsets_retention_minutes, 99_999);
+        assert!(!nodes[1].1[0].is_dynamic);
+    }
+
+    #[test]
+    fn difference_is_reported_until_a_dynamic_default_ends_it() {
+        let files: [Values; 2] = [&[("log.retention.hours", "-1")], &[]];
+        let nodes = cluster(&files, &[], 0);
+        let expected = Difference {
+            key: "log.retention.ms",
+            own: "604800000".into(),
+            agreed: "-1".into(),
+            nodes: vec![0],
+            dynamic_on: vec![],
+            is_dynamic: true,
+        };
+        assert_eq!(
+            (&nodes[0].1[..], &nodes[1].1[..]),
+            (&[][..], &[expected][..])
+        );
+        let nodes = cluster(&files, &[("log.retention.ms", "7")], 0);
+        assert_eq!(topic_value(&nodes, "retention.ms"), "7");
+        assert!(nodes.iter().all(|(_, differences)| differences.is_empty()));
+    }
+
+    #[test]
+    fn value_of_a_removed_node_applies_until_all_others_set_the_key() {
+        let (for_ever, short): (Values, Values) = (
+            &[("log.retention.hours", "-1")],
+            &[("log.retention.ms", "7")],
+        );
+        let retention = |files: &[Values]| topic_value(&cluster(files, &[], 1), "retention.ms");
+        assert_eq!(retention(&[for_ever, &[], &[]]), "-1");
+        assert_eq!(retention(&[for_ever, short, &[]]), "-1");
+        assert_eq!(retention(&[for_ever, short, short]), "7");
+    }
+}

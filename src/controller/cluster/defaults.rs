@@ -1,0 +1,186 @@
+//! The defaults that nodes publish, and the settings that follow from them (decision 0022).
+
+use std::sync::Arc;
+
+use crate::base::ErrorCode;
+use crate::base::ids::BrokerId;
+use crate::config::agreed::{Difference, NodeValues, without_replaced};
+use crate::config::problem::Problem;
+use crate::config::{Overrides, Settings};
+use crate::controller::decision::{ApiError, Decision};
+use crate::controller::{Controller, overrides};
+use crate::metadata::{MetadataImage, MetadataRecord, NodeDefaults, ResourceType};
+use crate::protocol::agreement::{PublishDefaultsRequest, PublishDefaultsResponse};
+
+/// The settings of a node in an image.
+pub struct ClusterSettings {
+    pub settings: Settings,
+    pub differences: Vec<Difference>,
+    /// Dynamic values that are ignored.
+    pub problems: Vec<Problem>,
+}
+
+impl ClusterSettings {
+    /// Adds the dynamic values and the defaults of the other nodes to the settings of node `id`. Its own
+    /// startup values apply even before they are published.
+    pub fn of(id: BrokerId, started_with: &Settings, image: &MetadataImage) -> Self {
+        let own = dynamic(image, &id.to_string());
+        let (settings, problems) = started_with.with_dynamic(&dynamic(image, ""), &own);
+        let shared = started_with.shared_values();
+        let mut nodes = published(image);
+        nodes.retain(|node| node.id != id || node.is_gone);
+        nodes.push(NodeValues {
+            id,
+            started_with: &shared,
+            dynamic: own,
+            is_gone: false,
+        });
+        let (settings, differences) = settings.agree(id, &nodes);
+        Self {
+            settings,
+            differences,
+            problems,
+        }
+    }
+}
+
+fn dynamic(image: &MetadataImage, name: &str) -> Overrides {
+    overrides(image.configs().get(ResourceType::Broker, name))
+}
+
+fn published(image: &MetadataImage) -> Vec<NodeValues<'_>> {
+    let nodes = image.defaults().iter().map(|(directory, defaults)| {
+        let id = defaults.broker_id;
+        let is_gone = !is_current(image, directory, defaults);
+        NodeValues {
+            id,
+            started_with: &defaults.values,
+            dynamic: match is_gone {
+                true => Overrides::new(),
+                false => dynamic(image, &id.to_string()),
+            },
+            is_gone,
+        }
+    });
+    nodes.collect()
+}
+
+fn is_current(image: &MetadataImage, directory: &uuid::Uuid, defaults: &NodeDefaults) -> bool {
+    let current = image.defaults_of(defaults.broker_id);
+    current.is_some_and(|(current, _)| current == *directory)
+}
+
+impl Controller {
+    /// Also removes the values of former nodes that no longer count. Otherwise they would count again
+    /// when this node stops setting their keys.
+    ///
+    /// # Errors
+    /// STALE_BROKER_EPOCH; UNSUPPORTED_VERSION before level 1 of `klamm.version`.
+    pub fn publish_defaults(
+        &self,
+        draft: &MetadataImage,
+        request: &PublishDefaultsRequest,
+    ) -> Result<Decision<PublishDefaultsResponse>, ApiError> {
+        let broker_id = request.broker_id;
+        let broker = Self::check_broker_epoch(draft, broker_id, request.broker_epoch)?;
+        if draft.klamm_version() < 1 {
+            return Err(ErrorCode::UnsupportedVersion.into());
+        }
+        let before = draft.defaults_of(broker_id);
+        let directory = before.map(|(directory, _)| directory);
+        let directory = directory.or(broker.log_dirs.first().copied());
+        let directory = directory.ok_or(ErrorCode::LogDirNotFound)?;
+        let values = request.values.iter();
+        let values = values.map(|it| (it.key.to_string(), it.value.to_string()));
+        let defaults = Arc::new(NodeDefaults {
+            broker_id,
+            values: values.collect(),
+        });
+        let mut records = Vec::new();
+        if before.is_none_or(|(_, before)| *before != defaults) {
+            records = forget_replaced(draft);
+            records.push(MetadataRecord::NodeDefaults {
+                directory,
+                defaults: Some(defaults),
+            });
+        }
+        Ok(Decision::atomic(records, PublishDefaultsResponse {}))
+    }
+}
+
+fn forget_replaced(draft: &MetadataImage) -> Vec<MetadataRecord> {
+    let nodes = published(draft);
+    if nodes.iter().all(|node| node.is_gone) {
+        return Vec::new();
+    }
+    let all = draft.defaults().iter();
+    let gone = all.filter(|(directory, defaults)| !is_current(draft, directory, defaults));
+    let changed = gone.filter_map(|(directory, defaults)| {
+        let values = without_replaced(&defaults.values, &nodes);
+        let broker_id = defaults.broker_id;
+        (values.is_empty() || values != defaults.values).then(|| MetadataRecord::NodeDefaults {
+            directory: *directory,
+            defaults: (!values.is_empty()).then(|| Arc::new(NodeDefaults { broker_id, values })),
+        })
+    });
+    changed.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::messages::UnregisterBrokerRequest;
+
+    use super::*;
+    use crate::config::TopicConfig;
+    use crate::controller::testing::{World, text, topic};
+    use crate::protocol::agreement::StartupValue;
+
+    fn publish(world: &mut World, id: BrokerId, values: &[(&'static str, &'static str)]) {
+        let value = |&(key, value): &(&'static str, &'static str)| StartupValue {
+            key: text(key),
+            value: text(value),
+        };
+        let request = PublishDefaultsRequest {
+            broker_id: id,
+            broker_epoch: world.epoch_of(id),
+            values: values.iter().map(value).collect(),
+        };
+        let decision = world.controller.publish_defaults(&world.image, &request);
+        world.take(decision.unwrap());
+    }
+
+    #[test]
+    fn removal_of_a_node_does_not_shorten_retention() {
+        let mut world = World::new(&[1, 2]);
+        let retention = |world: &World| {
+            let settings = ClusterSettings::of(1, &Settings::default(), &world.image).settings;
+            TopicConfig::resolve(&settings, &Overrides::new()).retention_ms
+        };
+        publish(&mut world, 1, &[]);
+        publish(&mut world, 2, &[("log.retention.hours", "-1")]);
+        assert_eq!(retention(&world), -1);
+        let request = UnregisterBrokerRequest::default().with_broker_id(2.into());
+        let removal = world.controller.unregister_broker(&world.image, &request);
+        world.take(removal);
+        assert_eq!(retention(&world), -1);
+        publish(&mut world, 1, &[("log.retention.hours", "1")]);
+        publish(&mut world, 1, &[]);
+        assert_eq!(retention(&world), 604_800_000);
+        assert_eq!(world.image.defaults().len(), 1);
+    }
+
+    #[test]
+    fn new_topics_do_not_depend_on_which_node_is_the_controller() {
+        let weak = "default.replication.factor = 1\nmin.insync.replicas = 1";
+        let mut world = World::with_settings(&[1, 2, 3], weak);
+        publish(&mut world, 2, &[("num.partitions", "4")]);
+        let created = world.create(
+            topic("t")
+                .with_num_partitions(-1)
+                .with_replication_factor(-1),
+        );
+        assert_eq!((created.num_partitions, created.replication_factor), (4, 3));
+        let configs = world.image.configs().get(ResourceType::Topic, "t");
+        assert_eq!(configs.get("min.insync.replicas"), Some("2"));
+    }
+}
