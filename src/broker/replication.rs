@@ -33,10 +33,9 @@ use crate::config::topic::TopicConfig;
 use crate::metadata::TopicImage;
 use crate::remote::{ClientError, Started};
 use crate::replica::fetcher::{
-    FetchOptions, FetcherKey, Fetchers, PartitionId, Performed, SharedFetcher, Unflushed, Work,
-    perform,
+    FetchOptions, FetcherKey, Fetchers, Hindered, PartitionId, Performed, SharedFetcher, Unflushed,
+    Work, perform,
 };
-use crate::replica::waiters::Signal;
 
 /// Answers with more bytes of records are written on the pool for blocking work, so that other
 /// connections do not wait for them.
@@ -80,6 +79,16 @@ impl Replication {
         for fetcher in changed {
             fetcher.changed.raise();
         }
+    }
+
+    /// The partitions whose last attempt failed or has not ended, with their leaders.
+    pub fn hindered(&self, now: Mono) -> Vec<(BrokerId, Hindered)> {
+        let fetchers = self.fetchers.lock();
+        let all = fetchers.iter().flat_map(|((leader, _), fetcher)| {
+            let hindered = fetcher.lock().hindered(now);
+            hindered.into_iter().map(move |it| (leader, it))
+        });
+        all.collect()
     }
 
     /// Committed records that the partition furthest behind has not copied yet.
@@ -352,28 +361,14 @@ fn options(config: &ReplicationConfig, replica_id: BrokerId, replica_epoch: i64)
     }
 }
 
-/// Waits until the records are durable, if acknowledgements wait for that. All logs are flushed at the
-/// same time.
+/// Waits until the records are durable, if acknowledgements wait for that.
 async fn flush(
     performed: Vec<Performed>,
-    unflushed: Vec<Unflushed>,
+    mut unflushed: Unflushed,
     stop: CancellationToken,
 ) -> Vec<Performed> {
-    let signal = Arc::new(Signal::default());
-    let watch = |unflushed: &Unflushed| {
-        let partition = &unflushed.partition;
-        partition.watch_flushed(unflushed.offset, signal.clone())
-    };
-    let tickets: Vec<_> = unflushed.iter().map(watch).collect();
-    let flushed = async {
-        while !unflushed.iter().all(Unflushed::is_flushed) {
-            signal.raised().await;
-        }
-    };
+    let flushed = std::future::poll_fn(|cx| unflushed.poll_flushed(cx));
     stop.run_until_cancelled(flushed).await;
-    for (unflushed, ticket) in unflushed.iter().zip(tickets) {
-        unflushed.partition.unwatch_flushed(ticket);
-    }
     performed
 }
 

@@ -1,16 +1,15 @@
 //! Waits until the appends of a produce request may be acknowledged, with one signal for all
 //! partitions.
 //!
-//! Invariants: waiters are registered before the first poll, so no change is missed; dropping the
-//! wait removes them.
+//! Invariant: dropping the wait removes its waiters from the partitions.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
 
-use super::partition::{Acks, Partition};
-use super::waiters::{Signal, Ticket};
+use super::partition::{Acks, Awaited, OffsetWatch, Partition};
+use super::waiters::Signal;
 use crate::base::ErrorCode;
 use crate::base::ids::{LeaderEpoch, Offset};
 
@@ -32,18 +31,19 @@ pub struct AcknowledgementWait<K> {
     signal: Arc<Signal>,
     /// A connection polls a wait only after the previous ones have ended, which may be much later.
     began: Instant,
-    waiting: Vec<(K, Unacknowledged, Ticket)>,
+    waiting: Vec<(K, OffsetWatch)>,
 }
 
 impl<K> AcknowledgementWait<K> {
     pub fn new(appends: Vec<(K, Unacknowledged)>) -> Self {
         let signal = Arc::new(Signal::default());
         let waiting = appends.into_iter().map(|(key, append)| {
-            let ticket =
-                append
-                    .partition
-                    .watch_acknowledged(append.acks, append.offset, signal.clone());
-            (key, append, ticket)
+            let awaited = Awaited::Acknowledged {
+                acks: append.acks,
+                led_since: append.led_since,
+            };
+            let watch = OffsetWatch::new(append.partition, awaited, append.offset, &signal);
+            (key, watch)
         });
         let waiting = waiting.collect();
         Self {
@@ -91,11 +91,7 @@ impl<K> AcknowledgementWait<K> {
     fn look(&mut self, failures: &mut Vec<(K, ErrorCode)>) -> bool {
         let mut index = 0;
         while index < self.waiting.len() {
-            let (_, append, _) = &self.waiting[index];
-            match append
-                .partition
-                .is_acknowledged(append.acks, append.led_since, append.offset)
-            {
+            match self.waiting[index].1.is_reached() {
                 Ok(false) => index += 1,
                 Ok(true) => drop(self.take(index)),
                 Err(code) => failures.push((self.take(index), code)),
@@ -105,17 +101,7 @@ impl<K> AcknowledgementWait<K> {
     }
 
     fn take(&mut self, index: usize) -> K {
-        let (key, append, ticket) = self.waiting.swap_remove(index);
-        append.partition.unwatch_acknowledged(append.acks, ticket);
-        key
-    }
-}
-
-impl<K> Drop for AcknowledgementWait<K> {
-    fn drop(&mut self) {
-        for (_, append, ticket) in &self.waiting {
-            append.partition.unwatch_acknowledged(append.acks, *ticket);
-        }
+        self.waiting.swap_remove(index).0
     }
 }
 

@@ -14,6 +14,7 @@
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 
@@ -31,6 +32,8 @@ use crate::peer::Purpose;
 
 /// The session epochs −1 and 0 start a new session.
 const FIRST_INCREMENTAL_EPOCH: i32 = 1;
+/// How long new offsets wait for records that they can travel with.
+const OFFSETS_WAIT: Duration = Duration::from_millis(10);
 
 /// The sessions of all followers.
 #[derive(Default)]
@@ -93,6 +96,45 @@ pub struct FollowerResponse {
     pub joinable: Vec<Arc<Partition>>,
 }
 
+/// Decides how long a fetch without anything new waits. All times count from its start.
+///
+/// A moved high watermark alone is worth a response only if no records follow soon: a response for
+/// each move would double the number of fetches (KAFKA-9731).
+pub struct FetchWait {
+    max_wait: Duration,
+    offsets_wait: Duration,
+    has_offsets_left: bool,
+}
+
+impl FetchWait {
+    pub fn new(max_wait: Duration) -> Self {
+        Self {
+            max_wait,
+            offsets_wait: OFFSETS_WAIT,
+            has_offsets_left: false,
+        }
+    }
+
+    /// When to read again without a signal, with `all_offsets`.
+    pub fn until(&self) -> Duration {
+        match self.has_offsets_left {
+            true => self.max_wait.min(self.offsets_wait),
+            false => self.max_wait,
+        }
+    }
+
+    /// Whether to respond with `read`. `is_late`: it was read because [`Self::until`] had passed.
+    pub fn is_over(&mut self, read: &FollowerResponse, is_late: bool) -> bool {
+        let is_last = is_late && self.until() == self.max_wait;
+        if is_late {
+            // Another follower is slow, so the high watermark takes longer.
+            self.offsets_wait *= 2;
+        }
+        self.has_offsets_left |= read.has_offsets_left;
+        is_last || read.is_replaced || !read.partitions.is_empty()
+    }
+}
+
 impl FollowerSessions {
     /// Starts a fetch. An error applies to the whole request. `fresh_id` returns a random number.
     pub fn start_fetch(
@@ -129,6 +171,7 @@ impl FollowerSessions {
         };
         state.epoch = epoch;
         state.update(request);
+        debug_assert_eq!(state.places.len() + state.free.len(), state.slots.len());
         drop(state);
         let signal = session.subscription.start_fetch();
         Ok(SessionFetch {

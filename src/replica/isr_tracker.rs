@@ -19,10 +19,11 @@ use std::time::Duration;
 
 use smallvec::SmallVec;
 
+use crate::base::ErrorCode;
 use crate::base::deliberate_bug::{Bug, has_bug};
 use crate::base::ids::{BrokerId, Offset};
 use crate::base::time::Mono;
-use crate::metadata::Replicas;
+use crate::metadata::MetadataImage;
 
 /// The broker epoch of a follower that has not fetched yet. AlterPartition does not check it.
 const UNKNOWN_EPOCH: i64 = -1;
@@ -40,6 +41,22 @@ pub struct FollowerIdentity {
     /// Whether the metadata permits it in an ISR: registered with this epoch, not fenced and not
     /// shutting down.
     pub is_eligible: bool,
+}
+
+impl FollowerIdentity {
+    /// Fails if the follower has restarted since it sent the fetch: its log may be shorter now
+    /// (KIP-903).
+    pub fn of(image: &MetadataImage, id: BrokerId, broker_epoch: i64) -> Result<Self, ErrorCode> {
+        let registered = image.broker(id);
+        if registered.is_some_and(|broker| broker.epoch > broker_epoch) {
+            return Err(ErrorCode::StaleBrokerEpoch);
+        }
+        Ok(Self {
+            id,
+            broker_epoch,
+            is_eligible: registered.is_some_and(|b| b.epoch == broker_epoch && b.is_active()),
+        })
+    }
 }
 
 /// The leader's own offsets.
@@ -82,9 +99,17 @@ struct Follower {
 /// A requested ISR without the leader.
 #[derive(Clone, Debug)]
 struct Change {
-    isr: Replicas,
+    /// With the broker epochs in which the members have caught up. A repeated request keeps them: a
+    /// follower that has restarted since may have lost records.
+    members: SmallVec<[Member; 4]>,
     /// The request has no response yet.
     in_flight: bool,
+}
+
+impl Change {
+    fn includes(&self, id: BrokerId) -> bool {
+        self.members.iter().any(|(member, _)| *member == id)
+    }
 }
 
 /// How a request for a change ended.
@@ -173,10 +198,18 @@ impl IsrTracker {
     pub fn high_watermark_bound(&self, own: Offset) -> Offset {
         let counted = self.followers.iter().filter(|f| {
             let is_candidate = (f.keeps_up && f.is_eligible)
-                || self.change.as_ref().is_some_and(|c| c.isr.contains(&f.id));
+                || self.change.as_ref().is_some_and(|c| c.includes(f.id));
             f.in_sync || (is_candidate && !has_bug(Bug::IgnoredProposal))
         });
         counted.fold(own, |bound, follower| bound.min(follower.log_end))
+    }
+
+    /// Whether all members of the committed ISR and of the requested one have the records before
+    /// `offset`.
+    pub fn members_have(&self, offset: Offset) -> bool {
+        let is_requested = |id| self.change.as_ref().is_some_and(|c| c.includes(id));
+        let mut followers = self.followers.iter();
+        followers.all(|f| f.log_end >= offset || !(f.in_sync || is_requested(f.id)))
     }
 
     /// The lowest log start offset of the leader and of the followers that are alive.
@@ -224,27 +257,25 @@ impl IsrTracker {
                 true => !f.is_slow(now, max_lag),
                 false => f.may_join(leader),
             };
-            let isr: Replicas = self.followers.iter().filter(stays).map(|f| f.id).collect();
-            let is_same = self
-                .followers
-                .iter()
-                .all(|f| f.in_sync == isr.contains(&f.id));
-            if is_same && !self.recovering {
+            let members = self.followers.iter().filter(stays);
+            let change = Change {
+                members: members.map(|f| (f.id, f.broker_epoch)).collect(),
+                in_flight: false,
+            };
+            let mut followers = self.followers.iter();
+            if followers.all(|f| f.in_sync == change.includes(f.id)) && !self.recovering {
                 return None;
             }
-            self.change = Some(Change {
-                isr,
-                in_flight: false,
-            });
+            debug_assert!(
+                (self.followers.iter().filter(|f| !f.in_sync))
+                    .all(|f| !change.includes(f.id) || f.log_end >= leader.high_watermark),
+                "a follower joins with every committed record"
+            );
+            self.change = Some(change);
         }
         let change = self.change.as_mut().filter(|change| !change.in_flight)?;
         change.in_flight = true;
-        let members = self
-            .followers
-            .iter()
-            .filter(|f| change.isr.contains(&f.id))
-            .map(|f| (f.id, f.broker_epoch));
-        Some(members.collect())
+        Some(change.members.clone())
     }
 
     /// Ends or keeps the requested change.
@@ -364,6 +395,21 @@ mod tests {
                 "{isr:?} {fetched:?}"
             );
         }
+    }
+
+    #[test]
+    fn repeated_request_keeps_the_broker_epochs_of_the_first_one() {
+        let (mut tracker, offsets) = (tracker(&[1]), leader(10, 10));
+        tracker.fetched(follower(2), 10, 0, offsets);
+        let first = tracker.request(Mono::ZERO, LAG, offsets).unwrap();
+        assert_eq!(first[..], [(2, 7)]);
+        tracker.answered(ChangeOutcome::Unknown);
+        let restarted = FollowerIdentity {
+            broker_epoch: 8,
+            ..follower(2)
+        };
+        tracker.fetched(restarted, 0, 0, offsets);
+        assert_eq!(tracker.request(Mono::ZERO, LAG, offsets), Some(first));
     }
 
     #[test]

@@ -49,9 +49,26 @@ pub fn replica_manager(id: BrokerId) -> ReplicaManager {
     open(id, &SimulatedDisk::default(), &["/a"], "boot")
 }
 
+/// The same, but records become durable only when the test calls `logs.flush_pending()`.
+pub fn replica_manager_without_flushers(id: BrokerId) -> ReplicaManager {
+    let (disk, config) = (
+        Arc::new(SimulatedDisk::default()),
+        config(id, &["/a"], "boot"),
+    );
+    let opened = LogManager::open_without_flushers(disk, config, &|_| Arc::default(), NOW);
+    ReplicaManager::new(id, opened.unwrap().manager, Vec::new(), Metrics::new([]))
+}
+
 /// A broker with the logs in these directories.
 pub fn open(id: BrokerId, disk: &SimulatedDisk, dirs: &[&str], boot_id: &str) -> ReplicaManager {
-    let config = LogManagerConfig {
+    let (disk, config) = (Arc::new(disk.clone()), config(id, dirs, boot_id));
+    let opened = LogManager::open(disk, config, &|_| Arc::default(), NOW).unwrap();
+    let logs = opened.logs.into_iter().map(|opened| opened.log).collect();
+    ReplicaManager::new(id, opened.manager, logs, Metrics::new([]))
+}
+
+fn config(id: BrokerId, dirs: &[&str], boot_id: &str) -> LogManagerConfig {
+    LogManagerConfig {
         log_dirs: dirs.iter().map(PathBuf::from).collect(),
         node_id: id,
         cluster_id: None,
@@ -59,11 +76,7 @@ pub fn open(id: BrokerId, disk: &SimulatedDisk, dirs: &[&str], boot_id: &str) ->
         threads_per_dir: 1,
         open_files: 5000,
         settings: Arc::default(),
-    };
-    let disk = Arc::new(disk.clone());
-    let opened = LogManager::open(disk, config, &|_| Arc::default(), NOW).unwrap();
-    let logs = opened.logs.into_iter().map(|opened| opened.log).collect();
-    ReplicaManager::new(id, opened.manager, logs, Metrics::new([]))
+    }
 }
 
 impl Replicas {

@@ -3,7 +3,7 @@
 //!
 //! Invariants: waiters are sorted by offset; an advance touches exactly the waiters that it wakes;
 //! cancelled waiters are removed. A woken waiter does not learn the reason: it checks the partition
-//! again, under its lock.
+//! again, under its lock. Waking removes a waiter, so one that continues to wait must register again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,6 +25,12 @@ impl Signal {
     pub fn raise(&self) {
         self.raised.store(true, Ordering::Release);
         self.waker.wake();
+    }
+
+    /// Whether the signal was raised since the last time.
+    #[cfg(test)]
+    pub fn take(&self) -> bool {
+        self.raised.swap(false, Ordering::AcqRel)
     }
 
     /// Resolves if the signal was raised since the last time.
@@ -52,6 +58,12 @@ pub struct Ticket {
     number: u64,
 }
 
+impl Ticket {
+    pub fn offset(self) -> Offset {
+        self.offset
+    }
+}
+
 /// Signals by the offset they wait for.
 #[derive(Debug, Default)]
 pub struct OffsetWaiters {
@@ -69,6 +81,11 @@ impl OffsetWaiters {
         self.next += 1;
         self.waiting.insert(ticket, signal);
         ticket
+    }
+
+    /// Registers a signal again, if it was woken.
+    pub fn renew(&mut self, ticket: Ticket, signal: &Arc<Signal>) {
+        self.waiting.entry(ticket).or_insert_with(|| signal.clone());
     }
 
     pub fn remove(&mut self, ticket: Ticket) {

@@ -4,9 +4,6 @@
 //! 1. Check that the other end of the connection is the follower that the request names.
 //! 2. Record its progress, which may move the high watermark, and read what is new.
 //! 3. If nothing is new, wait. Appends and a newer fetch of the same session end the wait at once.
-//!
-//! A moved high watermark alone is worth a response only if no records follow soon: a response for
-//! each move would double the number of fetches (KAFKA-9731).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,14 +18,12 @@ use crate::base::ErrorCode;
 use crate::broker::Broker;
 use crate::peer::Purpose;
 use crate::replica::fetch;
-use crate::replica::fetch_follower::{FollowerResponse, SessionFetch};
+use crate::replica::fetch_follower::{FetchWait, FollowerResponse, SessionFetch};
 use crate::replica::isolation::Isolation;
 use crate::replica::isr_tracker::FollowerIdentity;
 
 /// First version that followers use.
 const SINCE: i16 = 17;
-/// How long new offsets wait for records that they can travel with.
-const OFFSETS_WAIT: Duration = Duration::from_millis(10);
 
 pub fn handle(cx: &Context, request: FetchRequest) -> Reply<FetchResponse> {
     let refused =
@@ -90,17 +85,7 @@ fn identify(
     );
     let node = cx.session.node().filter(|node| node.id == id);
     let node = node.ok_or(ErrorCode::ClusterAuthorizationFailed)?;
-    let image = cx.broker().metadata.image();
-    let registered = image.broker(id);
-    // Sent before the follower's last restart: its log may be shorter now (KIP-903).
-    if registered.is_some_and(|broker| broker.epoch > broker_epoch) {
-        return Err(ErrorCode::StaleBrokerEpoch);
-    }
-    let from = FollowerIdentity {
-        id,
-        broker_epoch,
-        is_eligible: registered.is_some_and(|b| b.epoch == broker_epoch && b.is_active()),
-    };
+    let from = FollowerIdentity::of(&cx.broker().metadata.image(), id, broker_epoch)?;
     Ok((from, node.purpose))
 }
 
@@ -127,24 +112,11 @@ impl Fetch {
     /// Waits for something new.
     async fn wait(&self, mut read: FollowerResponse, max_wait: Duration) -> FollowerResponse {
         let start = Instant::now();
-        let deadline = start + max_wait;
-        let mut offsets_wait = OFFSETS_WAIT;
-        let mut has_offsets_left = false;
-        while read.partitions.is_empty() && !read.is_replaced {
-            has_offsets_left |= read.has_offsets_left;
-            let until = match has_offsets_left {
-                true => deadline.min(start + offsets_wait),
-                false => deadline,
-            };
-            let is_late = timeout_at(until, self.fetch.signal.raised()).await.is_err();
+        let (mut wait, mut is_late) = (FetchWait::new(max_wait), false);
+        while !wait.is_over(&read, is_late) {
+            let raised = timeout_at(start + wait.until(), self.fetch.signal.raised());
+            is_late = raised.await.is_err();
             read = self.read(is_late);
-            if is_late && until == deadline {
-                break;
-            }
-            if is_late {
-                // Another follower is slow, so the high watermark takes longer.
-                offsets_wait *= 2;
-            }
         }
         read
     }

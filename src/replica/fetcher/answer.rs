@@ -6,7 +6,7 @@ use kafka_protocol::messages::FetchResponse;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use tracing::{debug, warn};
 
-use super::{Fetcher, PartitionId, Performed, Session, State, Step, Work};
+use super::{Fetcher, Obstacle, PartitionId, Performed, Session, State, Step, Work};
 use crate::base::ErrorCode;
 use crate::base::time::Mono;
 use crate::replica::fetch_session::INVALID_SESSION_ID;
@@ -22,6 +22,7 @@ impl Fetcher {
     /// Takes the answer to the oldest request in flight. Returns what to do; pass the results to
     /// [`Self::performed`].
     pub fn answered(&mut self, response: FetchResponse, now: Mono) -> Vec<Work> {
+        debug_assert!(self.in_flight() > 0, "every answer has a request");
         self.answered += 1;
         if matches!(self.session, Session::Closed { .. }) {
             // The session was given up after this request was sent.
@@ -30,6 +31,7 @@ impl Fetcher {
         if let Some(code) = ErrorCode::try_from_code(response.error_code) {
             self.close_session();
             self.failures += 1;
+            self.failing_since.get_or_insert(now);
             // A leader that has restarted or evicted the session accepts a new one at once.
             let is_gone = matches!(
                 code,
@@ -43,7 +45,7 @@ impl Fetcher {
             debug!(%code, "the leader refused a fetch");
             return Vec::new();
         }
-        self.failures = 0;
+        (self.failures, self.failing_since) = (0, None);
         match (self.session, response.session_id) {
             (Session::Opening, INVALID_SESSION_ID) => self.session = Session::Refused,
             (Session::Opening, id) => self.session = Session::Open { id, epoch: 1 },
@@ -83,12 +85,13 @@ impl Fetcher {
                 Step::RestartAt(data.log_start_offset)
             }
             Some(code) => {
-                self.pause_partition(id, &code, now);
+                self.pause_partition(id, Obstacle::of_code(code), &code, now);
                 return None;
             }
         };
-        followed.state = State::Busy;
-        self.busy.insert(id);
+        (followed.state, followed.busy_since) = (State::Busy, now);
+        let was_idle = self.busy.insert(id);
+        debug_assert!(was_idle, "a partition has one piece of work at a time");
         Some(Work {
             partition: id,
             leader_epoch: followed.leader_epoch,
@@ -116,13 +119,20 @@ impl Fetcher {
             followed.state = State::Fetching;
             self.changed.insert(partition);
             match result {
-                Ok(()) => followed.failures = 0,
+                Ok(()) => {
+                    if std::mem::take(&mut followed.failures) > 0 {
+                        self.troubles.remove(&partition);
+                    }
+                }
                 Err(FollowError::Outdated) => {}
                 Err(error) if error.is_final() => {
                     tracing::error!(partition = %followed.name, %error, "stopped following the leader");
                     followed.state = State::Stopped;
+                    self.note_trouble(partition, Obstacle::of_error(&error), &error, now);
                 }
-                Err(error) => self.pause_partition(partition, &error, now),
+                Err(error) => {
+                    self.pause_partition(partition, Obstacle::of_error(&error), &error, now)
+                }
             }
         }
     }
@@ -130,6 +140,7 @@ impl Fetcher {
     /// The connection failed, so no request in flight will be answered.
     pub fn disconnected(&mut self, now: Mono) {
         self.answered = self.sent;
+        self.failing_since.get_or_insert(now);
         self.failures += 1;
         self.retry_at = Some(now + pause(self.failures, self.max_pause));
         self.close_session();
@@ -145,7 +156,13 @@ impl Fetcher {
     }
 
     /// Fetches a partition again later, and without it until then.
-    fn pause_partition(&mut self, id: PartitionId, why: &dyn std::fmt::Display, now: Mono) {
+    pub(super) fn pause_partition(
+        &mut self,
+        id: PartitionId,
+        obstacle: Obstacle,
+        why: &dyn std::fmt::Display,
+        now: Mono,
+    ) {
         let Some(followed) = self.followed.get_mut(&id) else {
             return;
         };
@@ -157,8 +174,11 @@ impl Fetcher {
         }
         let until = now + pause(followed.failures, self.max_pause);
         followed.state = State::Pausing(until);
+        // The leader returns an error only once for each time that the partition is named.
+        followed.named = None;
         self.pauses.insert((until, id));
         self.changed.insert(id);
+        self.note_trouble(id, obstacle, why, now);
     }
 }
 

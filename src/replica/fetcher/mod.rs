@@ -18,6 +18,7 @@
 
 mod answer;
 mod fetchers;
+mod obstacles;
 mod perform;
 mod request;
 #[cfg(test)]
@@ -28,6 +29,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 pub use self::fetchers::{FetcherKey, Fetchers, SharedFetcher};
+pub use self::obstacles::Hindered;
 pub use self::perform::{Performed, Unflushed, perform};
 use super::fetch_session::INVALID_SESSION_ID;
 use super::partition::{FetchPosition, FetchedRecords};
@@ -86,6 +88,30 @@ pub enum Step {
     RestartAt(Offset),
 }
 
+/// What keeps a follower from copying a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Obstacle {
+    Unreachable,
+    /// The leader cannot read the next records, or sends invalid ones.
+    DamagedLeader,
+    /// See [`FollowError::LacksCommitted`](super::partition::FollowError::LacksCommitted).
+    LeaderLacksRecords,
+    NoRoom,
+    SlowDisk,
+    /// The log on this broker is missing or offline.
+    UnusableLog,
+    Other,
+}
+
+/// The failures of a partition since its last progress.
+#[derive(Debug)]
+struct Trouble {
+    obstacle: Obstacle,
+    reason: String,
+    since: Mono,
+    last: Mono,
+}
+
 #[derive(Debug)]
 pub struct Fetcher {
     followed: BTreeMap<PartitionId, Followed>,
@@ -97,11 +123,13 @@ pub struct Fetcher {
     busy: BTreeSet<PartitionId>,
     /// Partitions that pause, by the end of the pause.
     pauses: BTreeSet<(Mono, PartitionId)>,
+    troubles: BTreeMap<PartitionId, Trouble>,
     session: Session,
     sent: u64,
     answered: u64,
     /// Failures of whole requests in a row.
     failures: u32,
+    failing_since: Option<Mono>,
     retry_at: Option<Mono>,
     /// Longest pause after failures.
     max_pause: Duration,
@@ -115,12 +143,14 @@ impl Default for Fetcher {
             forgotten: BTreeSet::new(),
             busy: BTreeSet::new(),
             pauses: BTreeSet::new(),
+            troubles: BTreeMap::new(),
             session: Session::Closed {
                 previous: INVALID_SESSION_ID,
             },
             sent: 0,
             answered: 0,
             failures: 0,
+            failing_since: None,
             retry_at: None,
             max_pause: Duration::from_secs(1),
         }
@@ -138,6 +168,10 @@ struct Followed {
     failures: u32,
     /// The leader's high watermark, as far as known.
     high_watermark: Offset,
+    /// The offset that was named last.
+    offset: Offset,
+    /// When its last [`Work`] began.
+    busy_since: Mono,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -214,6 +248,8 @@ impl Fetcher {
                 in_session: self.forgotten.contains(&id),
                 failures: 0,
                 high_watermark: 0,
+                offset: 0,
+                busy_since: Mono::ZERO,
             }),
             Entry::Occupied(known) => {
                 let known = known.into_mut();
@@ -228,6 +264,7 @@ impl Fetcher {
             self.pauses.remove(&(until, id));
         }
         self.busy.remove(&id);
+        self.troubles.remove(&id);
         followed.leader_epoch = leader_epoch;
         followed.state = State::Fetching;
         followed.named = None;
@@ -249,6 +286,7 @@ impl Fetcher {
         }
         self.changed.remove(&id);
         self.busy.remove(&id);
+        self.troubles.remove(&id);
         true
     }
 }

@@ -1,11 +1,13 @@
 //! Applies the parts of a leader's answer to the partitions. Blocks on the disk.
 
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 
 use super::{PartitionId, Step, Work};
 use crate::base::ids::{LeaderEpoch, Offset, TimestampMs};
 use crate::replica::manager::ReplicaManager;
-use crate::replica::partition::{FollowError, Partition};
+use crate::replica::partition::{Awaited, FollowError, OffsetWatch, Partition};
+use crate::replica::waiters::Signal;
 
 /// The result of one [`Work`].
 #[derive(Debug)]
@@ -17,17 +19,41 @@ pub struct Performed {
 
 /// Records that must be durable before the next fetch, because acknowledgements wait for the disk
 /// and the next fetch tells the leader that this replica has them.
+#[derive(Default)]
 pub struct Unflushed {
-    pub partition: Arc<Partition>,
-    pub leader_epoch: LeaderEpoch,
-    /// The offset after the last one of them.
-    pub offset: Offset,
+    /// `None` without such records, so that other answers allocate nothing.
+    signal: Option<Arc<Signal>>,
+    watches: Vec<OffsetWatch>,
 }
 
 impl Unflushed {
-    /// Whether the records are durable, or no longer have to be.
-    pub fn is_flushed(&self) -> bool {
-        self.partition.is_flushed(self.leader_epoch, self.offset)
+    /// `offset` is the one after the last record.
+    fn add(&mut self, partition: Arc<Partition>, leader_epoch: LeaderEpoch, offset: Offset) {
+        let awaited = Awaited::Flushed { leader_epoch };
+        let signal = self.signal.get_or_insert_default();
+        // The flush may have ended already.
+        signal.raise();
+        let watch = OffsetWatch::new(partition, awaited, offset, signal);
+        self.watches.push(watch);
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.watches.is_empty()
+    }
+
+    /// Resolves when all records are durable, or no longer have to be. All logs are flushed at the
+    /// same time.
+    pub fn poll_flushed(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        while let Some(signal) = self.signal.as_ref().filter(|_| !self.watches.is_empty()) {
+            ready!(signal.poll_raised(cx));
+            // The others are checked when it is their turn, so a round of flushes takes linear time.
+            while let Some(last) = self.watches.last_mut()
+                && last.is_reached() != Ok(false)
+            {
+                self.watches.pop();
+            }
+        }
+        Poll::Ready(())
     }
 }
 
@@ -36,8 +62,8 @@ pub fn perform(
     replicas: &ReplicaManager,
     work: Vec<Work>,
     now: TimestampMs,
-) -> (Vec<Performed>, Vec<Unflushed>) {
-    let mut unflushed = Vec::new();
+) -> (Vec<Performed>, Unflushed) {
+    let mut unflushed = Unflushed::default();
     let perform = |work: Work| {
         let (topic, number) = work.partition;
         let partition = replicas
@@ -48,11 +74,9 @@ pub fn perform(
                 if let Step::Append(fetched) = &work.step {
                     replicas.metrics.replication.copied(fetched.records.len());
                 }
-                unflushed.extend(flush_to.map(|offset| Unflushed {
-                    partition,
-                    leader_epoch: work.leader_epoch,
-                    offset,
-                }));
+                if let Some(offset) = flush_to {
+                    unflushed.add(partition, work.leader_epoch, offset);
+                }
             }),
             None => Err(FollowError::Outdated),
         };

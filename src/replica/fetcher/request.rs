@@ -7,7 +7,7 @@ use kafka_protocol::messages::fetch_request::{
 };
 use kafka_protocol::messages::{BrokerId as WireBrokerId, FetchRequest};
 
-use super::{FetchOptions, Fetcher, MAX_IN_FLIGHT, Named, PartitionId, Session, State};
+use super::{FetchOptions, Fetcher, MAX_IN_FLIGHT, Named, Obstacle, PartitionId, Session, State};
 use crate::base::ids::LeaderEpoch;
 use crate::base::time::Mono;
 use crate::replica::fetch_session::{FINAL_EPOCH, INITIAL_EPOCH, INVALID_SESSION_ID, next_epoch};
@@ -54,13 +54,19 @@ impl Fetcher {
                 State::Fetching => position(&id, followed.leader_epoch),
                 State::Busy | State::Pausing(_) | State::Stopped => None,
             };
-            let Some(at) = at else {
-                if followed.state == State::Fetching {
-                    followed.state = State::Stopped;
-                }
+            debug_assert_eq!(followed.state == State::Busy, self.busy.contains(&id));
+            let Some(at) = at.filter(|at| !at.awaits_flush) else {
                 followed.named = None;
                 if std::mem::take(&mut followed.in_session) {
                     self.forgotten.insert(id);
+                }
+                if at.is_some() {
+                    self.pause_partition(id, Obstacle::SlowDisk, &"a flush has not ended", now);
+                    // It has left the session already.
+                    self.changed.remove(&id);
+                } else if followed.state == State::Fetching {
+                    followed.state = State::Stopped;
+                    self.note_trouble(id, Obstacle::UnusableLog, &"its log is unavailable", now);
                 }
                 continue;
             };
@@ -71,7 +77,7 @@ impl Fetcher {
                 position: at,
                 request,
             });
-            followed.in_session = true;
+            (followed.in_session, followed.offset) = (true, at.offset);
             self.forgotten.remove(&id);
             let row = FetchPartition::default()
                 .with_partition(id.1)
@@ -121,6 +127,7 @@ impl Fetcher {
             _ => Session::Opening,
         };
         self.sent += 1;
+        debug_assert!(self.in_flight() <= MAX_IN_FLIGHT);
         let replica = ReplicaState::default()
             .with_replica_id(WireBrokerId(options.replica_id))
             .with_replica_epoch(options.replica_epoch);

@@ -20,7 +20,7 @@ pub struct PartitionAppend {
     pub first_offset: Offset,
     pub log_append_time: TimestampMs,
     pub log_start_offset: Offset,
-    /// The first epoch of this broker's lead; see [`Partition::is_acknowledged`].
+    /// The first epoch of this broker's lead; see [`super::Awaited::Acknowledged`].
     pub led_since: LeaderEpoch,
     /// The acknowledgement waits until the high watermark (acks=all) or the durable end (acks=1)
     /// reaches this offset. `None` if it does not have to wait.
@@ -147,35 +147,22 @@ impl Partition {
     }
 
     pub fn watch_acknowledged(&self, acks: Acks, offset: Offset, signal: Arc<Signal>) -> Ticket {
-        self.state.lock().acknowledgements(acks).add(offset, signal)
+        debug_assert_eq!(acks, Acks::All);
+        self.state.lock().committed.add(offset, signal)
     }
 
-    pub fn unwatch_acknowledged(&self, acks: Acks, ticket: Ticket) {
-        self.state.lock().acknowledgements(acks).remove(ticket);
+    pub fn unwatch_acknowledged(&self, _: Acks, ticket: Ticket) {
+        self.state.lock().committed.remove(ticket);
     }
 
-    /// Whether all records before `offset` are acknowledged, if this broker has led without a break
-    /// since the epoch `led_since`. A waiter that registers first and then checks this cannot miss a
-    /// change.
+    /// The result of an [`OffsetWatch`](super::OffsetWatch), without waiting.
     pub fn is_acknowledged(
         &self,
         acks: Acks,
         led_since: LeaderEpoch,
         offset: Offset,
     ) -> Result<bool, ErrorCode> {
-        let state = self.state.lock();
-        let leadership = state.role.lead_since(led_since)?;
-        if state.reached(acks) < offset {
-            return if state.is_online() {
-                Ok(false)
-            } else {
-                Err(ErrorCode::KafkaStorageError)
-            };
-        }
-        match acks == Acks::All && leadership.is_under_min_isr(state.min_insync_replicas()) {
-            true => Err(ErrorCode::NotEnoughReplicasAfterAppend),
-            false => Ok(true),
-        }
+        self.state.lock().is_acknowledged(acks, led_since, offset)
     }
 
     fn refused(&self, error: AppendError) -> ErrorCode {

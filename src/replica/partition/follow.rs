@@ -5,10 +5,9 @@
 //!   where the fetch started, so a late or repeated answer changes nothing
 //! - diverging records are removed first, then records are appended, and only then the high
 //!   watermark and the log start offset rise
+//! - if acknowledgements wait for the disk, a fetch names only an offset that is durable here
 //! - an in-sync replica never removes records below its high watermark, unless the leader was
 //!   elected uncleanly. It stops following instead, because one of the two logs is damaged.
-
-use std::sync::Arc;
 
 use bytes::Bytes;
 use tracing::{info, warn};
@@ -19,7 +18,6 @@ use super::state::State;
 use crate::base::deliberate_bug::{Bug, has_bug};
 use crate::base::ids::{LeaderEpoch, NO_LEADER, NO_LEADER_EPOCH, Offset, TimestampMs};
 use crate::controller::coordinator_topics;
-use crate::replica::waiters::{Signal, Ticket};
 use crate::storage::leader_epochs::EpochEnd;
 use crate::storage::{AppendError, Log, LogError};
 
@@ -32,6 +30,8 @@ pub struct FetchPosition {
     /// leader may not know them (KAFKA-15608).
     pub last_epoch: LeaderEpoch,
     pub log_start: Offset,
+    /// The fetch must wait, because the leader would take records for durable that are not.
+    pub awaits_flush: bool,
 }
 
 /// The leader's answer for a partition without divergence.
@@ -99,10 +99,15 @@ impl Partition {
         let last_epoch = (offset > log_start)
             .then(|| log.epoch_for_offset(offset - 1))
             .flatten();
+        let awaits_flush = log.flush_on_ack() && log.durable_end() < offset;
+        if awaits_flush {
+            log.request_flush();
+        }
         Some(FetchPosition {
             offset,
             last_epoch: last_epoch.unwrap_or(NO_LEADER_EPOCH),
             log_start,
+            awaits_flush,
         })
     }
 
@@ -118,16 +123,29 @@ impl Partition {
     ) -> Result<Option<Offset>, FollowError> {
         let mut state = self.state.lock();
         let log = state.followed_at(leader_epoch, offset)?;
-        if !fetched.records.is_empty() {
-            if coordinator_topics::content(&self.name.topic).is_none() {
-                log.check_room(fetched.records.len())?;
-            }
-            append(log, &fetched.records, leader_epoch, now)?;
-        }
+        let appended = match fetched.records.is_empty() {
+            true => Ok(()),
+            false => self.append_fetched(log, &fetched.records, leader_epoch, now),
+        };
+        // Also after a failed append: deleting records is what frees a full disk.
         let end = log.log_end_offset();
         log.maybe_increment_high_watermark(fetched.high_watermark.min(end));
         log.maybe_increment_log_start_offset(fetched.log_start.min(log.high_watermark()))?;
+        appended?;
         Ok((log.flush_on_ack() && log.durable_end() < end).then_some(end))
+    }
+
+    fn append_fetched(
+        &self,
+        log: &mut Log,
+        records: &Bytes,
+        leader_epoch: LeaderEpoch,
+        now: TimestampMs,
+    ) -> Result<(), FollowError> {
+        if coordinator_topics::content(&self.name.topic).is_none() {
+            log.check_room(records.len())?;
+        }
+        append(log, records, leader_epoch, now)
     }
 
     /// Removes the records that the leader does not have. `diverging` is the end of the leader's
@@ -198,30 +216,18 @@ impl Partition {
         warn!(partition = %self.name, from = target, to = high_watermark, "removing committed records that the leader does not have, after an unclean election");
         Ok(())
     }
+}
 
-    /// Whether everything before `offset` is durable here, or no longer has to be: after a role
-    /// change, a truncation or a failed disk.
-    pub fn is_flushed(&self, leader_epoch: LeaderEpoch, offset: Offset) -> bool {
-        let mut state = self.state.lock();
-        let is_online = state.is_online();
-        state.followed(leader_epoch).map_or(true, |log| {
+impl State {
+    /// See [`super::Awaited::Flushed`].
+    pub(super) fn is_flushed(&mut self, leader_epoch: LeaderEpoch, offset: Offset) -> bool {
+        let is_online = self.is_online();
+        self.followed(leader_epoch).map_or(true, |log| {
             let waits = is_online && log.flush_on_ack() && log.log_end_offset() >= offset;
             !waits || log.durable_end() >= offset
         })
     }
 
-    /// Raises the signal when everything before `offset` is durable, or never will be. Register
-    /// first, then check [`Self::is_flushed`].
-    pub fn watch_flushed(&self, offset: Offset, signal: Arc<Signal>) -> Ticket {
-        self.state.lock().durable.add(offset, signal)
-    }
-
-    pub fn unwatch_flushed(&self, ticket: Ticket) {
-        self.state.lock().durable.remove(ticket);
-    }
-}
-
-impl State {
     /// The log, if this broker follows a leader in this epoch.
     fn followed(&mut self, epoch: LeaderEpoch) -> Result<&mut Log, FollowError> {
         match (&self.role, &mut self.log) {

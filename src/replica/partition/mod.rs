@@ -12,6 +12,7 @@ mod read;
 mod replicate;
 mod role;
 mod state;
+mod watch;
 
 use std::sync::{Arc, Weak};
 
@@ -25,6 +26,7 @@ pub use self::replicate::{FollowerFetch, FollowerRead, IsrRequest};
 use self::role::{Leadership, Role};
 pub use self::state::Acks;
 use self::state::{State, raise};
+pub use self::watch::{Awaited, OffsetWatch};
 use crate::base::deliberate_bug::{Bug, has_bug};
 use crate::base::ids::{BrokerId, NO_LEADER_EPOCH, TimestampMs, TopicId, TopicPartition};
 use crate::config::topic::{Flush, TopicConfig};

@@ -39,6 +39,8 @@ pub(super) struct Leadership {
     /// Log end offset at the start of this lead. Below it, the high watermark may still be lower
     /// than the one of the previous leader.
     pub(super) epoch_start: Offset,
+    /// The highest high watermark of this epoch, for an assertion.
+    pub(super) high_watermark: Offset,
     /// The committed ISR.
     pub(super) isr: SmallVec<[BrokerId; 4]>,
     /// Number of replicas, without those that a reassignment adds: `min.insync.replicas` must not
@@ -139,6 +141,7 @@ impl Leadership {
             led_since,
             partition_epoch: registration.partition_epoch,
             epoch_start,
+            high_watermark: 0,
             isr: registration.isr.clone(),
             replicas: registration.replicas.len() - registration.adding().len(),
             followers,

@@ -5,8 +5,9 @@
 use parking_lot::MutexGuard;
 
 use super::role::Role;
+use crate::base::ErrorCode;
 use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::ids::Offset;
+use crate::base::ids::{LeaderEpoch, Offset};
 use crate::replica::waiters::{OffsetWaiters, Signals};
 use crate::storage::Log;
 
@@ -54,14 +55,6 @@ impl State {
         }
     }
 
-    pub(super) fn acknowledgements(&mut self, acks: Acks) -> &mut OffsetWaiters {
-        if acks == Acks::All {
-            &mut self.committed
-        } else {
-            &mut self.durable
-        }
-    }
-
     pub(super) fn min_insync_replicas(&self) -> usize {
         self.log
             .as_ref()
@@ -76,6 +69,28 @@ impl State {
             log.high_watermark()
         } else {
             own_progress(log)
+        }
+    }
+
+    /// Whether all records before `offset` are acknowledged, if this broker has led without a break
+    /// since the epoch `led_since`.
+    pub(super) fn is_acknowledged(
+        &self,
+        acks: Acks,
+        led_since: LeaderEpoch,
+        offset: Offset,
+    ) -> Result<bool, ErrorCode> {
+        let leadership = self.role.lead_since(led_since)?;
+        if self.reached(acks) < offset {
+            return if self.is_online() {
+                Ok(false)
+            } else {
+                Err(ErrorCode::KafkaStorageError)
+            };
+        }
+        match acks == Acks::All && leadership.is_under_min_isr(self.min_insync_replicas()) {
+            true => Err(ErrorCode::NotEnoughReplicasAfterAppend),
+            false => Ok(true),
         }
     }
 
@@ -105,10 +120,26 @@ impl State {
                 moved
             }
         };
+        let high_watermark = log.high_watermark();
+        debug_assert!(
+            high_watermark >= leadership.high_watermark,
+            "the high watermark never decreases within a lead"
+        );
+        leadership.high_watermark = high_watermark;
         if !moved {
             return signals;
         }
-        let (high_watermark, last_stable_offset) = (log.high_watermark(), log.last_stable_offset());
+        debug_assert!(
+            high_watermark <= own,
+            "the leader has stored every committed record"
+        );
+        debug_assert!(
+            leadership.followers.as_ref().is_none_or(|followers| {
+                followers.tracker.members_have(high_watermark) || has_bug(Bug::IgnoredProposal)
+            }),
+            "every member of the ISR has every committed record"
+        );
+        let last_stable_offset = log.last_stable_offset();
         self.committed.reached(high_watermark, &mut signals);
         self.readable.reached(high_watermark, &mut signals);
         self.stable.reached(last_stable_offset, &mut signals);

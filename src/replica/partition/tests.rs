@@ -9,7 +9,10 @@ use crate::base::time::Mono;
 use crate::config::topic::Flush;
 use crate::replica::isolation::Isolation;
 use crate::replica::isr_tracker::ChangeOutcome;
-use crate::replica::testing::{BROKER_EPOCH, OWN, Replicas, append, fetch, registration};
+use crate::replica::testing::{
+    BROKER_EPOCH, OWN, Replicas, append, fetch, registration, replica_manager_without_flushers,
+};
+use crate::replica::waiters::Signal;
 
 const LAG: Duration = Duration::from_secs(30);
 
@@ -210,4 +213,28 @@ fn replica_that_was_added_again_joins_only_after_a_fetch() {
     assert_eq!(request(), None);
     assert!(!fetch(&partition, 3, 0, -1).unwrap().isr_change_is_due);
     assert!(fetch(&partition, 3, 1, 0).unwrap().isr_change_is_due);
+}
+
+#[test]
+fn acknowledgement_that_was_woken_too_early_is_woken_again() {
+    let mut replicas = Replicas {
+        manager: replica_manager_without_flushers(OWN),
+        config: TopicConfig::default(),
+        partitions: vec![registration(OWN, &[1])],
+    };
+    replicas.apply();
+    let (partition, signal) = (replicas.partition(0), Arc::new(Signal::default()));
+    let awaited = Awaited::Acknowledged {
+        acks: Acks::Leader,
+        led_since: 0,
+    };
+    let mut watch = OffsetWatch::new(partition.clone(), awaited, append(&partition), &signal);
+    // For a moment, the acknowledgement does not have to wait for the disk.
+    replicas.change(|partition| partition.isr = [1, 2].into_iter().collect());
+    replicas.change(|partition| partition.isr = [1].into_iter().collect());
+    signal.take();
+    assert_eq!(watch.is_reached(), Ok(false));
+    replicas.manager.logs.flush_pending();
+    assert!(signal.take());
+    assert_eq!(watch.is_reached(), Ok(true));
 }

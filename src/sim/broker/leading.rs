@@ -2,7 +2,6 @@
 //! in-sync replicas changed.
 
 use std::sync::Arc;
-use std::task::{Context, Waker};
 use std::time::Duration;
 
 use kafka_protocol::messages::{AlterPartitionResponse, FetchRequest, FetchResponse};
@@ -11,24 +10,22 @@ use super::coordinator::{self, Coordinator};
 use super::{Broker, CallId, Moment, Outbox, TOPIC};
 use crate::base::ErrorCode;
 use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::ids::{BrokerId, LeaderEpoch, Offset};
+use crate::base::ids::{BrokerId, Offset};
 use crate::base::time::Mono;
 use crate::peer::Purpose;
 use crate::record::builder::BatchBuilder;
 use crate::record::compression::Codec;
 use crate::record::validate::validate;
-use crate::replica::fetch_follower::SessionFetch;
+use crate::replica::fetch_follower::{FetchWait, SessionFetch};
 use crate::replica::isr_changes::Requester;
 use crate::replica::isr_tracker::FollowerIdentity;
-use crate::replica::partition::{Acks, Partition};
-use crate::replica::waiters::{Signal, Ticket};
+use crate::replica::partition::{Acks, Awaited, OffsetWatch};
+use crate::replica::waiters::Signal;
 use crate::sim::messages::{self, Request, Response};
 
 /// `replica.lag.time.max.ms`
 const MAX_LAG: Duration = Duration::from_millis(1500);
 const PRODUCE_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long new offsets wait for records.
-const OFFSETS_WAIT: Duration = Duration::from_millis(10);
 
 /// A follower's fetch that waits at this leader.
 pub(super) struct WaitingFetch {
@@ -36,17 +33,17 @@ pub(super) struct WaitingFetch {
     from: FollowerIdentity,
     fetch: SessionFetch,
     max_bytes: usize,
-    deadline: Mono,
+    start: Mono,
+    wait: FetchWait,
     is_new: bool,
 }
 
 pub(super) struct WaitingProduce {
-    partition: Arc<Partition>,
-    led_since: LeaderEpoch,
+    partition: i32,
     offset: Offset,
     value: u64,
     signal: Arc<Signal>,
-    ticket: Ticket,
+    watch: OffsetWatch,
     deadline: Mono,
 }
 
@@ -66,14 +63,9 @@ impl Broker {
             out.responses.push((call, Response::Fetch(response)));
         };
         let broker_epoch = request.replica_state.replica_epoch;
-        let registered = self.image.broker(from);
-        if registered.is_some_and(|broker| broker.epoch > broker_epoch) {
-            return refuse(ErrorCode::StaleBrokerEpoch);
-        }
-        let from = FollowerIdentity {
-            id: from,
-            broker_epoch,
-            is_eligible: registered.is_some_and(|b| b.epoch == broker_epoch && b.is_active()),
+        let from = match FollowerIdentity::of(&self.image, from, broker_epoch) {
+            Ok(from) => from,
+            Err(code) => return refuse(code),
         };
         self.next_session += 1;
         let (session, id) = (messages::session_request(&request), self.next_session);
@@ -85,7 +77,8 @@ impl Broker {
                 from,
                 fetch,
                 max_bytes: request.max_bytes.max(0) as usize,
-                deadline: now.mono + Duration::from_millis(request.max_wait_ms.max(0) as u64),
+                start: now.mono,
+                wait: FetchWait::new(Duration::from_millis(request.max_wait_ms.max(0) as u64)),
                 is_new: true,
             }),
         }
@@ -95,20 +88,18 @@ impl Broker {
         let mut index = 0;
         while index < self.fetches.len() {
             let waiting = &mut self.fetches[index];
-            let is_over = waiting.deadline <= now.mono;
-            let is_raised = is_raised(&waiting.fetch.signal);
-            if !(std::mem::take(&mut waiting.is_new) || is_raised || is_over) {
+            let is_late = waiting.start + waiting.wait.until() <= now.mono;
+            let is_raised = waiting.fetch.signal.take();
+            if !(std::mem::take(&mut waiting.is_new) || is_raised || is_late) {
                 index += 1;
                 continue;
             }
-            let read = waiting
-                .fetch
-                .read(&self.replicas, waiting.from, waiting.max_bytes, is_over);
-            self.isr_changes.add(read.joinable);
-            if read.has_offsets_left {
-                waiting.deadline = waiting.deadline.min(now.mono + OFFSETS_WAIT);
-            }
-            if is_over || read.is_replaced || !read.partitions.is_empty() {
+            let mut read =
+                waiting
+                    .fetch
+                    .read(&self.replicas, waiting.from, waiting.max_bytes, is_late);
+            self.isr_changes.add(std::mem::take(&mut read.joinable));
+            if waiting.wait.is_over(&read, is_late) {
                 let waiting = self.fetches.remove(index);
                 let response =
                     messages::fetch_response(waiting.fetch.session_id(), read.partitions);
@@ -203,45 +194,36 @@ impl Broker {
             return Some(offset);
         };
         let signal = Arc::new(Signal::default());
-        let ticket = partition.watch_acknowledged(Acks::All, commits_at, signal.clone());
+        let awaited = Awaited::Acknowledged {
+            acks: Acks::All,
+            led_since: appended.led_since,
+        };
+        let watch = OffsetWatch::new(partition, awaited, commits_at, &signal);
         // The handler looks once after it has registered.
         signal.raise();
         self.produces.push(WaitingProduce {
-            partition,
-            led_since: appended.led_since,
+            partition: number,
             offset,
             value,
             signal,
-            ticket,
+            watch,
             deadline: now.mono + PRODUCE_TIMEOUT,
         });
         Some(offset)
     }
 
     pub(super) fn finish_produces(&mut self, now: Moment, out: &mut Outbox) {
-        self.produces.retain(|produce| {
-            let partition = &produce.partition;
+        self.produces.retain_mut(|produce| {
             let is_over = produce.deadline <= now.mono;
-            if !is_raised(&produce.signal) && !is_over {
+            if !produce.signal.take() && !is_over {
                 return true;
             }
-            let end = produce.offset + 1;
-            let found = partition.is_acknowledged(Acks::All, produce.led_since, end);
-            if found == Ok(false) && !is_over {
-                return true;
-            }
-            partition.unwatch_acknowledged(Acks::All, produce.ticket);
+            let found = produce.watch.is_reached();
             if found == Ok(true) {
-                let number = partition.name().partition;
                 out.acknowledged
-                    .push((number, produce.offset, produce.value));
+                    .push((produce.partition, produce.offset, produce.value));
             }
-            false
+            found == Ok(false) && !is_over
         });
     }
-}
-
-fn is_raised(signal: &Signal) -> bool {
-    let mut context = Context::from_waker(Waker::noop());
-    signal.poll_raised(&mut context).is_ready()
 }

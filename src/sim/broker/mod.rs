@@ -11,6 +11,7 @@ mod leading;
 use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use kafka_protocol::messages::FetchResponse;
@@ -99,7 +100,7 @@ pub struct Broker {
     /// Responses that wait for their write, as large ones do on the pool for blocking work.
     writing: BTreeMap<FetcherKey, Vec<Work>>,
     pub is_pool_busy: bool,
-    flushing: BTreeMap<FetcherKey, (Vec<Performed>, Vec<Unflushed>)>,
+    flushing: BTreeMap<FetcherKey, (Vec<Performed>, Unflushed)>,
     sessions: FollowerSessions,
     next_session: i32,
     fetches: Vec<WaitingFetch>,
@@ -335,8 +336,9 @@ impl Broker {
                     self.flushing
                         .insert(key, perform(&self.replicas, work, now.wall_ms));
                 }
-                if let Some((_, unflushed)) = self.flushing.get(&key) {
-                    if !unflushed.iter().all(Unflushed::is_flushed) {
+                if let Some((_, unflushed)) = self.flushing.get_mut(&key) {
+                    let mut cx = Context::from_waker(Waker::noop());
+                    if unflushed.poll_flushed(&mut cx).is_pending() {
                         break;
                     }
                     let (performed, _) = self

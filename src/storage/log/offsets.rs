@@ -32,6 +32,11 @@ impl Log {
         self.shared.durable_end()
     }
 
+    /// Lets the flusher make all records durable, and then call the flush listener.
+    pub fn request_flush(&self) {
+        self.shared.flush_urgently();
+    }
+
     /// All records below this offset are durable in the segments. Recovery starts here.
     pub fn recovery_point(&self) -> Offset {
         self.shared.recovery_point()

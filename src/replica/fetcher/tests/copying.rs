@@ -2,6 +2,7 @@
 //! fetches of followers.
 
 use std::sync::Arc;
+use std::task::{Context, Waker};
 
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_request::FetchPartition;
@@ -10,13 +11,13 @@ use smallvec::smallvec;
 
 use super::*;
 use crate::base::ids::NO_LEADER;
-use crate::config::topic::TopicConfig;
+use crate::config::topic::{Flush, TopicConfig};
 use crate::metadata::{DIRECTORY_UNASSIGNED, PartitionRegistration, TopicImage};
 use crate::peer::Purpose;
 use crate::record::builder::BatchBuilder;
 use crate::record::compression::Codec;
 use crate::replica::manager::ReplicaManager;
-use crate::replica::testing::{NOW, replica_manager};
+use crate::replica::testing::{NOW, replica_manager, replica_manager_without_flushers};
 use crate::storage::Log;
 use crate::storage::producer_state::AppendOrigin;
 
@@ -463,4 +464,40 @@ fn fetcher_without_partitions_is_retired_and_created_again() {
         assert!(fetchers.retire(key));
         assert!(fetchers.get(key).is_none());
     }
+}
+
+#[test]
+fn follower_that_waits_for_its_disk_is_woken_after_a_change_of_the_metadata() {
+    let leader = replica_manager(LEADER);
+    let follower = replica_manager_without_flushers(FOLLOWER);
+    let now = topic(1, LEADER, EPOCH, |_| ());
+    let config = TopicConfig {
+        flush: Flush::OnAck,
+        ..TopicConfig::default()
+    };
+    apply(&leader, &now);
+    follower.apply(&now, false, config.clone(), true, NOW);
+    append(&leader, 0, EPOCH, 2);
+    let work = Work {
+        partition: id(0),
+        leader_epoch: EPOCH,
+        offset: 0,
+        step: Step::Append(FetchedRecords {
+            records: with_log(&leader, 0, |log| bytes(log, 0)).into(),
+            high_watermark: 0,
+            log_start: 0,
+        }),
+    };
+    let (_, mut unflushed) = perform(&follower, vec![work], NOW);
+    let mut cx = Context::from_waker(Waker::noop());
+    let partition = follower.partition("t", 0).unwrap();
+    for _ in 0..2 {
+        assert!(unflushed.poll_flushed(&mut cx).is_pending());
+        assert!(partition.fetch_position(EPOCH).unwrap().awaits_flush);
+        follower.apply(&now, false, config.clone(), true, NOW);
+    }
+    assert!(unflushed.poll_flushed(&mut cx).is_pending());
+    follower.logs.flush_pending();
+    assert!(unflushed.poll_flushed(&mut cx).is_ready());
+    assert!(!partition.fetch_position(EPOCH).unwrap().awaits_flush);
 }

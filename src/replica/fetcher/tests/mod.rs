@@ -79,6 +79,7 @@ impl Bench {
             offset: 0,
             last_epoch: -1,
             log_start: 0,
+            awaits_flush: false,
         });
         let name = TopicPartition::new("t", number);
         self.fetcher.follow(id(number), &name, leader_epoch)
@@ -460,4 +461,47 @@ fn other_partitions_are_fetched_while_records_are_written() {
     assert_eq!(bench.next(), None, "nothing else can be fetched");
     bench.append(0, 5);
     assert_eq!(bench.next(), asked((SESSION, 2), &[(0, 5)], &[]));
+}
+
+#[test]
+fn position_is_named_only_after_it_is_durable() {
+    let mut bench = Bench::new(2);
+    bench.positions.get_mut(&id(1)).unwrap().awaits_flush = true;
+    assert_eq!(bench.next(), asked((0, 0), &[(0, 0)], &[]));
+    bench.answer(vec![]);
+    bench.positions.get_mut(&id(1)).unwrap().awaits_flush = false;
+    assert_eq!(bench.fetcher.next_deadline(), Some(Mono::from_millis(10)));
+    bench.now_ms = 10;
+    assert_eq!(bench.next(), asked((SESSION, 1), &[(1, 0)], &[]));
+}
+
+#[test]
+fn partition_without_progress_reports_its_obstacle_until_it_copies_again() {
+    let mut bench = Bench::open(1);
+    let hindered = |bench: &Bench| {
+        let all = bench.fetcher.hindered(bench.now()).into_iter();
+        all.map(|it| (it.obstacle, it.since)).collect::<Vec<_>>()
+    };
+    assert_eq!(hindered(&bench), []);
+    let corrupt = PartitionData::default().with_error_code(ErrorCode::CorruptMessage.code());
+    for _ in 0..20 {
+        bench.next().unwrap();
+        bench.answer(vec![corrupt.clone()]);
+        bench.now_ms += 1000;
+        assert_eq!(hindered(&bench), [(Obstacle::DamagedLeader, Mono::ZERO)]);
+    }
+    bench.next().unwrap();
+    bench.answer(vec![PartitionData::default()]);
+    bench.done(0, Ok(()));
+    assert_eq!(hindered(&bench), []);
+
+    bench.next().unwrap();
+    bench.answer(vec![PartitionData::default()]);
+    assert_eq!(hindered(&bench), [(Obstacle::SlowDisk, bench.now())]);
+    bench.done(0, Err(AppendError::Closed.into()));
+    let stopped = bench.now();
+    bench.now_ms += 3_600_000;
+    assert_eq!(hindered(&bench), [(Obstacle::UnusableLog, stopped)]);
+    bench.fetcher.disconnected(bench.now());
+    assert_eq!(hindered(&bench), [(Obstacle::Unreachable, bench.now())]);
 }
