@@ -9,8 +9,8 @@ use bytes::Bytes;
 use super::log::{Authority, CoordinatorLog};
 use crate::base::ids::{LeaderEpoch, Offset, TimestampMs, TopicPartition};
 use crate::base::{ErrorCode, disk};
-use crate::replica::partition::{Acks, Partition};
-use crate::replica::waiters::{Signal, Ticket};
+use crate::replica::partition::{Acks, Awaited, OffsetWatch, Partition};
+use crate::replica::waiters::Signal;
 use crate::storage::Log;
 
 pub struct PartitionLog(pub Arc<Partition>);
@@ -69,17 +69,14 @@ impl CoordinatorLog for PartitionLog {
         end: Offset,
     ) -> impl Future<Output = Result<(), ErrorCode>> + Send + 'static {
         let signal = Arc::new(Signal::default());
-        let ticket = self.0.watch_acknowledged(Acks::All, end, signal.clone());
-        let watch = Watch {
-            partition: self.0.clone(),
-            ticket,
+        let awaited = Awaited::Acknowledged {
+            acks: Acks::All,
+            led_since: leader_epoch,
         };
+        let mut watch = OffsetWatch::new(self.0.clone(), awaited, end, &signal);
         async move {
             loop {
-                match watch
-                    .partition
-                    .is_acknowledged(Acks::All, leader_epoch, end)
-                {
+                match watch.is_reached() {
                     // A producer would get an error because too few replicas are left. Here only
                     // the commit matters.
                     Ok(true) | Err(ErrorCode::NotEnoughReplicasAfterAppend) => return Ok(()),
@@ -105,17 +102,5 @@ impl CoordinatorLog for PartitionLog {
             return Err(ErrorCode::KafkaStorageError);
         }
         Ok(records)
-    }
-}
-
-/// Removes the waiter when dropped.
-struct Watch {
-    partition: Arc<Partition>,
-    ticket: Ticket,
-}
-
-impl Drop for Watch {
-    fn drop(&mut self) {
-        self.partition.unwatch_acknowledged(Acks::All, self.ticket);
     }
 }

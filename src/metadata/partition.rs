@@ -11,7 +11,7 @@
 use smallvec::SmallVec;
 use uuid::Uuid;
 
-use crate::base::ids::{BrokerId, LeaderEpoch, NO_LEADER, TopicId};
+use crate::base::ids::{BrokerId, LeaderEpoch, NO_LEADER, Offset, TopicId};
 
 /// Broker ids. Up to four need no heap allocation; few partitions have more replicas.
 pub type Replicas = SmallVec<[BrokerId; 4]>;
@@ -35,6 +35,9 @@ pub struct PartitionRegistration {
     pub partition_epoch: i32,
     /// Set by an unclean election until the leader reports that it has recovered (KIP-704).
     pub recovering: bool,
+    /// DeleteRecords has deleted the records before this offset. Every leader starts its log there or
+    /// later. Not maintained for partitions with one replica.
+    pub deleted_before: Offset,
     /// Lists that are empty for most partitions, boxed to save memory.
     rare: Option<Box<Rare>>,
 }
@@ -64,6 +67,7 @@ impl PartitionRegistration {
             leader_epoch: 0,
             partition_epoch: 0,
             recovering: false,
+            deleted_before: 0,
             rare: None,
         }
     }
@@ -142,6 +146,7 @@ impl PartitionRegistration {
             leader_epoch: self.leader_epoch + i32::from(change.leader.is_some()),
             partition_epoch: self.partition_epoch + 1,
             recovering: change.recovering.unwrap_or(self.recovering),
+            deleted_before: change.deleted_before.unwrap_or(self.deleted_before),
             rare: None,
         };
         merged.set_rare(
@@ -186,6 +191,7 @@ pub struct PartitionChange {
     pub elr: Option<Replicas>,
     pub last_known_elr: Option<Replicas>,
     pub recovering: Option<bool>,
+    pub deleted_before: Option<Offset>,
 }
 
 impl PartitionChange {
@@ -202,6 +208,7 @@ impl PartitionChange {
             elr,
             last_known_elr,
             recovering,
+            deleted_before,
         } = self;
         isr.is_none()
             && leader.is_none()
@@ -212,6 +219,7 @@ impl PartitionChange {
             && elr.is_none()
             && last_known_elr.is_none()
             && recovering.is_none()
+            && deleted_before.is_none()
     }
 }
 

@@ -129,6 +129,7 @@ fn any_change() -> impl Strategy<Value = PartitionChange> {
                 elr: lists.pop().flatten(),
                 last_known_elr: lists.pop().flatten(),
                 recovering,
+                deleted_before: leader.map(i64::from),
             },
         )
 }

@@ -74,13 +74,13 @@ impl PartitionFetch {
         let PartitionFetch::Read(mut read) = self else {
             return self;
         };
-        match read
-            .plan
-            .take()
-            .map(|mut plan| plan.load().and_then(|()| read.take(plan, isolation)))
-        {
-            None | Some(Ok(())) => PartitionFetch::Read(read),
-            Some(Err(error)) => PartitionFetch::Failed(read.partition.read_failed(&error)),
+        let Some(mut plan) = read.plan.take() else {
+            return PartitionFetch::Read(read);
+        };
+        let offset = Some(plan.offset());
+        match plan.load().and_then(|()| read.take(plan, isolation)) {
+            Ok(()) => PartitionFetch::Read(read),
+            Err(error) => PartitionFetch::Failed(read.partition.read_failed(&error, offset)),
         }
     }
 }

@@ -1,1 +1,165 @@
-//! copies
+//! All replicas give the same answers, although one was away or its disk has damaged records.
+
+use std::fs;
+use std::os::unix::fs::FileExt;
+use std::process::Command;
+
+use klamm::record::batches::batches;
+use klamm::record::builder::BatchBuilder;
+use klamm::record::compression::Codec;
+use klamm::record::records::records;
+
+use crate::support::cluster::Cluster;
+
+const TOPIC: &str = "orders";
+
+/// What a command prints.
+fn klamm(cluster: &Cluster, words: &str) -> String {
+    let output = Command::new(env!("CARGO_BIN_EXE_klamm"))
+        .args(words.split(' '))
+        .env("KLAMM_BOOTSTRAP_SERVER", cluster.bootstrap())
+        .output()
+        .unwrap();
+    String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+}
+
+/// Three nodes and a topic with one partition, whose replicas are in sync.
+fn cluster(settings: &[&str], replicas: &str, configs: &[&str]) -> Cluster {
+    let cluster = Cluster::start(3, settings);
+    let configs: String = configs.iter().map(|it| format!(" -c {it}")).collect();
+    let create = format!("topic create {TOPIC} --replica-assignment {replicas}{configs}");
+    println!("{}", klamm(&cluster, &create));
+    cluster.wait_until_in_sync(TOPIC, replicas.split(':').count());
+    cluster
+}
+
+/// Produces one record at node 0.
+fn put(cluster: &Cluster, key: &str, value: Option<&str>) {
+    let mut batch = BatchBuilder::new(Codec::None);
+    batch.push_plain(
+        1_700_000_000_000,
+        Some(key.as_bytes()),
+        value.map(str::as_bytes),
+    );
+    let batch = batch.build();
+    cluster.wait_for("an acknowledgement", || {
+        let mut client = cluster.connect(0);
+        client.try_produce(TOPIC, 0, -1, batch.clone()).ok()
+    });
+}
+
+fn wait_for_status(cluster: &Cluster, words: &str) -> String {
+    cluster.wait_for(words, || {
+        Some(klamm(cluster, "cluster status")).filter(|status| status.contains(words))
+    })
+}
+
+/// The contents of a node's segments; `None` while they are being replaced.
+fn segments(cluster: &Cluster, node: usize) -> Option<Vec<u8>> {
+    let files = fs::read_dir(cluster.nodes[node].log_of(TOPIC, 0)).ok()?;
+    let mut paths: Vec<_> = files.map(|file| file.unwrap().path()).collect();
+    let has =
+        |path: &std::path::Path, extension| path.extension().is_some_and(|it| it == extension);
+    if paths.iter().any(|path| has(path, "swap")) {
+        return None;
+    }
+    paths.retain(|path| has(path, "log"));
+    paths.sort();
+    let contents: Option<Vec<_>> = paths.iter().map(|path| fs::read(path).ok()).collect();
+    Some(contents?.concat())
+}
+
+/// For each record with this key on a node, whether it has a value.
+fn versions(cluster: &Cluster, node: usize, key: &str) -> Option<Vec<bool>> {
+    let (bytes, mut found) = (segments(cluster, node)?, Vec::new());
+    for batch in batches(&bytes).map_while(Result::ok) {
+        let all = records(&batch.header, batch.body()).map(Result::unwrap);
+        let of_key = all.filter(|record| record.key == Some(key.as_bytes()));
+        found.extend(of_key.map(|record| record.value.is_some()));
+    }
+    Some(found)
+}
+
+fn damage(cluster: &Cluster, node: usize, position: u64) {
+    let path = cluster.nodes[node].log_of(TOPIC, 0);
+    let path = path.join("00000000000000000000.log");
+    let file = fs::OpenOptions::new().write(true).open(path).unwrap();
+    file.write_all_at(b"damaged", position).unwrap();
+}
+
+#[test]
+fn deleted_records_stay_deleted_when_a_replica_that_was_away_leads() {
+    let configs = [
+        "min.insync.replicas=1",
+        "unclean.leader.election.enable=true",
+    ];
+    let mut cluster = cluster(&[], "1:3", &configs);
+    (0..10).for_each(|_| put(&cluster, "key", Some("value")));
+    cluster.nodes[2].stop();
+    let deleted = cluster.wait_for("the deletion", || {
+        cluster.connect(0).delete_records(TOPIC, 6).ok()
+    });
+    assert_eq!(deleted, 6);
+    cluster.nodes[0].kill();
+    cluster.nodes[2].start_again();
+    let fetched = cluster.wait_for("node 3 to lead", || {
+        cluster.connect(2).try_fetch(TOPIC, 0, 6, 1000).ok()
+    });
+    assert_eq!(fetched.log_start_offset, 6);
+}
+
+#[test]
+fn tombstone_stays_until_a_replica_that_was_away_has_it() {
+    let configs = [
+        "cleanup.policy=compact",
+        "delete.retention.ms=1",
+        "segment.ms=100",
+        "min.cleanable.dirty.ratio=0",
+    ];
+    let mut cluster = cluster(&["log.cleaner.backoff.ms=50"], "1:2:3", &configs);
+    put(&cluster, "deleted", Some("secret"));
+    cluster.nodes[2].stop();
+    put(&cluster, "deleted", None);
+    for node in [1, 2] {
+        let status = wait_for_status(&cluster, &format!("Node {node} keeps tombstones"));
+        assert!(status.contains("klamm cluster remove 3"), "{status}");
+        assert_eq!(versions(&cluster, node - 1, "deleted"), Some(vec![false]));
+    }
+    cluster.nodes[2].start_again();
+    for node in 0..3 {
+        cluster.wait_for("the key to disappear", || {
+            versions(&cluster, node, "deleted").filter(Vec::is_empty)
+        });
+    }
+}
+
+#[test]
+fn follower_that_receives_damaged_records_makes_the_leader_repair_them() {
+    let mut cluster = cluster(&["log.scrub.bytes.per.second=0"], "1:2:3", &[]);
+    cluster.nodes[2].stop();
+    (0..10).for_each(|_| put(&cluster, "key", Some("value")));
+    damage(&cluster, 0, 300);
+    cluster.nodes[2].start_again();
+    cluster.wait_until_in_sync(TOPIC, 3);
+    cluster.assert_replicas_are_equal(TOPIC);
+    assert_eq!(cluster.connect(0).read_from(TOPIC, 0, 0).len(), 10);
+}
+
+#[test]
+fn scrub_repairs_two_replicas_and_reports_damage_without_a_copy() {
+    let cluster = cluster(&["log.scrub.bytes.per.second=1000000000"], "1:2", &[]);
+    (0..10).for_each(|_| put(&cluster, "key", Some("value")));
+    let intact = segments(&cluster, 0);
+    damage(&cluster, 0, 140);
+    damage(&cluster, 1, 520);
+    cluster.wait_for("two intact replicas", || {
+        (0..2)
+            .all(|node| segments(&cluster, node) == intact)
+            .then_some(())
+    });
+    cluster.nodes[1].pause();
+    damage(&cluster, 0, 140);
+    damage(&cluster, 1, 140);
+    cluster.nodes[1].resume();
+    wait_for_status(&cluster, "has damaged records of orders-0 at offset 1");
+}

@@ -4,31 +4,37 @@
 //! - v2: flexible
 //!
 //! Offset −1 means the high watermark. The response has the low watermark: the lowest log start
-//! offset of all replicas on brokers that are alive. It is sent when that has reached the offset, so
-//! that no later leader brings the records back.
+//! offset of all replicas on brokers that are alive. It is sent when that has reached the offset.
 //!
-//! Invariant: the response is sent after the new log start offsets are durable here. Kafka writes
-//! them with its next checkpoint, so a crash within the next minute brings deleted records back.
+//! Invariant: the response is sent after the new log start offset is durable here and, if there are
+//! other replicas, in the metadata. So no later leader brings the records back, even one that is away
+//! now. Kafka writes the offset with each replica's next checkpoint, up to a minute later.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kafka_protocol::messages::alter_partition_request::{PartitionData, TopicData};
 use kafka_protocol::messages::delete_records_request::DeleteRecordsTopic;
 use kafka_protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
-use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
+use kafka_protocol::messages::{
+    AlterPartitionRequest, DeleteRecordsRequest, DeleteRecordsResponse,
+};
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
 use crate::api::reply::Reply;
 use crate::api::session::Context;
 use crate::base::ErrorCode;
-use crate::base::ids::Offset;
+use crate::base::deliberate_bug::{Bug, has_bug};
+use crate::base::ids::{LeaderEpoch, Offset};
 use crate::broker::Broker;
 use crate::broker::topics::is_internal;
 use crate::metadata::access::AclOperation::Delete;
 use crate::metadata::access::AclResourceType::Topic;
+use crate::protocol::repair::{DELETED_BEFORE, tag_offset};
 use crate::replica::partition::Partition;
 use crate::replica::waiters::Signal;
 use crate::storage::{LogDirectory, LogManager};
@@ -43,6 +49,8 @@ type Deleted = (DeleteRecordsPartitionResult, Option<Unfinished>);
 struct Unfinished {
     partition: Arc<Partition>,
     directory: Arc<LogDirectory>,
+    /// The leader epoch and the offset for the metadata.
+    for_others: Option<(LeaderEpoch, Offset)>,
 }
 
 pub fn handle(cx: &Context, request: DeleteRecordsRequest) -> Reply<DeleteRecordsResponse> {
@@ -60,10 +68,12 @@ pub fn handle(cx: &Context, request: DeleteRecordsRequest) -> Reply<DeleteRecord
             sync(&logs.replicas.logs, deleted);
             topics
         };
-        let topics = match tokio::task::spawn_blocking(sync).await {
+        let mut topics = match tokio::task::spawn_blocking(sync).await {
             Ok(topics) => topics,
             Err(e) => std::panic::resume_unwind(e.into_panic()),
         };
+        let deleted = topics.iter_mut().flat_map(|(_, deleted)| deleted);
+        record(&broker, deleted.collect(), deadline).await;
         let mut response = DeleteRecordsResponse::default();
         for (name, deleted) in topics {
             let mut partitions = Vec::with_capacity(deleted.len());
@@ -84,6 +94,61 @@ pub fn handle(cx: &Context, request: DeleteRecordsRequest) -> Reply<DeleteRecord
         }
         response
     })
+}
+
+/// Records the deletions of replicated partitions in the metadata, with one request. Where that
+/// fails, the client has to ask again.
+async fn record(broker: &Broker, mut deleted: Vec<&mut Deleted>, deadline: Instant) {
+    deleted.retain(|(_, unfinished)| {
+        unfinished
+            .as_ref()
+            .is_some_and(|it| it.for_others.is_some())
+    });
+    let image = Arc::clone(&broker.metadata.image());
+    if deleted.is_empty() || image.klamm_version() < 1 || has_bug(Bug::UnsyncedLogStart) {
+        return;
+    }
+    let key = |it: &Unfinished| (it.partition.topic_id(), it.partition.name().partition);
+    // A partition may be named twice, but can have only one change.
+    let mut highest = HashMap::new();
+    for unfinished in deleted.iter().filter_map(|(_, it)| it.as_ref()) {
+        let known = highest.entry(key(unfinished)).or_insert(None);
+        *known = unfinished.for_others.max(*known);
+    }
+    let topics = highest.into_iter().filter_map(|((topic, number), change)| {
+        let (leader_epoch, offset) = change?;
+        let partition = PartitionData::default()
+            .with_partition_index(number)
+            .with_leader_epoch(leader_epoch)
+            .with_unknown_tagged_fields(tag_offset(DELETED_BEFORE, offset));
+        let topic = TopicData::default().with_topic_id(topic);
+        Some(topic.with_partitions(vec![partition]))
+    });
+    let request = AlterPartitionRequest::default()
+        .with_broker_id(broker.id.into())
+        .with_broker_epoch(image.broker(broker.id).map_or(-1, |own| own.epoch))
+        .with_topics(topics.collect());
+    let response = timeout_at(deadline, broker.controller.alter_partition(request)).await;
+    let topics = response
+        .ok()
+        .and_then(Result::ok)
+        .unwrap_or_default()
+        .topics;
+    let mut codes = HashMap::new();
+    for topic in topics {
+        for result in topic.partitions {
+            codes.insert((topic.topic_id, result.partition_index), result.error_code);
+        }
+    }
+    for (result, unfinished) in deleted {
+        let code = match unfinished.as_ref().and_then(|it| codes.get(&key(it))) {
+            Some(0) => continue,
+            Some(_) => ErrorCode::NotLeaderOrFollower,
+            None => ErrorCode::RequestTimedOut,
+        };
+        *result = refused(std::mem::take(result), code);
+        *unfinished = None;
+    }
 }
 
 /// Waits until all replicas on live brokers start at `offset` or later. Returns the low watermark.
@@ -133,11 +198,12 @@ fn delete_topic(cx: &Context, topic: &DeleteRecordsTopic) -> Vec<Deleted> {
         let result =
             DeleteRecordsPartitionResult::default().with_partition_index(asked.partition_index);
         match deleted {
-            Ok(((log_start, directory), partition)) => (
-                result.with_low_watermark(log_start),
+            Ok((deletion, partition)) => (
+                result.with_low_watermark(deletion.log_start),
                 Some(Unfinished {
                     partition,
-                    directory,
+                    directory: deletion.directory,
+                    for_others: deletion.for_others,
                 }),
             ),
             Err(code) => (refused(result, code), None),

@@ -41,6 +41,7 @@ use crate::api::throttle::fetch::FetchQuota;
 use crate::base::ErrorCode;
 use crate::base::ids::TopicId;
 use crate::config::topic::CompressionType;
+use crate::protocol::repair::{PURGED_TO, tag_offset};
 use crate::replica::fetch::{self, FetchLimits, PartitionFetch};
 use crate::replica::fetch_session::{
     FetchPartition, FetchPlan, FetchTopic, PartitionResult, SessionRequest,
@@ -375,6 +376,9 @@ fn partition_data(
         .with_last_stable_offset(read.last_stable_offset)
         .with_log_start_offset(read.log_start_offset)
         .with_records(Some(read.records.clone()));
+    if let Some(offset) = read.purged_to {
+        data.unknown_tagged_fields = tag_offset(PURGED_TO, offset);
+    }
     if let Some(end) = read.diverging {
         data.diverging_epoch = EpochEndOffset::default()
             .with_epoch(end.epoch)

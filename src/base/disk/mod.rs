@@ -140,6 +140,12 @@ pub trait Disk: Send + Sync + 'static {
         Ok(())
     }
 
+    /// Fills `buf` from the disk itself, and leaves the page cache as it is. An ordinary read where
+    /// that is not possible.
+    fn read_uncached(&self, path: &Path, buf: &mut [u8], offset: u64) -> io::Result<()> {
+        self.open(path, OpenMode::Read)?.read_exact_at(buf, offset)
+    }
+
     /// Reads a small file completely.
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         let file = self.open(path, OpenMode::Read)?;

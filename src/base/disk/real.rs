@@ -72,6 +72,26 @@ impl Disk for RealDisk {
             .collect()
     }
 
+    fn read_uncached(&self, path: &Path, buf: &mut [u8], offset: u64) -> io::Result<()> {
+        // Position, length and memory address must be multiples of the block size.
+        let skip = (offset % super::BLOCK as u64) as usize;
+        let len = (skip + buf.len()).next_multiple_of(super::BLOCK);
+        let mut memory = vec![0; len + super::BLOCK];
+        let start = memory.as_ptr().align_offset(super::BLOCK);
+        let blocks = &mut memory[start..start + len];
+        let mut options = OpenOptions::new();
+        let direct = options.read(true).custom_flags(libc::O_DIRECT).open(path);
+        match direct.and_then(|file| file.read_at(blocks, offset - skip as u64)) {
+            Ok(read) if read >= skip + buf.len() => {
+                buf.copy_from_slice(&blocks[skip..skip + buf.len()]);
+                Ok(())
+            }
+            Err(error) if error.kind() != io::ErrorKind::InvalidInput => Err(error),
+            // A short read, or a file system without direct reads.
+            _ => File::open(path)?.read_exact_at(buf, offset),
+        }
+    }
+
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         fs::create_dir_all(dir)
     }

@@ -23,5 +23,10 @@ keys! {
 
         /// Pause before the cleaner looks for logs again if it found none.
         "log.cleaner.backoff.ms" = "15000" => backoff_ms: i64 { millis, at_least(0), cluster_wide }
+
+        /// Rate at which the scrub reads all logs to verify their checksums; 0 turns it off. After each
+        /// round, it pauses a hundred times as long, but at most a week. Damaged records are repaired
+        /// from other replicas.
+        "log.scrub.bytes.per.second" = "8388608" => scrub_bytes_per_second: i64 { bytes, at_least(0), cluster_wide }
     }
 }

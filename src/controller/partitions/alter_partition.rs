@@ -4,6 +4,9 @@
 //!
 //! The request is a compare-and-set on the leader epoch and partition epoch. It succeeds without a
 //! record if nothing changes.
+//!
+//! From level 1 of `klamm.version` on, a partition with the tagged field [`DELETED_BEFORE`] reports a
+//! deletion of records instead, and its ISR is ignored.
 
 use std::sync::Arc;
 
@@ -18,7 +21,10 @@ use crate::base::ErrorCode;
 use crate::base::ids::BrokerId;
 use crate::controller::Controller;
 use crate::controller::decision::Decision;
-use crate::metadata::{MetadataImage, MetadataRecord, PartitionRegistration, Replicas};
+use crate::metadata::{
+    MetadataImage, MetadataRecord, PartitionChange, PartitionRegistration, Replicas,
+};
+use crate::protocol::repair::{DELETED_BEFORE, tagged_offset};
 
 /// Values of `LeaderRecoveryState` in requests and responses.
 const RECOVERED: i8 = 0;
@@ -100,6 +106,23 @@ fn alter(
         .topic
         .partition(data.partition_index)
         .ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    if let Some(offset) = tagged_offset(&data.unknown_tagged_fields, DELETED_BEFORE) {
+        if sender != partition.leader || data.leader_epoch != partition.leader_epoch {
+            return Err(ErrorCode::FencedLeaderEpoch);
+        }
+        if offset <= partition.deleted_before {
+            return Ok((**partition).clone());
+        }
+        let change = PartitionChange {
+            topic_id: scope.topic.id,
+            partition: data.partition_index,
+            deleted_before: Some(offset),
+            ..PartitionChange::default()
+        };
+        let merged = partition.merge(&change);
+        records.push(MetadataRecord::PartitionChange(Box::new(change)));
+        return Ok(merged);
+    }
     if let Err(code) = check(scope.draft, partition, sender, data, members) {
         tracing::info!(
             topic = &*scope.topic.name,

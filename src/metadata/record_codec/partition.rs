@@ -22,6 +22,7 @@ mod tag {
     pub const LEADER: u64 = 6;
     pub const REPLICAS: u64 = 7;
     pub const DIRECTORIES: u64 = 8;
+    pub const DELETED_BEFORE: u64 = 9;
 }
 
 pub fn write_partition(w: &mut Writer<'_>, p: &PartitionRegistration) {
@@ -45,6 +46,9 @@ pub fn write_partition(w: &mut Writer<'_>, p: &PartitionRegistration) {
         (tag::REMOVING, !p.removing().is_empty(), &|w| {
             write_replicas(w, p.removing())
         }),
+        (tag::DELETED_BEFORE, p.deleted_before != 0, &|w| {
+            w.i64(p.deleted_before)
+        }),
     ]);
 }
 
@@ -66,6 +70,7 @@ pub fn read_partition(r: &mut Reader<'_>) -> Result<PartitionRegistration, Decod
             tag::LAST_KNOWN_ELR => last_known_elr = read_replicas(field)?,
             tag::ADDING => adding = read_replicas(field)?,
             tag::REMOVING => removing = read_replicas(field)?,
+            tag::DELETED_BEFORE => p.deleted_before = field.i64()?,
             _ => {}
         }
         Ok(())
@@ -104,6 +109,9 @@ pub fn write_partition_change(w: &mut Writer<'_>, c: &PartitionChange) {
                 w.uuid(*dir)
             });
         }),
+        (tag::DELETED_BEFORE, c.deleted_before.is_some(), &|w| {
+            w.i64(c.deleted_before.unwrap_or(0))
+        }),
     ]);
 }
 
@@ -123,6 +131,7 @@ pub fn read_partition_change(r: &mut Reader<'_>) -> Result<PartitionChange, Deco
             tag::ISR => c.isr = Some(read_replicas(field)?),
             tag::LEADER => c.leader = Some(field.i32()?),
             tag::REPLICAS => c.replicas = Some(read_replicas(field)?),
+            tag::DELETED_BEFORE => c.deleted_before = Some(field.i64()?),
             tag::DIRECTORIES => c.directories = Some(field.list(16, Reader::uuid)?),
             _ => {}
         }

@@ -9,6 +9,7 @@ use tracing::{debug, warn};
 use super::{Fetcher, Obstacle, PartitionId, Performed, Session, State, Step, Work};
 use crate::base::ErrorCode;
 use crate::base::time::Mono;
+use crate::protocol::repair::{PURGED_TO, tagged_offset};
 use crate::replica::fetch_session::INVALID_SESSION_ID;
 use crate::replica::partition::{FetchedRecords, FollowError};
 use crate::storage::leader_epochs::EpochEnd;
@@ -80,6 +81,7 @@ impl Fetcher {
                 records: data.records.unwrap_or_default(),
                 high_watermark: data.high_watermark,
                 log_start: data.log_start_offset,
+                purged_to: tagged_offset(&data.unknown_tagged_fields, PURGED_TO),
             }),
             Some(ErrorCode::OffsetOutOfRange) if data.log_start_offset >= 0 => {
                 Step::RestartAt(data.log_start_offset)

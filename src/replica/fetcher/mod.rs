@@ -73,7 +73,8 @@ impl Work {
     /// Bytes of records to write. A truncation waits for the disk, so it counts as a long write.
     pub fn bytes(&self) -> usize {
         match &self.step {
-            Step::Append(fetched) => fetched.records.len(),
+            Step::Append(fetched) if fetched.purged_to.is_none() => fetched.records.len(),
+            Step::Append(fetched) => fetched.records.len().max(1 << 20),
             Step::Truncate(_) | Step::RestartAt(_) => 1 << 20,
         }
     }

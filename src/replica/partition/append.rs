@@ -1,7 +1,5 @@
 //! Appends records, and tracks their acknowledgement.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use tracing::warn;
 
@@ -10,7 +8,6 @@ use super::state::{Acks, raise};
 use crate::base::ErrorCode;
 use crate::base::ids::{LeaderEpoch, Offset, TimestampMs};
 use crate::record::validate::{Refusal, Validated};
-use crate::replica::waiters::{Signal, Ticket};
 use crate::storage::AppendError;
 use crate::storage::producer_state::{AppendOrigin, FirstOfTransaction, VerificationGuard};
 
@@ -146,16 +143,8 @@ impl Partition {
         raise(state, signals);
     }
 
-    pub fn watch_acknowledged(&self, acks: Acks, offset: Offset, signal: Arc<Signal>) -> Ticket {
-        debug_assert_eq!(acks, Acks::All);
-        self.state.lock().committed.add(offset, signal)
-    }
-
-    pub fn unwatch_acknowledged(&self, _: Acks, ticket: Ticket) {
-        self.state.lock().committed.remove(ticket);
-    }
-
     /// The result of an [`OffsetWatch`](super::OffsetWatch), without waiting.
+    #[cfg(test)]
     pub fn is_acknowledged(
         &self,
         acks: Acks,

@@ -41,6 +41,8 @@ pub struct FetchedRecords {
     pub records: Bytes,
     pub high_watermark: Offset,
     pub log_start: Offset,
+    /// The leader's [`Log::purged_to`], if that and its high watermark are above the requested offset.
+    pub purged_to: Option<Offset>,
 }
 
 /// Why an answer was not applied.
@@ -122,6 +124,10 @@ impl Partition {
         now: TimestampMs,
     ) -> Result<Option<Offset>, FollowError> {
         let mut state = self.state.lock();
+        state.followed_at(leader_epoch, offset)?;
+        if !state.check_copy(fetched, now)? {
+            return Ok(None);
+        }
         let log = state.followed_at(leader_epoch, offset)?;
         let appended = match fetched.records.is_empty() {
             true => Ok(()),
@@ -219,6 +225,39 @@ impl Partition {
 }
 
 impl State {
+    /// On a follower, before it appends records from a part of the log in which the leader has removed
+    /// tombstones or markers. Earlier records here may need them, unless they were copied from the same
+    /// state of the leader's log. Otherwise empties the log, and returns false.
+    fn check_copy(
+        &mut self,
+        fetched: &FetchedRecords,
+        now: TimestampMs,
+    ) -> Result<bool, FollowError> {
+        let (Some(purged_to), Some(log)) = (fetched.purged_to, &mut self.log) else {
+            return Ok(true);
+        };
+        let Role::Follower {
+            leader, in_sync, ..
+        } = self.role
+        else {
+            return Err(FollowError::Outdated);
+        };
+        let source = Some((leader, purged_to));
+        if self.copy_source != source && log.log_start_offset() < log.log_end_offset() {
+            if in_sync {
+                return Err(FollowError::Unusable(
+                    "it treats an in-sync replica as incomplete",
+                ));
+            }
+            info!(partition = %log.partition(), end = log.log_end_offset(), purged_to, "the leader has removed tombstones or markers that this replica lacks; copying its log from the start");
+            log.truncate_fully_and_start_at(fetched.log_start.max(0), now)?;
+            return Ok(false);
+        }
+        log.raise_purged_to(purged_to)?;
+        self.copy_source = source;
+        Ok(true)
+    }
+
     /// See [`super::Awaited::Flushed`].
     pub(super) fn is_flushed(&mut self, leader_epoch: LeaderEpoch, offset: Offset) -> bool {
         let is_online = self.is_online();

@@ -12,20 +12,24 @@ mod read;
 mod replicate;
 mod role;
 mod state;
+mod upkeep;
 mod watch;
 
+use std::sync::atomic::AtomicI64;
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
 pub use self::append::PartitionAppend;
 pub use self::follow::{FetchPosition, FetchedRecords, FollowError};
-pub use self::offsets::{Found, ListOffset, OffsetQuestion};
+pub use self::offsets::{Deletion, Found, ListOffset, OffsetQuestion};
 pub use self::read::{PartitionRead, ReadRequest};
 pub use self::replicate::{FollowerFetch, FollowerRead, IsrRequest};
 use self::role::{Leadership, Role};
 pub use self::state::Acks;
 use self::state::{State, raise};
+use self::upkeep::NO_SUSPICION;
+pub use self::upkeep::PurgeQuestion;
 pub use self::watch::{Awaited, OffsetWatch};
 use crate::base::deliberate_bug::{Bug, has_bug};
 use crate::base::ids::{BrokerId, NO_LEADER_EPOCH, TimestampMs, TopicId, TopicPartition};
@@ -35,7 +39,6 @@ use crate::metrics::TopicMetrics;
 use crate::metrics::partitions::{LeaderGauges, LogGauges, PartitionGauges};
 use crate::replica::waiters::Signals;
 use crate::storage::Log;
-use crate::storage::cleaner::LogOwner;
 
 /// The result of [`Partition::apply`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +55,8 @@ pub struct Partition {
     topic_id: TopicId,
     metrics: Arc<TopicMetrics>,
     state: Mutex<State>,
+    /// See [`Self::take_suspicion`].
+    suspicion: AtomicI64,
 }
 
 impl Partition {
@@ -75,6 +80,7 @@ impl Partition {
                 topic_id,
                 metrics,
                 state: Mutex::new(state),
+                suspicion: AtomicI64::new(NO_SUSPICION),
             }
         })
     }
@@ -90,6 +96,7 @@ impl Partition {
             topic_id,
             metrics,
             state: Mutex::new(State::new(None, Role::Offline)),
+            suspicion: AtomicI64::new(NO_SUSPICION),
         })
     }
 
@@ -161,6 +168,7 @@ impl Partition {
     ) -> RoleChange {
         let mut guard = self.state.lock();
         let state = &mut *guard;
+        state.set_replicas(broker_id, &registration.replicas);
         let Some(log) = &mut state.log else {
             return RoleChange::None;
         };
@@ -187,6 +195,7 @@ impl Partition {
         let leads = registration.leader == broker_id;
         let mut is_same_lead = false;
         state.role = if leads {
+            offsets::apply_deletion(log, registration.deleted_before);
             // A leader records the start offset of its epoch before it serves (KIP-101), so that
             // followers can find where they diverge.
             let end = log.log_end_offset();
@@ -249,12 +258,6 @@ impl Partition {
     /// Runs `visit` on the log under its lock; `None` without a log.
     pub fn with_log<T>(&self, work: impl FnOnce(&mut Log) -> T) -> Option<T> {
         self.state.lock().log.as_mut().map(work)
-    }
-}
-
-impl LogOwner for Partition {
-    fn visit_log(&self, visit: &mut dyn FnMut(&mut Log)) -> bool {
-        self.with_log(visit).is_some()
     }
 }
 

@@ -2,15 +2,17 @@
 
 use std::sync::Arc;
 
+use tracing::error;
+
 use super::Partition;
 use super::state::raise;
 use crate::base::ErrorCode;
 use crate::base::ids::{LeaderEpoch, Offset, ProducerId, TimestampMs};
 use crate::replica::isolation::Isolation;
-use crate::storage::LogDirectory;
 pub use crate::storage::TimestampAndOffset as Found;
 use crate::storage::leader_epochs::EpochEnd;
 use crate::storage::producer_state::ProducerStateEntry;
+use crate::storage::{Log, LogDirectory};
 
 /// The position that ListOffsets requests.
 #[derive(Clone, Copy, Debug)]
@@ -32,6 +34,35 @@ pub enum OffsetQuestion {
     AtOrAfter(TimestampMs),
     /// Positions that exist only with tiered storage.
     Nowhere,
+}
+
+/// Records that the leader has deleted, and what must happen before that is acknowledged.
+pub struct Deletion {
+    /// The new log start offset (`deleteRecordsOnLeader`).
+    pub log_start: Offset,
+    /// Must sync the log start offset ([`crate::storage::LogManager::sync_log_start_offsets`]).
+    pub directory: Arc<LogDirectory>,
+    /// The leader epoch and the offset to record in the metadata; `None` without other replicas.
+    pub for_others: Option<(LeaderEpoch, Offset)>,
+}
+
+/// Deletes the records whose deletion an earlier leader has acknowledged. This replica may have been
+/// away then, or may have lost its log start offset in a crash.
+pub(super) fn apply_deletion(log: &mut Log, deleted_before: Offset) {
+    if deleted_before <= log.log_start_offset() {
+        return;
+    }
+    let start = deleted_before.min(log.log_end_offset());
+    log.maybe_increment_high_watermark(start);
+    let mut applied = log.maybe_increment_log_start_offset(start).map(drop);
+    if applied.is_ok() && start < deleted_before {
+        // New records must not get the offsets of deleted ones. The time only delays the removal of
+        // the old files.
+        applied = log.truncate_fully_and_start_at(deleted_before, 0);
+    }
+    if let Err(error) = applied {
+        error!(partition = %log.partition(), deleted_before, %error, "cannot delete the records that an earlier leader has deleted");
+    }
 }
 
 impl Partition {
@@ -68,7 +99,7 @@ impl Partition {
                         .max_timestamp()
                         .map(|found| found.filter(|f| f.offset < bound)),
                 });
-                match found.map_err(|e| self.read_failed(&e))? {
+                match found.map_err(|e| self.read_failed(&e, None))? {
                     None if lags => Err(ErrorCode::OffsetNotAvailable),
                     found => Ok(found),
                 }
@@ -92,12 +123,11 @@ impl Partition {
             .last_offset_for_leader_epoch(epoch))
     }
 
-    /// Deletes all records before `offset`; −1 means the high watermark. Returns the new log start
-    /// offset (`deleteRecordsOnLeader`) and the directory that must sync it
-    /// ([`crate::storage::LogManager::sync_log_start_offsets`]) before the response.
-    pub fn delete_records(&self, offset: Offset) -> Result<(Offset, Arc<LogDirectory>), ErrorCode> {
+    /// Deletes all records before `offset`; −1 means the high watermark.
+    pub fn delete_records(&self, offset: Offset) -> Result<Deletion, ErrorCode> {
         let mut state = self.state.lock();
-        state.role.leadership()?;
+        let leadership = state.role.leadership()?;
+        let (leader_epoch, has_others) = (leadership.leader_epoch, leadership.followers.is_some());
         let log = state.log.as_mut().ok_or(ErrorCode::NotLeaderOrFollower)?;
         // Kafka also allows this with an empty cleanup policy. Only compaction needs the old
         // records.
@@ -114,7 +144,11 @@ impl Partition {
         }
         log.maybe_increment_log_start_offset(offset)
             .map_err(|e| e.code())?;
-        let deleted = (log.log_start_offset(), log.directory().clone());
+        let deleted = Deletion {
+            log_start: log.log_start_offset(),
+            directory: log.directory().clone(),
+            for_others: has_others.then_some((leader_epoch, offset)),
+        };
         // Followers delete the same records.
         let signals = state.advance();
         raise(state, signals);

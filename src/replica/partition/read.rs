@@ -10,6 +10,7 @@ use crate::base::ErrorCode;
 use crate::base::ids::{LeaderEpoch, Offset};
 use crate::replica::isolation::Isolation;
 use crate::replica::waiters::{Signal, Ticket};
+use crate::storage::cleaner::LogOwner;
 use crate::storage::leader_epochs::EpochEnd;
 use crate::storage::transaction_index::AbortedTxn;
 use crate::storage::{Log, ReadError, ReadPlan};
@@ -36,6 +37,8 @@ pub struct PartitionRead {
     pub log_start_offset: Offset,
     /// The log of the fetcher diverges here: the largest common epoch and its end offset.
     pub diverging: Option<EpochEnd>,
+    /// See [`super::FetchedRecords::purged_to`].
+    pub purged_to: Option<Offset>,
     /// Aborted transactions in these records, by first offset, for read_committed.
     pub aborted: Vec<AbortedTxn>,
     pub records: Bytes,
@@ -147,6 +150,7 @@ impl Partition {
             last_stable_offset: log.last_stable_offset(),
             log_start_offset: log.log_start_offset(),
             diverging,
+            purged_to: None,
             aborted: Vec::new(),
             records: Bytes::new(),
             plan: None,
@@ -164,12 +168,12 @@ impl Partition {
         request: &ReadRequest,
     ) -> Result<PartitionRead, ErrorCode> {
         let Some(plan) = plan else { return Ok(read) };
-        let mut plan = plan.map_err(|e| self.read_failed(&e))?;
+        let mut plan = plan.map_err(|e| self.read_failed(&e, Some(request.offset)))?;
         let is_resident = plan.is_resident();
         read.is_in_older_segment = plan.is_in_older_segment();
         if is_resident {
             read.take(plan, request.isolation)
-                .map_err(|e| self.read_failed(&e))?;
+                .map_err(|e| self.read_failed(&e, Some(request.offset)))?;
         } else {
             read.len = plan.len().unwrap_or(request.max_bytes);
             read.plan = Some(plan);
@@ -198,8 +202,16 @@ impl Partition {
         }
     }
 
-    /// The error code for a failed read. Logs the error unless the client caused it.
-    pub(in crate::replica) fn read_failed(&self, error: &ReadError) -> ErrorCode {
+    /// The error code for a failed read. Logs the error unless the client caused it. Damage
+    /// after `offset` is repaired.
+    pub(in crate::replica) fn read_failed(
+        &self,
+        error: &ReadError,
+        offset: Option<Offset>,
+    ) -> ErrorCode {
+        if let Some(offset) = offset.filter(|_| error.is_damage()) {
+            self.suspect(offset);
+        }
         if !matches!(
             error,
             ReadError::OffsetOutOfRange { .. } | ReadError::Truncated

@@ -65,6 +65,7 @@ impl Partition {
         let mut guard = self.state.lock();
         let state = &mut *guard;
         state.role.check_epoch(request.current_leader_epoch)?;
+        let purged_to = state.follower_reads_at(request.offset);
         let (log, followers, offsets) = state.following()?;
         if !followers.tracker.has_follower(from.id) {
             // The follower may know newer metadata than this broker (KAFKA-13837).
@@ -104,7 +105,8 @@ impl Partition {
                 knows_of_offsets: false,
             });
         }
-        let read = self.start_read(log, None);
+        let mut read = self.start_read(log, None);
+        read.purged_to = purged_to;
         let plan = plan(log, request, log.log_end_offset(), &read);
         raise(guard, signals);
         Ok(FollowerRead {

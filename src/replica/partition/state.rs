@@ -7,7 +7,8 @@ use parking_lot::MutexGuard;
 use super::role::Role;
 use crate::base::ErrorCode;
 use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::ids::{LeaderEpoch, Offset};
+use crate::base::ids::{BrokerId, LeaderEpoch, Offset};
+use crate::metadata::Replicas;
 use crate::replica::waiters::{OffsetWaiters, Signals};
 use crate::storage::Log;
 
@@ -27,6 +28,10 @@ pub(super) struct State {
     /// leader then.
     pub(super) log: Option<Log>,
     pub(super) role: Role,
+    /// The brokers with the other replicas.
+    pub(super) others: Replicas,
+    /// The leader and its [`Log::purged_to`] when this follower began to copy the log from its start.
+    pub(super) copy_source: Option<(BrokerId, Offset)>,
     /// Produce requests, by the high watermark for which they wait.
     pub(super) committed: OffsetWaiters,
     /// What waits only for this broker's disk, by the durable end: produce requests (acks=1 with
@@ -46,6 +51,8 @@ impl State {
         Self {
             log,
             role,
+            others: Replicas::new(),
+            copy_source: None,
             committed: OffsetWaiters::default(),
             durable: OffsetWaiters::default(),
             readable: OffsetWaiters::default(),

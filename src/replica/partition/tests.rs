@@ -238,3 +238,47 @@ fn acknowledgement_that_was_woken_too_early_is_woken_again() {
     assert!(signal.take());
     assert_eq!(watch.is_reached(), Ok(true));
 }
+
+#[test]
+fn new_leader_deletes_what_an_earlier_leader_has_deleted() {
+    let offsets = |partition: &Partition| {
+        partition.with_log(|log| (log.log_start_offset(), log.log_end_offset()))
+    };
+    // This replica has 5 records. It may also have missed some of the deleted ones.
+    for (deleted_before, expected) in [(3, (3, 5)), (5, (5, 5)), (9, (9, 9))] {
+        let mut replicas = Replicas::new(vec![registration(OWN, &[1, 2])]);
+        let partition = replicas.partition(0);
+        for _ in 0..5 {
+            append(&partition);
+        }
+        replicas.change(|it| (it.leader, it.leader_epoch) = (2, 1));
+        replicas.change(|it| it.deleted_before = deleted_before);
+        replicas.change(|it| (it.leader, it.leader_epoch) = (OWN, 2));
+        assert_eq!(offsets(&partition), Some(expected));
+        assert_eq!(append(&partition), expected.1 + 1);
+    }
+}
+
+#[test]
+fn tombstones_wait_for_new_replicas_and_for_followers_that_start_again() {
+    let mut replicas = Replicas::new(vec![registration(OWN, &[1, 2])]);
+    replicas.config.cleanup_compact = true;
+    replicas.apply();
+    let partition = replicas.partition(0);
+    let limit = || partition.with_log(|log| log.purge_limit()).unwrap();
+    for _ in 0..5 {
+        append(&partition);
+    }
+    fetch(&partition, 2, 5, 0).unwrap();
+    assert_eq!(limit(), 0);
+    partition.set_stored_by_all(&[2, 3], 5);
+    partition.with_log(|log| log.raise_purged_to(4).unwrap());
+    assert_eq!(fetch(&partition, 3, 4, 0).unwrap().read.purged_to, None);
+    assert_eq!(fetch(&partition, 3, 1, 0).unwrap().read.purged_to, Some(4));
+    assert_eq!(limit(), 1);
+    replicas.change(|it| it.replicas = [1, 2, 4].into_iter().collect());
+    partition.set_stored_by_all(&[2, 3], 5);
+    assert_eq!(limit(), 0, "the answer does not include the new replica");
+    replicas.change(|it| (it.replicas, it.isr) = (it.isr[..1].into(), it.isr[..1].into()));
+    assert_eq!(limit(), Offset::MAX);
+}

@@ -1,11 +1,9 @@
 //! Compacts one log: builds an offset map from its dirty part, writes new segments group by group,
 //! and replaces the old ones (Kafka's `Cleaner`).
 //!
-//! Only the replacement takes the log's lock: sealed segments do not change. Invariant: at any time
-//! the log contains either the old segments of a group or the new one. Files of a failed attempt
-//! are removed immediately, or at the latest when the log is opened again.
+//! Only the replacement takes the log's lock: sealed segments do not change.
 
-use std::io::{self, IoSlice};
+use std::cell::Cell;
 use std::sync::Arc;
 
 use super::candidate::LogToClean;
@@ -13,24 +11,19 @@ use super::error::{BadReason, CleanError};
 use super::filter::{BadBatch, RecordFilter, control_type, with_body};
 use super::grouping::{SegmentSize, group_segments_by_size};
 use super::offset_map::{Full, OffsetMap};
+use super::rewrite::{Output, prepare, rewrite};
 use super::stats::CleanerStats;
 use super::transactions::CleanedTransactions;
-use super::{LogOwner, with_log, write_checkpoint};
+use super::{LogOwner, with_log};
 use crate::base::ids::{Offset, TimestampMs};
-use crate::record::batch::BatchHeader;
 use crate::record::batches::Batch;
 use crate::record::records::records;
-use crate::storage::checkpoint::offsets;
 use crate::storage::file_error::FileError;
-use crate::storage::log::CleanerView;
-use crate::storage::offset_index::relative_offset;
+use crate::storage::log::{CleanerView, Log};
 use crate::storage::producer_state::last_record::LastRecords;
 use crate::storage::scan::LogScan;
 use crate::storage::segment::Segment;
 use crate::storage::transaction_index::AbortedTxn;
-
-/// Bytes per write.
-const WRITE_BYTES: usize = 1 << 20;
 
 /// Called with the number of bytes read or written since the last call. Waits if necessary; an
 /// error stops the compaction.
@@ -65,8 +58,7 @@ impl Cleaner<'_> {
         self.build_offset_map(cleanable)?;
         let end = self.map.latest_offset() + 1;
         self.stats.mapped(self.map.utilization());
-        self.raise_recovery_point()?;
-        self.sync_names()?;
+        prepare(self.owner, view, self.what.first_uncleanable_offset)?;
 
         let cleaned =
             &cleanable[..cleanable.partition_point(|segment| segment.base_offset() < end)];
@@ -89,29 +81,6 @@ impl Cleaner<'_> {
             rest = behind;
         }
         Ok(end)
-    }
-
-    /// Raises the checkpointed recovery point, so that recovery does not treat the gaps left by
-    /// compaction as damage, even after a power failure.
-    fn raise_recovery_point(&self) -> Result<(), CleanError> {
-        let (view, end) = (self.view, self.what.first_uncleanable_offset);
-        let (directory, partition) = (view.shared.directory(), view.shared.partition());
-        if directory
-            .checkpointed(offsets::RECOVERY_POINT, partition)
-            .is_some_and(|known| known >= end)
-        {
-            return Ok(());
-        }
-        write_checkpoint(self.owner, view, offsets::RECOVERY_POINT, end)
-    }
-
-    /// Makes the renames of the previous compaction durable. After a power failure they could
-    /// otherwise revert to `.swap`, and swap files above an unfinished compaction are treated as
-    /// part of it.
-    fn sync_names(&self) -> Result<(), CleanError> {
-        let (disk, dir) = (self.view.shared.home.disk(), self.view.shared.home.dir());
-        disk.sync_dir(&dir)
-            .map_err(|error| write_error(FileError::io("sync", &dir)(error), self.view))
     }
 
     /// Adds the keys of the dirty part to the map until it is full (`Cleaner.buildOffsetMap`).
@@ -152,7 +121,7 @@ impl Cleaner<'_> {
         // A damaged index only makes the scan longer.
         let position = segment.scan_start(start, segment.generation()).unwrap_or(0);
         let (map, pace, stats) = (&mut *self.map, self.pace, &mut self.stats);
-        each_batch(self.view, segment, position, |batch| {
+        each_batch(self.owner, self.view, segment, position, |batch| {
             let header = &batch.header;
             pace(header.size() as u64)?;
             stats.map_bytes_read += header.size() as u64;
@@ -204,41 +173,29 @@ impl Cleaner<'_> {
         transactions: &mut CleanedTransactions,
         last_records: &LastRecords,
     ) -> Result<(), CleanError> {
-        let created = Segment::create_cleaned(group[0].home(), group[0].base_offset(), self.now);
-        let new = created.map_err(|error| write_error(error, self.view))?;
-        // After the replacement has started, the new segment may hold the only copy of the records.
-        // Discard it only if the log rejected it.
-        let refused = match self.clean_into(&new, group, transactions, last_records) {
-            Err(error) => error,
-            Ok(()) => match with_log(self.owner, |log| {
-                log.replace_segments(&new, group, self.view, self.now)
-            })
-            .transpose()?
-            {
-                Some(true) => return Ok(()),
-                Some(false) | None => CleanError::Aborted,
-            },
+        let (owner, view, now) = (self.owner, self.view, self.now);
+        let fill =
+            |output: &mut Output<'_>| self.clean_into(output, group, transactions, last_records);
+        let permit = |log: &mut Log, purged_to| {
+            // A replica may have been added meanwhile.
+            let is_permitted = log.config().cleanup_compact && purged_to <= log.purge_limit();
+            if is_permitted {
+                log.raise_purged_to(purged_to)?;
+            }
+            Ok(is_permitted)
         };
-        if let Err(error) = new.discard_cleaned() {
-            tracing::warn!(%error, "cannot remove the files of a failed compaction; the next start removes them");
-        }
-        Err(refused)
+        rewrite(owner, view, group, now, fill, permit)
     }
 
+    /// Returns the offset after the last tombstone or marker that was purged; 0 if none was.
     fn clean_into(
         &mut self,
-        new: &Arc<Segment>,
+        output: &mut Output<'_>,
         group: &[Arc<Segment>],
         transactions: &mut CleanedTransactions,
         last_records: &LastRecords,
-    ) -> Result<(), CleanError> {
-        let mut output = Output {
-            view: self.view,
-            new,
-            bytes: Vec::new(),
-            batches: Vec::new(),
-            now: self.now,
-        };
+    ) -> Result<Offset, CleanError> {
+        let mut purged_to = 0;
         for segment in group {
             let next = self
                 .view
@@ -254,9 +211,10 @@ impl Cleaner<'_> {
                 end: self.what.first_uncleanable_offset,
                 now: self.now,
                 delete_retention_ms: self.view.config.delete_retention_ms,
+                purge_limit: self.view.purge_limit,
             };
             let (pace, stats, now) = (self.pace, &mut self.stats, self.now);
-            each_batch(self.view, segment, 0, |batch| {
+            each_batch(self.owner, self.view, segment, 0, |batch| {
                 let filtered = filter.filter(batch, &mut output.bytes)?;
                 let written = filtered
                     .written
@@ -268,16 +226,15 @@ impl Cleaner<'_> {
                     output.add(header)?;
                 }
                 if let Some(txn) = filtered.aborted {
-                    new.append_aborted(&txn)
-                        .map_err(|error| Stop::Clean(output.write_error(error)))?;
+                    output.add_aborted(&txn)?;
+                }
+                if filtered.is_purged {
+                    purged_to = batch.header.next_offset();
                 }
                 Ok(Mapped::Wholly)
             })?;
         }
-        output.flush().map_err(|stop| stop.at(new, 0))?;
-        let modified = group[group.len() - 1].modified();
-        new.finish_cleaned(modified)
-            .map_err(|error| write_error(error, self.view))
+        Ok(purged_to)
     }
 
     fn read_error(&self, error: FileError) -> CleanError {
@@ -340,17 +297,20 @@ impl From<CleanError> for Stop {
 /// Calls `visit` with the batches of a segment from `position` on while it returns `Wholly`.
 /// If the log was truncated meanwhile, damaged or missing data only aborts the compaction.
 fn each_batch(
+    owner: &dyn LogOwner,
     view: &CleanerView,
     segment: &Segment,
     position: u64,
     mut visit: impl FnMut(&Batch<'_>) -> Result<Mapped, Stop>,
 ) -> Result<Mapped, CleanError> {
-    let judged = |error: CleanError| {
-        if view.is_outdated() && error.makes_uncleanable() {
-            CleanError::Aborted
-        } else {
+    let next_offset = Cell::new(segment.base_offset());
+    let judged = |error: CleanError| match error.makes_uncleanable() {
+        true if view.is_outdated() => CleanError::Aborted,
+        true => {
+            owner.suspect(next_offset.get());
             error
         }
+        false => error,
     };
     let read = |error: FileError| judged(CleanError::of_read(error, view.shared.directory()));
     let file = segment.log_file().map_err(read)?;
@@ -363,75 +323,9 @@ fn each_batch(
         let (batch, at) =
             found.map_err(|bad| judged(Stop::Bad(bad.reason.into()).at(segment, bad.position)))?;
         match visit(&batch).map_err(|stop| judged(stop.at(segment, at)))? {
-            Mapped::Wholly => {}
+            Mapped::Wholly => next_offset.set(batch.header.next_offset()),
             Mapped::Partly => return Ok(Mapped::Partly),
         }
     }
     Ok(Mapped::Wholly)
-}
-
-/// The unwritten end of the new segment.
-struct Output<'a> {
-    view: &'a CleanerView,
-    new: &'a Arc<Segment>,
-    bytes: Vec<u8>,
-    /// The headers of the batches in `bytes`.
-    batches: Vec<BatchHeader>,
-    now: TimestampMs,
-}
-
-impl Output<'_> {
-    /// Records a batch that was appended to `bytes`.
-    fn add(&mut self, header: BatchHeader) -> Result<(), Stop> {
-        if relative_offset(header.last_offset(), self.new.base_offset()).is_none() {
-            return Err(Stop::Bad(BadReason::OffsetOverflow(header.last_offset())));
-        }
-        self.batches.push(header);
-        if self.bytes.len() >= WRITE_BYTES {
-            self.flush()
-        } else {
-            Ok(())
-        }
-    }
-
-    fn flush(&mut self) -> Result<(), Stop> {
-        if self.new.size() + self.bytes.len() as u64 > i32::MAX as u64 {
-            return Err(Stop::Bad(BadReason::TooLarge));
-        }
-        let path = self.new.path();
-        let written = self
-            .new
-            .write(&[IoSlice::new(&self.bytes)])
-            .map_err(|error| self.write_error(error))?;
-        let mut position =
-            written.map_err(|error| self.write_error(FileError::io("write", &path)(error)))?;
-        for header in self.batches.drain(..) {
-            self.new
-                .index_batch(&header, position, &self.view.config, self.now);
-            position += header.size() as u64;
-        }
-        self.new.publish(position);
-        self.bytes.clear();
-        self.new
-            .write_index_blocks()
-            .map_err(|error| self.write_error(error))?;
-        Ok(())
-    }
-
-    fn write_error(&self, error: FileError) -> CleanError {
-        write_error(error, self.view)
-    }
-}
-
-/// Classifies a write error. A missing file is no disk error if the log was deleted meanwhile and
-/// its directory renamed or removed.
-fn write_error(error: FileError, view: &CleanerView) -> CleanError {
-    match error {
-        FileError::Io { source, .. }
-            if source.kind() == io::ErrorKind::NotFound && view.is_outdated() =>
-        {
-            CleanError::Aborted
-        }
-        error => CleanError::of_write(error, view.shared.directory()),
-    }
 }

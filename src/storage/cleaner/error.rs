@@ -85,7 +85,7 @@ impl CleanError {
     }
 
     /// Classifies a write error; see [`LogDirectory::judge`].
-    pub(super) fn of_write(error: FileError, directory: &LogDirectory) -> Self {
+    pub(in crate::storage) fn of_write(error: FileError, directory: &LogDirectory) -> Self {
         match directory.judge(error) {
             Ok((path, source)) => CleanError::Refused { path, source },
             Err(offline) => CleanError::Offline(offline),

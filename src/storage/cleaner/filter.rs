@@ -6,7 +6,7 @@
 //!   map. A record without a key is removed.
 //! - A tombstone, and a marker whose transaction has no records left, is kept until the delete
 //!   horizon of its batch. The horizon is set to `delete.retention.ms` from now when the batch is
-//!   first written in this state (KIP-534).
+//!   first written in this state (KIP-534). It is also kept while a replica may lack it.
 //! - Records of aborted transactions are removed.
 //! - An empty batch is removed, unless it is the last one of an active producer, whose sequence it
 //!   records, or the last one of the cleaned part, whose offset it records. Then its header is
@@ -56,6 +56,10 @@ pub struct Filtered {
     pub invalid_records: u64,
     /// The entry for the transaction index of the new segment.
     pub aborted: Option<AbortedTxn>,
+    /// A tombstone or marker was removed after its delete horizon.
+    pub is_purged: bool,
+    /// One was kept only because of the purge limit.
+    pub is_held: bool,
 }
 
 /// Filters the batches of a log; see the module.
@@ -68,6 +72,8 @@ pub struct RecordFilter<'a> {
     pub now: TimestampMs,
     /// `delete.retention.ms`.
     pub delete_retention_ms: i64,
+    /// Tombstones and markers from this offset on are kept.
+    pub purge_limit: Offset,
 }
 
 /// Verifies a batch's checksum and calls `visit` with its uncompressed body.
@@ -117,6 +123,8 @@ impl RecordFilter<'_> {
         let header = &batch.header;
         let mut filtered = Filtered::default();
         let horizon = header.delete_horizon_ms();
+        let is_expired = horizon.is_some_and(|horizon| horizon <= self.now);
+        let purges = is_expired && header.last_offset() < self.purge_limit;
         // Whether the batch is no longer needed, and whether to remove its records now.
         let (discardable, discard) = if header.is_control() {
             let marker = self
@@ -126,10 +134,8 @@ impl RecordFilter<'_> {
                 filtered.aborted = Some(txn);
             }
             let discardable = marker == Marker::Discard;
-            (
-                discardable,
-                discardable && horizon.is_some_and(|horizon| horizon <= self.now),
-            )
+            filtered.is_purged = discardable && purges;
+            (discardable, filtered.is_purged)
         } else {
             let aborted = self.transactions.on_batch(header);
             (aborted, aborted)
@@ -145,9 +151,8 @@ impl RecordFilter<'_> {
         );
         for record in records(header, body) {
             let record = record?;
-            let keep = !discard
-                && (header.is_control()
-                    || self.retains(&record, horizon, &mut filtered.invalid_records));
+            let keep =
+                !discard && (header.is_control() || self.retains(&record, purges, &mut filtered));
             has_tombstones |= keep && record.value.is_none();
             retained.push(keep);
         }
@@ -155,6 +160,7 @@ impl RecordFilter<'_> {
         filtered.records_retained = retained.iter().filter(|keep| **keep).count() as u64;
 
         let needs_horizon = has_tombstones || (discardable && header.is_control());
+        filtered.is_held = needs_horizon && is_expired && !purges && filtered.records_retained > 0;
         let new_horizon = (needs_horizon && horizon.is_none())
             .then(|| self.now.saturating_add(self.delete_retention_ms));
         filtered.written = match filtered.records_retained {
@@ -170,24 +176,21 @@ impl RecordFilter<'_> {
     }
 
     /// Whether to keep a data record.
-    fn retains(
-        &self,
-        record: &RecordRef<'_>,
-        horizon: Option<TimestampMs>,
-        invalid_records: &mut u64,
-    ) -> bool {
+    fn retains(&self, record: &RecordRef<'_>, purges: bool, filtered: &mut Filtered) -> bool {
         if record.offset > self.map.latest_offset() {
             return true;
         }
         let Some(key) = record.key else {
-            *invalid_records += 1;
+            filtered.invalid_records += 1;
             return false;
         };
         let is_latest = self
             .map
             .get(key)
             .is_none_or(|latest| record.offset >= latest);
-        is_latest && (record.value.is_some() || horizon.is_none_or(|horizon| self.now < horizon))
+        let is_purged = is_latest && record.value.is_none() && purges;
+        filtered.is_purged |= is_purged;
+        is_latest && !is_purged
     }
 
     /// Whether removing this batch would lose the state of its producer.

@@ -3,7 +3,7 @@
 //!
 //! Invariants: only one thread works on a log at a time. A log's checkpoint is raised only after
 //! everything below it was cleaned, and not if the log was truncated meanwhile. A log whose
-//! compaction failed permanently is skipped until the next start.
+//! compaction failed permanently is skipped until it is repaired, or until the next start.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{Hash, Hasher};
@@ -268,7 +268,8 @@ impl LogCleaner {
                 .directory()
                 .checkpointed(offsets::DELETE_HORIZON, partition);
             if what.is_due(view.config.min_cleanable_dirty_ratio)
-                || what.has_expired_tombstones(next_horizon, now)
+                || (what.has_expired_tombstones(next_horizon, now)
+                    && !view.holds_overdue_tombstones)
             {
                 all.push(Grabbed {
                     owner: owner.clone(),
@@ -327,6 +328,7 @@ impl LogCleaner {
             .and_then(|end| write_checkpoint(&**owner, view, offsets::CLEANER, end).map(|()| end))
             .and_then(|end| {
                 write_delete_horizon(&**owner, view, cleaner.stats.next_delete_horizon)?;
+                with_log(&**owner, |log| log.set_held_from(cleaner.stats.held_from));
                 Ok(end)
             });
         let mut stats = cleaner.stats;
@@ -349,7 +351,7 @@ impl LogCleaner {
                 true
             }
             Err(error) if error.makes_uncleanable() => {
-                tracing::error!(%partition, %error, "cannot compact a log; it is skipped until the next start");
+                tracing::error!(%partition, %error, "cannot compact a log; it is skipped until it is repaired, or until the next start");
                 self.state
                     .lock()
                     .uncleanable
@@ -404,6 +406,28 @@ impl LogCleaner {
         owners
             .iter()
             .for_each(|owner| delete_old_segments(&**owner, self.clock.wall_ms(), is_ours));
+    }
+
+    /// Runs `repair`, which replaces segments of the log, unless the log is being compacted. After a
+    /// success, compaction tries the log again.
+    pub(in crate::storage) fn repair<E: From<CleanError>>(
+        &self,
+        log: &Arc<LogShared>,
+        repair: impl FnOnce() -> Result<(), E>,
+    ) -> Result<(), E> {
+        let log = ThisLog(log.clone());
+        let grabbing = self.grabbing.lock();
+        if !self.state.lock().in_progress.insert(log.clone()) {
+            return Err(CleanError::Aborted.into());
+        }
+        drop(grabbing);
+        let repaired = repair();
+        let (_grabbing, mut state) = (self.grabbing.lock(), self.state.lock());
+        state.in_progress.remove(&log);
+        if repaired.is_ok() {
+            state.uncleanable.remove(&log);
+        }
+        repaired
     }
 
     /// The clean and dirty bytes of a log; `None` if it is not compacted or has not been checked

@@ -9,7 +9,8 @@
 //! offset_map    the latest offset of each key
 //! filter        which batches and records are kept                                  decides
 //! transactions  aborted records, markers without records                            decides
-//! cleaner       reads, writes, and replaces the log's segments
+//! cleaner       reads the log's segments and filters them
+//! rewrite       writes a new segment, and replaces the old ones
 //! ```
 //!
 //! [`super::log`] (`compaction.rs`) describes how segments are replaced crash-safely, and
@@ -23,6 +24,7 @@ pub mod filter;
 pub mod grouping;
 mod log_cleaner;
 pub mod offset_map;
+pub(super) mod rewrite;
 mod stats;
 mod throttle;
 pub mod transactions;
@@ -39,10 +41,13 @@ use crate::base::ids::{Offset, TimestampMs};
 pub trait LogOwner: Send + Sync {
     /// Calls `visit` with the locked log; false if the log no longer exists.
     fn visit_log(&self, visit: &mut dyn FnMut(&mut Log)) -> bool;
+
+    /// Reports that a read from `offset` on has met damage.
+    fn suspect(&self, _offset: Offset) {}
 }
 
 /// The result of `visit` for the log; `None` if it no longer exists.
-fn with_log<T>(owner: &dyn LogOwner, visit: impl FnOnce(&mut Log) -> T) -> Option<T> {
+pub(super) fn with_log<T>(owner: &dyn LogOwner, visit: impl FnOnce(&mut Log) -> T) -> Option<T> {
     let (mut visit, mut told) = (Some(visit), None);
     owner.visit_log(&mut |log| told = visit.take().map(|visit| visit(log)));
     told

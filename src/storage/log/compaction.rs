@@ -27,6 +27,29 @@ use crate::storage::producer_state::last_record::{LastRecord, LastRecords};
 use crate::storage::segment::Segment;
 use crate::storage::shared::LogShared;
 
+/// The file with [`Log::purged_to`] as a decimal number. Used only by klamm; Kafka ignores it.
+pub const PURGED_FILE: &str = "purged-offset";
+
+/// What compaction remembers about the tombstones and transaction markers of a log. To purge one is to
+/// remove it after its delete horizon.
+pub(super) struct Rewrites {
+    purge_limit: Offset,
+    /// The first one that the last compaction kept only because of the limit.
+    held_from: Option<Offset>,
+    /// `None` until the file was read.
+    purged_to: Option<Offset>,
+}
+
+impl Default for Rewrites {
+    fn default() -> Self {
+        Self {
+            purge_limit: Offset::MAX,
+            held_from: None,
+            purged_to: None,
+        }
+    }
+}
+
 /// A consistent snapshot of the log's state for the cleaner.
 pub(in crate::storage) struct CleanerView {
     pub shared: Arc<LogShared>,
@@ -39,6 +62,9 @@ pub(in crate::storage) struct CleanerView {
     pub truncations: u64,
     /// See [`Log::roll_jitter`].
     pub roll_jitter: i64,
+    pub purge_limit: Offset,
+    /// See [`Log::holds_overdue_tombstones`].
+    pub holds_overdue_tombstones: bool,
 }
 
 impl CleanerView {
@@ -70,7 +96,65 @@ impl Log {
             recovery_point: self.recovery_point(),
             truncations: self.shared.truncations(),
             roll_jitter: self.roll_jitter(self.active()),
+            purge_limit: self.purge_limit(),
+            holds_overdue_tombstones: self.holds_overdue_tombstones(),
         }
+    }
+
+    /// Compaction keeps tombstones and markers from this offset on, because a replica may lack them.
+    pub fn purge_limit(&self) -> Offset {
+        self.rewrites.purge_limit
+    }
+
+    pub fn set_purge_limit(&mut self, offset: Offset) {
+        self.rewrites.purge_limit = offset;
+    }
+
+    /// Whether the limit is within the segments that can be compacted.
+    pub fn is_purge_limited(&self) -> bool {
+        self.purge_limit() < self.active().base_offset() && self.segments.len() > 1
+    }
+
+    /// Whether only the limit keeps tombstones or markers, so that another compaction would not help.
+    pub fn holds_overdue_tombstones(&self) -> bool {
+        let first = self.purge_limit().max(self.log_start_offset());
+        self.rewrites.held_from.is_some_and(|held| held >= first)
+    }
+
+    pub(in crate::storage) fn set_held_from(&mut self, offset: Option<Offset>) {
+        self.rewrites.held_from = offset;
+    }
+
+    /// Tombstones or markers below this offset were removed, here or on the replica from which this log
+    /// was copied. The first call reads a file.
+    pub fn purged_to(&mut self) -> Offset {
+        if let Some(known) = self.rewrites.purged_to {
+            return known;
+        }
+        let path = self.dir().join(PURGED_FILE);
+        let found = match self.home().disk().read(&path) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Some(0),
+            Err(_) => None,
+            Ok(text) => String::from_utf8_lossy(&text).trim().parse().ok(),
+        };
+        let offset = found.unwrap_or_else(|| {
+            tracing::warn!(path = %path.display(), "cannot read a file; replicas that are behind will copy the whole log");
+            self.log_end_offset()
+        });
+        *self.rewrites.purged_to.insert(offset)
+    }
+
+    /// Raises [`Self::purged_to`] durably.
+    pub fn raise_purged_to(&mut self, offset: Offset) -> Result<(), LogError> {
+        if offset <= 0 || offset <= self.purged_to() {
+            return Ok(());
+        }
+        self.check_online()?;
+        let (disk, path) = (self.home().disk(), self.dir().join(PURGED_FILE));
+        let written = disk.replace(&path, format!("{offset}\n").as_bytes());
+        written.map_err(|error| self.error(FileError::io("write", &path)(error)))?;
+        self.rewrites.purged_to = Some(offset);
+        Ok(())
     }
 
     /// Rolls the active segment of an idle log if the log still matches `view`; returns whether it
@@ -105,8 +189,7 @@ impl Log {
 
     /// Replaces `old`, adjacent segments from `view`, with `new`, which is complete, durable and
     /// `.cleaned`. The old files are removed after `file.delete.delay.ms`; reads in progress
-    /// continue on them. Returns false and changes nothing if the log has changed since `view` or
-    /// is no longer compacted.
+    /// continue on them. Returns false and changes nothing if the log has changed since `view`.
     ///
     /// After an error, `new` may hold the only copy of the records. The directory is then offline,
     /// and the loader decides about the files at the next start.
@@ -128,7 +211,7 @@ impl Log {
         let Some(at) = at.filter(|at| same && at + old.len() < self.segments.len()) else {
             return Ok(false);
         };
-        if view.is_outdated() || !self.config.cleanup_compact {
+        if view.is_outdated() {
             return Ok(false);
         }
         tracing::debug!(partition = %self.partition(), ?new, ?old, "replacing segments");

@@ -92,6 +92,7 @@ pub struct Log {
     is_proven: bool,
     /// Bytes appended since the last producer snapshot.
     since_snapshot: u64,
+    rewrites: compaction::Rewrites,
 }
 
 /// The parts of a log after recovery.
@@ -148,6 +149,7 @@ impl Log {
             condition: Condition::Intact,
             is_proven: false,
             since_snapshot: 0,
+            rewrites: Default::default(),
             config: config.clone(),
         };
         log.set_config(config);

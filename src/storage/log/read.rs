@@ -118,6 +118,11 @@ impl Log {
 }
 
 impl ReadPlan {
+    /// The requested offset.
+    pub fn offset(&self) -> Offset {
+        self.offset
+    }
+
     /// Whether there is certainly nothing to read.
     pub fn is_empty(&self) -> bool {
         self.at >= self.segments.len()

@@ -1,1 +1,19 @@
-//! Verifies the checksums of stored records in the background.
+//! Finds damaged batches, and replaces them with the copies of other replicas. Everything here blocks
+//! on the disk, and holds the log's lock only for moments.
+//!
+//! ```text
+//! check(owner, place, max_bytes, from)  → Checked { next, damage }     verifies a part of a segment
+//! copy_out(owner, offset)?              → Copied                       on a replica with good records
+//! mend(cleaner, owner, damage, sources, …)?                            writes the segment again
+//! ```
+
+mod check;
+mod copy;
+mod cursor;
+mod mend;
+mod view;
+
+pub use check::{Checked, Damage, Place, check};
+pub use copy::{Copied, copy_out};
+pub use cursor::ReadFrom;
+pub use mend::{MendError, Source, mend};

@@ -629,3 +629,51 @@ fn retention_and_compaction_work_together() {
     log.roll_and_clean();
     assert_eq!(log.left(), owned(&[(11, "a=1"), (12, "b=1")]));
 }
+
+#[test]
+fn tombstones_and_markers_stay_until_every_replica_has_them() {
+    let mut log = Compacted::new(compacted_config());
+    let producer = Producer {
+        id: 7,
+        epoch: 0,
+        base_sequence: 0,
+    };
+    log.put(&[("a", Some("1"))]);
+    log.put(&[("a", None)]);
+    log.put_as(producer, true, &[("b", Some("aborted"))]);
+    log.end_transaction(7, TransactionResult::Abort);
+    log.put_as(
+        Producer {
+            base_sequence: 1,
+            ..producer
+        },
+        true,
+        &[("b", Some("1"))],
+    );
+    log.end_transaction(7, TransactionResult::Commit);
+    log.log(|log| log.set_purge_limit(1));
+    let left = |log: &Compacted| Vec::from_iter(log.left().into_iter().map(|(at, _)| at));
+    // The marker gets its delete horizon in the second compaction.
+    for key in ["c", "d", "e"] {
+        log.put(&[(key, Some("1"))]);
+        log.roll_and_clean();
+        log.time.advance(std::time::Duration::from_secs(2));
+    }
+    assert_eq!(left(&log), [1, 3, 4, 5, 6, 7, 8]);
+    assert!(log.log(|log| log.holds_overdue_tombstones()));
+    assert!(!log.clean(), "another compaction would not help");
+    assert_eq!(log.log(|log| log.purged_to()), 0);
+
+    log.log(|log| log.set_purge_limit(3));
+    assert!(log.clean());
+    assert_eq!(left(&log), [3, 4, 5, 6, 7, 8]);
+    log.log(|log| log.set_purge_limit(4));
+    assert!(log.clean());
+    assert_eq!(left(&log), [4, 5, 6, 7, 8]);
+    assert!(!log.clean());
+    let closed = log.owner.0.lock().take().unwrap();
+    assert_eq!(log.bench.reopen(closed).purged_to(), 4);
+}
+
+#[path = "compaction_repair.rs"]
+mod repair;

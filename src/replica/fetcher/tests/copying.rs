@@ -372,6 +372,7 @@ fn answer_for_another_epoch_or_position_changes_nothing() {
         records,
         high_watermark: 2,
         log_start: 0,
+        purged_to: None,
     };
     let partition = follower.partition("t", 0).unwrap();
     let outdated = |result| matches!(result, Err(FollowError::Outdated));
@@ -486,6 +487,7 @@ fn follower_that_waits_for_its_disk_is_woken_after_a_change_of_the_metadata() {
             records: with_log(&leader, 0, |log| bytes(log, 0)).into(),
             high_watermark: 0,
             log_start: 0,
+            purged_to: None,
         }),
     };
     let (_, mut unflushed) = perform(&follower, vec![work], NOW);
@@ -500,4 +502,34 @@ fn follower_that_waits_for_its_disk_is_woken_after_a_change_of_the_metadata() {
     follower.logs.flush_pending();
     assert!(unflushed.poll_flushed(&mut cx).is_ready());
     assert!(!partition.fetch_position(EPOCH).unwrap().awaits_flush);
+}
+
+#[test]
+fn follower_that_may_lack_removed_tombstones_copies_the_log_again() {
+    let (leader, follower) = (replica_manager(LEADER), replica_manager(FOLLOWER));
+    let now = topic(1, LEADER, EPOCH, |_| ());
+    apply(&leader, &now);
+    apply(&follower, &now);
+    (0..3).for_each(|_| append(&leader, 0, EPOCH, 1));
+    let all = with_log(&leader, 0, |log| bytes(log, 0));
+    let partition = follower.partition("t", 0).unwrap();
+    let copy_next = |purged_to| {
+        let offset = partition.fetch_position(EPOCH).unwrap().offset;
+        let batch = all.chunks(all.len() / 3).nth(offset as usize).unwrap();
+        let fetched = FetchedRecords {
+            records: Bytes::copy_from_slice(batch),
+            high_watermark: 3,
+            log_start: 0,
+            purged_to,
+        };
+        let copied = partition.append_as_follower(EPOCH, offset, &fetched, NOW);
+        copied.unwrap();
+        with_log(&follower, 0, |log| log.log_end_offset())
+    };
+    assert_eq!(copy_next(None), 1);
+    assert_eq!(copy_next(Some(2)), 0, "the first record is from before");
+    assert_eq!(copy_next(Some(2)), 1);
+    assert_eq!(copy_next(Some(3)), 0, "the leader has removed more");
+    assert_eq!([(); 3].map(|()| copy_next(Some(3))), [1, 2, 3]);
+    assert_eq!(with_log(&follower, 0, |log| log.purged_to()), 3);
 }

@@ -52,6 +52,7 @@ impl Cleaning {
             end: self.end,
             now: self.now,
             delete_retention_ms: RETENTION,
+            purge_limit: Offset::MAX,
         };
         let filtered = filter
             .filter(&batches(batch).next().unwrap().unwrap(), &mut out)
@@ -397,6 +398,7 @@ fn damaged_batches_are_not_rewritten_with_a_valid_checksum() {
         end: 0,
         now: NOW,
         delete_retention_ms: 0,
+        purge_limit: Offset::MAX,
     };
     let refused = filter.filter(&batches(&batch).next().unwrap().unwrap(), &mut Vec::new());
     assert!(matches!(refused, Err(BadBatch::Checksum(_))), "{refused:?}");

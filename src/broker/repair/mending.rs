@@ -1,0 +1,259 @@
+//! Verifies the places where reads have met damage, and repairs damaged segments one after the other.
+//! Damage that remains is a concern, and is tried again.
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
+use tracing::{error, info};
+
+use super::replicas::{ask, blocking, offset_in};
+use crate::base::concerns::Concern;
+use crate::base::deliberate_bug::{Bug, has_bug};
+use crate::base::ids::{BrokerId, Offset};
+use crate::base::time::Mono;
+use crate::broker::Broker;
+use crate::protocol::repair::ReadReplicaRequest;
+use crate::replica::fetcher::PartitionId;
+use crate::replica::partition::Partition;
+use crate::storage::cleaner::CleanError;
+use crate::storage::scrub::{Copied, Damage, MendError, Place, ReadFrom, Source, check, mend};
+use crate::storage::transaction_index::AbortedTxn;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Bytes to verify after an offset at which a read has met damage: more than a fetch returns.
+const SUSPECT_BYTES: u64 = 64 << 20;
+/// Longest pause before the next attempt, and before the same place is verified again.
+const LONGEST_PAUSE: Duration = Duration::from_secs(15);
+/// A failed attempt adds a pause of this many times its own duration.
+const PAUSE_FACTOR: u32 = 10;
+/// Most damaged segments that are remembered. The scrub finds further ones again.
+const MAX_DAMAGED: usize = 1000;
+
+/// The known damage on this broker, by partition and segment.
+#[derive(Default)]
+pub struct Repair {
+    damaged: Mutex<BTreeMap<(PartitionId, Offset), Damaged>>,
+}
+
+#[derive(Clone)]
+struct Damaged {
+    partition: Arc<Partition>,
+    damage: Damage,
+    from: ReadFrom,
+    attempts: u32,
+    retry_at: Mono,
+    concern: Option<Concern>,
+}
+
+impl Repair {
+    /// Adds damage that the scrub has found.
+    pub(super) fn add(&self, partition: &Arc<Partition>, damage: Damage) {
+        self.add_from(partition, damage, ReadFrom::Disk);
+    }
+
+    fn add_from(&self, partition: &Arc<Partition>, damage: Damage, from: ReadFrom) {
+        let key = (id_of(partition), damage.segment);
+        let mut damaged = self.damaged.lock();
+        let is_known = |known: &Damaged| known.damage.is_certain || !damage.is_certain;
+        if damaged.len() >= MAX_DAMAGED || damaged.get(&key).is_some_and(is_known) {
+            return;
+        }
+        if damage.is_certain {
+            error!(partition = %partition.name(), path = %damage.path.display(), offset = damage.place.offset(), reason = damage.reason, "found damaged records");
+        }
+        let new = Damaged {
+            partition: partition.clone(),
+            damage,
+            from,
+            attempts: 0,
+            retry_at: Mono::ZERO,
+            concern: None,
+        };
+        damaged.insert(key, new);
+    }
+}
+
+fn id_of(partition: &Partition) -> PartitionId {
+    (partition.topic_id(), partition.name().partition)
+}
+
+pub(super) async fn run(broker: &Arc<Broker>, stop: &CancellationToken) {
+    let mut verified = HashMap::new();
+    while (stop.run_until_cancelled(tokio::time::sleep(INTERVAL)).await).is_some() {
+        if has_bug(Bug::DamageStays) {
+            continue;
+        }
+        let now = broker.clock.mono();
+        verified.retain(|_, at| now.since(*at) < LONGEST_PAUSE);
+        for (partition, offset) in take_suspicions(broker) {
+            if !stop.is_cancelled() && !verified.contains_key(&(id_of(&partition), offset)) {
+                verified.insert((id_of(&partition), offset), now);
+                let broker = broker.clone();
+                blocking(move || verify(&broker, &partition, offset)).await;
+            }
+        }
+        let due: Vec<_> = {
+            let damaged = broker.repair.damaged.lock();
+            let due = damaged.iter().filter(|(_, it)| it.retry_at <= now);
+            due.map(|(key, it)| (*key, it.clone())).collect()
+        };
+        for (key, damaged) in due {
+            let (own, stop) = (broker.clone(), stop.clone());
+            let left = blocking(move || attempt(&own, damaged, &stop)).await;
+            let mut all = broker.repair.damaged.lock();
+            match left.flatten() {
+                Some(left) => drop(all.insert(key, left)),
+                None => drop(all.remove(&key)),
+            }
+            let concerns = all.values().filter_map(|it| {
+                let concern = it.concern.clone()?;
+                Some((it.partition.name().to_string(), concern))
+            });
+            broker.concerns().replace("damaged-records", concerns);
+        }
+    }
+}
+
+fn take_suspicions(broker: &Broker) -> Vec<(Arc<Partition>, Offset)> {
+    let topics = broker.replicas.topics().into_iter();
+    let hosted = topics.flat_map(|topic| topic.partitions()).flatten();
+    let suspect = hosted.filter_map(|it| it.take_suspicion().map(|offset| (it, offset)));
+    suspect.collect()
+}
+
+/// Looks for the damage that a read at `offset` has met.
+fn verify(broker: &Broker, partition: &Arc<Partition>, offset: Offset) {
+    let (mut next, mut left) = (Some(Place::at(offset)), SUSPECT_BYTES);
+    while let Some(place) = next.filter(|_| left > 0) {
+        let checked = check(&**partition, &place, left, ReadFrom::Cache);
+        if let Some(damage) = checked.damage {
+            broker.repair.add_from(partition, damage, ReadFrom::Cache);
+        }
+        (next, left) = (checked.next, left.saturating_sub(checked.bytes));
+    }
+}
+
+/// Tries to repair a segment. Returns what is left to do.
+fn attempt(
+    broker: &Arc<Broker>,
+    mut damaged: Damaged,
+    stop: &CancellationToken,
+) -> Option<Damaged> {
+    let (partition, began) = (damaged.partition.clone(), broker.clock.mono());
+    // The records may have been deleted, truncated or compacted since.
+    let place = &damaged.damage.place;
+    damaged.damage = check(&*partition, place, SUSPECT_BYTES, damaged.from).damage?;
+    let (damage, others) = (&damaged.damage, partition.other_replicas());
+    let sources = others
+        .iter()
+        .map(|node| source(broker, *node, &partition, stop));
+    let sources: Vec<_> = sources.collect();
+    let sources: Vec<Source<'_>> = sources.iter().map(|it| it as Source<'_>).collect();
+    let (is_stopped, now) = (|| stop.is_cancelled(), broker.clock.wall_ms());
+    match mend(
+        &broker.cleaner,
+        &*partition,
+        damage,
+        &sources,
+        &is_stopped,
+        now,
+    ) {
+        Ok(()) => {
+            info!(partition = %partition.name(), path = %damage.path.display(), offset = damage.place.offset(), "repaired damaged records from another replica");
+            return None;
+        }
+        Err(MendError::Rewrite(CleanError::Aborted | CleanError::Stopped)) => {}
+        Err(_) if !damage.is_certain => return None,
+        Err(error) => {
+            let concern = concern(broker.id, &partition, damage, !others.is_empty(), &error);
+            if damaged.concern.replace(concern).is_none() {
+                error!(partition = %partition.name(), %error, "cannot repair damaged records; retrying");
+            }
+        }
+    }
+    let (now, pause) = (
+        broker.clock.mono(),
+        INTERVAL * (1 << damaged.attempts.min(8)),
+    );
+    damaged.retry_at = now + pause.min(LONGEST_PAUSE) + now.since(began) * PAUSE_FACTOR;
+    damaged.attempts = damaged.attempts.saturating_add(1);
+    Some(damaged)
+}
+
+/// Reads the replica on `node`, from a thread that may block.
+fn source(
+    broker: &Arc<Broker>,
+    node: BrokerId,
+    partition: &Partition,
+    stop: &CancellationToken,
+) -> impl Fn(Offset) -> Option<Copied> {
+    let is_silent = Cell::new(false);
+    move |offset| {
+        if is_silent.get() {
+            return None;
+        }
+        let request = ReadReplicaRequest {
+            read: Some(offset_in(partition, offset)),
+            ..ReadReplicaRequest::default()
+        };
+        let (broker, stop, runtime) = (broker.clone(), stop.clone(), Handle::current());
+        let asking = async move { stop.run_until_cancelled(ask(&broker, node, &request)).await };
+        let response = runtime.block_on(runtime.spawn(asking));
+        let response = response.ok().flatten().flatten();
+        is_silent.set(response.is_none());
+        let response = response.filter(|response| response.error_code == 0)?;
+        let aborted = response.aborted.iter().map(|txn| AbortedTxn {
+            producer_id: txn.producer_id,
+            first_offset: txn.first_offset,
+            last_offset: txn.last_offset,
+            last_stable_offset: txn.last_stable_offset,
+        });
+        Some(Copied {
+            aborted: aborted.collect(),
+            records: response.records,
+            log_end: response.log_end,
+            purged_to: response.purged_to,
+        })
+    }
+}
+
+fn concern(
+    own: BrokerId,
+    partition: &Partition,
+    damage: &Damage,
+    has_others: bool,
+    error: &MendError,
+) -> Concern {
+    let (name, path) = (partition.name(), damage.path.display());
+    let dir = damage.path.parent().unwrap_or(&damage.path).display();
+    let cause = match has_others {
+        true => format!("The repair failed: {error}."),
+        false => "The partition has no other replica.".into(),
+    };
+    let problem = format!(
+        "Node {own} has damaged records of {name} at offset {}, in {path}: {}. {cause}",
+        damage.place.offset(),
+        damage.reason
+    );
+    let restore = format!(
+        "`klamm dump --verify {dir}` on node {own} shows the damage. Check the disk, and restore the file from a backup."
+    );
+    let advice = match error {
+        _ if !has_others => restore,
+        MendError::NoCopy(_) => format!(
+            "Start the other nodes with replicas of {name}; the repair then continues by itself. If all copies are damaged: {restore}"
+        ),
+        MendError::Rewrite(CleanError::Refused { .. }) => format!(
+            "Make room for a copy of the file on node {own}; the repair then continues by itself."
+        ),
+        _ => format!(
+            "Wait until `klamm cluster status --can-stop {own}` permits it. Then stop node {own}, move {dir} out of its data directory, and start the node. It copies the partition from the leader."
+        ),
+    };
+    Concern { problem, advice }
+}

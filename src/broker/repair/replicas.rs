@@ -1,0 +1,56 @@
+//! Reaches the replicas on other nodes, and the disk of this one.
+
+use std::time::Duration;
+
+use tracing::debug;
+
+use crate::base::ids::{BrokerId, Offset};
+use crate::broker::Broker;
+use crate::peer::Purpose;
+use crate::protocol::repair::{ReadReplicaRequest, ReadReplicaResponse, ReplicaOffset};
+use crate::replica::partition::Partition;
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The response of another node; `None` if there is none. Nodes of older releases are not asked.
+pub(super) async fn ask(
+    broker: &Broker,
+    node: BrokerId,
+    request: &ReadReplicaRequest,
+) -> Option<ReadReplicaResponse> {
+    let is_askable = {
+        let image = broker.metadata.image();
+        image.klamm_version() >= 1 && image.broker(node).is_some_and(|it| !it.fenced)
+    };
+    if !is_askable {
+        return None;
+    }
+    let connecting = broker.peers.connection(node, Purpose::Repair);
+    let connection = tokio::time::timeout(TIMEOUT, connecting).await.ok()?.ok()?;
+    match tokio::time::timeout(TIMEOUT, connection.send_version(request, 0)).await {
+        Ok(Ok(response)) => Some(response),
+        failed => {
+            debug!(node, ?failed, "cannot ask another replica");
+            broker.peers.give_up(node, Purpose::Repair, &connection);
+            None
+        }
+    }
+}
+
+pub(super) fn offset_in(partition: &Partition, offset: Offset) -> ReplicaOffset {
+    ReplicaOffset {
+        topic_id: partition.topic_id(),
+        partition: partition.name().partition,
+        offset,
+    }
+}
+
+/// Runs work that waits for the disk; `None` if the runtime is shutting down.
+pub(super) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Option<T> {
+    match tokio::task::spawn_blocking(work).await {
+        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+        done => done.ok(),
+    }
+}

@@ -1,0 +1,129 @@
+//! Reads and verifies the batches of a segment that may be damaged anywhere.
+//!
+//! Invariants: an unreadable block affects only the batches in it; a damaged length does not make the
+//! cursor read more than [`TRUSTED_BYTES`].
+
+use std::io;
+
+use crate::base::ids::Offset;
+use crate::record::batch::{BatchHeader, HEADER_LEN, MAGIC_V2};
+use crate::record::batches::Batch;
+use crate::storage::directory::is_refusal;
+use crate::storage::file_error::FileError;
+use crate::storage::segment::Segment;
+
+/// Bytes per read.
+const WINDOW: u64 = 512 << 10;
+/// A longer batch is read only if the file ends with it, or another header follows it.
+const TRUSTED_BYTES: u64 = 8 << 20;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadFrom {
+    /// The disk itself. The page cache stays as it is.
+    Disk,
+    /// The page cache, which is what readers get.
+    Cache,
+}
+
+/// Why there is no batch at a position.
+#[derive(Debug)]
+pub(super) enum NoBatch {
+    Damaged(String),
+    /// The file cannot be opened now, which says nothing about its contents.
+    Unavailable(FileError),
+}
+
+pub(super) struct Cursor<'a> {
+    segment: &'a Segment,
+    size: u64,
+    from: ReadFrom,
+    buffer: Vec<u8>,
+    buffer_at: u64,
+}
+
+impl<'a> Cursor<'a> {
+    pub fn new(segment: &'a Segment, size: u64, from: ReadFrom) -> Self {
+        Self {
+            segment,
+            size,
+            from,
+            buffer: Vec::new(),
+            buffer_at: 0,
+        }
+    }
+
+    /// The batch at `position`, if it is complete and has the right checksum.
+    pub fn batch_at(&mut self, position: u64) -> Result<Batch<'_>, NoBatch> {
+        let len = self.len_at(position)?;
+        if len > TRUSTED_BYTES && position + len < self.size {
+            self.len_at(position + len)?;
+        }
+        let batch = Batch::parse(self.bytes(position, len)?).ok().flatten();
+        let batch = batch.ok_or_else(no_header)?;
+        match batch.verify_checksum() {
+            Ok(()) => Ok(batch),
+            Err(_) => Err(NoBatch::Damaged("a checksum is wrong".into())),
+        }
+    }
+
+    fn len_at(&mut self, position: u64) -> Result<u64, NoBatch> {
+        let left = self.size.saturating_sub(position);
+        if left < HEADER_LEN as u64 {
+            return Err(no_header());
+        }
+        let header = BatchHeader::parse(self.bytes(position, HEADER_LEN as u64)?);
+        let header = header.filter(|header| header.magic == MAGIC_V2 && header.batch_length > 0);
+        let len = header.map(|header| header.size() as u64);
+        len.filter(|len| (HEADER_LEN as u64..=left).contains(len))
+            .ok_or_else(no_header)
+    }
+
+    fn bytes(&mut self, position: u64, len: u64) -> Result<&[u8], NoBatch> {
+        let buffered = self.buffer_at..=self.buffer_at + self.buffer.len() as u64;
+        if !buffered.contains(&position) || !buffered.contains(&(position + len)) {
+            let window = len.max(WINDOW).min(self.size - position);
+            self.read(position, window)
+                .or_else(|_| self.read(position, len))?;
+        }
+        Ok(&self.buffer[(position - self.buffer_at) as usize..][..len as usize])
+    }
+
+    fn read(&mut self, position: u64, len: u64) -> Result<(), NoBatch> {
+        let path = self.segment.path();
+        self.buffer.resize(len as usize, 0);
+        self.buffer_at = position;
+        let read = match self.from {
+            ReadFrom::Disk => {
+                let disk = self.segment.home().disk();
+                disk.read_uncached(&path, &mut self.buffer, position)
+            }
+            ReadFrom::Cache => match self.segment.log_file() {
+                Ok(file) => file.read_exact_at(&mut self.buffer, position),
+                Err(error) => {
+                    self.buffer.clear();
+                    return Err(NoBatch::Unavailable(error));
+                }
+            },
+        };
+        read.map_err(|error| {
+            self.buffer.clear();
+            match error.kind() {
+                io::ErrorKind::UnexpectedEof => NoBatch::Damaged("the file is too short".into()),
+                kind if kind == io::ErrorKind::NotFound || is_refusal(&error) => {
+                    NoBatch::Unavailable(FileError::io("read", &path)(error))
+                }
+                _ => NoBatch::Damaged(format!("the disk cannot read it: {error}")),
+            }
+        })
+    }
+}
+
+fn no_header() -> NoBatch {
+    NoBatch::Damaged("a batch header is invalid".into())
+}
+
+/// Whether all offsets of a batch are in `next..end`. The checksum does not cover the base offset.
+pub(super) fn is_within(header: &BatchHeader, next: Offset, end: Offset) -> bool {
+    (next..end).contains(&header.base_offset)
+        && (header.base_offset..end).contains(&header.last_offset())
+}

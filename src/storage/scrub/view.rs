@@ -1,0 +1,57 @@
+//! What the scrub needs to know about a log to verify and repair its
+//! segments without the log's lock.
+
+use std::ops::Range;
+
+use crate::base::ids::{LeaderEpoch, Offset};
+use crate::storage::checkpoint::offsets;
+use crate::storage::leader_epochs::EpochEntry;
+use crate::storage::log::{CleanerView, Log};
+
+/// A consistent snapshot of a log.
+pub(super) struct RepairView {
+    pub log: CleanerView,
+    pub high_watermark: Offset,
+    active_size: u64,
+    epochs: Vec<EpochEntry>,
+}
+
+impl RepairView {
+    pub fn of(log: &mut Log) -> Self {
+        Self {
+            log: log.cleaner_view(),
+            high_watermark: log.high_watermark(),
+            active_size: log.segments().last().map_or(0, |active| active.size()),
+            epochs: log.epochs().to_vec(),
+        }
+    }
+
+    /// Index of the segment that would contain `offset`.
+    pub fn segment_of(&self, offset: Offset) -> usize {
+        let segments = &self.log.segments;
+        let after = segments.partition_point(|segment| segment.base_offset() <= offset);
+        after.saturating_sub(1)
+    }
+
+    /// The offsets that belong to a segment, and its size.
+    pub fn extent(&self, at: usize) -> (Range<Offset>, u64) {
+        let segment = &self.log.segments[at];
+        match self.log.segments.get(at + 1) {
+            Some(next) => (segment.base_offset()..next.base_offset(), segment.size()),
+            None => (segment.base_offset()..self.log.log_end, self.active_size),
+        }
+    }
+
+    /// The leader epoch in which this offset was written, if it is known.
+    pub fn epoch_of(&self, offset: Offset) -> Option<LeaderEpoch> {
+        let after = self.epochs.partition_point(|it| it.start_offset <= offset);
+        self.epochs[..after].last().map(|entry| entry.epoch)
+    }
+
+    /// Whether compaction may have left gaps between offsets. May wait for the disk.
+    pub fn may_have_gaps(&self) -> bool {
+        let shared = &self.log.shared;
+        let cleaned = || (shared.directory()).checkpointed(offsets::CLEANER, shared.partition());
+        self.log.config.cleanup_compact || cleaned().is_some()
+    }
+}

@@ -1,0 +1,204 @@
+//! The scrub finds damage, and repairs it from other replicas, whether these are compacted or not.
+
+use super::*;
+use crate::base::disk::simulated::Crash;
+use crate::storage::scrub::{Damage, MendError, Place, ReadFrom, Source, check, copy_out, mend};
+
+/// A replica with 30 batches of the same length in three segments, the last one active.
+fn replica() -> Compacted {
+    let log = Compacted::new(TopicConfig {
+        segment_bytes: 1000,
+        index_interval_bytes: 200,
+        ..TopicConfig::default()
+    });
+    for n in 0..30 {
+        log.put(&[("key", Some(&format!("value number {n:02}")))]);
+    }
+    log
+}
+
+/// Changes the bytes of a segment, by its index.
+fn damage(log: &Compacted, segment: usize, change: impl FnOnce(&mut Vec<u8>)) {
+    let path = log.log(|log| log.segments()[segment].path());
+    log.bench.disk.damage(&path, change);
+}
+
+fn scrub(log: &Compacted) -> Vec<Damage> {
+    let (mut next, mut found) = (Some(Place::at(0)), Vec::new());
+    while let Some(place) = next {
+        let checked = check(&*log.owner, &place, 200, ReadFrom::Disk);
+        found.extend(checked.damage);
+        next = checked.next;
+    }
+    found
+}
+
+/// Repairs all damage that the scrub finds.
+fn repair(log: &Compacted, others: &[&Compacted]) -> Result<(), MendError> {
+    let sources = others
+        .iter()
+        .map(|it| |offset| copy_out(&*it.owner, offset).ok());
+    let sources: Vec<_> = sources.collect();
+    let sources: Vec<Source<'_>> = sources.iter().map(|it| it as Source<'_>).collect();
+    let found = scrub(log);
+    assert!(!found.is_empty(), "the scrub finds the damage");
+    let mend = |damage| mend(&log.cleaner, &*log.owner, damage, &sources, &|| false, NOW);
+    found.iter().try_for_each(mend)
+}
+
+fn batch_len(log: &Compacted) -> usize {
+    log.log(|log| log.size() as usize / 30)
+}
+
+#[test]
+fn any_damaged_byte_is_found_and_repaired() {
+    let good = replica();
+    assert!(scrub(&good).is_empty());
+    let len = batch_len(&good);
+    // The first, a middle and the last batch of a sealed segment, and the active segment.
+    for (segment, batch) in [(0, 0), (1, 4), (1, 1000 / len - 1), (2, 1)] {
+        for (byte, flip) in (0..len).flat_map(|byte| [(byte, 0x01), (byte, 0x84)]) {
+            let log = replica();
+            damage(&log, segment, |bytes| bytes[batch * len + byte] ^= flip);
+            let case = format!("segment {segment}, batch {batch}, byte {byte} ^ {flip}");
+            repair(&log, &[&good]).unwrap_or_else(|error| panic!("{case}: {error}"));
+            assert!(scrub(&log).is_empty(), "{case}");
+            assert_eq!(log.left(), good.left(), "{case}");
+            assert_eq!(log.put(&[("key", Some("later"))]), 30);
+        }
+    }
+}
+
+#[test]
+fn two_replicas_repair_each_other() {
+    let (a, b, expected) = (replica(), replica(), replica().left());
+    let len = batch_len(&a);
+    damage(&a, 1, |bytes| bytes[len + 30..3 * len].fill(0));
+    damage(&a, 1, |bytes| bytes[9 * len - 1] ^= 1);
+    damage(&b, 1, |bytes| bytes[6 * len - 1] ^= 1);
+    repair(&a, &[&b]).unwrap();
+    repair(&b, &[&a]).unwrap();
+    assert_eq!((a.left(), b.left()), (expected.clone(), expected));
+}
+
+#[test]
+fn shortened_segment_is_completed() {
+    let (log, good) = (replica(), replica());
+    damage(&log, 0, |bytes| bytes.truncate(300));
+    repair(&log, &[&good]).unwrap();
+    assert_eq!(log.left(), good.left());
+}
+
+#[test]
+fn damage_without_a_good_copy_changes_nothing() {
+    let (log, damaged) = (replica(), replica());
+    let diverged = Compacted::new(TopicConfig::default());
+    for _ in 0..30 {
+        diverged.log(|log| append_at(log, &[("of another leader", NOW)], 1).unwrap());
+    }
+    for it in [&log, &damaged] {
+        damage(it, 2, |bytes| bytes[70] ^= 1);
+    }
+    let files = log.bench.files();
+    let failed = repair(&log, &[&damaged, &diverged]);
+    assert!(matches!(failed, Err(MendError::NoCopy(_))), "{failed:?}");
+    assert_eq!(log.bench.files(), files);
+}
+
+#[test]
+fn damage_in_deleted_records_is_ignored() {
+    let (log, good) = (replica(), replica());
+    let len = batch_len(&log);
+    for it in [&log, &good] {
+        it.log(|log| log.maybe_increment_log_start_offset(5).unwrap());
+    }
+    damage(&log, 0, |bytes| bytes[2 * len - 1] ^= 1);
+    assert!(scrub(&log).is_empty());
+    damage(&log, 0, |bytes| bytes[8 * len - 1] ^= 1);
+    repair(&log, &[&good]).unwrap();
+    assert_eq!(log.left(), good.left());
+}
+
+#[test]
+fn power_failure_during_a_repair_loses_no_record() {
+    let good = replica();
+    for changes in 0.. {
+        let mut log = replica();
+        log.roll();
+        log.log(|it| log.bench.checkpoint(it)).unwrap();
+        damage(&log, 1, |bytes| bytes[70] ^= 1);
+        log.bench.disk.stop_after(changes);
+        let is_complete = repair(&log, &[&good]).is_ok();
+        *log.owner.0.lock() = None;
+        log.bench.disk.do_not_stop();
+        log.bench.disk.crash(Crash::Power { seed: changes });
+        let (opened, _) = log.bench.open_as_left(LastStop::Lost).unwrap();
+        *log.owner.0.lock() = Some(opened);
+        if !scrub(&log).is_empty() {
+            repair(&log, &[&good]).unwrap();
+        }
+        assert_eq!(log.left(), good.left(), "stopped after {changes} changes");
+        if is_complete {
+            break;
+        }
+    }
+}
+
+/// An aborted transaction, and keys that are written twice.
+fn compactable() -> Compacted {
+    let log = Compacted::new(compacted_config());
+    let producer = Producer {
+        id: 7,
+        epoch: 0,
+        base_sequence: 0,
+    };
+    log.put(&[("a", Some("1"))]);
+    log.put_as(producer, true, &[("b", Some("x"))]);
+    log.end_transaction(7, TransactionResult::Abort);
+    for (key, value) in [("c", "1"), ("d", "1"), ("e", "1"), ("c", "2"), ("d", "2")] {
+        log.put(&[(key, Some(value))]);
+    }
+    log
+}
+
+fn aborted(log: &Compacted) -> Vec<Offset> {
+    let copied = copy_out(&*log.owner, 0).unwrap();
+    copied.aborted.iter().map(|txn| txn.first_offset).collect()
+}
+
+#[test]
+fn compaction_continues_after_a_repair() {
+    let (mut log, mut good) = (compactable(), compactable());
+    log.roll();
+    damage(&log, 0, |bytes| *bytes.last_mut().unwrap() ^= 1);
+    assert!(!log.clean());
+    repair(&log, &[&good]).unwrap();
+    assert_eq!(aborted(&log), [1]);
+    assert!(log.clean());
+    good.roll_and_clean();
+    assert_eq!(log.left(), good.left());
+}
+
+#[test]
+fn replicas_that_are_compacted_differently_are_not_mixed() {
+    for is_own_compacted in [true, false] {
+        let (mut log, mut other) = (compactable(), compactable());
+        match is_own_compacted {
+            true => log.roll_and_clean(),
+            false => other.roll_and_clean(),
+        }
+        // Offset 5 follows a gap in the compacted log, and offset 4 exists only in the other one.
+        let offset = if is_own_compacted { 5 } else { 4 };
+        damage(&log, 0, |bytes| {
+            let before = batches(bytes).map(Result::unwrap);
+            let before = before.take_while(|it| it.header.base_offset <= offset);
+            let end: usize = before.map(|it| it.bytes().len()).sum();
+            bytes[end - 1] ^= 1;
+        });
+        repair(&log, &[&other]).unwrap();
+        assert_eq!(log.left(), other.left());
+        assert_eq!(aborted(&log), aborted(&other));
+        assert!(log.clean(), "the copy is compacted again");
+        assert!(!log.left().iter().any(|(_, text)| text == "c=1"));
+    }
+}
