@@ -270,14 +270,14 @@ def fetch_kafka(here, cache):
 
 def built(root):
     """Where release builds of the broker and the floor lie."""
-    target = Path(os.environ.get("CARGO_TARGET_DIR", root / "target")) / "release"
+    target = Path(os.environ.get("CARGO_TARGET_DIR", root / "target")) / "dist"
     return target / "klamm", target / "examples" / "floor"
 
 
 def build(root):
     """Builds both."""
     subprocess.run(
-        ["cargo", "build", "--release", "--bin", "klamm", "--example", "floor"],
+        ["cargo", "build", "--profile", "dist", "--bin", "klamm", "--example", "floor"],
         cwd=root,
         check=True,
     )

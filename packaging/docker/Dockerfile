@@ -7,8 +7,8 @@ COPY . .
 # Static, so that the image needs no libc; --target keeps the flag away from build scripts and procedural macros, which cannot be static.
 ENV RUSTFLAGS="-C target-feature=+crt-static"
 RUN target="$(rustc -vV | sed -n 's/^host: //p')" \
- && cargo build --release --locked --bin klamm --target "$target" \
- && install -D "target/$target/release/klamm" /image/usr/bin/klamm \
+ && cargo build --profile dist --locked --bin klamm --target "$target" \
+ && install -D "target/$target/dist/klamm" /image/usr/bin/klamm \
  && install -d -m 0750 /image/var/lib/klamm
 
 # No shell, no packages, CA certificates, and a user that is not root.
