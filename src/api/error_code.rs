@@ -4,6 +4,7 @@
 use kafka_protocol::messages::*;
 
 use crate::protocol::agreement::{CompareNodesResponse, CompareTransactionsResponse};
+use crate::protocol::node_state::DescribeNodeResponse;
 use crate::protocol::peer::*;
 use crate::protocol::repair::ReadReplicaResponse;
 use crate::protocol::share::{
@@ -108,6 +109,7 @@ first_errors! {
     DescribeShareGroupOffsetsResponse: [groups];
     AlterShareGroupOffsetsResponse: own [responses / partitions];
     DeleteShareGroupOffsetsResponse: own [responses];
+    DescribeNodeResponse: own;
     PeerHelloResponse: own;
     PeerProofResponse: own;
     JoinClusterResponse: own;

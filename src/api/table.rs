@@ -19,6 +19,7 @@ use crate::metadata::access::AclOperation;
 use crate::protocol::ApiRequest;
 use crate::protocol::agreement::{CompareNodesRequest, CompareTransactionsRequest};
 use crate::protocol::header::RequestHeader;
+use crate::protocol::node_state::DescribeNodeRequest;
 use crate::protocol::outbox::Outbox;
 use crate::protocol::peer::{
     ForwardRequest, JoinClusterRequest, JoinTokenRequest, PeerHelloRequest, PeerProofRequest,
@@ -42,6 +43,8 @@ pub const API_VERSIONS: i16 = 18;
 pub enum Access {
     /// Every client. ApiVersions lists it.
     Clients,
+    /// klamm's own commands, with the login of a client. ApiVersions does not list it.
+    Commands,
     /// A node that has not proven its identity yet.
     Strangers,
     /// Nodes of the cluster that have proven their identity.
@@ -182,6 +185,7 @@ apis! {
     JoinToken(JoinTokenRequest) 0..=0 => peer::join_token [access: Strangers];
     CompareNodes(CompareNodesRequest) 0..=0 => peer::compare_nodes [access: Nodes];
     ReadReplica(ReadReplicaRequest) 0..=0 => peer::read_replica [access: Nodes];
+    DescribeNode(DescribeNodeRequest) 0..=0 => cluster::describe_node [access: Commands] [needs Describe];
     CompareTransactions(CompareTransactionsRequest) 0..=0 => transaction::compare_transactions [access: Nodes];
 }
 

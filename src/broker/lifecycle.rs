@@ -17,7 +17,7 @@ use tracing::{info, warn};
 use uuid::Uuid;
 
 use super::topics::is_internal;
-use super::{Broker, directories};
+use super::{Broker, directories, reports};
 use crate::base::ErrorCode;
 use crate::base::concerns::Concern;
 use crate::base::ids::Offset;
@@ -72,8 +72,12 @@ impl Broker {
 pub async fn join(broker: &Broker, registration: &Registration) -> Result<i64, ApiError> {
     loop {
         let epoch = register(broker, registration).await?;
-        broker.replicas.logs.set_broker_epoch(epoch);
-        if become_unfenced(broker, epoch).await {
+        let is_registered = reports::prove(broker, epoch).await;
+        if is_registered {
+            // From here on, the logs forget what they have lost: the controller knows it.
+            broker.replicas.logs.set_broker_epoch(epoch);
+        }
+        if is_registered && become_unfenced(broker, epoch).await {
             broker.catch_up().await;
             broker.joined.set();
             return Ok(epoch);

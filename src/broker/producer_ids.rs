@@ -26,6 +26,10 @@ impl Broker {
     pub async fn next_producer_id(&self) -> Result<ProducerId, ErrorCode> {
         let mut rest = self.producer_ids.rest.lock().await;
         if rest.is_empty() {
+            // A producer would keep this id in the cluster that this node may be about to join.
+            if !self.is_intended_cluster().await {
+                return Err(ErrorCode::CoordinatorNotAvailable);
+            }
             let epoch = self
                 .metadata
                 .image()

@@ -10,6 +10,7 @@
 //! to others, with logs on this disk. So the first change that is applied contains everything up to
 //! the registration (Kafka's `MetadataLoader` also publishes nothing before it has caught up).
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -45,6 +46,8 @@ pub fn run(
     mut changes: UnboundedReceiver<MetadataChange>,
 ) {
     let mut caught_up = false;
+    // A topic that the log has had and no longer has was deleted for certain.
+    let mut earlier = HashSet::<TopicId>::new();
     while let Some(change) = changes.blocking_recv() {
         // This broker needs the addresses even before it is registered: for the controller.
         if !change.delta.brokers.is_empty() {
@@ -54,10 +57,15 @@ pub fn run(
             publish(broker, &change, true);
             continue;
         }
+        earlier.extend(change.delta.topics.keys());
         let registered = change.new.broker(broker.id);
         caught_up =
             registered.is_some_and(|registered| registered.incarnation_id == incarnation_id);
         if caught_up {
+            let earlier = std::mem::take(&mut earlier);
+            let was_deleted = |id| earlier.contains(&id) && change.new.topic_by_id(id).is_none();
+            let now = broker.clock.wall_ms();
+            broker.replicas.delete_found_topics(was_deleted, now);
             let old = Arc::<MetadataImage>::default();
             let delta = Arc::new(MetadataDelta::between(&old, &change.new));
             publish(

@@ -68,16 +68,22 @@ pub async fn confirm_deletion(noun: &str, names: &[String], yes: bool) -> Result
         ));
     }
     names.iter().for_each(note);
-    note(format!("Delete {count}? [y/N]"));
+    match is_confirmed(&format!("Delete {count}?")).await {
+        true => Ok(()),
+        false => Err(CliError::failed("nothing was deleted")),
+    }
+}
+
+/// Asks a question at the terminal. Only "y" and "yes" confirm.
+pub async fn is_confirmed(question: &str) -> bool {
+    note(format!("{question} [y/N]"));
     let answer = tokio::task::spawn_blocking(|| {
         let mut line = String::new();
         io::stdin().lock().read_line(&mut line).map(|_| line)
     });
     let answer = answer.await.expect("reading a line does not panic");
-    match answer.unwrap_or_default().trim().to_lowercase().as_str() {
-        "y" | "yes" => Ok(()),
-        _ => Err(CliError::failed("nothing was deleted")),
-    }
+    let answer = answer.unwrap_or_default().trim().to_lowercase();
+    matches!(answer.as_str(), "y" | "yes")
 }
 
 #[cfg(test)]

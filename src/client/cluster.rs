@@ -63,6 +63,10 @@ impl Client {
         }
     }
 
+    pub fn bootstrap(&self) -> &[Address] {
+        &self.bootstrap
+    }
+
     pub fn options(&self) -> &ClientOptions {
         &self.options
     }

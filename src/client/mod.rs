@@ -16,6 +16,7 @@ pub mod group;
 mod leaders;
 pub mod metadata;
 pub mod name;
+pub mod nodes;
 pub mod offsets;
 pub mod producer;
 pub mod reassignments;

@@ -25,6 +25,7 @@ pub mod testing;
 mod tests;
 mod topics;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -45,6 +46,8 @@ use crate::metadata::{BrokerRegistration, ConfigMap, MetadataImage, MetadataReco
 use crate::metrics::controller::{ControllerMetrics, FencingCause};
 use brokers::heartbeat_manager::BrokerHeartbeatManager;
 use cluster::own_level::raise_own_level;
+use partitions::comparison::Comparisons;
+use partitions::report_replicas::FullDirectories;
 use random::Random;
 
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
@@ -69,6 +72,10 @@ pub struct Controller {
     /// Apply to topics that do not override them.
     topic_defaults: TopicRules,
     heartbeats: BrokerHeartbeatManager,
+    /// Brokers that were unfenced when this controller became active, and have sent nothing since.
+    unheard: BTreeSet<BrokerId>,
+    comparisons: Comparisons,
+    full_directories: FullDirectories,
     random: Random,
     metrics: Arc<ControllerMetrics>,
     next_election: Mono,
@@ -100,6 +107,14 @@ impl Controller {
                 unclean_leader_election: false,
             },
             heartbeats,
+            unheard: image
+                .brokers()
+                .values()
+                .filter(|b| !b.fenced)
+                .map(|b| b.id)
+                .collect(),
+            comparisons: Comparisons::default(),
+            full_directories: FullDirectories::default(),
             random: Random::new(seed),
             metrics: Arc::default(),
             next_raise: None,
@@ -132,6 +147,7 @@ impl Controller {
     /// Must be called for every record of this controller's decisions, after the record is applied
     /// to the draft.
     pub fn observe(&mut self, record: &MetadataRecord, draft: &MetadataImage, now: Mono) {
+        self.comparisons.reconsider(now);
         match record {
             MetadataRecord::RegisterBroker(broker) => {
                 self.heartbeats.register(broker.id, broker.fenced, now);
@@ -197,21 +213,27 @@ impl Controller {
 
     /// When [`is_due`](Self::is_due) must be called next.
     pub fn next_deadline(&self) -> Mono {
-        let others = [self.heartbeats.next_check(), self.next_raise];
+        let others = [
+            self.heartbeats.next_check(),
+            self.comparisons.due,
+            self.next_raise,
+        ];
         let others = others.into_iter().flatten();
         others.fold(self.next_election, Mono::min)
     }
 
     /// Fences one broker whose session has expired. Only one, because the next decision must see
-    /// its effects. If no session has expired, runs the periodic leader elections when they are
+    /// its effects. If no session has expired, runs the leader elections that are
     /// due, or adds replicas to a topic of coordinators.
     pub fn on_time(&mut self, draft: &MetadataImage, now: Mono) -> Decision<()> {
         let mut records = Vec::new();
-        if let Some(stale) = self.heartbeats.find_one_stale(now) {
+        if let Some(stale) = self.next_stale(now) {
             tracing::info!(broker = stale, "fencing a broker: its session timed out");
             self.fence(draft, stale, &mut records);
             self.metrics.fenced(FencingCause::Timeout);
             self.heartbeats.fence(stale);
+        } else if self.comparisons.due.is_some_and(|due| due <= now) {
+            records = self.compare_logs(draft, now);
         } else if self.next_election <= now {
             let all = self.run_periodic_elections(draft, &mut records);
             self.next_election = match all {
@@ -220,7 +242,7 @@ impl Controller {
             };
         } else if self.next_raise.take_if(|at| *at <= now).is_some() {
             records = match raise_own_level(draft) {
-                Some(record) => vec![record],
+                Some(raise) => raise,
                 None => self.raise_coordinator_topics(draft),
             };
         }

@@ -23,6 +23,7 @@ use crate::base::time::Mono;
 use crate::metadata::MetadataImage;
 use crate::peer::Purpose;
 use crate::protocol::agreement::PublishDefaultsRequest;
+use crate::protocol::replicas::ReportReplicasRequest;
 use crate::protocol::{ApiMessage, ApiRequest, decode_request, encode_response};
 use crate::quorum::QuorumDescription;
 
@@ -196,6 +197,7 @@ requests! {
     Vital BrokerHeartbeatRequest |c, request, at, _| Ok(c.broker_heartbeat(at.draft, at.now, request));
     Broker AlterPartitionRequest |c, request, at, call| Ok(c.alter_partition(at.draft, request, call.version));
     Broker AssignReplicasToDirsRequest |c, request, at, _| Ok(c.assign_replicas_to_dirs(at.draft, request));
+    Broker ReportReplicasRequest |c, request, at, _| Ok(c.report_replicas(at.draft, at.now, request));
     Broker AllocateProducerIdsRequest |c, request, at, _| Ok(c.allocate_producer_ids(at.draft, request));
     Broker PublishDefaultsRequest |c, request, at, _| c.publish_defaults(at.draft, request);
     Question DescribeQuorumRequest |_, request, at, _| Ok(Decision::reply(describe_quorum(request, at.draft, &(at.quorum)(), at.wall_ms)));
@@ -206,7 +208,7 @@ requests! {
     Change CreatePartitionsRequest |c, request, at, _| c.create_partitions(at.draft, request);
     Change AlterConfigsRequest |c, request, at, _| c.alter_configs(at.draft, request);
     Change IncrementalAlterConfigsRequest |c, request, at, _| c.incremental_alter_configs(at.draft, request);
-    Change ElectLeadersRequest |c, request, at, _| c.elect_leaders(at.draft, request);
+    Change ElectLeadersRequest |c, request, at, _| c.elect_leaders(at.draft, at.now, request);
     Change UpdateFeaturesRequest |c, request, at, call| Ok(c.update_features(at.draft, request, call.version));
     Change UnregisterBrokerRequest |c, request, at, _| Ok(c.unregister_broker(at.draft, request));
     Change CreateAclsRequest |c, request, at, _| Ok(c.create_acls(at.draft, request));

@@ -20,6 +20,7 @@ use crate::metadata::features::SUPPORTED;
 use crate::metadata::{
     BrokerRegistration, MetadataDelta, MetadataImage, RecordBatch, testing::broker,
 };
+use crate::protocol::replicas::ReportReplicasRequest;
 
 pub use super::brokers::failure_detection::Suspect;
 pub use super::brokers::registration::Origin;
@@ -193,6 +194,28 @@ impl World {
         draft.skip_to(draft.offset() + 1);
         let decision = self.controller.broker_heartbeat(&draft, self.now, &request);
         self.take(decision)
+    }
+
+    /// Sends a report of broker `id` in its current epoch, and holds the elections that become due.
+    pub fn report(&mut self, id: i32, report: ReportReplicasRequest) {
+        let request = ReportReplicasRequest {
+            broker_id: id.into(),
+            broker_epoch: self.epoch_of(id),
+            ..report
+        };
+        let decision = self
+            .controller
+            .report_replicas(&self.image, self.now, &request);
+        assert_eq!(self.take(decision).error_code, 0);
+        self.settle();
+    }
+
+    /// Decides everything that is due now.
+    pub fn settle(&mut self) {
+        while self.controller.next_deadline() <= self.now {
+            let decision = self.controller.on_time(&self.image, self.now);
+            self.take(decision);
+        }
     }
 
     pub fn create(&mut self, topic: CreatableTopic) -> CreatableTopicResult {

@@ -15,6 +15,7 @@ mod defaults;
 mod delta;
 pub mod features;
 mod image;
+mod log_end;
 mod partition;
 mod record;
 mod record_codec;
@@ -40,6 +41,7 @@ pub use features::{
     STREAMS_VERSION, TRANSACTION_VERSION,
 };
 pub use image::{ClusterInfo, MetadataImage};
+pub use log_end::LogEnd;
 pub use partition::{Directories, PartitionChange, PartitionRegistration, Replicas};
 pub use record::MetadataRecord;
 pub use replay::ReplayError;

@@ -78,7 +78,9 @@ impl PartitionRegistration {
         self.rare.as_ref().map_or(&[], |r| &r.elr)
     }
 
-    /// With ELR: the last leader of a partition whose ISR and ELR have become empty.
+    /// Replicas that would be in the ELR, but have stopped uncleanly. One that has been unfenced since
+    /// has proven that it is complete. At level 0 of `klamm.version`: the last leader of a partition
+    /// whose ISR has become empty.
     pub fn last_known_elr(&self) -> &[BrokerId] {
         self.rare.as_ref().map_or(&[], |r| &r.last_known_elr)
     }

@@ -49,7 +49,7 @@ use self::unused::Existing;
 use crate::api::table::APIS;
 use crate::base::logging::Logging;
 use crate::broker::lifecycle::{self, Registration};
-use crate::broker::{Broker, agreement, isr, repair, replication};
+use crate::broker::{Broker, agreement, isr, repair, replication, reports};
 use crate::config::{BrokerConfig, Settings};
 use crate::controller::{self, ControllerOptions, RunningController};
 use crate::http::HttpListener;
@@ -328,6 +328,7 @@ impl Node {
             registration,
             stop.clone(),
         ));
+        tasks.spawn(reports::run(broker.clone(), epoch, stop.clone()));
         tasks.spawn(repair::run(broker.clone(), stop.clone()));
         tasks.spawn(agreement::run(broker.clone(), stop.clone()));
         tasks.spawn(standing::report(broker.clone(), stop.clone()));

@@ -16,6 +16,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use kafka_protocol::messages::BrokerId;
 use kafka_protocol::protocol::StrBytes;
 use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
 use serde_json::{Value, json};
@@ -98,6 +99,20 @@ impl Field for bool {
 
     fn json(&self) -> Value {
         json!(self)
+    }
+}
+
+impl Field for BrokerId {
+    fn get<B: ByteBuf>(buf: &mut B, version: i16) -> Result<Self, CodecError> {
+        i32::get(buf, version).map(BrokerId)
+    }
+
+    fn put<B: ByteBufMut>(&self, buf: &mut B, version: i16) {
+        self.0.put(buf, version);
+    }
+
+    fn json(&self) -> Value {
+        self.0.json()
     }
 }
 

@@ -3,6 +3,7 @@
 
 pub mod frame;
 pub mod header;
+pub mod replicas;
 pub mod shape;
 mod codec;
 pub mod messages;
@@ -15,6 +16,7 @@ pub mod share;
 pub mod share_state;
 pub mod streams;
 pub mod supplement;
+pub mod node_state;
 pub mod outbox;
 
 pub use codec::{ApiMessage, ApiRequest, CodecError};

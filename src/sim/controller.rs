@@ -115,6 +115,10 @@ impl ActiveController {
                         controller.alter_partition(draft, &request, 3),
                         Response::AlterPartition,
                     ),
+                    Request::Report(request) => split(
+                        controller.report_replicas(draft, now, &request),
+                        Response::Report,
+                    ),
                     Request::Fetch(_) => unreachable!("controllers get no fetches"),
                 };
                 let reply: Reply = Box::new(move |outcome| {

@@ -10,6 +10,7 @@ use kafka_protocol::messages::{
 
 use crate::base::ErrorCode;
 use crate::base::ids::TopicId;
+use crate::protocol::replicas::{ReportReplicasRequest, ReportReplicasResponse};
 use crate::replica::fetch::PartitionFetch;
 use crate::replica::fetch_session::{FetchPartition, FetchTopic, SessionRequest};
 use crate::replica::isolation::Isolation;
@@ -21,6 +22,7 @@ pub enum Request {
     Register(BrokerRegistrationRequest),
     Heartbeat(BrokerHeartbeatRequest),
     AlterPartition(AlterPartitionRequest),
+    Report(ReportReplicasRequest),
 }
 
 #[derive(Clone, Debug)]
@@ -29,6 +31,7 @@ pub enum Response {
     Register(BrokerRegistrationResponse),
     Heartbeat(BrokerHeartbeatResponse),
     AlterPartition(AlterPartitionResponse),
+    Report(ReportReplicasResponse),
     /// The receiver is not the active controller.
     NotController,
 }
@@ -56,6 +59,7 @@ impl Request {
                 "Heartbeat, broker epoch {} metadata {} leaves {}",
                 request.broker_epoch, request.current_metadata_offset, request.want_shut_down
             ),
+            Request::Report(request) => format!("{request:?}"),
             Request::AlterPartition(request) => {
                 let partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
                 let partitions = partitions.map(|p| {
@@ -115,6 +119,7 @@ impl Response {
                     partitions.collect::<String>()
                 )
             }
+            Response::Report(response) => format!("error {}", response.error_code),
             Response::NotController => "not the controller".into(),
         }
     }

@@ -3,6 +3,7 @@
 use kafka_protocol::messages::*;
 
 use crate::protocol::agreement::{CompareNodesResponse, CompareTransactionsResponse};
+use crate::protocol::node_state::DescribeNodeResponse;
 use crate::protocol::peer::*;
 use crate::protocol::repair::ReadReplicaResponse;
 use crate::protocol::share::{
@@ -104,6 +105,7 @@ throttle_times! {
         SaslAuthenticateResponse
         WriteTxnMarkersResponse
         DescribeQuorumResponse
+        DescribeNodeResponse
         PeerHelloResponse
         PeerProofResponse
         JoinClusterResponse

@@ -3,6 +3,7 @@
 mod api_versions;
 mod brokers;
 mod connections;
+mod elect;
 mod features;
 mod info;
 mod log_dirs;
@@ -41,6 +42,8 @@ enum ClusterCommand {
     Token(token::Token),
     /// Move the replicas of a node to others, and remove the node
     Remove(remove::Remove),
+    /// Elect the preferred leaders, or leaders for partitions that have none
+    Elect(elect::Elect),
     /// Show a summary of the cluster
     Info(info::Info),
     /// List the brokers with their partitions and leaders
@@ -65,6 +68,7 @@ pub fn run(args: ClusterArgs) -> Result {
             ClusterCommand::Status(command) => command.run(client, format).await,
             ClusterCommand::Token(command) => command.run(client, format).await,
             ClusterCommand::Remove(command) => command.run(client, format).await,
+            ClusterCommand::Elect(command) => command.run(client, format).await,
             ClusterCommand::Info(command) => command.run(client, format).await,
             ClusterCommand::Brokers(command) => command.run(client, format).await,
             ClusterCommand::Quorum(command) => command.run(client, format).await,

@@ -193,7 +193,7 @@ fn no_records(node: BrokerId, first: &TopicPartition, count: usize) -> CliError 
     };
     CliError::failed_with_tip(
         format!("node {node} cannot be removed: {partitions} records cannot be copied"),
-        "start the stopped nodes again; if the records are lost for good, delete the topics ('klamm topic describe --unavailable-partitions' lists them)",
+        "start the stopped nodes again; if they are lost for good, 'klamm cluster elect --unclean' continues with the replicas that remain. A topic without any can only be deleted ('klamm topic describe --unavailable-partitions' lists them)",
     )
 }
 

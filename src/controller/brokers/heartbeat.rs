@@ -26,6 +26,7 @@ impl Controller {
                 );
             }
         };
+        self.unheard.remove(&id);
         let wish = Wish {
             fence: request.want_fence,
             shut_down: request.want_shut_down,

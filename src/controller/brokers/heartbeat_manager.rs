@@ -118,6 +118,13 @@ impl BrokerHeartbeatManager {
             .is_some_and(|s| !s.fenced && (id == self.own || now <= s.valid_until))
     }
 
+    /// Whether the broker is unfenced and its session has expired.
+    pub fn has_expired(&self, id: BrokerId, now: Mono) -> bool {
+        self.sessions
+            .get(&id)
+            .is_some_and(|s| !s.fenced && now > s.valid_until)
+    }
+
     /// Whether the broker is unfenced and has not sent anything after `since`.
     pub fn is_silent(&self, id: BrokerId, since: Mono) -> bool {
         self.sessions

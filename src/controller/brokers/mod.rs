@@ -1,5 +1,6 @@
 //! Brokers: registration, heartbeats and blocks of producer ids.
 
+mod absence;
 pub(in crate::controller) mod failure_detection;
 pub(in crate::controller) mod heartbeat;
 pub(in crate::controller) mod heartbeat_manager;

@@ -43,6 +43,10 @@ impl Controller {
         request: &BrokerRegistrationRequest,
         origin: Origin,
     ) -> Decision<BrokerRegistrationResponse> {
+        if self.must_wait_for_absent(draft, request.broker_id.0) {
+            let later = BrokerRegistrationResponse::default().with_broker_epoch(-1);
+            return Decision::reply(later.with_error_code(ErrorCode::RequestTimedOut.code()));
+        }
         match self.try_register(draft, now, request, origin) {
             Ok(decision) => decision,
             Err(error) => {

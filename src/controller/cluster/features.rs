@@ -7,12 +7,13 @@ use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
 use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use kafka_protocol::protocol::StrBytes;
 
+use super::own_level::level_records;
 use crate::base::ErrorCode;
 use crate::controller::Controller;
 use crate::controller::MIN_INSYNC_REPLICAS;
 use crate::controller::decision::{ApiError, Decision, code_and_text};
 use crate::controller::partitions::elr::clear_elrs;
-use crate::metadata::features::supported;
+use crate::metadata::features::{KLAMM_VERSION, supported};
 use crate::metadata::{
     ConfigResource, ELIGIBLE_LEADER_REPLICAS_VERSION, METADATA_VERSION, MetadataImage,
     MetadataRecord, ResourceType, VersionRange,
@@ -116,6 +117,13 @@ impl Controller {
         }
         match name {
             METADATA_VERSION => check_metadata_version(present, level, upgrade_type)?,
+            KLAMM_VERSION if level < present => {
+                return refuse("The metadata may contain records that lower levels do not know.");
+            }
+            KLAMM_VERSION if level > present => {
+                records.extend(level_records(draft, level));
+                return Ok(());
+            }
             ELIGIBLE_LEADER_REPLICAS_VERSION if level != present => {
                 self.switch_elr(draft, level, records)
             }

@@ -1,16 +1,32 @@
 //! Raises `klamm.version` when every node supports a higher level. An upgrade then needs no command.
 
 use crate::metadata::features::{KLAMM_VERSION, supported};
-use crate::metadata::{MetadataImage, MetadataRecord};
+use crate::metadata::{MetadataImage, MetadataRecord, PartitionChange, Replicas};
 
-/// The record that raises the level, if all brokers support a higher one. A stopped broker counts: it
+/// The records that raise the level, if all brokers support a higher one. A stopped broker counts: it
 /// may return with its old binary.
-pub(in crate::controller) fn raise_own_level(draft: &MetadataImage) -> Option<MetadataRecord> {
+pub(in crate::controller) fn raise_own_level(draft: &MetadataImage) -> Option<Vec<MetadataRecord>> {
     let brokers = draft.brokers().values();
     let levels = brokers.map(|broker| broker.features.get(KLAMM_VERSION).map_or(0, |f| f.max));
     let level = levels.min()?.min(supported(KLAMM_VERSION).max);
-    (level > draft.klamm_version()).then(|| MetadataRecord::FeatureLevel {
-        name: KLAMM_VERSION.into(),
-        level,
-    })
+    (level > draft.klamm_version()).then(|| level_records(draft, level))
+}
+
+/// Sets the level. A last known leader of level 0 has proven nothing, so level 1 starts without it.
+pub(super) fn level_records(draft: &MetadataImage, level: i16) -> Vec<MetadataRecord> {
+    let mut records = Vec::new();
+    for topic in draft.topics().iter_by_id() {
+        let named = topic.iter().filter(|(_, p)| !p.last_known_elr().is_empty());
+        records.extend(named.map(|(partition, _)| {
+            MetadataRecord::PartitionChange(Box::new(PartitionChange {
+                topic_id: topic.id,
+                partition,
+                last_known_elr: Some(Replicas::new()),
+                ..Default::default()
+            }))
+        }));
+    }
+    let name = KLAMM_VERSION.into();
+    records.push(MetadataRecord::FeatureLevel { name, level });
+    records
 }

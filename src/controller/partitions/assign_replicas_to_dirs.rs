@@ -114,7 +114,7 @@ fn assign(
     records.extend(scope.change(index, partition, active, |b| {
         b.election(election)
             .directory(broker.id, directory)
-            .created_again(is_new.then_some(broker.id))
+            .incomplete(is_new.then_some(broker.id))
             .isr(isr)
     }));
     Ok(())
@@ -204,7 +204,7 @@ mod tests {
             .register_broker(&world.image, now, &request, origin);
         world.take(decision);
         world.beat(1, false, false);
-        assert_eq!(world.state("t", 0), "-1@1 [] [1]/[1] 2");
+        assert_eq!(world.state("t", 0), "-1@1 [] [1]/[] 2");
         for id in topics {
             assert_eq!(assign(&mut world, 1, 700, id, 0), 0);
         }

@@ -6,8 +6,10 @@ use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaE
 use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
+use super::comparison::Verdict;
 use super::partition_change::Election;
 use crate::base::ErrorCode;
+use crate::base::time::Mono;
 use crate::controller::Controller;
 use crate::controller::decision::{ApiError, Decision, MAX_RECORDS_PER_USER_OP, code_and_text};
 use crate::metadata::{MetadataImage, MetadataRecord, PartitionRegistration, TopicImage};
@@ -23,6 +25,7 @@ impl Controller {
     pub fn elect_leaders(
         &mut self,
         draft: &MetadataImage,
+        now: Mono,
         request: &ElectLeadersRequest,
     ) -> Result<Decision<ElectLeadersResponse>, ApiError> {
         let election = match request.election_type {
@@ -46,7 +49,9 @@ impl Controller {
                     let found = draft.topic(&topic.0);
                     let partitions = partitions.iter().map(|index| {
                         let outcome = match found {
-                            Some(found) => self.elect(draft, found, *index, election, &mut records),
+                            Some(found) => {
+                                self.elect(draft, now, found, *index, election, &mut records)
+                            }
                             None => Err(unknown(format!("No such topic as {}", &*topic.0))),
                         };
                         partition_result(*index, &outcome)
@@ -62,7 +67,7 @@ impl Controller {
                 for topic in draft.topics().iter() {
                     let mut partitions = Vec::new();
                     for (index, _) in topic.iter() {
-                        let outcome = self.elect(draft, topic, index, election, &mut records);
+                        let outcome = self.elect(draft, now, topic, index, election, &mut records);
                         // The request covers all partitions, so the response omits those that need
                         // no election.
                         if outcome
@@ -94,6 +99,7 @@ impl Controller {
     fn elect(
         &self,
         draft: &MetadataImage,
+        now: Mono,
         topic: &TopicImage,
         index: i32,
         election: Election,
@@ -112,11 +118,20 @@ impl Controller {
                 "Leader election not needed for topic partition.",
             ));
         }
-        let active = |id| draft.is_active(id);
-        match self
-            .scope(draft, topic)
-            .change(index, partition, active, |b| b.election(election))
-        {
+        let (scope, active) = (self.scope(draft, topic), |id| draft.is_active(id));
+        let preferred = partition.preferred_leader();
+        let change = match self.comparisons.judge(&scope, index, partition, true, now) {
+            Verdict::Elect(best) if election == Election::Unclean => {
+                scope.change(index, partition, active, |b| b.compared(best))
+            }
+            _ if partition.has_leader()
+                && self.full_directories.has(draft, partition, preferred) =>
+            {
+                None
+            }
+            _ => scope.change(index, partition, active, |b| b.election(election)),
+        };
+        match change {
             Some(record) => {
                 records.push(record);
                 Ok(())
@@ -143,7 +158,10 @@ impl Controller {
         let active = |id| draft.is_active(id);
         let balances = self.config.replication.auto_leader_rebalance_enable;
         let is_due = |p: &PartitionRegistration| match p.has_leader() {
-            true => balances && p.leader != p.preferred_leader(),
+            true => {
+                let preferred = p.preferred_leader();
+                balances && p.leader != preferred && !self.full_directories.has(draft, p, preferred)
+            }
             false => true,
         };
         for topic in draft.topics().iter_by_id() {

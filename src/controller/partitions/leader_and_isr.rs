@@ -41,6 +41,22 @@ impl<'a> TopicScope<'a> {
         self.unclean_leader_election
     }
 
+    /// Whether partitions without an eligible replica get the leader with the best log.
+    pub fn compares_logs(&self) -> bool {
+        self.elr_enabled && self.draft.klamm_version() >= 1 && !has_bug(Bug::ElectionIgnoresLogs)
+    }
+
+    /// The replicas that the leader needs in the ISR to commit records.
+    pub fn min_isr(&self, partition: &PartitionRegistration) -> usize {
+        let replicas = partition.replicas.len() - partition.adding().len();
+        self.min_isr.min(replicas).max(1)
+    }
+
+    /// Whether the broker is active, and the directory of its replica online.
+    pub fn is_usable(&self, partition: &PartitionRegistration, id: BrokerId) -> bool {
+        self.draft.is_active(id) && self.has_online_dir(partition, id)
+    }
+
     /// The election for changes that keep the leader if possible.
     pub fn election(&self) -> Election {
         match self.unclean_leader_election {
@@ -69,7 +85,7 @@ impl<'a> TopicScope<'a> {
             self.min_isr,
             self.elr_enabled,
         );
-        shape(builder)
+        shape(builder.comparing_logs(self.compares_logs()))
             .build()
             .map(|change| MetadataRecord::PartitionChange(Box::new(change)))
     }

@@ -1,13 +1,13 @@
 //! Computes every change of a partition's replicas, ISR, ELR and leader (`PartitionChangeBuilder`).
 //!
 //! Order of the steps: complete the reassignment, ELR, election, leader epoch if replicas were
-//! removed, ELR fields, ISR, last known leader, assignment.
+//! removed, ELR fields, ISR, last known ELR, assignment.
 //!
 //! Invariants:
-//! - an election prefers replicas in the ISR, then in the ELR; any other replica is elected only
-//!   uncleanly, becomes the only ISR member and is marked as recovering
-//! - the ELR is empty whenever the leader may commit records: it would not get them. So the minimum
-//!   ISR is the one that the leader uses
+//! - an election prefers replicas in the ISR, then in the ELR, then the winner of a
+//!   [comparison](super::comparison). The winner of an unclean election is marked as recovering
+//! - the ELR and the last known ELR are empty whenever the leader may commit records: they would not get
+//!   them. So the minimum ISR is the one that the leader uses
 //! - without ELR, the ISR never becomes empty
 //! - a change without effect writes no record
 
@@ -22,13 +22,16 @@ pub enum Election {
     Preferred,
     /// Keep the current leader if possible.
     Online,
-    /// Like `Online`. If no replica in the ISR or ELR may lead, elect any active replica.
+    /// Like `Online`. If no replica in the ISR or ELR may lead, elect another active replica. If
+    /// logs are compared, only if there is no choice.
     Unclean,
 }
 
-struct Elected {
-    leader: BrokerId,
-    unclean: bool,
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Elected {
+    pub leader: BrokerId,
+    /// The leader may lack committed records.
+    pub unclean: bool,
 }
 
 pub struct PartitionChangeBuilder<'a> {
@@ -45,12 +48,15 @@ pub struct PartitionChangeBuilder<'a> {
     removing: Replicas,
     adding: Replicas,
     elr: Replicas,
+    /// The last known ELR, if logs are compared. Otherwise that field holds the last leader.
+    last_known: Option<Replicas>,
+    compared: Option<Elected>,
     recovering: bool,
     directories: Vec<(BrokerId, Uuid)>,
     /// Had an unclean shutdown and may have lost unflushed records, so it must not be in the ELR.
     unclean_shutdown: Option<BrokerId>,
-    /// Has lost all records, so it is also no last known leader.
-    created_again: Option<BrokerId>,
+    /// Has lost records, so it must not be in the last known ELR either.
+    incomplete: Option<BrokerId>,
 }
 
 impl<'a> PartitionChangeBuilder<'a> {
@@ -81,6 +87,8 @@ impl<'a> PartitionChangeBuilder<'a> {
             removing: Replicas::from_slice(partition.removing()),
             adding: Replicas::from_slice(partition.adding()),
             elr: Replicas::from_slice(partition.elr()),
+            last_known: None,
+            compared: None,
             recovering: partition.recovering,
             directories: partition
                 .replicas
@@ -89,7 +97,7 @@ impl<'a> PartitionChangeBuilder<'a> {
                 .zip(partition.directories.iter().copied())
                 .collect(),
             unclean_shutdown: None,
-            created_again: None,
+            incomplete: None,
         }
     }
 
@@ -113,9 +121,21 @@ impl<'a> PartitionChangeBuilder<'a> {
         self
     }
 
-    /// The broker has created its replica again, empty.
-    pub fn created_again(mut self, broker: Option<BrokerId>) -> Self {
-        self.created_again = broker;
+    /// Without an eligible replica, the logs are compared instead of electing the last leader.
+    pub fn comparing_logs(mut self, compares: bool) -> Self {
+        self.last_known = compares.then(|| Replicas::from_slice(self.partition.last_known_elr()));
+        self
+    }
+
+    /// The replica with the best log. It is elected if no replica in the ISR or ELR may lead.
+    pub fn compared(mut self, best: Elected) -> Self {
+        self.compared = Some(best);
+        self
+    }
+
+    /// The replica of this broker was created again, or cannot prove that it has its records.
+    pub fn incomplete(mut self, broker: Option<BrokerId>) -> Self {
+        self.incomplete = broker;
         self.unclean_shutdown = self.unclean_shutdown.or(broker);
         self
     }
@@ -163,7 +183,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         {
             change.isr = Some(self.isr.clone());
         }
-        self.set_last_known_leader(&mut change);
+        self.set_last_known_elr(&mut change);
         self.set_assignment(&mut change);
         if change.recovering.is_none() && self.recovering != self.partition.recovering {
             change.recovering = Some(self.recovering);
@@ -214,8 +234,7 @@ impl<'a> PartitionChangeBuilder<'a> {
             return;
         }
         if self.commits() {
-            self.elr.clear();
-            return;
+            return self.clear_elrs();
         }
         for member in &self.partition.isr {
             if !self.elr.contains(member) {
@@ -223,9 +242,22 @@ impl<'a> PartitionChangeBuilder<'a> {
             }
         }
         let (isr, replicas, unclean) = (&self.isr, &self.replicas, self.unclean_shutdown);
+        if let Some(last_known) = &mut self.last_known {
+            last_known.extend(unclean.filter(|r| self.elr.contains(r)));
+            last_known.retain(|r| {
+                !isr.contains(r) && replicas.contains(r) && Some(*r) != self.incomplete
+            });
+            last_known.sort_unstable();
+            last_known.dedup();
+        }
         self.elr
             .retain(|r| !isr.contains(r) && replicas.contains(r) && Some(*r) != unclean);
         self.elr.sort_unstable();
+    }
+
+    fn clear_elrs(&mut self) {
+        self.elr.clear();
+        self.last_known.iter_mut().for_each(Replicas::clear);
     }
 
     fn may_lead(&self, replica: BrokerId) -> bool {
@@ -251,21 +283,22 @@ impl<'a> PartitionChangeBuilder<'a> {
         if let Some(online) = self.replicas.iter().find(|r| self.may_lead(**r)) {
             return clean(*online);
         }
-        if let Some(last) = self.last_known_leader() {
-            return Elected {
-                leader: last,
-                unclean: true,
-            };
+        if let Some(best) = self.compared {
+            debug_assert!(self.replicas.contains(&best.leader) && (self.acceptable)(best.leader));
+            return best;
         }
-        if self.election == Election::Unclean
-            && let Some(any) = self.replicas.iter().find(|r| (self.acceptable)(**r))
-        {
-            return Elected {
-                leader: *any,
-                unclean: true,
-            };
-        }
-        clean(NO_LEADER)
+        let uncleanly = |leader| Elected {
+            leader,
+            unclean: true,
+        };
+        let mut active = self.replicas.iter().filter(|r| (self.acceptable)(**r));
+        let (first, has_choice) = (active.next().copied(), active.next().is_some());
+        let is_allowed = self.election == Election::Unclean;
+        let other = match self.last_known {
+            Some(_) => first.filter(|_| self.replicas.len() == 1 || (is_allowed && !has_choice)),
+            None => self.last_known_leader().or(first.filter(|_| is_allowed)),
+        };
+        other.map_or(clean(NO_LEADER), uncleanly)
     }
 
     /// With ELR, if both ISR and ELR are empty: the last known leader, if it may lead (KIP-966,
@@ -275,7 +308,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         match self.partition.last_known_elr() {
             [last] if self.elr_enabled && self.isr.is_empty() && self.elr.is_empty() => {
                 let has_records = |last: &BrokerId| {
-                    self.replicas.contains(last) && self.created_again != Some(*last)
+                    self.replicas.contains(last) && self.incomplete != Some(*last)
                 };
                 Some(*last).filter(|last| has_records(last) && (self.acceptable)(*last))
             }
@@ -288,12 +321,14 @@ impl<'a> PartitionChangeBuilder<'a> {
         if leader == self.partition.leader {
             return;
         }
-        if self.elr.contains(&leader) && !unclean {
+        if leader != NO_LEADER && !self.isr.contains(&leader) && !unclean {
             self.isr = Replicas::from_slice(&[leader]);
-            self.elr.retain(|r| *r != leader);
+            for list in self.last_known.iter_mut().chain([&mut self.elr]) {
+                list.retain(|r| *r != leader);
+            }
             // The minimum may have been lowered while there was no leader.
             if self.commits() {
-                self.elr.clear();
+                self.clear_elrs();
             }
         }
         change.leader = Some(leader);
@@ -309,15 +344,20 @@ impl<'a> PartitionChangeBuilder<'a> {
     fn set_elr(&mut self, change: &mut PartitionChange) {
         let unclean = change.isr.is_some();
         if unclean || !self.elr_enabled {
-            self.elr.clear();
+            self.clear_elrs();
         }
         if self.elr[..] != *self.partition.elr() {
             change.elr = Some(self.elr.clone());
         }
     }
 
-    fn set_last_known_leader(&self, change: &mut PartitionChange) {
+    fn set_last_known_elr(&self, change: &mut PartitionChange) {
         if !self.elr_enabled {
+            return;
+        }
+        if let Some(last_known) = &self.last_known {
+            change.last_known_elr =
+                (last_known[..] != *self.partition.last_known_elr()).then(|| last_known.clone());
             return;
         }
         let (present, last_known) = (self.partition.leader, self.partition.last_known_elr());
@@ -327,7 +367,7 @@ impl<'a> PartitionChangeBuilder<'a> {
             return;
         }
         let has_leader = change.leader.unwrap_or(present) != NO_LEADER;
-        let is_lost = self.created_again.is_some_and(|id| last_known == [id]);
+        let is_lost = self.incomplete.is_some_and(|id| last_known == [id]);
         if (has_leader && !last_known.is_empty()) || is_lost {
             change.last_known_elr = Some(Replicas::new());
         }

@@ -33,6 +33,7 @@ use crate::metadata::MetadataImage;
 use crate::metrics::controller::ControllerMetrics;
 use crate::peer::Peers;
 use crate::protocol::agreement::{PublishDefaultsRequest, PublishDefaultsResponse};
+use crate::protocol::replicas::{ReportReplicasRequest, ReportReplicasResponse};
 use crate::quorum::QuorumPort;
 
 /// Sends requests to the active controller. Cheap to clone.
@@ -279,6 +280,13 @@ impl ControllerHandle {
         &self,
         request: AlterPartitionRequest,
     ) -> Result<AlterPartitionResponse, ApiError> {
+        self.ask(request).await
+    }
+
+    pub async fn report_replicas(
+        &self,
+        request: ReportReplicasRequest,
+    ) -> Result<ReportReplicasResponse, ApiError> {
         self.ask(request).await
     }
 

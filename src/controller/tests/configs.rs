@@ -335,7 +335,7 @@ fn changing_min_insync_replicas_keeps_partitions_electable() {
     world.set(ResourceType::Topic, "t", "min.insync.replicas", "2");
     world.beat(2, true, false);
     world.beat(1, true, false);
-    assert_eq!(world.state("t", 0), "-1@1 [] [1, 2]/[1] 2");
+    assert_eq!(world.state("t", 0), "-1@1 [] [1, 2]/[] 2");
     alter(&mut world, 2, "t", "min.insync.replicas=1");
     world.beat(2, false, false);
     assert_eq!(

@@ -24,7 +24,7 @@ fn elect(world: &mut World, kind: i8, asked: Option<&[(&str, i32)]>) -> Vec<Stri
         .with_topic_partitions(topics);
     let decision = world
         .controller
-        .elect_leaders(&world.image, &request)
+        .elect_leaders(&world.image, world.now, &request)
         .unwrap();
     let results = world.take(decision).replica_election_results;
     let lines = results.iter().flat_map(|t| {
@@ -116,6 +116,7 @@ fn unknown_election_types_are_rejected() {
         .controller
         .elect_leaders(
             &world.image,
+            world.now,
             &ElectLeadersRequest::default().with_election_type(7),
         )
         .unwrap_err();

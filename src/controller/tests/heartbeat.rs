@@ -129,7 +129,7 @@ fn sole_broker_may_stop_at_its_second_heartbeat() {
     let mut world = World::new(&[1]);
     world.create_on("t", &[&[1]]);
     assert!(!world.beat(1, false, true).should_shut_down);
-    assert_eq!(world.state("t", 0), "-1@1 [] [1]/[1] 1");
+    assert_eq!(world.state("t", 0), "-1@1 [] [1]/[] 1");
     assert!(world.beat(1, false, true).should_shut_down);
     assert_eq!(
         world.beat(1, true, true).error_code,

@@ -192,7 +192,7 @@ fn run(world: &mut World, step: &Step) {
                 .with_topic_partitions(None);
             let decision = world
                 .controller
-                .elect_leaders(&world.image, &request)
+                .elect_leaders(&world.image, world.now, &request)
                 .unwrap();
             world.take(decision);
         }

@@ -1,12 +1,14 @@
 //! Tests of the controller, one file per subject, and its invariants under random requests.
 
 mod alter_partition;
+mod comparison;
 mod configs;
 mod create_partitions;
 mod create_topics;
 mod delete_topics;
 mod elect_leaders;
 mod features;
+mod full_disks;
 mod handle;
 mod heartbeat;
 mod invariants;

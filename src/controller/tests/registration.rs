@@ -145,7 +145,7 @@ fn previous_shutdown_decides_whether_replicas_stay_in_the_elr() {
     for (min_isr, clean, expected) in [
         ("1", true, "2@1 [2] []/[] 1"),
         ("2", true, "2@1 [2] [1]/[] 1"),
-        ("2", false, "2@1 [2] []/[] 1"),
+        ("2", false, "2@1 [2] []/[1] 1"),
     ] {
         let mut world = World::new(&[1, 2]);
         world.create_on("t", &[&[1, 2]]);
@@ -202,7 +202,7 @@ fn sole_replica_is_recovering_after_an_unclean_shutdown_only() {
         let request = registration(1, &world.cluster_id(), 5).with_previous_broker_epoch(previous);
         world.register(&request, Origin::SameProcess);
         let down = if clean {
-            "-1@1 [] [1]/[1] 1"
+            "-1@1 [] [1]/[] 1"
         } else {
             "-1@1 [] []/[1] 1"
         };

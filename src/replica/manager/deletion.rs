@@ -26,6 +26,7 @@ impl ReplicaManager {
         }
         drop(hosted);
         self.unhosted.lock().remove(&id);
+        self.leaderless.lock().remove(&id);
         let partitions = topic.partitions().into_iter().flatten().collect();
         self.delete_partitions(partitions, topic.config().file_delete_delay_ms, now);
         Some(topic)
@@ -63,6 +64,24 @@ impl ReplicaManager {
                     .collect::<OfflinePartitions>()
             });
         }
+        for (partition, error) in self.logs.delete_logs(logs, now) {
+            warn!(%partition, %error, "cannot delete the files of a partition");
+        }
+    }
+
+    /// Deletes the logs that were found at the start if their topic `was_deleted` meanwhile.
+    pub fn delete_found_topics(&self, was_deleted: impl Fn(TopicId) -> bool, now: TimestampMs) {
+        let mut found = self.found.lock();
+        let deleted = found.extract_if(|_, log| log.topic_id().is_some_and(&was_deleted));
+        let logs: Vec<_> = deleted.map(|(_, log)| log).collect();
+        drop(found);
+        if logs.is_empty() {
+            return;
+        }
+        info!(
+            logs = logs.len(),
+            "topics were deleted while this broker was stopped; deleting their logs"
+        );
         for (partition, error) in self.logs.delete_logs(logs, now) {
             warn!(%partition, %error, "cannot delete the files of a partition");
         }

@@ -10,10 +10,13 @@
 mod deletion;
 mod hosted_topic;
 mod opening;
+mod reports;
 #[cfg(test)]
 mod tests;
+mod unclean;
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -22,6 +25,7 @@ use tracing::{error, info, warn};
 
 pub use self::hosted_topic::HostedTopic;
 use self::opening::NoLog;
+pub use self::unclean::UncleanElection;
 use super::partition::{Partition, RoleChange};
 use crate::base::ErrorCode;
 use crate::base::ids::{BrokerId, LeaderEpoch, TimestampMs, TopicId, TopicPartition};
@@ -65,6 +69,9 @@ pub struct ReplicaManager {
     unhosted: Mutex<BTreeSet<TopicId>>,
     /// Stored separately, because every Metadata response needs this set and it is usually empty.
     offline: ArcSwap<OfflinePartitions>,
+    /// Topics with replicated partitions that have no leader.
+    leaderless: Mutex<BTreeSet<TopicId>>,
+    unclean: Mutex<BTreeMap<TopicPartition, UncleanElection>>,
 }
 
 impl ReplicaManager {
@@ -87,6 +94,8 @@ impl ReplicaManager {
             found: Mutex::new(found),
             unhosted: Mutex::default(),
             offline: ArcSwap::default(),
+            leaderless: Mutex::default(),
+            unclean: Mutex::default(),
         }
     }
 
@@ -190,7 +199,10 @@ impl ReplicaManager {
             }
             let Some(partition) = place else { continue };
             match partition.apply(self.broker_id, registration, &config) {
-                RoleChange::Elected => applied.elected.push((number, registration.leader_epoch)),
+                RoleChange::Elected => {
+                    self.note_election(partition, registration, now);
+                    applied.elected.push((number, registration.leader_epoch));
+                }
                 RoleChange::Resigned => applied.resigned.push(number),
                 RoleChange::None => {}
             }
@@ -208,6 +220,7 @@ impl ReplicaManager {
             );
         }
         *hosted.partitions.write() = partitions;
+        self.note_leaderless(topic);
         match lacks_room {
             true => drop(self.unhosted.lock().insert(topic.id)),
             false => drop(self.unhosted.lock().remove(&topic.id)),
@@ -273,9 +286,16 @@ impl ReplicaManager {
             .shutdown(&logs, |log| log.lock().close(), Some(broker_epoch))
     }
 
-    /// Logs a warning for each existing log without a topic: the topic was deleted while this
-    /// broker was down, or its metadata were lost. Such logs are kept until a topic with the same
-    /// name is created.
+    /// The directories of logs without a topic.
+    pub fn strays(&self) -> Vec<PathBuf> {
+        let mut strays: Vec<_> = self.found.lock().values().map(Log::dir).collect();
+        strays.sort();
+        strays
+    }
+
+    /// Logs a warning for each existing log without a topic. Nothing proves that the topic was
+    /// deleted: its metadata may be lost. Such logs are kept until a topic with the same name is
+    /// created.
     pub fn warn_about_strays(&self) {
         for (topic, number, path) in self.logs.logs_put_aside() {
             if let Some(partition) = self

@@ -137,8 +137,9 @@ impl Partition {
         let end = log.log_end_offset();
         log.maybe_increment_high_watermark(fetched.high_watermark.min(end));
         log.maybe_increment_log_start_offset(fetched.log_start.min(log.high_watermark()))?;
-        appended?;
-        Ok((log.flush_on_ack() && log.durable_end() < end).then_some(end))
+        let unflushed = (log.flush_on_ack() && log.durable_end() < end).then_some(end);
+        state.has_refused |= appended.is_err();
+        appended.map(|()| unflushed)
     }
 
     fn append_fetched(

@@ -10,6 +10,7 @@ mod followers;
 mod offsets;
 mod read;
 mod replicate;
+mod report;
 mod role;
 mod state;
 mod upkeep;
@@ -25,6 +26,7 @@ pub use self::follow::{FetchPosition, FetchedRecords, FollowError};
 pub use self::offsets::{Deletion, Found, ListOffset, OffsetQuestion};
 pub use self::read::{PartitionRead, ReadRequest};
 pub use self::replicate::{FollowerFetch, FollowerRead, IsrRequest};
+pub use self::report::LeaderlessLog;
 use self::role::{Leadership, Role};
 pub use self::state::Acks;
 use self::state::{State, raise};
@@ -181,6 +183,7 @@ impl Partition {
             Flush::Auto => registration.isr[..] == [broker_id],
         };
         log.set_config(config.clone());
+        log.set_replicated(registration.replicas.len() > 1);
         log.set_flush_on_ack(flush_on_ack);
         log.set_follower(registration.leader != broker_id);
         let mut signals = Signals::new();

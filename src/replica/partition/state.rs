@@ -44,6 +44,8 @@ pub(super) struct State {
     pub(super) deletions: Signals,
     /// This follower has stopped, because its leader lacks committed records.
     pub(super) is_stranded: bool,
+    /// This follower has failed to append since the last report of a full disk.
+    pub(super) has_refused: bool,
 }
 
 impl State {
@@ -59,6 +61,7 @@ impl State {
             stable: OffsetWaiters::default(),
             deletions: Signals::new(),
             is_stranded: false,
+            has_refused: false,
         }
     }
 

@@ -88,6 +88,11 @@ pub struct Broker {
     plan: Arc<Plan>,
     previous_epoch: i64,
     epoch: i64,
+    /// The epoch for which the controller has accepted the first report.
+    proven_epoch: i64,
+    /// The epoch of a report without a response.
+    reporting: Option<i64>,
+    next_report: Mono,
     /// Requests to the controller without a response.
     registering: bool,
     beating: bool,
@@ -149,6 +154,9 @@ impl Broker {
             plan: plan.clone(),
             previous_epoch,
             epoch: -1,
+            proven_epoch: -1,
+            reporting: None,
+            next_report: Mono::ZERO,
             registering: false,
             beating: false,
             changing: None,
@@ -186,7 +194,6 @@ impl Broker {
                 return;
             };
             self.epoch = registered.epoch;
-            self.replicas.logs.set_broker_epoch(self.epoch);
             self.stage = Stage::Fenced;
             delta = MetadataDelta::between(&MetadataImage::default(), &self.image);
         }
@@ -229,7 +236,24 @@ impl Broker {
                     request.with_previous_broker_epoch(self.previous_epoch),
                 ));
             }
-            if self.epoch >= 0 && !self.beating && self.next_heartbeat <= now.mono {
+            let own = self.image.broker(self.id).filter(|b| b.epoch == self.epoch);
+            let is_proven = self.proven_epoch == self.epoch;
+            if let Some(own) =
+                own.filter(|_| self.reporting.is_none() && self.next_report <= now.mono)
+            {
+                self.next_report = now.mono + HEARTBEAT_INTERVAL;
+                let report = match is_proven {
+                    true => self.replicas.report(self.epoch),
+                    false => self.replicas.first_report(&self.image, own),
+                };
+                if !is_proven || !report.leaderless.is_empty() {
+                    self.reporting = Some(self.epoch);
+                    ask(Request::Report(report));
+                }
+            }
+            // Without its registration, a heartbeat only finds out whether that was replaced.
+            let may_beat = self.epoch >= 0 && (is_proven || own.is_none());
+            if may_beat && !self.beating && self.next_heartbeat <= now.mono {
                 self.beating = true;
                 self.next_heartbeat = now.mono + HEARTBEAT_INTERVAL;
                 let request = heartbeat(self.id, self.epoch, self.image.offset());
@@ -276,9 +300,6 @@ impl Broker {
                 // On an error, the next tick tries again.
                 if response.error_code == 0 {
                     self.epoch = response.broker_epoch;
-                    if self.stage == Stage::Fenced {
-                        self.replicas.logs.set_broker_epoch(self.epoch);
-                    }
                 }
             }
             Response::Heartbeat(response) => {
@@ -299,6 +320,13 @@ impl Broker {
                     _ => {}
                 }
             }
+            Response::Report(response) => {
+                let is_current = self.reporting.take() == Some(self.epoch);
+                if is_current && response.error_code == 0 && self.proven_epoch != self.epoch {
+                    self.proven_epoch = self.epoch;
+                    self.replicas.logs.set_broker_epoch(self.epoch);
+                }
+            }
             Response::AlterPartition(response) => self.isrs_changed(Ok(response), now),
             Response::NotController => self.controller_failed(now),
         }
@@ -316,7 +344,7 @@ impl Broker {
     }
 
     fn controller_failed(&mut self, now: Moment) {
-        (self.registering, self.beating) = (false, false);
+        (self.registering, self.beating, self.reporting) = (false, false, None);
         self.isrs_changed(Err(ErrorCode::NotController), now);
     }
 

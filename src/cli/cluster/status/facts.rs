@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use futures_util::StreamExt;
 use futures_util::future::{join, join_all};
+use futures_util::stream::FuturesUnordered;
 use kafka_protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
 use tokio::time::timeout;
 
@@ -14,8 +16,10 @@ use crate::cli::error::Result;
 use crate::client::cluster::Topics;
 use crate::client::configs::ConfigEntry;
 use crate::client::metadata::Broker;
+use crate::client::nodes::Answer;
 use crate::client::registered::Registered;
 use crate::client::{Client, ClusterMetadata};
+use crate::protocol::node_state::{DescribeNodeResponse, NodeConcern};
 
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
@@ -43,6 +47,16 @@ pub struct Node {
     pub answers: bool,
     /// Sizes of its replicas in bytes; `None` if it does not tell them.
     pub sizes: Option<BTreeMap<TopicPartition, i64>>,
+    /// What the node has found itself.
+    pub concerns: Vec<NodeConcern>,
+    /// The node that answers at its address instead.
+    pub stranger: Option<Stranger>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Stranger {
+    pub id: BrokerId,
+    pub is_of_this_cluster: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -73,11 +87,8 @@ impl Facts {
         let (min_isr, reports) = join(
             client.describe_key(MIN_INSYNC_REPLICAS, names),
             join_all(registered.iter().map(async |(id, registered)| {
-                if registered.fenced {
-                    return Report::default();
-                }
-                let report = timeout(PATIENCE, Report::of(client, *id)).await;
-                report.unwrap_or_default()
+                let cluster_id = metadata.cluster_id.as_deref();
+                Report::of(client, *id, registered, cluster_id).await
             })),
         )
         .await;
@@ -93,6 +104,8 @@ impl Facts {
                 fenced: registered.fenced,
                 answers: report.answers,
                 sizes: report.sizes,
+                concerns: report.concerns,
+                stranger: report.stranger,
             };
             (id, node)
         };
@@ -133,18 +146,52 @@ impl Quorum {
 struct Report {
     answers: bool,
     sizes: Option<BTreeMap<TopicPartition, i64>>,
+    concerns: Vec<NodeConcern>,
+    stranger: Option<Stranger>,
 }
 
 impl Report {
-    async fn of(client: &Client, id: BrokerId) -> Self {
-        let answers = client.broker(id).await.is_ok();
-        let dirs = match answers {
-            true => dirs_of(client, id, None).await.ok(),
-            false => None,
-        };
-        let sizes = dirs.map(|dirs| dirs.iter().flat_map(Dir::replicas).collect());
-        Self { answers, sizes }
+    /// Fenced nodes are asked, too: one that runs knows why it does not serve.
+    async fn of(client: &Client, id: BrokerId, node: &Registered, cluster: Option<&str>) -> Self {
+        let (mut report, mut serves) = (Self::default(), !node.fenced);
+        match client.describe_node(&node.broker.address).await {
+            Answer::Nothing => return report,
+            Answer::Broker => {}
+            Answer::Node(answer) => {
+                let is_of_this_cluster = cluster.is_none_or(|id| *id == *answer.cluster_id);
+                if answer.node_id != id || !is_of_this_cluster {
+                    report.stranger = Some(Stranger {
+                        id: answer.node_id,
+                        is_of_this_cluster,
+                    });
+                    return report;
+                }
+                report.concerns = answer.concerns;
+                serves &= answer.has_joined;
+            }
+        }
+        report.answers = serves;
+        if serves && let Ok(Ok(dirs)) = timeout(PATIENCE, dirs_of(client, id, None)).await {
+            report.sizes = Some(dirs.iter().flat_map(Dir::replicas).collect());
+        }
+        report
     }
+}
+
+/// What the nodes at the bootstrap addresses say, if some answer and none of them serves clients.
+pub async fn waiting_nodes(client: &Client) -> Option<Vec<DescribeNodeResponse>> {
+    let asked = client.bootstrap().iter();
+    let mut asked: FuturesUnordered<_> = asked.map(|at| client.describe_node(at)).collect();
+    let mut waiting = Vec::new();
+    while let Some(answer) = asked.next().await {
+        match answer {
+            Answer::Nothing => {}
+            Answer::Node(node) if !node.has_joined => waiting.push(node),
+            _ => return None,
+        }
+    }
+    waiting.sort_by_key(|node| node.node_id);
+    (!waiting.is_empty()).then_some(waiting)
 }
 
 fn partitions(

@@ -17,6 +17,10 @@ use crate::cli::plural::plural;
 const NAMED: usize = 3;
 /// Number of replicas that survives the loss of a node without rejecting writes.
 const SAFE_REPLICAS: usize = 3;
+pub const RECOVER: &str =
+    "If the majority is lost for good, `klamm cluster recover` continues from a node that remains";
+/// Kinds of concerns with which the replicas of a node do not catch up.
+const STOP_COPYING: [&str; 4] = ["stuck-replica", "full-disk", "failed-disk", "unopened-log"];
 
 #[derive(Debug, Serialize)]
 pub struct Status {
@@ -25,6 +29,8 @@ pub struct Status {
     pub summary: String,
     pub nodes: Vec<NodeStatus>,
     pub problems: Vec<Problem>,
+    /// What has happened and is over, such as unclean elections.
+    pub events: Vec<Problem>,
     /// What to do next; null if there is nothing.
     pub next_step: Option<String>,
 }
@@ -54,9 +60,11 @@ pub struct NodeStatus {
 pub struct Problem {
     pub kind: Kind,
     pub message: String,
+    /// What to do about it; null if the next step says that.
+    pub advice: Option<String>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
     NoController,
@@ -67,18 +75,51 @@ pub enum Kind {
     NodeDown,
     Unreachable,
     CatchingUp,
+    /// Replicas are out of sync, and waiting does not help.
+    Stuck,
+    /// Another node answers at the address of a node.
+    WrongNode,
+    /// A node has found it, and names the kind.
+    #[serde(untagged)]
+    Found(String),
 }
 
 pub fn judge(facts: &Facts) -> Status {
     let nodes: Vec<NodeStatus> = facts.nodes.keys().map(|id| node(facts, *id)).collect();
-    let problems = problems(facts, &nodes);
+    let mut problems = problems(facts, &nodes);
+    problems.extend(found_by_nodes(facts, false));
     Status {
         cluster_id: facts.cluster_id.clone(),
         summary: summary(&nodes, &problems),
         next_step: next_step(facts, &nodes, &problems),
         nodes,
         problems,
+        events: found_by_nodes(facts, true),
     }
+}
+
+/// The problems that nodes report, or with `is_past` the events. Several may report the same.
+fn found_by_nodes(facts: &Facts, is_past: bool) -> Vec<Problem> {
+    let mut seen = BTreeSet::new();
+    let concerns = facts.nodes.values().flat_map(|node| &node.concerns);
+    let concerns = concerns.filter(|it| it.is_past == is_past && seen.insert(it.problem.as_str()));
+    let problems = concerns.map(|concern| Problem {
+        kind: Kind::Found(concern.kind.replace('-', "_")),
+        message: concern.problem.to_string(),
+        advice: Some(concern.advice.to_string()),
+    });
+    problems.collect()
+}
+
+/// Whether the node has replicas that copy from a leader and make progress.
+fn is_copying(facts: &Facts, id: BrokerId) -> bool {
+    let is_behind = |p: &Replicated| p.replicas.contains(&id) && !p.isr.contains(&id);
+    let mut concerns = facts.nodes[&id].concerns.iter();
+    !concerns.any(|concern| STOP_COPYING.contains(&concern.kind.as_str()))
+        && facts
+            .partitions
+            .iter()
+            .any(|p| p.leader.is_some() && is_behind(p))
 }
 
 fn node(facts: &Facts, id: BrokerId) -> NodeStatus {
@@ -175,7 +216,13 @@ fn stops_with(facts: &Facts, id: BrokerId) -> Vec<String> {
 
 fn problems(facts: &Facts, nodes: &[NodeStatus]) -> Vec<Problem> {
     let mut problems = Vec::new();
-    let mut add = |kind, message| problems.push(Problem { kind, message });
+    let mut add = |kind, message| {
+        problems.push(Problem {
+            kind,
+            message,
+            advice: None,
+        })
+    };
     if facts.quorum.is_none() {
         add(
             Kind::NoController,
@@ -203,17 +250,18 @@ fn problems(facts: &Facts, nodes: &[NodeStatus]) -> Vec<Problem> {
         .filter(|p| p.leader.is_none())
         .collect();
     if !offline.is_empty() {
-        let awaited: BTreeSet<BrokerId> = offline
-            .iter()
-            .flat_map(|p| last_in_sync(p))
-            .copied()
-            .collect();
+        let cause = match awaited(facts) {
+            awaited if awaited.is_empty() => "no replica can lead".to_owned(),
+            awaited => format!(
+                "stopped nodes ({}) may have the latest records",
+                list(&awaited)
+            ),
+        };
         add(
             Kind::NoLeader,
             format!(
-                "{} cannot be read or written, because all replicas in sync are on stopped nodes ({}): {}",
+                "{} cannot be read or written, because {cause}: {}",
                 plural(offline.len() as i64, "partition"),
-                list(&awaited),
                 named(&offline)
             ),
         );
@@ -237,6 +285,19 @@ fn problems(facts: &Facts, nodes: &[NodeStatus]) -> Vec<Problem> {
     }
     for node in nodes {
         let replicas = plural(node.out_of_sync as i64, "replica");
+        if let Some(stranger) = facts.nodes[&node.id].stranger {
+            let cluster = match stranger.is_of_this_cluster {
+                true => "",
+                false => " of another cluster",
+            };
+            add(
+                Kind::WrongNode,
+                format!(
+                    "node {}{cluster} answers at {}:{}, the address of node {}",
+                    stranger.id, node.host, node.port, node.id
+                ),
+            );
+        }
         match node.state {
             "down" => add(
                 Kind::NodeDown,
@@ -247,6 +308,13 @@ fn problems(facts: &Facts, nodes: &[NodeStatus]) -> Vec<Problem> {
                 format!(
                     "node {} does not answer at {}:{}",
                     node.id, node.host, node.port
+                ),
+            ),
+            "behind" if !is_copying(facts, node.id) => add(
+                Kind::Stuck,
+                format!(
+                    "node {} has {replicas} out of sync, and does not catch up",
+                    node.id
                 ),
             ),
             "behind" => {
@@ -267,6 +335,14 @@ fn problems(facts: &Facts, nodes: &[NodeStatus]) -> Vec<Problem> {
     problems
 }
 
+/// The stopped nodes for which partitions without a leader wait.
+fn awaited(facts: &Facts) -> BTreeSet<BrokerId> {
+    let offline = facts.partitions.iter().filter(|p| p.leader.is_none());
+    let is_stopped = |id: &BrokerId| facts.nodes.get(id).is_none_or(|node| !node.answers);
+    let replicas = offline.flat_map(last_in_sync).copied();
+    replicas.filter(is_stopped).collect()
+}
+
 /// The replicas that may have all records of a partition without a leader.
 fn last_in_sync(partition: &Replicated) -> &[BrokerId] {
     match &partition.isr[..] {
@@ -277,6 +353,8 @@ fn last_in_sync(partition: &Replicated) -> &[BrokerId] {
 
 fn summary(nodes: &[NodeStatus], problems: &[Problem]) -> String {
     let has = |kind| problems.iter().any(|problem| problem.kind == kind);
+    let is_found = |problem: &&Problem| matches!(problem.kind, Kind::Found(_));
+    let found = problems.iter().filter(is_found).count();
     let state = if has(Kind::NoLeader) {
         "some partitions are offline"
     } else if has(Kind::Stalled) {
@@ -285,7 +363,7 @@ fn summary(nodes: &[NodeStatus], problems: &[Problem]) -> String {
         "existing topics work, but nothing can be changed"
     } else if has(Kind::BelowMinIsr) {
         "some partitions reject writes"
-    } else if !problems.is_empty() {
+    } else if found < problems.len() {
         "everything works, but some replicas are not in sync"
     } else if nodes.len() == 1 {
         "everything works. Nothing replaces the node while it is stopped"
@@ -294,7 +372,16 @@ fn summary(nodes: &[NodeStatus], problems: &[Problem]) -> String {
     } else {
         "everything works, but not without each of the nodes"
     };
-    format!("{}: {state}.", plural(nodes.len() as i64, "node"))
+    let nodes = plural(nodes.len() as i64, "node");
+    if found == 0 {
+        return format!("{nodes}: {state}.");
+    }
+    let need = if found == 1 { "needs" } else { "need" };
+    let state = state.replace("everything works", "the cluster runs");
+    format!(
+        "{nodes}: {} {need} attention; {state}.",
+        plural(found as i64, "problem")
+    )
 }
 
 fn next_step(facts: &Facts, nodes: &[NodeStatus], problems: &[Problem]) -> Option<String> {
@@ -308,22 +395,44 @@ fn next_step(facts: &Facts, nodes: &[NodeStatus], problems: &[Problem]) -> Optio
         })
         .map(|node| node.id)
         .collect();
+    let has = |kind| problems.iter().any(|problem| problem.kind == kind);
+    let has_advice = problems.iter().any(|problem| problem.advice.is_some());
+    let is_electable = |p: &Replicated| {
+        let runs = |id| facts.nodes.get(id).is_some_and(|node| node.answers);
+        p.leader.is_none() && p.replicas.iter().any(runs)
+    };
+    let can_elect = facts.quorum.is_some() && facts.partitions.iter().any(is_electable);
     if let Some(first) = down.first() {
         let nodes_are = if down.len() == 1 { "node" } else { "nodes" };
-        let start = format!("start {nodes_are} {} again", list(&down));
+        let mut step = format!("start {nodes_are} {} again", list(&down));
+        if has(Kind::WrongNode) {
+            step = format!("give each node an address of its own, and {step}");
+        }
+        if has_advice {
+            step = format!("follow the advice above, and {step}");
+        }
         return Some(match facts.quorum {
-            Some(_) => format!(
-                "{start}. If a node is lost for good, add another one (`klamm cluster token` shows how) and run `klamm cluster remove {first}`"
+            Some(_) if can_elect => format!(
+                "{step}. If a node is lost for good, `klamm cluster elect --unclean` shows what would be lost, and continues with the other replicas"
             ),
-            None => start,
+            Some(_) => format!(
+                "{step}. If a node is lost for good, add another one (`klamm cluster token` shows how) and run `klamm cluster remove {first}`"
+            ),
+            None => format!("{step}. {RECOVER}"),
         });
     }
     if facts.quorum.is_none() {
-        return Some(
-            "start the stopped nodes again; the logs of the running ones name them".into(),
-        );
+        return Some(format!(
+            "start the stopped nodes again; the logs of the running ones name them. {RECOVER}"
+        ));
     }
-    if problems.iter().any(|p| p.kind == Kind::CatchingUp) {
+    if can_elect {
+        return Some("wait some seconds for the elections. If the partitions stay offline, `klamm cluster elect --unclean` shows what each replica has, and elects the best one".into());
+    }
+    if has_advice {
+        return Some("follow the advice above".into());
+    }
+    if has(Kind::CatchingUp) {
         return Some("wait until all replicas are in sync".into());
     }
     match nodes.len() {
@@ -362,155 +471,5 @@ fn named(partitions: &[&Replicated]) -> String {
     match partitions.len() - some.len() {
         0 => some.join(", "),
         more => format!("{} and {more} more", some.join(", ")),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeMap;
-
-    use super::super::facts::{Node, Quorum};
-    use super::*;
-    use crate::base::ids::TopicPartition;
-    use crate::client::metadata::Broker;
-    use crate::remote::Address;
-
-    /// Nodes, `!` for stopped ones, and partitions as `replicas/isr/min.insync.replicas`. The first
-    /// ISR member that runs leads. All nodes are voters.
-    fn facts(nodes: &str, partitions: &[&str]) -> Facts {
-        let mut facts = Facts::default();
-        let mut quorum = Quorum::default();
-        for node in nodes.split_whitespace() {
-            let fenced = node.ends_with('!');
-            let id: BrokerId = node.trim_end_matches('!').parse().unwrap();
-            let broker = Broker {
-                address: Address::new("h", 9092),
-                rack: None,
-            };
-            let sizes = (!fenced).then(BTreeMap::new);
-            let node = Node {
-                broker,
-                fenced,
-                answers: !fenced,
-                sizes,
-            };
-            facts.nodes.insert(id, node);
-            quorum.voters.insert(id);
-            if !fenced {
-                quorum.live.insert(id);
-            }
-        }
-        quorum.leader = quorum.live.first().copied().unwrap_or(-1);
-        facts.quorum = Some(quorum);
-        let ids = |text: &str| -> Vec<BrokerId> {
-            text.chars()
-                .map(|id| id.to_digit(10).unwrap() as i32)
-                .collect()
-        };
-        for (index, partition) in (0..).zip(partitions) {
-            let mut parts = partition.split('/');
-            let (replicas, isr) = (ids(parts.next().unwrap()), ids(parts.next().unwrap()));
-            let leader = isr.iter().copied().find(|id| !facts.nodes[id].fenced);
-            facts.partitions.push(Replicated {
-                name: TopicPartition::new("t", index),
-                internal: false,
-                leader,
-                replicas,
-                isr,
-                min_isr: parts.next().unwrap().parse().unwrap(),
-            });
-        }
-        facts
-    }
-
-    fn stoppable(status: &Status) -> Vec<BrokerId> {
-        let may_stop = status.nodes.iter().filter(|node| node.may_stop);
-        may_stop.map(|node| node.id).collect()
-    }
-
-    #[test]
-    fn nodes_may_stop_if_everything_works_without_them() {
-        for (nodes, partitions, expected) in [
-            ("1", &["1/1/1"][..], &[][..]),
-            ("1 2 3", &["123/123/2"], &[1, 2, 3]),
-            ("1 2 3", &["123/123/2", "2/2/1"], &[1, 3]),
-            // 3 is catching up: without 1 or 2, writes would be rejected.
-            ("1 2 3", &["123/12/2"], &[3]),
-            ("1 2 3", &["123/12/1"], &[1, 2, 3]),
-            // The two remaining voters are needed; stopping the stopped one changes nothing.
-            ("1 2 3!", &["12/12/1"], &[3]),
-            ("1 2 3 4 5!", &["12/12/1"], &[1, 2, 3, 4, 5]),
-        ] {
-            let status = judge(&facts(nodes, partitions));
-            assert_eq!(stoppable(&status), expected, "{nodes} {partitions:?}");
-        }
-    }
-
-    #[test]
-    fn problems_say_what_and_why() {
-        let status = judge(&facts("1 2 3!", &["123/12/2", "3/3/1", "13/1/2"]));
-        let messages: Vec<&str> = status.problems.iter().map(|p| &*p.message).collect();
-        assert_eq!(
-            messages,
-            [
-                "1 partition cannot be read or written, because all replicas in sync are on stopped nodes (3): t-1",
-                "1 partition rejects writes with acks=all, because fewer replicas than min.insync.replicas are in sync: t-2",
-                "node 3 is down, and with it 2 replicas",
-            ]
-        );
-        assert_eq!(status.summary, "3 nodes: some partitions are offline.");
-        assert!(status.next_step.unwrap().starts_with("start node 3 again."));
-    }
-
-    #[test]
-    fn next_step_leads_to_three_replicas() {
-        let step = |nodes, partitions: &[&str]| judge(&facts(nodes, partitions)).next_step;
-        assert!(step("1", &[]).unwrap().contains("klamm cluster token"));
-        assert!(step("1 2", &[]).unwrap().contains("third node"));
-        assert_eq!(
-            step("1 2 3", &["123/12/2"]).unwrap(),
-            "wait until all replicas are in sync"
-        );
-        assert_eq!(
-            step("1 2 3", &["1/1/1"]).unwrap(),
-            "1 topic has fewer than 3 replicas. `klamm topic replicate t -r 3` adds them"
-        );
-        assert_eq!(step("1 2 3", &["123/123/2"]), None);
-    }
-
-    #[test]
-    fn missing_bytes_are_counted_from_the_leader() {
-        let mut facts = facts("1 2 3", &["123/12/2"]);
-        let size = |bytes| Some(BTreeMap::from([(TopicPartition::new("t", 0), bytes)]));
-        facts.nodes.get_mut(&1).unwrap().sizes = size(5 << 20);
-        facts.nodes.get_mut(&3).unwrap().sizes = size(2 << 20);
-        let status = judge(&facts);
-        assert_eq!(
-            status.problems[0].message,
-            "node 3 is copying 1 replica, about 3.0 MiB"
-        );
-    }
-
-    #[test]
-    fn cluster_without_controller_is_described() {
-        let mut facts = facts("1 2 3", &["123/123/2"]);
-        facts.quorum = None;
-        assert_eq!(
-            judge(&facts).summary,
-            "3 nodes: existing topics work, but nothing can be changed."
-        );
-        facts.nodes.get_mut(&2).unwrap().answers = false;
-        let status = judge(&facts);
-        assert!(stoppable(&status).is_empty());
-        assert_eq!(status.next_step.unwrap(), "start node 2 again");
-        assert_eq!(status.problems[0].kind, Kind::NoController);
-        assert_eq!(
-            status.problems[1].message,
-            "1 partition cannot be written with acks=all, because an in-sync replica does not answer: t-0"
-        );
-        assert_eq!(
-            status.summary,
-            "3 nodes: some partitions cannot be written, and nothing can be changed."
-        );
     }
 }

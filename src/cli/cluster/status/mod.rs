@@ -2,16 +2,24 @@
 
 mod facts;
 mod judgement;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
 
 use clap::Args;
+use tokio::time::{Instant, sleep};
 
-use self::facts::Facts;
-use self::judgement::{NodeStatus, Status, judge};
+use self::facts::{Facts, waiting_nodes};
+use self::judgement::{NodeStatus, RECOVER, Status, judge};
 use crate::base::ids::BrokerId;
 use crate::cli::error::{CliError, Result};
-use crate::cli::output::{Format, Table, or_dash, size};
+use crate::cli::output::{Format, Table, list, or_dash, size};
 use crate::client::Client;
 use crate::remote::ClientError;
+
+/// Time for nodes that are just starting.
+const STARTING: Duration = Duration::from_secs(5);
 
 #[derive(Args)]
 #[command(
@@ -30,6 +38,7 @@ pub struct StatusCommand {
 
 impl StatusCommand {
     pub async fn run(self, client: &Client, format: Format) -> Result {
+        wait_for_a_serving_node(client).await?;
         let status = judge(&Facts::collect(client).await?);
         let Some(id) = self.can_stop else {
             return format.print(&status, || text(&status));
@@ -52,12 +61,46 @@ impl StatusCommand {
     }
 }
 
+/// Fails with the reasons of the nodes if those that answer do not join their cluster in time.
+async fn wait_for_a_serving_node(client: &Client) -> Result {
+    let deadline = Instant::now() + STARTING;
+    while let Some(waiting) = waiting_nodes(client).await {
+        if Instant::now() < deadline {
+            sleep(STARTING / 20).await;
+            continue;
+        }
+        let ids = list(waiting.iter().map(|node| node.node_id));
+        let mut message = format!(
+            "the cluster serves no clients: the nodes that answer ({ids}) have not joined it"
+        );
+        let concerns = waiting.iter().flat_map(|node| &node.concerns);
+        let mut advice = Vec::new();
+        for concern in concerns.filter(|concern| !concern.is_past) {
+            message.push_str(&format!("\n- {}", concern.problem.as_str()));
+            if !advice.contains(&concern.advice.as_str()) {
+                advice.push(concern.advice.as_str());
+            }
+        }
+        let tip = match advice.is_empty() {
+            true => format!("start the other nodes. {RECOVER}"),
+            false => advice.join(" "),
+        };
+        return Err(CliError::failed_with_tip(message, tip));
+    }
+    Ok(())
+}
+
 fn text(status: &Status) -> String {
     let mut text = format!("{}\n\n{}", status.summary, table(&status.nodes));
-    if !status.problems.is_empty() {
-        text.push_str("\nProblems:\n");
-        for problem in &status.problems {
+    for (heading, all) in [("Problems", &status.problems), ("Events", &status.events)] {
+        if !all.is_empty() {
+            text.push_str(&format!("\n{heading}:\n"));
+        }
+        for problem in all {
             text.push_str(&format!("- {}\n", problem.message));
+            if let Some(advice) = &problem.advice {
+                text.push_str(&format!("  {advice}\n"));
+            }
         }
     }
     let needed = status.nodes.iter().filter(|node| !node.may_stop);

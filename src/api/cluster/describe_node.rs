@@ -1,0 +1,73 @@
+//! DescribeNode: the problems that this node has found, and its logs of partitions without a leader.
+//! It is answered while the node still waits for its cluster, too.
+
+use kafka_protocol::protocol::StrBytes;
+
+use crate::api::reply::Reply;
+use crate::api::session::Context;
+use crate::base::ErrorCode;
+use crate::broker::{Broker, health};
+use crate::protocol::node_state::{
+    DescribeNodeRequest, DescribeNodeResponse, DescribedLog, NodeConcern,
+};
+
+pub fn handle(cx: &Context, _: DescribeNodeRequest) -> Reply<DescribeNodeResponse> {
+    let broker = cx.broker().clone();
+    let identity = DescribeNodeResponse {
+        node_id: broker.id,
+        cluster_id: text(broker.replicas.logs.cluster_id()),
+        has_joined: broker.joined.is_set(),
+        ..DescribeNodeResponse::default()
+    };
+    // The ACLs are not known before the node has joined.
+    let allowed = match identity.has_joined || !cx.session.is_limited() {
+        true => cx.check_api(),
+        false => Err(ErrorCode::ClusterAuthorizationFailed),
+    };
+    if let Err(code) = allowed {
+        let error_code = code.code();
+        return Reply::Now(DescribeNodeResponse {
+            error_code,
+            ..identity
+        });
+    }
+    Reply::later(async move {
+        // A partition stays locked while its disk hangs.
+        let described = tokio::task::spawn_blocking(move || describe(&broker, identity));
+        described.await.unwrap_or_else(|_| DescribeNodeResponse {
+            error_code: ErrorCode::BrokerNotAvailable.code(),
+            ..DescribeNodeResponse::default()
+        })
+    })
+}
+
+fn describe(broker: &Broker, identity: DescribeNodeResponse) -> DescribeNodeResponse {
+    let problems = health::problems(broker).into_iter().map(|it| (it, false));
+    let events = health::events(broker).into_iter().map(|it| (it, true));
+    let concerns = problems.chain(events);
+    let concerns = concerns.map(|((kind, concern), is_past)| NodeConcern {
+        kind: text(kind),
+        problem: StrBytes::from_string(concern.problem),
+        advice: StrBytes::from_string(concern.advice),
+        is_past,
+    });
+    let logs = broker.replicas.leaderless_logs().into_iter();
+    let logs = logs.map(|(partition, log)| DescribedLog {
+        topic: text(&partition.name().topic),
+        partition: partition.name().partition,
+        last_epoch: log.end.last_epoch,
+        start_offset: log.start,
+        end_offset: log.end.offset,
+        high_watermark: log.high_watermark,
+        is_damaged: log.end.is_damaged,
+    });
+    DescribeNodeResponse {
+        concerns: concerns.collect(),
+        leaderless: logs.collect(),
+        ..identity
+    }
+}
+
+fn text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
+}

@@ -1,0 +1,107 @@
+//! What this node tells `klamm cluster status` about its disks and logs.
+
+use super::Broker;
+use crate::base::concerns::Concern;
+use crate::replica::manager::UncleanElection;
+
+/// Number of partitions or paths that a sentence names.
+const NAMED: usize = 3;
+
+/// What is wrong now, with the kind of each problem.
+pub fn problems(broker: &Broker) -> Vec<(&'static str, Concern)> {
+    let raised = broker.concerns().all().into_iter();
+    let mut found: Vec<_> = raised.map(|(kind, _, concern)| (kind, concern)).collect();
+    let mut add = |kind, problem, advice| found.push((kind, Concern { problem, advice }));
+    let (id, logs) = (broker.id, &broker.replicas.logs);
+    let repair = format!("Repair or replace the disk, and restart node {id}.");
+    for directory in logs.directories() {
+        let path = directory.path().display();
+        if let Some(offline) = directory.offline() {
+            let reason = &offline.reason;
+            let problem = format!("The log directory {path} of node {id} has failed: {reason}.");
+            add("failed-disk", problem, repair.clone());
+        } else if directory.is_full() {
+            add(
+                "full-disk",
+                format!("The disk of node {id} is full ({path}), so its replicas take no records."),
+                "Free space on it, or enlarge it. `klamm cluster log-dirs` shows what uses the space. Do not delete files in the log directory.".into(),
+            );
+        }
+    }
+    for unusable in logs.unusable_directories() {
+        let (path, reason) = (unusable.path.display(), &unusable.reason);
+        let problem = format!("Node {id} cannot use its log directory {path}: {reason}.");
+        add("failed-disk", problem, repair.clone());
+    }
+    let unopened = logs.unopened_logs();
+    if !unopened.is_empty() {
+        let names = named(unopened.iter().map(|(name, _)| name.to_string()));
+        add(
+            "unopened-log",
+            format!("Node {id} cannot open the logs of {names}."),
+            format!("The log of node {id} names the cause. Fix it, and restart the node."),
+        );
+    }
+    found
+}
+
+/// What has happened and is over, with the kind of each event.
+pub fn events(broker: &Broker) -> Vec<(&'static str, Concern)> {
+    let mut found = Vec::new();
+    let mut add = |kind, problem, advice| found.push((kind, Concern { problem, advice }));
+    let id = broker.id;
+    let elections = broker.replicas.unclean_elections(broker.clock.wall_ms());
+    if !elections.is_empty() {
+        let at = |it: &UncleanElection| format!("{} from offset {}", it.partition, it.end_offset);
+        add(
+            "unclean-election",
+            format!(
+                "Node {id} won unclean elections within the last day. Acknowledged records may be lost: {}.",
+                named(elections.iter().map(at))
+            ),
+            "Compare these partitions with what the producers have sent.".into(),
+        );
+    }
+    let mut set_aside = broker.replicas.logs.set_aside_records();
+    // Others are the unacknowledged end of a former leader's log, unless an election was unclean.
+    set_aside.retain(|records| records.were_committed());
+    if let Some(first) = set_aside.first() {
+        let all = named(set_aside.iter().map(|it| {
+            let (start, last) = (it.offsets.start, it.offsets.end - 1);
+            format!("{} offsets {start} to {last}", it.partition)
+        }));
+        let hours = (first.expires - broker.clock.wall_ms()).max(0) / 3_600_000;
+        add(
+            "records-set-aside",
+            format!(
+                "Node {id} has set aside committed records that the leader does not have: {all}."
+            ),
+            format!(
+                "On that node, `klamm dump {}` prints the first of them. They are deleted in {hours} h, or earlier if the disk becomes full.",
+                first.path.display()
+            ),
+        );
+    }
+    let strays = broker.replicas.strays();
+    if broker.joined.is_set() && !strays.is_empty() {
+        let paths = named(strays.iter().map(|path| path.display().to_string()));
+        add(
+            "stray-log",
+            format!("Node {id} keeps logs that belong to no topic: {paths}."),
+            format!(
+                "`klamm dump` reads their records. To free the space, stop node {id} and delete these directories."
+            ),
+        );
+    }
+    found
+}
+
+/// `a, b, c and 7 more`.
+fn named(names: impl ExactSizeIterator<Item = String>) -> String {
+    let more = names.len().saturating_sub(NAMED);
+    let some = names.take(NAMED).collect::<Vec<_>>().join(", ");
+    match more {
+        0 => some,
+        more => format!("{some} and {more} more"),
+    }
+}

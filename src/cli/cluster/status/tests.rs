@@ -1,0 +1,218 @@
+//! What the status says about given facts.
+
+use std::collections::BTreeMap;
+
+use super::facts::{Facts, Node, Quorum, Replicated, Stranger};
+use super::judgement::*;
+use crate::base::ids::BrokerId;
+use crate::base::ids::TopicPartition;
+use crate::client::metadata::Broker;
+use crate::protocol::node_state::NodeConcern;
+use crate::remote::Address;
+
+/// Nodes, `!` for stopped ones, and partitions as `replicas/isr/min.insync.replicas`. The first
+/// ISR member that runs leads. All nodes are voters.
+fn facts(nodes: &str, partitions: &[&str]) -> Facts {
+    let mut facts = Facts::default();
+    let mut quorum = Quorum::default();
+    for node in nodes.split_whitespace() {
+        let fenced = node.ends_with('!');
+        let id: BrokerId = node.trim_end_matches('!').parse().unwrap();
+        let broker = Broker {
+            address: Address::new("h", 9092),
+            rack: None,
+        };
+        let sizes = (!fenced).then(BTreeMap::new);
+        let node = Node {
+            broker,
+            fenced,
+            answers: !fenced,
+            sizes,
+            concerns: Vec::new(),
+            stranger: None,
+        };
+        facts.nodes.insert(id, node);
+        quorum.voters.insert(id);
+        if !fenced {
+            quorum.live.insert(id);
+        }
+    }
+    quorum.leader = quorum.live.first().copied().unwrap_or(-1);
+    facts.quorum = Some(quorum);
+    let ids = |text: &str| -> Vec<BrokerId> {
+        text.chars()
+            .map(|id| id.to_digit(10).unwrap() as i32)
+            .collect()
+    };
+    for (index, partition) in (0..).zip(partitions) {
+        let mut parts = partition.split('/');
+        let (replicas, isr) = (ids(parts.next().unwrap()), ids(parts.next().unwrap()));
+        let leader = isr.iter().copied().find(|id| !facts.nodes[id].fenced);
+        facts.partitions.push(Replicated {
+            name: TopicPartition::new("t", index),
+            internal: false,
+            leader,
+            replicas,
+            isr,
+            min_isr: parts.next().unwrap().parse().unwrap(),
+        });
+    }
+    facts
+}
+
+fn stoppable(status: &Status) -> Vec<BrokerId> {
+    let may_stop = status.nodes.iter().filter(|node| node.may_stop);
+    may_stop.map(|node| node.id).collect()
+}
+
+#[test]
+fn nodes_may_stop_if_everything_works_without_them() {
+    for (nodes, partitions, expected) in [
+        ("1", &["1/1/1"][..], &[][..]),
+        ("1 2 3", &["123/123/2"], &[1, 2, 3]),
+        ("1 2 3", &["123/123/2", "2/2/1"], &[1, 3]),
+        // 3 is catching up: without 1 or 2, writes would be rejected.
+        ("1 2 3", &["123/12/2"], &[3]),
+        ("1 2 3", &["123/12/1"], &[1, 2, 3]),
+        // The two remaining voters are needed; stopping the stopped one changes nothing.
+        ("1 2 3!", &["12/12/1"], &[3]),
+        ("1 2 3 4 5!", &["12/12/1"], &[1, 2, 3, 4, 5]),
+    ] {
+        let status = judge(&facts(nodes, partitions));
+        assert_eq!(stoppable(&status), expected, "{nodes} {partitions:?}");
+    }
+}
+
+#[test]
+fn problems_say_what_and_why() {
+    let status = judge(&facts("1 2 3!", &["123/12/2", "3/3/1", "13/1/2"]));
+    let messages: Vec<&str> = status.problems.iter().map(|p| &*p.message).collect();
+    assert_eq!(
+        messages,
+        [
+            "1 partition cannot be read or written, because stopped nodes (3) may have the latest records: t-1",
+            "1 partition rejects writes with acks=all, because fewer replicas than min.insync.replicas are in sync: t-2",
+            "node 3 is down, and with it 2 replicas",
+        ]
+    );
+    assert_eq!(status.summary, "3 nodes: some partitions are offline.");
+    assert!(status.next_step.unwrap().starts_with("start node 3 again."));
+}
+
+#[test]
+fn next_step_leads_to_three_replicas() {
+    let step = |nodes, partitions: &[&str]| judge(&facts(nodes, partitions)).next_step;
+    assert!(step("1", &[]).unwrap().contains("klamm cluster token"));
+    assert!(step("1 2", &[]).unwrap().contains("third node"));
+    assert_eq!(
+        step("1 2 3", &["123/12/2"]).unwrap(),
+        "wait until all replicas are in sync"
+    );
+    assert_eq!(
+        step("1 2 3", &["1/1/1"]).unwrap(),
+        "1 topic has fewer than 3 replicas. `klamm topic replicate t -r 3` adds them"
+    );
+    assert_eq!(step("1 2 3", &["123/123/2"]), None);
+}
+
+#[test]
+fn missing_bytes_are_counted_from_the_leader() {
+    let mut facts = facts("1 2 3", &["123/12/2"]);
+    let size = |bytes| Some(BTreeMap::from([(TopicPartition::new("t", 0), bytes)]));
+    facts.nodes.get_mut(&1).unwrap().sizes = size(5 << 20);
+    facts.nodes.get_mut(&3).unwrap().sizes = size(2 << 20);
+    let status = judge(&facts);
+    assert_eq!(
+        status.problems[0].message,
+        "node 3 is copying 1 replica, about 3.0 MiB"
+    );
+}
+
+#[test]
+fn cluster_without_controller_is_described() {
+    let mut facts = facts("1 2 3", &["123/123/2"]);
+    facts.quorum = None;
+    assert_eq!(
+        judge(&facts).summary,
+        "3 nodes: existing topics work, but nothing can be changed."
+    );
+    facts.nodes.get_mut(&2).unwrap().answers = false;
+    let status = judge(&facts);
+    assert!(stoppable(&status).is_empty());
+    assert_eq!(
+        status.next_step.unwrap(),
+        format!("start node 2 again. {RECOVER}")
+    );
+    assert_eq!(status.problems[0].kind, Kind::NoController);
+    assert_eq!(
+        status.problems[1].message,
+        "1 partition cannot be written with acks=all, because an in-sync replica does not answer: t-0"
+    );
+    assert_eq!(
+        status.summary,
+        "3 nodes: some partitions cannot be written, and nothing can be changed."
+    );
+}
+
+fn concern(kind: &'static str, is_past: bool) -> NodeConcern {
+    NodeConcern {
+        kind: kind.into(),
+        problem: "It has happened.".into(),
+        advice: "Do this.".into(),
+        is_past,
+    }
+}
+
+#[test]
+fn status_does_not_say_that_everything_works_while_a_node_has_a_problem() {
+    let mut facts = facts("1 2 3", &["123/123/2"]);
+    for id in [1, 2] {
+        facts.nodes.get_mut(&id).unwrap().concerns = vec![concern("wrong-clock", false)];
+    }
+    let status = judge(&facts);
+    assert!(
+        status
+            .summary
+            .starts_with("3 nodes: 1 problem needs attention; the cluster runs")
+    );
+    let json = serde_json::to_value(&status.problems).unwrap();
+    let expected = serde_json::json!([{"kind": "wrong_clock", "message": "It has happened.", "advice": "Do this."}]);
+    assert_eq!(json, expected);
+}
+
+#[test]
+fn past_events_are_no_problems() {
+    let mut facts = facts("1 2 3", &["123/123/2"]);
+    facts.nodes.get_mut(&1).unwrap().concerns = vec![concern("unclean-election", true)];
+    let status = judge(&facts);
+    assert_eq!((status.problems.len(), status.events.len()), (0, 1));
+}
+
+#[test]
+fn stuck_replica_is_not_described_as_copying() {
+    let mut facts = facts("1 2 3", &["123/12/2"]);
+    facts.nodes.get_mut(&3).unwrap().concerns = vec![concern("full-disk", false)];
+    let status = judge(&facts);
+    assert_eq!(status.problems[0].kind, Kind::Stuck);
+    assert_eq!(status.next_step.unwrap(), "follow the advice above");
+}
+
+#[test]
+fn election_is_advised_only_if_a_replica_runs() {
+    let step = |partition| judge(&facts("1 2 3!", &[partition])).next_step.unwrap();
+    assert!(step("123//2").contains("`klamm cluster elect --unclean`"));
+    assert!(!step("3/3/1").contains("elect"));
+}
+
+#[test]
+fn node_of_another_cluster_at_the_address_of_a_member_is_named() {
+    let mut facts = facts("1! 2 3", &["123/23/2"]);
+    facts.nodes.get_mut(&1).unwrap().stranger = Some(Stranger {
+        id: 1,
+        is_of_this_cluster: false,
+    });
+    assert_eq!(
+        judge(&facts).problems[0].message,
+        "node 1 of another cluster answers at h:9092, the address of node 1"
+    );
+}

@@ -1,0 +1,49 @@
+//! Asks the nodes of a klamm cluster what they know about themselves.
+
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use super::cluster::Client;
+use crate::metadata::features::KLAMM_VERSION;
+use crate::protocol::node_state::{DescribeNodeRequest, DescribeNodeResponse};
+use crate::protocol::peer::VERSION;
+use crate::remote::{Address, Connection};
+
+/// Longest time to wait for a node. Commands must answer while parts of the cluster do not.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// What answers at an address.
+#[derive(Clone, Debug)]
+pub enum Answer {
+    Nothing,
+    /// A broker of Kafka, or a node of an earlier klamm.
+    Broker,
+    Node(DescribeNodeResponse),
+}
+
+impl Answer {
+    pub fn node(&self) -> Option<&DescribeNodeResponse> {
+        match self {
+            Self::Node(node) => Some(node),
+            _ => None,
+        }
+    }
+}
+
+impl Client {
+    /// Uses a connection of its own, because another cluster may answer.
+    pub async fn describe_node(&self, address: &Address) -> Answer {
+        let asking = async {
+            let connection = Connection::open(address, self.options()).await.ok()?;
+            let features = &connection.versions().supported_features;
+            if !features.contains_key(KLAMM_VERSION) {
+                return Some(Answer::Broker);
+            }
+            let response = connection.send_version(&DescribeNodeRequest {}, VERSION);
+            response.await.ok().map(Answer::Node)
+        };
+        let answer = timeout(PATIENCE, asking).await;
+        answer.ok().flatten().unwrap_or(Answer::Nothing)
+    }
+}

@@ -1,0 +1,44 @@
+//! DescribeNode: klamm's commands ask a node what Kafka's APIs do not tell. ApiVersions does not list
+//! it, because other clients do not know it. Nodes that support `klamm.version` answer it.
+
+use kafka_protocol::protocol::StrBytes;
+
+use super::fields::{api, fields};
+
+fields! {
+    DescribeNodeRequest {}
+
+    /// Something that the node has found.
+    NodeConcern {
+        kind: StrBytes,
+        problem: StrBytes,
+        advice: StrBytes,
+        /// It is over, and only its consequences may need a person.
+        is_past: bool,
+    }
+
+    /// The replica of a partition without a leader.
+    DescribedLog {
+        topic: StrBytes,
+        partition: i32,
+        /// The epoch of the last record; −1 without records.
+        last_epoch: i32,
+        start_offset: i64,
+        end_offset: i64,
+        high_watermark: i64,
+        is_damaged: bool,
+    }
+
+    DescribeNodeResponse {
+        /// With CLUSTER_AUTHORIZATION_FAILED, the lists are empty and the other fields are set.
+        error_code: i16,
+        node_id: i32,
+        cluster_id: StrBytes,
+        /// Whether the node serves clients.
+        has_joined: bool,
+        concerns: Vec<NodeConcern>,
+        leaderless: Vec<DescribedLog>,
+    }
+}
+
+api!(10_009, 0..=0, DescribeNodeRequest => DescribeNodeResponse);

@@ -1,0 +1,93 @@
+//! What this broker reports to the controller about its replicas.
+
+use std::sync::Arc;
+
+use super::ReplicaManager;
+use crate::base::deliberate_bug::{Bug, has_bug};
+use crate::base::ids::TopicId;
+use crate::metadata::{BrokerRegistration, MetadataImage, PartitionRegistration, TopicImage};
+use crate::protocol::fields::ByTopic;
+use crate::protocol::replicas::{ReportReplicasRequest, ReportedLog};
+use crate::replica::partition::{LeaderlessLog, Partition};
+
+impl ReplicaManager {
+    /// The report between the registration and the first heartbeat. `image` has been applied.
+    pub fn first_report(
+        &self,
+        image: &MetadataImage,
+        registration: &BrokerRegistration,
+    ) -> ReportReplicasRequest {
+        // A disk that was set back to an earlier start finds nothing wrong with its logs.
+        let epochs = registration.complete_epochs();
+        let is_current = self.logs.last_epoch().is_some_and(|e| epochs.contains(&e));
+        let is_complete = |topic: TopicId, number: i32| {
+            let partition = self.topic_by_id(topic).and_then(|t| t.partition(number));
+            let verdict = partition.and_then(|p| p.with_log(|log| log.is_complete()));
+            (is_current && verdict == Some(true)) || has_bug(Bug::MissingLogIsComplete)
+        };
+        let is_eligible = |p: &PartitionRegistration| {
+            let id = &self.broker_id;
+            p.replicas.len() > 1 && (p.elr().contains(id) || p.last_known_elr().contains(id))
+        };
+        let mut incomplete = Vec::new();
+        for topic in image.topics().iter_by_id() {
+            let eligible = topic.iter().filter(|(_, p)| is_eligible(p));
+            let failed = eligible.filter(|(number, _)| !is_complete(topic.id, *number));
+            incomplete.extend(failed.map(|(number, _)| (topic.id, number)));
+        }
+        ReportReplicasRequest {
+            incomplete: ByTopic::group(incomplete),
+            ..self.report(registration.epoch)
+        }
+    }
+
+    /// The logs of partitions without a leader, and the full directories.
+    pub fn report(&self, broker_epoch: i64) -> ReportReplicasRequest {
+        let leaderless = self.leaderless_logs().into_iter().map(|(partition, log)| {
+            let reported = ReportedLog {
+                partition: partition.name().partition,
+                leader_epoch: log.leader_epoch,
+                last_epoch: log.end.last_epoch,
+                end_offset: log.end.offset,
+                is_damaged: log.end.is_damaged,
+            };
+            (partition.topic_id(), reported)
+        });
+        let full = self.logs.directories().filter(|it| it.is_full());
+        let full_directories: Vec<_> = full.map(|directory| directory.id()).collect();
+        let mut refusing = Vec::new();
+        if !full_directories.is_empty() {
+            let all = self.topics().into_iter().flat_map(|t| t.partitions());
+            let all = all.flatten().filter(|partition| partition.take_refusal());
+            refusing.extend(all.map(|p| (p.topic_id(), p.name().partition)));
+        }
+        ReportReplicasRequest {
+            broker_id: self.broker_id.into(),
+            broker_epoch,
+            incomplete: Vec::new(),
+            leaderless: ByTopic::group(leaderless),
+            full_directories,
+            refusing: ByTopic::group(refusing),
+        }
+    }
+
+    /// The replicated partitions without a leader whose logs are available here.
+    pub fn leaderless_logs(&self) -> Vec<(Arc<Partition>, LeaderlessLog)> {
+        let topics: Vec<TopicId> = self.leaderless.lock().iter().copied().collect();
+        let topics = topics.into_iter().filter_map(|id| self.topic_by_id(id));
+        let partitions = topics.flat_map(|topic| topic.partitions()).flatten();
+        let logs = partitions.filter_map(|p| p.leaderless_log().map(|log| (p, log)));
+        logs.collect()
+    }
+
+    /// Notes whether the topic has partitions whose logs must be reported.
+    pub(super) fn note_leaderless(&self, topic: &TopicImage) {
+        let is_reported = |p: &PartitionRegistration| {
+            !p.has_leader() && p.replicas.len() > 1 && p.replicas.contains(&self.broker_id)
+        };
+        match topic.iter().any(|(_, p)| is_reported(p)) {
+            true => self.leaderless.lock().insert(topic.id),
+            false => self.leaderless.lock().remove(&topic.id),
+        };
+    }
+}

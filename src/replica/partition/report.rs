@@ -1,0 +1,48 @@
+//! What the controller and the status need to know about this replica.
+
+use super::Partition;
+use super::role::Role;
+use crate::base::ids::{LeaderEpoch, NO_LEADER, NO_LEADER_EPOCH, Offset};
+use crate::metadata::LogEnd;
+
+/// The log of a partition without a leader. It does not change in this leader epoch.
+#[derive(Clone, Copy, Debug)]
+pub struct LeaderlessLog {
+    pub leader_epoch: LeaderEpoch,
+    pub start: Offset,
+    pub high_watermark: Offset,
+    pub end: LogEnd,
+}
+
+impl Partition {
+    /// `None` if the partition has a leader, or the log is unavailable.
+    pub fn leaderless_log(&self) -> Option<LeaderlessLog> {
+        let state = self.state.lock();
+        let log = state.log.as_ref().filter(|_| state.is_online())?;
+        let Role::Follower {
+            leader: NO_LEADER,
+            leader_epoch,
+            ..
+        } = state.role
+        else {
+            return None;
+        };
+        let (start, offset) = (log.log_start_offset(), log.log_end_offset());
+        let last_epoch = (offset > start).then(|| log.epoch_for_offset(offset - 1));
+        Some(LeaderlessLog {
+            leader_epoch,
+            start,
+            high_watermark: log.high_watermark(),
+            end: LogEnd {
+                last_epoch: last_epoch.flatten().unwrap_or(NO_LEADER_EPOCH),
+                offset,
+                is_damaged: log.is_damaged(),
+            },
+        })
+    }
+
+    /// Whether this follower has failed to append since the last call.
+    pub fn take_refusal(&self) -> bool {
+        std::mem::take(&mut self.state.lock().has_refused)
+    }
+}

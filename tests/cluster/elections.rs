@@ -1,0 +1,130 @@
+//! Who leads after power failures and lost logs, and what the status and `klamm cluster elect` say.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use crate::support::cluster::Cluster;
+
+const TOPIC: &str = "orders";
+
+/// Three nodes that all have 100 records. The first node leads.
+fn cluster(flush: &str) -> Cluster {
+    let cluster = Cluster::start(3, &[]);
+    cluster.runs(&format!(
+        "topic create {TOPIC} --replica-assignment 1:2:3 --config flush={flush}"
+    ));
+    (0..5).for_each(|_| cluster.write(TOPIC, 20));
+    cluster.wait_until_in_sync(TOPIC, 3);
+    cluster.assert_replicas_are_equal(TOPIC);
+    cluster
+}
+
+fn cut_in_half(cluster: &Cluster, node: usize) {
+    let segment = cluster.nodes[node]
+        .log_of(TOPIC, 0)
+        .join(format!("{:020}.log", 0));
+    let file = fs::File::options().write(true).open(segment).unwrap();
+    file.set_len(file.metadata().unwrap().len() / 2).unwrap();
+}
+
+#[test]
+fn replica_that_lost_its_directory_after_a_clean_stop_does_not_empty_the_others() {
+    let mut cluster = cluster("auto");
+    for node in [2, 1, 0] {
+        cluster.nodes[node].stop();
+    }
+    fs::remove_dir_all(cluster.nodes[0].log_of(TOPIC, 0)).unwrap();
+    cluster.start_together(&[0, 2]);
+    cluster.wait_for_status("stopped nodes (2) may have the latest records");
+    cluster.nodes[1].start_again();
+    cluster.wait_until_in_sync(TOPIC, 3);
+    cluster.wait_for_records(TOPIC, 100);
+    cluster.assert_replicas_are_equal(TOPIC);
+}
+
+#[test]
+fn two_of_three_nodes_suffice_after_a_power_failure_with_flush_on_ack() {
+    let mut cluster = cluster("on-ack");
+    cluster.power_off(&[0, 1, 2]);
+    cluster.start_together(&[1, 2]);
+    cluster.wait_for_records(TOPIC, 100);
+    cluster.write(TOPIC, 1);
+    assert_eq!(
+        cluster.wait_for_status("node 1 is down")["events"],
+        json!([])
+    );
+}
+
+#[test]
+fn best_log_leads_after_a_power_failure_of_all_nodes_and_the_status_says_so() {
+    let mut cluster = cluster("auto");
+    cluster.power_off(&[0, 1, 2]);
+    cut_in_half(&cluster, 0);
+    cut_in_half(&cluster, 1);
+    cluster.start_together(&[0, 1]);
+    cluster.wait_for_status("stopped nodes (3) may have the latest records");
+    cluster.nodes[2].start_again();
+    cluster.wait_for_records(TOPIC, 100);
+    let status = cluster.wait_for_status("orders-0 from offset 100");
+    assert_eq!(status["events"][0]["kind"], "unclean_election");
+}
+
+#[test]
+fn unclean_election_shows_the_logs_asks_and_chooses_the_best_one() {
+    let mut cluster = cluster("auto");
+    cluster.power_off(&[0, 1, 2]);
+    cut_in_half(&cluster, 0);
+    cluster.start_together(&[0, 1]);
+    cluster.wait_for_status("klamm cluster elect --unclean");
+    let plan = cluster.runs("cluster elect --unclean --dry-run --output json");
+    let plan = &serde_json::from_str::<Value>(&plan).unwrap()[0];
+    assert_eq!(
+        (&plan["candidate"], &plan["loses_records_of"]),
+        (&json!(2), &json!([3]))
+    );
+    assert_eq!(plan["replicas"][1]["end_offset"], 100);
+    let unconfirmed = cluster.klamm(&["cluster", "elect", "--unclean"], "");
+    assert_eq!(unconfirmed.status.code(), Some(1));
+    assert!(String::from_utf8_lossy(&unconfirmed.stderr).contains("nothing was changed"));
+    cluster.runs("cluster elect --unclean --yes");
+    cluster.wait_for_records(TOPIC, 100);
+}
+
+#[test]
+fn preferred_election_gives_a_restarted_node_its_partitions() {
+    let mut cluster = cluster("auto");
+    cluster.nodes[0].stop();
+    cluster.nodes[0].start_again();
+    cluster.wait_until_in_sync(TOPIC, 3);
+    assert_ne!(cluster.leader(TOPIC, 0), 0);
+    assert!(
+        cluster
+            .runs("cluster elect")
+            .ends_with("Elected 1 leader.\n")
+    );
+    cluster.wait_for("the first node leads", || {
+        (cluster.leader(TOPIC, 0) == 0).then_some(())
+    });
+}
+
+#[test]
+fn log_of_a_topic_that_was_deleted_while_a_node_was_down_is_removed() {
+    let mut cluster = cluster("auto");
+    cluster.nodes[2].kill();
+    cluster.runs(&format!("topic delete {TOPIC}"));
+    cluster.nodes[2].start_again();
+    assert!(!cluster.nodes[2].log_of(TOPIC, 0).exists());
+}
+
+#[test]
+fn status_explains_a_node_that_waits_for_the_others() {
+    let mut cluster = cluster("auto");
+    cluster.power_off(&[0, 1, 2]);
+    cluster.nodes[1].begin_again();
+    cluster.wait_for("the status names the waiting node", || {
+        let said = String::from_utf8(cluster.klamm(&["cluster", "status"], "").stderr).unwrap();
+        (said.contains("(2) have not joined") && said.contains("klamm cluster recover"))
+            .then_some(())
+    });
+}
