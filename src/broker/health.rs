@@ -77,7 +77,7 @@ pub fn events(broker: &Broker) -> Vec<(&'static str, Concern)> {
                 "Node {id} has set aside committed records that the leader does not have: {all}."
             ),
             format!(
-                "On that node, `klamm dump {}` prints the first of them. They are deleted in {hours} h, or earlier if the disk becomes full.",
+                "On that node, `klamm dump {} --print-data-log` prints the first of them. They are deleted in {hours} h, or earlier if the disk becomes full.",
                 first.path.display()
             ),
         );

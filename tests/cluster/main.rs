@@ -20,3 +20,4 @@ mod members;
 mod operator;
 mod partitions;
 mod quorum;
+mod recovery;
