@@ -104,6 +104,27 @@ fn incomplete_batch_at_the_end_is_truncated() {
 }
 
 #[test]
+fn shortened_segment_keeps_its_intact_part_after_a_clean_stop() {
+    let (mut broker, count) = stopped_with_records(|broker| assert!(!broker.stop().is_zero()));
+    let last = segments(&broker.log_of("t", 0), "log").pop().unwrap();
+    let bytes = fs::read(&last).unwrap();
+    fs::write(&last, &bytes[..bytes.len() - 100]).unwrap();
+    broker.start_again();
+    broker.wait_until_it_says("a log lacks records that were flushed or committed");
+    let mut client = Client::connect(broker.address());
+    assert_records(&mut client, "t", 0, count - 1);
+    let set_aside = fs::read_dir(broker.data().join("set-aside")).unwrap();
+    let records = set_aside.last().unwrap().unwrap().path().join("t-0");
+    let dumped = Command::new(env!("CARGO_BIN_EXE_klamm"))
+        .arg("dump")
+        .arg(records)
+        .output()
+        .unwrap();
+    let said = String::from_utf8_lossy(&[dumped.stdout, dumped.stderr].concat()).into_owned();
+    assert!(said.contains(&(count - 1).to_string()), "{said}");
+}
+
+#[test]
 fn flipped_bit_damages_only_its_batch() {
     let (mut broker, count) = stopped_with_records(|broker| assert!(!broker.stop().is_zero()));
     let first = segments(&broker.log_of("t", 0), "log").remove(0);

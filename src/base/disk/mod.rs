@@ -199,6 +199,12 @@ pub trait DiskFile: Send + Sync {
     /// Reads up to `buf.len()` bytes; fewer only at the end of the file.
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize>;
     fn sync_data(&self) -> io::Result<()>;
+    /// Fails if the system could not write any file of this file system since this one was opened,
+    /// even if another program has seen the failure. Syncs the file system.
+    fn check_file_system(&self) -> io::Result<()> {
+        Ok(())
+    }
+
     /// Starts writing a range to the disk without waiting. A hint only.
     fn start_writeback(&self, offset: u64, len: u64) -> io::Result<()>;
     /// Reserves space up to `offset + len` without changing the file's size.

@@ -290,6 +290,10 @@ impl DiskFile for RealFile {
         self.0.sync_data()
     }
 
+    fn check_file_system(&self) -> io::Result<()> {
+        Ok(rustix::fs::syncfs(&*self.0)?)
+    }
+
     fn start_writeback(&self, offset: u64, len: u64) -> io::Result<()> {
         sync_file_range_write(&self.0, offset, len)
     }

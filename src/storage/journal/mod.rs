@@ -10,7 +10,7 @@
 //! everything below its durable end is durable in the segments or in the journal.
 //! `recovery_point ≤ durable_end ≤ log_end`.
 //!
-//! Invariants, asserted in debug builds:
+//! Invariants; every append checks the third, and debug builds assert the others except the fifth:
 //! 1. The entries of a log cover `recovery_point..durable_end` without a gap.
 //! 2. A round is overwritten only when the recovery points of its logs have passed its entries.
 //! 3. An entry belongs to a topic id and a partition, and recovery applies it only at the log end

@@ -38,7 +38,7 @@ use super::recovery::Loss;
 use super::set_aside::SetAsideRecords;
 use super::shared::{Flusher, LogShared};
 use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::disk::Space;
+use crate::base::disk::{DiskFile, Space};
 use crate::base::ids::{BrokerId, TimestampMs, TopicId, TopicPartition};
 
 pub use dirs::{OpenError, UnusableDirectory};
@@ -154,6 +154,8 @@ struct ManagedDir {
     repaired: bool,
     flusher: Arc<Flusher>,
     threads: Mutex<Vec<JoinHandle<()>>>,
+    /// A file that is open since the start; see [`page_cache::check_since`].
+    witness: Arc<dyn DiskFile>,
     _lock: Box<dyn Send + Sync>,
 }
 

@@ -167,6 +167,7 @@ impl LogManager {
         }
         directory.set_aside.load(disk, directory.path());
         self.check_page_cache(&directory, &partitions, &mut last_run);
+        let witness = page_cache::open_witness(&directory)?;
         let checkpoints = read_checkpoints(&directory, &last_run)?;
         let earlier = directory.read_verdicts()?;
         let is_skipped = last_run.stop == LastStop::Killed && has_bug(Bug::BootIdProvesCache);
@@ -249,6 +250,7 @@ impl LogManager {
             repaired,
             flusher,
             threads: Mutex::default(),
+            witness,
             _lock: lock,
         };
         Ok(OpenedDir {

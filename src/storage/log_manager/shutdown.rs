@@ -97,6 +97,7 @@ impl LogManager {
         let homes: Vec<PathBuf> = logs.iter().map(|log| log.home.dir()).collect();
         let threads = self.threads_per_dir.load(Ordering::Relaxed);
         page_cache::write_out(&dir.directory, &homes, threads)?;
+        page_cache::check_since(&dir.directory, &*dir.witness)?;
         let closed = |log: &&Arc<LogShared>| log.closed.load(Ordering::Acquire);
         for log in logs.iter().filter(closed) {
             log.all_synced();
