@@ -163,20 +163,31 @@ fn overtake(cluster: &Cluster, txn: &Txn, partition: usize) {
 
 #[test]
 fn application_starts_again_after_its_coordinator_has_lost_epochs() {
-    let cluster = Cluster::start(3, FEW_SHARDS);
+    let mut cluster = Cluster::start(3, FEW_SHARDS);
     cluster.create_topic(0, "t", 3, 1);
-    for (partition, state) in ["idle", "open", "committing"].into_iter().enumerate() {
-        let (number, mut leader) = (partition as i32, leader(&cluster, "t", partition));
+    let states = [(0, "idle"), (1, "open"), (2, "committing")];
+    let old_ids = states.map(|(partition, state)| {
         let (mut old, mut coordinator) = init(&cluster, state, Speaks::V2);
         if state != "idle" {
-            old.send(&mut leader, "t", number, "old").unwrap();
+            let mut leader = leader(&cluster, "t", partition);
+            old.send(&mut leader, "t", partition as i32, "old").unwrap();
         }
         overtake(&cluster, &old, partition);
         if state == "committing" {
             old.end(&mut coordinator, true);
         }
+        old.producer_id
+    });
+    // A coordinator that has lost records has also loaded its log again.
+    for node in 0..3 {
+        cluster.nodes[node].stop();
+        cluster.nodes[node].start_again();
+        cluster.wait_until_in_sync("__transaction_state", 3);
+    }
+    for (partition, state) in states {
+        let (number, mut leader) = (partition as i32, leader(&cluster, "t", partition));
         let (mut new, mut coordinator) = init(&cluster, state, Speaks::V2);
-        assert_ne!(new.producer_id, old.producer_id, "{state}");
+        assert_ne!(new.producer_id, old_ids[partition], "{state}");
         new.send(&mut leader, "t", number, "new").unwrap();
         new.end(&mut coordinator, true);
         assert_eq!(read_settled(&mut leader, "t", number), ["new"], "{state}");

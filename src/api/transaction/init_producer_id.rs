@@ -9,7 +9,6 @@
 //! Without a transactional id, a producer always gets a new id with epoch 0. Two-phase commit
 //! (`keepPreparedTxn`, KIP-939) needs version 6, which Kafka 4.3 does not support either.
 
-use futures_util::FutureExt;
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
 
 use super::fenced_since;
@@ -63,21 +62,16 @@ pub fn handle(cx: &Context, request: InitProducerIdRequest) -> Reply<InitProduce
     if !broker.transactions.is_valid_timeout(timeout_ms) {
         return Reply::Now(respond(Err(ErrorCode::InvalidTransactionTimeout)));
     }
-    let (asking, name) = (broker.clone(), id.clone());
     let ask = move |fresh| {
-        broker.transactions.init_producer_id(InitProducerId {
+        broker.init_transactional(InitProducerId {
             id: id.clone(),
             timeout_ms,
             expected,
             fresh,
         })
     };
+    let held = cx.broker().with_producer_id(ask);
     Reply::later(async move {
-        let compared = asking.compare_epoch(&name).map(Ok);
-        if let Err(code) = asking.unless_isolated(compared).await {
-            return respond(Err(code));
-        }
-        let held = asking.with_producer_id(ask);
         let held = held.await.inspect(|_| crash_point("transaction-id-taken"));
         respond(held.map_err(|code| fenced_since(4, version, code)))
     })

@@ -2,10 +2,10 @@
 //! coordinator puts it into the shard's mailbox before the connection's next request is handled, so
 //! the order is kept.
 //!
-//! Exceptions: InitProducerId first compares its epoch with the partitions. A request that needs a new
-//! producer id is put into the mailbox again after the id was allocated, after later requests.
-//! TxnOffsetCommit goes to two coordinators in sequence, and the connection's next request waits for
-//! both.
+//! Exceptions: a request that needs a new producer id is put into the mailbox again after the id
+//! was allocated, after later requests. So is the first InitProducerId after the load of a shard, whose
+//! epoch is compared with the partitions. TxnOffsetCommit goes to two coordinators in sequence, and
+//! the connection's next request waits for both.
 //!
 //! Old client versions do not know PRODUCER_FENCED and get INVALID_PRODUCER_EPOCH instead
 //! (KIP-588).

@@ -12,7 +12,8 @@ use tokio::time::timeout;
 use crate::base::ids::{BrokerId, NO_PRODUCER_EPOCH, ProducerEpoch, ProducerId, TopicPartition};
 use crate::broker::Broker;
 use crate::coordinator::shard::Producer;
-use crate::coordinator::transaction::request::SeenEpoch;
+use crate::coordinator::transaction::coordinator::Later;
+use crate::coordinator::transaction::request::{InitProducerId, Refused, SeenEpoch};
 use crate::peer::Purpose;
 use crate::protocol::agreement::{CompareTransactionsRequest, CompareTransactionsResponse};
 use crate::protocol::peer::VERSION;
@@ -24,12 +25,26 @@ const SHARD_PATIENCE: Duration = Duration::from_secs(1);
 const NODE_PATIENCE: Duration = Duration::from_secs(2);
 
 impl Broker {
-    /// Compares the epoch of a transactional id with the logs of all nodes, once for each load of its
-    /// shard. Call this before a producer takes the id.
-    pub async fn compare_epoch(self: &Arc<Self>, id: &StrBytes) {
-        let Some(producer_id) = self.transactions.uncompared(id).await else {
-            return;
-        };
+    /// Sends the request to the coordinator before this returns. If the coordinator has loaded the id
+    /// from its log, compares the epoch with the logs of all nodes and sends the request again.
+    pub fn init_transactional(
+        self: &Arc<Self>,
+        request: InitProducerId,
+    ) -> Later<Result<Producer, Refused>> {
+        let answer = self.transactions.init_if_compared(request.clone());
+        let broker = self.clone();
+        Box::pin(async move {
+            match answer.await {
+                Err(Refused::NeedsComparison(producer_id)) => {
+                    broker.compare_epoch(&request.id, producer_id).await;
+                    broker.transactions.init_producer_id(request).await
+                }
+                answer => answer,
+            }
+        })
+    }
+
+    async fn compare_epoch(self: &Arc<Self>, id: &StrBytes, producer_id: ProducerId) {
         let request = CompareTransactionsRequest {
             producer_ids: vec![producer_id],
             ..Default::default()

@@ -145,6 +145,9 @@ impl Broker {
                 match broker.unless_isolated(answer.map(Ok)).await? {
                     Ok(producer) => return Ok(producer),
                     Err(Refused::Error(code)) => return Err(code),
+                    Err(Refused::NeedsComparison(_)) => {
+                        return Err(ErrorCode::ConcurrentTransactions);
+                    }
                     Err(Refused::NeedsProducerId) => {
                         let fresh = broker.next_producer_id().await?;
                         answer = ask(Some(fresh));

@@ -3,19 +3,34 @@
 
 use std::collections::HashMap;
 
-use kafka_protocol::protocol::StrBytes;
-
 use super::metadata::TransactionMetadata;
-use super::request::{SeenEpoch, TransactionResponse};
+use super::request::{InitProducerId, Refused, SeenEpoch, TransactionResponse};
 use super::shard::TransactionShard;
 use crate::base::ids::{NO_PRODUCER_EPOCH, ProducerEpoch, ProducerId, TopicPartition};
 use crate::coordinator::shard::{At, Effects, RequestId, Write};
 
 impl TransactionShard {
-    /// The producer id of a transactional id, unless this shard has compared its epoch already.
-    pub(super) fn uncompared(&self, id: &StrBytes) -> Option<ProducerId> {
-        let known = self.transactions.get(id)?;
-        (!self.compared.contains(id)).then_some(known.producer_id)
+    pub(super) fn init_if_compared(
+        &mut self,
+        at: &At,
+        id: RequestId,
+        request: &InitProducerId,
+    ) -> Effects<Self> {
+        match self.transactions.get(&request.id) {
+            // While a transaction ends, its epoch cannot change, and the producer must retry anyway.
+            Some(known) if !known.state.is_prepared() && !self.compared.contains(&request.id) => {
+                Effects::reply(id, Err(Refused::NeedsComparison(known.producer_id)).into())
+            }
+            Some(_) => self.init_producer_id(at, id, request),
+            None => {
+                let effects = self.init_producer_id(at, id, request);
+                // No partition knows the producer id of a new transactional id.
+                if let Write::Records(records) = &effects.write {
+                    self.compared.extend(records.iter().map(|it| it.id.clone()));
+                }
+                effects
+            }
+        }
     }
 
     /// If a partition has a later epoch, this shard has lost its latest records, and partitions would

@@ -153,9 +153,11 @@ impl TransactionCoordinator {
         })
     }
 
-    /// The producer id of a transactional id, if its epoch must be compared with the partitions.
-    pub fn uncompared(&self, id: &StrBytes) -> Later<Option<ProducerId>> {
-        self.ask(id, TransactionRequest::Uncompared(id.clone()), |_| None)
+    pub fn init_if_compared(&self, request: InitProducerId) -> Later<Result<Producer, Refused>> {
+        let id = request.id.clone();
+        self.ask(&id, TransactionRequest::InitIfCompared(request), |error| {
+            Err(error.into())
+        })
     }
 
     pub fn compare(&self, seen: SeenEpoch) -> Later<()> {

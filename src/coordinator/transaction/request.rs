@@ -75,8 +75,8 @@ pub enum TransactionRequest {
     },
     /// All markers of a transaction are written.
     Finished(Finished),
-    /// The producer id of a transactional id, if its epoch must be compared with the partitions.
-    Uncompared(StrBytes),
+    /// As `Init`, unless the epoch must first be compared with the partitions.
+    InitIfCompared(InitProducerId),
     Compare(SeenEpoch),
     /// Which of these transactions, each open in a partition, get a marker from this shard.
     WillEnd(Arc<[(ProducerId, TopicPartition)]>),
@@ -91,6 +91,8 @@ pub enum Refused {
     Error(ErrorCode),
     /// A new producer id is needed. Repeat the request with one.
     NeedsProducerId,
+    /// Compare the epoch of this producer with the partitions, then repeat the request.
+    NeedsComparison(ProducerId),
 }
 
 impl From<ErrorCode> for Refused {
@@ -138,7 +140,6 @@ responses! {
     Work(Work),
     Described(Vec<describe_transactions_response::TransactionState>),
     Listed(Vec<list_transactions_response::TransactionState>),
-    Uncompared(Option<ProducerId>),
     Known(Vec<usize>),
     Done(()),
 }

@@ -48,7 +48,7 @@ pub struct TransactionShard {
     pub(super) transactions: BTreeMap<StrBytes, TransactionMetadata>,
     /// Offsets of the records that prepared the current transactions.
     pub(super) decisions: BTreeMap<StrBytes, Offset>,
-    /// The ids whose epoch was compared with the logs of all nodes since the load.
+    /// The ids that are newer than the load, or whose epoch was compared with the logs of all nodes since.
     pub(super) compared: HashSet<StrBytes>,
     pub(super) waiting: HashMap<StrBytes, Vec<Waiting>>,
     pub(super) timers: Timers<Timer>,
@@ -267,7 +267,6 @@ impl Shard for TransactionShard {
             request,
             TransactionRequest::Verify(_)
                 | TransactionRequest::TakeWork { .. }
-                | TransactionRequest::Uncompared(_)
                 | TransactionRequest::WillEnd(_)
                 | TransactionRequest::Describe(_)
                 | TransactionRequest::List(_)
@@ -289,9 +288,7 @@ impl Shard for TransactionShard {
             } => self.fence_timed_out(at, id, &name, producer, fresh),
             TransactionRequest::TakeWork { again } => self.take_work(at, id, again),
             TransactionRequest::Finished(finished) => self.finish(at, id, &finished),
-            TransactionRequest::Uncompared(name) => {
-                Effects::reply(id, self.uncompared(&name).into())
-            }
+            TransactionRequest::InitIfCompared(request) => self.init_if_compared(at, id, &request),
             TransactionRequest::Compare(seen) => self.compare_epoch(at, id, &seen),
             TransactionRequest::WillEnd(open) => Effects::reply(id, self.will_end(&open).into()),
             TransactionRequest::Describe(ids) => Effects::reply(id, self.describe(&ids).into()),

@@ -4,8 +4,13 @@ use super::*;
 
 const PARTITION: &[(&str, i32)] = &[("t", 0)];
 
-fn uncompared(world: &mut World) -> Option<ProducerId> {
-    world.ask(TransactionRequest::Uncompared(text("a")))
+fn init_if_compared(world: &mut World) -> Result<Producer, Refused> {
+    world.ask(TransactionRequest::InitIfCompared(InitProducerId {
+        id: text("a"),
+        timeout_ms: TIMEOUT_MS,
+        expected: None,
+        fresh: Some(7),
+    }))
 }
 
 fn see(world: &mut World, producer: Producer, is_complete: bool) {
@@ -17,17 +22,19 @@ fn see(world: &mut World, producer: Producer, is_complete: bool) {
 }
 
 #[test]
-fn epoch_is_compared_until_all_nodes_have_answered_and_again_after_a_load() {
+fn epoch_is_compared_after_a_load_until_all_nodes_have_answered() {
     let mut world = World::new();
-    assert_eq!(uncompared(&mut world), None);
-    let first = world.init("a", None).unwrap();
-    see(&mut world, first, false);
-    assert_eq!(uncompared(&mut world), Some(first.id));
-    see(&mut world, first, true);
-    assert_eq!(uncompared(&mut world), None);
-    assert_eq!(world.init("a", None), Ok(producer(first.id, 1)));
+    assert_eq!(init_if_compared(&mut world), Ok(producer(7, 0)));
+    assert_eq!(init_if_compared(&mut world), Ok(producer(7, 1)));
     world.restart();
-    assert_eq!(uncompared(&mut world), Some(first.id));
+    for is_complete in [false, true] {
+        assert_eq!(
+            init_if_compared(&mut world),
+            Err(Refused::NeedsComparison(7))
+        );
+        see(&mut world, producer(7, 1), is_complete);
+    }
+    assert_eq!(init_if_compared(&mut world), Ok(producer(7, 2)));
 }
 
 #[test]

@@ -346,6 +346,7 @@ fn code(refused: Refused) -> ErrorCode {
     match refused {
         Refused::Error(code) => code,
         Refused::NeedsProducerId => panic!("it had a fresh producer id"),
+        Refused::NeedsComparison(_) => panic!("it did not ask for a comparison"),
     }
 }
 
