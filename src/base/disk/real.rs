@@ -73,14 +73,15 @@ impl Disk for RealDisk {
     }
 
     fn read_uncached(&self, path: &Path, buf: &mut [u8], offset: u64) -> io::Result<()> {
-        // Position, length and memory address must be multiples of the block size.
-        let skip = (offset % super::BLOCK as u64) as usize;
-        let len = (skip + buf.len()).next_multiple_of(super::BLOCK);
-        let mut memory = vec![0; len + super::BLOCK];
-        let start = memory.as_ptr().align_offset(super::BLOCK);
-        let blocks = &mut memory[start..start + len];
         let mut options = OpenOptions::new();
         let direct = options.read(true).custom_flags(libc::O_DIRECT).open(path);
+        // Position, length and memory address must be multiples of the sector size.
+        let unit = direct.as_ref().map_or(BLOCK, direct_unit);
+        let skip = (offset % unit as u64) as usize;
+        let len = (skip + buf.len()).next_multiple_of(unit);
+        let mut memory = vec![0; len + unit];
+        let start = memory.as_ptr().align_offset(unit);
+        let blocks = &mut memory[start..start + len];
         match direct.and_then(|file| file.read_at(blocks, offset - skip as u64)) {
             Ok(read) if read >= skip + buf.len() => {
                 buf.copy_from_slice(&blocks[skip..skip + buf.len()]);
@@ -183,6 +184,16 @@ fn open_durable(options: &mut OpenOptions, path: &Path) -> io::Result<Arc<dyn Di
     Ok(Arc::new(RealFile(Arc::new(file?))))
 }
 
+/// The unit of reads and writes that bypass the page cache.
+fn direct_unit(file: &File) -> usize {
+    // Kernels that do not report the alignment support no sectors above the page size.
+    let found = rustix::fs::statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN);
+    let align = found.map_or(0, |found| {
+        found.stx_dio_offset_align.max(found.stx_dio_mem_align)
+    });
+    (align as usize).max(1).next_multiple_of(BLOCK)
+}
+
 /// Kernels before this version report success of `syncfs` even if data could not be written.
 const SYNCFS_REPORTS_ERRORS: (u32, u32) = (5, 8);
 
@@ -239,12 +250,7 @@ impl DiskFile for RealFile {
     }
 
     fn write_unit(&self) -> usize {
-        // Kernels that do not report the alignment support no sectors above the page size.
-        let found = rustix::fs::statx(&*self.0, "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN);
-        let align = found.map_or(0, |found| {
-            found.stx_dio_offset_align.max(found.stx_dio_mem_align)
-        });
-        (align as usize).max(1).next_multiple_of(BLOCK)
+        direct_unit(&self.0)
     }
 
     fn write_all_at(&self, parts: &[IoSlice<'_>], offset: u64) -> io::Result<()> {

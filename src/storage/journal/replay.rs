@@ -132,6 +132,16 @@ impl Replay {
         self.is_damaged
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.logs.is_empty()
+    }
+
+    /// Bytes of the records of a log.
+    pub fn bytes_of(&self, key: LogKey) -> u64 {
+        let sizes = self.parts(key).iter().map(|part| part.batches.len() as u64);
+        sizes.sum()
+    }
+
     /// The offset up to which the journal has made a log durable; 0 if it has no entries.
     pub fn end_of(&self, key: LogKey) -> Offset {
         let ends = self.parts(key).iter().map(|part| part.offsets.end);

@@ -166,8 +166,6 @@ impl LogManager {
             directory.deletions.schedule_dir(path, now);
         }
         directory.set_aside.load(disk, directory.path());
-        self.check_page_cache(&directory, &partitions, &mut last_run);
-        let witness = page_cache::open_witness(&directory)?;
         let checkpoints = read_checkpoints(&directory, &last_run)?;
         let earlier = directory.read_verdicts()?;
         let is_skipped = last_run.stop == LastStop::Killed && has_bug(Bug::BootIdProvesCache);
@@ -176,6 +174,8 @@ impl LogManager {
         } else {
             Replay::default()
         };
+        self.check_page_cache(&directory, &partitions, &replay, &mut last_run);
+        let witness = page_cache::open_witness(&directory)?;
         let flusher = Flusher::of(&directory);
         let loader = Loader {
             flusher: &flusher,
@@ -268,6 +268,7 @@ impl LogManager {
         &self,
         directory: &LogDirectory,
         partitions: &[TopicPartition],
+        journal: &Replay,
         last_run: &mut LastRun,
     ) {
         if last_run.stop == LastStop::Clean
@@ -280,7 +281,11 @@ impl LogManager {
         let home = |partition| directory.path().join(log_dir_name(partition));
         let logs: Vec<PathBuf> = partitions.iter().map(home).collect();
         let threads = self.threads_per_dir.load(Ordering::Relaxed);
-        if let Err(error) = page_cache::write_out(directory, &logs, threads) {
+        let mut checked = page_cache::write_out(directory, &logs, threads);
+        if checked.is_ok() && last_run.stop == LastStop::Killed {
+            checked = page_cache::compare_journaled(directory, partitions, journal, threads);
+        }
+        if let Err(error) = checked {
             tracing::warn!(%error, "records of the previous process did not reach the disk; recovering the logs as after a power failure");
             if last_run.stop == LastStop::Killed {
                 last_run.stop = LastStop::Lost;

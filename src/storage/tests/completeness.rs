@@ -236,6 +236,22 @@ fn journal_is_replayed_after_a_kill() {
 }
 
 #[test]
+fn page_cache_is_no_proof_if_the_disk_cannot_show_journaled_records() {
+    let mut node = Node::new(true);
+    node.kill();
+    // The first read is served by the cache, the second one by the disk.
+    let mut reads = 0;
+    node.disk.fail_when(move |operation, path| {
+        let is_read = operation == Operation::Read && path == Path::new(SEGMENT);
+        reads += usize::from(is_read);
+        (is_read && reads == 2).then_some(ErrorKind::Other)
+    });
+    node.start();
+    assert_eq!(node.manager().previous_run().stop, LastStop::Lost);
+    assert_eq!(node.ends(), [10, 10]);
+}
+
+#[test]
 fn page_cache_of_another_mount_is_no_proof() {
     let mut node = Node::new(false);
     node.kill();
