@@ -90,5 +90,5 @@ fn spawn(n: usize, broker: Arc<Broker>) -> std::io::Result<JoinHandle<()>> {
     };
     thread::Builder::new()
         .name(format!("log-cleaner-{n}"))
-        .spawn(move || broker.cleaner.run(n, owners))
+        .spawn(move || broker.cleaner.run(n, owners, || broker.deletion_time()))
 }

@@ -219,7 +219,7 @@ impl Task {
             let parts = split(work).into_iter();
             return parts.map(|part| self.write_aside(part, stop)).collect();
         }
-        let wall_ms = self.broker.clock.wall_ms();
+        let wall_ms = self.broker.record_time();
         let (performed, unflushed) = perform(&self.broker.replicas, work, wall_ms);
         if unflushed.is_empty() {
             self.performed(performed);
@@ -231,7 +231,7 @@ impl Task {
     /// Applies a part of an answer on the pool for blocking work.
     fn write_aside(&self, work: Vec<Work>, stop: &CancellationToken) -> Writing {
         let (broker, stop) = (self.broker.clone(), stop.clone());
-        let write = move || perform(&broker.replicas, work, broker.clock.wall_ms());
+        let write = move || perform(&broker.replicas, work, broker.record_time());
         let writing = tokio::task::spawn_blocking(write);
         let written = async move {
             match writing.await {

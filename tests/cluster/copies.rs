@@ -163,3 +163,25 @@ fn scrub_repairs_two_replicas_and_reports_damage_without_a_copy() {
     cluster.nodes[1].resume();
     wait_for_status(&cluster, "has damaged records of orders-0 at offset 1");
 }
+
+#[test]
+fn replica_that_has_lost_a_segment_gets_its_records_back() {
+    let mut cluster = cluster(
+        &["log.scrub.bytes.per.second=0"],
+        "1:2:3",
+        &["segment.bytes=1048576"],
+    );
+    let value = "x".repeat(600_000);
+    (0..4).for_each(|_| put(&cluster, "key", Some(&value)));
+    let intact = segments(&cluster, 0);
+    for lost in [0, 2] {
+        cluster.nodes[2].stop();
+        let log = cluster.nodes[2].log_of(TOPIC, 0);
+        fs::remove_file(log.join(format!("{lost:020}.log"))).unwrap();
+        cluster.nodes[2].start_again();
+        cluster.wait_for(&format!("segment {lost} to return"), || {
+            (segments(&cluster, 2) == intact).then_some(())
+        });
+        cluster.wait_until_in_sync(TOPIC, 3);
+    }
+}

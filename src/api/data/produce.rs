@@ -100,7 +100,7 @@ fn append(
     proofs: &Proofs,
 ) -> Reply<ProduceResponse> {
     let is_transactional = request.transactional_id.is_some();
-    let now = cx.broker().clock.wall_ms();
+    let now = cx.broker().record_time();
     let mut walk = Walk {
         cx,
         acks,

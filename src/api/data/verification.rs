@@ -152,7 +152,7 @@ impl Unverified {
             sequence: header.base_sequence,
             supports_epoch_bump: self.membership.adds(),
         };
-        match partition.start_verification(&first, broker.clock.wall_ms()) {
+        match partition.start_verification(&first, broker.record_time()) {
             Ok(None) => {}
             Ok(Some(guard)) => self.asked.push((place, partition.name().clone(), guard)),
             Err(code) => drop(self.proofs.insert(place, Err(code))),

@@ -83,6 +83,8 @@ fn id_of(partition: &Partition) -> PartitionId {
 }
 
 pub(super) async fn run(broker: &Arc<Broker>, stop: &CancellationToken) {
+    let own = broker.clone();
+    blocking(move || find_holes(&own)).await;
     let mut verified = HashMap::new();
     while (stop.run_until_cancelled(tokio::time::sleep(INTERVAL)).await).is_some() {
         if has_bug(Bug::DamageStays) {
@@ -115,6 +117,21 @@ pub(super) async fn run(broker: &Arc<Broker>, stop: &CancellationToken) {
                 Some((it.partition.name().to_string(), concern))
             });
             broker.concerns().replace("damaged-records", concerns);
+        }
+    }
+}
+
+/// Verifies the end of each segment in logs that have lost records while the broker was stopped. The
+/// scrub would come too late: such a replica rejoins the ISR at once.
+fn find_holes(broker: &Broker) {
+    let topics = broker.replicas.topics().into_iter();
+    for partition in topics.flat_map(|topic| topic.partitions()).flatten() {
+        let segments = partition.with_log(|log| log.is_damaged().then(|| log.segments().clone()));
+        for next in segments.flatten().unwrap_or_default().iter().skip(1) {
+            let place = Place::at(next.base_offset() - 1);
+            if let Some(damage) = check(&*partition, &place, 1, ReadFrom::Disk).damage {
+                broker.repair.add(&partition, damage);
+            }
         }
     }
 }
@@ -154,7 +171,7 @@ fn attempt(
         .map(|node| source(broker, *node, &partition, stop));
     let sources: Vec<_> = sources.collect();
     let sources: Vec<Source<'_>> = sources.iter().map(|it| it as Source<'_>).collect();
-    let (is_stopped, now) = (|| stop.is_cancelled(), broker.clock.wall_ms());
+    let (is_stopped, now) = (|| stop.is_cancelled(), broker.record_time());
     match mend(
         &broker.cleaner,
         &*partition,

@@ -21,6 +21,9 @@ use crate::controller::coordinator_topics;
 use crate::storage::leader_epochs::EpochEnd;
 use crate::storage::{AppendError, Log, LogError};
 
+/// A fetch at this offset is out of range, so the leader answers with its log start offset.
+const BEFORE_START: Offset = -1;
+
 /// Where a follower continues to fetch. The leader compares it with its own log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchPosition {
@@ -95,8 +98,17 @@ impl Partition {
         if state.is_stranded {
             return None;
         }
+        let doubts_log_start = state.doubts_log_start;
         let log = state.followed(leader_epoch).ok()?;
         log.check_online().ok()?;
+        if doubts_log_start {
+            return Some(FetchPosition {
+                offset: BEFORE_START,
+                last_epoch: NO_LEADER_EPOCH,
+                log_start: log.log_start_offset(),
+                awaits_flush: false,
+            });
+        }
         let (offset, log_start) = (log.log_end_offset(), log.log_start_offset());
         let last_epoch = (offset > log_start)
             .then(|| log.epoch_for_offset(offset - 1))
@@ -193,6 +205,9 @@ impl Partition {
         now: TimestampMs,
     ) -> Result<(), FollowError> {
         let mut state = self.state.lock();
+        if offset == BEFORE_START {
+            return state.compare_log_start(leader_epoch, leader_log_start, now);
+        }
         let log = state.followed_at(leader_epoch, offset)?;
         let is_there = log.log_start_offset() == offset && leader_log_start == offset;
         if leader_log_start < 0 || is_there {
@@ -257,6 +272,24 @@ impl State {
         log.raise_purged_to(purged_to)?;
         self.copy_source = source;
         Ok(true)
+    }
+
+    /// Ends the [doubt](State::doubts_log_start) about the log start offset.
+    fn compare_log_start(
+        &mut self,
+        leader_epoch: LeaderEpoch,
+        leader_log_start: Offset,
+        now: TimestampMs,
+    ) -> Result<(), FollowError> {
+        let doubts_log_start = self.doubts_log_start;
+        let log = self.followed(leader_epoch)?;
+        let start = log.log_start_offset();
+        if doubts_log_start && (0..start).contains(&leader_log_start) {
+            warn!(partition = %log.partition(), start, leader_log_start, "this replica has lost its first records; copying the leader's log from the start");
+            log.truncate_fully_and_start_at(leader_log_start, now)?;
+        }
+        self.doubts_log_start = false;
+        Ok(())
     }
 
     /// See [`super::Awaited::Flushed`].

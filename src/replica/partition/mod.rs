@@ -225,6 +225,9 @@ impl Partition {
                 recovering: registration.recovering,
             }
         };
+        // An in-sync replica must keep its records.
+        state.doubts_log_start &=
+            !registration.isr.contains(&broker_id) || !registration.has_leader();
         signals.append(&mut state.advance());
         // Acknowledgements no longer wait for the disk if the ISR has grown.
         let acknowledged = state.reached(Acks::Leader);

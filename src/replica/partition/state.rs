@@ -46,11 +46,16 @@ pub(super) struct State {
     pub(super) is_stranded: bool,
     /// This follower has failed to append since the last report of a full disk.
     pub(super) has_refused: bool,
+    /// Recovery found that records are gone, so the first segments may be among them. The log must not
+    /// keep a later start than the leader's: as the next leader, it would delete records everywhere.
+    pub(super) doubts_log_start: bool,
 }
 
 impl State {
     pub(super) fn new(log: Option<Log>, role: Role) -> Self {
+        let is_doubtful = |log: &Log| log.is_damaged() && log.log_start_offset() > 0;
         Self {
+            doubts_log_start: log.as_ref().is_some_and(is_doubtful),
             log,
             role,
             others: Replicas::new(),

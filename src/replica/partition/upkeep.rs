@@ -93,7 +93,7 @@ impl State {
             return None;
         }
         // The follower may have lost its log since it was asked.
-        log.set_purge_limit(log.purge_limit().min(offset));
+        log.set_purge_limit(log.purge_limit().min(offset.max(0)));
         let purged_to = log.purged_to();
         (offset < purged_to.min(log.high_watermark())).then_some(purged_to)
     }

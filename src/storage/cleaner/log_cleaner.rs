@@ -30,6 +30,8 @@ use crate::storage::shared::LogShared;
 
 /// Bytes read or written between two checks whether to continue.
 const STRIDE: u64 = 256 << 10;
+/// Longest pause while nothing may be deleted. After a start, that ends within moments.
+const RECHECK_TIME: Duration = Duration::from_secs(1);
 
 /// The cleaner's state, for metrics.
 #[derive(Clone, Debug, Default)]
@@ -169,17 +171,23 @@ impl LogCleaner {
 
     /// The main loop of thread `n`: compacts until no log is due, waits, and starts again. Ends
     /// after [`Self::stop`], or if `log.cleaner.threads` is not above `n`. `owners` returns the
-    /// owners of all logs.
-    pub fn run(&self, n: usize, owners: impl Fn() -> Vec<Arc<dyn LogOwner>>) {
+    /// owners of all logs, and `time` the current time, or `None` while nothing may be deleted.
+    pub fn run(
+        &self,
+        n: usize,
+        owners: impl Fn() -> Vec<Arc<dyn LogOwner>>,
+        time: impl Fn() -> Option<TimestampMs>,
+    ) {
         let _alive = Alive(&self.dead_threads);
         let mut map = OffsetMap::new(self.clock.mono().as_nanos() ^ self.clock.wall_ms() as u64);
         while !self.is_stopped() && n < self.config.lock().threads.max(1) as usize {
-            let cleaned = self.clean_filthiest(n, &mut map, &owners());
-            if !cleaned {
+            let cleaned = self.round(n, &mut map, &owners(), &time);
+            if cleaned != Some(true) {
                 // Free the memory while the cleaner is idle.
                 map.clear_for(0, 0);
                 let backoff = self.config.lock().backoff_ms.max(0) as u64;
-                self.rest_for(Duration::from_millis(backoff));
+                let longest = cleaned.map_or(RECHECK_TIME, |_| Duration::MAX);
+                self.rest_for(Duration::from_millis(backoff).min(longest));
             }
         }
     }
@@ -199,10 +207,22 @@ impl LogCleaner {
         map: &mut OffsetMap,
         owners: &[Arc<dyn LogOwner>],
     ) -> bool {
-        let cleaned = match self.grab_filthiest(owners) {
+        self.round(n, map, owners, &|| Some(self.clock.wall_ms())) == Some(true)
+    }
+
+    /// `None` if `time` permits no deletion.
+    fn round(
+        &self,
+        n: usize,
+        map: &mut OffsetMap,
+        owners: &[Arc<dyn LogOwner>],
+        time: &dyn Fn() -> Option<TimestampMs>,
+    ) -> Option<bool> {
+        let now = time()?;
+        let cleaned = match self.grab_filthiest(owners, now) {
             None => false,
             Some(grabbed) => {
-                let cleaned = self.clean(n, map, &grabbed);
+                let cleaned = self.clean(n, map, &grabbed, now);
                 self.state
                     .lock()
                     .in_progress
@@ -210,15 +230,14 @@ impl LogCleaner {
                 cleaned
             }
         };
-        self.delete_old_segments(owners);
-        cleaned
+        self.delete_old_segments(owners, time()?);
+        Some(cleaned)
     }
 
     /// Finds the filthiest log that is due and marks it as in progress
     /// (`LogCleanerManager.grabFilthiestCompactedLog`).
-    fn grab_filthiest(&self, owners: &[Arc<dyn LogOwner>]) -> Option<Grabbed> {
+    fn grab_filthiest(&self, owners: &[Arc<dyn LogOwner>], now: TimestampMs) -> Option<Grabbed> {
         let _grabbing = self.grabbing.lock();
-        let now = self.clock.wall_ms();
         let (mut seen, mut all) = (HashSet::new(), Vec::new());
         let (mut max_dirty_ratio, mut max_compaction_delay_ms): (f64, i64) = (0.0, 0);
         for owner in owners {
@@ -294,7 +313,7 @@ impl LogCleaner {
         chosen
     }
 
-    fn clean(&self, n: usize, map: &mut OffsetMap, grabbed: &Grabbed) -> bool {
+    fn clean(&self, n: usize, map: &mut OffsetMap, grabbed: &Grabbed, now: TimestampMs) -> bool {
         let Grabbed { owner, view, what } = grabbed;
         let (partition, begin) = (view.shared.partition(), self.clock.mono());
         let since = std::cell::Cell::new(0);
@@ -320,7 +339,7 @@ impl LogCleaner {
             map,
             map_bytes: bytes / threads,
             pace: &pace,
-            now: self.clock.wall_ms(),
+            now,
             stats: CleanerStats::default(),
         };
         let done = self.check(view).and_then(|()| cleaner.clean());
@@ -393,7 +412,7 @@ impl LogCleaner {
 
     /// Applies retention to the compacted logs that are not being compacted
     /// (`LogCleanerManager.deletableLogs`).
-    fn delete_old_segments(&self, owners: &[Arc<dyn LogOwner>]) {
+    fn delete_old_segments(&self, owners: &[Arc<dyn LogOwner>], now: TimestampMs) {
         let is_ours = |log: &Log| {
             let is_being_cleaned = || {
                 self.state
@@ -405,7 +424,7 @@ impl LogCleaner {
         };
         owners
             .iter()
-            .for_each(|owner| delete_old_segments(&**owner, self.clock.wall_ms(), is_ours));
+            .for_each(|owner| delete_old_segments(&**owner, now, is_ours));
     }
 
     /// Runs `repair`, which replaces segments of the log, unless the log is being compacted. After a

@@ -2,7 +2,7 @@
 //! `cleanup.policy=compact`).
 //!
 //! ```text
-//! LogCleaner::new(clock, config)     .run(n, owners): the main loop of thread n, until .stop()
+//! LogCleaner::new(clock, config)     .run(n, owners, time): the main loop of thread n, until .stop()
 //!     .clean_filthiest(map, owners)  one round: choose the filthiest log → clean → checkpoint
 //! candidate     which part of a log is cleanable, and which log is the filthiest    decides
 //! grouping      which segments are merged                                           decides

@@ -157,7 +157,7 @@ fn check_segment(
         }
     }
     if place.next < offsets.end && checked.damage.is_none() && !view.may_have_gaps() {
-        checked.damage = Some(damage(&place, "records are missing", false));
+        checked.damage = Some(damage(&place, "records are missing", view.has_lost_records));
     }
     checked
 }

@@ -12,6 +12,8 @@ use crate::storage::log::{CleanerView, Log};
 pub(super) struct RepairView {
     pub log: CleanerView,
     pub high_watermark: Offset,
+    /// See [`Log::is_damaged`].
+    pub has_lost_records: bool,
     active_size: u64,
     epochs: Vec<EpochEntry>,
 }
@@ -21,6 +23,7 @@ impl RepairView {
         Self {
             log: log.cleaner_view(),
             high_watermark: log.high_watermark(),
+            has_lost_records: log.is_damaged(),
             active_size: log.segments().last().map_or(0, |active| active.size()),
             epochs: log.epochs().to_vec(),
         }
