@@ -9,9 +9,11 @@ use bytes::Bytes;
 use super::log::{Authority, CoordinatorLog};
 use crate::base::ids::{LeaderEpoch, Offset, TimestampMs, TopicPartition};
 use crate::base::{ErrorCode, disk};
+use crate::record::batches::batches;
 use crate::replica::partition::{Acks, Awaited, OffsetWatch, Partition};
 use crate::replica::waiters::Signal;
-use crate::storage::Log;
+use crate::storage::cleaner::LogOwner;
+use crate::storage::{Log, ReadError};
 
 pub struct PartitionLog(pub Arc<Partition>);
 
@@ -93,14 +95,54 @@ impl CoordinatorLog for PartitionLog {
 
     fn read_log(&self, from: Offset, max_bytes: usize) -> Result<Bytes, ErrorCode> {
         let plan = self.with_log(|log| log.read(from, max_bytes, true, log.log_end_offset()))?;
-        let mut plan = plan.map_err(|e| e.code())?;
-        plan.load().map_err(|e| e.code())?;
-        let mapped = plan.finish().map_err(|e| e.code())?.records;
+        let failed = |error: ReadError| {
+            if error.is_damage() {
+                self.0.suspect(from);
+            }
+            error.code()
+        };
+        let mut plan = plan.map_err(failed)?;
+        plan.load().map_err(failed)?;
+        let mapped = plan.finish().map_err(failed)?.records;
         // Decodes records from a copy, so that a disk error cannot change checked bytes.
         let records = Bytes::copy_from_slice(&mapped);
         if disk::is_lost(&mapped) {
             return Err(ErrorCode::KafkaStorageError);
         }
+        if !batches(&records).all(|batch| batch.is_ok_and(|it| it.verify_checksum().is_ok())) {
+            self.0.suspect(from);
+            // The coordinator retries. Without a good copy, it loads what it can decode.
+            if self.0.expects_repair() {
+                return Err(ErrorCode::KafkaStorageError);
+            }
+        }
         Ok(records)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::disk::simulated::SimulatedDisk;
+    use crate::config::topic::TopicConfig;
+    use crate::replica::testing::{OWN, Replicas, append, open, registration};
+
+    #[test]
+    fn damaged_records_are_loaded_only_after_a_repair_has_failed() {
+        let disk = SimulatedDisk::default();
+        let mut replicas = Replicas {
+            manager: open(OWN, &disk, &["/a"], "boot"),
+            config: TopicConfig::default(),
+            partitions: vec![registration(OWN, &[1, 2])],
+        };
+        replicas.apply();
+        let log = PartitionLog(replicas.partition(0));
+        append(&log.0);
+        let path = log.with_log(|log| log.segments()[0].path()).unwrap();
+        disk.damage(&path, |bytes| bytes[68] ^= 1);
+        assert_eq!(log.read_log(0, 1000), Err(ErrorCode::KafkaStorageError));
+        assert_eq!(log.0.take_suspicion(), Some(0));
+        log.0.set_repair_has_failed(true);
+        assert!(log.read_log(0, 1000).is_ok());
     }
 }

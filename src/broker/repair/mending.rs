@@ -105,6 +105,9 @@ pub(super) async fn run(broker: &Arc<Broker>, stop: &CancellationToken) {
             due.map(|(key, it)| (*key, it.clone())).collect()
         };
         for (key, damaged) in due {
+            if stop.is_cancelled() {
+                return;
+            }
             let (own, stop) = (broker.clone(), stop.clone());
             let left = blocking(move || attempt(&own, damaged, &stop)).await;
             let mut all = broker.repair.damaged.lock();
@@ -182,11 +185,14 @@ fn attempt(
     ) {
         Ok(()) => {
             info!(partition = %partition.name(), path = %damage.path.display(), offset = damage.place.offset(), "repaired damaged records from another replica");
+            partition.set_repair_has_failed(false);
             return None;
         }
-        Err(MendError::Rewrite(CleanError::Aborted | CleanError::Stopped)) => {}
+        Err(MendError::Rewrite(CleanError::Aborted)) => {}
+        Err(_) if stop.is_cancelled() => {}
         Err(_) if !damage.is_certain => return None,
         Err(error) => {
+            partition.set_repair_has_failed(true);
             let concern = concern(broker.id, &partition, damage, !others.is_empty(), &error);
             if damaged.concern.replace(concern).is_none() {
                 error!(partition = %partition.name(), %error, "cannot repair damaged records; retrying");

@@ -122,9 +122,8 @@ impl Fetcher {
             self.changed.insert(partition);
             match result {
                 Ok(()) => {
-                    if std::mem::take(&mut followed.failures) > 0 {
-                        self.troubles.remove(&partition);
-                    }
+                    followed.failures = 0;
+                    self.troubles.remove(&partition);
                 }
                 Err(FollowError::Outdated) => {}
                 Err(error) if error.is_final() => {

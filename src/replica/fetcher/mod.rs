@@ -265,7 +265,11 @@ impl Fetcher {
             self.pauses.remove(&(until, id));
         }
         self.busy.remove(&id);
-        self.troubles.remove(&id);
+        // Such a replica stays stopped in a new epoch, and only the first failure knows why.
+        let is_lasting = |it: &Trouble| it.obstacle == Obstacle::LeaderLacksRecords;
+        if !self.troubles.get(&id).is_some_and(is_lasting) {
+            self.troubles.remove(&id);
+        }
         followed.leader_epoch = leader_epoch;
         followed.state = State::Fetching;
         followed.named = None;

@@ -66,7 +66,14 @@ impl Fetcher {
                     self.changed.remove(&id);
                 } else if followed.state == State::Fetching {
                     followed.state = State::Stopped;
-                    self.note_trouble(id, Obstacle::UnusableLog, &"its log is unavailable", now);
+                    if !self.troubles.contains_key(&id) {
+                        self.note_trouble(
+                            id,
+                            Obstacle::UnusableLog,
+                            &"its log is unavailable",
+                            now,
+                        );
+                    }
                 }
                 continue;
             };

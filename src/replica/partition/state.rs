@@ -46,6 +46,8 @@ pub(super) struct State {
     pub(super) is_stranded: bool,
     /// This follower has failed to append since the last report of a full disk.
     pub(super) has_refused: bool,
+    /// The last attempt to repair damage has failed.
+    pub(super) repair_has_failed: bool,
     /// Recovery found that records are gone, so the first segments may be among them. The log must not
     /// keep a later start than the leader's: as the next leader, it would delete records everywhere.
     pub(super) doubts_log_start: bool,
@@ -67,6 +69,7 @@ impl State {
             deletions: Signals::new(),
             is_stranded: false,
             has_refused: false,
+            repair_has_failed: false,
         }
     }
 

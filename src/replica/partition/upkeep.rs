@@ -42,6 +42,16 @@ impl Partition {
         is_raised.then(|| self.suspicion.swap(NO_SUSPICION, Ordering::Relaxed))
     }
 
+    /// Whether damage that is reported now will probably be repaired within moments.
+    pub fn expects_repair(&self) -> bool {
+        let state = self.state.lock();
+        !state.others.is_empty() && !state.repair_has_failed
+    }
+
+    pub fn set_repair_has_failed(&self, has_failed: bool) {
+        self.state.lock().repair_has_failed = has_failed;
+    }
+
     /// The brokers with the other replicas.
     pub fn other_replicas(&self) -> Replicas {
         self.state.lock().others.clone()

@@ -13,18 +13,18 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
-use super::candidate::{LogToClean, Situation, filthiest, log_to_clean};
+use super::candidate::{LogToClean, filthiest};
 use super::cleaner::Cleaner;
 use super::error::CleanError;
 use super::offset_map::OffsetMap;
+use super::schedule::{judge, roll_if_overdue, write_delete_horizon};
 use super::stats::CleanerStats;
 use super::throttle::Throttle;
 use super::{LogOwner, delete_old_segments, with_log, write_checkpoint};
-use crate::base::ids::{Offset, TimestampMs, TopicPartition};
+use crate::base::ids::{TimestampMs, TopicPartition};
 use crate::base::time::{Clock, Mono};
 use crate::config::def::cleaner::CleanerConfig;
 use crate::storage::checkpoint::offsets;
-use crate::storage::file_error::FileError;
 use crate::storage::log::{CleanerView, Log};
 use crate::storage::shared::LogShared;
 
@@ -479,71 +479,4 @@ impl LogCleaner {
             dead_threads: self.dead_threads.load(Ordering::Relaxed),
         }
     }
-}
-
-/// Rolls an active segment that is older than `segment.ms` without an append. Returns the updated
-/// view.
-fn roll_if_overdue(owner: &dyn LogOwner, view: CleanerView, now: TimestampMs) -> CleanerView {
-    let partition = view.shared.partition();
-    match view.is_roll_overdue(now) {
-        Ok(false) => return view,
-        Ok(true) => {}
-        Err(error) => {
-            tracing::warn!(%partition, %error, "cannot determine whether the active segment must roll");
-            return view;
-        }
-    }
-    let rolled = with_log(owner, |log| {
-        log.roll_as_seen(&view, now).map(|_| log.cleaner_view())
-    });
-    match rolled {
-        Some(Ok(rolled)) => rolled,
-        Some(Err(error)) => {
-            tracing::warn!(%partition, %error, "cannot roll the active segment; its records are not compacted yet");
-            view
-        }
-        None => view,
-    }
-}
-
-/// Checkpoints when the log must be cleaned again even without new records.
-fn write_delete_horizon(
-    owner: &dyn LogOwner,
-    view: &CleanerView,
-    next: Option<TimestampMs>,
-) -> Result<(), CleanError> {
-    let (directory, partition) = (view.shared.directory(), view.shared.partition());
-    let known = directory.checkpointed(offsets::DELETE_HORIZON, partition);
-    let next = next.unwrap_or(TimestampMs::MAX);
-    if known.unwrap_or(TimestampMs::MAX) == next {
-        return Ok(());
-    }
-    write_checkpoint(owner, view, offsets::DELETE_HORIZON, next)
-}
-
-fn judge(view: &CleanerView, now: TimestampMs) -> Result<LogToClean, FileError> {
-    let segments: Vec<(Offset, u64)> = view
-        .segments
-        .iter()
-        .map(|segment| (segment.base_offset(), segment.size()))
-        .collect();
-    let situation = Situation {
-        segments: &segments,
-        log_start: view.log_start,
-        log_end: view.log_end,
-        last_stable_offset: view.last_stable_offset,
-        recovery_point: view.recovery_point,
-        checkpoint: view
-            .shared
-            .directory()
-            .checkpointed(offsets::CLEANER, view.shared.partition()),
-        config: &view.config,
-        now,
-    };
-    let segment = |n: usize| &view.segments[n];
-    log_to_clean(
-        &situation,
-        |n| segment(n).largest_timestamp(),
-        |n| segment(n).first_timestamp(),
-    )
 }

@@ -25,6 +25,7 @@ pub mod grouping;
 mod log_cleaner;
 pub mod offset_map;
 pub(super) mod rewrite;
+mod schedule;
 mod stats;
 mod throttle;
 pub mod transactions;

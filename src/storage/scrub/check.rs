@@ -1,5 +1,6 @@
 //! Verifies a log in steps: checksums, and the fields that they do not cover.
 
+use std::cell::LazyCell;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
@@ -124,6 +125,7 @@ fn check_segment(
         next: view.log.segments.get(at + 1).map(Place::start_of),
         ..Checked::default()
     };
+    let may_have_gaps = LazyCell::new(|| view.may_have_gaps());
     let mut cursor = Cursor::new(segment, size, from);
     // The previous batch, if it follows a gap. Its base offset may be too high.
     let mut after_gap = None;
@@ -149,6 +151,10 @@ fn check_segment(
         if checked.damage.is_none() && epoch.is_some_and(|epoch| epoch != header.leader_epoch) {
             checked.damage = Some(damage(&place, "a leader epoch is wrong", false));
         }
+        let is_gap = header.base_offset > place.next.max(view.log.log_start);
+        if is_gap && checked.damage.is_none() && !*may_have_gaps {
+            checked.damage = Some(damage(&place, "records are missing", false));
+        }
         after_gap = (header.base_offset > place.next).then(|| place.clone());
         place.position += header.size() as u64;
         place.next = header.next_offset();
@@ -156,7 +162,7 @@ fn check_segment(
             checked.bytes += header.size() as u64;
         }
     }
-    if place.next < offsets.end && checked.damage.is_none() && !view.may_have_gaps() {
+    if place.next < offsets.end && checked.damage.is_none() && !*may_have_gaps {
         checked.damage = Some(damage(&place, "records are missing", view.has_lost_records));
     }
     checked

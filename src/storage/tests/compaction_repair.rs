@@ -90,6 +90,20 @@ fn shortened_segment_is_completed() {
 }
 
 #[test]
+fn records_that_a_follower_has_skipped_are_restored() {
+    let (good, log) = (replica(), Compacted::new(TopicConfig::default()));
+    let (len, records) = (batch_len(&good), copy_out(&*good.owner, 0).unwrap().records);
+    for part in [0..2 * len, 4 * len..records.len()] {
+        log.log(|log| {
+            log.append_as_follower(&records.slice(part), 0, NOW)
+                .unwrap()
+        });
+    }
+    repair(&log, &[&good]).unwrap();
+    assert_eq!(log.left(), good.left()[..records.len() / len]);
+}
+
+#[test]
 fn damage_without_a_good_copy_changes_nothing() {
     let (log, damaged) = (replica(), replica());
     let diverged = Compacted::new(TopicConfig::default());
