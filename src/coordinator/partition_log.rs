@@ -124,18 +124,13 @@ impl CoordinatorLog for PartitionLog {
 mod tests {
     use super::*;
     use crate::base::disk::simulated::SimulatedDisk;
-    use crate::config::topic::TopicConfig;
     use crate::replica::testing::{OWN, Replicas, append, open, registration};
 
     #[test]
     fn damaged_records_are_loaded_only_after_a_repair_has_failed() {
         let disk = SimulatedDisk::default();
-        let mut replicas = Replicas {
-            manager: open(OWN, &disk, &["/a"], "boot"),
-            config: TopicConfig::default(),
-            partitions: vec![registration(OWN, &[1, 2])],
-        };
-        replicas.apply();
+        let manager = open(OWN, &disk, &["/a"], "boot");
+        let replicas = Replicas::on(manager, vec![registration(OWN, &[1, 2])]);
         let log = PartitionLog(replicas.partition(0));
         append(&log.0);
         let path = log.with_log(|log| log.segments()[0].path()).unwrap();

@@ -82,8 +82,12 @@ fn config(id: BrokerId, dirs: &[&str], boot_id: &str) -> LogManagerConfig {
 impl Replicas {
     /// Hosts these partitions.
     pub fn new(partitions: Vec<PartitionRegistration>) -> Self {
+        Self::on(replica_manager(OWN), partitions)
+    }
+
+    pub fn on(manager: ReplicaManager, partitions: Vec<PartitionRegistration>) -> Self {
         let mut replicas = Self {
-            manager: replica_manager(OWN),
+            manager,
             config: TopicConfig::default(),
             partitions,
         };

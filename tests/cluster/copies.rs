@@ -33,6 +33,17 @@ fn cluster(settings: &[&str], replicas: &str, configs: &[&str]) -> Cluster {
     cluster
 }
 
+/// The same, with three replicas that remove tombstones as soon as they may.
+fn compacting_cluster() -> Cluster {
+    let configs = [
+        "cleanup.policy=compact",
+        "delete.retention.ms=1",
+        "segment.ms=100",
+        "min.cleanable.dirty.ratio=0",
+    ];
+    cluster(&["log.cleaner.backoff.ms=50"], "1:2:3", &configs)
+}
+
 /// Produces one record at node 0.
 fn put(cluster: &Cluster, key: &str, value: Option<&str>) {
     let mut batch = BatchBuilder::new(Codec::None);
@@ -110,13 +121,7 @@ fn deleted_records_stay_deleted_when_a_replica_that_was_away_leads() {
 
 #[test]
 fn tombstone_stays_until_a_replica_that_was_away_has_it() {
-    let configs = [
-        "cleanup.policy=compact",
-        "delete.retention.ms=1",
-        "segment.ms=100",
-        "min.cleanable.dirty.ratio=0",
-    ];
-    let mut cluster = cluster(&["log.cleaner.backoff.ms=50"], "1:2:3", &configs);
+    let mut cluster = compacting_cluster();
     put(&cluster, "deleted", Some("secret"));
     cluster.nodes[2].stop();
     put(&cluster, "deleted", None);
@@ -131,6 +136,36 @@ fn tombstone_stays_until_a_replica_that_was_away_has_it() {
             versions(&cluster, node, "deleted").filter(Vec::is_empty)
         });
     }
+}
+
+#[test]
+fn replica_that_is_restored_from_before_a_removed_tombstone_drops_the_key() {
+    let mut cluster = compacting_cluster();
+    let wait_until_it_is_gone = |cluster: &Cluster, node| {
+        cluster.wait_for("the key to disappear", || {
+            versions(cluster, node, "deleted").filter(Vec::is_empty)
+        });
+    };
+    put(&cluster, "deleted", Some("secret"));
+    cluster.nodes[2].stop();
+    let log = cluster.nodes[2].log_of(TOPIC, 0);
+    let files = fs::read_dir(&log).unwrap().map(|file| file.unwrap().path());
+    let backup: Vec<_> = files.map(|it| (fs::read(&it).unwrap(), it)).collect();
+    cluster.nodes[2].start_again();
+    put(&cluster, "deleted", None);
+    put(&cluster, "kept", Some("value"));
+    (0..3).for_each(|node| wait_until_it_is_gone(&cluster, node));
+    cluster.nodes[2].stop();
+    fs::remove_dir_all(&log).unwrap();
+    fs::create_dir(&log).unwrap();
+    for (contents, path) in backup {
+        fs::write(path, contents).unwrap();
+    }
+    cluster.nodes[2].start_again();
+    cluster.wait_for("node 3 to catch up", || {
+        versions(&cluster, 2, "kept").filter(|found| found == &[true])
+    });
+    wait_until_it_is_gone(&cluster, 2);
 }
 
 #[test]

@@ -98,12 +98,14 @@ fn new_epoch_of_the_same_lead_is_no_election() {
 
 #[test]
 fn records_wait_for_the_disk_only_while_the_isr_has_one_member() {
-    let mut replicas = Replicas::new(vec![registration(OWN, &[1])]);
+    let manager = replica_manager_without_flushers(OWN);
+    let mut replicas = Replicas::on(manager, vec![registration(OWN, &[1])]);
     let partition = replicas.partition(0);
     let on_ack = |partition: &Partition| partition.with_log(|log| log.flush_on_ack()).unwrap();
     assert_eq!(replicas.config.flush, Flush::Auto);
     assert!(on_ack(&partition));
     replicas.change(|partition| partition.isr = [1, 2].into_iter().collect());
+    replicas.manager.logs.flush_pending();
     assert!(!on_ack(&partition));
     replicas.change(|partition| partition.isr = [1].into_iter().collect());
     assert!(on_ack(&partition));
@@ -217,12 +219,8 @@ fn replica_that_was_added_again_joins_only_after_a_fetch() {
 
 #[test]
 fn acknowledgement_that_was_woken_too_early_is_woken_again() {
-    let mut replicas = Replicas {
-        manager: replica_manager_without_flushers(OWN),
-        config: TopicConfig::default(),
-        partitions: vec![registration(OWN, &[1])],
-    };
-    replicas.apply();
+    let manager = replica_manager_without_flushers(OWN);
+    let mut replicas = Replicas::on(manager, vec![registration(OWN, &[1])]);
     let (partition, signal) = (replicas.partition(0), Arc::new(Signal::default()));
     let awaited = Awaited::Acknowledged {
         acks: Acks::Leader,
