@@ -152,10 +152,15 @@ pub async fn keep_alive(broker: Arc<Broker>, epoch: i64, stop: CancellationToken
     let mut reported = broker.metadata.image().offset();
     let mut assigned = None;
     loop {
+        // The long interval of a single broker must end when a second one registers.
+        let was_single = broker.metadata.image().brokers().len() == 1;
+        let is_due = |image: &MetadataImage| {
+            (was_single && image.brokers().len() > 1) || is_awaited(&broker, image, reported)
+        };
         tokio::select! {
             () = stop.cancelled() => return,
             () = sleep(interval(&broker)) => {}
-            _ = broker.metadata.wait_until(|image| is_awaited(&broker, image, reported)) => {}
+            _ = broker.metadata.wait_until(is_due) => {}
         }
         let is_leaving = broker.leaving.lock().await;
         if *is_leaving {

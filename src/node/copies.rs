@@ -22,21 +22,20 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const CONNECTING: Duration = Duration::from_millis(500);
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 
-/// Fails if another process is this node. `previous` is its address before this start.
-pub(super) async fn check(peers: &Peers, previous: Option<Address>) -> Result<(), StartError> {
-    let has_moved = previous != peers.own().get() && !has_bug(Bug::CopyReplacesNode);
-    let Some(previous) = previous.filter(|_| has_moved) else {
+/// Fails if another process is this node at the address that it has left.
+pub(super) async fn check(peers: &Peers, previous: &Address) -> Result<(), StartError> {
+    if has_bug(Bug::CopyReplacesNode) {
         return Ok(());
-    };
+    }
     let (id, deadline) = (peers.id(), Instant::now() + PATIENCE);
     let mut is_waiting = false;
     loop {
-        match peers.find_original(&previous).await {
+        match peers.find_original(previous).await {
             Verdict::Duplicate => {
                 let message = format!("node {id} of this cluster is already running at {previous}");
                 return Err(Rejection::Copy(message).into());
             }
-            Verdict::Undecided if Instant::now() < deadline && is_listening(&previous).await => {}
+            Verdict::Undecided if Instant::now() < deadline && is_listening(previous).await => {}
             Verdict::Accepted | Verdict::Undecided => return Ok(()),
         }
         if !std::mem::replace(&mut is_waiting, true) {

@@ -56,7 +56,7 @@ use crate::http::HttpListener;
 use crate::metadata::{MetadataRecord, uuid64};
 use crate::metrics::Metrics;
 use crate::peer::recall::Begun;
-use crate::peer::{Peers, Rejection};
+use crate::peer::{Directory, Peers, Rejection};
 use crate::quorum::VoterNode;
 use crate::remote::Address;
 use crate::replica::manager::ReplicaManager;
@@ -219,7 +219,7 @@ impl Node {
             max_bytes_between_snapshots: SNAPSHOT_BYTES,
             max_snapshot_interval: SNAPSHOT_INTERVAL,
         };
-        let previous_epoch = logs.previous_epoch();
+        let (previous_epoch, last_epoch) = (logs.previous_epoch(), logs.last_epoch());
         let log_dirs = logs.directories().map(|directory| directory.id()).collect();
         let replicas = ReplicaManager::new(id, logs, found, metrics.clone());
 
@@ -277,7 +277,7 @@ impl Node {
         // by another node.
         let early = (is_member && learned.is_ok()).then(&mut serve);
         let registration = Registration {
-            incarnation_id: Uuid::new_v4(),
+            incarnation_id: broker.peers.process_id(),
             listeners: own.registered(broker.peers.own().changes().borrow().ip),
             rack: config.node.broker_rack.clone(),
             log_dirs,
@@ -287,8 +287,14 @@ impl Node {
             stages::follow_metadata(&broker, registration.incarnation_id, started.changes)?;
         let joining = async {
             learned?;
-            copies::check(&broker.peers, previous).await?;
-            broker.peers.release(quorum.key().dir);
+            let left = previous.filter(|left| Some(left) != broker.peers.own().get().as_ref());
+            if let Some(left) = &left {
+                copies::check(&broker.peers, left).await?;
+            }
+            broker.peers.release(Directory {
+                id: quorum.key().dir,
+                epoch_before_move: left.and(last_epoch),
+            });
             let places = is_member.then_some(&places[..]);
             stages::join(&broker, &config, &registration, places).await
         };
@@ -304,15 +310,16 @@ impl Node {
                 stop.cancel();
                 tasks.close();
                 let _ = tokio::time::timeout(ABORTING, tasks.wait()).await;
-                // No client was served, so the logs are as complete as they were.
+                let epoch = stages::epoch_after_failed_start(&broker, previous_epoch);
                 let threads = [Some(publisher), None];
                 let controller = is_running.then_some(controller);
-                stages::close(broker, controller, threads, previous_epoch).await;
+                stages::close(broker, controller, threads, epoch).await;
                 return Err(error);
             }
         };
         // No cluster can expect a member at a port that the system has chosen.
-        if config.network.listeners()[config.node_listener()].port != 0 && !is_member {
+        let has_fixed_port = config.network.listeners()[config.node_listener()].port != 0;
+        if has_fixed_port && quorum.member_keys().len() == 1 {
             broker.peers.recall().listen(Begun {
                 is_new,
                 needs_proof: has_chosen_secret,

@@ -112,6 +112,15 @@ pub(super) async fn join(
     }
 }
 
+/// The broker epoch that the logs keep. They are as complete as they were, but the controller forgets
+/// the previous epoch when it unfences the broker.
+pub(super) fn epoch_after_failed_start(broker: &Broker, previous: i64) -> i64 {
+    let image = broker.controller.image();
+    let own = image.broker(broker.id);
+    let own = own.filter(|own| own.incarnation_id == broker.peers.process_id() && !own.fenced);
+    own.map_or(previous, |own| own.epoch)
+}
+
 /// Stops the controller and the threads, and closes the logs. All tasks must have ended.
 pub(super) async fn close(
     broker: Arc<Broker>,

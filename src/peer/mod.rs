@@ -108,13 +108,21 @@ pub enum Probe {
     Silent,
 }
 
+/// What other nodes must know about the data directory of this one.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Directory {
+    /// The id of its metadata log.
+    pub id: Uuid,
+    /// The broker epoch with which it was last used, if that is known and was at another address.
+    pub epoch_before_move: Option<i64>,
+}
+
 /// The other nodes, from the view of this one.
 pub struct Peers {
     id: BrokerId,
     /// Tells this process from others that have a copy of its data directory.
     process_id: Uuid,
-    /// The id of this node's metadata log.
-    directory_id: OnceLock<Uuid>,
+    directory: OnceLock<Directory>,
     /// The cluster of this node. Another cluster may have the same secret.
     cluster_id: OnceLock<String>,
     secret: KeptSecret,
@@ -149,7 +157,7 @@ impl Peers {
         Arc::new(Self {
             id,
             process_id: Uuid::new_v4(),
-            directory_id: OnceLock::new(),
+            directory: OnceLock::new(),
             cluster_id: OnceLock::new(),
             secret: secret.into(),
             tls: OnceLock::new(),
@@ -181,6 +189,7 @@ impl Peers {
         &self.recall
     }
 
+    /// The id of this process, which is also the incarnation id of its broker.
     pub fn process_id(&self) -> Uuid {
         self.process_id
     }
@@ -190,9 +199,9 @@ impl Peers {
         self.is_held.send_replace(true);
     }
 
-    /// Ends [`hold`](Self::hold). `directory_id` is that of this node's metadata log.
-    pub fn release(&self, directory_id: Uuid) {
-        let _ = self.directory_id.set(directory_id);
+    /// Ends [`hold`](Self::hold).
+    pub fn release(&self, directory: Directory) {
+        let _ = self.directory.set(directory);
         self.is_held.send_replace(false);
     }
 
@@ -382,10 +391,12 @@ impl Peers {
     }
 
     fn introduction(&self) -> Introduction {
+        let directory = self.directory.get().copied().unwrap_or_default();
         Introduction {
             address: self.own.get(),
             process_id: self.process_id,
-            directory_id: self.directory_id.get().copied().unwrap_or_default(),
+            directory_id: directory.id,
+            epoch_before_move: directory.epoch_before_move,
             cluster_id: self.cluster_id.get().cloned().unwrap_or_default(),
             expected_id: None,
         }

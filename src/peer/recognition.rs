@@ -22,7 +22,7 @@ const VISIT: Duration = Duration::from_secs(1);
 pub(super) const WRONG_ADDRESS: &str = "other-node-at-address";
 
 /// What to do with a copy of a data directory.
-pub const COPY_ADVICE: &str = "Stop the copy. To run a backup as a cluster of its own, use 'klamm cluster recover --new-cluster --data DIR' first.";
+pub const COPY_ADVICE: &str = "Stop the copy. To run a backup as a cluster of its own, use 'klamm cluster recover --new-cluster --data DIR' first. To replace a lost node, start an empty one with its node.id.";
 
 impl Peers {
     /// Finds out who answers at an address. The node there learns nothing about this one.
@@ -195,7 +195,7 @@ impl Peers {
 /// Why the cluster does not accept this process as its node, in the words of the rejecting node.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Rejection {
-    #[error("{0}, and one data directory is a copy of the other. {COPY_ADVICE}")]
+    #[error("{0}, so this data directory seems to be a copy. {COPY_ADVICE}")]
     Copy(String),
     #[error("{0}")]
     Removed(String),

@@ -53,6 +53,9 @@ fields! {
         [tag 2] cluster_id: StrBytes,
         /// The member that the sender expects at this address, if another cluster has answered.
         [tag 3] expected_id: i32 = -1,
+        /// The broker epoch with which the sender's directory was last used, if that was at another
+        /// address.
+        [tag 4] epoch_before_move: i64 = -1,
     }
 }
 

@@ -3,12 +3,19 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::process::Command;
 use std::time::Duration;
 
-use kafka_protocol::messages::UnregisterBrokerRequest;
+use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::{
+    CreateTopicsRequest, InitProducerIdRequest, MetadataRequest, UnregisterBrokerRequest,
+};
+use klamm::base::ErrorCode;
 
+use crate::support::Client;
 use crate::support::cluster::Cluster;
-use crate::support::everyday::batch;
+use crate::support::everyday::{batch, error, topic_name};
 use crate::support::process::{BrokerProcess, Launch, own_port};
 
 const TOPIC: &str = "orders";
@@ -60,7 +67,7 @@ fn back_up(node: &mut BrokerProcess) -> tempfile::TempDir {
 fn copy_of_a_running_node_is_rejected() {
     let mut cluster = cluster(&[]);
     let copy = back_up(&mut cluster.nodes[1]);
-    let words = ["node 2", "already running", "klamm cluster recover"];
+    let words = ["node 2", "copy", "klamm cluster recover"];
     Launch::default().data(&copy).refused().says(&words);
     cluster.nodes[1].wait_until_it_says("A copy of the data directory of node 2");
 
@@ -75,11 +82,28 @@ fn copy_of_a_running_node_is_rejected() {
 }
 
 #[test]
+fn backup_is_rejected_while_its_node_restarts() {
+    let mut cluster = cluster(&[]);
+    let copy = back_up(&mut cluster.nodes[1]);
+    cluster.nodes[1].stop();
+    let words = ["node 2", "newer data", "klamm cluster recover"];
+    // A service manager tries again.
+    for _ in 0..2 {
+        Launch::default().data(&copy).refused().says(&words);
+    }
+    cluster.nodes[1].start_again();
+    assert_whole(&cluster);
+}
+
+#[test]
 fn node_moves_to_another_address() {
     let mut cluster = cluster(&[]);
     cluster.nodes[0].kill();
     cluster.nodes[0].move_to(free_address());
     cluster.nodes[0].start_again();
+    cluster.nodes[1].stop();
+    cluster.nodes[1].move_to(free_address());
+    cluster.nodes[1].start_again();
     assert_whole(&cluster);
 }
 
@@ -166,17 +190,45 @@ fn first_node_with_an_empty_disk_returns_to_its_cluster() {
 }
 
 #[test]
+fn empty_first_node_that_cannot_check_its_callers_accepts_nothing() {
+    let mut cluster = Cluster::start(2, &[]);
+    cluster.nodes[0].kill();
+    cluster.nodes[0].wipe();
+    cluster.nodes[0].start_with(&[
+        "authorizer.class.name=StandardAuthorizer",
+        "allow.everyone.if.no.acl.found=true",
+    ]);
+    cluster.nodes[0].wait_until_it_says("creates no topics");
+    let mut client = cluster.connect(0);
+    let topic = MetadataRequestTopic::default().with_name(Some(topic_name(TOPIC)));
+    let automatic = MetadataRequest::default().with_topics(Some(vec![topic]));
+    let code = client.call(9, &automatic).topics[0].error_code;
+    assert_eq!(error(code), Some(ErrorCode::LeaderNotAvailable));
+    let topic = CreatableTopic::default()
+        .with_name(topic_name(TOPIC))
+        .with_num_partitions(1)
+        .with_replication_factor(1);
+    let explicit = CreateTopicsRequest::default()
+        .with_topics(vec![topic])
+        .with_timeout_ms(30_000);
+    let code = client.call(5, &explicit).topics[0].error_code;
+    assert_eq!(error(code), Some(ErrorCode::PolicyViolation));
+    let producer = InitProducerIdRequest::default().with_transactional_id(None);
+    assert_ne!(client.call(4, &producer).error_code, 0);
+}
+
+#[test]
 fn other_cluster_at_the_address_of_a_member_keeps_its_topics() {
     let mut cluster = Cluster::start(2, &[]);
     let mut other = Launch::default().in_memory().start();
-    crate::support::Client::connect(other.address()).create_topic("own", &[]);
+    Client::connect(other.address()).create_topic("own", &[]);
     other.stop();
     cluster.nodes[1].kill();
     other.move_to(cluster.nodes[1].address());
     other.start_again();
     other.wait_until_it_says("another cluster expects its node 2");
     cluster.nodes[0].wait_until_it_says("A node of another cluster answers");
-    let mut client = crate::support::Client::connect(other.address());
+    let mut client = Client::connect(other.address());
     assert_eq!(client.produce("own", &[b"a"]), 0);
     client.create_topic("another", &[]);
 }
@@ -185,14 +237,20 @@ fn other_cluster_at_the_address_of_a_member_keeps_its_topics() {
 fn removed_node_is_rejected() {
     let mut cluster = Cluster::start(2, &[]);
     cluster.nodes[1].stop();
-    let request = UnregisterBrokerRequest::default().with_broker_id(2.into());
-    assert_eq!(cluster.ask(0, 0, &request).unwrap().error_code, 0);
-    cluster.wait_for("one member", || {
-        cluster.quorum()?.observers.is_empty().then_some(())
-    });
+    let mut remove = Command::new(env!("CARGO_BIN_EXE_klamm"));
+    remove.args([
+        "cluster",
+        "remove",
+        "2",
+        "-b",
+        &cluster.nodes[0].bootstrap(),
+    ]);
+    let removed = remove.output().unwrap();
+    assert!(removed.status.success(), "{removed:?}");
     let refused = Launch::default().data(cluster.nodes[1].data()).refused();
     refused.says(&["Node 2 was removed", "--join"]);
     cluster.nodes[0].wait_until_it_says("but it still connects");
+    let request = UnregisterBrokerRequest::default().with_broker_id(2.into());
     let again = cluster.ask(0, 0, &request).unwrap();
     assert_ne!(again.error_code, 0, "it has registered again");
 }

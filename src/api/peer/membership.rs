@@ -14,8 +14,10 @@ use uuid::Uuid;
 use crate::api::session::ProvenNode;
 use crate::base::ErrorCode;
 use crate::base::concerns::Concern;
+use crate::base::deliberate_bug::{Bug, has_bug};
 use crate::base::ids::BrokerId;
 use crate::broker::Broker;
+use crate::metadata::BrokerRegistration;
 use crate::peer::COPY_ADVICE;
 use crate::peer::occupant::Verdict;
 use crate::protocol::peer::Member;
@@ -32,6 +34,8 @@ pub(super) struct Claim {
     pub directory_id: Uuid,
     pub process_id: Uuid,
     pub address: Option<Address>,
+    /// See [`crate::peer::Directory`].
+    pub epoch_before_move: Option<i64>,
     /// Where its connection comes from.
     pub from: IpAddr,
 }
@@ -90,6 +94,11 @@ fn is_member(broker: &Broker, claim: &Claim) -> bool {
 /// Rejects a process while another one is, or may be, the same node.
 async fn recognize(broker: &Broker, claim: &Claim) -> Result<(), Refusal> {
     let (id, address) = (claim.id, claim.address.clone());
+    let image = broker.controller.image();
+    if image.broker(id).is_some_and(|node| is_backup(claim, node)) {
+        let why = format!("node {id} of this cluster has run with newer data");
+        return Err(copy(broker, claim, why + &at(broker.peers.address_of(id))));
+    }
     let is_unfenced = is_unfenced(broker, id);
     let peers = &broker.peers;
     match peers
@@ -100,6 +109,20 @@ async fn recognize(broker: &Broker, claim: &Claim) -> Result<(), Refusal> {
         Verdict::Duplicate => Err(duplicate(broker, claim, peers.address_of(id))),
         Verdict::Undecided => Err(may_still_run(id)),
     }
+}
+
+/// Whether the directory was copied before the node's last start, and is tried at another address. The
+/// node may only be restarting. A node that has really moved knows its last epoch.
+fn is_backup(claim: &Claim, node: &BrokerRegistration) -> bool {
+    let is_outdated = |epoch| epoch < *node.complete_epochs().start();
+    let is_registered = |address: &Address| {
+        let mut endpoints = node.endpoints.iter();
+        endpoints.any(|at| *at.host == *address.host && at.port == address.port)
+    };
+    claim.epoch_before_move.is_some_and(is_outdated)
+        && claim.process_id != node.incarnation_id
+        && !claim.address.as_ref().is_some_and(is_registered)
+        && !has_bug(Bug::CopyReplacesNode)
 }
 
 /// Decides, as the leader, about a process that does not seem to be a member.
@@ -141,16 +164,21 @@ pub(super) fn may_still_run(id: BrokerId) -> Refusal {
 }
 
 fn duplicate(broker: &Broker, claim: &Claim, running: Option<Address>) -> Refusal {
-    let (id, from, at) = (claim.id, claim.from, at(running));
+    let (id, at) = (claim.id, at(running));
+    let why = format!("node {id} of this cluster is already running{at}");
+    copy(broker, claim, why)
+}
+
+fn copy(broker: &Broker, claim: &Claim, why: String) -> Refusal {
+    let Claim { id, from, .. } = *claim;
     let concern = Concern {
         problem: format!(
-            "A copy of the data directory of node {id} was started on {from}, and was rejected, because node {id} runs{at}."
+            "A copy of the data directory of node {id} was started on {from}, and was rejected: {why}."
         ),
         advice: COPY_ADVICE.into(),
     };
     broker.peers.notices().raise("copy-of-node", id, concern);
-    let message = format!("node {id} of this cluster is already running{at}");
-    (ErrorCode::DuplicateBrokerRegistration, message)
+    (ErrorCode::DuplicateBrokerRegistration, why)
 }
 
 fn no_member(broker: &Broker, claim: &Claim, problem: &str, advice: &str) -> Refusal {

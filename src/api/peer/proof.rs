@@ -58,6 +58,7 @@ pub fn handle(cx: &Context, request: PeerProofRequest) -> Reply<PeerProofRespons
         directory_id: request.directory_id,
         process_id: request.process_id,
         address,
+        epoch_before_move: Some(request.epoch_before_move).filter(|epoch| *epoch >= 0),
         from: cx.session.peer.ip().to_canonical(),
     };
     let session = cx.session.clone();

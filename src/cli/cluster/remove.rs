@@ -12,7 +12,9 @@ use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::messages::UnregisterBrokerRequest;
 use serde::Serialize;
 use tokio::time::sleep;
+use uuid::Uuid;
 
+use super::quorum::described_quorum;
 use crate::base::ErrorCode;
 use crate::base::ids::{BrokerId, TopicPartition};
 use crate::cli::error::{CliError, Result};
@@ -25,6 +27,8 @@ use crate::remote::ClientError;
 
 /// Pause between two looks at the node.
 const INTERVAL: Duration = Duration::from_millis(300);
+/// How often a node is unregistered while it stays in the metadata quorum.
+const ATTEMPTS: usize = 10;
 
 #[derive(Args)]
 #[command(
@@ -64,7 +68,15 @@ struct Plan {
 
 impl Remove {
     pub async fn run(self, client: &Client, format: Format) -> Result {
-        let mut plan = plan(Layout::of(client).await?, self.node)?;
+        let layout = Layout::of(client).await?;
+        // A node may be a member without being registered, for example if it stopped while it joined.
+        let is_registered = layout.hosts.iter().any(|host| host.id == self.node);
+        let is_only_member = !is_registered && !directories(client, self.node).await?.is_empty();
+        let plan_for = |layout| match is_only_member {
+            true => Ok(Plan::default()),
+            false => plan(layout, self.node),
+        };
+        let mut plan = plan_for(layout)?;
         let mut answer = Removed {
             node: self.node,
             removed: !self.dry_run,
@@ -104,12 +116,12 @@ impl Remove {
                 }
                 sleep(INTERVAL).await;
             }
-            plan = self::plan(Layout::of(client).await?, self.node)?;
+            plan = plan_for(Layout::of(client).await?)?;
         }
         for topic in reduced {
             forget_min_isr(client, topic).await?;
         }
-        unregister(client, self.node).await?;
+        remove_member(client, self.node).await?;
         format.print(&answer, || {
             let count = plural(answer.partitions.len() as i64, "replica");
             format!("Removed node {}, after moving {count}.\n", self.node)
@@ -222,7 +234,33 @@ fn too_few_nodes(
     )
 }
 
-/// Removes the registration of the node, and its membership in the metadata quorum.
+/// The directories with which a node is a member of the metadata quorum.
+async fn directories(client: &Client, node: BrokerId) -> Result<Vec<Uuid>> {
+    let quorum = described_quorum(client).await?;
+    let members = quorum.current_voters.iter().chain(&quorum.observers);
+    let own = members.filter(|member| member.replica_id.0 == node);
+    Ok(own.map(|member| member.replica_directory_id).collect())
+}
+
+/// Unregisters the node until it has left the metadata quorum. As a member, it could register again.
+async fn remove_member(client: &Client, node: BrokerId) -> Result {
+    // A new node may get the id meanwhile.
+    let removed = directories(client, node).await?;
+    for _ in 0..ATTEMPTS {
+        unregister(client, node).await?;
+        sleep(INTERVAL).await;
+        let left = directories(client, node).await?;
+        if !left.iter().any(|dir| removed.contains(dir)) {
+            return Ok(());
+        }
+    }
+    note(format!(
+        "Node {node} is unregistered, but the metadata quorum still lists it. Repeat this command later."
+    ));
+    Ok(())
+}
+
+/// Removes the registration of the node. The controller then removes it from the metadata quorum.
 async fn unregister(client: &Client, node: BrokerId) -> Result {
     let request = UnregisterBrokerRequest::default().with_broker_id(node.into());
     let response = client.send_controller(&request).await?;
