@@ -25,6 +25,8 @@ const ASKING: Duration = Duration::from_millis(400);
 /// [`LONGEST_STANDING`].
 const STANDING: Duration = Duration::from_millis(500);
 const LONGEST_STANDING: Duration = Duration::from_secs(4);
+/// Most syncs that an election needs, one after the other.
+const SYNCS: u32 = 10;
 /// The last messages of a process may arrive after its end was noticed.
 const LAST_WORDS: Duration = Duration::from_millis(150);
 /// Time for another node that is a candidate already.
@@ -72,6 +74,10 @@ pub struct Elections {
     voters: Vec<BTreeSet<VoterKey>>,
     term: u64,
     leader: Option<VoterKey>,
+    /// The last term and leader of raft. Pulses may be newer.
+    observed: (u64, Option<VoterKey>),
+    /// How long a sync takes on this node.
+    sync_time: Duration,
     /// The last sign of life of the leader or, without a leader, when that began.
     heard: Mono,
     /// When the leader's process was found to have ended.
@@ -92,6 +98,8 @@ impl Elections {
             voters: Vec::new(),
             term: 0,
             leader: None,
+            observed: (0, None),
+            sync_time: Duration::ZERO,
             heard: now,
             gone: None,
             is_late: false,
@@ -116,9 +124,20 @@ impl Elections {
         if self.voters != voters {
             self.voters = voters.to_vec();
         }
-        if (term, leader) != (self.term, self.leader) && term >= self.term {
+        let is_news = std::mem::replace(&mut self.observed, (term, leader)) != (term, leader);
+        if is_news && (term, leader) != (self.term, self.leader) && term >= self.term {
             self.follow(term, leader, now);
         }
+    }
+
+    /// Elections take longer on slow disks.
+    pub fn set_sync_time(&mut self, sync_time: Duration) {
+        self.sync_time = sync_time;
+    }
+
+    /// Whether a leader of a later term has been heard.
+    pub fn is_outdated(&self, term: u64, leader: VoterKey) -> bool {
+        (self.term, self.leader) > (term, Some(leader))
     }
 
     fn follow(&mut self, term: u64, leader: Option<VoterKey>, now: Mono) {
@@ -135,17 +154,16 @@ impl Elections {
         (self.is_late, self.is_noticed) = (false, false);
     }
 
-    /// A leader has sent a message.
-    pub fn heard(&mut self, from: VoterKey, term: u64, now: Mono) {
-        if term > self.term {
+    /// A leader has sent a message. Returns whether this node follows it.
+    pub fn heard(&mut self, from: VoterKey, term: u64, now: Mono) -> bool {
+        let is_current = (term, Some(from)) == (self.term, self.leader)
+            && self.gone.is_none_or(|gone| now.since(gone) >= LAST_WORDS);
+        // Of two leaders in one term, raft prefers the one with the higher key.
+        let follows = is_current || (term, Some(from)) > (self.term, self.leader);
+        if follows {
             self.follow(term, Some(from), now);
-        } else if (term, Some(from)) == (self.term, self.leader)
-            && self.gone.is_none_or(|gone| now.since(gone) >= LAST_WORDS)
-        {
-            self.hear(now);
-            self.attempt = Attempt::None;
-            self.failures = 0;
         }
+        follows
     }
 
     /// A majority follows this node.
@@ -252,7 +270,7 @@ impl Elections {
 
     fn stand(&mut self, now: Mono) -> Action {
         let patience = (STANDING * 2u32.pow(self.failures.min(8))).min(LONGEST_STANDING);
-        let until = now + patience;
+        let until = now + patience + self.sync_time * SYNCS;
         self.attempt = Attempt::Standing { until };
         self.failures += 1;
         Action::Stand
@@ -305,6 +323,8 @@ impl Elections {
             return Consent::Refused;
         }
         match self.leader {
+            // The leader has started again.
+            Some(leader) if leader == from => Consent::Given,
             Some(leader) if !self.is_lost(now) => {
                 if request.lost == Some(leader) && leader != self.own {
                     Consent::IfGone(leader)
@@ -413,6 +433,26 @@ mod tests {
         assert_eq!(next(&mut node), (3000, Some(Action::Ask)));
         node.agreed(key(2), ms(3000));
         assert_eq!(next(&mut node), (4000, None));
+    }
+
+    #[test]
+    fn candidate_waits_for_slow_disks() {
+        let mut node = node(1);
+        node.set_sync_time(Duration::from_secs(5));
+        assert_eq!(next(&mut node), (2000, Some(Action::Ask)));
+        node.agreed(key(2), ms(2000));
+        assert_eq!(next(&mut node), (52_500, None));
+    }
+
+    #[test]
+    fn new_leader_is_followed_before_its_vote_is_on_the_disk() {
+        let mut node = node(1);
+        let voters = node.voters.clone();
+        node.observe(2, None, &voters, ms(1100));
+        assert!(!node.heard(key(3), 1, ms(1200)), "an older term");
+        assert!(node.heard(key(2), 2, ms(1200)));
+        node.observe(2, None, &voters, ms(1300));
+        assert_eq!(node.leader(ms(1300)), Some(key(2)));
     }
 
     #[test]

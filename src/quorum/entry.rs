@@ -7,7 +7,7 @@ use std::sync::Arc;
 use openraft::{CommittedLeaderId, EntryPayload};
 use uuid::Uuid;
 
-use super::raft::{Entry, LogId, Membership, StoredMembership, VoterKey, VoterNode};
+use super::raft::{Entry, Held, LogId, Membership, StoredMembership, VoterKey, VoterNode};
 use crate::metadata::{DecodeError, Endpoint, RecordBatch, WireReader, WireWriter};
 
 mod kind {
@@ -48,8 +48,10 @@ pub fn decode(bytes: &[u8]) -> Result<Entry, DecodeError> {
     Ok(Entry { log_id, payload })
 }
 
-pub fn decode_log_id(bytes: &[u8]) -> Result<LogId, DecodeError> {
-    read_log_id(&mut WireReader::new(bytes))
+/// The id of an encoded entry, and whether it is a membership.
+pub fn peek(bytes: &[u8]) -> Result<(LogId, bool), DecodeError> {
+    let mut r = WireReader::new(bytes);
+    Ok((read_log_id(&mut r)?, r.u8()? == kind::MEMBERSHIP))
 }
 
 pub fn write_log_id(out: &mut Vec<u8>, id: &LogId) {
@@ -77,6 +79,19 @@ pub fn read_voter(r: &mut WireReader<'_>) -> Result<VoterKey, DecodeError> {
         id: r.i32()?,
         dir: r.uuid()?,
     })
+}
+
+pub fn write_held(w: &mut WireWriter<'_>, held: &Held) {
+    let all: Vec<_> = held.0.iter().collect();
+    w.list(&all, |w, (voter, end)| {
+        write_voter(w, voter);
+        w.uvarint(**end);
+    });
+}
+
+pub fn read_held(r: &mut WireReader<'_>) -> Result<Held, DecodeError> {
+    let held = r.list(VOTER_SIZE + 1, |r| Ok((read_voter(r)?, r.uvarint()?)))?;
+    Ok(Held(held))
 }
 
 /// A voter has at least an id and a directory id.
@@ -175,8 +190,9 @@ mod tests {
                 },
                 &mut bytes,
             );
+            let is_membership = matches!(payload, EntryPayload::Membership(_));
+            assert_eq!(peek(&bytes), Ok((log_id, is_membership)));
             assert_eq!(decode(&bytes), Ok(Entry { log_id, payload }));
-            assert_eq!(decode_log_id(&bytes), Ok(log_id));
         }
         for id in [None, Some(log_id)] {
             let stored = StoredMembership::new(id, membership.clone());

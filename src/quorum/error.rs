@@ -42,6 +42,8 @@ pub enum QuorumError {
     #[error("{} belongs to a voter but has neither metadata log nor snapshot; restore the files, or remove this node from the cluster and \
              add it again with an empty directory", dir.display())]
     LogMissing { dir: PathBuf },
+    #[error("'klamm cluster recover' was interrupted while it changed {}; repeat that command", dir.display())]
+    Recovering { dir: PathBuf },
     #[error("{} has a record that this version of klamm cannot read: {source}", path.display())]
     Decode { path: PathBuf, source: DecodeError },
     #[error("the snapshot {} cannot be loaded: {source}", path.display())]
@@ -58,6 +60,12 @@ pub enum QuorumError {
         "{from} sent a message for the member {to} of the metadata quorum, which this node is not"
     )]
     OtherMember { to: VoterKey, from: VoterKey },
+    #[error(
+        "this node has committed metadata that the leader of the metadata quorum does not have"
+    )]
+    Conflict,
+    #[error("{from} sent a message of the metadata quorum as it was before its recovery")]
+    BeforeRecovery { from: VoterKey },
     #[error("the part of a metadata snapshot at byte {offset} does not follow the parts before it")]
     SnapshotOrder { offset: u64 },
     #[error(

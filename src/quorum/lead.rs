@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::elections::{SILENCE, is_majority};
+use super::health::{DiskState, usual_delay};
 use super::raft::VoterKey;
 use crate::base::deliberate_bug::{Bug, has_bug};
 use crate::base::time::Mono;
@@ -18,6 +19,8 @@ const LEASE: Duration = Duration::from_millis(500);
 pub struct Answers {
     /// When the last answered pulse was sent.
     pub confirmed: Option<Mono>,
+    /// What the last answer said.
+    pub disk: DiskState,
     /// When the leader began to ask it.
     since: Mono,
     is_asked: bool,
@@ -28,7 +31,7 @@ pub struct Answers {
 #[derive(Debug)]
 pub struct Lead {
     own: VoterKey,
-    /// When a majority elected this node; `None` if it continues to lead after a restart.
+    /// When a majority elected this node; `None` if it continues to lead alone after a start.
     elected: Option<Mono>,
     begun: Mono,
     others: BTreeMap<VoterKey, Answers>,
@@ -95,6 +98,31 @@ impl Lead {
                 state.confirmed = state.confirmed.max(Some(sent));
             }
         }
+    }
+
+    pub fn set_disk(&mut self, member: VoterKey, disk: DiskState) {
+        if let Some(state) = self.others.get_mut(&member) {
+            state.disk = disk;
+        }
+    }
+
+    /// The delay that the disks of most voters do not exceed; `None` if too few of them answer.
+    pub fn usual_delay(
+        &self,
+        voters: &[BTreeSet<VoterKey>],
+        own: Duration,
+        now: Mono,
+    ) -> Option<Duration> {
+        let delay = |voter: &VoterKey| match *voter == self.own {
+            true => Some(own),
+            false => self
+                .is_answering(voter, now)
+                .then(|| self.answers(voter).disk.delay),
+        };
+        let of_set =
+            |set: &BTreeSet<VoterKey>| usual_delay(&set.iter().map(delay).collect::<Vec<_>>());
+        let all: Option<Vec<Duration>> = voters.iter().map(of_set).collect();
+        all?.into_iter().max()
     }
 
     /// The members that have stopped or begun to answer, with their new state.

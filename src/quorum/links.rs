@@ -14,8 +14,13 @@ use crate::remote::{Address, ClientError};
 
 /// A message that got no response, with the reason.
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct Undelivered(pub String);
+pub enum Undelivered {
+    /// The message was sent, and the member may still be receiving or storing it.
+    #[error("node {0} did not answer in time")]
+    Late(BrokerId),
+    #[error("{0}")]
+    Failed(String),
+}
 
 #[derive(Clone)]
 pub enum Links {
@@ -33,10 +38,10 @@ impl Links {
         message: Vec<u8>,
         patience: Duration,
     ) -> Result<Bytes, Undelivered> {
-        let silent = || Undelivered(format!("node {to} did not answer in time"));
+        let silent = || Undelivered::Late(to);
         match self {
             Self::Peers(peers) => {
-                let undelivered = |e: ClientError| Undelivered(e.to_string());
+                let undelivered = |e: ClientError| Undelivered::Failed(e.to_string());
                 let connection = peers.connection(to, purpose).await.map_err(undelivered)?;
                 let request = QuorumMessageRequest {
                     message: message.into(),
@@ -53,7 +58,7 @@ impl Links {
                 };
                 match ErrorCode::try_from_code(answer.error_code) {
                     None => Ok(answer.message),
-                    Some(code) => Err(Undelivered(format!("node {to} answered {code:?}"))),
+                    Some(code) => Err(Undelivered::Failed(format!("node {to} answered {code:?}"))),
                 }
             }
             #[cfg(test)]

@@ -17,11 +17,13 @@ use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader};
 use tokio::sync::Mutex;
 
+use super::disk_watch::DiskWatch;
 use super::error::{QuorumError, stopped};
 use super::log::MetadataLog;
 use super::log::space::{Room, is_full_disk};
 use super::raft::{Entry, LogId, Meta, StorageError, StorageIOError, Vote};
 use super::voter_files::VoterFiles;
+use crate::base::deliberate_bug::{Bug, has_bug};
 
 /// Approximate size of the entries in one message to another member.
 const MESSAGE_BYTES: u64 = 1 << 20;
@@ -38,6 +40,9 @@ pub struct LogStore {
     unsnapshotted: Arc<AtomicU64>,
     /// This node is the only member.
     is_alone: Arc<AtomicBool>,
+    disks: Arc<DiskWatch>,
+    /// The newest vote, which may not be on the disk yet.
+    vote: Arc<parking_lot::Mutex<Vote>>,
     /// This handle sends entries to other members. The state machine will still need them.
     is_for_others: bool,
 }
@@ -53,13 +58,36 @@ impl LogStore {
         files: VoterFiles,
         unsnapshotted: Arc<AtomicU64>,
         is_alone: Arc<AtomicBool>,
+        disks: Arc<DiskWatch>,
     ) -> Self {
+        let mut vote = files.vote();
+        // The disk may have been set back. A leader that continued its term would then write other
+        // entries under the ids of the lost ones.
+        if vote.leader_id.node_id == files.key()
+            && !is_alone.load(Ordering::Relaxed)
+            && !has_bug(Bug::LeadContinuesAfterStart)
+        {
+            vote.committed = false;
+        }
         Self {
+            disks,
+            vote: Arc::new(parking_lot::Mutex::new(vote)),
             inner: Arc::new(Mutex::new(Inner { log, files })),
             unsnapshotted,
             is_alone,
             is_for_others: false,
         }
+    }
+
+    /// The newest vote of this node. Never waits for the disk.
+    pub fn vote(&self) -> Vote {
+        *self.vote.lock()
+    }
+
+    /// The id of an entry; `None` if it is purged or cannot be read.
+    pub async fn id_at(&self, index: u64) -> Option<LogId> {
+        let found = self.inner.lock().await.log.read_some(index..index + 1, 1);
+        Some(found.ok()?.first()?.log_id)
     }
 
     /// Runs work that waits for the disk.
@@ -81,17 +109,23 @@ impl LogStore {
         work: impl Fn(&mut Inner) -> Result<T, QuorumError> + Clone + Send + 'static,
     ) -> Result<T, QuorumError> {
         let mut is_waiting = false;
-        loop {
-            match self.on_disk(work.clone()).await {
-                Err(error) if is_full_disk(&error) => {
-                    if !is_waiting {
-                        tracing::error!(%error, "changes of the metadata wait until the disk has free space");
+        let writing = async {
+            loop {
+                match self.on_disk(work.clone()).await {
+                    Err(error) if is_full_disk(&error) => {
+                        if !is_waiting {
+                            tracing::error!(%error, "changes of the metadata wait until the disk has free space");
+                        }
+                        is_waiting = true;
+                        tokio::time::sleep(WAIT_FOR_SPACE).await;
                     }
-                    is_waiting = true;
-                    tokio::time::sleep(WAIT_FOR_SPACE).await;
+                    written => return written,
                 }
-                written => return written,
             }
+        };
+        match self.is_alone.load(Ordering::Relaxed) {
+            true => writing.await,
+            false => self.disks.timed(writing).await.0,
         }
     }
 
@@ -181,6 +215,7 @@ impl RaftLogStorage<Meta> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
         let vote = *vote;
+        *self.vote.lock() = vote;
         let saving = self.write(move |inner| match inner.files.save_vote(&vote) {
             Err(error) if is_full_disk(&error) => {
                 let Inner { log, files } = inner;
@@ -194,21 +229,19 @@ impl RaftLogStorage<Meta> for LogStore {
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {
-        Ok(Some(self.inner.lock().await.files.vote()))
+        Ok(Some(self.vote()))
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
-        // The write does not wait for the disk.
-        match committed {
-            Some(committed) => {
-                let mut inner = self.inner.lock().await;
-                match inner.files.save_committed(&committed) {
-                    // An old hint is as good.
-                    Err(error) if is_full_disk(&error) => Ok(()),
-                    saved => saved.map_err(write_error),
-                }
-            }
-            None => Ok(()),
+        let Some(committed) = committed else {
+            return Ok(());
+        };
+        // The write needs no sync, but a frozen file system blocks it.
+        let saving = self.on_disk(move |inner| inner.files.save_committed(&committed));
+        match saving.await {
+            // An old hint is as good.
+            Err(error) if is_full_disk(&error) => Ok(()),
+            saved => saved.map_err(write_error),
         }
     }
 

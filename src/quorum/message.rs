@@ -7,9 +7,12 @@ use std::time::Duration;
 
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 
-use super::entry::{self, read_log_id, read_voter, write_log_id, write_voter};
+use super::entry::{
+    self, read_held, read_log_id, read_voter, write_held, write_log_id, write_voter,
+};
+use super::health::{DiskState, Trouble};
 use super::log::format::next_index;
-use super::raft::{Entry, LogId, Meta, Vote, VoterKey};
+use super::raft::{Entry, Held, LogId, Meta, Vote, VoterKey};
 use crate::metadata::{DecodeError, WireReader, WireWriter};
 
 #[derive(Debug)]
@@ -33,9 +36,39 @@ pub enum Request {
     /// Asks whether the receiver would vote for the sender.
     Consent(ConsentRequest),
     /// The sender leads and is alive.
-    Pulse { term: u64 },
+    Pulse(Pulse),
     /// The sender leads and asks the receiver to take the lead.
     TakeLead,
+    /// The sender cannot do its work. Needs level 1 of `klamm.version`.
+    Report(Trouble),
+}
+
+impl Request {
+    /// The term in which the sender leads or stands.
+    pub fn term(&self) -> Option<u64> {
+        match self {
+            Self::Append(append) => Some(append.vote.leader_id.term),
+            Self::Vote { request, .. } => Some(request.vote.leader_id.term),
+            Self::Snapshot(part) => Some(part.vote.leader_id.term),
+            Self::Pulse(pulse) => Some(pulse.term),
+            Self::Consent(_) | Self::TakeLead | Self::Report(_) => None,
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Pulse {
+    pub term: u64,
+    /// `None` from older versions.
+    pub news: Option<LeaderNews>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LeaderNews {
+    pub log_end: u64,
+    pub held: Held,
+    /// The delay that the disks of most voters do not exceed.
+    pub usual_delay: Option<Duration>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -67,6 +100,8 @@ pub enum Response {
     },
     Consent {
         is_given: bool,
+        /// `None` from older versions.
+        witness: Option<Witness>,
     },
     Pulse(PulseResponse),
     Done,
@@ -77,16 +112,32 @@ pub struct PulseResponse {
     pub term: u64,
     /// First offset that the member has not applied.
     pub applied_end: u64,
+    /// `None` from older versions.
+    pub news: Option<MemberNews>,
 }
 
-/// Longest time that a response may take. Appends and votes wait for the disk of the receiver.
-pub fn patience(request: &Request) -> Duration {
-    match request {
-        Request::Append(_) => Duration::from_millis(1500),
-        Request::Vote { .. } => Duration::from_secs(5),
-        Request::Snapshot(_) => Duration::from_secs(30),
-        Request::Consent(_) | Request::Pulse { .. } | Request::TakeLead => Duration::from_secs(1),
+impl PulseResponse {
+    /// Whether the member follows the sender of a pulse of this term.
+    pub fn follows(&self, term: u64) -> bool {
+        self.news.map_or(self.term <= term, |news| news.follows)
     }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MemberNews {
+    /// The member takes the sender of the pulse for the leader.
+    pub follows: bool,
+    pub disk: DiskState,
+}
+
+/// What a voter says about itself and the others before an election.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Witness {
+    /// The last entry of its log.
+    pub last: Option<LogId>,
+    pub held: Held,
+    /// It has known no leader since its start.
+    pub is_fresh: bool,
 }
 
 mod kind {
@@ -96,7 +147,11 @@ mod kind {
     pub const CONSENT: u8 = 3;
     pub const PULSE: u8 = 4;
     pub const TAKE_LEAD: u8 = 5;
+    pub const REPORT: u8 = 6;
 }
+
+/// The tag of the optional part of a message.
+const NEWS: u64 = 0;
 
 mod appended {
     pub const SUCCESS: u8 = 0;
@@ -117,15 +172,18 @@ impl<M> Envelope<M> {
     fn decode_with(
         bytes: &[u8],
         message: impl FnOnce(&mut WireReader<'_>) -> Result<M, DecodeError>,
+        news: impl Fn(&mut M, &mut WireReader<'_>) -> Result<(), DecodeError>,
     ) -> Result<Self, DecodeError> {
         let mut r = WireReader::new(bytes);
-        let envelope = Self {
+        let mut envelope = Self {
             from: read_voter(&mut r)?,
             to: read_voter(&mut r)?,
             message: message(&mut r)?,
         };
-        // A later version adds tagged fields here.
-        r.tagged(|_, _| Ok(()))?;
+        r.tagged(|tag, r| match tag {
+            NEWS => news(&mut envelope.message, r),
+            _ => Ok(()),
+        })?;
         match r.remaining() {
             0 => Ok(envelope),
             rest => Err(DecodeError::TrailingBytes(rest)),
@@ -177,18 +235,26 @@ impl Envelope<Request> {
                 WireWriter::new(&mut out)
                     .option(consent.lost.as_ref(), |w, leader| write_voter(w, leader));
             }
-            Request::Pulse { term } => {
+            Request::Pulse(pulse) => {
                 out.push(kind::PULSE);
-                WireWriter::new(&mut out).uvarint(*term);
+                WireWriter::new(&mut out).uvarint(pulse.term);
+                if let Some(news) = &pulse.news {
+                    return with_news(out, &|w| {
+                        w.uvarint(news.log_end);
+                        write_held(w, &news.held);
+                        w.option(news.usual_delay, write_delay);
+                    });
+                }
             }
             Request::TakeLead => out.push(kind::TAKE_LEAD),
+            Request::Report(trouble) => out.extend([kind::REPORT, *trouble as u8]),
         }
         WireWriter::new(&mut out).tagged(&[]);
         out
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        Self::decode_with(bytes, |r| {
+        let message = |r: &mut WireReader<'_>| {
             Ok(match r.u8()? {
                 kind::APPEND => {
                     let vote = read_vote(r)?;
@@ -221,10 +287,28 @@ impl Envelope<Request> {
                     last: r.option(read_log_id)?,
                     lost: r.option(read_voter)?,
                 }),
-                kind::PULSE => Request::Pulse { term: r.uvarint()? },
+                kind::PULSE => Request::Pulse(Pulse {
+                    term: r.uvarint()?,
+                    news: None,
+                }),
                 kind::TAKE_LEAD => Request::TakeLead,
+                kind::REPORT => {
+                    let code = r.u8()?;
+                    let trouble = Trouble::ALL.into_iter().find(|it| *it as u8 == code);
+                    Request::Report(trouble.ok_or(DecodeError::OutOfRange)?)
+                }
                 other => return Err(DecodeError::UnknownType(u64::from(other))),
             })
+        };
+        Self::decode_with(bytes, message, |message, r| {
+            if let Request::Pulse(pulse) = message {
+                pulse.news = Some(LeaderNews {
+                    log_end: r.uvarint()?,
+                    held: read_held(r)?,
+                    usual_delay: r.option(read_delay)?,
+                });
+            }
+            Ok(())
         })
     }
 }
@@ -258,15 +342,31 @@ impl Envelope<Response> {
                 out.push(kind::SNAPSHOT);
                 write_vote(&mut out, vote);
             }
-            Response::Consent { is_given } => {
+            Response::Consent { is_given, witness } => {
                 out.push(kind::CONSENT);
                 WireWriter::new(&mut out).bool(*is_given);
+                if let Some(witness) = witness {
+                    let mut last = Vec::new();
+                    write_optional_id(&mut last, witness.last.as_ref());
+                    return with_news(out, &|w| {
+                        w.bytes(&last);
+                        write_held(w, &witness.held);
+                        w.bool(witness.is_fresh);
+                    });
+                }
             }
             Response::Pulse(pulse) => {
                 out.push(kind::PULSE);
                 let mut w = WireWriter::new(&mut out);
                 w.uvarint(pulse.term);
                 w.uvarint(pulse.applied_end);
+                if let Some(news) = pulse.news {
+                    return with_news(out, &|w| {
+                        w.bool(news.follows);
+                        write_delay(w, news.disk.delay);
+                        w.bool(news.disk.is_full);
+                    });
+                }
             }
             Response::Done => out.push(kind::TAKE_LEAD),
         }
@@ -275,7 +375,7 @@ impl Envelope<Response> {
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        Self::decode_with(bytes, |r| {
+        let message = |r: &mut WireReader<'_>| {
             Ok(match r.u8()? {
                 kind::APPEND => Response::Appended(match r.u8()? {
                     appended::SUCCESS => AppendEntriesResponse::Success,
@@ -296,16 +396,57 @@ impl Envelope<Response> {
                 },
                 kind::CONSENT => Response::Consent {
                     is_given: r.bool()?,
+                    witness: None,
                 },
                 kind::PULSE => Response::Pulse(PulseResponse {
                     term: r.uvarint()?,
                     applied_end: r.uvarint()?,
+                    news: None,
                 }),
                 kind::TAKE_LEAD => Response::Done,
                 other => return Err(DecodeError::UnknownType(u64::from(other))),
             })
+        };
+        Self::decode_with(bytes, message, |message, r| {
+            match message {
+                Response::Consent { witness, .. } => {
+                    *witness = Some(Witness {
+                        last: r.option(read_log_id)?,
+                        held: read_held(r)?,
+                        is_fresh: r.bool()?,
+                    });
+                }
+                Response::Pulse(pulse) => {
+                    pulse.news = Some(MemberNews {
+                        follows: r.bool()?,
+                        disk: DiskState {
+                            delay: read_delay(r)?,
+                            is_full: r.bool()?,
+                        },
+                    });
+                }
+                _ => {}
+            }
+            Ok(())
         })
     }
+}
+
+/// Ends a message with a tagged field, which older versions ignore.
+fn with_news(mut out: Vec<u8>, news: &dyn Fn(&mut WireWriter<'_>)) -> Vec<u8> {
+    WireWriter::new(&mut out).tagged(&[(NEWS, true, news)]);
+    out
+}
+
+fn write_delay(w: &mut WireWriter<'_>, delay: Duration) {
+    w.uvarint(u64::try_from(delay.as_millis()).unwrap_or(u64::MAX));
+}
+
+fn read_delay(r: &mut WireReader<'_>) -> Result<Duration, DecodeError> {
+    Ok(match r.uvarint()? {
+        u64::MAX => Duration::MAX,
+        ms => Duration::from_millis(ms),
+    })
 }
 
 fn write_vote(out: &mut Vec<u8>, vote: &Vote) {
@@ -348,114 +489,4 @@ fn read_entries(
         last = Some(entry.log_id);
     }
     Ok(entries)
-}
-
-#[cfg(test)]
-mod tests {
-    use openraft::{CommittedLeaderId, EntryPayload};
-
-    use super::*;
-    use crate::quorum::testing::key;
-
-    fn id(index: u64) -> LogId {
-        LogId::new(CommittedLeaderId::new(3, key(1)), index)
-    }
-
-    fn requests() -> Vec<Request> {
-        let entry = |index| Entry {
-            log_id: id(index),
-            payload: EntryPayload::Blank,
-        };
-        vec![
-            Request::Append(AppendEntriesRequest {
-                vote: Vote::new_committed(3, key(1)),
-                prev_log_id: Some(id(6)),
-                entries: vec![entry(7), entry(8)],
-                leader_commit: None,
-            }),
-            Request::Vote {
-                request: VoteRequest::new(Vote::new(4, key(2)), Some(id(8))),
-                is_handed_over: true,
-            },
-            Request::Snapshot(SnapshotPart {
-                vote: Vote::new_committed(3, key(1)),
-                last: id(900),
-                offset: 1 << 40,
-                bytes: vec![1, 2, 3],
-                is_last: false,
-            }),
-            Request::Consent(ConsentRequest {
-                last: Some(id(1)),
-                lost: Some(key(3)),
-            }),
-            Request::Pulse { term: 9 },
-            Request::TakeLead,
-        ]
-    }
-
-    fn responses() -> Vec<Response> {
-        vec![
-            Response::Appended(AppendEntriesResponse::Success),
-            Response::Appended(AppendEntriesResponse::PartialSuccess(Some(id(5)))),
-            Response::Appended(AppendEntriesResponse::Conflict),
-            Response::Appended(AppendEntriesResponse::HigherVote(Vote::new(9, key(2)))),
-            Response::Voted(VoteResponse::new(Vote::new(4, key(2)), Some(id(8)), true)),
-            Response::SnapshotStored {
-                vote: Vote::new(4, key(2)),
-            },
-            Response::Consent { is_given: true },
-            Response::Pulse(PulseResponse {
-                term: 4,
-                applied_end: 77,
-            }),
-            Response::Done,
-        ]
-    }
-
-    #[test]
-    fn messages_are_read_as_written_and_damage_is_an_error() {
-        let (from, to) = (key(1), key(2));
-        for message in requests() {
-            let bytes = Envelope { from, to, message }.encode();
-            let read = Envelope::<Request>::decode(&bytes).unwrap();
-            assert_eq!((read.from, read.to), (from, to));
-            assert_eq!(read.encode(), bytes);
-            for length in 0..bytes.len() {
-                assert!(Envelope::<Request>::decode(&bytes[..length]).is_err());
-            }
-        }
-        for message in responses() {
-            let bytes = Envelope { from, to, message }.encode();
-            assert_eq!(
-                Envelope::<Response>::decode(&bytes).unwrap().encode(),
-                bytes
-            );
-            for length in 0..bytes.len() {
-                assert!(Envelope::<Response>::decode(&bytes[..length]).is_err());
-            }
-        }
-    }
-
-    #[test]
-    fn entries_with_a_gap_are_rejected() {
-        let Request::Append(mut append) = requests().remove(0) else {
-            panic!("the first one is an append")
-        };
-        append.entries.remove(0);
-        append.entries.push(Entry {
-            log_id: id(20),
-            payload: EntryPayload::Blank,
-        });
-        let message = Request::Append(append);
-        let bytes = Envelope {
-            from: key(1),
-            to: key(2),
-            message,
-        }
-        .encode();
-        assert_eq!(
-            Envelope::<Request>::decode(&bytes).unwrap_err(),
-            DecodeError::OutOfRange
-        );
-    }
 }

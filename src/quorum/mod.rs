@@ -9,15 +9,22 @@
 //!
 //! Every node is a member: up to three vote (`members.rs`), the others only follow. openraft decides
 //! what is committed, klamm when to hold an election (`elections.rs`, `lead.rs`). `pulse.rs` is the
-//! task that runs both. `port.rs` answers the messages of other members, on their threads.
+//! task that runs both. `answering.rs` answers the messages of other members, on their threads.
+//!
+//! Raft assumes that a disk keeps what it has synced, and answers in time. `history.rs` and
+//! `health.rs` decide what happens if it does not.
 //!
 //! All other tasks run on the thread that opened the quorum. The controller therefore has a thread
 //! of its own (`controller/runtime/`), so that a slow disk delays only decisions, not produce and
 //! fetch requests.
 
+mod answering;
+mod disk_watch;
 mod elections;
 mod entry;
 mod error;
+mod health;
+mod history;
 pub mod inspect;
 mod lead;
 mod links;
@@ -28,9 +35,11 @@ mod message;
 mod metadata_quorum;
 mod network;
 mod port;
+mod probing;
 mod pulse;
 mod raft;
 mod receiving;
+pub mod recovery;
 mod runtime;
 mod shared;
 mod snapshot_file;
@@ -39,6 +48,7 @@ mod state_machine;
 mod testing;
 #[cfg(test)]
 mod tests;
+mod troubles;
 mod voter_files;
 
 pub use error::QuorumError;

@@ -17,10 +17,12 @@ use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
 };
+use tokio::time::Instant;
 
+use super::disk_watch::DiskWatch;
 use super::error::QuorumError;
 use super::links::{Links, Undelivered};
-use super::message::{Envelope, Request, Response, SnapshotPart, patience};
+use super::message::{Envelope, Request, Response, SnapshotPart};
 use super::raft::{LogId, Meta, Snapshot, Vote, VoterKey, VoterNode};
 use crate::base::disk::{Disk, OpenMode};
 use crate::peer::Purpose;
@@ -30,6 +32,20 @@ pub const SNAPSHOT_PART: usize = 256 << 10;
 /// Pauses between attempts to reach a member: doubled each time, up to the longest one.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+/// Longest time for a response to an append, on the slowest link. openraft waits a minute.
+const LONGEST_PATIENCE: Duration = Duration::from_secs(50);
+
+/// Time for a response on a fast link. Appends and votes also wait for the disk of the receiver.
+fn patience(request: &Request) -> Duration {
+    match request {
+        Request::Append(_) => Duration::from_millis(1500),
+        Request::Vote { .. } => Duration::from_secs(5),
+        Request::Snapshot(_) => Duration::from_secs(30),
+        Request::Consent(_) | Request::Pulse(_) | Request::TakeLead | Request::Report(_) => {
+            Duration::from_secs(1)
+        }
+    }
+}
 
 /// Sends messages as one member.
 #[derive(Clone)]
@@ -40,21 +56,31 @@ pub struct Sender {
 
 impl Sender {
     pub async fn send(&self, to: VoterKey, message: Request) -> Result<Response, Undelivered> {
+        let patience = patience(&message);
+        self.send_within(to, message, patience).await
+    }
+
+    async fn send_within(
+        &self,
+        to: VoterKey,
+        message: Request,
+        patience: Duration,
+    ) -> Result<Response, Undelivered> {
         // An append may wait for the disk of the receiver. Signs of life must not wait behind it.
         let purpose = match message {
-            Request::Pulse { .. } | Request::Consent(_) => Purpose::Pulse,
+            Request::Pulse(_) | Request::Consent(_) | Request::Report(_) => Purpose::Pulse,
             _ => Purpose::Quorum,
         };
-        let patience = patience(&message);
         let from = self.own;
         let bytes = Envelope { from, to, message }.encode();
         let answer = self.links.send(to.id, purpose, bytes, patience).await?;
-        let answer = Envelope::<Response>::decode(&answer)
-            .map_err(|e| Undelivered(format!("the response of {to} cannot be read: {e}")))?;
+        let answer = Envelope::<Response>::decode(&answer).map_err(|e| {
+            Undelivered::Failed(format!("the response of {to} cannot be read: {e}"))
+        })?;
         if (answer.from, answer.to) == (to, from) {
             Ok(answer.message)
         } else {
-            Err(Undelivered(format!(
+            Err(Undelivered::Failed(format!(
                 "{} answered instead of {to}",
                 answer.from
             )))
@@ -66,6 +92,7 @@ impl Sender {
 pub struct Network {
     pub sender: Sender,
     pub disk: Arc<dyn Disk>,
+    pub disks: Arc<DiskWatch>,
     /// The term in which this node leads at the request of the last leader.
     pub handed_over: Arc<AtomicU64>,
 }
@@ -75,13 +102,16 @@ pub struct Member {
     to: VoterKey,
     sender: Sender,
     disk: Arc<dyn Disk>,
+    disks: Arc<DiskWatch>,
     handed_over: Arc<AtomicU64>,
+    /// The patience that the link and the disk of this member have needed lately.
+    needed: Duration,
 }
 
 type RpcError = RPCError<VoterKey, VoterNode, RaftError<VoterKey>>;
 
 fn unexpected(to: VoterKey) -> Unreachable {
-    Unreachable::new(&Undelivered(format!(
+    Unreachable::new(&Undelivered::Failed(format!(
         "{to} gave the response of another message"
     )))
 }
@@ -97,19 +127,32 @@ impl RaftNetworkFactory<Meta> for Network {
             to: target,
             sender: self.sender.clone(),
             disk: self.disk.clone(),
+            disks: self.disks.clone(),
             handed_over: self.handed_over.clone(),
+            needed: Duration::ZERO,
         }
     }
 }
 
 impl Member {
-    async fn ask(&self, message: Request) -> Result<Response, Unreachable> {
-        let answer = self.sender.send(self.to, message).await;
+    /// A limit that stayed the same would repeat a large message on a slow link for ever. A limit that
+    /// was always long would keep a broken connection for too long.
+    async fn ask(&mut self, message: Request) -> Result<Response, Unreachable> {
+        // The disk of the receiver is probably as slow as this one. A vote needs two syncs.
+        let least = patience(&message) + self.disks.sync_time() * 3;
+        let patience = least.max(self.needed).min(LONGEST_PATIENCE);
+        let sent = Instant::now();
+        let answer = self.sender.send_within(self.to, message, patience).await;
+        match &answer {
+            Ok(_) => self.needed = sent.elapsed() * 2,
+            Err(Undelivered::Late(_)) => self.needed = patience * 2,
+            Err(Undelivered::Failed(_)) => {}
+        }
         answer.map_err(|e| Unreachable::new(&e))
     }
 
     async fn send_snapshot(
-        &self,
+        &mut self,
         vote: Vote,
         last: LogId,
         path: &Path,

@@ -2,27 +2,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::ChangeMembers;
-use openraft::raft::{VoteRequest, VoteResponse};
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use super::elections::Consent;
-use super::error::{QuorumError, stopped};
+use super::answering::PROBE;
+use super::error::QuorumError;
 use super::members::{self, MemberView};
-use super::message::{ConsentRequest, Envelope, PulseResponse, Request, Response};
+use super::message::{Envelope, Request};
 use super::raft::{VoterKey, VoterNode};
 use super::shared::Shared;
 use crate::base::ids::BrokerId;
 use crate::peer::Probe;
 use crate::remote::Address;
 
-/// Time to find out whether the process of a lost leader still runs.
-const PROBE: Duration = Duration::from_millis(200);
 /// Pauses before the attempts to find out whether a process has ended.
 const PROBE_PAUSES_MS: [u64; 4] = [0, 5, 20, 100];
 /// Longest time to give the lead to another voter.
@@ -111,7 +107,7 @@ impl QuorumPort {
     /// Gives the lead to another voter, if there is one that has everything.
     pub async fn hand_over(&self) {
         let shared = &self.shared;
-        let Some(successor) = shared.successor() else {
+        let Some((successor, _)) = shared.successor() else {
             return;
         };
         shared.leave(true);
@@ -193,108 +189,6 @@ impl QuorumPort {
 }
 
 impl Shared {
-    async fn answer(&self, from: VoterKey, request: Request) -> Result<Response, QuorumError> {
-        match request {
-            // This is no sign of life: a leader without a majority repeats its entries, too.
-            Request::Append(append) => {
-                let answer = self.raft.append_entries(append).await.map_err(stopped)?;
-                Ok(Response::Appended(answer))
-            }
-            Request::Vote {
-                request,
-                is_handed_over,
-            } => self
-                .vote(request, is_handed_over)
-                .await
-                .map(Response::Voted),
-            Request::Snapshot(part) => {
-                let vote = self
-                    .receiving
-                    .take(&self.raft, self.machine.snapshots(), part)
-                    .await?;
-                Ok(Response::SnapshotStored { vote })
-            }
-            Request::Consent(consent) => Ok(Response::Consent {
-                is_given: self.consent(from, consent).await,
-            }),
-            Request::Pulse { term } => {
-                self.hear(from, term);
-                Ok(Response::Pulse(PulseResponse {
-                    term: self.raft.metrics().borrow().vote.leader_id.term,
-                    applied_end: self.machine.applied_end(),
-                }))
-            }
-            Request::TakeLead => {
-                let term = self.raft.server_metrics().borrow().vote.leader_id.term;
-                self.handed_over.store(term + 1, Ordering::Relaxed);
-                let now = self.clock.mono();
-                let action = self.state.lock().elections.take_lead(now);
-                if action.is_some() {
-                    self.stand().await;
-                }
-                Ok(Response::Done)
-            }
-        }
-    }
-
-    fn hear(&self, leader: VoterKey, term: u64) {
-        let now = self.clock.mono();
-        let mut state = self.state.lock();
-        state.elections.heard(leader, term, now);
-        let known = state.leader(self.key, now);
-        drop(state);
-        self.publish(known);
-    }
-
-    async fn vote(
-        &self,
-        request: VoteRequest<VoterKey>,
-        is_handed_over: bool,
-    ) -> Result<VoteResponse<VoterKey>, QuorumError> {
-        // While the leader is heard, it relies on the votes of this node (its lease).
-        if !is_handed_over && !self.state.lock().elections.may_vote(self.clock.mono()) {
-            let vote = self.raft.metrics().borrow().vote;
-            return Ok(VoteResponse::new(vote, self.last(), false));
-        }
-        self.raft.vote(request).await.map_err(stopped)
-    }
-
-    async fn consent(&self, from: VoterKey, request: ConsentRequest) -> bool {
-        let decide = || {
-            let state = self.state.lock();
-            state
-                .elections
-                .consent(from, &request, self.last(), self.clock.mono())
-        };
-        let leader = match decide() {
-            Consent::Given => return true,
-            Consent::Refused => return false,
-            Consent::IfGone(leader) => leader,
-        };
-        // A removed node does not know that it is no member, and asks for ever.
-        let is_member = self.membership().get_node(&from).is_some();
-        if is_member && self.sender.links.probe(leader.id, PROBE).await == Probe::Gone {
-            let now = self.clock.mono();
-            self.state.lock().elections.is_gone(leader.id, now);
-            self.changed.notify_one();
-        }
-        decide() == Consent::Given
-    }
-
-    /// The voter that should lead next: an answering one with the longest log.
-    fn successor(&self) -> Option<VoterKey> {
-        let voters = self.voters();
-        let members = self.members();
-        let metrics = self.raft.metrics();
-        let replication = metrics.borrow().replication.clone()?;
-        voters
-            .iter()
-            .flatten()
-            .filter(|voter| **voter != self.key && members.get(voter).is_some_and(|m| m.is_alive))
-            .max_by_key(|voter| replication.get(voter).copied().flatten())
-            .copied()
-    }
-
     fn leave(&self, is_leaving: bool) {
         let now = self.clock.mono();
         let mut state = self.state.lock();

@@ -5,16 +5,25 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use openraft::ChangeMembers;
 
 use super::elections::Action;
+use super::health::doubt;
+use super::history::{Poll, Verdict};
 use super::lead::Lead;
+use super::log::format::next_index;
 use super::members::{Change, next_change};
-use super::message::{Request, Response};
-use super::raft::{LogId, VoterKey};
+use super::message::{LeaderNews, Pulse, Request, Response};
+use super::raft::{Held, LogId, VoterKey};
 use super::shared::{Shared, State};
 use crate::base::time::Mono;
+
+/// Nodes that start together wait this long for the other voters.
+const STARTING: Duration = Duration::from_secs(2);
 
 /// Runs until raft stops.
 pub async fn run(shared: Arc<Shared>) {
@@ -22,25 +31,17 @@ pub async fn run(shared: Arc<Shared>) {
     loop {
         let now = shared.clock.mono();
         observe(&shared, now);
-        let (action, pulses) = {
-            let mut state = shared.state.lock();
-            let State {
-                lead, elections, ..
-            } = &mut *state;
-            let pulses = lead.as_mut().map(|lead| {
-                report(lead.news(now));
-                lead.on_time(elections.voters(), now)
-            });
-            (elections.on_time(now), pulses.unwrap_or_default())
-        };
-        if !pulses.is_empty() {
+        let (action, members) = due(&shared, now);
+        if !members.is_empty() {
             maintain_members(&shared);
-        }
-        for member in pulses {
-            tokio::spawn(pulse(shared.clone(), member, now));
+            let message = next_pulse(&shared, now);
+            for member in members {
+                tokio::spawn(pulse(shared.clone(), member, message.clone(), now));
+            }
         }
         if let Some(action) = action {
-            act(&shared, action).await;
+            // Raft may wait for the disk, and this task must not.
+            tokio::spawn(act(shared.clone(), action));
         }
         let deadline = shared.state.lock().deadline();
         tokio::select! {
@@ -56,6 +57,23 @@ pub async fn run(shared: Arc<Shared>) {
             () = shared.clock.sleep_until(deadline) => {}
         }
     }
+}
+
+/// The next step of the elections, and the members that get a pulse now.
+fn due(shared: &Shared, now: Mono) -> (Option<Action>, Vec<VoterKey>) {
+    let mut state = shared.state.lock();
+    if state.is_out() {
+        return (None, Vec::new());
+    }
+    let State {
+        lead, elections, ..
+    } = &mut *state;
+    let members = lead.as_mut().map(|lead| {
+        report(lead.news(now));
+        lead.on_time(elections.voters(), now)
+    });
+    elections.set_sync_time(shared.disks.sync_time());
+    (elections.on_time(now), members.unwrap_or_default())
 }
 
 fn report(news: Vec<(VoterKey, bool)>) {
@@ -89,7 +107,8 @@ fn observe(shared: &Shared, now: Mono) {
     state
         .elections
         .observe(term, metrics.current_leader, voters, now);
-    if metrics.current_leader == Some(shared.key) {
+    let leads = metrics.current_leader == Some(shared.key);
+    if leads && !state.elections.is_outdated(term, shared.key) {
         let elected = state.was_following.then_some(now);
         let lead = state
             .lead
@@ -97,6 +116,7 @@ fn observe(shared: &Shared, now: Mono) {
         lead.observe(membership.nodes().map(|(key, _)| *key), now);
         if lead.holds(state.elections.voters(), now) {
             state.elections.confirm_own(now);
+            state.is_fresh = false;
         }
     } else {
         state.lead = None;
@@ -107,11 +127,38 @@ fn observe(shared: &Shared, now: Mono) {
     shared.publish(leader);
 }
 
-/// Shows a member that this node leads.
-async fn pulse(shared: Arc<Shared>, member: VoterKey, sent: Mono) {
+/// Collects what the leader knows about the voters.
+fn next_pulse(shared: &Shared, now: Mono) -> Pulse {
+    let (committed_end, log_end) = (shared.machine.applied_end(), next_index(&shared.last()));
     let term = shared.raft.server_metrics().borrow().vote.leader_id.term;
-    let end = shared.machine.applied_end();
-    let answer = match shared.sender.send(member, Request::Pulse { term }).await {
+    let matched = shared.raft.metrics().borrow().replication.clone();
+    let matched = matched.unwrap_or_default();
+    let mut guard = shared.state.lock();
+    let state = &mut *guard;
+    let voters = state.elections.voters();
+    let held = voters.iter().flatten().map(|voter| {
+        let end = matched.get(voter).map_or(0, next_index);
+        (*voter, end.min(committed_end))
+    });
+    if state.held.follow(&Held(held.collect()), log_end) {
+        shared.held_changed.notify_one();
+    }
+    let own = shared.disks.state().delay;
+    let lead = state.lead.as_ref();
+    let usual_delay = lead.and_then(|lead| lead.usual_delay(voters, own, now));
+    state.usual_delay = usual_delay.map(|it| (it, now)).or(state.usual_delay);
+    let news = Some(LeaderNews {
+        log_end,
+        held: state.held.clone(),
+        usual_delay,
+    });
+    Pulse { term, news }
+}
+
+/// Shows a member that this node leads.
+async fn pulse(shared: Arc<Shared>, member: VoterKey, message: Pulse, sent: Mono) {
+    let (term, end) = (message.term, shared.machine.applied_end());
+    let answer = match shared.sender.send(member, Request::Pulse(message)).await {
         Ok(Response::Pulse(answer)) => Some(answer),
         Ok(_) => None,
         Err(error) => {
@@ -119,39 +166,69 @@ async fn pulse(shared: Arc<Shared>, member: VoterKey, sent: Mono) {
             None
         }
     };
+    let follows = answer.is_some_and(|answer| answer.follows(term));
     if let Some(lead) = &mut shared.state.lock().lead {
-        lead.answered(member, sent, answer.is_some());
+        lead.answered(member, sent, follows);
+        if let Some(news) = answer.and_then(|answer| answer.news) {
+            lead.set_disk(member, news.disk);
+        }
     }
     // The member may have missed the newest message of the leader.
-    if answer.is_some_and(|answer| answer.term != term || answer.applied_end < end) {
+    if answer.is_some_and(|answer| !follows || answer.term != term || answer.applied_end < end) {
         let _ = shared.raft.trigger().heartbeat().await;
     }
 }
 
-async fn act(shared: &Arc<Shared>, action: Action) {
+async fn act(shared: Arc<Shared>, action: Action) {
     match action {
-        Action::Stand => shared.stand().await,
-        Action::Ask => {
-            let (question, voters) = {
-                let state = shared.state.lock();
-                let voters = state.elections.voters().iter().flatten().copied();
-                let voters: BTreeSet<VoterKey> = voters.collect();
-                (state.elections.question(shared.last()), voters)
-            };
-            for voter in voters.into_iter().filter(|voter| *voter != shared.key) {
-                let shared = shared.clone();
-                tokio::spawn(async move {
-                    let asked = shared.sender.send(voter, Request::Consent(question)).await;
-                    if let Ok(Response::Consent { is_given: true }) = asked {
-                        let now = shared.clock.mono();
-                        let action = shared.state.lock().elections.agreed(voter, now);
-                        if action == Some(Action::Stand) {
-                            shared.stand().await;
-                        }
-                    }
-                });
-            }
+        Action::Stand => shared.stand(false).await,
+        Action::Ask => ask(&shared).await,
+    }
+}
+
+/// Asks the other voters, and stands for election if their answers allow it.
+async fn ask(shared: &Shared) {
+    let own = shared.witness();
+    let (question, voters, is_starting, leads) = {
+        let state = shared.state.lock();
+        (
+            state.elections.question(own.last),
+            state.elections.voters().to_vec(),
+            shared.clock.mono().since(state.started) < STARTING,
+            state.lead.is_some(),
+        )
+    };
+    let others: BTreeSet<VoterKey> = voters.iter().flatten().copied().collect();
+    let others = others.into_iter().filter(|voter| *voter != shared.key);
+    let asking = others.map(|voter| async move {
+        let answer = shared.sender.send(voter, Request::Consent(question)).await;
+        (voter, answer)
+    });
+    let mut answers: FuturesUnordered<_> = asking.collect();
+    let (mut poll, mut verdict) = (Poll::new(shared.key, own), Verdict::Wait);
+    while let Some((voter, answer)) = answers.next().await {
+        let Ok(Response::Consent { is_given, witness }) = answer else {
+            continue;
+        };
+        // A leader that has run all the time can give a voter its lost entries again.
+        poll.add(voter, is_given, witness.filter(|_| !leads));
+        verdict = poll.verdict(&voters, is_starting);
+        let may_stand = verdict == Verdict::Stand && {
+            let (mut state, now) = (shared.state.lock(), shared.clock.mono());
+            let mut agreed = poll.agreed().iter();
+            agreed.any(|voter| state.elections.agreed(*voter, now).is_some())
+        };
+        if may_stand {
+            shared.stand(false).await;
         }
+    }
+    let concern = match verdict {
+        Verdict::Doubt { went_back, missing } => Some(doubt(shared.key.id, &went_back, &missing)),
+        Verdict::Stand | Verdict::Wait => None,
+    };
+    let before = std::mem::replace(&mut shared.state.lock().doubt, concern.clone());
+    if let Some(concern) = concern.filter(|concern| before.as_ref() != Some(concern)) {
+        tracing::warn!("{} {}", concern.problem, concern.advice);
     }
 }
 

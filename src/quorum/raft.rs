@@ -1,5 +1,6 @@
 //! The types that parametrize openraft, and its configuration.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -50,6 +51,10 @@ impl VoterNode {
         Some(Address::new(&*endpoint.host, endpoint.port))
     }
 }
+
+/// For each voter, an offset below which it had all entries. All these entries are committed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Held(pub BTreeMap<VoterKey, u64>);
 
 /// A snapshot, identified by its file.
 #[derive(Clone, Debug, PartialEq, Eq)]

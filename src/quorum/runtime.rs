@@ -1,7 +1,7 @@
 //! The runtime for openraft: tokio, but with more patience.
 //!
 //! openraft limits the time for a vote by its election timeout, which must be short here (see
-//! [`config`](super::raft::config)). A vote waits for a disk. `message.rs` has the real limits.
+//! [`config`](super::raft::config)). A vote waits for a disk. `network.rs` has the real limits.
 
 use std::time::Duration;
 

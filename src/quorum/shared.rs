@@ -2,29 +2,41 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
+use openraft::raft::VoteRequest;
 use openraft::{ChangeMembers, Raft};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
+use uuid::Uuid;
 
+use super::disk_watch::DiskWatch;
 use super::elections::Elections;
 use super::error::{QuorumError, stopped};
+use super::health::{DiskState, Trouble};
 use super::lead::Lead;
 use super::log::format::next_index;
 use super::log_store::LogStore;
 use super::members::MemberView;
+use super::message::Witness;
 use super::network::Sender;
-use super::raft::{LogId, Membership, Meta, VoterKey, VoterNode};
+use super::raft::{Held, LogId, Membership, Meta, Vote, VoterKey, VoterNode};
 use super::receiving::Receiving;
 use super::state_machine::StateMachine;
+use crate::base::concerns::Concern;
+use crate::base::deliberate_bug::{Bug, has_bug};
 use crate::base::ids::BrokerId;
 use crate::base::time::{Clock, Mono};
 
 /// A member is caught up if it has all but this number of entries.
 const CAUGHT_UP: u64 = 100;
+/// Most terms that a node skips before its first election.
+const SKIPPED_TERMS: u128 = 1 << 16;
+/// Raft rejects all votes for a moment after a message of the leader.
+const SKIP_ATTEMPTS: usize = 10;
+const SKIP_PAUSE: Duration = Duration::from_millis(3);
 
 pub(super) struct Shared {
     pub key: VoterKey,
@@ -35,9 +47,12 @@ pub(super) struct Shared {
     pub is_alone: Arc<AtomicBool>,
     pub sender: Sender,
     pub clock: Clock,
+    pub disks: Arc<DiskWatch>,
     pub state: Mutex<State>,
     /// Wakes the task that runs the elections.
     pub changed: Notify,
+    /// Wakes the task that stores [`State::held`].
+    pub held_changed: Notify,
     /// The leader that others should use; `None` while it is lost.
     pub leaders: watch::Sender<Option<BrokerId>>,
     /// The term in which this node leads at the request of the last leader.
@@ -45,6 +60,8 @@ pub(super) struct Shared {
     pub receiving: Receiving,
     /// Held while the members are changed.
     pub changing: tokio::sync::Mutex<()>,
+    /// Whether this process has skipped terms. Held while it begins an election.
+    pub has_skipped: tokio::sync::Mutex<bool>,
 }
 
 pub(super) struct State {
@@ -53,26 +70,56 @@ pub(super) struct State {
     pub lead: Option<Lead>,
     /// Another node has led, or there was no leader, since this one was started.
     pub was_following: bool,
+    pub started: Mono,
+    /// No leader has been confirmed or heard since the start.
+    pub is_fresh: bool,
+    pub held: Held,
+    /// Why this node does not stand for election, although a majority agrees.
+    pub doubt: Option<Concern>,
+    /// The delay that the disks of most voters do not exceed, and when that was last known.
+    pub usual_delay: Option<(Duration, Mono)>,
+    pub is_hung: bool,
+    /// The leader whose log contradicts committed entries of this node.
+    pub contradicted_by: Option<VoterKey>,
+    /// The troubles of other members, and when they were last reported.
+    pub reports: BTreeMap<BrokerId, (Trouble, Mono)>,
 }
 
 impl State {
-    pub fn new(own: VoterKey, now: Mono) -> Self {
+    pub fn new(own: VoterKey, held: Held, now: Mono) -> Self {
         Self {
             elections: Elections::new(own, now),
             lead: None,
             was_following: false,
+            started: now,
+            is_fresh: true,
+            held,
+            doubt: None,
+            usual_delay: None,
+            is_hung: false,
+            contradicted_by: None,
+            reports: BTreeMap::new(),
         }
+    }
+
+    /// Whether this node is out of service: it neither leads nor stands, and it names no leader. Its
+    /// broker then sends no heartbeats, is fenced, and sends clients to other nodes.
+    pub fn is_out(&self) -> bool {
+        self.is_hung || self.contradicted_by.is_some()
     }
 
     /// When the elections or the lead must be looked at next.
     pub fn deadline(&self) -> Option<Mono> {
+        if self.is_out() {
+            return None;
+        }
         let pulse = self.lead.as_ref().and_then(Lead::deadline);
         self.elections.deadline().into_iter().chain(pulse).min()
     }
 
     /// The leader that others should use.
     pub fn leader(&self, own: VoterKey, now: Mono) -> Option<BrokerId> {
-        let leader = self.elections.leader(now)?;
+        let leader = self.elections.leader(now).filter(|_| !self.is_out())?;
         let holds = |lead: &Lead| lead.holds(self.elections.voters(), now);
         (leader != own || self.lead.as_ref().is_some_and(holds)).then_some(leader.id)
     }
@@ -85,18 +132,84 @@ impl Shared {
             .send_if_modified(|known| std::mem::replace(known, leader) != leader);
     }
 
-    /// Stands for election, or continues to lead.
-    pub async fn stand(&self) {
+    pub fn is_alone(&self) -> bool {
+        self.is_alone.load(Ordering::Relaxed)
+    }
+
+    /// Waits until this node is not the only member.
+    pub async fn has_others(&self) {
+        let mut metrics = self.raft.server_metrics();
+        let has_others =
+            metrics.wait_for(|m| m.membership_config.membership().nodes().count() != 1);
+        let _ = has_others.await;
+    }
+
+    /// Stands for election, or continues to lead. `is_handed_over`: the leader has asked for it.
+    pub async fn stand(&self, is_handed_over: bool) {
         let now = self.clock.mono();
         if let Some(lead) = &mut self.state.lock().lead {
             lead.resume(now);
             self.changed.notify_one();
             return;
         }
+        let Ok(mut has_skipped) = self.has_skipped.try_lock() else {
+            return;
+        };
         tracing::info!("standing for election as leader of the metadata quorum");
+        if !*has_skipped && !self.is_alone() && !has_bug(Bug::LeadContinuesAfterStart) {
+            *has_skipped = self.skip_terms().await;
+        }
+        if is_handed_over {
+            let term = self.store.vote().leader_id.term + 1;
+            self.handed_over.store(term, Ordering::Relaxed);
+        }
         // An error means that raft is stopping.
         let _ = self.raft.trigger().elect().await;
         self.changed.notify_one();
+    }
+
+    /// Raises the term by a random number. If the disk was set back, this node may have led in the next
+    /// terms already, and its new entries must not get the ids of the old ones.
+    async fn skip_terms(&self) -> bool {
+        let skipped = 1 + (Uuid::new_v4().as_u128() % SKIPPED_TERMS) as u64;
+        for _ in 0..SKIP_ATTEMPTS {
+            let vote = self.store.vote();
+            if vote.committed && vote.leader_id.node_id == self.key {
+                // An earlier attempt has won.
+                return false;
+            }
+            let vote = Vote::new(vote.leader_id.term + skipped, self.key);
+            match self.raft.vote(VoteRequest::new(vote, self.last())).await {
+                Ok(answer) if !answer.vote_granted => tokio::time::sleep(SKIP_PAUSE).await,
+                answer => return answer.is_ok(),
+            }
+        }
+        false
+    }
+
+    /// What this node tells a candidate.
+    pub fn witness(&self) -> Witness {
+        let last = self.last();
+        let state = self.state.lock();
+        Witness {
+            last,
+            held: state.held.clone(),
+            is_fresh: state.is_fresh,
+        }
+    }
+
+    /// The voter that should lead next, if this node leads: an answering one with a working disk and
+    /// the longest log.
+    pub fn successor(&self) -> Option<(VoterKey, DiskState)> {
+        let replication = self.raft.metrics().borrow().replication.clone()?;
+        let (state, now) = (self.state.lock(), self.clock.mono());
+        let lead = state.lead.as_ref()?;
+        let voters = state.elections.voters().iter().flatten();
+        voters
+            .filter(|voter| **voter != self.key && lead.is_answering(voter, now))
+            .map(|voter| (*voter, lead.answers(voter).disk))
+            .filter(|(_, disk)| disk.delay < self.disks.timeout)
+            .max_by_key(|(voter, disk)| (!disk.is_full, replication.get(voter).copied().flatten()))
     }
 
     /// The last entry of this node's log.
@@ -182,10 +295,11 @@ impl Shared {
         let has_lease = {
             let state = self.state.lock();
             let now = self.clock.mono();
-            state
-                .lead
-                .as_ref()
-                .is_some_and(|l| l.has_lease(state.elections.voters(), now))
+            !state.is_out()
+                && state
+                    .lead
+                    .as_ref()
+                    .is_some_and(|l| l.has_lease(state.elections.voters(), now))
         };
         if has_lease {
             return Ok(());

@@ -151,7 +151,7 @@ impl SnapshotDir {
     }
 
     /// In the order of their last entries.
-    fn list(&self) -> Result<Vec<PathBuf>, QuorumError> {
+    pub fn list(&self) -> Result<Vec<PathBuf>, QuorumError> {
         let entries = self
             .disk
             .list(&self.dir)

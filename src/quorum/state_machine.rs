@@ -18,8 +18,8 @@ use super::error::QuorumError;
 use super::log::format::next_index as end_of;
 use super::log::space::is_full_disk;
 use super::raft::{
-    Entry, LogId, Meta, Snapshot, SnapshotFile, SnapshotMeta, StorageError, StorageIOError,
-    StoredMembership, VoterKey,
+    Entry, LogId, Membership, Meta, Snapshot, SnapshotFile, SnapshotMeta, StorageError,
+    StorageIOError, StoredMembership, VoterKey,
 };
 use super::snapshot_file::{self, SnapshotDir};
 use crate::metadata::{Applied, MetadataDelta, MetadataImage};
@@ -39,7 +39,8 @@ pub struct StateMachine {
     writing: Arc<tokio::sync::Mutex<()>>,
     snapshots: SnapshotDir,
     unsnapshotted: Arc<AtomicU64>,
-    applied_end: Arc<AtomicU64>,
+    /// The last applied entry, for readers that must not wait for `state`.
+    applied: Arc<Mutex<Option<LogId>>>,
     /// Tells that a snapshot is complete.
     snapshotted: Arc<Notify>,
 }
@@ -84,7 +85,7 @@ impl StateMachine {
             writing: Arc::default(),
             snapshots,
             unsnapshotted,
-            applied_end: Arc::new(AtomicU64::new(end_of(&meta.last_log_id))),
+            applied: Arc::new(Mutex::new(meta.last_log_id)),
             snapshotted: Arc::default(),
         })
     }
@@ -109,7 +110,17 @@ impl StateMachine {
 
     /// First entry that is not applied. Never waits for a change that is being applied.
     pub fn applied_end(&self) -> u64 {
-        self.applied_end.load(Ordering::Relaxed)
+        end_of(&self.applied())
+    }
+
+    /// The last applied entry. Never waits, either.
+    pub fn applied(&self) -> Option<LogId> {
+        *self.applied.lock()
+    }
+
+    /// The last applied membership.
+    pub fn membership(&self) -> Membership {
+        self.state.lock().membership.membership().clone()
     }
 
     pub fn snapshots(&self) -> &SnapshotDir {
@@ -230,8 +241,7 @@ impl RaftStateMachine<Meta> for StateMachine {
             results.push(applied);
         }
         state.publish_change(delta);
-        self.applied_end
-            .store(end_of(&state.last_applied), Ordering::Relaxed);
+        *self.applied.lock() = state.last_applied;
         Ok(results)
     }
 
@@ -270,7 +280,7 @@ impl RaftStateMachine<Meta> for StateMachine {
         state.snapshot = Some((found, file));
         state.publish_change(delta);
         self.unsnapshotted.store(0, Ordering::Relaxed);
-        self.applied_end.store(last.index + 1, Ordering::Relaxed);
+        *self.applied.lock() = Some(last);
         Ok(())
     }
 

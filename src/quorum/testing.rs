@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -35,6 +36,8 @@ pub struct Net {
     pub ports: BTreeMap<BrokerId, QuorumPort>,
     /// Directions in which nothing arrives.
     pub cut: BTreeSet<(BrokerId, BrokerId)>,
+    /// Nodes that receive a message of more than 1000 bytes only after this time.
+    pub slow: BTreeMap<BrokerId, Duration>,
 }
 
 impl Wires {
@@ -47,13 +50,17 @@ impl Wires {
         if !is_running || self.is_cut(self.own, to) {
             return pending().await;
         }
+        let slow = self.net.lock().slow.get(&to).copied();
+        if let Some(time) = slow.filter(|_| message.len() > 1000) {
+            tokio::time::sleep(time).await;
+        }
         let port = self.net.lock().ports.get(&to).cloned();
-        let port = port.ok_or(Undelivered(format!("node {to} does not run")))?;
+        let port = port.ok_or(Undelivered::Failed(format!("node {to} does not run")))?;
         let answer = port.receive(self.own, message).await;
         if self.is_cut(to, self.own) {
             return pending().await;
         }
-        answer.map_err(|e| Undelivered(e.to_string()))
+        answer.map_err(|e| Undelivered::Failed(e.to_string()))
     }
 
     pub fn probe(&self, id: BrokerId) -> Probe {

@@ -1,28 +1,33 @@
 //! The small files next to the log: `voter` has the id and the vote of this voter, `committed` the
-//! last entry known to be committed.
+//! last entry known to be committed, `held` how much each voter had.
 //!
-//! Both start with a magic number and a CRC32C of the rest. `voter` is replaced atomically and
-//! synced before a call returns. `committed` is only a hint that saves work at startup, so it is
-//! written in place and never synced.
+//! All start with a magic number and a CRC32C of the rest. `voter` is replaced atomically and
+//! synced before a call returns. The other two are hints: they may be old or missing. They are
+//! written in place, and a member of a cluster syncs them regularly.
 
-use std::io::IoSlice;
+use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::entry::{read_log_id, read_voter, write_log_id, write_voter};
+use super::entry::{self, read_log_id, read_voter, write_log_id, write_voter};
 use super::error::QuorumError;
-use super::raft::{LogId, Vote, VoterKey};
+use super::raft::{Held, LogId, Vote, VoterKey};
 use crate::base::disk::{Disk, DiskFile, OpenMode};
 use crate::base::ids::BrokerId;
 use crate::metadata::{DecodeError, WireReader, WireWriter};
 
 const VOTER: [u8; 4] = *b"klmV";
 const COMMITTED: [u8; 4] = *b"klmC";
+const HELD: [u8; 4] = *b"klmH";
 /// Exists from the creation of a new member until it has received something.
 const JOINING: &str = "joining";
+/// Exists while `klamm cluster recover` changes the node.
+pub const RECOVERING: &str = "recovering";
 /// `committed` fits in one disk sector. The checksum detects a torn write, and no other data is
 /// affected.
 const COMMITTED_LEN: usize = 128;
+/// One disk sector, enough for 15 voters.
+const HELD_LEN: usize = 512;
 
 fn seal(magic: [u8; 4], body: &[u8]) -> Vec<u8> {
     [&magic[..], &crc32c::crc32c(body).to_be_bytes(), body].concat()
@@ -194,6 +199,33 @@ pub fn read_committed_file(disk: &dyn Disk, dir: &Path) -> Result<Option<LogId>,
     }
     let bytes = disk.read(&path).map_err(QuorumError::io("read", &path))?;
     Ok(unseal(COMMITTED, &bytes).and_then(|body| read_log_id(&mut WireReader::new(body)).ok()))
+}
+
+/// Reads how much each voter had; nothing if the file is missing or unreadable.
+pub fn read_held(disk: &dyn Disk, dir: &Path) -> Held {
+    let bytes = disk.read(&dir.join("held")).unwrap_or_default();
+    let held = unseal(HELD, &bytes).map(|body| entry::read_held(&mut WireReader::new(body)));
+    held.and_then(Result::ok).unwrap_or_default()
+}
+
+pub fn write_held(disk: &dyn Disk, dir: &Path, held: &Held) -> io::Result<()> {
+    let mut body = Vec::with_capacity(HELD_LEN);
+    entry::write_held(&mut WireWriter::new(&mut body), held);
+    body.resize(HELD_LEN - 8, 0);
+    let file = disk.open(&dir.join("held"), OpenMode::ReadWrite)?;
+    file.write_all_at(&[IoSlice::new(&seal(HELD, &body))], 0)
+}
+
+/// Makes both hints durable. `are_new`: their names may not be durable yet.
+pub fn sync_hints(disk: &dyn Disk, dir: &Path, are_new: bool) -> io::Result<()> {
+    for name in ["held", "committed"] {
+        disk.open(&dir.join(name), OpenMode::ReadWrite)?
+            .sync_data()?;
+    }
+    match are_new {
+        true => disk.sync_dir(dir),
+        false => Ok(()),
+    }
 }
 
 fn decode(body: &[u8]) -> Result<(VoterKey, Vote), DecodeError> {

@@ -8,6 +8,7 @@ mod features;
 mod info;
 mod log_dirs;
 mod quorum;
+mod recover;
 mod remove;
 mod status;
 mod token;
@@ -44,6 +45,8 @@ enum ClusterCommand {
     Remove(remove::Remove),
     /// Elect the preferred leaders, or leaders for partitions that have none
     Elect(elect::Elect),
+    /// Continue from stopped nodes after the majority is lost, or turn a backup into a cluster
+    Recover(recover::Recover),
     /// Show a summary of the cluster
     Info(info::Info),
     /// List the brokers with their partitions and leaders
@@ -69,6 +72,7 @@ pub fn run(args: ClusterArgs) -> Result {
             ClusterCommand::Token(command) => command.run(client, format).await,
             ClusterCommand::Remove(command) => command.run(client, format).await,
             ClusterCommand::Elect(command) => command.run(client, format).await,
+            ClusterCommand::Recover(command) => command.run(format).await,
             ClusterCommand::Info(command) => command.run(client, format).await,
             ClusterCommand::Brokers(command) => command.run(client, format).await,
             ClusterCommand::Quorum(command) => command.run(client, format).await,

@@ -48,6 +48,10 @@ keys! {
         /// whose process has ended at once.
         "broker.session.timeout.ms" = "3000" => broker_session_timeout_ms: i32 { millis, at_least(1) }
 
+        /// Time that a node waits for a disk before it gives up the controller and its partitions. It does
+        /// so only if the disks of most voters are at least four times as fast.
+        "disk.timeout.ms" = "10000" => disk_timeout_ms: i32 { millis, at_least(100) }
+
         /// Longest time that a starting broker waits for its registration by the controller.
         "initial.broker.registration.timeout.ms" = "60000" => initial_broker_registration_timeout_ms: i32 { millis, at_least(1) }
     }

@@ -209,11 +209,13 @@ impl Driver {
                 decide(controller, &moment)
             };
             if is_change && !decided.records.is_empty() {
-                let space = match &mut space {
-                    Some(space) => space,
-                    None => space.insert(Space::new(self.quorum.room().await)),
+                if space.is_none() {
+                    space = self.quorum.room().await.map(Space::new);
+                }
+                decided = match &mut space {
+                    Some(space) => space.admit(decided),
+                    None => decided.refused(not_controller()),
                 };
-                decided = space.admit(decided);
             }
             round.take(controller, now, decided);
             submission = match round.is_full() {

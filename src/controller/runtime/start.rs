@@ -15,7 +15,7 @@ use super::driver::Driver;
 use super::handle::ControllerHandle;
 use super::mailbox::mailbox;
 use crate::base::disk::Disk;
-use crate::base::time::Clock;
+use crate::base::time::{Clock, millis};
 use crate::config::{BrokerConfig, Settings};
 use crate::metadata::MetadataRecord;
 use crate::metrics::controller::ControllerMetrics;
@@ -90,7 +90,17 @@ pub async fn start(
     let (stop, stopped) = oneshot::channel();
     let (opened, is_open) = oneshot::channel();
     let (end, ended) = oneshot::channel();
-    let id = BrokerConfig::of(&options.settings).node.node_id;
+    let config = BrokerConfig::of(&options.settings);
+    let id = config.node.node_id;
+    let other_dirs = config.node.data_dirs().iter().skip(1);
+    let other_dirs = other_dirs.map(PathBuf::from).collect();
+    let disk_timeout = millis(config.replication.disk_timeout_ms);
+    let listener = config
+        .network
+        .listeners()
+        .into_iter()
+        .nth(config.node_listener());
+    let listener = listener.map(|it| it.name).unwrap_or_default();
     let peers = options.peers.clone();
     let metrics = Arc::new(ControllerMetrics::default());
     let counted = metrics.clone();
@@ -100,6 +110,9 @@ pub async fn start(
             peers: options.peers.clone(),
             start: options.start,
             dir: options.dir,
+            other_dirs,
+            disk_timeout,
+            listener,
             node: options.node,
             max_bytes_between_snapshots: options.max_bytes_between_snapshots,
             max_snapshot_interval: options.max_snapshot_interval,

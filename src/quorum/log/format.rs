@@ -95,6 +95,8 @@ pub struct Scanned {
     /// incomplete.
     pub ids: Option<(Option<LogId>, Option<LogId>)>,
     pub positions: Vec<u32>,
+    /// Index of the last membership.
+    pub membership: Option<u64>,
     /// End of the last valid frame.
     pub end: u64,
     /// Position of the first damaged or incomplete frame, or of the header.
@@ -107,27 +109,31 @@ pub fn scan(bytes: &[u8], first_index: u64) -> Result<Scanned, DecodeError> {
         return Ok(Scanned {
             ids: None,
             positions: Vec::new(),
+            membership: None,
             end: 0,
             broken_at: Some(0),
         });
     };
     let (mut at, mut positions, mut last) = (HEADER_LEN, Vec::new(), before);
+    let mut membership = None;
     while at < bytes.len() {
         let Some(frame) = parse_frame(&bytes[at..]) else {
             break;
         };
-        let id = entry::decode_log_id(frame.entry)?;
+        let (id, is_membership) = entry::peek(frame.entry)?;
         if id.index != next_index(&last) {
             break;
         }
         positions.push(at as u32);
         last = Some(id);
+        membership = is_membership.then_some(id.index).or(membership);
         at += FRAME_HEADER_LEN + frame.entry.len();
     }
     let broken_at = (at < bytes.len()).then_some(at as u64);
     Ok(Scanned {
         ids: Some((before, last)),
         positions,
+        membership,
         end: at as u64,
         broken_at,
     })

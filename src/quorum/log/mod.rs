@@ -17,6 +17,8 @@ use std::io::IoSlice;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use openraft::entry::RaftPayload;
+
 use self::format::{HEADER_LEN, a_later_append_follows, header, next_index, scan, write_frame};
 use self::space::{RESERVE, Room, is_full, is_full_disk, reserve};
 use crate::base::disk::{Disk, DiskFile, OpenMode};
@@ -40,6 +42,7 @@ pub struct MetadataLog {
     /// In index order, never empty. Appends go to the last one.
     segments: Vec<Segment>,
     last: Option<LogId>,
+    last_membership: Option<u64>,
     /// End of the space that the newest segment has reserved.
     reserved: u64,
     /// The name of the newest segment is not durable yet.
@@ -98,6 +101,7 @@ impl MetadataLog {
             dir: dir.to_owned(),
             segments: Vec::new(),
             last: None,
+            last_membership: None,
             reserved: 0,
             name_unsynced: false,
             fresh: VecDeque::new(),
@@ -159,6 +163,7 @@ impl MetadataLog {
                 .map_err(QuorumError::io("truncate", &path))?;
         }
         self.last = last;
+        self.last_membership = scanned.membership.or(self.last_membership);
         self.segments.push(Segment {
             path,
             file,
@@ -172,6 +177,11 @@ impl MetadataLog {
     /// The last entry, or the last purged one if none follows it.
     pub fn last(&self) -> Option<LogId> {
         self.last
+    }
+
+    /// Index of the last membership that was found or appended. It may have been removed since.
+    pub fn last_membership(&self) -> Option<u64> {
+        self.last_membership
     }
 
     /// The last entry that was purged.
@@ -210,6 +220,9 @@ impl MetadataLog {
             segment.end = at + bytes.len() as u64;
             log.sync_names()
         })?;
+        if let Some(entry) = entries.iter().rfind(|it| it.get_membership().is_some()) {
+            self.last_membership = Some(entry.log_id.index);
+        }
         if let Some(last) = entries.last() {
             self.last = Some(last.log_id);
         }

@@ -7,17 +7,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use openraft::error::{ClientWriteError, RaftError};
 use openraft::{CommittedLeaderId, EntryPayload, Raft};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 use uuid::Uuid;
 
+use self::opening::{introduce, newest_membership};
 use crate::base::disk::Disk;
 use crate::base::ids::{BrokerId, Offset};
 use crate::base::time::{Clock, Mono};
 use crate::metadata::{Applied, MetadataImage, RecordBatch, uuid64};
 use crate::peer::Peers;
+use crate::quorum::disk_watch::DiskWatch;
 use crate::quorum::error::{QuorumError, stopped};
 use crate::quorum::links::Links;
 use crate::quorum::log::MetadataLog;
@@ -26,13 +29,16 @@ use crate::quorum::log::space::Room;
 use crate::quorum::log_store::LogStore;
 use crate::quorum::network::{Network, Sender};
 use crate::quorum::port::QuorumPort;
-use crate::quorum::pulse;
+use crate::quorum::probing::{probe_metadata, probe_other};
 use crate::quorum::raft::{self, Entry, LogId, Membership, Vote, VoterKey, VoterNode};
 use crate::quorum::receiving::Receiving;
 use crate::quorum::shared::{Shared, State};
 use crate::quorum::snapshot_file::SnapshotDir;
 use crate::quorum::state_machine::{MetadataChange, StateMachine};
-use crate::quorum::voter_files::VoterFiles;
+use crate::quorum::voter_files::{RECOVERING, VoterFiles, read_held};
+use crate::quorum::{pulse, troubles};
+
+mod opening;
 
 /// Time until a leader asks a majority again whether it leads.
 const RETRY: Duration = Duration::from_millis(20);
@@ -45,6 +51,12 @@ pub struct QuorumOptions {
     pub start: Start,
     /// Directory of the metadata log. Must not contain anything else.
     pub dir: PathBuf,
+    /// The data directories besides the one with the metadata log.
+    pub other_dirs: Vec<PathBuf>,
+    /// `disk.timeout.ms`
+    pub disk_timeout: Duration,
+    /// Name of the listener for other nodes.
+    pub listener: String,
     /// The endpoints at which other voters reach this node.
     pub node: VoterNode,
     /// Take a snapshot after this many bytes of log
@@ -96,8 +108,8 @@ pub struct MetadataQuorum {
 }
 
 impl MetadataQuorum {
-    /// Opens the log. An empty directory becomes that of a new cluster, or of a new member. A sole
-    /// voter always leads immediately.
+    /// Opens the log. An empty directory becomes that of a new cluster, or of a new member. A node
+    /// that is alone leads immediately.
     pub async fn open(
         disk: Arc<dyn Disk>,
         options: QuorumOptions,
@@ -113,6 +125,9 @@ impl MetadataQuorum {
         links: Links,
         now: Mono,
     ) -> Result<Self, QuorumError> {
+        if disk.exists(&options.dir.join(RECOVERING)) {
+            return Err(QuorumError::Recovering { dir: options.dir });
+        }
         let mut log = MetadataLog::open(disk.clone(), &options.dir)?;
         let files = match VoterFiles::open(disk.clone(), &options.dir, options.node_id)? {
             Some(files) => files,
@@ -134,20 +149,39 @@ impl MetadataQuorum {
             log.bytes_from(next_index(&machine.snapshot_id())),
             Ordering::Relaxed,
         );
-        let is_alone = Arc::new(AtomicBool::new(true));
-        let store = LogStore::new(log, files, unsnapshotted.clone(), is_alone.clone());
+        let members = newest_membership(&log, &machine)?;
+        let is_alone = members.nodes().count() == 1;
+        if !is_alone {
+            let unknown = next_index(&files.read_committed()?).max(machine.applied_end());
+            introduce(&links, &members, &log, unknown, &options.listener)?;
+        }
+        let held = read_held(&*disk, &options.dir);
+        // The quorum uses only monotonic time, and its timers must run even if a test holds the clock
+        // of the node.
+        let clock = Clock::system();
+        let disks = Arc::new(DiskWatch::new(clock.clone(), options.disk_timeout));
+        let is_alone = Arc::new(AtomicBool::new(is_alone));
+        let store = LogStore::new(
+            log,
+            files,
+            unsnapshotted.clone(),
+            is_alone.clone(),
+            disks.clone(),
+        );
         let sender = Sender { own: key, links };
         let handed_over = Arc::new(AtomicU64::new(0));
         let network = Network {
             sender: sender.clone(),
-            disk,
+            disk: disk.clone(),
+            disks: disks.clone(),
             handed_over: handed_over.clone(),
         };
         let config = Arc::new(raft::config("klamm"));
         let raft = Raft::new(key, config, network, store.clone(), machine.clone())
             .await
             .map_err(stopped)?;
-        let clock = Clock::system();
+        // Before its first step, raft reports no members and an empty log.
+        let _ = raft.server_metrics().wait_for(|m| m.id == key).await;
         let shared = Arc::new(Shared {
             key,
             raft,
@@ -155,15 +189,19 @@ impl MetadataQuorum {
             store,
             is_alone,
             sender,
-            state: Mutex::new(State::new(key, clock.mono())),
+            state: Mutex::new(State::new(key, held, clock.mono())),
             clock,
+            disks,
             changed: Notify::new(),
+            held_changed: Notify::new(),
             leaders: watch::Sender::new(None),
             handed_over,
             receiving: Receiving::default(),
             changing: tokio::sync::Mutex::new(()),
+            has_skipped: tokio::sync::Mutex::new(false),
         });
         tokio::spawn(pulse::run(shared.clone()));
+        tokio::spawn(watch_disks(shared.clone(), disk, options.clone()));
         Ok(Self {
             shared,
             unsnapshotted,
@@ -187,9 +225,10 @@ impl MetadataQuorum {
         self.shared.confirm_lead().await
     }
 
-    /// The disk space for new entries on this node.
-    pub async fn room(&self) -> Room {
-        self.shared.store.room().await
+    /// The disk space for new entries on this node; `None` if it loses the lead while it waits for the
+    /// disk.
+    pub async fn room(&self) -> Option<Room> {
+        self.shared.while_leading(self.shared.store.room()).await
     }
 
     pub fn key(&self) -> VoterKey {
@@ -317,6 +356,24 @@ impl MetadataQuorum {
 impl Drop for MetadataQuorum {
     fn drop(&mut self) {
         self.shared.machine.unpublish();
+    }
+}
+
+/// Probes the disks and acts on the results, until raft stops.
+async fn watch_disks(shared: Arc<Shared>, disk: Arc<dyn Disk>, options: QuorumOptions) {
+    let others = options.other_dirs.into_iter();
+    let others = join_all(others.map(|dir| probe_other(&shared, disk.clone(), dir)));
+    let watching = async {
+        tokio::join!(
+            probe_metadata(&shared, disk.clone(), options.dir),
+            others,
+            troubles::watch(&shared, options.peers.concerns()),
+        )
+    };
+    tokio::select! {
+        biased;
+        () = shared.raft_stopped() => {}
+        _ = watching => {}
     }
 }
 

@@ -1,10 +1,8 @@
 //! Nodes that join, restart, get a new disk, or leave.
 
-use std::path::Path;
-
 use super::*;
 use crate::quorum::VoterKey;
-use crate::quorum::message::{Envelope, Request};
+use crate::quorum::message::{Envelope, Pulse, Request};
 
 #[tokio::test]
 async fn second_member_follows_and_the_third_makes_three_voters() {
@@ -97,13 +95,7 @@ async fn member_with_an_old_copy_of_its_directory_catches_up() {
     let leader = cluster.leader_id().await;
     let restored = (1..=3).find(|id| *id != leader).unwrap();
     cluster.kill(restored).await;
-    let (disk, copy) = (cluster.disks[&restored].clone(), SimulatedDisk::default());
-    let dir = Path::new("/metadata");
-    copy.create_dir_all(dir).unwrap();
-    for file in disk.list(dir).unwrap() {
-        let path = dir.join(&file.name);
-        copy.replace(&path, &disk.read(&path).unwrap()).unwrap();
-    }
+    let copy = cluster.backup(restored);
     cluster.restart(restored).await;
     for n in 0..20 {
         cluster.create(&format!("new-{n}")).await;
@@ -180,7 +172,10 @@ async fn messages_for_another_member_are_rejected() {
     let request = Envelope {
         from: member(2),
         to: member(1),
-        message: Request::Pulse { term: 9 },
+        message: Request::Pulse(Pulse {
+            term: 9,
+            news: None,
+        }),
     };
     let stray = port.receive(2, request.encode().into()).await;
     assert!(matches!(stray, Err(QuorumError::OtherMember { .. })));

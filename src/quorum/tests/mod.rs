@@ -1,9 +1,12 @@
 //! A quorum of several nodes in one process, on simulated disks.
 
+mod disks;
 mod elections;
 mod failures;
 mod lease;
 mod members;
+mod messages;
+mod restarts;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,15 +17,19 @@ use uuid::Uuid;
 use super::links::Links;
 use super::testing::{Net, Wires};
 use super::{MetadataQuorum, QuorumError, QuorumOptions, Start, VoterNode};
+use crate::base::concerns::Concern;
 use crate::base::disk::Disk;
 use crate::base::disk::simulated::SimulatedDisk;
 use crate::base::ids::BrokerId;
 use crate::base::time::Mono;
+use crate::metadata::features::KLAMM_VERSION;
 use crate::metadata::{Applied, MetadataRecord, RecordBatch};
 use crate::peer::Peers;
 use crate::peer::secret::Secret;
 use crate::remote::Address;
 
+const DIR: &str = "/data/metadata";
+const OTHER_DIR: &str = "/other";
 const SNAPSHOT_BYTES: u64 = 4 << 10;
 
 #[derive(Default)]
@@ -30,6 +37,9 @@ struct Cluster {
     net: Arc<parking_lot::Mutex<Net>>,
     disks: BTreeMap<BrokerId, SimulatedDisk>,
     nodes: BTreeMap<BrokerId, MetadataQuorum>,
+    peers: BTreeMap<BrokerId, Arc<Peers>>,
+    /// `None` is the default of `disk.timeout.ms`.
+    disk_timeout: Option<Duration>,
 }
 
 /// Waits for a condition.
@@ -50,7 +60,11 @@ async fn until<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
 impl Cluster {
     /// A cluster in which nodes 1 to `size` have joined one after the other.
     async fn of(size: BrokerId) -> Self {
-        let mut cluster = Self::default();
+        Self::default().with(size).await
+    }
+
+    async fn with(self, size: BrokerId) -> Self {
+        let mut cluster = self;
         cluster.start(1, Start::Found).await;
         for id in 2..=size {
             cluster.join(id).await;
@@ -60,16 +74,25 @@ impl Cluster {
         cluster
     }
 
-    async fn start(&mut self, id: BrokerId, start: Start) {
-        let options = QuorumOptions {
+    fn options(&mut self, id: BrokerId, start: Start) -> QuorumOptions {
+        let peers = Peers::new(id, Secret::random());
+        self.peers.insert(id, peers.clone());
+        QuorumOptions {
             node_id: id,
-            peers: Peers::new(id, Secret::random()),
+            peers,
             start,
-            dir: "/metadata".into(),
+            dir: DIR.into(),
+            other_dirs: vec![OTHER_DIR.into()],
+            disk_timeout: self.disk_timeout.unwrap_or(Duration::from_secs(10)),
+            listener: "PLAINTEXT".into(),
             node: VoterNode::default(),
             max_bytes_between_snapshots: SNAPSHOT_BYTES,
             max_snapshot_interval: Duration::from_secs(3600),
-        };
+        }
+    }
+
+    async fn start(&mut self, id: BrokerId, start: Start) {
+        let options = self.options(id, start);
         let disk: Arc<dyn Disk> = Arc::new(self.disks.entry(id).or_default().clone());
         let links = Links::Wires(Wires {
             own: id,
@@ -171,6 +194,53 @@ impl Cluster {
             }
         }
         Ok(())
+    }
+
+    /// Proposes records as a new controller.
+    async fn propose(&self, records: Vec<MetadataRecord>) {
+        loop {
+            let leader = self.leader().await;
+            let epoch = leader.image().claim_epoch() + 1;
+            let claim = MetadataRecord::ClaimController {
+                epoch,
+                controller_id: leader.key().id,
+            };
+            let batch = RecordBatch {
+                claim_epoch: epoch,
+                seq: 0,
+                records: [vec![claim], records.clone()].concat(),
+            };
+            if let Ok(Applied::Ok { .. }) = leader.propose(batch).await {
+                return;
+            }
+        }
+    }
+
+    /// Lets the members use the messages of this version.
+    async fn raise_level(&self) {
+        let name = KLAMM_VERSION.into();
+        self.propose(vec![MetadataRecord::FeatureLevel { name, level: 1 }])
+            .await;
+        let has_level = |node: &MetadataQuorum| node.image().klamm_version() == 1;
+        until("the level", || {
+            self.nodes.values().all(has_level).then_some(())
+        })
+        .await;
+    }
+
+    /// Waits until a node has a concern of this kind, and returns its subject and text.
+    async fn concern(&self, at: BrokerId, kind: &str) -> (String, Concern) {
+        until(kind, || {
+            let all = self.peers[&at].concerns().all();
+            let found = all.into_iter().find(|(of, ..)| *of == kind);
+            found.map(|(_, subject, concern)| (subject, concern))
+        })
+        .await
+    }
+
+    /// The two voters besides `id`.
+    fn others(id: BrokerId) -> (BrokerId, BrokerId) {
+        (id % 3 + 1, (id + 1) % 3 + 1)
     }
 
     /// Waits until a topic exists on all running nodes.

@@ -1,0 +1,204 @@
+//! `klamm cluster recover`: continues a cluster from the data directories of stopped nodes.
+//! [`crate::quorum::recovery`] decides; this file checks that no other node runs, and asks the user.
+
+mod text;
+
+use std::collections::BTreeSet;
+use std::io::{self, BufRead, IsTerminal};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::{ArgGroup, Args};
+use futures_util::future::join_all;
+use serde::Serialize;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use crate::base::disk::RealDisk;
+use crate::base::ids::BrokerId;
+use crate::cli::error::{CliError, Result};
+use crate::cli::output::{Format, note, print};
+use crate::peer::handshake::{greet, open};
+use crate::quorum::recovery::{Recovery, RecoveryError, Report, Wish};
+use crate::remote::Address;
+
+/// Longest time for a machine to accept a connection, and for a node to say who it is.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+#[derive(Args)]
+#[command(
+    group(ArgGroup::new("kind").required(true).args(["from_this_node", "new_cluster"])),
+    after_help = "Works on the data directories of stopped nodes. Shows what they have and what would be lost, and asks before it changes anything. If it is interrupted, repeat it.
+
+After the loss of most voters: stop all remaining nodes, compare them with --dry-run, and recover from the one with the newest metadata. Start it, then the others that remain, and then empty nodes with --join in place of the lost ones.
+
+For a backup: restore the data directories of one node or of several, and give each with --data. The new cluster has another id and secret, and does not know the addresses of the original one.
+
+Examples:
+  klamm cluster recover --from-this-node --data /var/lib/klamm --dry-run
+  klamm cluster recover --from-this-node --data /var/lib/klamm --lost 2,3,5
+  klamm cluster recover --new-cluster --data restored/1 --data restored/2 --data restored/3"
+)]
+pub struct Recover {
+    /// Continue the cluster after most of its voters are lost for good
+    #[arg(long)]
+    from_this_node: bool,
+    /// Turn a backup into a cluster of its own
+    #[arg(long)]
+    new_cluster: bool,
+    /// Data directory of a stopped node, or its `log.dirs` with commas; repeat it for further nodes
+    #[arg(long, value_name = "DIR", required = true)]
+    data: Vec<String>,
+    /// Nodes that will not return [default: the other voters]
+    #[arg(
+        long,
+        value_name = "IDS",
+        value_delimiter = ',',
+        conflicts_with = "new_cluster"
+    )]
+    lost: Option<Vec<BrokerId>>,
+    /// Show what would be kept and lost; change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Recover without asking
+    #[arg(long, short)]
+    yes: bool,
+}
+
+#[derive(Serialize)]
+struct Answer<'a> {
+    /// False for a dry run, and if no recovery is needed.
+    recovered: bool,
+    #[serde(flatten)]
+    report: &'a Report,
+}
+
+/// What answers at an address of another node.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Found {
+    Nothing,
+    /// A node of this cluster.
+    Member,
+    /// An empty node, or one of another cluster.
+    Stranger,
+    /// A process that does not say who it is: it is paused, needs TLS, or is another program.
+    Unknown,
+}
+
+impl Recover {
+    pub async fn run(self, format: Format) -> Result {
+        let split = |dirs: &String| dirs.split(',').map(|dir| dir.trim().into()).collect();
+        let nodes: Vec<Vec<PathBuf>> = self.data.iter().map(split).collect();
+        nodes
+            .iter()
+            .flatten()
+            .try_for_each(|dir| check_owner(dir))?;
+        let wish = Wish {
+            new_cluster: self.new_cluster,
+            lost: self.lost.map(BTreeSet::from_iter),
+        };
+        let recovery = Recovery::read(Arc::new(RealDisk), &nodes, wish).map_err(failed)?;
+        let report = recovery.report();
+        if self.dry_run || !report.is_needed {
+            let recovered = false;
+            return format.print(&Answer { recovered, report }, || {
+                text::findings(report) + text::unchanged(report)
+            });
+        }
+        if !self.new_cluster {
+            check_others(&recovery).await?;
+        }
+        match format.is_json() {
+            false => print(&text::findings(report))?,
+            true if self.yes => {}
+            true => note(text::findings(report)),
+        }
+        if !self.yes {
+            confirm().await?;
+        }
+        let report = &recovery.apply().map_err(|error| {
+            let tip = "remove the cause and repeat the command; the nodes may not start until then";
+            CliError::failed_with_tip(error.to_string(), tip)
+        })?;
+        let recovered = true;
+        format.print(&Answer { recovered, report }, || text::next_steps(report))
+    }
+}
+
+fn failed(error: RecoveryError) -> CliError {
+    match error {
+        RecoveryError::Refused { problem, advice } => CliError::failed_with_tip(problem, advice),
+        error => CliError::failed(error.to_string()),
+    }
+}
+
+/// The node could not write to files that root has created.
+fn check_owner(dir: &Path) -> Result {
+    let owner = std::fs::metadata(dir.join("meta.properties")).map_or(0, |file| file.uid());
+    if owner == 0 || !rustix::process::geteuid().is_root() {
+        return Ok(());
+    }
+    Err(CliError::failed_with_tip(
+        format!("{} belongs to the user with id {owner}", dir.display()),
+        format!("run the command as that user, for example with sudo -u '#{owner}'"),
+    ))
+}
+
+/// Fails if another node of the cluster may run. It could have newer data, or be part of a majority.
+async fn check_others(recovery: &Recovery) -> Result {
+    let cluster_id = recovery.previous_cluster_id();
+    let others = recovery.addresses_of_others();
+    let running = join_all(others.iter().map(async |(id, addresses)| {
+        let addresses: Vec<Address> = addresses
+            .iter()
+            .map(|(host, port)| Address::new(host.as_str(), *port))
+            .collect();
+        let found = join_all(addresses.iter().map(|at| visit(at, cluster_id))).await;
+        let at = |wanted| Some(&addresses[found.iter().position(|it| *it == wanted)?]);
+        let unknown = at(Found::Unknown).filter(|_| at(Found::Stranger).is_none());
+        let member = at(Found::Member).map(|at| format!("node {id} answers at {at}"));
+        member.or(unknown.map(|at| format!("a process listens at {at}, the address of node {id}")))
+    }));
+    let running: Vec<String> = running.await.into_iter().flatten().collect();
+    if running.is_empty() {
+        return Ok(());
+    }
+    Err(CliError::failed_with_tip(
+        format!("the cluster still runs: {}", running.join("; ")),
+        "nothing was changed. If most voters still have their data, start them: the cluster needs no recovery. Otherwise stop all nodes and repeat the command. For a backup, use --new-cluster",
+    ))
+}
+
+async fn visit(address: &Address, cluster_id: &str) -> Found {
+    let connecting = TcpStream::connect((address.host.as_str(), address.port));
+    if !matches!(timeout(PATIENCE, connecting).await, Ok(Ok(_))) {
+        return Found::Nothing;
+    }
+    let greeting = async { greet(&open(address, -1, None).await?, -1).await };
+    match timeout(PATIENCE, greeting).await {
+        Ok(Ok(greeted)) if greeted.cluster_id == cluster_id => Found::Member,
+        Ok(Ok(_)) => Found::Stranger,
+        _ => Found::Unknown,
+    }
+}
+
+async fn confirm() -> Result {
+    if !io::stdin().is_terminal() {
+        return Err(CliError::failed_with_tip(
+            "nothing was changed",
+            "pass --yes to recover without asking",
+        ));
+    }
+    note("Recover? This cannot be undone. [y/N]");
+    let answer = tokio::task::spawn_blocking(|| {
+        let mut line = String::new();
+        io::stdin().lock().read_line(&mut line).map(|_| line)
+    });
+    let answer = answer.await.expect("reading a line does not panic");
+    match answer.unwrap_or_default().trim().to_lowercase().as_str() {
+        "y" | "yes" => Ok(()),
+        _ => Err(CliError::failed("nothing was changed")),
+    }
+}

@@ -1,0 +1,377 @@
+//! Decides what a recovery makes of the metadata.
+//!
+//! All brokers are fenced, and no partition has a leader. The controller then elects the best of the
+//! remaining logs, as after a power failure of all nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use openraft::CommittedLeaderId;
+
+use super::error::{RecoveryError, refused};
+use super::node::StoppedNode;
+use super::replicas::FoundLog;
+use super::report::{LogReport, NodeReport, Outcome, PartitionReport, Report};
+use crate::base::ids::{BrokerId, LeaderEpoch, NO_LEADER, TopicPartition};
+use crate::metadata::features::KLAMM_VERSION;
+use crate::metadata::snapshot::{self, LoadError, SnapshotHeader, SnapshotLoader};
+use crate::metadata::{
+    BrokerRegistration, DIRECTORY_LOST, DIRECTORY_UNASSIGNED, ELIGIBLE_LEADER_REPLICAS_VERSION,
+    MetadataImage, MetadataRecord, PartitionRegistration, Replicas, TopicImage, uuid64,
+};
+use crate::quorum::elections::is_majority;
+use crate::quorum::history::next_generation;
+use crate::quorum::log::format::next_index;
+use crate::quorum::raft::{LogId, Membership, StoredMembership, Vote, VoterKey, VoterNode};
+
+// The cluster may have continued without the given nodes. Numbers that it may have used are skipped.
+const SKIPPED_OFFSETS: u64 = 1_000_000;
+const SKIPPED_LEADER_EPOCHS: LeaderEpoch = 10_000;
+const SKIPPED_PRODUCER_IDS: i64 = 1_000_000_000;
+/// Approximate size of the records that are converted at once.
+const CHUNK_BYTES: usize = 64 << 10;
+
+/// What the operator asks for.
+#[derive(Clone, Debug, Default)]
+pub struct Wish {
+    /// The given nodes become a cluster of their own, with a new id and secret.
+    pub new_cluster: bool,
+    /// The nodes that will not return. `None`: the other voters.
+    pub lost: Option<BTreeSet<BrokerId>>,
+}
+
+pub struct Plan {
+    pub report: Report,
+    pub image: MetadataImage,
+    pub members: StoredMembership,
+    /// The last entry of the new snapshot.
+    pub last: LogId,
+    pub vote: Vote,
+}
+
+/// The nodes, by what becomes of them.
+struct Survivors<'a> {
+    /// The one with the newest metadata comes first.
+    given: &'a [StoppedNode],
+    returning: BTreeSet<BrokerId>,
+    lost: BTreeSet<BrokerId>,
+    is_new_cluster: bool,
+}
+
+impl Plan {
+    /// The first of `nodes` has the newest metadata.
+    pub fn new(nodes: &[StoppedNode], wish: Wish) -> Result<Self, RecoveryError> {
+        let Some(cluster) = nodes.first().and_then(|it| it.metadata.image.cluster()) else {
+            return Err(refused(
+                "no given node has received the metadata of a cluster",
+                "recover from another node",
+            ));
+        };
+        check_given(nodes, &wish)?;
+        let survivors = Survivors::new(nodes, wish)?;
+        let cluster_id = match survivors.is_new_cluster {
+            true => uuid64::to_string(uuid64::random()),
+            false => cluster.cluster_id.to_string(),
+        };
+        let voter = nodes[0].key;
+        let term = next_generation(nodes.iter().map(|it| it.term).max().unwrap_or(0));
+        let ends = nodes.iter();
+        let ends = ends.map(|it| it.known_end.max(next_index(&it.metadata.last)));
+        let end = ends.max().unwrap_or(0);
+        let last = LogId::new(CommittedLeaderId::new(term, voter), end + SKIPPED_OFFSETS);
+        let mut image = survivors.image(&cluster_id)?;
+        image.skip_to(last.index as i64);
+        Ok(Self {
+            report: survivors.report(cluster_id),
+            image,
+            members: StoredMembership::new(Some(last), survivors.members()),
+            last,
+            vote: Vote::new(term, voter),
+        })
+    }
+}
+
+fn check_given(nodes: &[StoppedNode], wish: &Wish) -> Result<(), RecoveryError> {
+    let ids: BTreeSet<BrokerId> = nodes.iter().map(|node| node.key.id).collect();
+    if ids.len() < nodes.len() {
+        return Err(refused(
+            "two of the directories belong to the same node id",
+            "give only the newest copy of each node",
+        ));
+    }
+    let is_half_new = nodes.iter().any(|node| node.interrupted == Some(true));
+    if is_half_new && !wish.new_cluster {
+        return Err(refused(
+            "an interrupted recovery has begun to create a new cluster from these directories",
+            "repeat the command with --new-cluster",
+        ));
+    }
+    let clusters = nodes.iter().map(|node| &node.dirs[0].1.cluster_id);
+    if clusters.collect::<BTreeSet<_>>().len() > 1 && !is_half_new {
+        return Err(refused(
+            "the directories belong to different clusters",
+            "give only nodes of one cluster",
+        ));
+    }
+    Ok(())
+}
+
+impl<'a> Survivors<'a> {
+    fn new(given: &'a [StoppedNode], wish: Wish) -> Result<Self, RecoveryError> {
+        let metadata = &given[0].metadata;
+        let is_absent = |id: &BrokerId| given.iter().all(|node| node.key.id != *id);
+        let members = metadata.members.nodes().map(|(key, _)| key.id);
+        let members: BTreeSet<BrokerId> = members.filter(is_absent).collect();
+        let registered = metadata.image.brokers().keys().copied().filter(is_absent);
+        let absent: BTreeSet<BrokerId> = registered.chain(members.clone()).collect();
+        let voters = metadata.members.voter_ids().map(|key| key.id);
+        let named = wish
+            .lost
+            .unwrap_or_else(|| voters.filter(is_absent).collect());
+        if let Some(id) = named.iter().find(|id| !absent.contains(id)) {
+            return Err(refused(
+                format!("node {id} is not one of the other nodes of the cluster"),
+                "correct --lost; without it, --dry-run lists the nodes",
+            ));
+        }
+        let returning = match wish.new_cluster {
+            true => BTreeSet::new(),
+            false => &members - &named,
+        };
+        let voters = metadata.members.voter_ids();
+        let voters: BTreeSet<VoterKey> = voters.filter(|it| returning.contains(&it.id)).collect();
+        if is_majority(metadata.members.get_joint_config(), &voters) {
+            return Err(refused(
+                "a majority of the voters is not lost, so the cluster needs no recovery",
+                "start these voters, and remove lost nodes with 'klamm cluster remove'",
+            ));
+        }
+        Ok(Self {
+            given,
+            lost: &absent - &returning,
+            returning,
+            is_new_cluster: wish.new_cluster,
+        })
+    }
+
+    fn remains(&self, id: BrokerId) -> bool {
+        self.returning.contains(&id) || self.given.iter().any(|node| node.key.id == id)
+    }
+
+    /// A new cluster knows no address, so that it never connects to the original one.
+    fn members(&self) -> Membership {
+        let before = &self.given[0].metadata.members;
+        let returning = before.nodes().map(|(key, _)| *key);
+        let returning = returning.filter(|key| self.returning.contains(&key.id));
+        let keys = self.given.iter().map(|node| node.key).chain(returning);
+        let node = |key| {
+            let known = before.get_node(&key).filter(|_| !self.is_new_cluster);
+            (key, known.cloned().unwrap_or_default())
+        };
+        let nodes: BTreeMap<VoterKey, VoterNode> = keys.map(node).collect();
+        Membership::new(vec![BTreeSet::from([self.given[0].key])], nodes)
+    }
+
+    fn image(&self, cluster_id: &str) -> Result<MetadataImage, LoadError> {
+        let before = &self.given[0].metadata.image;
+        let converted = snapshot::records(before).filter_map(|it| self.convert(it, cluster_id));
+        // Elections by comparing logs need both.
+        let features = [KLAMM_VERSION, ELIGIBLE_LEADER_REPLICAS_VERSION].map(|name| {
+            MetadataRecord::FeatureLevel {
+                name: name.into(),
+                level: before.feature_level(name).max(1),
+            }
+        });
+        let producer_ids = MetadataRecord::ProducerIds {
+            broker_id: -1,
+            broker_epoch: -1,
+            next: before.next_producer_id() + SKIPPED_PRODUCER_IDS,
+        };
+        let mut records = converted.chain(features).chain([producer_ids]);
+        let mut loader = SnapshotLoader::new(SnapshotHeader::of(before));
+        let mut chunk = Vec::new();
+        while snapshot::encode_some(&mut records, CHUNK_BYTES, &mut chunk) > 0 {
+            loader.load(&chunk)?;
+            chunk.clear();
+        }
+        Ok(loader.finish())
+    }
+
+    fn convert(&self, mut record: MetadataRecord, new_id: &str) -> Option<MetadataRecord> {
+        match &mut record {
+            MetadataRecord::ClusterInit { cluster_id, .. } => *cluster_id = new_id.into(),
+            MetadataRecord::RegisterBroker(broker) => {
+                if self.is_new_cluster && !self.remains(broker.id) {
+                    return None;
+                }
+                self.fence(broker);
+            }
+            MetadataRecord::Partition {
+                topic_id,
+                partition,
+                registration,
+            } => {
+                let topic = self.given[0].metadata.image.topic_by_id(*topic_id)?;
+                *registration = self.partition(topic, *partition, registration);
+            }
+            _ => {}
+        }
+        Some(record)
+    }
+
+    /// A lost broker stays registered, so that an empty node can take its id and its replicas.
+    fn fence(&self, broker: &mut BrokerRegistration) {
+        (broker.fenced, broker.in_controlled_shutdown) = (true, false);
+        if self.is_new_cluster {
+            broker.endpoints.clear();
+        }
+    }
+
+    fn partition(
+        &self,
+        topic: &TopicImage,
+        index: i32,
+        before: &PartitionRegistration,
+    ) -> PartitionRegistration {
+        let mut after = before.clone();
+        let placed = before.replicas.iter().zip(&before.directories);
+        (after.replicas, after.directories) = placed
+            .filter_map(|(id, directory)| match self.remains(*id) {
+                true => Some((*id, *directory)),
+                false => (!self.is_new_cluster).then_some((*id, DIRECTORY_LOST)),
+            })
+            .unzip();
+        let has_none = !before.replicas.iter().any(|id| self.remains(*id));
+        if has_none {
+            after.replicas.pop();
+            after.directories.pop();
+            after.replicas.insert(0, self.given[0].key.id);
+            after.directories.insert(0, DIRECTORY_UNASSIGNED);
+        }
+        let [adding, removing] = match after.replicas == before.replicas {
+            true => [before.adding(), before.removing()].map(Replicas::from_slice),
+            false => Default::default(),
+        };
+        // Backups of several nodes differ in age, so the election must wait for all of them.
+        let is_complete = |id: &BrokerId| self.remains(*id) && self.given.len() == 1;
+        let complete = self.in_sync(before).into_iter().filter(is_complete);
+        after.set_rare(Replicas::new(), complete.collect(), adding, removing);
+        (after.leader, after.isr) = (NO_LEADER, Replicas::new());
+        let epochs = self.logs(topic, index).map(|(_, log)| log.epoch);
+        let epoch = epochs.fold(before.leader_epoch, LeaderEpoch::max);
+        after.leader_epoch = epoch.saturating_add(SKIPPED_LEADER_EPOCHS);
+        after.partition_epoch += 1;
+        after
+    }
+
+    /// The replicas that had every committed record.
+    fn in_sync(&self, partition: &PartitionRegistration) -> Vec<BrokerId> {
+        // At level 0, the last list has the last leader, which has proven nothing.
+        let is_proven = self.given[0].metadata.image.klamm_version() >= 1;
+        let last_known = partition.last_known_elr().iter().filter(|_| is_proven);
+        let all = partition
+            .isr
+            .iter()
+            .chain(partition.elr())
+            .chain(last_known);
+        let all: BTreeSet<BrokerId> = all.copied().collect();
+        all.into_iter().collect()
+    }
+
+    /// The logs of a partition on the given nodes.
+    fn logs(&self, topic: &TopicImage, index: i32) -> impl Iterator<Item = (BrokerId, FoundLog)> {
+        let (name, id) = (TopicPartition::new(topic.name.clone(), index), topic.id);
+        self.given.iter().filter_map(move |node| {
+            let log = node.logs.get(&name)?;
+            let is_of_topic = log.topic_id.is_none_or(|of| of == id);
+            is_of_topic.then_some((node.key.id, *log))
+        })
+    }
+
+    fn report(&self, cluster_id: String) -> Report {
+        let newest = &self.given[0];
+        let (image, members) = (&newest.metadata.image, &newest.metadata.members);
+        let partitions = image.topics().iter().flat_map(|topic| {
+            let partitions = topic.iter();
+            partitions.map(|(index, partition)| self.report_partition(topic, index, partition))
+        });
+        let has_lost_member = members.nodes().any(|(key, _)| self.lost.contains(&key.id));
+        let known_end = self.given.iter().map(|it| it.known_end).max().unwrap_or(0);
+        let is_interrupted = self.given.iter().any(|it| it.interrupted.is_some());
+        let end = next_index(&newest.metadata.last);
+        Report {
+            is_needed: self.is_new_cluster
+                || is_interrupted
+                || has_lost_member
+                || members.voter_ids().any(|voter| voter != newest.key),
+            is_new_cluster: self.is_new_cluster,
+            cluster_id,
+            nodes: self.given.iter().map(|it| report_node(it, image)).collect(),
+            voters: members.voter_ids().map(|key| key.id).collect(),
+            lost_nodes: self.lost.iter().copied().collect(),
+            returning_nodes: self.returning.iter().copied().collect(),
+            lost_metadata_entries: known_end.saturating_sub(end),
+            partitions: partitions.collect(),
+        }
+    }
+
+    fn report_partition(
+        &self,
+        topic: &TopicImage,
+        index: i32,
+        partition: &PartitionRegistration,
+    ) -> PartitionReport {
+        let in_sync = self.in_sync(partition);
+        let logs = self.logs(topic, index);
+        let logs: Vec<_> = logs
+            .filter(|it| partition.replicas.contains(&it.0))
+            .collect();
+        let returns = |ids: &[BrokerId]| ids.iter().any(|id| self.returning.contains(id));
+        let is_whole = |(id, log): &(BrokerId, FoundLog)| in_sync.contains(id) && !log.is_short;
+        let outcome = if logs.iter().any(is_whole) {
+            Outcome::Kept
+        } else if returns(&in_sync) {
+            Outcome::OnReturningNode
+        } else if !logs.is_empty() || returns(&partition.replicas) {
+            Outcome::MayLoseNewest
+        } else {
+            Outcome::Lost
+        };
+        let report = |(node, log): &(BrokerId, FoundLog)| LogReport {
+            node: *node,
+            start_offset: log.start,
+            end_offset: log.end,
+        };
+        PartitionReport {
+            topic: topic.name.to_string(),
+            partition: index,
+            replicas: partition.replicas.to_vec(),
+            logs: logs.iter().map(report).collect(),
+            in_sync,
+            outcome,
+        }
+    }
+}
+
+fn report_node(node: &StoppedNode, image: &MetadataImage) -> NodeReport {
+    let registered = image.broker(node.key.id).into_iter();
+    let registered = registered.flat_map(|broker| &broker.log_dirs);
+    let is_missing = |id: &&_| {
+        node.dirs
+            .iter()
+            .all(|(_, of)| of.directory_id != Some(**id))
+    };
+    let unknown = node.logs.iter().filter(|(name, log)| {
+        let topic = image.topic(&name.topic);
+        let topic = topic.filter(|topic| log.topic_id.is_none_or(|id| id == topic.id));
+        topic.is_none_or(|topic| topic.partition(name.partition).is_none())
+    });
+    let last = node.metadata.last;
+    NodeReport {
+        node: node.key.id,
+        directories: node.dirs.iter().map(|(path, _)| path.clone()).collect(),
+        missing_directories: registered.filter(is_missing).count(),
+        metadata_term: last.map_or(0, |last| last.leader_id.term),
+        metadata_offset: next_index(&last) as i64 - 1,
+        unknown_logs: unknown.map(|(name, _)| name.to_string()).collect(),
+    }
+}
