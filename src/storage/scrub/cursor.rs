@@ -4,7 +4,9 @@
 //! cursor read more than [`TRUSTED_BYTES`].
 
 use std::io;
+use std::ops::Range;
 
+use crate::base::disk::BLOCK;
 use crate::base::ids::Offset;
 use crate::record::batch::{BatchHeader, HEADER_LEN, MAGIC_V2};
 use crate::record::batches::Batch;
@@ -66,6 +68,38 @@ impl<'a> Cursor<'a> {
         }
     }
 
+    /// The position of the intact batch that contains `offset`, searched from `position` on and past
+    /// any damage. All offsets of the segment are in `offsets`.
+    ///
+    /// Only damaged bytes are searched for headers: the records of an intact batch may look like one.
+    pub fn search(
+        &mut self,
+        mut position: u64,
+        offset: Offset,
+        offsets: Range<Offset>,
+    ) -> Option<u64> {
+        while position + HEADER_LEN as u64 <= self.size {
+            let header = match self.bytes(position, HEADER_LEN as u64) {
+                Ok(bytes) => BatchHeader::parse(bytes)?,
+                Err(NoBatch::Unavailable(_)) => return None,
+                Err(NoBatch::Damaged(_)) => {
+                    position = (position + 1).next_multiple_of(BLOCK as u64);
+                    continue;
+                }
+            };
+            let is_plausible =
+                header.magic == MAGIC_V2 && is_within(&header, offsets.start, offsets.end);
+            if !is_plausible || self.batch_at(position).is_err() {
+                position += 1;
+            } else if header.last_offset() < offset {
+                position += header.size() as u64;
+            } else {
+                return (header.base_offset <= offset).then_some(position);
+            }
+        }
+        None
+    }
+
     fn len_at(&mut self, position: u64) -> Result<u64, NoBatch> {
         let left = self.size.saturating_sub(position);
         if left < HEADER_LEN as u64 {
@@ -82,7 +116,13 @@ impl<'a> Cursor<'a> {
         let buffered = self.buffer_at..=self.buffer_at + self.buffer.len() as u64;
         if !buffered.contains(&position) || !buffered.contains(&(position + len)) {
             let window = len.max(WINDOW).min(self.size - position);
+            // Up to the end of the block, so that a search before a bad block needs few reads.
+            let to_block = (position + len)
+                .next_multiple_of(BLOCK as u64)
+                .min(self.size)
+                - position;
             self.read(position, window)
+                .or_else(|_| self.read(position, to_block))
                 .or_else(|_| self.read(position, len))?;
         }
         Ok(&self.buffer[(position - self.buffer_at) as usize..][..len as usize])

@@ -82,6 +82,20 @@ fn two_replicas_repair_each_other() {
 }
 
 #[test]
+fn replicas_with_interleaved_damaged_headers_repair_each_other() {
+    let (a, b, expected) = (replica(), replica(), replica().left());
+    let len = batch_len(&a);
+    for (log, batches) in [(&a, [0, 2, 4, 6, 8]), (&b, [1, 3, 5, 7, 9])] {
+        for batch in batches {
+            damage(log, 1, |bytes| bytes[batch * len..][..len].fill(0));
+        }
+    }
+    repair(&a, &[&b]).unwrap();
+    repair(&b, &[&a]).unwrap();
+    assert_eq!((a.left(), b.left()), (expected.clone(), expected));
+}
+
+#[test]
 fn shortened_segment_is_completed() {
     let (log, good) = (replica(), replica());
     damage(&log, 0, |bytes| bytes.truncate(300));
