@@ -44,6 +44,7 @@ use crate::base::time::Mono;
 use crate::config::{BrokerConfig, Overrides, Settings, TopicConfig};
 use crate::metadata::{BrokerRegistration, ConfigMap, MetadataImage, MetadataRecord, ResourceType};
 use crate::metrics::controller::{ControllerMetrics, FencingCause};
+use brokers::flapping::Failures;
 use brokers::heartbeat_manager::BrokerHeartbeatManager;
 use cluster::own_level::raise_own_level;
 use partitions::comparison::Comparisons;
@@ -74,6 +75,7 @@ pub struct Controller {
     heartbeats: BrokerHeartbeatManager,
     /// Brokers that were unfenced when this controller became active, and have sent nothing since.
     unheard: BTreeSet<BrokerId>,
+    failures: Failures,
     comparisons: Comparisons,
     full_directories: FullDirectories,
     random: Random,
@@ -113,6 +115,7 @@ impl Controller {
                 .filter(|b| !b.fenced)
                 .map(|b| b.id)
                 .collect(),
+            failures: Failures::default(),
             comparisons: Comparisons::default(),
             full_directories: FullDirectories::default(),
             random: Random::new(seed),
@@ -232,10 +235,11 @@ impl Controller {
             self.fence(draft, stale, &mut records);
             self.metrics.fenced(FencingCause::Timeout);
             self.heartbeats.fence(stale);
+            self.failures.note(stale, now);
         } else if self.comparisons.due.is_some_and(|due| due <= now) {
             records = self.compare_logs(draft, now);
         } else if self.next_election <= now {
-            let all = self.run_periodic_elections(draft, &mut records);
+            let all = self.run_periodic_elections(draft, now, &mut records);
             self.next_election = match all {
                 true => now + election_interval(&self.config),
                 false => now,

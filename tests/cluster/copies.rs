@@ -209,8 +209,12 @@ fn replica_that_has_lost_a_segment_gets_its_records_back() {
     let value = "x".repeat(600_000);
     (0..4).for_each(|_| put(&cluster, "key", Some(&value)));
     let intact = segments(&cluster, 0);
-    for lost in [0, 2] {
-        cluster.nodes[2].stop();
+    for (lost, is_killed) in [(0, false), (2, false), (0, true)] {
+        if is_killed {
+            cluster.nodes[2].kill();
+        } else {
+            cluster.nodes[2].stop();
+        }
         let log = cluster.nodes[2].log_of(TOPIC, 0);
         fs::remove_file(log.join(format!("{lost:020}.log"))).unwrap();
         cluster.nodes[2].start_again();

@@ -74,6 +74,9 @@ impl Controller {
             self.fence(draft, id, &mut records);
             self.metrics.fenced(FencingCause::Ended);
             self.heartbeats.fence(id);
+            if let Some(at) = disconnected {
+                self.failures.note(id, at);
+            }
         }
         Decision::divisible(records, ())
     }

@@ -2,6 +2,7 @@
 
 mod absence;
 pub(in crate::controller) mod failure_detection;
+pub(in crate::controller) mod flapping;
 pub(in crate::controller) mod heartbeat;
 pub(in crate::controller) mod heartbeat_manager;
 pub(in crate::controller) mod producer_ids;

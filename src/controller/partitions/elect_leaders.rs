@@ -153,6 +153,7 @@ impl Controller {
     pub(in crate::controller) fn run_periodic_elections(
         &self,
         draft: &MetadataImage,
+        now: Mono,
         records: &mut Vec<MetadataRecord>,
     ) -> bool {
         let active = |id| draft.is_active(id);
@@ -160,7 +161,10 @@ impl Controller {
         let is_due = |p: &PartitionRegistration| match p.has_leader() {
             true => {
                 let preferred = p.preferred_leader();
-                balances && p.leader != preferred && !self.full_directories.has(draft, p, preferred)
+                balances
+                    && p.leader != preferred
+                    && !self.full_directories.has(draft, p, preferred)
+                    && !self.failures.is_flapping(preferred, now)
             }
             false => true,
         };

@@ -153,3 +153,34 @@ fn enabling_unclean_elections_runs_them_immediately() {
     world.take(decision);
     assert_eq!(world.state("t", 2), "2@2 [2] []/[] 3 recovering");
 }
+
+#[test]
+fn broker_that_fails_again_and_again_leads_only_when_it_is_steady() {
+    let file = "\"leader.imbalance.check.interval.seconds\" = 1";
+    let mut world = World::with_settings(&[1, 2], file);
+    let topic_id = world.create_on("t", &[&[1, 2]]);
+    // Returns the leader after this time.
+    let pass = |world: &mut World, seconds, running: &[i32]| {
+        for _ in 0..seconds {
+            world.now = world.now + std::time::Duration::from_secs(1);
+            for id in running {
+                world.beat(*id, false, false);
+            }
+            world.settle();
+        }
+        world.image.topic("t").unwrap().partitions[0].leader
+    };
+    for expected in [1, 1, 2] {
+        assert_eq!(pass(&mut world, 5, &[2]), 2);
+        world.beat(1, false, false);
+        let in_sync = crate::metadata::PartitionChange {
+            topic_id,
+            isr: Some([2, 1][..].into()),
+            ..Default::default()
+        };
+        let record = MetadataRecord::PartitionChange(Box::new(in_sync));
+        world.take(Decision::atomic(vec![record], ()));
+        assert_eq!(pass(&mut world, 10, &[1, 2]), expected);
+    }
+    assert_eq!(pass(&mut world, 300, &[1, 2]), 1);
+}

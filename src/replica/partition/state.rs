@@ -48,16 +48,15 @@ pub(super) struct State {
     pub(super) has_refused: bool,
     /// The last attempt to repair damage has failed.
     pub(super) repair_has_failed: bool,
-    /// Recovery found that records are gone, so the first segments may be among them. The log must not
+    /// Recovery found that the first segments of this log may be gone. The log must not
     /// keep a later start than the leader's: as the next leader, it would delete records everywhere.
     pub(super) doubts_log_start: bool,
 }
 
 impl State {
     pub(super) fn new(log: Option<Log>, role: Role) -> Self {
-        let is_doubtful = |log: &Log| log.is_damaged() && log.log_start_offset() > 0;
         Self {
-            doubts_log_start: log.as_ref().is_some_and(is_doubtful),
+            doubts_log_start: log.as_ref().is_some_and(Log::may_lack_start),
             log,
             role,
             others: Replicas::new(),

@@ -258,6 +258,11 @@ impl Loader<'_> {
             Some(Err(error)) => return Err(error),
         };
         let epochs_found = epochs.clone();
+        // Retention shortens the leader epochs before it deletes a segment.
+        let may_lack_start = checkpoints.log_start.unwrap_or(0) < first_base
+            && epochs
+                .earliest()
+                .is_some_and(|first| first.start_offset < first_base);
         let mut producers = ProducerStateManager::new(snapshots(&listing));
         let shared = Arc::new(LogShared::new(
             partition.clone(),
@@ -374,6 +379,9 @@ impl Loader<'_> {
             parts,
             self.now,
         );
+        if may_lack_start {
+            log.doubt_start();
+        }
         if let Some(key) = journaled {
             completion::complete(&mut log, self.journal.parts(key), self.now)?;
             self.restore_offsets(&mut log, start_offset, checkpoints)?;

@@ -23,12 +23,24 @@ impl Log {
     /// until [`crate::storage::LogManager::set_broker_epoch`], which does not change the result for
     /// this process.
     pub fn is_complete(&self) -> bool {
-        self.is_proven && (!self.is_damaged() || has_bug(Bug::DamagedReplicaLeads))
+        self.is_proven
+            && !self.is_start_in_doubt
+            && (!self.is_damaged() || has_bug(Bug::DamagedReplicaLeads))
     }
 
     /// Whether the start found that flushed or committed records are gone.
     pub fn is_damaged(&self) -> bool {
         self.condition == Condition::Damaged
+    }
+
+    /// Whether the first segments may be gone. Only another replica can tell: the sign of it also
+    /// appears if retention was interrupted.
+    pub fn may_lack_start(&self) -> bool {
+        self.is_start_in_doubt || (self.is_damaged() && self.log_start_offset() > 0)
+    }
+
+    pub(in crate::storage) fn doubt_start(&mut self) {
+        self.is_start_in_doubt = true;
     }
 
     /// Sets whether the partition has other replicas. Only then does the log record on disk that its

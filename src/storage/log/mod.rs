@@ -90,6 +90,7 @@ pub struct Log {
     condition: Condition,
     /// The log can have lost confirmed records only in ways that recovery notices.
     is_proven: bool,
+    is_start_in_doubt: bool,
     /// Bytes appended since the last producer snapshot.
     since_snapshot: u64,
     rewrites: compaction::Rewrites,
@@ -148,6 +149,7 @@ impl Log {
             is_replicated: false,
             condition: Condition::Intact,
             is_proven: false,
+            is_start_in_doubt: false,
             since_snapshot: 0,
             rewrites: Default::default(),
             config: config.clone(),
