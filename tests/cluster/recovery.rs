@@ -124,7 +124,9 @@ fn damage_is_found_on_a_stopped_node() {
 fn cluster_continues_from_one_node_and_a_backup_becomes_another_cluster() {
     let mut cluster = cluster();
     cluster.power_off(&[0, 1, 2]);
-    follow(&cluster, 1, "The majority is lost");
+    follow(&cluster, 0, "The majority is lost");
+    cluster.nodes[0].start_again();
+    fs::remove_dir_all(cluster.nodes[1].data()).unwrap();
     cluster.nodes[1].start_again();
     cluster.wait_for_records(TOPIC, 100);
     follow(&cluster, 2, "A backup is restored");
