@@ -67,7 +67,7 @@ impl Cluster {
 
     /// The settings with which a node on this machine starts.
     pub fn settings_of(&self, machine: &Machine) -> Vec<String> {
-        let was_alone = self.plan.first_was_alone && machine.is_first();
+        let was_alone = self.plan.first_was_alone && !machine.joins;
         let mut settings = self.settings.clone();
         if self.plan.nodes > 1 && !was_alone {
             let addresses = self.machines.iter().map(|it| it.address.to_string());
@@ -110,12 +110,6 @@ impl Cluster {
         }
         machine.kill();
         Ok(())
-    }
-
-    pub fn wipe(&mut self, n: usize) {
-        self.machines[n].kill();
-        self.machines[n].disk = Default::default();
-        self.record(Event::Harm(self.machines[n].id(), Loss::Anything));
     }
 
     /// Starts all nodes, and waits until they serve clients.
@@ -180,6 +174,13 @@ impl Cluster {
     async fn follow_advice(&mut self) {
         let status = self.status().await;
         info!("klamm cluster status:\n{status}");
+        for machine in &mut self.machines {
+            if status.contains(&format!("wipe node {}", machine.id())) {
+                info!("wiping node {}", machine.id());
+                machine.wipe();
+                machine.joins = true;
+            }
+        }
         // An unclean election chooses among the replicas that run.
         let all_run = self.machines.iter().all(|it| it.state() == State::Serving);
         if all_run && status.contains(UNCLEAN_ELECTION) {

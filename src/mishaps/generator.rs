@@ -17,6 +17,7 @@ pub enum Mishap {
     PowerTwo,
     PowerAll,
     Remount,
+    FailedWriteBack,
     /// For longer than `delete.retention.ms`.
     Away,
     Lost,
@@ -49,6 +50,7 @@ impl Mishap {
         PowerTwo,
         PowerAll,
         Remount,
+        FailedWriteBack,
         Away,
         Lost,
         Wipe,
@@ -68,7 +70,8 @@ impl Mishap {
 
     fn fits(self, plan: &Plan) -> bool {
         match self {
-            Kill | Pause | Stop | PowerAll | Remount | Full | Hung | RollBack => true,
+            Kill | Pause | Stop | PowerAll | Remount | FailedWriteBack => true,
+            Full | Hung | RollBack => true,
             // The last copy of a damaged record stays unreadable.
             Damage => plan.replicas == 3,
             _ => plan.nodes > 1,
@@ -204,6 +207,13 @@ impl Generator {
                 }
             }
             Remount => self.add([Step::Remount(victim)]),
+            FailedWriteBack => {
+                self.add([Step::FailWriteBack(victim)]);
+                self.wait(0, 500);
+                self.add([end, Step::Start(victim)]);
+                self.wait(200, 1000);
+                self.add([Step::PowerOff(victim)]);
+            }
             Away => self.add([end, Step::Wait(2500)]),
             Lost => self.add([Step::Lose(victim)]),
             Wipe => self.add([end, Step::Wipe(victim)]),

@@ -34,6 +34,7 @@ const SETTINGS: &[&str] = &[
     "replica.socket.timeout.ms=3000",
     "replica.high.watermark.checkpoint.interval.ms=1000",
     "shutdown.timeout.ms=3000",
+    "disk.timeout.ms=1500",
     "log.retention.check.interval.ms=1000",
     "log.journal.bytes=1048576",
     "log.index.interval.bytes=512",
@@ -59,7 +60,10 @@ pub struct Machine {
     pub settings: Vec<String>,
     /// It must not start again.
     pub is_lost: bool,
-    is_replacement: bool,
+    /// Its node has `--join` in its command, even if it was the first one.
+    pub joins: bool,
+    /// Its node has no `node.id`, and must get its old one by its address.
+    was_wiped: bool,
     boots: u64,
     starts: u64,
     conditions: Conditions,
@@ -78,7 +82,8 @@ impl Machine {
             disk: SimulatedDisk::default(),
             settings: Vec::new(),
             is_lost: false,
-            is_replacement: false,
+            joins: place != 1,
+            was_wiped: false,
             boots: 0,
             starts: 0,
             conditions: Conditions::default(),
@@ -90,16 +95,11 @@ impl Machine {
     /// An empty machine for the node of this lost one.
     pub fn replacement(&mut self) -> Self {
         Self {
-            is_replacement: true,
+            joins: true,
             starts: self.starts,
             killed: self.killed.take(),
             ..Self::new(self.place, &self.network)
         }
-    }
-
-    /// Whether the cluster was created with this machine's configuration.
-    pub fn is_first(&self) -> bool {
-        self.id() == 1 && !self.is_replacement
     }
 
     pub fn id(&self) -> BrokerId {
@@ -122,13 +122,13 @@ impl Machine {
         // A new port, because the previous runtime may not have closed its sockets yet.
         let listener = self.network.new_address();
         let own = [
-            format!("node.id={}", self.id()),
             format!("log.dirs={}", data_dir().display()),
             format!("cluster.secret={SECRET}"),
             format!("listeners=PLAINTEXT://{listener}"),
             format!("advertised.listeners=PLAINTEXT://{}", self.address),
         ];
-        let common = SETTINGS.iter().map(|setting| setting.to_string());
+        let id = (!self.was_wiped).then(|| format!("node.id={}", self.id()));
+        let common = SETTINGS.iter().map(|setting| setting.to_string()).chain(id);
         let settings = load(Inputs {
             set: [
                 &common.collect::<Vec<_>>()[..],
@@ -183,6 +183,12 @@ impl Machine {
         self.kill();
         let seed = random.number();
         self.disk.crash(Crash::Power { seed });
+    }
+
+    pub fn wipe(&mut self) {
+        self.kill();
+        self.disk = SimulatedDisk::default();
+        self.was_wiped = true;
     }
 
     fn end(&mut self, presence: Presence) {

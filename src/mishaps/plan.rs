@@ -156,6 +156,8 @@ pub enum Step {
     PowerOff(Nth),
     /// The disk loses its page cache, but the machine keeps its boot id.
     Remount(Nth),
+    /// The disk does not take the unsynced data, but the page cache keeps it.
+    FailWriteBack(Nth),
     /// The machine never returns. `Heal` starts an empty one at another address.
     Lose(Nth),
     Wipe(Nth),

@@ -8,6 +8,7 @@ use std::cell::RefCell;
 use std::sync::Arc;
 use std::thread;
 
+use futures_util::FutureExt;
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::{oneshot, watch};
 
@@ -15,7 +16,7 @@ use super::plan::Hang;
 use crate::base::disk::simulated::{Operation, SimulatedDisk};
 use crate::base::time::Clock;
 use crate::config::Settings;
-use crate::node::{Machine, Node};
+use crate::node::{Failure, Launch, Machine, Node};
 
 /// How a machine treats its process.
 #[derive(Clone, Copy, Debug, Default)]
@@ -113,23 +114,34 @@ async fn run(
     mut signal: oneshot::Receiver<Signal>,
     report: &watch::Sender<State>,
 ) -> Option<String> {
-    let mut node = tokio::select! {
-        started = Node::start_on(machine, settings, None, Vec::new()) => match started {
-            Ok(node) => node,
-            Err(error) => return Some(error.to_string()),
-        },
-        _ = &mut signal => return None,
-    };
-    report.send_replace(State::Serving);
-    let (signal, error) = tokio::select! {
-        signal = signal => (signal.unwrap_or(Signal::Kill), None),
-        error = node.failed() => (Signal::Terminate, Some(error.to_string())),
-    };
-    match signal {
-        Signal::Terminate => node.stop().await,
-        Signal::Kill => node.stop_or_cut_off(async {}).await,
+    let launch = Launch::new(machine, settings);
+    let mut starting = Node::launch(launch).boxed_local();
+    loop {
+        let mut node = tokio::select! {
+            started = starting => match started {
+                Ok(node) => node,
+                Err(error) => return Some(error.to_string()),
+            },
+            _ = &mut signal => return None,
+        };
+        report.send_replace(State::Serving);
+        let failure = tokio::select! {
+            signal = &mut signal => {
+                match signal {
+                    Ok(Signal::Terminate) => node.stop().await,
+                    _ => node.stop_or_cut_off(async {}).await,
+                }
+                return None;
+            }
+            failure = node.failed() => failure,
+        };
+        if !matches!(failure, Failure::Recalled) {
+            node.stop().await;
+            return Some(failure.to_string());
+        }
+        report.send_replace(State::Starting);
+        starting = node.rejoin().boxed_local();
     }
-    error
 }
 
 /// Where the threads of a process wait while it is paused or its disk hangs.

@@ -148,7 +148,14 @@ impl Run {
                 self.machine(n).is_lost = true;
                 self.harm(n, Loss::Anything);
             }
-            Step::Wipe(n) => self.cluster.wipe(self.index(n)),
+            Step::FailWriteBack(n) => {
+                self.machine(n).disk.fail_write_back();
+                self.harm(n, Loss::Unflushed);
+            }
+            Step::Wipe(n) => {
+                self.machine(n).wipe();
+                self.harm(n, Loss::Anything);
+            }
             Step::Fill(n, free) => {
                 let disk = &self.machine(n).disk;
                 disk.set_capacity(Some(disk.used() + free));

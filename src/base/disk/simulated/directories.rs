@@ -153,6 +153,24 @@ impl Disk for SimulatedDisk {
         Ok(())
     }
 
+    fn cache_identity(&self, file: &Path) -> Option<String> {
+        let state = self.state.lock();
+        let ino = state.lookup(file).ok()?;
+        Some(format!("{:016x}-{ino}", state.mount))
+    }
+
+    fn forget_cache(&self, dir: &Path) {
+        let mut state = self.state.lock();
+        let entries = state.dir(dir).map(|dir| dir.entries.clone());
+        for ino in entries.unwrap_or_default().values() {
+            if let Some(Inode::File(file)) = state.inodes.get_mut(ino)
+                && file.pending.is_empty()
+            {
+                file.content.clone_from(&file.durable);
+            }
+        }
+    }
+
     fn space(&self, _path: &Path) -> io::Result<Space> {
         let state = self.state.lock();
         let free = state.free() as u64;

@@ -111,8 +111,12 @@ impl DiskFile for SimulatedFile {
     fn sync_data(&self) -> io::Result<()> {
         let mut state = self.state_for(Operation::Sync)?;
         state.change(Operation::Sync, &self.path)?;
-        state.file(self.ino).make_durable();
-        Ok(())
+        let file = state.file(self.ino);
+        file.make_durable();
+        match std::mem::take(&mut file.has_error) {
+            true => Err(rustix::io::Errno::IO.into()),
+            false => Ok(()),
+        }
     }
 
     fn start_writeback(&self, _offset: u64, _len: u64) -> io::Result<()> {

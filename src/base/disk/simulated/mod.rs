@@ -172,6 +172,7 @@ impl SimulatedDisk {
         state.fault = None;
         state.locks.clear();
         let Crash::Power { seed } = crash else { return };
+        state.mount = Random(state.mount ^ seed).number();
         let mut rng = Random(seed);
         let mut inos: Vec<u64> = state.inodes.keys().copied().collect();
         inos.sort_unstable();
@@ -186,6 +187,16 @@ impl SimulatedDisk {
                     }
                     dir.entries = dir.durable.clone();
                 }
+            }
+        }
+    }
+
+    /// The system tries to write all unsynced data, and fails. As on Linux, reads still return the data,
+    /// the next sync of each file reports the error, and later syncs succeed without writing it.
+    pub fn fail_write_back(&self) {
+        for inode in self.state.lock().inodes.values_mut() {
+            if let Inode::File(file) = inode {
+                file.fail_write_back();
             }
         }
     }
@@ -292,6 +303,29 @@ mod tests {
         file.write_all_at(&[IoSlice::new(b"def")], 3).unwrap();
         assert_eq!(copy.read(Path::new("/f")).unwrap(), b"abc");
         assert_eq!(copy.durable_contents(Path::new("/f")), None);
+    }
+
+    #[test]
+    fn failed_write_back_is_reported_once_and_hidden_by_the_cache() {
+        let disk = SimulatedDisk::default();
+        let file = write(&disk, "/f", b"abc", 0);
+        disk.fail_write_back();
+        assert!(file.sync_data().is_err() && file.sync_data().is_ok());
+        assert_eq!(disk.read(Path::new("/f")).unwrap(), b"abc");
+        disk.forget_cache(Path::new("/"));
+        assert_eq!(disk.read(Path::new("/f")).unwrap(), [0; 3]);
+    }
+
+    #[test]
+    fn cache_identity_changes_only_with_the_loss_of_the_cache() {
+        let (disk, path) = (SimulatedDisk::default(), Path::new("/f"));
+        write(&disk, "/f", b"abc", 0);
+        disk.sync_all(path).unwrap();
+        let before = disk.cache_identity(path);
+        disk.crash(Crash::Process);
+        assert_eq!(disk.copy().cache_identity(path), before);
+        disk.crash(Crash::Power { seed: 0 });
+        assert_ne!(disk.cache_identity(path), before);
     }
 
     #[test]

@@ -26,6 +26,8 @@ pub(super) struct State {
     pub maps: Vec<(Weak<()>, u64)>,
     pub fault: Option<FaultRule>,
     pub cold: bool,
+    /// Changes when the page cache is lost.
+    pub mount: u64,
     pub now: TimestampMs,
     pub inodes: HashMap<u64, Inode>,
     pub locks: HashMap<PathBuf, (Weak<()>, String)>,
@@ -47,6 +49,8 @@ pub(super) struct FileInode {
     pub reserved: usize,
     pub modified: TimestampMs,
     pub unlinked: bool,
+    /// A write-back has failed, and no sync has reported it yet.
+    pub has_error: bool,
 }
 
 #[derive(Clone, Default)]
@@ -101,7 +105,16 @@ impl FileInode {
         }
     }
 
+    /// The size reaches the disk, but the data does not. The page cache keeps it.
+    pub fn fail_write_back(&mut self) {
+        if !std::mem::take(&mut self.pending).is_empty() {
+            self.durable.resize(self.content.len(), 0);
+            self.has_error = true;
+        }
+    }
+
     pub fn lose_power(&mut self, rng: &mut Random) {
+        self.has_error = false;
         let mut image = std::mem::take(&mut self.durable);
         for change in std::mem::take(&mut self.pending) {
             match change {
@@ -186,6 +199,7 @@ impl State {
             inodes,
             capacity: self.capacity,
             now: self.now,
+            mount: self.mount,
             ..Self::default()
         }
     }
