@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tracing::info;
@@ -10,16 +11,18 @@ use super::clients::admin;
 use super::clients::client::{Client, Recorder};
 use super::commands::klamm;
 use super::history::{Event, Loss};
-use super::machine::Machine;
+use super::machine::{Machine, data_dir};
 use super::network::Network;
 use super::patience::Patience;
 use super::plan::Plan;
 use super::process::{Conditions, State};
 use super::wire::View;
 use crate::base::ids::BrokerId;
+use crate::quorum::recovery::{Recovery, Wish};
 
 /// The operator asks for the status if the cluster has not healed by itself in this time.
-const SELF_HEALING: Duration = Duration::from_secs(5);
+const SELF_HEALING: Duration = Duration::from_secs(3);
+const RECOVER: &str = "klamm cluster recover";
 const UNCLEAN_ELECTION: &str = "klamm cluster elect --unclean";
 
 pub struct Cluster {
@@ -140,6 +143,10 @@ impl Cluster {
             // The original lacks what the copy got in its place.
             self.record(Event::Harm(copy.id(), Loss::Anything));
         }
+        let remaining = (0..self.machines.len()).filter(|n| !self.machines[*n].is_lost);
+        let remaining: Vec<usize> = remaining.collect();
+        // Only the operator knows that the other nodes are lost for good.
+        let mut survivor = (remaining.len() == 1 && self.plan.nodes > 1).then(|| remaining[0]);
         for machine in &mut self.machines {
             if machine.is_lost {
                 *machine = machine.replacement();
@@ -152,7 +159,7 @@ impl Cluster {
         let heal = async || {
             let result = self.check_whole().await;
             if result.is_err() && patience.now() >= ask_at {
-                self.follow_advice().await;
+                self.follow_advice(&mut survivor).await?;
                 ask_at = patience.now() + SELF_HEALING;
             }
             result
@@ -171,9 +178,17 @@ impl Cluster {
     }
 
     /// Runs the commands that the status names. They excuse no loss.
-    async fn follow_advice(&mut self) {
+    async fn follow_advice(&mut self, survivor: &mut Option<usize>) -> Result<(), String> {
         let status = self.status().await;
         info!("klamm cluster status:\n{status}");
+        if let Some(n) = survivor.take_if(|_| status.contains(RECOVER)) {
+            self.stop(n).await?;
+            // The command itself would look for the directory on the real disk.
+            let disk = Arc::new(self.machines[n].disk.clone());
+            let recovery = Recovery::read(disk, &[vec![data_dir()]], Wish::default());
+            let report = recovery.and_then(Recovery::apply);
+            info!("{RECOVER} on node {}: {report:?}", n + 1);
+        }
         for machine in &mut self.machines {
             if status.contains(&format!("wipe node {}", machine.id())) {
                 info!("wiping node {}", machine.id());
@@ -187,6 +202,7 @@ impl Cluster {
             let output = self.command(&format!("{UNCLEAN_ELECTION} --yes")).await;
             info!("{UNCLEAN_ELECTION}:\n{output}");
         }
+        Ok(())
     }
 
     pub async fn status(&self) -> String {
@@ -194,7 +210,9 @@ impl Cluster {
     }
 
     async fn command(&self, line: &str) -> String {
-        let node = self.operator.wire.view.any();
+        let mut machines = self.machines.iter();
+        let serving = machines.rfind(|it| it.state() == State::Serving);
+        let node = serving.map_or(self.operator.wire.view.any(), |it| it.address);
         klamm(format!("{line} --timeout 5 --bootstrap-server {node}")).await
     }
 }

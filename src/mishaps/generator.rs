@@ -21,6 +21,8 @@ pub enum Mishap {
     /// For longer than `delete.retention.ms`.
     Away,
     Lost,
+    /// Two of three nodes are lost.
+    MajorityLost,
     Wipe,
     Full,
     Hung,
@@ -53,6 +55,7 @@ impl Mishap {
         FailedWriteBack,
         Away,
         Lost,
+        MajorityLost,
         Wipe,
         Full,
         Hung,
@@ -74,13 +77,17 @@ impl Mishap {
             Full | Hung | RollBack => true,
             // The last copy of a damaged record stays unreadable.
             Damage => plan.replicas == 3,
+            MajorityLost => plan.nodes == 3,
             _ => plan.nodes > 1,
         }
     }
 
     /// Whether the other nodes must serve all clients meanwhile, if partitions have three replicas.
     fn is_tolerated(self) -> bool {
-        !matches!(self, KillAll | StopAll | PowerTwo | PowerAll | Cut | Damage)
+        !matches!(
+            self,
+            KillAll | StopAll | PowerTwo | PowerAll | MajorityLost | Cut | Damage
+        )
     }
 
     /// Whether a node loses what it has stored for the metadata quorum.
@@ -124,8 +131,10 @@ pub fn plan(seed: u64, allowed: &[Mishap]) -> Plan {
         if !possible.is_empty() {
             let mishaps = generator.choose(&possible);
             generator.episode(&mishaps);
-            // Nothing tells when damage is repaired, so more of it could hit the last copy.
-            possible.retain(|mishap| *mishap != Damage || !mishaps.contains(&Damage));
+            // Nothing tells when damage is repaired, so these could leave no intact copy.
+            if mishaps.contains(&Damage) {
+                possible.retain(|mishap| !matches!(mishap, Damage | MajorityLost));
+            }
         }
     }
     generator.plan
@@ -141,8 +150,10 @@ impl Generator {
         let first = self.random.pick(possible);
         let outage = self.random.pick(&OUTAGES);
         let second = self.random.pick(possible);
-        let is_too_much = first.destroys_a_member() && second.destroys_a_member();
+        let is_too_much =
+            second == MajorityLost || (first.destroys_a_member() && second.destroys_a_member());
         match self.random.below(5) {
+            _ if first == MajorityLost => vec![first],
             0 if possible.contains(&outage) && outage != first => vec![outage, first],
             1 | 2 if first != second && !is_too_much => vec![first, second],
             _ => vec![first],
@@ -216,6 +227,7 @@ impl Generator {
             }
             Away => self.add([end, Step::Wait(2500)]),
             Lost => self.add([Step::Lose(victim)]),
+            MajorityLost => self.add(all.take(2).map(Step::Lose)),
             Wipe => self.add([end, Step::Wipe(victim)]),
             Full => {
                 let free = self.random.pick(&[0, 2_000, 500_000]);

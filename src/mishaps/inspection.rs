@@ -6,12 +6,10 @@ use super::clients::client::{Client, EARLIEST, Isolation, LATEST};
 use super::clients::groups::{GROUP, ShareMember};
 use super::clients::{admin, transactions};
 use super::history::{Reading, RecordId, Register};
-use super::judge::may_have_lost_a_transaction;
 use super::patience::Patience;
 use super::plan::{Partition, Plan, Topic, Workload};
 use super::wire::{Attempt, Failure, partition_in};
-use crate::base::ids::{BrokerId, Offset, TopicPartition};
-use crate::remote::{Address, ClientError, ClientOptions};
+use crate::base::ids::{BrokerId, Offset};
 
 /// Small fetches begin and end inside transactions, which tests the transaction index.
 const LARGEST_FETCH: u64 = 1500;
@@ -30,10 +28,6 @@ pub async fn inspect(
                 client.refreshing(ended).await
             };
             patience.until("transactions end", end).await?;
-        }
-        if may_have_lost_a_transaction(plan, &client.recorder.history()) {
-            let abort = async || abort_hanging(plan, nodes[0].1).await;
-            patience.until("hanging transactions end", abort).await?;
         }
     }
     client.recorder.history().finished = client.recorder.now();
@@ -59,25 +53,6 @@ pub async fn inspect(
         patience
             .until("the share group gets all records", drain)
             .await?;
-    }
-    Ok(())
-}
-
-/// Does what `klamm transaction abort` does, for transactions that their coordinator has lost.
-async fn abort_hanging(plan: &Plan, node: SocketAddr) -> Result<(), ClientError> {
-    let address = Address::new(node.ip().to_string(), node.port());
-    let client = crate::client::Client::new(vec![address], ClientOptions::default());
-    let topics = plan.topics().into_iter().chain([Topic::Offsets]);
-    let partitions = topics.flat_map(Topic::partitions);
-    let partitions = partitions.map(|it| TopicPartition::new(it.0.name(), it.1));
-    for (partition, producers) in client.describe_producers(partitions).await? {
-        let producers = producers.map_err(|code| ClientError::refused("the producers", code))?;
-        for producer in producers {
-            if producer.transaction_start_offset.is_some() {
-                tracing::info!("aborting the hanging transaction of {producer:?} in {partition}");
-                client.abort_transaction(&partition, &producer).await?;
-            }
-        }
     }
     Ok(())
 }

@@ -212,7 +212,7 @@ impl Committed {
             // An election that newer metadata has replaced may come too late.
             let is_new = before.and_then(|seen| seen.leads_in) != leads_in;
             if is_new && registration.leader_epoch == epoch {
-                self.check_new_leader(broker.id, partition, log_start, registration.recovering)?;
+                self.check_new_leader(broker.id, partition, log_start)?;
             }
         }
         let verified = match before {
@@ -277,7 +277,6 @@ impl Committed {
         id: BrokerId,
         partition: &Partition,
         log_start: Offset,
-        is_unclean: bool,
     ) -> Result<(), Violation> {
         let end = partition.with_log(|log| log.log_end_offset()).unwrap_or(0);
         let found: HashSet<Bytes> = read(partition, log_start, end)?.into_iter().collect();
@@ -288,9 +287,7 @@ impl Committed {
             self.power_lost.remove(&id);
             return Ok(());
         };
-        // Without another choice, the controller elects the last known leader, whatever it has.
-        let may_be_lost = |from| is_unclean || missing >= from;
-        if !self.may_be_lost_from.is_some_and(may_be_lost) {
+        if self.may_be_lost_from.is_none_or(|from| missing < from) {
             return Err(format!(
                 "the new leader lacks the committed record at offset {missing}; its log ends at {end}, and records before offset {} are safe",
                 self.may_be_lost_from.unwrap_or(self.end)

@@ -38,17 +38,6 @@ pub fn judge(plan: &Plan, history: &History) -> Vec<String> {
     judge.violations
 }
 
-/// Whether the coordinator may have lost a transaction, which then needs an operator to end.
-pub fn may_have_lost_a_transaction(plan: &Plan, history: &History) -> bool {
-    let mut transactions = history.transactions.iter();
-    transactions.any(|transaction| may_lose_outcome(plan, history, transaction.span))
-}
-
-fn may_lose_outcome(plan: &Plan, history: &History, span: Span) -> bool {
-    let rows = [Row::of_records(plan), Row::of_coordinators(plan)];
-    rows.iter().any(|row| row.may_lose(span, &history.events))
-}
-
 /// For each transaction, since when it is known to be committed. One with an unknown outcome is
 /// committed if a consumer got any of its records.
 fn commits(history: &History) -> Vec<Option<Time>> {
@@ -102,7 +91,11 @@ impl Judge<'_> {
             return Some(true);
         };
         let span = self.history.transactions[n].span;
-        (!may_lose_outcome(self.plan, self.history, span)).then(|| self.commits[n].is_some())
+        let rows = [Row::of_records(self.plan), Row::of_coordinators(self.plan)];
+        let may_be_lost = rows
+            .iter()
+            .any(|row| row.may_lose(span, &self.history.events));
+        (!may_be_lost).then(|| self.commits[n].is_some())
     }
 
     /// Each record is in the log once, and those of an idempotent producer are in order.

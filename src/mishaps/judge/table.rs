@@ -26,14 +26,16 @@ impl Row {
     /// Offsets and transactions survive the same failures as records.
     pub fn of_coordinators(plan: &Plan) -> Self {
         Self {
+            replicas: plan.nodes.min(3),
+            min_in_sync: plan.nodes.min(2),
             flush: plan.flush,
-            ..Self::of_metadata(plan)
         }
     }
 
+    /// Only a majority of the voters is known to have a change, however old it is.
     pub fn of_metadata(plan: &Plan) -> Self {
         Self {
-            replicas: plan.nodes.min(3),
+            replicas: plan.nodes.min(2),
             min_in_sync: plan.nodes.min(2),
             flush: Flush::OnAck,
         }
@@ -74,7 +76,12 @@ impl Row {
                     copies.insert(node);
                 }
             }
-            let promised = if is_settled { both } else { self.min_in_sync };
+
+            // An acknowledged record is on all in-sync replicas.
+            let promised = match is_settled {
+                true => self.replicas,
+                false => self.min_in_sync,
+            };
             // With `auto`, a record is on two nodes or on a disk.
             let is_cached = !is_flushed && !is_settled;
             if disks.len() >= promised || (is_cached && copies.len() >= both) {

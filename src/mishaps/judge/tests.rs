@@ -60,7 +60,14 @@ fn only_the_mishaps_in_the_table_excuse_a_loss() {
         (3, Auto, [vec![Settled], power(3)].concat(), false),
         (3, Auto, vec![disk, other_disk], true),
         (3, Auto, vec![disk, Settled, other_disk], false),
-        (3, Auto, vec![Harm(1, Unnoticed), Settled, other_disk], true),
+        (3, Auto, vec![Settled, disk, other_disk], false),
+        (2, Auto, vec![Settled, disk, other_disk], true),
+        (
+            3,
+            Auto,
+            vec![Harm(3, Unnoticed), Settled, disk, other_disk],
+            true,
+        ),
         (3, OnAck, [power(3), vec![disk]].concat(), false),
         (3, OnAck, vec![disk, other_disk], true),
     ];
