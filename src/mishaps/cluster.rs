@@ -71,7 +71,9 @@ impl Cluster {
     /// The settings with which a node on this machine starts.
     pub fn settings_of(&self, machine: &Machine) -> Vec<String> {
         let was_alone = self.plan.first_was_alone && !machine.joins;
-        let mut settings = self.settings.clone();
+        let journal = u32::from(self.plan.has_journal) << 20;
+        let mut settings = vec![format!("log.journal.bytes={journal}")];
+        settings.extend_from_slice(&self.settings);
         if self.plan.nodes > 1 && !was_alone {
             let addresses = self.machines.iter().map(|it| it.address.to_string());
             let addresses = addresses.collect::<Vec<_>>().join(",");

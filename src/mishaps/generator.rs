@@ -119,6 +119,7 @@ pub fn plan(seed: u64, allowed: &[Mishap]) -> Plan {
             nodes,
             replicas,
             flush,
+            has_journal: !random.chance(4),
             first_was_alone: random.chance(2),
             workloads,
             steps: Vec::new(),

@@ -11,8 +11,11 @@ use super::plan::{Partition, Plan, Topic, Workload};
 use super::wire::{Attempt, Failure, partition_in};
 use crate::base::ids::{BrokerId, Offset};
 
-/// Small fetches begin and end inside transactions, which tests the transaction index.
-const LARGEST_FETCH: u64 = 1500;
+/// Small fetches begin and end inside transactions, which tests the transaction index. A batch has
+/// about 200 bytes.
+const SMALL_FETCH: u64 = 500;
+/// For readers that do not depend on that index.
+const LARGER_FETCH: u64 = 3000;
 
 /// The clients must have stopped. Fails if the cluster does not answer.
 pub async fn inspect(
@@ -130,9 +133,13 @@ async fn fetch_all(
     mut position: Offset,
     end: Offset,
 ) -> Attempt<Vec<(Offset, RecordId)>> {
+    let largest = match (partition.0, isolation) {
+        (Topic::Ledger | Topic::Compacted, Isolation::Committed) => SMALL_FETCH,
+        _ => LARGER_FETCH,
+    };
     let mut records = Vec::new();
     while position < end {
-        let (before, max_bytes) = (position, 1 + client.random.below(LARGEST_FETCH) as i32);
+        let (before, max_bytes) = (position, 1 + client.random.below(largest) as i32);
         let fetching = client.fetch(partition, isolation, &mut position, max_bytes);
         records.extend(fetching.await?);
         if position == before {

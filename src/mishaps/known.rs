@@ -11,6 +11,8 @@ pub fn plans() -> Vec<(Bug, Plan)> {
     use Workload::*;
     let leader = |topic| Aim(Target::Leader(topic));
     let plain = leader(Topic::Plain);
+    let away = |node| [Stop(node), Serve, Serve, Serve, Serve, Heal];
+    let outage = [Serve, Serve, PowerOff(0), Heal];
     vec![
         (
             Bug::BootIdProvesCache,
@@ -18,7 +20,7 @@ pub fn plans() -> Vec<(Bug, Plan)> {
         ),
         (
             Bug::WrongTransactionIndex,
-            plan(3, Auto, &[Transactions], &[&[Stop(0)], &[Serve; 12]]),
+            plan(3, Auto, &[Transactions], &[&away(0), &away(1), &away(2)]),
         ),
         (
             Bug::CompactionIgnoresAbsentReplica,
@@ -48,7 +50,7 @@ pub fn plans() -> Vec<(Bug, Plan)> {
         ),
         (
             Bug::ShareSkipsNewRecords,
-            plan(1, Background, &[ShareGroup], &[&[Serve; 6], &[PowerOff(0)]]),
+            plan(1, Background, &[ShareGroup], &[&outage, &outage, &outage]),
         ),
         (
             Bug::OwnTopicDefaults,
@@ -87,7 +89,12 @@ pub fn plans() -> Vec<(Bug, Plan)> {
         ),
         (
             Bug::LostFlushWakeUp,
-            plan(3, OnAck, &[Settings], &[&[Serve; 10]]),
+            plan(
+                3,
+                OnAck,
+                &[Settings],
+                &[&[Step::Hang(1, Hang::Syncs), Wait(900)]],
+            ),
         ),
         (
             Bug::MissingLogIsComplete,
@@ -133,6 +140,7 @@ fn plan(nodes: usize, flush: Flush, workloads: &[Workload], steps: &[&[Step]]) -
         nodes,
         replicas: nodes,
         flush,
+        has_journal: true,
         first_was_alone: true,
         workloads: workloads.to_vec(),
         steps: [&steps.concat()[..], &[Heal]].concat(),

@@ -36,7 +36,6 @@ const SETTINGS: &[&str] = &[
     "shutdown.timeout.ms=3000",
     "disk.timeout.ms=1500",
     "log.retention.check.interval.ms=1000",
-    "log.journal.bytes=1048576",
     "log.index.interval.bytes=512",
     "log.scrub.bytes.per.second=67108864",
     "transaction.abort.timed.out.transaction.cleanup.interval.ms=1000",

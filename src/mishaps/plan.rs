@@ -10,6 +10,8 @@ pub struct Plan {
     /// Of the topics of the workloads.
     pub replicas: usize,
     pub flush: Flush,
+    /// Without a journal, nodes sync their segments before they acknowledge.
+    pub has_journal: bool,
     /// The first node was started alone, so its configuration names no other node.
     pub first_was_alone: bool,
     /// In addition to idempotent producers and a consumer, which always run.

@@ -7,6 +7,7 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 use std::thread;
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use parking_lot::{Condvar, Mutex};
@@ -17,6 +18,9 @@ use crate::base::disk::simulated::{Operation, SimulatedDisk};
 use crate::base::time::Clock;
 use crate::config::Settings;
 use crate::node::{Failure, Launch, Machine, Node};
+
+/// Syncs take time, so that other events can happen meanwhile.
+const SYNC_TIME: Duration = Duration::from_millis(1);
 
 /// How a machine treats its process.
 #[derive(Clone, Copy, Debug, Default)]
@@ -63,6 +67,9 @@ impl Process {
         let (for_disk, for_clock, own) = (gate.clone(), gate.clone(), gate.clone());
         let machine = Machine {
             disk: Arc::new(disk.with_delay(move |change| {
+                if change == Operation::Sync {
+                    thread::sleep(SYNC_TIME);
+                }
                 for_disk.pass(Some(change));
             })),
             clock: Clock::disturbed(move || for_clock.pass(None).clock_error_ms),
@@ -124,6 +131,7 @@ async fn run(
             },
             _ = &mut signal => return None,
         };
+        create_journal(&node);
         report.send_replace(State::Serving);
         let failure = tokio::select! {
             signal = &mut signal => {
@@ -142,6 +150,12 @@ async fn run(
         report.send_replace(State::Starting);
         starting = node.rejoin().boxed_local();
     }
+}
+
+/// A node creates its journal only under more load than a run has.
+fn create_journal(node: &Node) {
+    let bytes = node.broker().config().log_upkeep.journal_bytes;
+    node.broker().replicas.logs.create_journals(bytes as u64);
 }
 
 /// Where the threads of a process wait while it is paused or its disk hangs.

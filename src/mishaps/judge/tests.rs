@@ -28,6 +28,7 @@ fn plan(replicas: usize, flush: Flush) -> Plan {
         nodes: if replicas == 1 { 1 } else { 3 },
         replicas,
         flush,
+        has_journal: true,
         first_was_alone: false,
         workloads: Vec::new(),
         steps: Vec::new(),
