@@ -100,7 +100,7 @@ impl Cluster {
         self.patience.until("a killed node ends", ended).await?;
         machine.start(&settings).await;
         let addresses = self.machines.iter().map(|it| it.address).collect();
-        self.operator.wire.view.bootstrap.replace(addresses);
+        self.operator.wire.view.set_bootstrap(addresses);
         Ok(())
     }
 

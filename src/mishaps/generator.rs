@@ -30,6 +30,8 @@ pub enum Mishap {
     Shortened,
     DeletedDirectory,
     RollBack,
+    /// All nodes are restored from snapshots of different ages.
+    RollBackAll,
     Copy,
     WrongClock,
     Misconfigured,
@@ -63,6 +65,7 @@ impl Mishap {
         Shortened,
         DeletedDirectory,
         RollBack,
+        RollBackAll,
         Copy,
         WrongClock,
         Misconfigured,
@@ -84,10 +87,13 @@ impl Mishap {
 
     /// Whether the other nodes must serve all clients meanwhile, if partitions have three replicas.
     fn is_tolerated(self) -> bool {
-        !matches!(
-            self,
-            KillAll | StopAll | PowerTwo | PowerAll | MajorityLost | Cut | Damage
-        )
+        !self.destroys_the_majority()
+            && !matches!(self, KillAll | StopAll | PowerTwo | PowerAll | Cut | Damage)
+    }
+
+    /// These happen alone.
+    fn destroys_the_majority(self) -> bool {
+        matches!(self, MajorityLost | RollBackAll)
     }
 
     /// Whether a node loses what it has stored for the metadata quorum.
@@ -134,7 +140,7 @@ pub fn plan(seed: u64, allowed: &[Mishap]) -> Plan {
             generator.episode(&mishaps);
             // Nothing tells when damage is repaired, so these could leave no intact copy.
             if mishaps.contains(&Damage) {
-                possible.retain(|mishap| !matches!(mishap, Damage | MajorityLost));
+                possible.retain(|mishap| *mishap != Damage && !mishap.destroys_the_majority());
             }
         }
     }
@@ -151,10 +157,10 @@ impl Generator {
         let first = self.random.pick(possible);
         let outage = self.random.pick(&OUTAGES);
         let second = self.random.pick(possible);
-        let is_too_much =
-            second == MajorityLost || (first.destroys_a_member() && second.destroys_a_member());
+        let is_too_much = second.destroys_the_majority()
+            || (first.destroys_a_member() && second.destroys_a_member());
         match self.random.below(5) {
-            _ if first == MajorityLost => vec![first],
+            _ if first.destroys_the_majority() => vec![first],
             0 if possible.contains(&outage) && outage != first => vec![outage, first],
             1 | 2 if first != second && !is_too_much => vec![first, second],
             _ => vec![first],
@@ -243,6 +249,13 @@ impl Generator {
             Shortened => self.add([end, Step::Shorten(victim, topic)]),
             DeletedDirectory => self.add([end, Step::DeleteDirectory(victim, topic)]),
             RollBack => self.add([end, Step::RollBack(victim)]),
+            RollBackAll => {
+                for node in all.clone() {
+                    self.add([Step::Snapshot(node)]);
+                    self.wait(0, 600);
+                }
+                self.add(all.map(Step::RollBack));
+            }
             Copy => self.add([Step::StartCopy(victim), Step::Wait(1000)]),
             WrongClock => {
                 let restarts = self.random.chance(2);

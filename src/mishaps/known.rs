@@ -123,6 +123,20 @@ pub fn plans() -> Vec<(Bug, Plan)> {
             ),
         ),
         (
+            Bug::LeadContinuesAfterStart,
+            plan(
+                3,
+                Auto,
+                &[Settings],
+                &[
+                    &[Aim(Target::Controller), Snapshot(0)],
+                    &[Serve; 6],
+                    &[Snapshot(1), Snapshot(2)],
+                    &[RollBack(0), RollBack(1), RollBack(2)],
+                ],
+            ),
+        ),
+        (
             Bug::CopyReplacesNode,
             plan(3, Auto, &[], &[&[Snapshot(1), StartCopy(1), Wait(3000)]]),
         ),

@@ -4,7 +4,7 @@
 //! got no response.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -58,18 +58,26 @@ pub fn text(text: &str) -> StrBytes {
 /// What the clients know about the cluster. It may be outdated.
 #[derive(Default)]
 pub struct View {
-    pub bootstrap: RefCell<Vec<SocketAddr>>,
+    bootstrap: RefCell<Vec<SocketAddr>>,
+    /// Nodes that did not answer their last request in time.
+    silent: RefCell<BTreeSet<SocketAddr>>,
     pub metadata: RefCell<MetadataResponse>,
     refreshed: Cell<Option<Instant>>,
     choices: Cell<u64>,
 }
 
 impl View {
-    /// A random node.
+    pub fn set_bootstrap(&self, nodes: Vec<SocketAddr>) {
+        self.bootstrap.replace(nodes);
+    }
+
+    /// A random node. Silent ones are rarely chosen, but still, because they may be back.
     pub fn any(&self) -> SocketAddr {
-        let bootstrap = self.bootstrap.borrow();
+        let (bootstrap, silent) = (self.bootstrap.borrow(), self.silent.borrow());
         let mut random = Random(self.choices.replace(self.choices.get() + 1));
-        random.pick(&bootstrap)
+        let picks = [(); 4].map(|()| random.pick(&bootstrap));
+        let answering = picks.into_iter().find(|node| !silent.contains(node));
+        answering.unwrap_or(picks[0])
     }
 
     pub fn leader(&self, partition: Partition) -> Attempt<(SocketAddr, LeaderEpoch)> {
@@ -144,11 +152,13 @@ impl Wire {
         match timeout(self.timeout, exchange).await {
             Ok(Ok((connection, response))) => {
                 self.connections.insert(to, connection);
-                self.timeout = (self.timeout * 9 / 10).max(SHORTEST_TIMEOUT);
+                self.view.silent.borrow_mut().remove(&to);
+                self.timeout = (self.timeout * 49 / 50).max(SHORTEST_TIMEOUT);
                 Ok(response)
             }
             Ok(Err(error)) => Err(Failure::Other(error.to_string())),
             Err(_) => {
+                self.view.silent.borrow_mut().insert(to);
                 self.timeout = (self.timeout * 3 / 2).min(LONGEST_TIMEOUT);
                 Err(Failure::Other(format!(
                     "{to} does not answer {}",
