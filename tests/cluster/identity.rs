@@ -3,7 +3,6 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::process::Command;
 use std::time::Duration;
 
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
@@ -141,6 +140,24 @@ fn empty_node_takes_the_place_of_the_member_at_its_address() {
 }
 
 #[test]
+fn empty_nodes_take_the_places_of_lost_ones_after_a_recovery() {
+    let mut cluster = cluster(&[]);
+    cluster.nodes[1].kill();
+    cluster.nodes[2].kill();
+    cluster.nodes[0].stop();
+    let data = cluster.nodes[0].data().display();
+    cluster.runs(&format!(
+        "cluster recover --from-this-node --yes --data {data}"
+    ));
+    cluster.nodes[0].start_again();
+    for node in [2, 1] {
+        cluster.nodes[node].wipe();
+        cluster.nodes[node].start_again();
+    }
+    assert_whole(&cluster);
+}
+
+#[test]
 fn empty_node_takes_the_id_of_a_member_only_after_that_has_ended() {
     let mut cluster = cluster(&[]);
     let same_id = Launch::with(&["node.id=3"]).joining(cluster.nodes[0].address());
@@ -237,16 +254,7 @@ fn other_cluster_at_the_address_of_a_member_keeps_its_topics() {
 fn removed_node_is_rejected() {
     let mut cluster = Cluster::start(2, &[]);
     cluster.nodes[1].stop();
-    let mut remove = Command::new(env!("CARGO_BIN_EXE_klamm"));
-    remove.args([
-        "cluster",
-        "remove",
-        "2",
-        "-b",
-        &cluster.nodes[0].bootstrap(),
-    ]);
-    let removed = remove.output().unwrap();
-    assert!(removed.status.success(), "{removed:?}");
+    cluster.runs("cluster remove 2");
     let refused = Launch::default().data(cluster.nodes[1].data()).refused();
     refused.says(&["Node 2 was removed", "--join"]);
     cluster.nodes[0].wait_until_it_says("but it still connects");

@@ -148,8 +148,11 @@ async fn predecessor(
         return Ok(None);
     }
     let mut candidates = broker.peers.addresses();
+    // After `klamm cluster recover`, lost nodes are registered brokers, but no members.
+    let image = broker.controller.image();
     candidates.retain(|id, _| {
-        keys.iter().any(|key| key.id == *id) && (request.node_id < 0 || request.node_id == *id)
+        let is_known = keys.iter().any(|key| key.id == *id) || image.broker(*id).is_some();
+        is_known && (request.node_id < 0 || request.node_id == *id)
     });
     let visits = join_all(candidates.values().map(|known| broker.peers.visit(known)));
     let occupants = visits.await;
