@@ -45,6 +45,44 @@ fn nodes_start_after_a_power_failure_has_lost_what_they_knew_to_be_committed() {
 }
 
 #[test]
+fn cluster_is_recovered_from_its_last_node() {
+    let mut cluster = cluster_with_records();
+    let id = cluster_id(&cluster);
+    let data = cluster.nodes[0].data().to_str().unwrap().to_owned();
+    let words = ["cluster", "recover", "--from-this-node", "--data", &data];
+    let refusal = |cluster: &Cluster, more: &[&str]| {
+        let output = cluster.klamm(&[&words, more].concat(), "");
+        assert!(!output.status.success(), "{output:?}");
+        String::from_utf8(output.stderr).unwrap()
+    };
+    assert!(refusal(&cluster, &["--yes"]).contains("is in use"));
+    cluster.nodes[0].kill();
+    assert!(refusal(&cluster, &["--yes"]).contains("node 2 answers at"));
+    for node in [1, 2] {
+        cluster.nodes[node].kill();
+        fs::remove_dir_all(cluster.nodes[node].data()).unwrap();
+    }
+    assert!(refusal(&cluster, &[]).contains("pass --yes"));
+    let command = words.join(" ");
+    let shown = cluster.runs(&format!("{command} --dry-run"));
+    assert!(shown.contains("1:0..10"), "{shown}");
+    let answer = cluster.runs(&format!("{command} --yes --output json"));
+    let answer: Value = serde_json::from_str(&answer).unwrap();
+    assert_eq!(answer["recovered"], true);
+    assert_eq!(answer["lost_nodes"], serde_json::json!([2, 3]));
+    assert!(cluster.runs(&command).contains("needs no recovery"));
+
+    cluster.nodes[0].start_again();
+    cluster.nodes[1].start_with(&["node.id=2"]);
+    cluster.nodes[2].start_with(&["node.id=3"]);
+    cluster.wait_for_members();
+    cluster.wait_until_in_sync("orders", 3);
+    cluster.write("orders", 5);
+    cluster.wait_for_records("orders", 15);
+    assert_eq!(cluster_id(&cluster), id);
+}
+
+#[test]
 fn backups_become_clusters_of_their_own_beside_the_original() {
     let original = cluster_with_records();
     let backups = tempfile::tempdir().unwrap();

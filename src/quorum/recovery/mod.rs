@@ -39,6 +39,11 @@ use crate::storage::checkpoint::meta_properties::{self, MetaProperties};
 
 /// The secret of a node that was started with `--secure`, in its first data directory.
 const SECURED_SECRET: &str = "security/secret";
+/// Its files for clients. They have the address and the certificate of the original cluster.
+const CLIENT_FILES: [&str; 2] = [
+    "security/client.properties",
+    "security/librdkafka.properties",
+];
 
 /// A recovery that has been planned. Holds the locks of the directories.
 pub struct Recovery {
@@ -158,6 +163,13 @@ fn change_cluster(
             file.sync_data()
         });
         written.map_err(QuorumError::io("write", path))?;
+    }
+    // The node would recommend them, and tests would then write to the original cluster.
+    let paths = CLIENT_FILES.map(|name| node.dirs[0].0.join(name));
+    for path in paths.iter().filter(|path| disk.exists(path)) {
+        disk.rename(path, &path.with_extension("properties.original"))
+            .and_then(|()| disk.sync_dir(path.parent().unwrap_or(path)))
+            .map_err(QuorumError::io("rename", path))?;
     }
     Ok(())
 }

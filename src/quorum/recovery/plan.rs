@@ -254,7 +254,13 @@ impl<'a> Survivors<'a> {
         // Backups of several nodes differ in age, so the election must wait for all of them.
         let is_complete = |id: &BrokerId| self.remains(*id) && self.given.len() == 1;
         let complete = self.in_sync(before).into_iter().filter(is_complete);
-        after.set_rare(Replicas::new(), complete.collect(), adding, removing);
+        match after.replicas[..] {
+            // There is nothing to compare, and the election is as clean as after any restart.
+            [only] if before.isr.contains(&only) || before.elr().contains(&only) => {
+                after.set_rare(after.replicas.clone(), Replicas::new(), adding, removing);
+            }
+            _ => after.set_rare(Replicas::new(), complete.collect(), adding, removing),
+        }
         (after.leader, after.isr) = (NO_LEADER, Replicas::new());
         let epochs = self.logs(topic, index).map(|(_, log)| log.epoch);
         let epoch = epochs.fold(before.leader_epoch, LeaderEpoch::max);

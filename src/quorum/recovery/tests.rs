@@ -203,6 +203,25 @@ fn backup_becomes_a_cluster_without_a_trace_of_the_original_addresses() {
     }
 }
 
+#[test]
+fn backup_of_one_secured_node_stays_eligible_and_has_no_client_files_of_the_original() {
+    let disk = disk_with(&[1]);
+    let security = dir(1).join("security");
+    disk.create_durable_dir(&security).unwrap();
+    for name in ["secret", "client.properties"] {
+        disk.replace(&security.join(name), SECRET.as_bytes())
+            .unwrap();
+    }
+    read(&disk, &[1], new_cluster()).unwrap().apply().unwrap();
+    let secret = disk.read(&security.join("secret")).unwrap();
+    assert_eq!(secret, disk.read(&dir(1).join("metadata/secret")).unwrap());
+    assert!(!disk.exists(&security.join("client.properties")));
+    assert!(disk.exists(&security.join("client.properties.original")));
+    let partitions = partitions(&stored(&disk, 1).image);
+    let eligible: Vec<_> = partitions.iter().map(|it| it.elr()).collect();
+    assert_eq!(eligible, [&[1][..], &[], &[], &[]]);
+}
+
 #[tokio::test]
 async fn recovery_can_be_repeated_after_a_power_failure_at_any_point() {
     for (nodes, wish) in [(&[1][..], Wish::default()), (&[1, 3], new_cluster())] {

@@ -103,7 +103,7 @@ pub fn next_steps(report: &Report) -> String {
         return format!(
             "Created the cluster {}. Start node {first} at an address of its own.{others}\n\
              Remove cluster.secret and controller.quorum.bootstrap.servers of the original cluster from the configuration. \
-             If the cluster is secured, clients keep their passwords, and need the new address and the security/ca.pem that the start writes.\n",
+             If the cluster is secured, clients keep their passwords, and need the new address and the security/ca.pem that the start writes. The old files for clients now end in .original.\n",
             report.cluster_id
         );
     }
