@@ -34,6 +34,8 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ("flush", "Only in klamm: whether records are on disk before they are acknowledged."),
     ("log.dir.min.free.bytes", "Only in klamm. Kafka fills the disk completely and then takes the directory offline."),
     ("log.journal.bytes", "Only in klamm."),
+    ("log.scrub.bytes.per.second", "Only in klamm."),
+    ("disk.timeout.ms", "Only in klamm."),
     ("errors.deadletterqueue.auto.create.topics.enable", "From KIP-1191, which Kafka 4.3.1 does not have yet."),
     ("errors.deadletterqueue.copy.record.enable", "From KIP-1191, which Kafka 4.3.1 does not have yet."),
     ("errors.deadletterqueue.group.enable", "From KIP-1191, which Kafka 4.3.1 does not have yet."),

@@ -20,6 +20,8 @@ pub const SET_ASIDE: &str = "set-aside";
 /// An empty file in the directory of a log that lacked flushed or committed records at start. It
 /// exists until the controller knows of the loss.
 pub const DAMAGED: &str = "damaged";
+/// The file with [`Log::purged_to`] as a decimal number. Used only by klamm; Kafka ignores it.
+pub const PURGED_OFFSET: &str = "purged-offset";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileKind {

@@ -7,7 +7,9 @@ use crate::broker::topics::SHARE_GROUP_STATE;
 use crate::storage::checkpoint::{meta_properties, offsets, partition_metadata};
 use crate::storage::journal;
 use crate::storage::leader_epochs;
-use crate::storage::names::{CLUSTER_METADATA_TOPIC, FileKind, SegmentFile};
+use crate::storage::names::{
+    CLUSTER_METADATA_TOPIC, DAMAGED, FileKind, PURGED_OFFSET, SegmentFile,
+};
 
 /// Name of the directory of klamm's metadata within the first data directory.
 pub const METADATA_DIR: &str = "metadata";
@@ -38,6 +40,8 @@ pub enum Kind {
     /// Offsets by partition.
     OffsetCheckpoint,
     PartitionMetadata,
+    /// A file of a log with one number, or with nothing but its name.
+    Mark,
     MetaProperties,
     /// Records that the segments of a log directory may lack after a power failure.
     Journal,
@@ -94,6 +98,7 @@ pub fn of(path: &Path) -> Option<Kind> {
         leader_epochs::FILE_NAME => Kind::LeaderEpochs,
         partition_metadata::FILE_NAME => Kind::PartitionMetadata,
         meta_properties::FILE_NAME => Kind::MetaProperties,
+        DAMAGED | PURGED_OFFSET => Kind::Mark,
         journal::FILE_NAME => Kind::Journal,
         _ if offsets::ALL.contains(&name) => Kind::OffsetCheckpoint,
         "voter" | "committed" if is_metadata => Kind::QuorumState,

@@ -174,6 +174,7 @@ impl DumpArgs {
             Kind::LeaderEpochs => small::leader_epochs(path, sink),
             Kind::OffsetCheckpoint => small::offset_checkpoint(path, sink),
             Kind::PartitionMetadata => small::partition_metadata(path, sink),
+            Kind::Mark => small::mark(path, sink),
             Kind::MetaProperties => small::meta_properties(path, sink),
             Kind::Journal => journal::dump(path, sink),
             Kind::QuorumLog { first_index } => quorum::log(path, first_index, sink),

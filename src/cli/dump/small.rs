@@ -238,6 +238,19 @@ pub fn partition_metadata(path: &Path, sink: &mut Sink) -> Result {
     })
 }
 
+pub fn mark(path: &Path, sink: &mut Sink) -> Result {
+    #[derive(Serialize)]
+    struct Line {
+        offset: Option<i64>,
+    }
+    let text = std::fs::read_to_string(path).map_err(CliError::file("read", path))?;
+    let offset = text.trim().parse().ok();
+    sink.put(&Line { offset }, || match offset {
+        Some(offset) => format!("offset: {offset}"),
+        None => "offset: none".into(),
+    })
+}
+
 pub fn meta_properties(path: &Path, sink: &mut Sink) -> Result {
     #[derive(Serialize)]
     struct Line {

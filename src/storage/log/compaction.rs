@@ -22,13 +22,10 @@ use crate::config::topic::TopicConfig;
 use crate::storage::error::LogError;
 use crate::storage::file_error::FileError;
 use crate::storage::flusher::patiently;
-use crate::storage::names::FileState;
+use crate::storage::names::{FileState, PURGED_OFFSET};
 use crate::storage::producer_state::last_record::{LastRecord, LastRecords};
 use crate::storage::segment::Segment;
 use crate::storage::shared::LogShared;
-
-/// The file with [`Log::purged_to`] as a decimal number. Used only by klamm; Kafka ignores it.
-pub const PURGED_FILE: &str = "purged-offset";
 
 /// What compaction remembers about the tombstones and transaction markers of a log. To purge one is to
 /// remove it after its delete horizon.
@@ -131,7 +128,7 @@ impl Log {
         if let Some(known) = self.rewrites.purged_to {
             return known;
         }
-        let path = self.dir().join(PURGED_FILE);
+        let path = self.dir().join(PURGED_OFFSET);
         let found = match self.home().disk().read(&path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Some(0),
             Err(_) => None,
@@ -150,7 +147,7 @@ impl Log {
             return Ok(());
         }
         self.check_online()?;
-        let (disk, path) = (self.home().disk(), self.dir().join(PURGED_FILE));
+        let (disk, path) = (self.home().disk(), self.dir().join(PURGED_OFFSET));
         let written = disk.replace(&path, format!("{offset}\n").as_bytes());
         written.map_err(|error| self.error(FileError::io("write", &path)(error)))?;
         self.rewrites.purged_to = Some(offset);

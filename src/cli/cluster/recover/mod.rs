@@ -4,7 +4,7 @@
 mod text;
 
 use std::collections::BTreeSet;
-use std::io::{self, BufRead, IsTerminal};
+use std::io::{self, IsTerminal};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,6 +18,7 @@ use tokio::time::timeout;
 
 use crate::base::disk::RealDisk;
 use crate::base::ids::BrokerId;
+use crate::cli::choice::is_confirmed;
 use crate::cli::error::{CliError, Result};
 use crate::cli::output::{Format, note, print};
 use crate::peer::handshake::{greet, open};
@@ -191,14 +192,8 @@ async fn confirm() -> Result {
             "pass --yes to recover without asking",
         ));
     }
-    note("Recover? This cannot be undone. [y/N]");
-    let answer = tokio::task::spawn_blocking(|| {
-        let mut line = String::new();
-        io::stdin().lock().read_line(&mut line).map(|_| line)
-    });
-    let answer = answer.await.expect("reading a line does not panic");
-    match answer.unwrap_or_default().trim().to_lowercase().as_str() {
-        "y" | "yes" => Ok(()),
-        _ => Err(CliError::failed("nothing was changed")),
+    match is_confirmed("Recover? This cannot be undone.").await {
+        true => Ok(()),
+        false => Err(CliError::failed("nothing was changed")),
     }
 }
