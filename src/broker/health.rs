@@ -2,7 +2,7 @@
 
 use super::Broker;
 use crate::base::concerns::Concern;
-use crate::replica::manager::UncleanElection;
+use crate::replica::manager::PossibleLoss;
 
 /// Number of partitions or paths that a sentence names.
 const NAMED: usize = 3;
@@ -50,16 +50,16 @@ pub fn events(broker: &Broker) -> Vec<(&'static str, Concern)> {
     let mut found = Vec::new();
     let mut add = |kind, problem, advice| found.push((kind, Concern { problem, advice }));
     let id = broker.id;
-    let elections = broker.replicas.unclean_elections(broker.clock.wall_ms());
-    if !elections.is_empty() {
-        let at = |it: &UncleanElection| format!("{} from offset {}", it.partition, it.end_offset);
+    let losses = broker.replicas.possible_losses(broker.clock.wall_ms());
+    if !losses.is_empty() {
+        let at = |it: &PossibleLoss| format!("{} from offset {}", it.partition, it.end_offset);
         add(
             "unclean-election",
             format!(
-                "Node {id} won unclean elections within the last day. Acknowledged records may be lost: {}.",
-                named(elections.iter().map(at))
+                "Within the last day, node {id} won an unclean election or lost the only log of a partition. Acknowledged records may be lost: {}.",
+                named(losses.iter().map(at))
             ),
-            "Compare these partitions with what the producers have sent.".into(),
+            "Compare these partitions with what the producers have sent. If a disk is only not mounted, stop the node at once and mount it.".into(),
         );
     }
     let mut set_aside = broker.replicas.logs.set_aside_records();

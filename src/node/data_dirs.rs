@@ -35,7 +35,7 @@ pub enum DirectoriesError {
     )]
     Several([PathBuf; 2]),
     #[error(
-        "{} contains no metadata of klamm, {METADATA_DIR}/, but {} {why}. Without its metadata, the node would create a new cluster and not serve the existing records, so it has changed nothing. If a directory of this node is missing, mount or restore it, and put it first in log.dirs. If these are files of Kafka, docs/from-kafka.md describes how to move its records to klamm. A new cluster needs empty directories",
+        "{} contains no metadata of klamm, {METADATA_DIR}/, but {} {why}. Without its metadata, the node would create a new cluster and not serve the existing records, so it has changed nothing. If a directory of this node is missing, mount or restore it, and put it first in log.dirs. If it is lost and the node belongs to a cluster, move the other directories away, and start the node empty with --join. If these are files of Kafka, docs/from-kafka.md describes how to move its records to klamm. A new cluster needs empty directories",
         first.display(), of.display()
     )]
     NoMetadata {

@@ -36,6 +36,8 @@ fields! {
         cluster_id: StrBytes,
         /// Whether the node serves clients.
         has_joined: bool,
+        /// Whether there are topics that the client may not describe.
+        hides_topics: bool,
         concerns: Vec<NodeConcern>,
         leaderless: Vec<DescribedLog>,
     }

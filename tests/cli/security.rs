@@ -92,6 +92,25 @@ fn user_gets_the_rights_that_the_tips_name() {
 }
 
 #[test]
+fn status_says_what_a_user_may_not_see() {
+    let broker = secured_broker();
+    let at = terminal(&broker);
+    at.ok(&format!("topic create orders {AS_ADMIN}"));
+    at.ok(&format!(
+        "user create alice --new-password-file alice {AS_ADMIN}"
+    ));
+    let (status, grant) = (
+        format!("cluster status {AS_ALICE}"),
+        "acl allow alice describe --cluster",
+    );
+    at.fails(1, &status, &[grant]);
+    at.ok(&format!("{grant} {AS_ADMIN}"));
+    assert!(at.ok(&status).contains("may not describe all topics"));
+    at.ok(&format!("acl allow alice describe orders {AS_ADMIN}"));
+    assert!(at.ok(&status).contains("everything works"));
+}
+
+#[test]
 fn passwords_are_created_changed_and_revoked() {
     let mut broker = secured_broker();
     let at = terminal(&broker);

@@ -5,6 +5,7 @@ use std::fs;
 use serde_json::{Value, json};
 
 use crate::support::cluster::Cluster;
+use crate::support::process::Launch;
 
 const TOPIC: &str = "orders";
 
@@ -115,6 +116,41 @@ fn log_of_a_topic_that_was_deleted_while_a_node_was_down_is_removed() {
     cluster.runs(&format!("topic delete {TOPIC}"));
     cluster.nodes[2].start_again();
     assert!(!cluster.nodes[2].log_of(TOPIC, 0).exists());
+}
+
+#[test]
+fn status_names_the_only_replica_on_a_disk_that_is_gone() {
+    let mut cluster = Cluster::start(1, &[]);
+    let disks = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let launch = Launch::default()
+        .data(disks[0].path())
+        .data(disks[1].path());
+    let first = cluster.nodes[0].address();
+    cluster
+        .nodes
+        .push(launch.on_own_port().joining(first).start());
+    cluster.runs("topic create single --replica-assignment 2,2");
+    let number = cluster.wait_for("a log on the second disk", || {
+        (0..2).find(|n| disks[1].path().join(format!("single-{n}")).exists())
+    });
+    // The node reports the directories of its replicas after a heartbeat.
+    cluster.wait_for("the directories in the metadata", || {
+        let log = cluster.nodes[0]
+            .data()
+            .join("metadata")
+            .join(format!("{:020}.log", 0));
+        let dumped = cluster
+            .klamm(&["dump", log.to_str()?, "--print-data-log"], "")
+            .stdout;
+        String::from_utf8(dumped)
+            .ok()?
+            .contains("directories: Some")
+            .then_some(())
+    });
+    cluster.nodes[1].stop();
+    fs::remove_dir_all(disks[1].path()).unwrap();
+    cluster.nodes[1].start_again();
+    cluster.wait_for_status(&format!("single-{number} from offset 0"));
 }
 
 #[test]

@@ -7,13 +7,14 @@ use crate::api::reply::Reply;
 use crate::api::session::Context;
 use crate::base::ErrorCode;
 use crate::broker::{Broker, health};
+use crate::metadata::access::{AclOperation, AclResourceType};
 use crate::protocol::node_state::{
     DescribeNodeRequest, DescribeNodeResponse, DescribedLog, NodeConcern,
 };
 
 pub fn handle(cx: &Context, _: DescribeNodeRequest) -> Reply<DescribeNodeResponse> {
     let broker = cx.broker().clone();
-    let identity = DescribeNodeResponse {
+    let mut identity = DescribeNodeResponse {
         node_id: broker.id,
         cluster_id: text(broker.replicas.logs.cluster_id()),
         has_joined: broker.joined.is_set(),
@@ -31,6 +32,13 @@ pub fn handle(cx: &Context, _: DescribeNodeRequest) -> Reply<DescribeNodeRespons
             ..identity
         });
     }
+    let is_hidden = |name: &str| {
+        !cx.session
+            .may_quietly(AclOperation::Describe, AclResourceType::Topic, name)
+    };
+    let image = broker.metadata.image();
+    identity.hides_topics = image.topics().iter().any(|topic| is_hidden(&topic.name));
+    drop(image);
     Reply::later(async move {
         // A partition stays locked while its disk hangs.
         let described = tokio::task::spawn_blocking(move || describe(&broker, identity));

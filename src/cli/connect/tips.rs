@@ -170,9 +170,15 @@ fn on_cluster(command: &str) -> &'static str {
         "config alter" | "quota set" | "quota remove" => "alter-configs",
         "config describe" | "quota list" => "describe-configs",
         "acl list" | "acl why" | "user list" => "describe",
-        _ if ["acl ", "user ", "topic replicate", "cluster remove"]
-            .iter()
-            .any(|begin| command.starts_with(begin)) =>
+        _ if [
+            "acl ",
+            "user ",
+            "topic replicate",
+            "cluster remove",
+            "cluster elect",
+        ]
+        .iter()
+        .any(|begin| command.starts_with(begin)) =>
         {
             "alter"
         }

@@ -123,10 +123,22 @@ impl<'a> Survivors<'a> {
         let members: BTreeSet<BrokerId> = members.filter(is_absent).collect();
         let registered = metadata.image.brokers().keys().copied().filter(is_absent);
         let absent: BTreeSet<BrokerId> = registered.chain(members.clone()).collect();
-        let voters = metadata.members.voter_ids().map(|key| key.id);
+        let voters: Vec<BrokerId> = metadata.members.voter_ids().map(|key| key.id).collect();
+        // A minority of the voters may remain, with records that no other node has.
+        let is_unclear = voters.len() > 1 && voters.iter().all(is_absent);
+        if is_unclear && wish.lost.is_none() && !wish.new_cluster {
+            let voters: Vec<_> = voters.iter().map(BrokerId::to_string).collect();
+            return Err(refused(
+                "this node is no voter, so it is not clear which voters are lost",
+                format!(
+                    "name the lost nodes with --lost; the voters are {}",
+                    voters.join(",")
+                ),
+            ));
+        }
         let named = wish
             .lost
-            .unwrap_or_else(|| voters.filter(is_absent).collect());
+            .unwrap_or_else(|| voters.into_iter().filter(is_absent).collect());
         if let Some(id) = named.iter().find(|id| !absent.contains(id)) {
             return Err(refused(
                 format!("node {id} is not one of the other nodes of the cluster"),

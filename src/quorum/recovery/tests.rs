@@ -262,6 +262,12 @@ fn recovery_is_refused_unless_it_is_safe() {
     assert!(refusal(&[4], &[1]).contains("a majority of the voters is not lost"));
     assert!(refusal(&[1], &[2, 9]).contains("node 9 is not one of the other nodes"));
     assert!(refusal(&[7], &[]).contains("is no data directory"));
+    let unclear = read(&disk, &[4], Wish::default()).err().unwrap();
+    assert!(
+        unclear
+            .to_string()
+            .contains("not clear which voters are lost")
+    );
     let _running = disk.lock(&dir(1).join(".lock"), "klamm process 5, node 1");
     assert!(refusal(&[1], &[2, 3]).contains("in use (klamm process 5, node 1)"));
 }

@@ -13,7 +13,7 @@ mod opening;
 mod reports;
 #[cfg(test)]
 mod tests;
-mod unclean;
+mod losses;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::path::PathBuf;
@@ -24,8 +24,8 @@ use parking_lot::{Mutex, RwLock};
 use tracing::{error, info, warn};
 
 pub use self::hosted_topic::HostedTopic;
+pub use self::losses::PossibleLoss;
 use self::opening::NoLog;
-pub use self::unclean::UncleanElection;
 use super::partition::{Partition, RoleChange};
 use crate::base::ErrorCode;
 use crate::base::ids::{BrokerId, LeaderEpoch, TimestampMs, TopicId, TopicPartition};
@@ -71,7 +71,7 @@ pub struct ReplicaManager {
     offline: ArcSwap<OfflinePartitions>,
     /// Topics with replicated partitions that have no leader.
     leaderless: Mutex<BTreeSet<TopicId>>,
-    unclean: Mutex<BTreeMap<TopicPartition, UncleanElection>>,
+    losses: Mutex<BTreeMap<TopicPartition, PossibleLoss>>,
 }
 
 impl ReplicaManager {
@@ -95,7 +95,7 @@ impl ReplicaManager {
             unhosted: Mutex::default(),
             offline: ArcSwap::default(),
             leaderless: Mutex::default(),
-            unclean: Mutex::default(),
+            losses: Mutex::default(),
         }
     }
 
@@ -179,8 +179,15 @@ impl ReplicaManager {
                     partition: number,
                 };
                 let directory = registration.directory_of(self.broker_id);
+                let is_lost =
+                    !is_new && registration.replicas.len() == 1 && self.is_gone(&name, directory);
                 *place = match self.open(&name, topic.id, directory, &config, is_new, now) {
-                    Ok(log) => Some(Partition::new(name, topic.id, log, hosted.metrics.clone())),
+                    Ok(log) => {
+                        if is_lost {
+                            self.note_loss(&name, 0, now);
+                        }
+                        Some(Partition::new(name, topic.id, log, hosted.metrics.clone()))
+                    }
                     Err(NoLog::Failed(error)) => {
                         let passes = matches!(error, LogError::Refused { .. });
                         lacks_room |= passes;

@@ -9,6 +9,7 @@ use uuid::Uuid;
 use super::ReplicaManager;
 use crate::base::ids::{TimestampMs, TopicId, TopicPartition};
 use crate::config::topic::TopicConfig;
+use crate::metadata::{DIRECTORY_MIGRATING, DIRECTORY_UNASSIGNED};
 use crate::storage::{Log, LogError};
 
 /// Why a partition has no log.
@@ -78,6 +79,15 @@ impl ReplicaManager {
             return Err(NoLog::Missing);
         }
         Ok(self.logs.create_log(name, Some(id), config, now)?)
+    }
+
+    /// Whether the metadata places a replica in a log directory that this broker no longer has, and no
+    /// other directory has its log.
+    pub(super) fn is_gone(&self, name: &TopicPartition, directory: Option<Uuid>) -> bool {
+        let is_here = |id| self.logs.directories().any(|online| online.id() == id);
+        let is_unassigned = |id| id == DIRECTORY_UNASSIGNED || id == DIRECTORY_MIGRATING;
+        directory.is_some_and(|id| !is_unassigned(id) && !is_here(id))
+            && !self.found.lock().contains_key(name)
     }
 
     /// Whether an existing partition's log may be in an unavailable directory. `directory` is its

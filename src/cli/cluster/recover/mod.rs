@@ -52,7 +52,7 @@ pub struct Recover {
     /// Data directory of a stopped node, or its `log.dirs` with commas; repeat it for further nodes
     #[arg(long, value_name = "DIR", required = true)]
     data: Vec<String>,
-    /// Nodes that will not return [default: the other voters]
+    /// Nodes that will not return [default on a voter: the other voters]
     #[arg(
         long,
         value_name = "IDS",

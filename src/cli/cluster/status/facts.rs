@@ -9,6 +9,7 @@ use futures_util::stream::FuturesUnordered;
 use kafka_protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
 use tokio::time::timeout;
 
+use crate::base::ErrorCode;
 use crate::base::ids::{BrokerId, TimestampMs, TopicPartition};
 use crate::cli::cluster::log_dirs::{Dir, dirs_of};
 use crate::cli::cluster::quorum::described_quorum;
@@ -20,6 +21,7 @@ use crate::client::nodes::Answer;
 use crate::client::registered::Registered;
 use crate::client::{Client, ClusterMetadata};
 use crate::protocol::node_state::{DescribeNodeResponse, NodeConcern};
+use crate::remote::ClientError;
 
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
@@ -36,6 +38,8 @@ pub struct Facts {
     /// `None` if the metadata quorum has no leader, or does not answer.
     pub quorum: Option<Quorum>,
     pub partitions: Vec<Replicated>,
+    /// Whether the user may not describe some topics. Their partitions are missing above.
+    pub hides_topics: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -45,6 +49,10 @@ pub struct Node {
     pub fenced: bool,
     /// Whether this command could connect to it.
     pub answers: bool,
+    /// Whether its process answers, even if it does not serve clients.
+    pub runs: bool,
+    /// Registered, but no member of the metadata quorum: a recovery has continued without it.
+    pub is_given_up: bool,
     /// Sizes of its replicas in bytes; `None` if it does not tell them.
     pub sizes: Option<BTreeMap<TopicPartition, i64>>,
     /// What the node has found itself.
@@ -92,9 +100,23 @@ impl Facts {
             })),
         )
         .await;
+        if let Some(code) = reports.iter().find_map(|report| report.denied) {
+            return Err(ClientError::refused_with("the state of the cluster", code, None).into());
+        }
+        let hides_topics = reports.iter().any(|report| report.hides_topics);
+        // Kafka lists only the brokers that have fetched recently.
+        let lists_members = reports.iter().any(|report| report.runs);
         // Last, because brokers answer in order: without a controller, the answer takes long.
         let described = timeout(PATIENCE, described_quorum(client)).await;
         let described = described.ok().and_then(Result::ok);
+        let members = described
+            .as_ref()
+            .filter(|_| lists_members)
+            .map(|described| {
+                let all = described.current_voters.iter().chain(&described.observers);
+                all.map(|member| member.replica_id.0)
+                    .collect::<BTreeSet<_>>()
+            });
         let is_stopped = |id| registered.get(&id).is_some_and(|node| node.fenced);
         let quorum = described.and_then(|described| Quorum::of(described, is_stopped));
         let nodes = registered.into_iter().zip(reports);
@@ -103,6 +125,9 @@ impl Facts {
                 broker: registered.broker,
                 fenced: registered.fenced,
                 answers: report.answers,
+                runs: report.runs,
+                is_given_up: registered.fenced
+                    && members.as_ref().is_some_and(|all| !all.contains(&id)),
                 sizes: report.sizes,
                 concerns: report.concerns,
                 stranger: report.stranger,
@@ -113,6 +138,7 @@ impl Facts {
             cluster_id: metadata.cluster_id.clone(),
             nodes: nodes.map(node).collect(),
             quorum,
+            hides_topics,
             // Some clusters let only administrators read the configuration.
             partitions: partitions(&metadata, &min_isr.unwrap_or_default()),
         })
@@ -144,6 +170,9 @@ impl Quorum {
 /// What a node says itself.
 #[derive(Default)]
 struct Report {
+    runs: bool,
+    denied: Option<ErrorCode>,
+    hides_topics: bool,
     answers: bool,
     sizes: Option<BTreeMap<TopicPartition, i64>>,
     concerns: Vec<NodeConcern>,
@@ -166,6 +195,11 @@ impl Report {
                     });
                     return report;
                 }
+                let error = ErrorCode::try_from_code(answer.error_code);
+                report.denied = error.filter(|code| {
+                    *code == ErrorCode::ClusterAuthorizationFailed && answer.has_joined
+                });
+                (report.runs, report.hides_topics) = (true, answer.hides_topics);
                 report.concerns = answer.concerns;
                 serves &= answer.has_joined;
             }

@@ -88,6 +88,11 @@ pub fn judge(facts: &Facts) -> Status {
     let nodes: Vec<NodeStatus> = facts.nodes.keys().map(|id| node(facts, *id)).collect();
     let mut problems = problems(facts, &nodes);
     problems.extend(found_by_nodes(facts, false));
+    problems.extend(facts.hides_topics.then(|| Problem {
+        kind: Kind::Found("hidden_topics".into()),
+        message: "This user may not describe all topics, so this status leaves some out.".into(),
+        advice: Some("An administrator can allow it: `klamm acl allow USER describe '*'`.".into()),
+    }));
     Status {
         cluster_id: facts.cluster_id.clone(),
         summary: summary(&nodes, &problems),
@@ -176,6 +181,9 @@ fn bytes_behind<'a>(
 /// What would stop working without this node.
 fn stops_with(facts: &Facts, id: BrokerId) -> Vec<String> {
     let mut reasons = Vec::new();
+    if facts.hides_topics {
+        reasons.push("it may be needed for topics that this user may not describe".into());
+    }
     if facts.quorum.is_none() {
         reasons.push("the cluster has no active controller".into());
     }
@@ -299,6 +307,10 @@ fn problems(facts: &Facts, nodes: &[NodeStatus]) -> Vec<Problem> {
             );
         }
         match node.state {
+            "down" if facts.nodes[&node.id].runs => add(
+                Kind::NodeDown,
+                format!("node {} runs, but does not serve its {replicas}", node.id),
+            ),
             "down" => add(
                 Kind::NodeDown,
                 format!("node {} is down, and with it {replicas}", node.id),
@@ -394,6 +406,7 @@ fn next_step(facts: &Facts, nodes: &[NodeStatus], problems: &[Problem]) -> Optio
             _ => false,
         })
         .map(|node| node.id)
+        .filter(|id| !facts.nodes[id].runs)
         .collect();
     let has = |kind| problems.iter().any(|problem| problem.kind == kind);
     let has_advice = problems.iter().any(|problem| problem.advice.is_some());
@@ -402,6 +415,11 @@ fn next_step(facts: &Facts, nodes: &[NodeStatus], problems: &[Problem]) -> Optio
         p.leader.is_none() && p.replicas.iter().any(runs)
     };
     let can_elect = facts.quorum.is_some() && facts.partitions.iter().any(is_electable);
+    if let Some(id) = down.iter().find(|id| facts.nodes[*id].is_given_up) {
+        return Some(format!(
+            "the cluster has continued without node {id}, so do not start its old directory. Start an empty node with `--join` and `--set node.id={id}`, or run `klamm cluster remove {id}`"
+        ));
+    }
     if let Some(first) = down.first() {
         let nodes_are = if down.len() == 1 { "node" } else { "nodes" };
         let mut step = format!("start {nodes_are} {} again", list(&down));
@@ -421,7 +439,7 @@ fn next_step(facts: &Facts, nodes: &[NodeStatus], problems: &[Problem]) -> Optio
             None => format!("{step}. {RECOVER}"),
         });
     }
-    if facts.quorum.is_none() {
+    if facts.quorum.is_none() && !has_advice {
         return Some(format!(
             "start the stopped nodes again; the logs of the running ones name them. {RECOVER}"
         ));
@@ -431,6 +449,11 @@ fn next_step(facts: &Facts, nodes: &[NodeStatus], problems: &[Problem]) -> Optio
     }
     if has_advice {
         return Some("follow the advice above".into());
+    }
+    if has(Kind::NodeDown) {
+        return Some(
+            "wait until the nodes that are starting serve; their logs say what they do".into(),
+        );
     }
     if has(Kind::CatchingUp) {
         return Some("wait until all replicas are in sync".into());

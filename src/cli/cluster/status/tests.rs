@@ -27,6 +27,8 @@ fn facts(nodes: &str, partitions: &[&str]) -> Facts {
             broker,
             fenced,
             answers: !fenced,
+            runs: !fenced,
+            is_given_up: false,
             sizes,
             concerns: Vec::new(),
             stranger: None,
@@ -136,7 +138,8 @@ fn cluster_without_controller_is_described() {
         judge(&facts).summary,
         "3 nodes: existing topics work, but nothing can be changed."
     );
-    facts.nodes.get_mut(&2).unwrap().answers = false;
+    let stopped = facts.nodes.get_mut(&2).unwrap();
+    (stopped.answers, stopped.runs) = (false, false);
     let status = judge(&facts);
     assert!(stoppable(&status).is_empty());
     assert_eq!(
@@ -215,4 +218,29 @@ fn node_of_another_cluster_at_the_address_of_a_member_is_named() {
         judge(&facts).problems[0].message,
         "node 1 of another cluster answers at h:9092, the address of node 1"
     );
+}
+
+#[test]
+fn no_node_may_stop_while_topics_are_hidden_from_the_user() {
+    let mut facts = facts("1 2 3", &["123/123/2"]);
+    facts.hides_topics = true;
+    let status = judge(&facts);
+    assert!(stoppable(&status).is_empty());
+    assert!(!status.summary.contains("everything works"));
+}
+
+#[test]
+fn node_is_not_to_be_started_if_it_runs_or_was_given_up() {
+    let mut facts = facts("1 2 3!", &["123/12/2"]);
+    facts.nodes.get_mut(&3).unwrap().is_given_up = true;
+    assert!(
+        judge(&facts)
+            .next_step
+            .unwrap()
+            .contains("do not start its old directory")
+    );
+    let node = facts.nodes.get_mut(&3).unwrap();
+    (node.is_given_up, node.runs) = (false, true);
+    node.concerns = vec![concern("hung-disk", false)];
+    assert_eq!(judge(&facts).next_step.unwrap(), "follow the advice above");
 }

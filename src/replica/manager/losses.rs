@@ -1,16 +1,16 @@
-//! The unclean elections that this broker has won since its start, for the status.
+//! The partitions that may have lost records since the start of this broker, for the status.
 
 use super::ReplicaManager;
 use crate::base::ids::{Offset, TimestampMs, TopicPartition};
 use crate::metadata::PartitionRegistration;
 use crate::replica::partition::Partition;
 
-/// How long an election is remembered.
+/// How long a loss is remembered.
 const REMEMBERED_MS: i64 = 24 * 3_600_000;
 
 /// This broker leads a partition that may lack acknowledged records.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct UncleanElection {
+pub struct PossibleLoss {
     pub partition: TopicPartition,
     /// The offset of the first record that may be lost.
     pub end_offset: Offset,
@@ -19,10 +19,10 @@ pub struct UncleanElection {
 
 impl ReplicaManager {
     /// Those of the last day.
-    pub fn unclean_elections(&self, now: TimestampMs) -> Vec<UncleanElection> {
-        let mut elections = self.unclean.lock();
-        elections.retain(|_, election| now - election.at < REMEMBERED_MS);
-        elections.values().cloned().collect()
+    pub fn possible_losses(&self, now: TimestampMs) -> Vec<PossibleLoss> {
+        let mut losses = self.losses.lock();
+        losses.retain(|_, loss| now - loss.at < REMEMBERED_MS);
+        losses.values().cloned().collect()
     }
 
     /// Call this when this broker has become the leader.
@@ -38,14 +38,23 @@ impl ReplicaManager {
         let log = partition.with_log(|log| (log.log_end_offset(), log.is_damaged()));
         // The only replica is elected uncleanly after every power failure. It knows what it has lost.
         let log = log.filter(|(_, is_damaged)| *is_damaged || registration.replicas.len() > 1);
-        let Some((end_offset, _)) = log else { return };
-        let partition = partition.name().clone();
-        tracing::warn!(%partition, end_offset, "leading after an unclean election; records from this offset on may be lost");
-        let election = UncleanElection {
+        if let Some((end_offset, _)) = log {
+            self.note_loss(partition.name(), end_offset, now);
+        }
+    }
+
+    pub(super) fn note_loss(
+        &self,
+        partition: &TopicPartition,
+        end_offset: Offset,
+        at: TimestampMs,
+    ) {
+        tracing::warn!(%partition, end_offset, "records from this offset on may be lost: the election was unclean, or the only log is gone");
+        let loss = PossibleLoss {
             partition: partition.clone(),
             end_offset,
-            at: now,
+            at,
         };
-        self.unclean.lock().insert(partition, election);
+        self.losses.lock().insert(partition.clone(), loss);
     }
 }
