@@ -4,6 +4,11 @@ use super::Broker;
 use crate::base::concerns::Concern;
 use crate::replica::manager::PossibleLoss;
 
+/// The kind of the event that acknowledged records may be lost.
+pub const UNCLEAN_ELECTION: &str = "unclean-election";
+/// The kind of the event that a replica has removed records above its high watermark. After an ordinary
+/// failover, none of them was acknowledged. After an unclean election, some may have been.
+pub const END_SET_ASIDE: &str = "end-set-aside";
 /// Number of partitions or paths that a sentence names.
 const NAMED: usize = 3;
 
@@ -54,7 +59,7 @@ pub fn events(broker: &Broker) -> Vec<(&'static str, Concern)> {
     if !losses.is_empty() {
         let at = |it: &PossibleLoss| format!("{} from offset {}", it.partition, it.end_offset);
         add(
-            "unclean-election",
+            UNCLEAN_ELECTION,
             format!(
                 "Within the last day, node {id} won an unclean election or lost the only log of a partition. Acknowledged records may be lost: {}.",
                 named(losses.iter().map(at))
@@ -62,20 +67,23 @@ pub fn events(broker: &Broker) -> Vec<(&'static str, Concern)> {
             "Compare these partitions with what the producers have sent. If a disk is only not mounted, stop the node at once and mount it.".into(),
         );
     }
-    let mut set_aside = broker.replicas.logs.set_aside_records();
-    // Others are the unacknowledged end of a former leader's log, unless an election was unclean.
-    set_aside.retain(|records| records.were_committed());
-    if let Some(first) = set_aside.first() {
+    let newest_first = broker.replicas.logs.set_aside_records().into_iter().rev();
+    let (committed, others): (Vec<_>, Vec<_>) = newest_first.partition(|it| it.were_committed());
+    for (kind, which, set_aside) in [
+        ("records-set-aside", "committed records", committed),
+        (END_SET_ASIDE, "records", others),
+    ] {
+        let Some(first) = set_aside.first() else {
+            continue;
+        };
         let all = named(set_aside.iter().map(|it| {
             let (start, last) = (it.offsets.start, it.offsets.end - 1);
             format!("{} offsets {start} to {last}", it.partition)
         }));
         let hours = (first.expires - broker.clock.wall_ms()).max(0) / 3_600_000;
         add(
-            "records-set-aside",
-            format!(
-                "Node {id} has set aside committed records that the leader does not have: {all}."
-            ),
+            kind,
+            format!("Node {id} has set aside {which} that the leader does not have: {all}."),
             format!(
                 "On that node, `klamm dump {} --print-data-log` prints the first of them. They are deleted in {hours} h, or earlier if the disk becomes full.",
                 first.path.display()

@@ -46,8 +46,7 @@ pub fn run(
     mut changes: UnboundedReceiver<MetadataChange>,
 ) {
     let mut caught_up = false;
-    // A topic that the log has had and no longer has was deleted for certain.
-    let mut earlier = HashSet::<TopicId>::new();
+    let mut deleted = HashSet::<TopicId>::new();
     while let Some(change) = changes.blocking_recv() {
         // This broker needs the addresses even before it is registered: for the controller.
         if !change.delta.brokers.is_empty() {
@@ -57,13 +56,13 @@ pub fn run(
             publish(broker, &change, true);
             continue;
         }
-        earlier.extend(change.delta.topics.keys());
+        deleted.extend(&change.delta.deleted_topics);
         let registered = change.new.broker(broker.id);
         caught_up =
             registered.is_some_and(|registered| registered.incarnation_id == incarnation_id);
         if caught_up {
-            let earlier = std::mem::take(&mut earlier);
-            let was_deleted = |id| earlier.contains(&id) && change.new.topic_by_id(id).is_none();
+            let deleted = std::mem::take(&mut deleted);
+            let was_deleted = |id| deleted.contains(&id);
             let now = broker.clock.wall_ms();
             broker.replicas.delete_found_topics(was_deleted, now);
             let old = Arc::<MetadataImage>::default();

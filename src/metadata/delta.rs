@@ -20,6 +20,9 @@ pub struct TopicDelta {
 pub struct MetadataDelta {
     /// Topics that were created or deleted, or have changed partitions.
     pub topics: BTreeMap<TopicId, TopicDelta>,
+    /// Topics that a record has deleted. A snapshot may lack a topic for other reasons, too: after a
+    /// recovery from older metadata.
+    pub deleted_topics: BTreeSet<TopicId>,
     pub configs: BTreeSet<ConfigResource>,
     pub brokers: BTreeSet<BrokerId>,
     pub features: bool,

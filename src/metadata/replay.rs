@@ -153,6 +153,7 @@ impl MetadataImage {
                 delta.topics.entry(*topic_id).or_default();
             }
             MetadataRecord::RemoveTopic { topic_id } => {
+                delta.deleted_topics.insert(*topic_id);
                 let topic = self
                     .topics
                     .remove_topic(*topic_id)

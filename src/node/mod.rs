@@ -294,6 +294,7 @@ impl Node {
             broker.peers.release(Directory {
                 id: quorum.key().dir,
                 epoch_before_move: left.and(last_epoch),
+                generation: quorum.generation(),
             });
             let places = is_member.then_some(&places[..]);
             stages::join(&broker, &config, &registration, places).await

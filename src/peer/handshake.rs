@@ -95,6 +95,7 @@ pub struct Introduction {
     /// The member that should have answered, if a node of another cluster has.
     pub expected_id: Option<BrokerId>,
     pub epoch_before_move: Option<i64>,
+    pub generation: i64,
 }
 
 /// The answer of a node that has proven the secret.
@@ -128,6 +129,7 @@ pub async fn introduce(
         cluster_id: StrBytes::from_string(own.cluster_id),
         expected_id: own.expected_id.unwrap_or(-1),
         epoch_before_move: own.epoch_before_move.unwrap_or(-1),
+        generation: own.generation,
     };
     let answer = connection.send_version(&proof, VERSION).await?;
     if !secret.is_proven(Side::Called, greeting, &answer.proof) {

@@ -115,6 +115,8 @@ pub struct Directory {
     pub id: Uuid,
     /// The broker epoch with which it was last used, if that is known and was at another address.
     pub epoch_before_move: Option<i64>,
+    /// The number of recoveries of the cluster that it knew at this start.
+    pub generation: i64,
 }
 
 /// The other nodes, from the view of this one.
@@ -397,6 +399,7 @@ impl Peers {
             process_id: self.process_id,
             directory_id: directory.id,
             epoch_before_move: directory.epoch_before_move,
+            generation: directory.generation,
             cluster_id: self.cluster_id.get().cloned().unwrap_or_default(),
             expected_id: None,
         }

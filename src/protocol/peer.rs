@@ -56,6 +56,8 @@ fields! {
         /// The broker epoch with which the sender's directory was last used, if that was at another
         /// address.
         [tag 4] epoch_before_move: i64 = -1,
+        /// The number of recoveries that the directory knew at the start of the sender.
+        [tag 5] generation: i64,
     }
 }
 

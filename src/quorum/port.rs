@@ -83,6 +83,11 @@ impl QuorumPort {
         self.shared.key
     }
 
+    /// How often `klamm cluster recover` has continued the cluster, as far as this node knows.
+    pub fn generation(&self) -> i64 {
+        super::history::generation(self.shared.store.vote().leader_id.term) as i64
+    }
+
     /// All members, with or without a vote, by the newest entries of this node's log.
     pub fn member_keys(&self) -> Vec<VoterKey> {
         let membership = self.shared.membership();

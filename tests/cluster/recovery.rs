@@ -126,9 +126,23 @@ fn cluster_continues_from_one_node_and_a_backup_becomes_another_cluster() {
     cluster.power_off(&[0, 1, 2]);
     follow(&cluster, 0, "The majority is lost");
     cluster.nodes[0].start_again();
-    fs::remove_dir_all(cluster.nodes[1].data()).unwrap();
+    cluster.wait_for_status("do not start its old directory");
+    let data = cluster.nodes[1].data().to_owned();
+    let away = tempfile::tempdir_in(data.parent().unwrap()).unwrap();
+    fs::rename(&data, away.path().join("lost")).unwrap();
     cluster.nodes[1].start_again();
     cluster.wait_for_records(TOPIC, 100);
+    // The lost node returns while its successor is stopped.
+    cluster.nodes[1].stop();
+    fs::rename(&data, away.path().join("successor")).unwrap();
+    fs::rename(away.path().join("lost"), &data).unwrap();
+    cluster.nodes[1].begin_again();
+    assert!(
+        cluster.nodes[1]
+            .wait()
+            .1
+            .contains("recovered without this data directory")
+    );
     follow(&cluster, 2, "A backup is restored");
     let staging = Cluster::of(Launch::default().data(cluster.nodes[2].data()).start());
     staging.wait_for_records(TOPIC, 100);

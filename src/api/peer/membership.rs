@@ -36,6 +36,8 @@ pub(super) struct Claim {
     pub address: Option<Address>,
     /// See [`crate::peer::Directory`].
     pub epoch_before_move: Option<i64>,
+    /// See [`crate::peer::Directory`].
+    pub generation: i64,
     /// Where its connection comes from.
     pub from: IpAddr,
 }
@@ -135,6 +137,11 @@ async fn judge(broker: &Broker, claim: &Claim) -> Result<(), Refusal> {
         return recognize(broker, claim).await;
     }
     let id = claim.id;
+    if claim.generation < quorum.generation() {
+        let problem = format!("The cluster was recovered without this data directory of node {id}");
+        let advice = "Move the directory away; 'klamm dump' reads its records. Start the node empty with --join.";
+        return Err(no_member(broker, claim, &problem, advice));
+    }
     if !has_id(broker, id) {
         let problem = format!("Node {id} was removed from the cluster");
         let advice = "To add its machine as a new node, move its data directory away, and start it with --join.";

@@ -59,6 +59,7 @@ pub fn handle(cx: &Context, request: PeerProofRequest) -> Reply<PeerProofRespons
         process_id: request.process_id,
         address,
         epoch_before_move: Some(request.epoch_before_move).filter(|epoch| *epoch >= 0),
+        generation: request.generation,
         from: cx.session.peer.ip().to_canonical(),
     };
     let session = cx.session.clone();

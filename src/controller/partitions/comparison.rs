@@ -16,6 +16,7 @@ use smallvec::SmallVec;
 
 use super::leader_and_isr::TopicScope;
 use super::partition_change::Elected;
+use crate::base::deliberate_bug::{Bug, has_bug};
 use crate::base::ids::{BrokerId, LeaderEpoch, TopicId};
 use crate::base::time::Mono;
 use crate::controller::Controller;
@@ -112,7 +113,12 @@ impl Comparisons {
             scope.is_usable(partition, id).then_some((id, found.2))
         };
         let reported = || partition.replicas.iter().filter_map(|id| end_of(*id));
-        let Some((leader, _)) = LogEnd::best(reported()) else {
+        let compared = if has_bug(Bug::ElectionIgnoresLogs) {
+            1
+        } else {
+            usize::MAX
+        };
+        let Some((leader, _)) = LogEnd::best(reported().take(compared)) else {
             return Verdict::Wait;
         };
         let is_proven = reported().any(|(id, _)| partition.last_known_elr().contains(&id));

@@ -43,7 +43,7 @@ impl<'a> TopicScope<'a> {
 
     /// Whether partitions without an eligible replica get the leader with the best log.
     pub fn compares_logs(&self) -> bool {
-        self.elr_enabled && self.draft.klamm_version() >= 1 && !has_bug(Bug::ElectionIgnoresLogs)
+        self.elr_enabled && self.draft.klamm_version() >= 1
     }
 
     /// The replicas that the leader needs in the ISR to commit records.

@@ -10,6 +10,7 @@ use serde::Serialize;
 
 use super::facts::{Facts, Replicated};
 use crate::base::ids::BrokerId;
+use crate::broker::health::{END_SET_ASIDE, UNCLEAN_ELECTION};
 use crate::cli::output::{list, size};
 use crate::cli::plural::plural;
 
@@ -107,6 +108,8 @@ pub fn judge(facts: &Facts) -> Status {
 fn found_by_nodes(facts: &Facts, is_past: bool) -> Vec<Problem> {
     let mut seen = BTreeSet::new();
     let concerns = facts.nodes.values().flat_map(|node| &node.concerns);
+    let was_unclean = concerns.clone().any(|it| *it.kind == *UNCLEAN_ELECTION);
+    let concerns = concerns.filter(|it| was_unclean || *it.kind != *END_SET_ASIDE);
     let concerns = concerns.filter(|it| it.is_past == is_past && seen.insert(it.problem.as_str()));
     let problems = concerns.map(|concern| Problem {
         kind: Kind::Found(concern.kind.replace('-', "_")),
