@@ -241,7 +241,9 @@ impl Generator {
                 self.add([Step::Fill(victim, free), Step::Wait(1000)]);
             }
             Hung => {
-                let hang = self.random.pick(&[Hang::Syncs, Hang::Changes]);
+                let hang = self
+                    .random
+                    .pick(&[Hang::Syncs, Hang::RecordSyncs, Hang::Changes]);
                 self.add([Step::Hang(victim, hang)]);
             }
             Damage if self.random.chance(2) => self.add([Step::Damage(victim, topic)]),

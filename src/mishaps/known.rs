@@ -93,7 +93,7 @@ pub fn plans() -> Vec<(Bug, Plan)> {
                 3,
                 OnAck,
                 &[Settings],
-                &[&[Step::Hang(1, Hang::Syncs), Wait(900)]],
+                &[&[Step::Hang(1, Hang::RecordSyncs), Wait(1000)]],
             ),
         ),
         (
@@ -115,10 +115,9 @@ pub fn plans() -> Vec<(Bug, Plan)> {
                 Auto,
                 &[],
                 &[
-                    &[plain, Serve],
+                    &[Lead(0), Heal],
                     &ALL_OFF,
-                    &[DeleteDirectory(0, Topic::Plain), Start(1), Start(2)],
-                    &[Wait(1500)],
+                    &[DeleteDirectory(0, Topic::Plain)],
                 ],
             ),
         ),

@@ -131,6 +131,8 @@ pub enum Target {
 pub enum Hang {
     /// Writes reach the page cache, but syncs do not return.
     Syncs,
+    /// The same, except for the metadata log, as if it were on another disk.
+    RecordSyncs,
     /// No change returns, as on a frozen file system.
     Changes,
 }

@@ -5,6 +5,7 @@
 //! it ends in the ordinary way without any effect.
 
 use std::cell::RefCell;
+use std::path::Path;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
@@ -66,11 +67,11 @@ impl Process {
         });
         let (for_disk, for_clock, own) = (gate.clone(), gate.clone(), gate.clone());
         let machine = Machine {
-            disk: Arc::new(disk.with_delay(move |change| {
+            disk: Arc::new(disk.with_delay(move |change, path| {
                 if change == Operation::Sync {
                     thread::sleep(SYNC_TIME);
                 }
-                for_disk.pass(Some(change));
+                for_disk.pass(Some((change, path)));
             })),
             clock: Clock::disturbed(move || for_clock.pass(None).clock_error_ms),
             boot_id,
@@ -168,11 +169,14 @@ struct Gate {
 }
 
 impl Gate {
-    fn pass(self: &Arc<Self>, change: Option<Operation>) -> Conditions {
+    fn pass(self: &Arc<Self>, change: Option<(Operation, &Path)>) -> Conditions {
         self.adopt_thread();
         let is_closed = |conditions: &mut Conditions| match (conditions.hang, change) {
             (Some(Hang::Changes), Some(_)) => true,
-            (Some(Hang::Syncs), Some(Operation::Sync | Operation::SyncDir)) => true,
+            (Some(hang), Some((Operation::Sync | Operation::SyncDir, path))) => {
+                let is_metadata = path.iter().any(|name| name == "metadata");
+                hang == Hang::Syncs || !is_metadata || conditions.is_paused
+            }
             _ => conditions.is_paused,
         };
         let mut conditions = self.conditions.lock();

@@ -85,7 +85,7 @@ impl Disk for SimulatedDisk {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        let mut state = self.state_for(Operation::Rename);
+        let mut state = self.state_for(Operation::Rename, from);
         let ino = state.lookup(from)?;
         state.change(Operation::Rename, from)?;
         if let Ok(replaced) = state.lookup(to) {
@@ -101,7 +101,7 @@ impl Disk for SimulatedDisk {
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        let mut state = self.state_for(Operation::Remove);
+        let mut state = self.state_for(Operation::Remove, path);
         let ino = state.lookup(path)?;
         if matches!(state.inodes[&ino], Inode::Dir(_)) {
             return Err(io::Error::from(io::ErrorKind::IsADirectory));
@@ -130,7 +130,7 @@ impl Disk for SimulatedDisk {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        let mut state = self.state_for(Operation::SyncDir);
+        let mut state = self.state_for(Operation::SyncDir, path);
         state.change(Operation::SyncDir, path)?;
         let dir = state.dir(path)?;
         dir.durable = dir.entries.clone();
@@ -139,7 +139,7 @@ impl Disk for SimulatedDisk {
     }
 
     fn sync_all(&self, path: &Path) -> io::Result<()> {
-        let mut state = self.state_for(Operation::Sync);
+        let mut state = self.state_for(Operation::Sync, path);
         state.change(Operation::Sync, path)?;
         for inode in state.inodes.values_mut() {
             match inode {

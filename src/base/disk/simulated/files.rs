@@ -27,7 +27,7 @@ impl SimulatedFile {
     }
 
     fn state_for(&self, change: Operation) -> io::Result<MutexGuard<'_, State>> {
-        self.if_alive(self.disk.state_for(change))
+        self.if_alive(self.disk.state_for(change, &self.path))
     }
 
     fn if_alive<'a>(&self, state: MutexGuard<'a, State>) -> io::Result<MutexGuard<'a, State>> {

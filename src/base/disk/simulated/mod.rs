@@ -56,13 +56,14 @@ pub enum Operation {
     SyncDir,
 }
 
+type Delay = Arc<dyn Fn(Operation, &Path) + Send + Sync>;
 type FaultRule = Box<dyn FnMut(Operation, &Path) -> Option<io::Error> + Send>;
 
 /// Cheap to clone; all clones share the same disk.
 #[derive(Clone)]
 pub struct SimulatedDisk {
     state: Arc<Mutex<State>>,
-    delay: Option<Arc<dyn Fn(Operation) + Send + Sync>>,
+    delay: Option<Delay>,
 }
 
 impl Default for SimulatedDisk {
@@ -77,7 +78,7 @@ impl Default for SimulatedDisk {
 impl SimulatedDisk {
     /// A handle of the same disk that calls `delay` before each change. It may block, like a disk that
     /// hangs. Other handles are not affected.
-    pub fn with_delay(&self, delay: impl Fn(Operation) + Send + Sync + 'static) -> Self {
+    pub fn with_delay(&self, delay: impl Fn(Operation, &Path) + Send + Sync + 'static) -> Self {
         Self {
             state: self.state.clone(),
             delay: Some(Arc::new(delay)),
@@ -92,9 +93,9 @@ impl SimulatedDisk {
         }
     }
 
-    fn state_for(&self, change: Operation) -> MutexGuard<'_, State> {
+    fn state_for(&self, change: Operation, path: &Path) -> MutexGuard<'_, State> {
         if let Some(delay) = &self.delay {
-            delay(change);
+            delay(change, path);
         }
         self.state.lock()
     }
