@@ -32,6 +32,7 @@ fields! {
     DescribeNodeResponse {
         /// With CLUSTER_AUTHORIZATION_FAILED, the lists are empty and the other fields are set.
         error_code: i16,
+        /// −1 for an empty node that waits to join a cluster.
         node_id: i32,
         cluster_id: StrBytes,
         /// Whether the node serves clients.

@@ -27,7 +27,7 @@ fields! {
         leaderless: Vec<ByTopic<ReportedLog>>,
         /// Log directories without room for the records of clients.
         full_directories: Vec<Uuid>,
-        /// Followers in those directories that could not append.
+        /// Followers in those directories that could not append, or not create their log.
         refusing: Vec<ByTopic<i32>>,
     }
 

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use kafka_protocol::messages::{ApiKey, ApiVersionsRequest};
 use serde_json::{Value, json};
 
 use crate::support::cluster::Cluster;
@@ -151,6 +152,32 @@ fn status_names_the_only_replica_on_a_disk_that_is_gone() {
     fs::remove_dir_all(disks[1].path()).unwrap();
     cluster.nodes[1].start_again();
     cluster.wait_for_status(&format!("single-{number} from offset 0"));
+}
+
+#[test]
+fn empty_node_that_waits_to_join_lists_its_apis_and_is_named_by_the_status() {
+    let mut cluster = cluster("auto");
+    for node in [1, 2] {
+        cluster.nodes[node].kill();
+    }
+    cluster.wait_for_status("no_controller");
+    fs::remove_dir_all(cluster.nodes[1].data()).unwrap();
+    cluster.nodes[1].begin_again();
+    let status = cluster.wait_for_status("an empty node that waits to join answers");
+    assert!(
+        status["next_step"]
+            .as_str()
+            .unwrap()
+            .contains("klamm cluster recover")
+    );
+    // librdkafka gives up idempotence for good if InitProducerId is missing.
+    let versions = cluster.ask(1, 3, &ApiVersionsRequest::default()).unwrap();
+    assert!(
+        versions
+            .api_keys
+            .iter()
+            .any(|api| api.api_key == ApiKey::InitProducerId as i16)
+    );
 }
 
 #[test]

@@ -19,6 +19,7 @@ use crate::api::session::{ClientSoftware, Context, Session};
 use crate::api::table;
 use crate::api::{Answered, Handled, encode};
 use crate::base::ErrorCode;
+use crate::metadata::MetadataImage;
 use crate::metadata::features::SUPPORTED;
 use crate::protocol::header::RequestHeader;
 use crate::protocol::outbox::Outbox;
@@ -59,13 +60,18 @@ pub fn unsupported_version(
 }
 
 fn response(session: &Session, version: i16) -> ApiVersionsResponse {
+    let has_telemetry = session.broker.client_metrics.lock().has_subscriptions();
+    versions(&session.broker.metadata.image(), has_telemetry, version)
+}
+
+/// The APIs and features of a node with this metadata.
+pub fn versions(image: &MetadataImage, has_telemetry: bool, version: i16) -> ApiVersionsResponse {
     // Clients that see these APIs use them, and librdkafka then writes a line to its log.
     let telemetry = [
         ApiKey::GetTelemetrySubscriptions as i16,
         ApiKey::PushTelemetry as i16,
     ];
-    let is_wanted = session.broker.client_metrics.lock().has_subscriptions();
-    let offered = table::for_clients().filter(|api| is_wanted || !telemetry.contains(&api.key));
+    let offered = table::for_clients().filter(|api| has_telemetry || !telemetry.contains(&api.key));
     let keys = offered.map(|api| {
         ApiVersion::default()
             .with_api_key(api.key)
@@ -76,7 +82,6 @@ fn response(session: &Session, version: i16) -> ApiVersionsResponse {
     if version < 3 {
         return response;
     }
-    let image = session.broker.metadata.image();
     let name = |n: &str| StrBytes::from_string(n.to_owned());
     let finalized = image
         .features()

@@ -14,7 +14,7 @@ use crate::base::ids::{BrokerId, TopicId};
 use crate::base::time::Mono;
 use crate::controller::Controller;
 use crate::controller::decision::Decision;
-use crate::metadata::{MetadataImage, MetadataRecord, PartitionRegistration};
+use crate::metadata::{DIRECTORY_UNASSIGNED, MetadataImage, MetadataRecord, PartitionRegistration};
 use crate::protocol::fields::ByTopic;
 use crate::protocol::replicas::{ReportReplicasRequest, ReportReplicasResponse};
 
@@ -30,12 +30,15 @@ impl FullDirectories {
         partition: &PartitionRegistration,
         id: BrokerId,
     ) -> bool {
-        self.0.get(&id).is_some_and(|(epoch, full)| {
-            draft.broker(id).is_some_and(|b| b.epoch == *epoch)
-                && partition
-                    .directory_of(id)
-                    .is_some_and(|d| full.contains(&d))
-        })
+        let (Some((epoch, full)), Some(broker)) = (self.0.get(&id), draft.broker(id)) else {
+            return false;
+        };
+        broker.epoch == *epoch
+            && match partition.directory_of(id) {
+                // The broker may have found no room for the log.
+                Some(DIRECTORY_UNASSIGNED) => broker.log_dirs.iter().all(|it| full.contains(it)),
+                directory => directory.is_some_and(|it| full.contains(&it)),
+            }
     }
 }
 

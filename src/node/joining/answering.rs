@@ -1,5 +1,5 @@
 //! Answers other nodes while this one has no cluster: they must know that it has none before they
-//! create one. All other requests close the connection.
+//! create one. The status learns the same. Requests of clients close the connection.
 
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::future::join_all;
-use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
+use kafka_protocol::messages::ApiVersionsRequest;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
@@ -15,8 +15,11 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
+use crate::api::cluster::api_versions::versions;
 use crate::api::{Served, encode};
+use crate::metadata::MetadataImage;
 use crate::protocol::frame::{self, Front};
+use crate::protocol::node_state::{DescribeNodeRequest, DescribeNodeResponse};
 use crate::protocol::outbox::Outbox;
 use crate::protocol::peer::{PeerHelloRequest, PeerHelloResponse};
 use crate::protocol::{ApiRequest, header};
@@ -99,9 +102,9 @@ fn response(mut request: Bytes, nonce: Uuid) -> Option<Outbox> {
     let api = header::peek(&request)?;
     let correlation_id = header::take(&mut request, false).ok()?.correlation_id;
     match api.key {
-        // The list is empty: this node has nothing for clients yet.
+        // With an empty list, librdkafka would give up idempotence for good.
         ApiVersionsRequest::KEY if (0..=4).contains(&api.version) => {
-            let response = ApiVersionsResponse::default();
+            let response = versions(&MetadataImage::default(), false, api.version);
             encoded::<ApiVersionsRequest>(correlation_id, api.version, &response)
         }
         PeerHelloRequest::KEY => {
@@ -111,6 +114,13 @@ fn response(mut request: Bytes, nonce: Uuid) -> Option<Outbox> {
                 ..PeerHelloResponse::default()
             };
             encoded::<PeerHelloRequest>(correlation_id, api.version, &response)
+        }
+        DescribeNodeRequest::KEY => {
+            let response = DescribeNodeResponse {
+                node_id: -1,
+                ..DescribeNodeResponse::default()
+            };
+            encoded::<DescribeNodeRequest>(correlation_id, api.version, &response)
         }
         _ => None,
     }

@@ -60,6 +60,14 @@ impl ReplicaManager {
             let all = self.topics().into_iter().flat_map(|t| t.partitions());
             let all = all.flatten().filter(|partition| partition.take_refusal());
             refusing.extend(all.map(|p| (p.topic_id(), p.name().partition)));
+            for topic in self
+                .unhosted()
+                .into_iter()
+                .filter_map(|id| self.topic_by_id(id))
+            {
+                let without_log = (0..).zip(topic.partitions()).filter(|(_, p)| p.is_none());
+                refusing.extend(without_log.map(|(number, _)| (topic.id(), number)));
+            }
         }
         ReportReplicasRequest {
             broker_id: self.broker_id.into(),

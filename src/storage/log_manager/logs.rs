@@ -90,7 +90,7 @@ impl LogManager {
         };
         let Some(dir) = online()
             .find(is_left)
-            .or_else(|| online().min_by_key(count))
+            .or_else(|| online().min_by_key(|dir| (dir.directory.is_full(), count(dir))))
         else {
             let first = &self.dirs[0].directory;
             return Err(LogError::Offline(

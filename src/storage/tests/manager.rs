@@ -586,3 +586,23 @@ fn manager_works_on_a_real_disk() {
     assert!(logs[0].loss.is_none());
     assert_eq!(read_all(&logs[0].log, 0, 1001, 5000).len(), 1001);
 }
+
+#[test]
+fn new_logs_avoid_a_full_directory() {
+    let disk = SimulatedDisk::default();
+    let Opened { manager, .. } = open(&disk, config(&["/a", "/b"])).unwrap();
+    let mut first = create(&manager, 0);
+    append(&mut first, &[&"x".repeat(900_000)]).unwrap();
+    disk.set_capacity(Some(disk.used() + 20_000));
+    let other = manager
+        .directories()
+        .find(|it| !Arc::ptr_eq(it, first.directory()));
+    let full = other.unwrap();
+    full.room.set_min_free(1 << 30);
+    full.refresh_room();
+    assert!(full.is_full());
+    assert!(Arc::ptr_eq(
+        create(&manager, 1).directory(),
+        first.directory()
+    ));
+}

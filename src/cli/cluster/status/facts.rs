@@ -219,7 +219,7 @@ pub async fn waiting_nodes(client: &Client) -> Option<Vec<DescribeNodeResponse>>
     let mut waiting = Vec::new();
     while let Some(answer) = asked.next().await {
         match answer {
-            Answer::Nothing => {}
+            Answer::Nothing | Answer::Node(DescribeNodeResponse { node_id: ..0, .. }) => {}
             Answer::Node(node) if !node.has_joined => waiting.push(node),
             _ => return None,
         }

@@ -297,15 +297,16 @@ fn problems(facts: &Facts, nodes: &[NodeStatus]) -> Vec<Problem> {
     for node in nodes {
         let replicas = plural(node.out_of_sync as i64, "replica");
         if let Some(stranger) = facts.nodes[&node.id].stranger {
-            let cluster = match stranger.is_of_this_cluster {
-                true => "",
-                false => " of another cluster",
+            let who = match (stranger.id, stranger.is_of_this_cluster) {
+                (..0, _) => "an empty node that waits to join".to_owned(),
+                (id, true) => format!("node {id}"),
+                (id, false) => format!("node {id} of another cluster"),
             };
             add(
                 Kind::WrongNode,
                 format!(
-                    "node {}{cluster} answers at {}:{}, the address of node {}",
-                    stranger.id, node.host, node.port, node.id
+                    "{who} answers at {}:{}, the address of node {}",
+                    node.host, node.port, node.id
                 ),
             );
         }
@@ -426,7 +427,11 @@ fn next_step(facts: &Facts, nodes: &[NodeStatus], problems: &[Problem]) -> Optio
     if let Some(first) = down.first() {
         let nodes_are = if down.len() == 1 { "node" } else { "nodes" };
         let mut step = format!("start {nodes_are} {} again", list(&down));
-        if has(Kind::WrongNode) {
+        let mut strangers = facts.nodes.values().filter_map(|node| node.stranger);
+        if strangers.clone().any(|stranger| stranger.id < 0) {
+            step.push_str(" with the old data; empty nodes join only while a majority runs");
+        }
+        if strangers.any(|stranger| stranger.id >= 0) {
             step = format!("give each node an address of its own, and {step}");
         }
         if has_advice {
@@ -452,6 +457,9 @@ fn next_step(facts: &Facts, nodes: &[NodeStatus], problems: &[Problem]) -> Optio
     }
     if has_advice {
         return Some("follow the advice above".into());
+    }
+    if has(Kind::Unreachable) {
+        return Some("check the network, advertised.listeners and the certificates of the nodes that do not answer: clients may not reach them either".into());
     }
     if has(Kind::NodeDown) {
         return Some(
