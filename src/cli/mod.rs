@@ -104,7 +104,7 @@ enum Command {
 fn parse(words: Vec<OsString>) -> Result<Cli, clap::Error> {
     let mut klamm = Cli::command();
     klamm.build();
-    let words = arguments::with_kafkas_options(&klamm, words.into_iter());
+    let words = arguments::with_kafkas_options(&klamm, words);
     Cli::command()
         .try_get_matches_from(words)
         .and_then(|matches| {
