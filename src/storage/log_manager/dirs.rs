@@ -43,7 +43,7 @@ pub enum OpenError {
     },
     #[error("log directories {} and {} have the same directory.id; one is a copy of the other", .0[0].display(), .0[1].display())]
     SameDirectoryId([PathBuf; 2]),
-    #[error("partition {partition} has two logs, {} and {}; remove the outdated one", paths[0].display(), paths[1].display())]
+    #[error("partition {partition} has two logs, {} and {}. If a log directory was missing at an earlier start, the other one got a new, empty log. Compare both with 'klamm dump', and move the one that you do not need out of its log directory", paths[0].display(), paths[1].display())]
     DuplicateLog {
         partition: TopicPartition,
         paths: [PathBuf; 2],

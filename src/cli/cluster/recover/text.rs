@@ -109,7 +109,10 @@ pub fn next_steps(report: &Report) -> String {
     }
     let mut text = format!("Recovered: node {first} is the only voter. Start it.\n");
     if !others.is_empty() {
-        text += &format!("Then start the nodes that remain: {}.\n", list(&others));
+        text += &format!(
+            "Then start the nodes that remain, with this version of klamm: {}.\n",
+            list(&others)
+        );
     }
     if !report.lost_nodes.is_empty() {
         text += &format!(

@@ -469,6 +469,11 @@ fn next_step(facts: &Facts, nodes: &[NodeStatus], problems: &[Problem]) -> Optio
     if has(Kind::CatchingUp) {
         return Some("wait until all replicas are in sync".into());
     }
+    let mut concerns = facts.nodes.values().flat_map(|node| &node.concerns);
+    if concerns.any(|it| *it.kind == *UNCLEAN_ELECTION) {
+        // More replicas would make the loss final if a disk is only not mounted.
+        return Some("check the events above before you change any replicas".into());
+    }
     match nodes.len() {
         1 => return Some("`klamm cluster token` shows how to add nodes. With three, the cluster survives the loss of any one".into()),
         2 => return Some("add a third node, and the cluster survives the loss of any one. `klamm cluster token` shows how".into()),
