@@ -103,6 +103,9 @@ const PURE: &[&str] = &[
     "cli/config_import",
     "cli/serve/given.rs",
     "controller",
+    "mishaps/generator.rs",
+    "mishaps/judge",
+    "mishaps/plan.rs",
 ];
 
 /// Files below `PURE` that run what the others decide.

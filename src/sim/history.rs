@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, HashSet};
 use bytes::Bytes;
 use uuid::Uuid;
 
-use super::broker::{Broker, TOPIC};
+use super::broker::{Broker, Stage, TOPIC};
 use crate::base::ids::{BrokerId, LeaderEpoch, Offset};
 use crate::coordinator::group::record::Record;
 use crate::metadata::{MetadataImage, PartitionRegistration};
@@ -195,6 +195,14 @@ impl Committed {
         let Some((log_start, high_watermark, log_end)) = partition.with_log(offsets) else {
             return Ok(());
         };
+        let is_intact = self.may_be_lost_from.is_none() && self.lost.is_empty();
+        let is_in_sync = broker.stage == Stage::Serving && registration.isr.contains(&broker.id);
+        if is_intact && is_in_sync && log_end < self.end {
+            return Err(format!(
+                "it is in the ISR, but its log ends at {log_end}, and records are committed up to {}",
+                self.end
+            ));
+        }
         let before = self.seen.get(&broker.id).copied();
         let before = before.filter(|seen| seen.incarnation == broker.incarnation);
         if let Some(epoch) = leads_in {

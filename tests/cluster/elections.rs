@@ -134,20 +134,6 @@ fn status_names_the_only_replica_on_a_disk_that_is_gone() {
     let number = cluster.wait_for("a log on the second disk", || {
         (0..2).find(|n| disks[1].path().join(format!("single-{n}")).exists())
     });
-    // The node reports the directories of its replicas after a heartbeat.
-    cluster.wait_for("the directories in the metadata", || {
-        let log = cluster.nodes[0]
-            .data()
-            .join("metadata")
-            .join(format!("{:020}.log", 0));
-        let dumped = cluster
-            .klamm(&["dump", log.to_str()?, "--print-data-log"], "")
-            .stdout;
-        String::from_utf8(dumped)
-            .ok()?
-            .contains("directories: Some")
-            .then_some(())
-    });
     cluster.nodes[1].stop();
     fs::remove_dir_all(disks[1].path()).unwrap();
     cluster.nodes[1].start_again();

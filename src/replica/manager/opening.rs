@@ -85,9 +85,14 @@ impl ReplicaManager {
     /// other directory has its log.
     pub(super) fn is_gone(&self, name: &TopicPartition, directory: Option<Uuid>) -> bool {
         let is_here = |id| self.logs.directories().any(|online| online.id() == id);
-        let is_unassigned = |id| id == DIRECTORY_UNASSIGNED || id == DIRECTORY_MIGRATING;
-        directory.is_some_and(|id| !is_unassigned(id) && !is_here(id))
-            && !self.found.lock().contains_key(name)
+        let is_elsewhere = match directory {
+            // The broker has not reported the directory, so a new one is the only sign.
+            None | Some(DIRECTORY_UNASSIGNED | DIRECTORY_MIGRATING) => {
+                self.logs.has_new_directory()
+            }
+            Some(id) => !is_here(id),
+        };
+        is_elsewhere && !self.found.lock().contains_key(name)
     }
 
     /// Whether an existing partition's log may be in an unavailable directory. `directory` is its

@@ -242,6 +242,13 @@ impl LogManager {
         epochs.min()
     }
 
+    /// Whether a log directory has never been used by a registered broker.
+    pub fn has_new_directory(&self) -> bool {
+        self.dirs
+            .iter()
+            .any(|dir| dir.last_run.last_epoch.is_none())
+    }
+
     /// Sets the listener that is called when a directory goes offline.
     pub fn set_offline_listener(&self, listener: OfflineListener) {
         self.directories()
