@@ -23,7 +23,9 @@ impl ReplicaManager {
         let is_complete = |topic: TopicId, number: i32| {
             let partition = self.topic_by_id(topic).and_then(|t| t.partition(number));
             let verdict = partition.and_then(|p| p.with_log(|log| log.is_complete()));
-            (is_current && verdict == Some(true)) || has_bug(Bug::MissingLogIsComplete)
+            (is_current && verdict == Some(true))
+                || has_bug(Bug::MissingLogIsComplete)
+                || has_bug(Bug::UncleanReplicaInSync)
         };
         let is_eligible = |p: &PartitionRegistration| {
             let id = &self.broker_id;
