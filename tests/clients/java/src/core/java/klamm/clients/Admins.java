@@ -103,9 +103,15 @@ final class Admins {
             ConfigResource broker = new ConfigResource(ConfigResource.Type.BROKER, node);
             Expect.equal(node, config(admin, broker).get("node.id").value(), "node.id of the broker");
             Expect.isTrue(config(admin, broker).get("node.id").isReadOnly(), "node.id is read-only");
-            alter(admin, broker, OpType.SET, "log.retention.ms", "7200000");
+            // A shorter retention applies only when all nodes have it.
+            var nodes = get(admin.describeCluster().nodes());
+            for (var each : nodes) {
+                alter(admin, new ConfigResource(ConfigResource.Type.BROKER, each.idString()), OpType.SET, "log.retention.ms", "7200000");
+            }
             becomes(admin, resource, "retention.ms", "7200000", ConfigSource.DYNAMIC_BROKER_CONFIG);
-            alter(admin, broker, OpType.DELETE, "log.retention.ms", null);
+            for (var each : nodes) {
+                alter(admin, new ConfigResource(ConfigResource.Type.BROKER, each.idString()), OpType.DELETE, "log.retention.ms", null);
+            }
             becomes(admin, resource, "retention.ms", "604800000", ConfigSource.DEFAULT_CONFIG);
         }
     }
