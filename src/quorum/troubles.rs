@@ -1,7 +1,7 @@
 //! The task that acts on the troubles of this node: it gives up the leads, tells the voters, and
 //! raises the concerns for `klamm cluster status`.
 //!
-//! The voters are told because a node with a hung disk may be unable to answer the status itself.
+//! The voters get the report, because a node with a hung disk may not answer the status itself.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
