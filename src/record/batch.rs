@@ -126,11 +126,12 @@ impl BatchHeader {
     }
 
     pub fn last_offset(&self) -> Offset {
-        self.base_offset + i64::from(self.last_offset_delta)
+        // A damaged header may have any values.
+        (self.base_offset).saturating_add(i64::from(self.last_offset_delta))
     }
 
     pub fn next_offset(&self) -> Offset {
-        self.last_offset() + 1
+        self.last_offset().saturating_add(1)
     }
 
     /// Sequence number of the last record; 0 follows 2³¹−1

@@ -118,6 +118,9 @@ pub enum ReadError {
     File(FileError),
     #[error("{} is damaged: no record batch at position {position}", path.display())]
     Corrupt { path: PathBuf, position: u64 },
+    /// Another replica may have the records. See [`Log::accept_gaps`](super::Log::accept_gaps).
+    #[error("{} lacks the records at offset {offset}", path.display())]
+    Gap { path: PathBuf, offset: Offset },
     /// The log was truncated or deleted after the read was planned; read again.
     #[error("the log was truncated while it was being read")]
     Truncated,
@@ -149,6 +152,10 @@ impl ReadError {
                 path: segment.path(),
                 position: 0,
             },
+            LookupError::Gap { offset } => ReadError::Gap {
+                path: segment.path(),
+                offset,
+            },
             LookupError::Truncated => ReadError::Truncated,
         }
     }
@@ -156,7 +163,9 @@ impl ReadError {
     pub fn code(&self) -> ErrorCode {
         match self {
             ReadError::OffsetOutOfRange { .. } => ErrorCode::OffsetOutOfRange,
-            ReadError::Offline(_) | ReadError::File(_) => ErrorCode::KafkaStorageError,
+            ReadError::Offline(_) | ReadError::File(_) | ReadError::Gap { .. } => {
+                ErrorCode::KafkaStorageError
+            }
             ReadError::Corrupt { .. } => ErrorCode::CorruptMessage,
             ReadError::Truncated => ErrorCode::NotLeaderOrFollower,
         }

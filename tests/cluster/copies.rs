@@ -91,6 +91,12 @@ fn versions(cluster: &Cluster, node: usize, key: &str) -> Option<Vec<bool>> {
     Some(found)
 }
 
+/// The offsets that a consumer gets, one per line.
+fn offsets(cluster: &Cluster) -> String {
+    let consume = format!("consume {TOPIC} --from-beginning -e --format %o\\n");
+    klamm(cluster, &consume)
+}
+
 fn damage(cluster: &Cluster, node: usize, position: u64) {
     let path = cluster.nodes[node].log_of(TOPIC, 0);
     let path = path.join("00000000000000000000.log");
@@ -223,4 +229,36 @@ fn replica_that_has_lost_a_segment_gets_its_records_back() {
         });
         cluster.wait_until_in_sync(TOPIC, 3);
     }
+}
+
+#[test]
+fn consumer_gets_every_record_although_offsets_on_the_leader_are_damaged() {
+    let settings = ["log.scrub.bytes.per.second=0"];
+    let cluster = cluster(&settings, "1:2:3", &["segment.bytes=1048576"]);
+    let value = "x".repeat(400_000);
+    (0..6).for_each(|_| put(&cluster, "key", Some(&value)));
+    // The base offset of the first batch becomes a very large one.
+    damage(&cluster, 0, 0);
+    assert_eq!(offsets(&cluster), "0\n1\n2\n3\n4\n5\n");
+    cluster.assert_replicas_are_equal(TOPIC);
+}
+
+#[test]
+fn consumer_gets_every_record_although_an_old_segment_has_lost_its_last_batch() {
+    let settings = ["log.scrub.bytes.per.second=0"];
+    let configs = ["segment.bytes=1048576", "index.interval.bytes=2000000"];
+    let mut cluster = cluster(&settings, "1:2:3", &configs);
+    let value = "x".repeat(400_000);
+    (0..6).for_each(|_| put(&cluster, "key", Some(&value)));
+    cluster.nodes[0].stop();
+    let path = cluster.nodes[0].log_of(TOPIC, 0);
+    let path = path.join("00000000000000000000.log");
+    let file = fs::OpenOptions::new().write(true).open(path).unwrap();
+    file.set_len(file.metadata().unwrap().len() / 2).unwrap();
+    cluster.nodes[0].start_again();
+    cluster.wait_for("node 1 to lead", || {
+        klamm(&cluster, "cluster elect");
+        (cluster.leader(TOPIC, 0) == 0).then_some(())
+    });
+    assert_eq!(offsets(&cluster), "0\n1\n2\n3\n4\n5\n");
 }

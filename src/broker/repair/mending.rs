@@ -23,6 +23,7 @@ use crate::replica::partition::Partition;
 use crate::storage::cleaner::CleanError;
 use crate::storage::scrub::{Copied, Damage, MendError, Place, ReadFrom, Source, check, mend};
 use crate::storage::transaction_index::AbortedTxn;
+use crate::storage::{Log, ReadError};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Bytes to verify after an offset at which a read has met damage: more than a fetch returns.
@@ -149,13 +150,25 @@ fn take_suspicions(broker: &Broker) -> Vec<(Arc<Partition>, Offset)> {
 /// Looks for the damage that a read at `offset` has met.
 fn verify(broker: &Broker, partition: &Arc<Partition>, offset: Offset) {
     let (mut next, mut left) = (Some(Place::at(offset)), SUSPECT_BYTES);
+    let mut is_intact = true;
     while let Some(place) = next.filter(|_| left > 0) {
         let checked = check(&**partition, &place, left, ReadFrom::Cache);
         if let Some(damage) = checked.damage {
             broker.repair.add_from(partition, damage, ReadFrom::Cache);
+            is_intact = false;
         }
         (next, left) = (checked.next, left.saturating_sub(checked.bytes));
     }
+    // The read has met a gap of an earlier compaction.
+    if is_intact && has_gap_at(partition, offset) {
+        partition.with_log(Log::accept_gaps);
+    }
+}
+
+fn has_gap_at(partition: &Partition, offset: Offset) -> bool {
+    let plan = partition.with_log(|log| log.read(offset, 1, false, Offset::MAX));
+    let read = plan.map(|plan| plan.and_then(|mut plan| plan.finish()));
+    matches!(read, Some(Err(ReadError::Gap { .. })))
 }
 
 /// Tries to repair a segment. Returns what is left to do.
@@ -190,8 +203,13 @@ fn attempt(
         }
         Err(MendError::Rewrite(CleanError::Aborted)) => {}
         Err(_) if stop.is_cancelled() => {}
-        Err(_) if !damage.is_certain => return None,
+        Err(_) if !damage.is_certain => {
+            partition.with_log(Log::accept_gaps);
+            return None;
+        }
         Err(error) => {
+            // Consumers must not wait for ever for records that no replica has.
+            partition.with_log(Log::accept_gaps);
             partition.set_repair_has_failed(true);
             let concern = concern(broker.id, &partition, damage, !others.is_empty(), &error);
             if damaged.concern.replace(concern).is_none() {

@@ -203,7 +203,7 @@ impl Partition {
     }
 
     /// The error code for a failed read. Logs the error unless the client caused it. Damage
-    /// after `offset` is repaired.
+    /// after `offset` is repaired. Call it without the lock.
     pub(in crate::replica) fn read_failed(
         &self,
         error: &ReadError,
@@ -218,6 +218,12 @@ impl Partition {
         ) {
             warn!(partition = %self.name, %error, "reading failed");
         }
-        error.code()
+        match error {
+            // Clients retry this error, and give up at a corrupt message.
+            ReadError::Corrupt { .. } if offset.is_some() && self.expects_repair() => {
+                ErrorCode::KafkaStorageError
+            }
+            _ => error.code(),
+        }
     }
 }

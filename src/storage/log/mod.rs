@@ -87,6 +87,8 @@ pub struct Log {
     is_follower: bool,
     /// The partition has other replicas.
     is_replicated: bool,
+    /// See [`Self::accept_gaps`].
+    has_gaps: bool,
     condition: Condition,
     /// The log can have lost confirmed records only in ways that recovery notices.
     is_proven: bool,
@@ -147,6 +149,7 @@ impl Log {
             flush_on_ack: false,
             is_follower: false,
             is_replicated: false,
+            has_gaps: false,
             condition: Condition::Intact,
             is_proven: false,
             is_start_in_doubt: false,
@@ -197,6 +200,7 @@ impl Log {
         self.shared
             .flush_ms
             .store(config.flush_ms, Ordering::Relaxed);
+        self.has_gaps |= config.cleanup_compact;
         self.config = config;
         self.request_flush_mark();
     }
@@ -311,8 +315,8 @@ impl Log {
                 path: segment.path(),
                 position,
             },
-            LookupError::DamagedIndex | LookupError::Truncated => {
-                unreachable!("the owner repairs indexes, and only the owner truncates segments")
+            LookupError::DamagedIndex | LookupError::Truncated | LookupError::Gap { .. } => {
+                unreachable!("only readers get these errors, and not the owner of the log")
             }
         }
     }

@@ -10,9 +10,11 @@
 //! - they end before the batch that contains the bound;
 //! - they are at most `max_bytes` long, except for a larger first batch with `min_one_message`; the
 //!   end may be in the middle of a batch;
+//! - their offsets are in order, and none is missing unless the log [has gaps](Log::accept_gaps);
 //! - they are a slice of the segment's map: nothing is copied, and the slice stays valid after the
 //!   segment is deleted or truncated.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -24,7 +26,7 @@ use crate::storage::directory::LogHome;
 use crate::storage::error::ReadError;
 use crate::storage::file_error::FileError;
 use crate::storage::names::FileKind;
-use crate::storage::segment::{LookupError, Segment};
+use crate::storage::segment::{Expected, Flaw, LookupError, Segment};
 use crate::storage::transaction_index::AbortedTxn;
 
 /// Bytes this close to the end of the log are assumed to be in the page cache if this process wrote
@@ -47,6 +49,7 @@ pub struct ReadPlan {
     log_end: Offset,
     max_bytes: u64,
     min_one_message: bool,
+    refuses_gaps: bool,
     found: Option<Located>,
 }
 
@@ -109,6 +112,7 @@ impl Log {
             log_end: log_end_offset,
             max_bytes: max_bytes as u64,
             min_one_message,
+            refuses_gaps: self.refuses_gaps(),
             found: None,
         };
         plan.enter_segment();
@@ -214,6 +218,7 @@ impl ReadPlan {
                 self.next_segment();
             }
         }
+        self.end_before_flaw().map_err(|error| self.error(error))?;
         let Some(found) = &self.found else {
             return Ok(FetchDataInfo::default());
         };
@@ -339,7 +344,11 @@ impl ReadPlan {
     /// if the segment has no batch at or after the offset and below the bound.
     fn find_in_segment(&mut self) -> Result<bool, LookupError> {
         let segment = self.segment();
-        let Some(first) = segment.find(self.offset, self.size, self.generation)? else {
+        let first = segment.find(self.offset, self.size, self.generation)?;
+        if first.is_none_or(|first| first.header.base_offset != self.offset) {
+            self.check_up_to(first.map(|first| first.position))?;
+        }
+        let Some(first) = first else {
             return Ok(false);
         };
         let whole = match self.segments.get(self.at + 1) {
@@ -374,6 +383,53 @@ impl ReadPlan {
             first_batch_size,
         });
         Ok(true)
+    }
+
+    /// No batch starts at the requested offset. Fails if damage is the reason. `first` is the position of
+    /// the batch that was found instead.
+    fn check_up_to(&self, first: Option<u64>) -> Result<(), LookupError> {
+        let from = self.segment().scan_start(self.offset, self.generation)?;
+        let to = first.map_or(self.size, |position| position + 1);
+        match self.first_flaw(from.min(to)..to)? {
+            Some((position, Flaw::Disorder)) => Err(LookupError::Corrupt { position }),
+            Some((_, Flaw::Gap)) => Err(self.gap()),
+            None if first.is_none() && self.refuses_gaps => Err(self.gap()),
+            None => Ok(()),
+        }
+    }
+
+    /// Shortens the result to the batches before the first flawed one. Fails if there are none.
+    fn end_before_flaw(&mut self) -> Result<(), LookupError> {
+        let Some(positions) = self.found.as_ref().map(|found| found.start..found.end) else {
+            return Ok(());
+        };
+        match (self.first_flaw(positions)?, &mut self.found) {
+            (Some((position, _)), Some(found)) if position > found.start => found.end = position,
+            (Some((position, Flaw::Disorder)), _) => return Err(LookupError::Corrupt { position }),
+            (Some((_, Flaw::Gap)), _) => return Err(self.gap()),
+            (None, _) => {}
+        }
+        Ok(())
+    }
+
+    fn first_flaw(&self, positions: Range<u64>) -> Result<Option<(u64, Flaw)>, LookupError> {
+        let end = match self.segments.get(self.at + 1) {
+            Some(next) => next.base_offset(),
+            None if self.size_is_of_plan => self.log_end,
+            None => Offset::MAX,
+        };
+        let segment = self.segment();
+        let expected = Expected {
+            offsets: segment.base_offset()..end,
+            complete_from: self.refuses_gaps.then_some(self.offset),
+        };
+        segment.first_flaw(positions, self.size, &expected, self.generation)
+    }
+
+    fn gap(&self) -> LookupError {
+        LookupError::Gap {
+            offset: self.offset,
+        }
     }
 
     fn error(&self, error: LookupError) -> ReadError {

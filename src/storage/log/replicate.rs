@@ -45,6 +45,7 @@ impl Log {
             if next <= last || batch.header.last_offset() < next {
                 return Err(AppendError::OffsetsOutOfOrder { last, next });
             }
+            self.has_gaps |= next > last + 1;
             last = batch.header.last_offset();
             all.push(batch);
         }

@@ -200,7 +200,9 @@ impl Segment {
                 header.last_offset() == entry.offset && header.max_timestamp == entry.timestamp
             })),
             Err(LookupError::File(error)) => Err(error),
-            Err(LookupError::DamagedIndex | LookupError::Corrupt { .. }) => Ok(false),
+            Err(
+                LookupError::DamagedIndex | LookupError::Corrupt { .. } | LookupError::Gap { .. },
+            ) => Ok(false),
             // A concurrent truncation checks the index itself.
             Err(LookupError::Truncated) => Ok(true),
         }

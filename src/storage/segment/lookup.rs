@@ -42,6 +42,9 @@ pub(in crate::storage) enum LookupError {
     /// The log contains no valid batch at this position.
     #[error("no record batch at position {position}")]
     Corrupt { position: u64 },
+    /// Records are missing in a log that has no known gaps.
+    #[error("the records at offset {offset} are missing")]
+    Gap { offset: Offset },
     /// The segment was truncated since the read started.
     #[error("the segment was truncated")]
     Truncated,
@@ -77,7 +80,7 @@ impl Segment {
     }
 
     /// Applies `look` to a range of a mapped file; fails if the disk cannot read it.
-    fn read<T>(
+    pub(super) fn read<T>(
         &self,
         kind: FileKind,
         map: &dyn DiskMap,

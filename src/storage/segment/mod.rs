@@ -15,6 +15,7 @@ mod append;
 mod cleaned;
 mod index;
 mod lookup;
+mod order;
 mod repair;
 mod truncate;
 
@@ -35,6 +36,7 @@ use crate::base::disk::{DiskFile, OpenMode};
 use crate::base::ids::{Offset, TimestampMs};
 
 pub(super) use lookup::LookupError;
+pub(super) use order::{Expected, Flaw};
 
 /// A segment of a log; see the module.
 pub struct Segment {

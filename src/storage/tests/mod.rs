@@ -13,6 +13,7 @@ mod journal;
 mod left_alone;
 mod manager;
 mod model;
+mod order;
 mod reading;
 mod set_aside;
 mod space;

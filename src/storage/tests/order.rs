@@ -1,0 +1,97 @@
+//! A read never skips records because the offsets in a segment are damaged.
+
+use super::*;
+use crate::storage::ReadError;
+
+const RECORDS: Offset = 40;
+
+/// A log of several segments with two records in each batch.
+fn filled(is_replicated: bool) -> (Bench, Log) {
+    let bench = Bench::small_segments(600);
+    let mut log = bench.create();
+    log.set_replicated(is_replicated);
+    for n in (0..RECORDS).step_by(2) {
+        append(&mut log, &[&format!("{n}"), &format!("{}", n + 1)]).unwrap();
+    }
+    assert!(log.segments().len() > 2);
+    (bench, log)
+}
+
+/// Reads as a consumer does. Returns how far it gets, and the error there.
+fn consume(log: &Log, max_bytes: usize) -> (Offset, Option<ReadError>) {
+    let mut next = 0;
+    while next < RECORDS {
+        let fetched = log
+            .read(next, max_bytes, true, RECORDS)
+            .and_then(|mut plan| {
+                plan.load()?;
+                plan.finish()
+            });
+        let records_of_fetch = match fetched {
+            Ok(fetched) => fetched.records,
+            Err(error) => return (next, Some(error)),
+        };
+        assert!(!records_of_fetch.is_empty(), "an empty fetch at {next}");
+        for batch in batches(&records_of_fetch).map(Result::unwrap) {
+            for record in records(&batch.header, batch.body()).map(Result::unwrap) {
+                assert_eq!(record.offset, next, "the consumer skips records");
+                assert_eq!(record.value.unwrap(), next.to_string().as_bytes());
+                next += 1;
+            }
+        }
+    }
+    (next, None)
+}
+
+/// The position and the base offset of each batch of a segment.
+fn batches_of(bench: &Bench, path: &Path) -> Vec<(usize, Offset)> {
+    let (bytes, mut position) = (bench.disk.read(path).unwrap(), 0);
+    let found = batches(&bytes).map(Result::unwrap).map(|batch| {
+        position += batch.bytes().len();
+        (position - batch.bytes().len(), batch.header.base_offset)
+    });
+    found.collect()
+}
+
+#[test]
+fn damaged_base_offset_is_an_error_at_its_batch() {
+    let (bench, log) = filled(false);
+    let places = log.segments().iter().flat_map(|segment| {
+        let found = batches_of(&bench, &segment.path());
+        found.into_iter().map(|it| (segment.path(), it))
+    });
+    for (path, (position, base)) in places.collect::<Vec<_>>() {
+        for wrong in [base + 1, base - 1, base + 4, base - 4, i64::MAX, i64::MIN] {
+            for (is_replicated, max_bytes) in [(false, 1), (false, 200), (true, 1), (true, 5000)] {
+                let (bench, log) = filled(is_replicated);
+                bench.disk.damage(&path, |bytes| {
+                    bytes[position..position + 8].copy_from_slice(&wrong.to_be_bytes());
+                });
+                let (reached, error) = consume(&log, max_bytes);
+                let case = format!("{base} has become {wrong}, {max_bytes} bytes: {error:?}");
+                assert!(error.is_some_and(|error| error.is_damage()), "{case}");
+                // Of two batches that overlap, either may be the damaged one.
+                assert!((base - 2..=base).contains(&reached), "{reached}: {case}");
+            }
+        }
+    }
+}
+
+#[test]
+fn replicated_log_skips_missing_records_only_after_the_repair_has_given_up() {
+    let (mut bench, log) = filled(true);
+    let path = log.segments()[1].path();
+    let (position, missing) = *batches_of(&bench, &path).last().unwrap();
+    let log = bench.reopen(log);
+    let checkpoints = checkpoints_of(&log);
+    drop(log);
+    bench.disk.damage(&path, |bytes| bytes.truncate(position));
+    let (mut log, _) = bench.open(LastStop::Clean, checkpoints);
+    log.set_replicated(true);
+
+    let (reached, error) = consume(&log, 5000);
+    assert_eq!(reached, missing);
+    assert!(matches!(error, Some(ReadError::Gap { offset, .. }) if offset == missing));
+    log.accept_gaps();
+    assert_eq!(read_all(&log, missing, RECORDS, 5000)[0].0, missing + 2);
+}
