@@ -131,10 +131,11 @@ impl MetadataLog {
                 to: first_index,
             });
         }
-        let bytes = self
-            .disk
-            .read(&path)
-            .map_err(QuorumError::io("read", &path))?;
+        let bytes = match newest {
+            true => read_durable(&*self.disk, &path),
+            false => self.disk.read(&path),
+        };
+        let bytes = bytes.map_err(QuorumError::io("read", &path))?;
         let scanned = scan(&bytes, first_index).map_err(|source| QuorumError::Decode {
             path: path.clone(),
             source,
@@ -363,6 +364,17 @@ impl MetadataLog {
         self.poisoned |= result.is_err();
         result
     }
+}
+
+/// Syncs a file and reads it from the disk. The previous process may not have synced its last entries,
+/// and after a failed sync the page cache keeps entries that never reach the disk.
+fn read_durable(disk: &dyn Disk, path: &Path) -> std::io::Result<Vec<u8>> {
+    let file = disk.open(path, OpenMode::ReadWrite)?;
+    // The first sync may report a failure from before this start.
+    file.sync_data().or_else(|_| file.sync_data())?;
+    let mut bytes = vec![0; file.len()? as usize];
+    disk.read_uncached(path, &mut bytes, 0)?;
+    Ok(bytes)
 }
 
 /// Creates a directory durably, including missing parents.

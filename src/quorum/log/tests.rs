@@ -1,11 +1,13 @@
 //! The guarantees of the metadata log: acknowledged entries survive every crash, a torn tail is
 //! truncated, damage is reported.
 
+use std::io;
+
 use openraft::{CommittedLeaderId, EntryPayload};
 use uuid::Uuid;
 
 use super::*;
-use crate::base::disk::simulated::{Crash, SimulatedDisk};
+use crate::base::disk::simulated::{Crash, Operation, SimulatedDisk};
 use crate::metadata::{MetadataRecord, RecordBatch};
 use crate::quorum::raft::VoterKey;
 
@@ -472,4 +474,45 @@ fn vote_borrows_the_reserve() {
     log.lend_reserve(|| disk.replace(&path, b"vote")).unwrap();
     assert!(log.room().reserved >= RESERVE / 2);
     log.append(vec![entry(1, 10)]).unwrap();
+}
+
+#[test]
+fn entry_that_only_the_page_cache_has_is_not_continued() {
+    for seed in 0..20 {
+        let disk = SimulatedDisk::default();
+        let mut log = open(&disk).unwrap();
+        log.append(vec![entry(0, 10)]).unwrap();
+        disk.fail_when(|operation, _| {
+            (operation == Operation::Sync).then_some(io::ErrorKind::Other)
+        });
+        assert!(log.append(vec![entry(1, 10)]).is_err());
+        disk.fail_no_more();
+        disk.fail_write_back();
+        disk.crash(Crash::Process);
+
+        let mut log = open(&disk).unwrap();
+        assert_eq!(indexes(&mut log), [0]);
+        log.append(vec![entry(1, 20)]).unwrap();
+        log.append(vec![entry(2, 20)]).unwrap();
+        disk.crash(Crash::Power { seed });
+        assert_eq!(indexes(&mut open(&disk).unwrap()), [0, 1, 2]);
+    }
+}
+
+#[test]
+fn entries_that_a_start_has_found_survive_a_power_failure() {
+    for seed in 0..20 {
+        let disk = SimulatedDisk::default();
+        let mut log = open(&disk).unwrap();
+        log.append(vec![entry(0, 10)]).unwrap();
+        disk.fail_when(|operation, _| {
+            (operation == Operation::Sync).then_some(io::ErrorKind::Other)
+        });
+        assert!(log.append(vec![entry(1, 10)]).is_err());
+        disk.fail_no_more();
+        disk.crash(Crash::Process);
+        let found = indexes(&mut open(&disk).unwrap());
+        disk.crash(Crash::Power { seed });
+        assert_eq!(indexes(&mut open(&disk).unwrap()), found);
+    }
 }

@@ -159,6 +159,21 @@ impl Disk for SimulatedDisk {
         Some(format!("{:016x}-{ino}", state.mount))
     }
 
+    fn read_uncached(&self, path: &Path, buf: &mut [u8], offset: u64) -> io::Result<()> {
+        self.open(path, OpenMode::Read)?
+            .read_exact_at(buf, offset)?;
+        let state = self.state.lock();
+        if let Some(Inode::File(file)) = state.inodes.get(&state.lookup(path)?)
+            && file.pending.is_empty()
+            && let Some(stored) = file
+                .durable
+                .get(offset as usize..offset as usize + buf.len())
+        {
+            buf.copy_from_slice(stored);
+        }
+        Ok(())
+    }
+
     fn forget_cache(&self, dir: &Path) {
         let mut state = self.state.lock();
         let entries = state.dir(dir).map(|dir| dir.entries.clone());
