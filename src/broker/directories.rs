@@ -1,5 +1,6 @@
 //! Tells the controller in which log directory each replica of this broker is, and which directories
-//! have failed (KIP-858). Other brokers then take over the partitions of a failed directory.
+//! have failed (KIP-858). Other brokers then take over the partitions of a failed directory. A log that
+//! has failed alone is reported as lost, with the same effect.
 //!
 //! A replica whose directory is gone, for example after its disk was replaced, has been created again,
 //! empty. The controller must know that before the replica may lead.
@@ -15,7 +16,7 @@ use kafka_protocol::messages::{AssignReplicasToDirsRequest, BrokerId};
 use uuid::Uuid;
 
 use crate::base::ids::{self, TopicId};
-use crate::metadata::MetadataImage;
+use crate::metadata::{DIRECTORY_LOST, MetadataImage};
 use crate::replica::manager::ReplicaManager;
 
 /// The directories of this broker that have failed since its start.
@@ -48,7 +49,11 @@ pub fn assignments(
             let number = partition.name().partition;
             let registered = topic.partition(number);
             let known = registered.and_then(|registered| registered.directory_of(broker_id));
-            let actual = partition.with_log(|log| log.directory().id());
+            let has_others = registered.is_some_and(|it| it.replicas.len() > 1);
+            let actual = partition.with_log(|log| match log.shared().own_failure() {
+                Some(_) if has_others => DIRECTORY_LOST,
+                _ => log.directory().id(),
+            });
             if let (Some(known), Some(actual)) = (known, actual)
                 && known != actual
             {
@@ -84,9 +89,10 @@ fn is_alone(image: &MetadataImage) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::disk::simulated::{Operation, SimulatedDisk};
     use crate::metadata::testing::{broker, claim, partition, replay_all, topic};
     use crate::metadata::{MetadataRecord, RecordBatch};
-    use crate::replica::testing::{NOW, OWN, Replicas, TOPIC, registration};
+    use crate::replica::testing::{NOW, OWN, Replicas, TOPIC, open, registration};
 
     fn image(brokers: i32) -> MetadataImage {
         let RecordBatch { mut records, .. } = claim(1);
@@ -123,5 +129,21 @@ mod tests {
         assert!(truncated.unwrap().is_err());
         assert_eq!(failed(&replicas, &image(2)), [directory.id()]);
         assert!(failed(&replicas, &image(1)).is_empty());
+    }
+
+    #[test]
+    fn log_that_has_failed_alone_is_reported_as_lost() {
+        let disk = SimulatedDisk::default();
+        let manager = open(OWN, &disk, &["/a"], "boot");
+        let replicas = Replicas::on(manager, vec![registration(OWN, &[1, 2])]).manager;
+        let partition = replicas.partition("t", 0).unwrap();
+        disk.fail_when(|operation, _| {
+            (operation == Operation::Rename).then_some(std::io::ErrorKind::StorageFull)
+        });
+        let truncated = partition.with_log(|log| log.truncate_fully_and_start_at(5, NOW));
+        assert!(truncated.unwrap().is_err());
+        assert!(failed(&replicas, &image(2)).is_empty());
+        let request = assignments(&replicas, &image(2), OWN, 5).unwrap();
+        assert_eq!(request.directories[0].id, DIRECTORY_LOST);
     }
 }

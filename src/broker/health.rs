@@ -47,6 +47,16 @@ pub fn problems(broker: &Broker) -> Vec<(&'static str, Concern)> {
             format!("The log of node {id} names the cause. Fix it, and restart the node."),
         );
     }
+    let mut failed = logs.logs();
+    failed.retain(|log| log.own_failure().is_some());
+    if let Some(reason) = failed.first().and_then(|log| log.own_failure()) {
+        let names = named(failed.iter().map(|log| log.partition().to_string()));
+        add(
+            "failed-log",
+            format!("Node {id} cannot use its logs of {names}: {reason}."),
+            format!("Fix the cause, and restart node {id}."),
+        );
+    }
     found
 }
 

@@ -213,13 +213,22 @@ fn report_replaced(broker: &Broker) {
     notices.raise("registration-lost", id, concern);
 }
 
-/// Reports the log directories of replicas after each change of the metadata. `assigned` is the
-/// offset of the last change that needs no other report.
-async fn assign_directories(broker: &Broker, epoch: i64, assigned: &mut Option<Offset>) {
-    let image = broker.metadata.image();
-    let has_one = broker.replicas.logs.directories().count() == 1;
-    // The only directory is known from the start, unless it has been replaced.
-    if *assigned == Some(image.offset()) || (has_one && assigned.is_some()) {
+/// The state of which the controller knows the log directories of all replicas.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Assigned {
+    /// The offset of the metadata. `None` if changes do not matter: the broker has one directory.
+    offset: Option<Offset>,
+    failed_logs: u64,
+}
+
+/// Reports the log directories of replicas after each change of the metadata, and each failed log.
+async fn assign_directories(broker: &Broker, epoch: i64, assigned: &mut Option<Assigned>) {
+    let (image, logs) = (broker.metadata.image(), &broker.replicas.logs);
+    let current = Assigned {
+        offset: (logs.directories().count() > 1).then(|| image.offset()),
+        failed_logs: logs.directories().map(|it| it.failed_logs()).sum(),
+    };
+    if *assigned == Some(current) {
         return;
     }
     if let Some(request) = directories::assignments(&broker.replicas, &image, broker.id, epoch) {
@@ -230,7 +239,7 @@ async fn assign_directories(broker: &Broker, epoch: i64, assigned: &mut Option<O
             _ => return,
         }
     }
-    *assigned = Some(image.offset());
+    *assigned = Some(current);
 }
 
 /// Controlled shutdown: gives the lead of the metadata quorum and of all partitions to other nodes.

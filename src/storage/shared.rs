@@ -206,9 +206,18 @@ impl LogShared {
             .map_or(Ok(()), |failed| Err(failed.clone()))
     }
 
+    /// Why this log is offline although its directory is not.
+    pub fn own_failure(&self) -> Option<&str> {
+        let failed = self.failed.get();
+        let failed = failed.filter(|_| self.directory().offline().is_none());
+        failed.map(|failed| &*failed.reason)
+    }
+
     /// Takes only this log offline.
     pub(super) fn fail(self: &Arc<Self>, error: &FileError) -> DirectoryOffline {
+        let mut is_first = false;
         let failed = self.failed.get_or_init(|| {
+            is_first = true;
             self.home.directory.note_failed_write();
             tracing::error!(partition = %self.partition, %error, "the log is offline; fix the cause and restart the broker, which then recovers the log");
             DirectoryOffline {
@@ -216,6 +225,9 @@ impl LogShared {
                 reason: error.to_string().into(),
             }
         });
+        if is_first {
+            self.directory().failed_logs.fetch_add(1, Ordering::AcqRel);
+        }
         // The flusher reports the error to clients that wait for a sync.
         self.flush_urgently();
         failed.clone()

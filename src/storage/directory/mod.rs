@@ -55,6 +55,7 @@ pub struct LogDirectory {
     offline: OnceLock<DirectoryOffline>,
     /// The first failed read.
     failed_read: OnceLock<String>,
+    pub(super) failed_logs: AtomicU64,
     listener: Mutex<Option<OfflineListener>>,
     flushes: FlushMetrics,
     pub(super) deletions: Deletions,
@@ -75,6 +76,7 @@ impl LogDirectory {
             cache,
             offline: OnceLock::new(),
             failed_read: OnceLock::new(),
+            failed_logs: AtomicU64::new(0),
             listener: Mutex::default(),
             flushes: FlushMetrics::default(),
             deletions: Deletions::default(),
@@ -172,6 +174,11 @@ impl LogDirectory {
         let probe = self.path.join("writable.tmp");
         let created = self.disk().open(&probe, OpenMode::ReadWrite);
         created.is_ok() && self.disk().remove_file(&probe).is_ok()
+    }
+
+    /// The number of logs that have failed alone, while the directory stayed online.
+    pub fn failed_logs(&self) -> u64 {
+        self.failed_logs.load(Ordering::Acquire)
     }
 
     /// Tells the next start not to trust the page cache. The file need not be durable: it matters

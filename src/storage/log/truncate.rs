@@ -19,11 +19,13 @@ use crate::storage::recovery;
 use crate::storage::segment::Segment;
 use crate::storage::set_aside::{Cut, Piece};
 
+/// Free space for the checkpoints and other small files that a truncation writes.
+const ROOM: u64 = 128 << 10;
+
 impl Log {
     /// Truncates the log at a batch border so that it ends at `target` or below. Returns whether
     /// anything was removed. If `target` is below the first segment, empties the log and starts it
-    /// there. After [`LogError::Refused`] the log is unchanged: there was no space to set the
-    /// records aside.
+    /// there. After [`LogError::Refused`] the log is unchanged: the disk is too full.
     ///
     /// # Panics
     /// If `target` is negative.
@@ -45,10 +47,23 @@ impl Log {
             self.truncate_fully_and_start_at(target, now)?;
             return Ok(true);
         }
+        self.check_room_to_truncate()?;
         self.set_aside(target, self.floor_segment(target) + 1, now)?;
         self.cut_to(target, now)
             .map_err(|error| self.no_way_back(error))?;
         Ok(true)
+    }
+
+    /// A truncation that runs out of space [cannot be undone](Self::no_way_back), so it must not begin.
+    fn check_room_to_truncate(&self) -> Result<(), LogError> {
+        let (directory, path) = (self.directory(), self.dir());
+        match directory.disk().space(directory.path()) {
+            Ok(space) if space.free < ROOM => Err(LogError::Refused {
+                path,
+                source: std::io::ErrorKind::StorageFull.into(),
+            }),
+            _ => Ok(()),
+        }
     }
 
     /// Sets aside the records from `target` on. The segments from the index `first_removed` on will
@@ -123,6 +138,7 @@ impl Log {
     ) -> Result<(), LogError> {
         assert!(offset >= 0, "{} cannot start at {offset}", self.partition());
         self.check_online()?;
+        self.check_room_to_truncate()?;
         tracing::info!(partition = %self.partition(), offset, "truncating fully");
         self.set_aside(offset, 0, now)?;
         self.restart_at(offset, now)

@@ -3,7 +3,7 @@
 use super::manager::{config, open, topic};
 use super::*;
 use crate::base::disk::RealDisk;
-use crate::base::disk::simulated::Crash;
+use crate::base::disk::simulated::{Crash, Operation};
 use crate::storage::{LogManager, LogManagerConfig, Opened, SetAsideRecords};
 
 const WEEK_MS: i64 = 7 * 24 * 3_600_000;
@@ -123,7 +123,10 @@ fn truncation_waits_for_space_to_set_records_aside() {
     let disk = SimulatedDisk::default();
     let Opened { manager, .. } = start(&disk, "boot");
     let mut log = filled(&manager);
-    disk.set_capacity(Some(disk.used() + 100));
+    disk.fail_when(|operation, path| {
+        let is_copy = operation == Operation::Write && path.starts_with("/a/set-aside");
+        is_copy.then_some(std::io::ErrorKind::StorageFull)
+    });
     let refused = log.truncate_to(3, NOW);
     assert!(
         matches!(refused, Err(LogError::Refused { .. })),
@@ -131,7 +134,7 @@ fn truncation_waits_for_space_to_set_records_aside() {
     );
     assert_eq!(read_all(&log, 0, 30, 1000).len(), 30);
     assert!(disk.list(Path::new("/a/set-aside")).unwrap().is_empty());
-    disk.set_capacity(None);
+    disk.fail_no_more();
     assert!(log.truncate_to(3, NOW).unwrap());
 }
 

@@ -537,3 +537,23 @@ fn failed_truncation_after_a_failed_write_takes_the_log_offline() {
         Err(AppendError::Offline(_))
     ));
 }
+
+#[test]
+fn truncation_waits_for_room_on_a_full_disk() {
+    let bench = Bench::small_segments(3000);
+    let mut log = bench.create();
+    for _ in 0..3 {
+        append(&mut log, &["x"]).unwrap();
+    }
+    log.set_high_watermark(3);
+    bench.checkpoint(&log).unwrap();
+    bench.disk.set_capacity(Some(bench.disk.used()));
+    let refused = |result| matches!(result, Err(LogError::Refused { .. }));
+    assert!(refused(log.truncate_fully_and_start_at(10, NOW)));
+    assert!(refused(log.truncate_to(1, NOW).map(drop)));
+    assert_eq!(read_all(&log, 0, 3, 1000).len(), 3);
+
+    bench.disk.set_capacity(None);
+    log.truncate_fully_and_start_at(10, NOW).unwrap();
+    assert_eq!(append(&mut log, &["x"]).unwrap().first_offset, 10);
+}
