@@ -35,7 +35,7 @@ impl Broker {
     /// Creates missing topics that clients have requested (`AutoTopicCreationManager`). Returns
     /// when they are usable, with the topics that could not be created.
     pub async fn create_missing_topics(&self, names: Vec<Arc<str>>) -> Vec<(Arc<str>, ErrorCode)> {
-        if !names.iter().all(|name| is_internal(name)) && !self.is_intended_cluster().await {
+        if !self.is_intended_cluster().await {
             let refused = |name| (name, ErrorCode::LeaderNotAvailable);
             return names.into_iter().map(refused).collect();
         }

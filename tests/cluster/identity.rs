@@ -8,13 +8,14 @@ use std::time::Duration;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{
-    CreateTopicsRequest, InitProducerIdRequest, MetadataRequest, UnregisterBrokerRequest,
+    CreateTopicsRequest, FindCoordinatorRequest, InitProducerIdRequest, MetadataRequest,
+    UnregisterBrokerRequest,
 };
 use klamm::base::ErrorCode;
 
 use crate::support::Client;
 use crate::support::cluster::Cluster;
-use crate::support::everyday::{batch, error, topic_name};
+use crate::support::everyday::{batch, error, text, topic_name};
 use crate::support::process::{BrokerProcess, Launch, own_port};
 
 const TOPIC: &str = "orders";
@@ -198,9 +199,13 @@ fn first_node_with_an_empty_disk_returns_to_its_cluster() {
         cluster.nodes[0].kill();
         cluster.nodes[0].wipe();
         cluster.nodes[0].begin_again();
-        cluster.wait_for("the old cluster id", || {
-            (id_at(&cluster, 0) == id).then_some(())
+        // A coordinator of the empty node would tell the group that it has no offsets.
+        let request = FindCoordinatorRequest::default().with_key(text("readers"));
+        cluster.wait_for("a coordinator", || {
+            let found = cluster.ask(0, 3, &request)?;
+            (found.error_code == 0).then_some(())
         });
+        assert_eq!(id_at(&cluster, 0), id);
         assert_whole(&cluster);
         cluster.assert_replicas_are_equal(TOPIC);
     }
