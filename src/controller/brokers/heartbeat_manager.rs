@@ -14,6 +14,8 @@ use crate::base::time::Mono;
 
 /// The controller is late if it checks the sessions this long after it had to.
 const LATE: Duration = Duration::from_millis(100);
+/// Without a limit, a controller that is always late would never fence a silent broker.
+const MAX_EXTENSIONS: u8 = 3;
 
 #[derive(Clone, Debug)]
 struct Session {
@@ -21,6 +23,8 @@ struct Session {
     last_contact: Mono,
     /// The session is still valid at this time.
     valid_until: Mono,
+    /// How often the session was extended since the last contact.
+    extensions: u8,
     metadata_offset: Offset,
     /// The broker may stop after every active broker has read the metadata up to this offset.
     controlled_shutdown_offset: Option<Offset>,
@@ -93,6 +97,7 @@ impl BrokerHeartbeatManager {
                 fenced,
                 last_contact: now,
                 valid_until: now + self.session_timeout,
+                extensions: 0,
                 metadata_offset,
                 controlled_shutdown_offset: shutdown,
             },
@@ -165,7 +170,10 @@ impl BrokerHeartbeatManager {
         );
         let until = now + self.session_timeout / 3;
         for session in self.sessions.values_mut() {
-            session.valid_until = session.valid_until.max(until);
+            if session.valid_until < until && session.extensions < MAX_EXTENSIONS {
+                session.valid_until = until;
+                session.extensions += 1;
+            }
         }
     }
 
@@ -403,5 +411,17 @@ mod tests {
         assert!(m.is_silent(1, at(1)) && !m.is_silent(1, at(0)) && !m.is_silent(2, at(1)));
         m.fence(1);
         assert!(!m.is_silent(1, at(1)));
+    }
+
+    #[test]
+    fn silent_broker_is_fenced_although_every_round_is_late() {
+        let mut m = manager();
+        m.touch(1, false, 5, at(0));
+        let stale = (5..=60).step_by(5).find_map(|second| {
+            m.touch(2, false, 5, at(second));
+            m.check(at(second));
+            m.find_one_stale(at(second))
+        });
+        assert_eq!(stale, Some(1));
     }
 }

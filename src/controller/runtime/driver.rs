@@ -193,12 +193,14 @@ impl Driver {
         controller: &mut Controller,
         mut submission: Option<Submission>,
     ) -> Result<bool, QuorumError> {
-        let (now, wall_ms) = (self.clock.mono(), self.clock.wall_ms());
+        let (mut now, wall_ms) = (self.clock.mono(), self.clock.wall_ms());
         let image = self.quorum.image();
         let (epoch, seq) = (image.claim_epoch(), image.last_seq() + 1);
         let mut round = Round::new(image);
         let mut space = None;
         while let Some(Submission { is_change, decide }) = submission {
+            // A heartbeat at the end of a long round renews the session from then on.
+            now = self.clock.mono();
             let mut decided = {
                 let moment = Moment {
                     draft: round.draft(),

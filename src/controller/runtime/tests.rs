@@ -1,8 +1,9 @@
-//! The whole controller on a disk that other programs have filled.
+//! The whole controller: on a disk that other programs have filled, and with rounds that take long.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use kafka_protocol::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::{
@@ -14,6 +15,8 @@ use super::{ControllerHandle, ControllerOptions, start};
 use crate::base::ErrorCode;
 use crate::base::disk::simulated::SimulatedDisk;
 use crate::base::time::Clock;
+use crate::controller::decision::Decision;
+use crate::controller::request::Kind;
 use crate::controller::testing;
 use crate::peer::Peers;
 use crate::peer::secret::Secret;
@@ -104,5 +107,79 @@ async fn full_disk_refuses_new_topics_and_stops_nothing() {
     assert_eq!(created.topics[0].error_code, 0);
     let image = handle.image();
     assert!(image.topic("refused").is_none() && image.topic("after").is_some());
+    started.running.stop().await.unwrap();
+}
+
+/// Registers and unfences broker 2, whose session can expire. Returns its epoch.
+async fn join_second(handle: &ControllerHandle) -> i64 {
+    let mut images = handle.images();
+    let found = images.wait_for(|image| image.cluster().is_some()).await;
+    let cluster = found.unwrap().cluster().unwrap().cluster_id.clone();
+    let request = testing::registration(2, &cluster, 1);
+    let epoch = handle.register_broker(request).await.unwrap().broker_epoch;
+    let beat = testing::heartbeat(2, epoch, handle.image().offset());
+    assert!(!handle.broker_heartbeat(beat).await.unwrap().is_fenced);
+    epoch
+}
+
+/// Runs `work` within a round of the controller.
+async fn in_a_round(handle: &ControllerHandle, work: impl FnOnce() + Send + 'static) {
+    let decided = handle.shared.post.submit(Kind::Question, move |_, _| {
+        work();
+        Ok(Decision::reply(()))
+    });
+    decided.await.unwrap();
+}
+
+/// Whether broker 2 is fenced after the controller has checked the sessions.
+async fn is_second_fenced(handle: &ControllerHandle) -> bool {
+    // The response of a round can precede its records, so a second round follows.
+    for _ in 0..2 {
+        in_a_round(handle, || ()).await;
+    }
+    handle.image().broker(2).unwrap().fenced
+}
+
+#[tokio::test]
+async fn round_of_five_seconds_fences_no_broker() {
+    let (clock, time) = Clock::manual(1_700_000_000_000);
+    let started = start(options(), Arc::new(SimulatedDisk::default()), clock).await;
+    let started = started.unwrap();
+    let handle = &started.handle;
+    join_second(handle).await;
+    let slow = time.clone();
+    in_a_round(handle, move || slow.advance(Duration::from_secs(5))).await;
+    assert!(!is_second_fenced(handle).await);
+    time.advance(Duration::from_millis(1050));
+    assert!(is_second_fenced(handle).await, "the extension has ended");
+    started.running.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn heartbeat_at_the_end_of_a_long_round_renews_the_whole_session() {
+    let (clock, time) = Clock::manual(1_700_000_000_000);
+    let started = start(options(), Arc::new(SimulatedDisk::default()), clock).await;
+    let started = started.unwrap();
+    let handle = &started.handle;
+    let epoch = join_second(handle).await;
+    let (begin, has_begun) = tokio::sync::oneshot::channel();
+    let (end, may_end) = std::sync::mpsc::channel();
+    let long = in_a_round(handle, move || {
+        begin.send(()).unwrap();
+        may_end.recv().unwrap()
+    });
+    let beating = async {
+        has_begun.await.unwrap();
+        time.advance(Duration::from_millis(2900));
+        let request = testing::heartbeat(2, epoch, handle.image().offset());
+        let mut response = std::pin::pin!(handle.broker_heartbeat(request));
+        // The first poll puts the heartbeat into the mailbox.
+        assert!(response.as_mut().now_or_never().is_none());
+        end.send(()).unwrap();
+        assert!(!response.await.unwrap().is_fenced);
+    };
+    tokio::join!(long, beating);
+    time.advance(Duration::from_millis(150));
+    assert!(!is_second_fenced(handle).await);
     started.running.stop().await.unwrap();
 }
