@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::support::cluster::Cluster;
 use super::support::process::{BrokerProcess, Launch};
-use super::{holds, json, reads, unpack};
+use super::{holds, json, klamm, reads, unpack};
 
 /// Asserts that the commands print all that they printed for this fixture.
 fn prints_the_same(broker: &BrokerProcess, fixture: &str, login: &str) {
@@ -30,6 +30,11 @@ fn cluster_keeps_its_groups_and_hides_aborted_records_despite_a_wrong_index() {
     cluster.wait_for_members();
     cluster.wait_until_in_sync("payments", 3);
     prints_the_same(&cluster.nodes[0], "cluster", "");
+    // Whichever eligible replica returned first is the leader now.
+    cluster.wait_for("the preferred leader", || {
+        klamm(Some(&cluster.nodes[0]), "cluster elect");
+        (cluster.leader("payments", 0) == 0).then_some(())
+    });
     cluster.nodes[0].stop();
     assert_eq!(cluster.leader_besides("payments", 0, Some(0)), 2);
     let consume = "consume payments --from-beginning -e --isolation-level read-committed";
