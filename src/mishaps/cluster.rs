@@ -166,7 +166,9 @@ impl Cluster {
             }
             result
         };
-        patience.until("the cluster heals", heal).await
+        patience.until("the cluster heals", heal).await?;
+        (self.machines.iter_mut()).for_each(|machine| machine.was_set_back = false);
+        Ok(())
     }
 
     async fn check_whole(&mut self) -> Result<(), String> {
@@ -179,7 +181,8 @@ impl Cluster {
         controller.map(drop).map_err(|failure| failure.to_string())
     }
 
-    /// Runs the commands that the status names. They excuse no loss.
+    /// Runs the commands that the status names. They excuse no loss, except on a disk that was set back:
+    /// the table counts that one as lost anyway.
     async fn follow_advice(&mut self, survivor: &mut Option<usize>) -> Result<(), String> {
         let status = self.status().await;
         info!("klamm cluster status:\n{status}");
@@ -191,11 +194,18 @@ impl Cluster {
             let report = recovery.and_then(Recovery::apply);
             info!("{RECOVER} on node {}: {report:?}", n + 1);
         }
-        for machine in &mut self.machines {
-            if status.contains(&format!("wipe node {}", machine.id())) {
-                info!("wiping node {}", machine.id());
-                machine.wipe();
-                machine.joins = true;
+        for n in 0..self.machines.len() {
+            let id = self.machines[n].id();
+            if status.contains(&format!("wipe node {id}")) {
+                info!("wiping node {id}");
+                if self.machines[n].was_set_back {
+                    self.record(Event::Harm(id, Loss::Anything));
+                }
+                self.machines[n].wipe();
+                self.machines[n].joins = true;
+            } else if status.contains(&format!("Fix the cause, and restart node {id}")) {
+                info!("restarting node {id}");
+                self.stop(n).await?;
             }
         }
         // An unclean election chooses among the replicas that run.

@@ -1,4 +1,4 @@
-//! For each deliberate bug, a plan that shows it.
+//! Written plans: one for each deliberate bug, and those that no seed produces.
 
 use super::plan::Step::*;
 use super::plan::{Flush, Hang, Plan, Step, Target, Topic, Workload};
@@ -158,4 +158,35 @@ fn plan(nodes: usize, flush: Flush, workloads: &[Workload], steps: &[&[Step]]) -
         workloads: workloads.to_vec(),
         steps: [&steps.concat()[..], &[Heal]].concat(),
     }
+}
+
+/// The only replica loses power at each stage of a raise to three replicas.
+pub fn raises() -> Vec<Plan> {
+    let stages: [&[Step]; 4] = [
+        // The new replicas are assigned.
+        &[Replicate],
+        // Neither of them can copy.
+        &[Cut(1, 0), Cut(2, 0), Replicate, Wait(500)],
+        // Only one of them can copy.
+        &[Cut(2, 0), Replicate, Wait(1000)],
+        // All are in sync.
+        &[Replicate, Heal, Serve],
+    ];
+    let begin = [Aim(Target::Leader(Topic::Plain)), Serve];
+    let raise = |stage: &[Step]| Plan {
+        replicas: 1,
+        ..plan(3, Flush::Auto, &[], &[&begin, stage, &[PowerOff(0)]])
+    };
+    stages.into_iter().map(raise).collect()
+}
+
+/// The wall clock of a running node jumps a day back, and then two days forward.
+pub fn clock_jumps() -> Vec<Plan> {
+    let workloads = [Workload::Transactions, Workload::Group, Workload::Settings];
+    let jumps = [SetClock(0, -1), Serve, Serve, SetClock(0, 1), Serve, Serve];
+    let of = |target| plan(3, Flush::Auto, &workloads, &[&[Aim(target)], &jumps]);
+    vec![
+        of(Target::Controller),
+        of(Target::Leader(Topic::TransactionState)),
+    ]
 }

@@ -63,6 +63,8 @@ pub struct Machine {
     pub is_lost: bool,
     /// Its node has `--join` in its command, even if it was the first one.
     pub joins: bool,
+    /// Its disk was set back to a snapshot since the cluster was last whole.
+    pub was_set_back: bool,
     /// Its node has no `node.id`, and must get its old one by its address.
     was_wiped: bool,
     boots: u64,
@@ -84,6 +86,7 @@ impl Machine {
             settings: Vec::new(),
             is_lost: false,
             joins: place != 1,
+            was_set_back: false,
             was_wiped: false,
             boots: 0,
             starts: 0,

@@ -120,3 +120,31 @@ fn deliberate_bugs_are_found() {
     });
     assert_eq!(problems.into_inner(), [""; 0]);
 }
+
+fn assert_all_pass(plans: &[Plan]) {
+    let failed = Mutex::new(Vec::new());
+    in_parallel(|n| {
+        let Some(plan) = plans.get(n) else {
+            return false;
+        };
+        let plan = Plan {
+            seed: n as u64,
+            ..plan.clone()
+        };
+        if !passes(&Trial::run(plan, None)) {
+            failed.lock().push(n);
+        }
+        true
+    });
+    assert_eq!(failed.into_inner(), [0_usize; 0]);
+}
+
+#[test]
+fn power_failure_during_a_raise_from_one_replica_loses_no_record() {
+    assert_all_pass(&known::raises());
+}
+
+#[test]
+fn clients_are_served_while_a_wall_clock_jumps() {
+    assert_all_pass(&known::clock_jumps());
+}

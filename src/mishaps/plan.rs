@@ -191,4 +191,6 @@ pub enum Step {
     Lead(Nth),
     /// Starts to move one replica of each partition, or changes their order if all nodes have one.
     Reassign,
+    /// Starts to give every partition a replica on each node.
+    Replicate,
 }

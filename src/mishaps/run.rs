@@ -189,6 +189,7 @@ impl Run {
             Step::RollBack(n) => {
                 self.machine(n).kill();
                 self.machine(n).disk = self.restore(n);
+                self.machine(n).was_set_back = true;
             }
             Step::StartCopy(n) => {
                 let mut copy = Machine::new(-self.id(n), &self.cluster.network);
@@ -217,6 +218,7 @@ impl Run {
                 patience.until("the node leads", lead).await?;
             }
             Step::Reassign => self.reassign().await,
+            Step::Replicate => self.replicate().await?,
         }
         Ok(())
     }
@@ -279,5 +281,26 @@ impl Run {
         if let Err(failure) = admin::reassign(operator, &metadata, shifted).await {
             info!("no reassignment: {failure}");
         }
+    }
+
+    async fn replicate(&mut self) -> Result<(), String> {
+        let nodes = self.cluster.nodes();
+        let Cluster {
+            plan,
+            operator,
+            patience,
+            ..
+        } = &mut self.cluster;
+        plan.replicas = nodes.len();
+        let on_all = |replicas: &[BrokerId]| -> Vec<BrokerId> {
+            let ids = nodes.iter().map(|(id, _)| *id);
+            let others = ids.filter(|id| !replicas.contains(id));
+            replicas.iter().copied().chain(others).collect()
+        };
+        let replicate = async || {
+            let metadata = operator.wire.metadata(operator.wire.view.any()).await?;
+            admin::reassign(operator, &metadata, on_all).await
+        };
+        patience.until("the reassignment starts", replicate).await
     }
 }

@@ -574,4 +574,17 @@ mod tests {
         assert_eq!(tracker.low_watermark(6, |id| id == 2), 4);
         assert_eq!(tracker.low_watermark(6, |_| false), 6);
     }
+
+    #[test]
+    fn fetch_counts_only_with_the_registered_broker_epoch() {
+        let image = crate::controller::testing::image_with_brokers([(2, None, false)]);
+        let registered = image.broker(2).unwrap().epoch;
+        let is_eligible = |epoch| FollowerIdentity::of(&image, 2, epoch).map(|it| it.is_eligible);
+        assert_eq!(
+            is_eligible(registered - 1),
+            Err(ErrorCode::StaleBrokerEpoch)
+        );
+        assert_eq!(is_eligible(registered), Ok(true));
+        assert_eq!(is_eligible(registered + 1), Ok(false));
+    }
 }

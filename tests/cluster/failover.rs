@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use klamm::base::ErrorCode;
+
 use crate::load::Load;
 use crate::support::cluster::Cluster;
 use crate::support::everyday::{batch, produce_request};
@@ -135,4 +137,67 @@ fn nothing_is_lost_when_all_nodes_are_killed() {
     cluster.wait_until_in_sync(TOPIC, 3);
     load.finish(&cluster);
     cluster.assert_replicas_are_equal(TOPIC);
+}
+
+#[test]
+fn produce_with_acks_all_is_rejected_below_min_insync_replicas() {
+    let mut cluster = Cluster::start(3, &[]);
+    cluster.runs(&format!(
+        "topic create {TOPIC} --replica-assignment 1:2 --config min.insync.replicas=2"
+    ));
+    cluster.write(TOPIC, 1);
+    cluster.nodes[1].stop();
+    cluster.wait_for("one in-sync replica", || {
+        (cluster.partitions(TOPIC)?[0].isr_nodes.len() == 1).then_some(())
+    });
+    let mut client = cluster.connect(0);
+    assert_eq!(
+        client.try_produce(TOPIC, 0, -1, batch(&[b"rejected"])),
+        Err(ErrorCode::NotEnoughReplicas)
+    );
+    assert_eq!(
+        client.try_produce(TOPIC, 0, 1, batch(&[b"hidden"])),
+        Ok(1),
+        "the rejected record was not appended"
+    );
+    assert_eq!(
+        client.try_fetch(TOPIC, 0, 0, 1000).unwrap().high_watermark,
+        1
+    );
+    cluster.nodes[1].start_again();
+    cluster.wait_for_records(TOPIC, 2);
+}
+
+#[test]
+fn writes_fail_without_two_nodes_and_resume_when_one_returns() {
+    let mut cluster = Cluster::start(3, &[]);
+    cluster.create_topic(0, TOPIC, 1, 3);
+    cluster.write(TOPIC, 1);
+    cluster.wait_until_in_sync(TOPIC, 3);
+    let leader = cluster.leader(TOPIC, 0);
+    let others = [(leader + 1) % 3, (leader + 2) % 3];
+    others.iter().for_each(|node| cluster.nodes[*node].kill());
+    let mut client = cluster.connect(leader);
+    assert!(client.try_produce(TOPIC, 0, -1, batch(&[b"x"])).is_err());
+    let fetched = cluster.connect(leader).try_fetch(TOPIC, 0, 0, 1000);
+    assert_eq!(fetched.unwrap().high_watermark, 1);
+    cluster.nodes[others[0]].start_again();
+    cluster.write(TOPIC, 1);
+}
+
+#[test]
+fn node_with_the_only_replica_stops_and_names_the_offline_partition() {
+    let mut cluster = Cluster::start(3, &[]);
+    cluster.runs("topic create single --replica-assignment 2");
+    cluster.write("single", 1);
+    cluster.nodes[1].terminate();
+    let (status, said) = cluster.nodes[1].wait();
+    assert!(status.success(), "{said}");
+    let warning = said
+        .lines()
+        .find(|line| line.contains("offline until this broker returns"));
+    assert!(
+        warning.is_some_and(|line| line.contains("single:0")),
+        "{said}"
+    );
 }

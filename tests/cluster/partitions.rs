@@ -11,7 +11,7 @@ use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
 use crate::by_hand::read_settled;
 use crate::load::Load;
 use crate::support::cluster::Cluster;
-use crate::support::everyday::{error, fetch_request, text};
+use crate::support::everyday::{batch, error, fetch_request, text};
 use crate::support::process::network::Network;
 
 const TOPIC: &str = "orders";
@@ -178,4 +178,103 @@ fn replaced_coordinator_returns_no_outdated_offsets() {
         cluster.coordinator(old, "g").committed("g", TOPIC).ok()
     });
     assert_eq!(committed, 2);
+}
+
+/// The node of the active controller, and the two others.
+fn controller_first(cluster: &Cluster) -> [usize; 3] {
+    let id = cluster.wait_for("a controller", || Some(cluster.quorum()?.leader_id.0));
+    [0, 1, 2].map(|distance| (id as usize - 1 + distance) % 3)
+}
+
+/// Creates a topic with one partition on two nodes, and writes one record.
+fn create_on(cluster: &Cluster, leader: usize, follower: usize) {
+    cluster.runs(&format!(
+        "topic create {TOPIC} --replica-assignment {}:{} --config min.insync.replicas=1",
+        leader + 1,
+        follower + 1
+    ));
+    cluster.write(TOPIC, 1);
+}
+
+/// Waits until a node reports that it leads the first partition.
+fn wait_until_it_leads(cluster: &Cluster, node: usize) {
+    cluster.wait_for("another leader", || {
+        let topic = cluster.metadata_at(node, Some(TOPIC))?.topics.pop()?;
+        (topic.partitions.first()?.leader_id.0 == node as i32 + 1).then_some(())
+    });
+}
+
+#[test]
+fn leader_that_loses_only_the_controller_acknowledges_until_it_is_fenced() {
+    let Some(network) = Network::enter(3) else {
+        return;
+    };
+    // A heartbeat fails after half of the session. The other half remains for a write.
+    let cluster = Cluster::start_on(&network.hosts, &["broker.session.timeout.ms=10000"]);
+    let [controller, old, new] = controller_first(&cluster);
+    create_on(&cluster, old, new);
+    let produce = |node, value: &[u8]| {
+        cluster
+            .connect(node)
+            .try_produce(TOPIC, 0, -1, batch(&[value]))
+    };
+    let warnings = || {
+        cluster.nodes[old]
+            .said()
+            .matches("cannot send heartbeats")
+            .count()
+    };
+    let before = warnings();
+    network.cut(&[(old, controller), (controller, old)], || {
+        cluster.wait_for("a failed heartbeat", || (warnings() > before).then_some(()));
+        assert_eq!(produce(old, b"cut off"), Ok(1));
+        wait_until_it_leads(&cluster, new);
+        assert_eq!(produce(new, b"replaced"), Ok(2));
+        assert_eq!(produce(old, b"lost"), Err(ErrorCode::NotLeaderOrFollower));
+    });
+    cluster.wait_until_in_sync(TOPIC, 2);
+    cluster.assert_replicas_are_equal(TOPIC);
+    let read = cluster
+        .connect(cluster.leader(TOPIC, 0))
+        .read_from(TOPIC, 0, 1);
+    assert_eq!(read, [(1, b"cut off".to_vec()), (2, b"replaced".to_vec())]);
+}
+
+#[test]
+fn follower_that_cannot_reach_its_leader_leaves_the_isr_and_writes_continue() {
+    let Some(network) = Network::enter(3) else {
+        return;
+    };
+    let cluster = Cluster::start_on(&network.hosts, &["replica.lag.time.max.ms=2000"]);
+    let [controller, leader, follower] = controller_first(&cluster);
+    create_on(&cluster, leader, follower);
+    network.cut(&[(follower, leader)], || {
+        let mut client = cluster.connect(leader);
+        assert_eq!(client.try_produce(TOPIC, 0, -1, batch(&[b"x"])), Ok(1));
+        let known = cluster.metadata_at(controller, Some(TOPIC)).unwrap();
+        let in_sync = &known.topics[0].partitions[0].isr_nodes;
+        assert_eq!(
+            in_sync.iter().map(|id| id.0).collect::<Vec<_>>(),
+            [leader as i32 + 1]
+        );
+        assert_eq!(known.brokers.len(), 3, "no broker is fenced");
+    });
+    cluster.wait_until_in_sync(TOPIC, 2);
+    cluster.assert_replicas_are_equal(TOPIC);
+}
+
+#[test]
+fn ended_node_whose_address_is_silent_is_fenced_before_its_session_expires() {
+    let Some(network) = Network::enter(3) else {
+        return;
+    };
+    // The session is longer than any wait of this test.
+    let mut cluster = Cluster::start_on(&network.hosts, &["broker.session.timeout.ms=600000"]);
+    let [controller, old, new] = controller_first(&cluster);
+    create_on(&cluster, old, new);
+    // The others see its connections close, but their own packets are dropped.
+    network.cut(&[(controller, old), (new, old)], || {
+        cluster.nodes[old].kill();
+        wait_until_it_leads(&cluster, new);
+    });
 }

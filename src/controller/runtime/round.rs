@@ -234,4 +234,24 @@ mod tests {
         replies.into_iter().for_each(|(_, reply)| reply(Ok(())));
         assert_eq!(*seen.lock().unwrap(), [(1, true), (2, true)]);
     }
+
+    #[test]
+    fn unclean_election_is_counted() {
+        let mut world = World::new(&[1, 2]);
+        world.create_on("t", &[&[2, 1]]);
+        for (id, is_fenced) in [(1, true), (2, true), (1, false)] {
+            world.beat(id, is_fenced, false);
+        }
+        let request = kafka_protocol::messages::ElectLeadersRequest::default()
+            .with_election_type(1)
+            .with_topic_partitions(None);
+        let mut round = Round::new(world.image.clone());
+        let decision = world
+            .controller
+            .elect_leaders(round.draft(), Mono::ZERO, &request);
+        let decided = Decided::internal(Decision::divisible(decision.unwrap().records, ()));
+        round.take(&mut world.controller, Mono::ZERO, decided);
+        let counted = format!("{:?}", world.controller.metrics);
+        assert!(counted.contains("unclean_elections: 1,"), "{counted}");
+    }
 }

@@ -184,3 +184,46 @@ fn broker_that_fails_again_and_again_leads_only_when_it_is_steady() {
     }
     assert_eq!(pass(&mut world, 300, &[1, 2]), 1);
 }
+
+/// Broker 2 leads partitions that prefer broker 1. The periodic elections are due.
+fn unbalanced(partitions: i32) -> World {
+    let mut world = World::new(&[1, 2]);
+    let topic_id = world.create_on("t", &vec![&[1, 2][..]; partitions as usize]);
+    let moves = (0..partitions).map(|partition| {
+        MetadataRecord::PartitionChange(Box::new(crate::metadata::PartitionChange {
+            topic_id,
+            partition,
+            leader: Some(2),
+            ..Default::default()
+        }))
+    });
+    world.take(Decision::atomic(moves.collect(), ()));
+    world.now = Mono::from_millis(300_000);
+    for id in [1, 2] {
+        world.beat(id, false, false);
+    }
+    world
+}
+
+#[test]
+fn periodic_elections_move_at_most_a_thousand_leaders_in_a_round() {
+    let mut world = unbalanced(1001);
+    for expected in [1000, 1] {
+        assert!(world.controller.next_deadline() <= world.now);
+        let decision = world.controller.on_time(&world.image, world.now);
+        assert_eq!(decision.records.len(), expected);
+        world.take(decision);
+    }
+}
+
+#[test]
+fn stopping_broker_does_not_get_its_partitions_back() {
+    let mut world = unbalanced(1);
+    // A broker that leads nothing would be fenced at once.
+    world.create_on("led", &[&[1, 2]]);
+    assert!(!world.beat(1, false, true).is_fenced);
+    world.settle();
+    for name in ["t", "led"] {
+        assert_eq!(world.image.topic(name).unwrap().partitions[0].leader, 2);
+    }
+}
