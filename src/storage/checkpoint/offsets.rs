@@ -1,5 +1,8 @@
 //! One offset per partition of a log directory (Kafka's `OffsetCheckpointFile`). Each line is
 //! `topic partition offset`.
+//!
+//! Files in which a wrong number would delete records have a checksum. It looks like the offset of a
+//! partition that cannot exist, so Kafka and earlier releases ignore it.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -45,6 +48,9 @@ pub const ALL: [&str; 9] = [
     COMPLETE,
 ];
 
+const WITH_CHECKSUM: [&str; 2] = [LOG_START, CLEANER];
+const CHECKSUM_TOPIC: &str = "#checksum";
+
 /// Offsets by partition. If a partition occurs twice, the later entry wins.
 pub fn read(disk: &dyn Disk, path: &Path) -> Result<BTreeMap<TopicPartition, Offset>, FileError> {
     let entries = read_lines(disk, path, |line| {
@@ -53,7 +59,12 @@ pub fn read(disk: &dyn Disk, path: &Path) -> Result<BTreeMap<TopicPartition, Off
         let offset = words.next()?.parse().ok()?;
         words.next().is_none().then_some((partition, offset))
     })?;
-    Ok(entries.into_iter().collect())
+    let mut offsets: BTreeMap<_, _> = entries.into_iter().collect();
+    let stored = offsets.remove(&TopicPartition::new(CHECKSUM_TOPIC, 0));
+    if stored.is_some_and(|stored| stored != i64::from(checksum(&lines_of(&offsets)))) {
+        return Err(FileError::damaged(path, "its checksum is wrong"));
+    }
+    Ok(offsets)
 }
 
 pub fn write(
@@ -61,13 +72,21 @@ pub fn write(
     path: &Path,
     offsets: &BTreeMap<TopicPartition, Offset>,
 ) -> Result<(), FileError> {
-    write_lines(
-        disk,
-        path,
-        offsets
-            .iter()
-            .map(|(at, offset)| format!("{} {} {offset}", at.topic, at.partition)),
-    )
+    let mut lines = lines_of(offsets);
+    if !lines.is_empty() && WITH_CHECKSUM.iter().any(|name| path.ends_with(name)) {
+        lines.push(format!("{CHECKSUM_TOPIC} 0 {}", checksum(&lines)));
+    }
+    write_lines(disk, path, lines.into_iter())
+}
+
+fn lines_of(offsets: &BTreeMap<TopicPartition, Offset>) -> Vec<String> {
+    let line =
+        |(at, offset): (&TopicPartition, _)| format!("{} {} {offset}", at.topic, at.partition);
+    offsets.iter().map(line).collect()
+}
+
+fn checksum(lines: &[String]) -> u32 {
+    crc32c::crc32c(lines.join("\n").as_bytes())
 }
 
 #[cfg(test)]
@@ -95,6 +114,29 @@ mod tests {
         assert_eq!(read(&RealDisk, &path).unwrap(), offsets);
         write(&RealDisk, &path, &BTreeMap::new()).unwrap();
         assert!(read(&RealDisk, &path).unwrap().is_empty());
+    }
+
+    #[test]
+    fn no_flipped_bit_changes_an_offset_that_deletes_records() {
+        let dir = tempfile::tempdir().unwrap();
+        let partition = TopicPartition::new("t", 0);
+        for name in [LOG_START, CLEANER] {
+            let path = dir.path().join(name);
+            write(&RealDisk, &path, &[(partition.clone(), 100)].into()).unwrap();
+            assert_eq!(
+                read(&RealDisk, &path).unwrap(),
+                [(partition.clone(), 100)].into()
+            );
+            let intact = std::fs::read(&path).unwrap();
+            for bit in 0..intact.len() * 8 {
+                let mut damaged = intact.clone();
+                damaged[bit / 8] ^= 1 << (bit % 8);
+                std::fs::write(&path, damaged).unwrap();
+                if let Ok(offsets) = read(&RealDisk, &path) {
+                    assert_eq!(offsets.get(&partition), Some(&100), "bit {bit}");
+                }
+            }
+        }
     }
 
     #[test]
