@@ -5,6 +5,7 @@
 //! - data below the recovery point is trusted;
 //! - a batch is kept if it is well-formed, its checksum is correct, its offsets follow the previous
 //!   ones, and its leader epoch is not lower than an earlier one;
+//! - a batch after a gap is kept only if later offsets confirm its own, which no checksum covers;
 //! - nothing after the first invalid batch is kept;
 //! - indexes, transaction index, leader epochs and producer state describe exactly the batches that
 //!   were kept.
@@ -241,6 +242,10 @@ pub(super) struct Verifier<'a> {
     pub recovery_point: Offset,
     /// Lowest valid offset for the next batch.
     pub next_offset: Offset,
+    /// The base offset of the segment after the current one.
+    pub next_segment: Option<Offset>,
+    /// Another program wrote the log, and may have left a gap before its last batch.
+    pub is_foreign: bool,
 }
 
 impl Verifier<'_> {
@@ -276,6 +281,14 @@ impl Verifier<'_> {
                     Ok(())
                 }
             });
+            let is_after_gap = judged.is_ok() && doubted && header.base_offset > self.next_offset;
+            let judged = match is_after_gap && !self.is_confirmed(segment, &header, at, size)? {
+                true => Err(BadBatchReason::OffsetsJump {
+                    base_offset: header.base_offset,
+                    next_offset: self.next_offset,
+                }),
+                false => judged,
+            };
             if let Err(reason) = judged {
                 break Some(BadBatch {
                     position: at,
@@ -296,6 +309,23 @@ impl Verifier<'_> {
         };
         segment.publish(position);
         Ok(bad)
+    }
+
+    /// Whether the batch at `position` is followed by higher offsets. The segment has `size` bytes.
+    fn is_confirmed(
+        &self,
+        segment: &Segment,
+        header: &BatchHeader,
+        position: u64,
+        size: u64,
+    ) -> Result<bool, FileError> {
+        let file = segment.log_file()?;
+        let next = LogScan::new(&*file, position + header.size() as u64, size).next_header();
+        let following = match next.map_err(FileError::io("read", &segment.path()))? {
+            Some(next) => next.ok().map(|(next, _)| next.base_offset),
+            None => self.next_segment,
+        };
+        Ok(following.map_or(self.is_foreign, |offset| offset >= header.next_offset()))
     }
 
     /// The position to start from, and whether the index is valid: the recovery point if the index

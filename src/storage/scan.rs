@@ -34,6 +34,10 @@ pub enum BadBatchReason {
         "gap in the log: a segment starts at offset {base_offset}, but the previous one ends at {next_offset}"
     )]
     Hole { base_offset: i64, next_offset: i64 },
+    #[error(
+        "offset {base_offset} is above the expected {next_offset}, and no later batch confirms it"
+    )]
+    OffsetsJump { base_offset: i64, next_offset: i64 },
     #[error("leader epoch {epoch} after the higher epoch {last}")]
     EpochsGoBack { epoch: i32, last: i32 },
     #[error("offset {last_offset} is too far above the segment's base offset {base_offset}")]

@@ -54,6 +54,8 @@ impl Verification<'_> {
             producers,
             recovery_point,
             next_offset: 0,
+            next_segment: None,
+            is_foreign: self.loader.last_stop == LastStop::Foreign,
         };
         let mut found = None;
         for n in first..segments.len() {
@@ -84,6 +86,7 @@ impl Verification<'_> {
                 LookupError::File(error) => error,
                 other => FileError::damaged(&segment.path(), other.to_string()),
             };
+            verifier.next_segment = segments.get(n + 1).map(|next| next.base_offset());
             let bad = verifier.verify(&segment).map_err(file_error)?;
             if let Some(bad) = bad {
                 self.set_aside(&segments[n..], bad, verifier.next_offset);

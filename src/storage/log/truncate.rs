@@ -119,9 +119,13 @@ impl Log {
             .truncate_to(target, now)
             .map_err(|error| self.lookup_error(error, &segment))?;
         segment.mark_active(self.map_len());
-        // A batch that contains the target in its middle was removed as a whole. Kafka leaves a gap
-        // here, which readers would silently skip.
-        self.after_truncation(cut.map_or(target, |batch| batch.header.base_offset.min(target)))?;
+        // The log ends with its last batch. Kafka ends it at the target, and readers would silently
+        // skip the offsets in between.
+        let end = match cut {
+            Some(removed) if removed.header.base_offset <= target => removed.header.base_offset,
+            _ => recovery::next_offset_of(&segment).map_or(target, |end| end.min(target)),
+        };
+        self.after_truncation(end)?;
         self.shared.mark_dirty(&segment);
         Ok(())
     }

@@ -95,3 +95,25 @@ fn replicated_log_skips_missing_records_only_after_the_repair_has_given_up() {
     log.accept_gaps();
     assert_eq!(read_all(&log, missing, RECORDS, 5000)[0].0, missing + 2);
 }
+
+#[test]
+fn recovery_does_not_believe_a_jump_in_the_last_batch() {
+    let (mut bench, log) = filled(true);
+    let path = log.segments().last().unwrap().path();
+    let (position, base) = *batches_of(&bench, &path).last().unwrap();
+    drop(log);
+    bench.disk.damage(&path, |bytes| bytes[position + 6] ^= 1);
+    let (log, loss) = bench.open_as_left(LastStop::Killed).unwrap();
+    assert_eq!(log.log_end_offset(), base);
+    assert!(loss.is_some());
+}
+
+#[test]
+fn truncation_at_a_damaged_offset_leaves_no_gap() {
+    let (bench, mut log) = filled(true);
+    let path = log.segments()[0].path();
+    let (position, base) = batches_of(&bench, &path)[2];
+    bench.disk.damage(&path, |bytes| bytes[position + 6] ^= 1);
+    log.truncate_to(base + 2, NOW).unwrap();
+    assert_eq!(log.log_end_offset(), base);
+}
