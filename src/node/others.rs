@@ -15,6 +15,7 @@ use super::joining;
 use crate::base::concerns::{Concern, Concerns};
 use crate::broker::Broker;
 use crate::config::BrokerConfig;
+use crate::peer::handshake::OTHER_SECRET;
 use crate::peer::{Peers, Purpose};
 use crate::remote::Address;
 
@@ -70,10 +71,11 @@ pub(super) async fn find(broker: &Broker, places: &[Address]) -> ! {
 }
 
 /// Raises a concern while the majority is missing. Returns what the start waits for.
-fn report(broker: &Broker, missing: &[String]) -> String {
+fn report(broker: &Broker, missing: &[Missing]) -> String {
+    let names: Vec<&str> = missing.iter().map(|it| &*it.name).collect();
     let unreached = match missing {
         [] => String::new(),
-        _ => format!(" Not reached: {}.", missing.join(", ")),
+        _ => format!(" Not reached: {}.", names.join(", ")),
     };
     if let Some(leader) = broker.controller.quorum().leader() {
         broker.concerns().replace(NO_MAJORITY, []);
@@ -82,11 +84,19 @@ fn report(broker: &Broker, missing: &[String]) -> String {
         );
     }
     let id = broker.id;
-    let concern = Concern {
-        problem: format!(
-            "Node {id} waits for a majority of the voters of the metadata quorum.{unreached}"
-        ),
-        advice: "Start the other nodes. If they are lost for good, 'klamm cluster recover' continues without them.".into(),
+    let concern = match missing.iter().find(|it| it.has_other_secret) {
+        Some(Missing { name, .. }) => Concern {
+            problem: format!("Node {id} has another cluster secret than {name}."),
+            advice: format!(
+                "Give node {id} the secret of the others, which 'klamm cluster token' prints there: set cluster.secret, and restart it."
+            ),
+        },
+        None => Concern {
+            problem: format!(
+                "Node {id} waits for a majority of the voters of the metadata quorum.{unreached}"
+            ),
+            advice: "Start the other nodes. If they are lost for good, 'klamm cluster recover' continues without them.".into(),
+        },
     };
     let awaited = format!("{} {}", concern.problem, concern.advice);
     broker
@@ -140,13 +150,22 @@ async fn call(peers: &Peers) -> ! {
     }
 }
 
-/// Connects to all known nodes. Returns those that were not reached.
-async fn connect(peers: &Peers) -> Vec<String> {
+/// A node that was not reached.
+struct Missing {
+    name: String,
+    has_other_secret: bool,
+}
+
+/// Connects to all known nodes.
+async fn connect(peers: &Peers) -> Vec<Missing> {
     let known = peers.addresses();
     let connecting = known.iter().map(async |(id, address)| {
         let error = peers.connection(*id, Purpose::Requests).await.err()?;
         debug!(node = id, %error, "cannot connect to another node");
-        Some(format!("node {id} at {address}"))
+        Some(Missing {
+            name: format!("node {id} at {address}"),
+            has_other_secret: error.to_string().contains(OTHER_SECRET),
+        })
     });
     join_all(connecting).await.into_iter().flatten().collect()
 }

@@ -98,6 +98,8 @@ pub struct Introduction {
     pub generation: i64,
 }
 
+pub const OTHER_SECRET: &str = "the two nodes have different cluster secrets (cluster.secret)";
+
 /// The answer of a node that has proven the secret.
 pub struct Answer {
     pub process_id: Uuid,
@@ -136,7 +138,7 @@ pub async fn introduce(
         return Err(refused(
             connection,
             ErrorCode::ClusterAuthorizationFailed,
-            "the two nodes have different cluster secrets (cluster.secret)",
+            OTHER_SECRET,
         ));
     }
     let code = ErrorCode::try_from_code(answer.error_code);

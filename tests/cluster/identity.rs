@@ -56,7 +56,7 @@ fn free_address() -> SocketAddr {
 }
 
 /// Stops a node, copies its data, and starts it again.
-fn back_up(node: &mut BrokerProcess) -> tempfile::TempDir {
+pub fn back_up(node: &mut BrokerProcess) -> tempfile::TempDir {
     node.stop();
     let copy = node.back_up();
     node.start_again();
@@ -357,4 +357,19 @@ fn client_waits_at_the_limit_of_a_member_whatever_it_claims_to_be() {
     waiting.set_read_timeout(patience).unwrap();
     drop(crowd);
     waiting.read_exact(&mut [0; 8]).unwrap();
+}
+
+#[test]
+fn status_names_a_member_with_another_secret() {
+    let mut cluster = cluster(&[]);
+    cluster.nodes[1].stop();
+    let path = cluster.nodes[1].data().join("metadata/secret");
+    let secret = std::fs::read_to_string(&path).unwrap();
+    std::fs::write(path, "a-secret-that-no-other-node-has\n").unwrap();
+    cluster.nodes[1].begin_again();
+    let status = cluster.wait_for_status("Node 2 has another cluster secret");
+    assert!(!status.to_string().contains("cluster recover"), "{status}");
+    cluster.nodes[1].kill();
+    cluster.nodes[1].start_with(&[&format!("cluster.secret={}", secret.trim())]);
+    assert_whole(&cluster);
 }
