@@ -37,6 +37,7 @@ pub fn run(broker: &Arc<Broker>, stop: &Receiver<()>) {
         let config = broker.config();
         let (upkeep, logs) = (&config.log_upkeep, &broker.replicas.logs);
         cleaners.adjust(broker);
+        logs.expire_set_aside(broker.deletion_time());
         logs.tick(broker.clock.wall_ms());
         publisher::retry(broker);
         let interval = if logs.wants_room() {

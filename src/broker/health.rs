@@ -71,7 +71,7 @@ pub fn events(broker: &Broker) -> Vec<(&'static str, Concern)> {
         add(
             UNCLEAN_ELECTION,
             format!(
-                "Within the last day, node {id} won an unclean election or lost the only log of a partition. Acknowledged records may be lost: {}.",
+                "Within the last day, node {id} won an unclean election or lost records that no other replica has. Acknowledged records may be lost: {}.",
                 named(losses.iter().map(at))
             ),
             "Compare these partitions with what the producers have sent. If a disk is only not mounted, stop the node at once and mount it.".into(),

@@ -37,6 +37,9 @@ pub async fn prove(broker: &Broker, epoch: i64) -> bool {
         };
         let report = broker.replicas.first_report(&image, own);
         if is_empty(&report) || send(broker, report).await {
+            broker
+                .replicas
+                .note_set_back(&image, own, broker.clock.wall_ms());
             return true;
         }
         sleep(RETRY_AFTER).await;

@@ -7,7 +7,7 @@
 //!     manager.create_log(partition, topic_id, config, now)? → Log        manager.delete_logs(logs, now) → failures   .put_aside(log, now)?
 //!     manager.unopened(partition) → UnopenedLog   .unopened_logs()   .delete_unopened(…)?  .put_unopened_aside(…)?   .unusable_directories()
 //!     manager.set_aside_records() → [SetAsideRecords]
-//!     manager.tick(now)  .checkpoint_{recovery_points, high_watermarks, log_start_offsets}()  .shutdown(owners, close, broker_epoch)
+//!     manager.tick(now)  .expire_set_aside(now)  .checkpoint_{recovery_points, high_watermarks, log_start_offsets}()  .shutdown(owners, close, broker_epoch)
 //!     manager.logs() → [Arc<LogShared>]   .directories() → Arc<LogDirectory>   .previous_run()   .last_epoch()   .set_offline_listener(…)
 //!
 //! Log, owned by its partition behind a lock:
@@ -60,6 +60,7 @@ pub mod scrub;
 mod segment;
 mod set_aside;
 mod shared;
+pub mod transaction_ledger;
 mod transaction_marker;
 pub mod time_index;
 mod unsynced;

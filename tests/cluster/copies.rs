@@ -10,8 +10,10 @@ use klamm::record::compression::Codec;
 use klamm::record::records::records;
 
 use crate::support::cluster::Cluster;
+use crate::support::share::{Session, create_group};
 
 const TOPIC: &str = "orders";
+const OFTEN_CHECKPOINTS: &str = "log.flush.offset.checkpoint.interval.ms=100";
 
 /// What a command prints.
 fn klamm(cluster: &Cluster, words: &str) -> String {
@@ -243,22 +245,71 @@ fn consumer_gets_every_record_although_offsets_on_the_leader_are_damaged() {
     cluster.assert_replicas_are_equal(TOPIC);
 }
 
-#[test]
-fn consumer_gets_every_record_although_an_old_segment_has_lost_its_last_batch() {
-    let settings = ["log.scrub.bytes.per.second=0"];
+/// Six records in three segments. The first node is stopped, and lacks the second record.
+fn cluster_with_a_hole(settings: &[&str], replicas: &str) -> Cluster {
     let configs = ["segment.bytes=1048576", "index.interval.bytes=2000000"];
-    let mut cluster = cluster(&settings, "1:2:3", &configs);
+    let mut cluster = cluster(settings, replicas, &configs);
     let value = "x".repeat(400_000);
     (0..6).for_each(|_| put(&cluster, "key", Some(&value)));
-    cluster.nodes[0].stop();
+    let checkpoint = cluster.nodes[0].log_of(TOPIC, 0);
+    let checkpoint = checkpoint.with_file_name("recovery-point-offset-checkpoint");
+    cluster.wait_for("a recovery point after the old segments", || {
+        let text = fs::read_to_string(&checkpoint).ok()?;
+        let line = text.lines().find(|line| line.starts_with(TOPIC))?;
+        (line.rsplit(' ').next()?.parse::<i64>().ok()? >= 4).then_some(())
+    });
+    cluster.nodes[0].kill();
     let path = cluster.nodes[0].log_of(TOPIC, 0);
     let path = path.join("00000000000000000000.log");
     let file = fs::OpenOptions::new().write(true).open(path).unwrap();
     file.set_len(file.metadata().unwrap().len() / 2).unwrap();
+    cluster
+}
+
+#[test]
+fn status_names_records_that_the_only_replica_has_lost_in_an_old_segment() {
+    let settings = ["log.scrub.bytes.per.second=1000000000", OFTEN_CHECKPOINTS];
+    let mut cluster = cluster_with_a_hole(&settings, "1");
     cluster.nodes[0].start_again();
+    wait_for_status(&cluster, "orders-0 from offset 1");
+}
+
+#[test]
+fn consumer_waits_for_missing_records_until_the_other_replica_returns() {
+    let settings = ["log.scrub.bytes.per.second=0", OFTEN_CHECKPOINTS];
+    let mut cluster = cluster_with_a_hole(&settings, "1:2");
+    cluster.nodes[0].start_again();
+    cluster.wait_until_in_sync(TOPIC, 2);
     cluster.wait_for("node 1 to lead", || {
         klamm(&cluster, "cluster elect");
         (cluster.leader(TOPIC, 0) == 0).then_some(())
     });
+    cluster.nodes[1].stop();
+    let is_refused = |cluster: &Cluster| cluster.connect(0).try_fetch(TOPIC, 0, 1, 1000).is_err();
+    assert!(is_refused(&cluster));
+    wait_for_status(&cluster, "records are missing");
+    assert!(is_refused(&cluster));
+    cluster.nodes[1].start_again();
     assert_eq!(offsets(&cluster), "0\n1\n2\n3\n4\n5\n");
+}
+
+#[test]
+fn share_group_gets_a_damaged_record_only_after_its_repair() {
+    let cluster = cluster(
+        &[
+            "log.scrub.bytes.per.second=0",
+            "share.coordinator.state.topic.num.partitions=1",
+        ],
+        "1:2:3",
+        &[],
+    );
+    let address = cluster.nodes[0].address();
+    create_group(address, TOPIC, &[]);
+    put(&cluster, "key", Some("an intact value"));
+    let intact = segments(&cluster, 0).unwrap();
+    damage(&cluster, 0, intact.len() as u64 - 10);
+    let open = || Session::open(address, TOPIC, 0).ok();
+    let mut session = cluster.wait_for("a share session", open);
+    assert_eq!(session.take(10), [(0, 1)]);
+    assert_eq!(segments(&cluster, 0), Some(intact));
 }

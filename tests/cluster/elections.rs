@@ -5,6 +5,7 @@ use std::fs;
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest};
 use serde_json::{Value, json};
 
+use crate::identity::back_up;
 use crate::support::cluster::Cluster;
 use crate::support::process::Launch;
 
@@ -176,4 +177,18 @@ fn status_explains_a_node_that_waits_for_the_others() {
         (said.contains("(2) have not joined") && said.contains("klamm cluster recover"))
             .then_some(())
     });
+}
+
+#[test]
+fn status_names_the_only_replica_on_a_disk_that_was_set_back() {
+    let mut cluster = Cluster::start(3, &[]);
+    cluster.runs(&format!("topic create {TOPIC} --replica-assignment 3"));
+    cluster.write(TOPIC, 20);
+    let snapshot = back_up(&mut cluster.nodes[2]);
+    cluster.write(TOPIC, 20);
+    cluster.nodes[2].stop();
+    fs::remove_dir_all(cluster.nodes[2].data()).unwrap();
+    fs::rename(snapshot.path(), cluster.nodes[2].data()).unwrap();
+    cluster.nodes[2].start_again();
+    cluster.wait_for_status("orders-0 from offset 20");
 }

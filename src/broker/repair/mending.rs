@@ -182,20 +182,24 @@ fn attempt(
     let place = &damaged.damage.place;
     damaged.damage = check(&*partition, place, SUSPECT_BYTES, damaged.from).damage?;
     let (damage, others) = (&damaged.damage, partition.other_replicas());
+    let has_answer = Cell::new(false);
     let sources = others
         .iter()
-        .map(|node| source(broker, *node, &partition, stop));
+        .map(|node| source(broker, *node, &partition, stop, &has_answer));
     let sources: Vec<_> = sources.collect();
     let sources: Vec<Source<'_>> = sources.iter().map(|it| it as Source<'_>).collect();
     let (is_stopped, now) = (|| stop.is_cancelled(), broker.record_time());
-    match mend(
+    let mended = mend(
         &broker.cleaner,
         &*partition,
         damage,
         &sources,
         &is_stopped,
         now,
-    ) {
+    );
+    // Consumers must not wait for ever for records that the other replicas lack, too.
+    let is_final = others.is_empty() || has_answer.get() || damage.may_be_compacted;
+    match mended {
         Ok(()) => {
             info!(partition = %partition.name(), path = %damage.path.display(), offset = damage.place.offset(), "repaired damaged records from another replica");
             partition.set_repair_has_failed(false);
@@ -203,13 +207,18 @@ fn attempt(
         }
         Err(MendError::Rewrite(CleanError::Aborted)) => {}
         Err(_) if stop.is_cancelled() => {}
-        Err(_) if !damage.is_certain => {
+        Err(_) if !damage.is_certain && (is_final || !damage.is_gap) => {
             partition.with_log(Log::accept_gaps);
+            if damage.is_gap && !damage.may_be_compacted {
+                let (offset, now) = (damage.place.offset(), broker.clock.wall_ms());
+                broker.replicas.note_loss(partition.name(), offset, now);
+            }
             return None;
         }
         Err(error) => {
-            // Consumers must not wait for ever for records that no replica has.
-            partition.with_log(Log::accept_gaps);
+            if is_final {
+                partition.with_log(Log::accept_gaps);
+            }
             partition.set_repair_has_failed(true);
             let concern = concern(broker.id, &partition, damage, !others.is_empty(), &error);
             if damaged.concern.replace(concern).is_none() {
@@ -232,6 +241,7 @@ fn source(
     node: BrokerId,
     partition: &Partition,
     stop: &CancellationToken,
+    has_answer: &Cell<bool>,
 ) -> impl Fn(Offset) -> Option<Copied> {
     let is_silent = Cell::new(false);
     move |offset| {
@@ -247,6 +257,7 @@ fn source(
         let response = runtime.block_on(runtime.spawn(asking));
         let response = response.ok().flatten().flatten();
         is_silent.set(response.is_none());
+        has_answer.set(has_answer.get() || response.is_some());
         let response = response.filter(|response| response.error_code == 0)?;
         let aborted = response.aborted.iter().map(|txn| AbortedTxn {
             producer_id: txn.producer_id,

@@ -26,7 +26,7 @@ use super::Broker;
 pub async fn run(broker: Arc<Broker>, stop: CancellationToken) {
     tokio::join!(
         mending::run(&broker, &stop),
-        stop.run_until_cancelled(scrubbing::run(&broker)),
+        stop.run_until_cancelled(scrubbing::run(&broker, &stop)),
         stop.run_until_cancelled(followers::run(&broker)),
         stop.run_until_cancelled(tombstones::run(&broker)),
     );

@@ -5,10 +5,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio_util::sync::CancellationToken;
+use tracing::warn;
+
 use super::replicas::blocking;
 use crate::broker::Broker;
 use crate::replica::partition::Partition;
-use crate::storage::scrub::{Place, ReadFrom, check};
+use crate::storage::scrub::{Place, ReadFrom, check_with, mend_indexes};
+use crate::storage::transaction_ledger::Ledger;
 
 /// Bytes between two pauses.
 const STEP_BYTES: u64 = 1 << 20;
@@ -22,7 +26,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(7 * 86_400);
 /// A pause notices a new rate within this time.
 const RECHECK: Duration = Duration::from_secs(2);
 
-pub(super) async fn run(broker: &Arc<Broker>) {
+pub(super) async fn run(broker: &Arc<Broker>, stop: &CancellationToken) {
     let mut bytes: u64 = 0;
     loop {
         let earned = std::mem::take(&mut bytes).saturating_mul(PAUSE_FACTOR);
@@ -30,10 +34,17 @@ pub(super) async fn run(broker: &Arc<Broker>) {
         for partition in in_order(broker) {
             let has_records = partition.with_log(|log| log.size() > 0) == Some(true);
             let mut next = has_records.then(|| Place::at(0));
+            let (mut ledger, mut doubts_index) = (Some(Ledger::default()), false);
             while let Some(place) = next {
                 let owner = partition.clone();
-                let step = move || check(&*owner, &place, STEP_BYTES, ReadFrom::Disk);
-                let checked = blocking(step).await.unwrap_or_default();
+                let step = move || {
+                    let checked =
+                        check_with(&*owner, &place, STEP_BYTES, ReadFrom::Disk, &mut ledger);
+                    (checked, ledger)
+                };
+                let checked;
+                (checked, ledger) = blocking(step).await.unwrap_or_default();
+                doubts_index |= checked.doubts_index;
                 if let Some(damage) = checked.damage {
                     broker.repair.add(&partition, damage);
                 }
@@ -41,7 +52,17 @@ pub(super) async fn run(broker: &Arc<Broker>) {
                 bytes += checked.bytes.max(LEAST_BYTES);
                 pause(broker, checked.bytes.max(LEAST_BYTES)).await;
             }
+            if doubts_index {
+                let (broker, stop) = (broker.clone(), stop.clone());
+                blocking(move || rebuild_indexes(&broker, &partition, &stop)).await;
+            }
         }
+    }
+}
+
+fn rebuild_indexes(broker: &Broker, partition: &Partition, stop: &CancellationToken) {
+    if let Err(error) = mend_indexes(&broker.cleaner, partition, &|| stop.is_cancelled()) {
+        warn!(partition = %partition.name(), %error, "cannot verify the transaction indexes; the next round of the scrub tries again");
     }
 }
 

@@ -11,12 +11,15 @@ use super::deliveries::Demand;
 use super::partition::{Delivery, SharePartition};
 use super::sessions::Turn;
 use crate::base::ErrorCode;
-use crate::base::ids::TopicId;
+use crate::base::ids::{Offset, TopicId};
 use crate::base::time::Clock;
 use crate::broker::Broker;
+use crate::record::batches::batches;
 use crate::replica::fetch::read_one;
 use crate::replica::isolation::Isolation;
+use crate::replica::partition::PartitionRead;
 use crate::replica::waiters::{Signal, Ticket};
+use crate::storage::cleaner::LogOwner;
 
 pub struct ShareFetch {
     pub partitions: Vec<Arc<SharePartition>>,
@@ -83,7 +86,7 @@ impl ShareFetch {
         while let Some((offset, bytes)) = partition.next_read()?
             && tried.replace(offset) != Some(offset)
         {
-            let read = match read_one(
+            let mut read = match read_one(
                 &partition.log,
                 offset,
                 bytes.min(self.max_bytes),
@@ -101,6 +104,7 @@ impl ShareFetch {
                 }
                 read => read?,
             };
+            hold_back_damage(&mut read, offset)?;
             // Only the first batch of a response may exceed its limit.
             if read.records.is_empty() || self.demand.has_records && read.len > self.max_bytes {
                 break;
@@ -116,6 +120,31 @@ impl ShareFetch {
             tokio::task::yield_now().await;
         }
         Ok(None)
+    }
+}
+
+/// Ends a read before a batch with a wrong checksum, if another replica can repair it. Clients reject
+/// such a batch, which would complete its records for good.
+fn hold_back_damage(read: &mut PartitionRead, from: Offset) -> Result<(), ErrorCode> {
+    if !read.partition.expects_repair() {
+        return Ok(());
+    }
+    let (mut walk, mut intact, mut next) = (batches(&read.records), 0, from);
+    let is_damaged = loop {
+        match walk.next() {
+            Some(Ok(batch)) if batch.verify_checksum().is_ok() => {
+                (intact, next) = (walk.position(), batch.header.next_offset());
+            }
+            other => break other.is_some(),
+        }
+    };
+    if is_damaged {
+        read.partition.suspect(next);
+        read.records.truncate(intact);
+    }
+    match is_damaged && intact == 0 {
+        true => Err(ErrorCode::KafkaStorageError),
+        false => Ok(()),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::ReplicaManager;
 use crate::base::ids::{Offset, TimestampMs, TopicPartition};
-use crate::metadata::PartitionRegistration;
+use crate::metadata::{BrokerRegistration, MetadataImage, PartitionRegistration};
 use crate::replica::partition::Partition;
 
 /// How long a loss is remembered.
@@ -43,13 +43,26 @@ impl ReplicaManager {
         }
     }
 
-    pub(super) fn note_loss(
-        &self,
-        partition: &TopicPartition,
-        end_offset: Offset,
-        at: TimestampMs,
-    ) {
-        tracing::warn!(%partition, end_offset, "records from this offset on may be lost: the election was unclean, or the only log is gone");
+    /// Notes the partitions without another replica, if a log directory is older than the last run of
+    /// this broker. `own` is its new registration.
+    pub fn note_set_back(&self, image: &MetadataImage, own: &BrokerRegistration, now: TimestampMs) {
+        let epochs = self.logs.last_epoch().zip(own.last_served_epoch);
+        if epochs.is_none_or(|(stored, served)| stored >= served) {
+            return;
+        }
+        for topic in image.topics().iter() {
+            let only_here = topic.iter().filter(|(_, it)| it.replicas[..] == [own.id]);
+            for partition in only_here.filter_map(|(number, _)| self.partition(&topic.name, number))
+            {
+                if let Some(end_offset) = partition.with_log(|log| log.log_end_offset()) {
+                    self.note_loss(partition.name(), end_offset, now);
+                }
+            }
+        }
+    }
+
+    pub fn note_loss(&self, partition: &TopicPartition, end_offset: Offset, at: TimestampMs) {
+        tracing::warn!(%partition, end_offset, "records from this offset on may be lost: the election was unclean, or no replica has them");
         let loss = PossibleLoss {
             partition: partition.clone(),
             end_offset,

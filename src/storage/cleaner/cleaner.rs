@@ -174,6 +174,9 @@ impl Cleaner<'_> {
         last_records: &LastRecords,
     ) -> Result<(), CleanError> {
         let (owner, view, now) = (self.owner, self.view, self.now);
+        let last = group.last().map_or(0, |last| last.base_offset());
+        let mut bases = view.segments.iter().map(|segment| segment.base_offset());
+        let end = bases.find(|base| *base > last).unwrap_or(view.log_end);
         let fill =
             |output: &mut Output<'_>| self.clean_into(output, group, transactions, last_records);
         let permit = |log: &mut Log, purged_to| {
@@ -181,6 +184,7 @@ impl Cleaner<'_> {
             let is_permitted = log.config().cleanup_compact && purged_to <= log.purge_limit();
             if is_permitted {
                 log.raise_purged_to(purged_to)?;
+                log.note_gaps_below(end);
             }
             Ok(is_permitted)
         };
@@ -258,13 +262,13 @@ fn size_of(segment: &Segment) -> SegmentSize {
 
 /// Whether the map contains all keys of the batches read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Mapped {
+pub(super) enum Mapped {
     Wholly,
     Partly,
 }
 
 /// Why a scan over batches stopped early.
-enum Stop {
+pub(super) enum Stop {
     Bad(BadReason),
     Clean(CleanError),
 }
@@ -296,7 +300,7 @@ impl From<CleanError> for Stop {
 
 /// Calls `visit` with the batches of a segment from `position` on while it returns `Wholly`.
 /// If the log was truncated meanwhile, damaged or missing data only aborts the compaction.
-fn each_batch(
+pub(super) fn each_batch(
     owner: &dyn LogOwner,
     view: &CleanerView,
     segment: &Segment,

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
+use super::audit::audit;
 use super::candidate::{LogToClean, filthiest};
 use super::cleaner::Cleaner;
 use super::error::CleanError;
@@ -342,7 +343,11 @@ impl LogCleaner {
             now,
             stats: CleanerStats::default(),
         };
-        let done = self.check(view).and_then(|()| cleaner.clean());
+        let audited = match with_log(&**owner, |log| log.is_audited()) {
+            Some(false) => self.check(view).and_then(|()| audit(&**owner, &pace)),
+            _ => self.check(view),
+        };
+        let done = audited.and_then(|()| cleaner.clean());
         let done = done
             .and_then(|end| write_checkpoint(&**owner, view, offsets::CLEANER, end).map(|()| end))
             .and_then(|end| {

@@ -9,6 +9,7 @@
 //! offset_map    the latest offset of each key
 //! filter        which batches and records are kept                                  decides
 //! transactions  aborted records, markers without records                            decides
+//! audit         verifies what compaction relies on, once per process
 //! cleaner       reads the log's segments and filters them
 //! rewrite       writes a new segment, and replaces the old ones
 //! ```
@@ -16,6 +17,7 @@
 //! [`super::log`] (`compaction.rs`) describes how segments are replaced crash-safely, and
 //! [`super::loader`] (`tidy.rs`) what a start completes or undoes.
 
+pub(super) mod audit;
 pub mod candidate;
 #[expect(clippy::module_inception, reason = "Kafka's name")]
 mod cleaner;

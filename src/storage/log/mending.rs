@@ -1,18 +1,69 @@
-//! Tells the failed reads that a [repair](crate::storage::scrub) can help from the others.
+//! What a log knows about its own gaps and indexes, and the failed reads that a
+//! [repair](crate::storage::scrub) can help.
 
 use super::Log;
+use crate::base::ids::Offset;
+use crate::storage::checkpoint::offsets;
 use crate::storage::directory::is_failed_read;
 use crate::storage::error::ReadError;
+use crate::storage::shared::LogShared;
+
+/// Not stored: a start doubts everything again.
+pub(super) struct Doubts {
+    /// Compaction has left gaps below this offset.
+    compacted_to: Offset,
+    /// Another replica has the same gaps below this offset.
+    accepted_to: Offset,
+    /// The transaction indexes were compared with the records.
+    is_audited: bool,
+}
+
+impl Doubts {
+    pub fn of(log: &LogShared) -> Self {
+        let cleaned = (log.directory()).checkpointed(offsets::CLEANER, log.partition());
+        Self {
+            compacted_to: cleaned.unwrap_or(0),
+            accepted_to: 0,
+            is_audited: false,
+        }
+    }
+}
 
 impl Log {
-    /// Lets reads skip missing offsets from now on. Until then they fail at such a place if the log is
-    /// replicated and not compacted, so that the records can be copied from another replica first.
+    /// Lets reads and compaction skip the offsets that are missing now. Until then they stop at an
+    /// unexplained gap in a replicated log, so that the records can be copied from another replica.
     pub fn accept_gaps(&mut self) {
-        self.has_gaps = true;
+        self.accept_gaps_below(self.log_end_offset());
     }
 
-    pub(super) fn refuses_gaps(&self) -> bool {
-        self.is_replicated && !self.has_gaps
+    pub(super) fn accept_gaps_below(&mut self, offset: Offset) {
+        self.doubts.accepted_to = self.doubts.accepted_to.max(offset);
+    }
+
+    pub(in crate::storage) fn note_gaps_below(&mut self, offset: Offset) {
+        self.doubts.compacted_to = self.doubts.compacted_to.max(offset);
+    }
+
+    /// Compaction explains gaps below this offset.
+    pub(in crate::storage) fn compacted_to(&self) -> Offset {
+        self.doubts.compacted_to
+    }
+
+    /// Readers must not skip an offset from this one on.
+    pub(in crate::storage) fn complete_from(&self) -> Offset {
+        let known = self.doubts.compacted_to.max(self.doubts.accepted_to);
+        match self.is_replicated {
+            true => known.max(self.log_start_offset()),
+            false => Offset::MAX,
+        }
+    }
+
+    pub(in crate::storage) fn is_audited(&self) -> bool {
+        self.doubts.is_audited
+    }
+
+    pub(in crate::storage) fn set_audited(&mut self, is_audited: bool) {
+        self.doubts.is_audited = is_audited;
     }
 }
 

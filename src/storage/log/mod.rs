@@ -87,8 +87,7 @@ pub struct Log {
     is_follower: bool,
     /// The partition has other replicas.
     is_replicated: bool,
-    /// See [`Self::accept_gaps`].
-    has_gaps: bool,
+    doubts: mending::Doubts,
     condition: Condition,
     /// The log can have lost confirmed records only in ways that recovery notices.
     is_proven: bool,
@@ -139,6 +138,7 @@ impl Log {
             end.store(recovery_point.min(log_end), Ordering::Release);
         }
         shared.last_flush.store(now, Ordering::Relaxed);
+        let doubts = mending::Doubts::of(&shared);
         let mut log = Self {
             shared,
             settings,
@@ -149,7 +149,7 @@ impl Log {
             flush_on_ack: false,
             is_follower: false,
             is_replicated: false,
-            has_gaps: false,
+            doubts,
             condition: Condition::Intact,
             is_proven: false,
             is_start_in_doubt: false,
@@ -200,7 +200,6 @@ impl Log {
         self.shared
             .flush_ms
             .store(config.flush_ms, Ordering::Relaxed);
-        self.has_gaps |= config.cleanup_compact;
         self.config = config;
         self.request_flush_mark();
     }

@@ -49,7 +49,8 @@ pub struct ReadPlan {
     log_end: Offset,
     max_bytes: u64,
     min_one_message: bool,
-    refuses_gaps: bool,
+    /// No offset may be missing from this one on.
+    complete_from: Offset,
     found: Option<Located>,
 }
 
@@ -112,7 +113,7 @@ impl Log {
             log_end: log_end_offset,
             max_bytes: max_bytes as u64,
             min_one_message,
-            refuses_gaps: self.refuses_gaps(),
+            complete_from: self.complete_from().max(offset),
             found: None,
         };
         plan.enter_segment();
@@ -393,7 +394,11 @@ impl ReadPlan {
         match self.first_flaw(from.min(to)..to)? {
             Some((position, Flaw::Disorder)) => Err(LookupError::Corrupt { position }),
             Some((_, Flaw::Gap)) => Err(self.gap()),
-            None if first.is_none() && self.refuses_gaps => Err(self.gap()),
+            None if first.is_none()
+                && self.complete_from < self.segment_end().min(self.log_end) =>
+            {
+                Err(self.gap())
+            }
             None => Ok(()),
         }
     }
@@ -412,16 +417,20 @@ impl ReadPlan {
         Ok(())
     }
 
-    fn first_flaw(&self, positions: Range<u64>) -> Result<Option<(u64, Flaw)>, LookupError> {
-        let end = match self.segments.get(self.at + 1) {
+    /// The offset after those that the segment may have.
+    fn segment_end(&self) -> Offset {
+        match self.segments.get(self.at + 1) {
             Some(next) => next.base_offset(),
             None if self.size_is_of_plan => self.log_end,
             None => Offset::MAX,
-        };
+        }
+    }
+
+    fn first_flaw(&self, positions: Range<u64>) -> Result<Option<(u64, Flaw)>, LookupError> {
         let segment = self.segment();
         let expected = Expected {
-            offsets: segment.base_offset()..end,
-            complete_from: self.refuses_gaps.then_some(self.offset),
+            offsets: segment.base_offset()..self.segment_end(),
+            complete_from: self.complete_from,
         };
         segment.first_flaw(positions, self.size, &expected, self.generation)
     }

@@ -45,7 +45,9 @@ impl Log {
             if next <= last || batch.header.last_offset() < next {
                 return Err(AppendError::OffsetsOutOfOrder { last, next });
             }
-            self.has_gaps |= next > last + 1;
+            if next > last + 1 {
+                self.accept_gaps_below(next);
+            }
             last = batch.header.last_offset();
             all.push(batch);
         }

@@ -326,6 +326,15 @@ impl LogManager {
             .any(|directory| directory.offline().is_none() && directory.room.is_low())
     }
 
+    /// Removes the records that were set aside if they have expired or take too much space. Without a
+    /// trusted time, none has expired.
+    pub fn expire_set_aside(&self, now: Option<TimestampMs>) {
+        for directory in self.directories().filter(|it| it.offline().is_none()) {
+            let (disk, now) = (&**directory.disk(), now.unwrap_or(TimestampMs::MIN));
+            directory.set_aside.expire(disk, directory.path(), now);
+        }
+    }
+
     /// Regular maintenance: updates the free disk space, flushes logs according to `flush.ms`,
     /// retries failed deletions and removes files whose `file.delete.delay.ms` has passed. Removing
     /// files blocks on the disk.
@@ -343,7 +352,6 @@ impl LogManager {
             .filter(|directory| directory.offline().is_none())
         {
             let disk = &**directory.disk();
-            directory.set_aside.expire(disk, directory.path(), now);
             directory.refresh_room();
             // Remove deleted files immediately if the disk is nearly full. Also if the clock was
             // set back: their time might not come for long.

@@ -1,6 +1,5 @@
 //! Verifies a log in steps: checksums, and the fields that they do not cover.
 
-use std::cell::LazyCell;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
@@ -10,6 +9,7 @@ use crate::base::ids::Offset;
 use crate::storage::cleaner::{LogOwner, with_log};
 use crate::storage::log::Log;
 use crate::storage::segment::Segment;
+use crate::storage::transaction_ledger::Ledger;
 
 /// Where a check starts. After a change of its segment, only the offset counts.
 #[derive(Clone, Debug)]
@@ -75,6 +75,10 @@ pub struct Damage {
     pub reason: String,
     /// False if only another replica can tell: offsets are missing, or a leader epoch is unexpected.
     pub is_certain: bool,
+    /// The batches are intact, but some are missing.
+    pub is_gap: bool,
+    /// The log is compacted, so it may have been copied with gaps.
+    pub may_be_compacted: bool,
 }
 
 #[derive(Debug, Default)]
@@ -83,17 +87,44 @@ pub struct Checked {
     pub next: Option<Place>,
     pub bytes: u64,
     pub damage: Option<Damage>,
+    /// A transaction index seems to differ from the records.
+    pub doubts_index: bool,
 }
 
 /// Verifies the batches of one segment from `place` on, until `max_bytes` are reached.
 pub fn check(owner: &dyn LogOwner, place: &Place, max_bytes: u64, from: ReadFrom) -> Checked {
+    check_with(owner, place, max_bytes, from, &mut None)
+}
+
+/// Also verifies the transaction index, if `ledger` has seen the log up to `place`. Damage ends the
+/// ledger.
+pub fn check_with(
+    owner: &dyn LogOwner,
+    place: &Place,
+    max_bytes: u64,
+    from: ReadFrom,
+    ledger: &mut Option<Ledger>,
+) -> Checked {
     let view = with_log(owner, RepairView::of);
     let Some(view) = view.filter(|view| view.log.shared.check_online().is_ok()) else {
         return Checked::default();
     };
     let (at, start) = place.resolve(&view);
     let segment = &view.log.segments[at];
-    let mut checked = check_segment(&view, at, start, (place.next, max_bytes), from);
+    let mut checked = check_segment(&view, at, start, (place.next, max_bytes), from, ledger);
+    ledger.take_if(|_| checked.damage.is_some());
+    if let Some(ledger) = ledger {
+        let (mut indexed, offsets) = (Vec::new(), ledger.unsettled());
+        let disk = &**segment.home().disk();
+        let read = (segment.transactions()).collect_aborted(
+            disk,
+            offsets.start,
+            offsets.end,
+            &mut indexed,
+        );
+        indexed.retain(|txn| offsets.contains(&txn.last_offset));
+        checked.doubts_index = ledger.settle(&indexed).is_some() || read.is_err();
+    }
     // The file may have been truncated or replaced while it was read.
     let is_current = || {
         let has_it = |log: &mut Log| {
@@ -102,6 +133,7 @@ pub fn check(owner: &dyn LogOwner, place: &Place, max_bytes: u64, from: ReadFrom
         with_log(owner, has_it) == Some(true)
     };
     checked.damage = checked.damage.filter(|_| is_current());
+    checked.doubts_index = checked.doubts_index && is_current();
     checked
 }
 
@@ -112,6 +144,7 @@ fn check_segment(
     mut place: Place,
     (wanted, max_bytes): (Offset, u64),
     from: ReadFrom,
+    ledger: &mut Option<Ledger>,
 ) -> Checked {
     let (segment, (offsets, size)) = (&view.log.segments[at], view.extent(at));
     let damage = |place: &Place, reason: &str, is_certain| Damage {
@@ -120,12 +153,19 @@ fn check_segment(
         segment: offsets.start,
         reason: reason.to_owned(),
         is_certain,
+        is_gap: false,
+        may_be_compacted: view.may_have_gaps(),
+    };
+    let gap = |place: &Place, is_certain| {
+        (place.next >= view.compacted_to).then(|| Damage {
+            is_gap: true,
+            ..damage(place, "records are missing", is_certain)
+        })
     };
     let mut checked = Checked {
         next: view.log.segments.get(at + 1).map(Place::start_of),
         ..Checked::default()
     };
-    let may_have_gaps = LazyCell::new(|| view.may_have_gaps());
     let mut cursor = Cursor::new(segment, size, from);
     // The previous batch, if it follows a gap. Its base offset may be too high.
     let mut after_gap = None;
@@ -134,26 +174,33 @@ fn check_segment(
             checked.next = Some(place);
             return checked;
         }
-        let header = match cursor.batch_at(place.position) {
-            Ok(batch) => batch.header,
-            Err(NoBatch::Unavailable(_)) => return checked,
+        let batch = match cursor.batch_at(place.position) {
+            Ok(batch) => batch,
+            Err(NoBatch::Unavailable(_)) => {
+                *ledger = None;
+                return checked;
+            }
             Err(NoBatch::Damaged(reason)) => {
                 checked.damage = Some(damage(&place, &reason, true));
                 return checked;
             }
         };
+        let header = batch.header;
         if !is_within(&header, place.next, offsets.end) {
             let first = after_gap.as_ref().unwrap_or(&place);
             checked.damage = Some(damage(first, "its offsets are out of order", true));
             return checked;
+        }
+        if let Some(ledger) = ledger {
+            ledger.add(&batch);
         }
         let epoch = view.epoch_of(header.base_offset);
         if checked.damage.is_none() && epoch.is_some_and(|epoch| epoch != header.leader_epoch) {
             checked.damage = Some(damage(&place, "a leader epoch is wrong", false));
         }
         let is_gap = header.base_offset > place.next.max(view.log.log_start);
-        if is_gap && checked.damage.is_none() && !*may_have_gaps {
-            checked.damage = Some(damage(&place, "records are missing", false));
+        if is_gap && checked.damage.is_none() {
+            checked.damage = gap(&place, false);
         }
         after_gap = (header.base_offset > place.next).then(|| place.clone());
         place.position += header.size() as u64;
@@ -162,8 +209,8 @@ fn check_segment(
             checked.bytes += header.size() as u64;
         }
     }
-    if place.next < offsets.end && checked.damage.is_none() && !*may_have_gaps {
-        checked.damage = Some(damage(&place, "records are missing", view.has_lost_records));
+    if place.next < offsets.end && checked.damage.is_none() {
+        checked.damage = gap(&place, view.has_lost_records && !view.may_have_gaps());
     }
     checked
 }

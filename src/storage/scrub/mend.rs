@@ -21,6 +21,7 @@ use crate::base::ids::{Offset, TimestampMs};
 use crate::record::batch::BatchHeader;
 use crate::record::batches::{Batch, batches};
 use crate::storage::checkpoint::offsets;
+use crate::storage::cleaner::audit::audit;
 use crate::storage::cleaner::rewrite::{Output, prepare, rewrite};
 use crate::storage::cleaner::{CleanError, LogCleaner, LogOwner, with_log};
 use crate::storage::file_error::FileError;
@@ -61,6 +62,25 @@ pub fn mend(
     cleaner.repair(&shared, || mender.mend(damage))
 }
 
+/// Rebuilds the transaction indexes that differ from the records. Reads the whole log.
+pub fn mend_indexes(
+    cleaner: &LogCleaner,
+    owner: &dyn LogOwner,
+    is_stopped: &dyn Fn() -> bool,
+) -> Result<(), MendError> {
+    let shared = with_log(owner, |log| {
+        // If the log is being compacted, its next compaction does the work.
+        log.set_audited(false);
+        log.shared().clone()
+    });
+    let shared = shared.ok_or(CleanError::Aborted)?;
+    let pace = |_| match is_stopped() {
+        true => Err(CleanError::Stopped),
+        false => Ok(()),
+    };
+    cleaner.repair(&shared, || Ok(audit(owner, &pace)?))
+}
+
 struct Mender<'a> {
     owner: &'a dyn LogOwner,
     sources: &'a [Source<'a>],
@@ -82,11 +102,18 @@ type Aborted = BTreeMap<Offset, AbortedTxn>;
 impl Mender<'_> {
     fn mend(&self, damage: &Damage) -> Result<(), MendError> {
         let view = self.view()?;
-        let (offset, mut patches) = (damage.place.offset(), Patches::default());
-        // Nothing is rolled or written unless a copy exists.
-        let patched = self
-            .patch_at(&view, &mut patches, offset..view.log.log_end)
-            .and_then(|_| self.patch_segment(offset.max(view.log.log_start), patches));
+        let offset = damage.place.offset();
+        let patch = |gaps_below| {
+            let mut patches = Patches::default();
+            // Nothing is rolled or written unless a copy exists.
+            self.patch_at(&view, &mut patches, offset..view.log.log_end)?;
+            self.patch_segment(offset.max(view.log.log_start), gaps_below, patches)
+        };
+        let patched = match patch(view.compacted_to) {
+            // The segment may have been copied with gaps.
+            Err(MendError::Differs) if !damage.is_gap => patch(Offset::MAX),
+            patched => patched,
+        };
         let is_copyable = view.may_have_gaps() && view.log.shared.size() <= i32::MAX as u64;
         match patched {
             Err(MendError::Differs) if damage.is_certain && is_copyable => self.copy_log(offset),
@@ -168,17 +195,24 @@ impl Mender<'_> {
         Ok((header, bytes))
     }
 
-    /// Replaces the segment with `offset`. Keeps its intact batches.
-    fn patch_segment(&self, offset: Offset, mut patches: Patches) -> Result<(), MendError> {
+    /// Replaces the segment with `offset`. Keeps its intact batches, and the gaps that begin below
+    /// `gaps_below`.
+    fn patch_segment(
+        &self,
+        offset: Offset,
+        gaps_below: Offset,
+        mut patches: Patches,
+    ) -> Result<(), MendError> {
         let (view, at) = self.seal(offset)?;
         let (segment, (offsets, size)) = (&view.log.segments[at], view.extent(at));
-        let has_gaps = view.may_have_gaps();
         let unreadable = |error: FileError| CleanError::File(error);
         let fill = |output: &mut Output<'_>| {
             let mut cursor = Cursor::new(segment, size, ReadFrom::Disk);
             let (mut position, mut next, mut is_patching) = (0, offsets.start, false);
-            while next < offsets.end && !(has_gaps && position >= size) {
+            let mut must_fit = false;
+            while next < offsets.end && !(next < gaps_below && position >= size) {
                 self.check_running()?;
+                let has_gaps = next < gaps_below;
                 let own = match cursor.batch_at(position) {
                     Err(NoBatch::Unavailable(error)) => return Err(unreadable(error).into()),
                     own => own.ok().filter(|Batch { header, .. }| {
@@ -189,6 +223,7 @@ impl Mender<'_> {
                     }),
                 };
                 is_patching = own.is_none();
+                must_fit |= is_patching && has_gaps;
                 let header = match own {
                     Some(own) => {
                         output.bytes.extend_from_slice(own.bytes());
@@ -206,7 +241,7 @@ impl Mender<'_> {
                 position += header.size() as u64;
                 next = header.next_offset();
             }
-            if has_gaps && (position != size || (is_patching && next < offsets.end)) {
+            if must_fit && (position != size || (is_patching && next < offsets.end)) {
                 return Err(MendError::Differs);
             }
             let (mut own, disk) = (Vec::new(), segment.home().disk());
@@ -232,7 +267,10 @@ impl Mender<'_> {
                     .map_err(|error| CleanError::of_write(error, directory))?;
                 Ok(purged_to)
             };
-            let permit = |log: &mut Log, purged_to| log.raise_purged_to(purged_to).map(|()| true);
+            let permit = |log: &mut Log, purged_to| {
+                log.note_gaps_below(offsets.end);
+                log.raise_purged_to(purged_to).map(|()| true)
+            };
             let old = &view.log.segments[..=last];
             match rewrite(self.owner, &view.log, old, self.now, fill, permit) {
                 Err(MendError::NoCopy(_)) => {}

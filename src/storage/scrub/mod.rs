@@ -5,6 +5,7 @@
 //! check(owner, place, max_bytes, from)  → Checked { next, damage }     verifies a part of a segment
 //! copy_out(owner, offset)?              → Copied                       on a replica with good records
 //! mend(cleaner, owner, damage, sources, …)?                            writes the segment again
+//! mend_indexes(cleaner, owner, …)?                                     rebuilds transaction indexes
 //! ```
 
 mod check;
@@ -13,7 +14,7 @@ mod cursor;
 mod mend;
 mod view;
 
-pub use check::{Checked, Damage, Place, check};
+pub use check::{Checked, Damage, Place, check, check_with};
 pub use copy::{Copied, copy_out};
 pub use cursor::ReadFrom;
-pub use mend::{MendError, Source, mend};
+pub use mend::{MendError, Source, mend, mend_indexes};

@@ -4,7 +4,6 @@
 use std::ops::Range;
 
 use crate::base::ids::{LeaderEpoch, Offset};
-use crate::storage::checkpoint::offsets;
 use crate::storage::leader_epochs::EpochEntry;
 use crate::storage::log::{CleanerView, Log};
 
@@ -14,6 +13,9 @@ pub(super) struct RepairView {
     pub high_watermark: Offset,
     /// See [`Log::is_damaged`].
     pub has_lost_records: bool,
+    /// Compaction explains gaps below this offset. Later ones can be filled without bringing back a
+    /// deleted key.
+    pub compacted_to: Offset,
     active_size: u64,
     epochs: Vec<EpochEntry>,
 }
@@ -24,6 +26,7 @@ impl RepairView {
             log: log.cleaner_view(),
             high_watermark: log.high_watermark(),
             has_lost_records: log.is_damaged(),
+            compacted_to: log.compacted_to().max(log.purged_to()),
             active_size: log.segments().last().map_or(0, |active| active.size()),
             epochs: log.epochs().to_vec(),
         }
@@ -51,10 +54,8 @@ impl RepairView {
         self.epochs[..after].last().map(|entry| entry.epoch)
     }
 
-    /// Whether compaction may have left gaps between offsets. May wait for the disk.
+    /// Whether compaction may have left gaps between offsets, also on the replica that was copied.
     pub fn may_have_gaps(&self) -> bool {
-        let shared = &self.log.shared;
-        let cleaned = || (shared.directory()).checkpointed(offsets::CLEANER, shared.partition());
-        self.log.config.cleanup_compact || cleaned().is_some()
+        self.log.config.cleanup_compact || self.compacted_to > 0
     }
 }

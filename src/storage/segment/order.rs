@@ -15,8 +15,8 @@ use crate::storage::names::FileKind;
 pub(in crate::storage) struct Expected {
     /// All offsets of the segment are in this range.
     pub offsets: Range<Offset>,
-    /// No offset is missing from this one on. `None` if the log may have gaps.
-    pub complete_from: Option<Offset>,
+    /// No offset is missing from this one on.
+    pub complete_from: Offset,
 }
 
 /// Why a batch must not be returned.
@@ -71,7 +71,7 @@ fn first_flaw(bytes: &[u8], len: usize, expected: &Expected) -> Option<(usize, F
         {
             return Some((at, Flaw::Disorder));
         }
-        if (expected.complete_from).is_some_and(|from| header.base_offset > next.max(from)) {
+        if header.base_offset > next.max(expected.complete_from) {
             return Some((at, Flaw::Gap));
         }
         unconfirmed = (header.base_offset > next).then_some(at);

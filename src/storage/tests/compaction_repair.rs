@@ -2,7 +2,10 @@
 
 use super::*;
 use crate::base::disk::simulated::Crash;
-use crate::storage::scrub::{Damage, MendError, Place, ReadFrom, Source, check, copy_out, mend};
+use crate::storage::scrub::{
+    Damage, MendError, Place, ReadFrom, Source, check, check_with, copy_out, mend, mend_indexes,
+};
+use crate::storage::transaction_ledger::Ledger;
 
 /// A replica with 30 batches of the same length in three segments, the last one active.
 fn replica() -> Compacted {
@@ -229,4 +232,147 @@ fn replicas_that_are_compacted_differently_are_not_mixed() {
         assert!(log.clean(), "the copy is compacted again");
         assert!(!log.left().iter().any(|(_, text)| text == "c=1"));
     }
+}
+
+/// Two producers commit and abort in turn, with transactions that overlap and span segments.
+fn transactional(config: TopicConfig) -> Compacted {
+    let log = Compacted::new(config);
+    for n in 0..12 {
+        for id in [1, 2] {
+            let producer = Producer {
+                id,
+                epoch: 0,
+                base_sequence: n,
+            };
+            let value = if (n + id as i32) % 3 == 0 {
+                "aborted"
+            } else {
+                "committed"
+            };
+            log.put_as(producer, true, &[(&format!("key {id}"), Some(value))]);
+        }
+        for id in [1, 2] {
+            log.end_transaction(
+                id,
+                match (n + id as i32) % 3 {
+                    0 => TransactionResult::Abort,
+                    _ => TransactionResult::Commit,
+                },
+            );
+        }
+    }
+    log
+}
+
+fn scrub_doubts_an_index(log: &Compacted) -> bool {
+    let (mut next, mut ledger, mut doubts) = (Some(Place::at(0)), Some(Ledger::default()), false);
+    while let Some(place) = next {
+        let checked = check_with(&*log.owner, &place, 200, ReadFrom::Disk, &mut ledger);
+        doubts |= checked.doubts_index;
+        next = checked.next;
+    }
+    doubts
+}
+
+/// The offsets that a `read_committed` consumer skips, if it fetches one batch at a time.
+fn skipped(log: &Compacted) -> Vec<Offset> {
+    let is_aborted = |offset: &Offset| {
+        let mut plan = log
+            .log(|log| log.read(*offset, 1, true, Offset::MAX))
+            .unwrap();
+        let header = batches(&plan.finish().unwrap().records)
+            .next()
+            .unwrap()
+            .unwrap()
+            .header;
+        let mut aborted = plan.aborted_transactions().unwrap().into_iter();
+        aborted.any(|txn| {
+            txn.producer_id == header.producer_id
+                && (txn.first_offset..txn.last_offset).contains(offset)
+                && !header.is_control()
+        })
+    };
+    (0..log.log(|log| log.log_end_offset()))
+        .filter(is_aborted)
+        .collect()
+}
+
+fn transaction_indexes(log: &Compacted) -> Vec<PathBuf> {
+    let segments = log.log(|log| log.segments().to_vec());
+    let used = segments.iter().filter(|it| !it.transactions().is_empty());
+    used.map(|it| it.transactions().path().to_owned()).collect()
+}
+
+#[test]
+fn damaged_transaction_index_is_rebuilt() {
+    let good = transactional(compacted_config());
+    assert!(!scrub_doubts_an_index(&good));
+    let (expected, paths) = (skipped(&good), transaction_indexes(&good));
+    assert!(expected.len() == 8 && paths.len() > 2);
+    for path in [&paths[1], paths.last().unwrap()] {
+        let len = good.bench.disk.read(path).unwrap().len();
+        let flips = (0..len).flat_map(|byte| [1, 4, 0x80].map(|flip| Some((byte, flip))));
+        for flip in flips.chain([None]) {
+            let log = transactional(compacted_config());
+            match flip {
+                Some((byte, flip)) => log.bench.disk.damage(path, |bytes| bytes[byte] ^= flip),
+                None => log.bench.disk.remove_file(path).unwrap(),
+            }
+            if scrub_doubts_an_index(&log) {
+                mend_indexes(&log.cleaner, &*log.owner, &|| false).unwrap();
+            }
+            assert!(!scrub_doubts_an_index(&log), "{flip:?}");
+            assert_eq!(skipped(&log), expected, "{flip:?}");
+        }
+    }
+}
+
+#[test]
+fn compaction_does_not_believe_a_damaged_transaction_index() {
+    let mut log = transactional(compacted_config());
+    for path in transaction_indexes(&log) {
+        log.bench.disk.damage(&path, |bytes| bytes.fill(0));
+    }
+    for _ in 0..3 {
+        log.put(&[("other", Some("value"))]);
+        log.roll_and_clean();
+        assert!(!scrub_doubts_an_index(&log));
+        log.time.advance(std::time::Duration::from_secs(2));
+    }
+    let left = format!("{:?}", log.left());
+    assert!(
+        !left.contains("aborted") && left.matches("committed").count() == 2,
+        "{left}"
+    );
+}
+
+#[test]
+fn records_that_a_compacted_log_has_lost_are_restored_before_they_are_compacted() {
+    let replica = || {
+        let mut log = Compacted::new(compacted_config());
+        log.log(|log| log.set_replicated(true));
+        for n in 0..40 {
+            log.put(&[(&format!("key {:02}", n.max(5)), Some("value"))]);
+            if n == 9 {
+                log.roll_and_clean();
+            }
+        }
+        log.roll();
+        log
+    };
+    let (mut log, good) = (replica(), replica());
+    let path = log.log(|log| log.segments()[1].path());
+    log.bench
+        .checkpoint(log.owner.0.lock().as_ref().unwrap())
+        .unwrap();
+    drop(log.owner.0.lock().take());
+    log.bench.disk.damage(&path, |bytes| bytes.clear());
+    let (mut opened, _) = log.bench.open_as_left(LastStop::Killed).unwrap();
+    opened.set_replicated(true);
+    *log.owner.0.lock() = Some(opened);
+
+    assert!(!log.clean());
+    repair(&log, &[&good]).unwrap();
+    assert_eq!(log.left(), good.left());
+    assert!(log.clean());
 }

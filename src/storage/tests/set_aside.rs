@@ -60,7 +60,8 @@ fn truncated_records_are_kept_for_a_week_across_restarts() {
     log.truncate_to(25, NOW).unwrap();
     log.truncate_to(3, NOW + 1).unwrap();
     append(&mut log, &["another history"]).unwrap();
-    manager.tick(NOW + 3_600_000);
+    manager.expire_set_aside(Some(NOW + 3_600_000));
+    manager.expire_set_aside(None);
     drop((log, manager));
     let Opened { manager, .. } = open();
     let [uncommitted, committed] = &manager.set_aside_records()[..] else {
@@ -73,11 +74,11 @@ fn truncated_records_are_kept_for_a_week_across_restarts() {
     );
     assert_eq!(offsets_in(&RealDisk, uncommitted), Vec::from_iter(25..30));
     assert_eq!(offsets_in(&RealDisk, committed), Vec::from_iter(3..25));
-    manager.tick(NOW + WEEK_MS);
+    manager.expire_set_aside(Some(NOW + WEEK_MS));
     assert_eq!(manager.set_aside_records(), std::slice::from_ref(committed));
     assert!(!uncommitted.path.exists());
     std::fs::remove_dir_all(&committed.path).unwrap();
-    manager.tick(NOW + WEEK_MS);
+    manager.expire_set_aside(Some(NOW + WEEK_MS));
     assert_eq!(manager.set_aside_records(), []);
 }
 

@@ -50,7 +50,7 @@ impl AbortedTxn {
     /// All transactions that begin below this offset had ended with this one. Followers of earlier
     /// releases stored the start of a later transaction as the last stable offset, which hid the
     /// transactions in between. Only such a wrong value lies beyond the marker.
-    fn decided_until(&self) -> Offset {
+    pub(super) fn decided_until(&self) -> Offset {
         if has_bug(Bug::WrongTransactionIndex) {
             return self.last_stable_offset;
         }
@@ -94,7 +94,7 @@ pub struct TransactionIndex {
     path: PathBuf,
     start_offset: Offset,
     entries: u64,
-    /// `last_offset` of the last entry, once read.
+    /// `last_offset` of the last entry that this process has appended. Entries in the file may be damaged.
     last_offset: Option<Offset>,
     /// The file, opened by [`Self::prepare_to_append`].
     prepared: Option<Arc<dyn DiskFile>>,
@@ -131,9 +131,6 @@ impl TransactionIndex {
     /// file and reserves space.
     pub fn prepare_to_append(&mut self, disk: &dyn Disk, count: u64) -> Result<(), FileError> {
         let file = self.open(disk, OpenMode::ReadWrite)?;
-        if self.last_offset.is_none() && self.entries > 0 {
-            self.last_offset = Some(self.entry(&*file, self.entries - 1)?.last_offset);
-        }
         file.len()
             .and_then(|len| file.reserve(len, count * ENTRY_LEN as u64))
             .map_err(FileError::io("reserve space in", &self.path))?;
@@ -144,12 +141,8 @@ impl TransactionIndex {
     /// Appends an aborted transaction.
     ///
     /// # Panics
-    /// If it does not end after all existing entries.
+    /// If it does not end after the previous one that was appended.
     pub fn append(&mut self, disk: &dyn Disk, txn: &AbortedTxn) -> Result<(), FileError> {
-        if self.last_offset.is_none() && self.entries > 0 {
-            let file = self.open(disk, OpenMode::Read)?;
-            self.last_offset = Some(self.entry(&*file, self.entries - 1)?.last_offset);
-        }
         if let Some(last) = self.last_offset {
             assert!(
                 last < txn.last_offset,
@@ -247,6 +240,29 @@ impl TransactionIndex {
                 format!("{txn:?} is out of order"),
             ))
         })
+    }
+
+    /// The entries that can be decoded, and whether these are all.
+    pub(super) fn readable(&self, disk: &dyn Disk) -> Result<(Vec<AbortedTxn>, bool), FileError> {
+        let bytes = match self.is_empty() || !disk.exists(&self.path) {
+            true => Vec::new(),
+            false => (disk.read(&self.path)).map_err(FileError::io("read", &self.path))?,
+        };
+        let stored = bytes.as_chunks::<ENTRY_LEN>().0.iter();
+        let stored = stored.take(self.entries as usize);
+        let found: Vec<_> = stored
+            .filter_map(|it| AbortedTxn::decode(it).ok())
+            .collect();
+        let is_whole = found.len() as u64 == self.entries;
+        Ok((found, is_whole))
+    }
+
+    /// Replaces all entries, atomically and durably.
+    pub(super) fn replace(&mut self, disk: &dyn Disk, all: &[AbortedTxn]) -> Result<(), FileError> {
+        let bytes: Vec<u8> = all.iter().flat_map(AbortedTxn::encode).collect();
+        (disk.replace(&self.path, &bytes)).map_err(FileError::io("write", &self.path))?;
+        (self.entries, self.last_offset, self.prepared) = (all.len() as u64, None, None);
+        Ok(())
     }
 
     /// All entries; for tools.

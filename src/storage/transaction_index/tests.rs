@@ -124,11 +124,11 @@ fn file_is_created_with_the_first_entry() {
 }
 
 #[test]
-#[should_panic(expected = "aborted transactions must be in order")]
-fn last_offset_must_increase_after_a_restart() {
+fn damaged_last_entry_does_not_prevent_an_append() {
     let dir = tempfile::tempdir().unwrap();
-    let index = index(&dir, &[txn(0, 0, 10, 11)]);
-    reopened(&index).append(DISK, &txn(0, 5, 10, 12)).unwrap();
+    let mut index = reopened(&index(&dir, &[txn(0, 0, 1 << 40, 11)]));
+    index.append(DISK, &txn(0, 15, 20, 21)).unwrap();
+    assert_eq!(index.all(DISK).unwrap().len(), 2);
 }
 
 #[test]

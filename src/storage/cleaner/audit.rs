@@ -1,0 +1,110 @@
+//! Reads a whole log before its first compaction in a process, and when the scrub doubts an index.
+//!
+//! Compaction would make two kinds of damage final: with a wrong transaction index it keeps aborted
+//! values in place of committed ones, and it makes lost records look compacted.
+
+use std::sync::Arc;
+
+use super::cleaner::{Mapped, Stop, each_batch};
+use super::{CleanError, LogOwner, with_log};
+use crate::base::ids::Offset;
+use crate::storage::log::CleanerView;
+use crate::storage::scan::BadBatchReason;
+use crate::storage::segment::Segment;
+use crate::storage::transaction_ledger::Ledger;
+
+/// Rebuilds the transaction indexes that differ from the records. Fails at damaged or missing records,
+/// and reports them to the owner. No compaction or repair of the log may run meanwhile.
+pub(in crate::storage) fn audit(
+    owner: &dyn LogOwner,
+    pace: &dyn Fn(u64) -> Result<(), CleanError>,
+) -> Result<(), CleanError> {
+    let seen = with_log(owner, |log| (log.cleaner_view(), log.complete_from()));
+    let (view, complete_from) = seen.ok_or(CleanError::Aborted)?;
+    let mut ledger = Ledger::default();
+    // Fails if offsets are missing between `next` and `found`.
+    let follows = |next: Offset, found: Offset| {
+        let expected = next.max(complete_from);
+        if found > expected {
+            owner.suspect(expected);
+            return Err(CleanError::Aborted);
+        }
+        Ok(())
+    };
+    for (n, segment) in view.segments.iter().enumerate() {
+        let later = view.segments.get(n + 1);
+        let end = later.map_or(view.log_end, |later| later.base_offset());
+        let mut next = segment.base_offset();
+        each_batch(owner, &view, segment, 0, |batch| {
+            let base_offset = batch.header.base_offset;
+            if later.is_none() && next >= end {
+                return Ok(Mapped::Partly);
+            }
+            let bad = |reason: BadBatchReason| Stop::Bad(reason.into());
+            if base_offset < next {
+                let next_offset = next;
+                return Err(bad(BadBatchReason::OffsetsGoBack {
+                    base_offset,
+                    next_offset,
+                }));
+            }
+            if batch.header.last_offset() >= end {
+                let next_offset = next;
+                return Err(bad(BadBatchReason::OffsetsJump {
+                    base_offset,
+                    next_offset,
+                }));
+            }
+            (batch.verify_checksum()).map_err(|wrong| bad(BadBatchReason::Checksum(wrong)))?;
+            follows(next, base_offset)?;
+            pace(batch.header.size() as u64)?;
+            ledger.add(batch);
+            next = batch.header.next_offset();
+            Ok(Mapped::Wholly)
+        })?;
+        follows(next, end)?;
+        settle(owner, &view, segment, end, &mut ledger)?;
+    }
+    with_log(owner, |log| log.set_audited(true));
+    Ok(())
+}
+
+/// Compares the index of a segment with `ledger`, which has seen the offsets below `end`.
+fn settle(
+    owner: &dyn LogOwner,
+    view: &CleanerView,
+    segment: &Arc<Segment>,
+    end: Offset,
+    ledger: &mut Ledger,
+) -> Result<(), CleanError> {
+    let (disk, directory) = (&**segment.home().disk(), view.shared.directory());
+    let settled = with_log(owner, |log| {
+        if view.is_outdated() {
+            return Err(CleanError::Aborted);
+        }
+        // Retention may have deleted the segment.
+        if !log.segments().iter().any(|it| Arc::ptr_eq(it, segment)) {
+            ledger.settle(&[]);
+            return Ok(());
+        }
+        let mut index = segment.transactions();
+        let read = index.readable(disk);
+        let (mut indexed, is_whole) = read.map_err(|it| CleanError::of_read(it, directory))?;
+        // The segment that was active may have grown.
+        let grown = match end == view.log_end {
+            true => end..log.log_end_offset(),
+            false => end..end,
+        };
+        let later: Vec<_> =
+            (indexed.extract_if(.., |txn| grown.contains(&txn.last_offset))).collect();
+        let right = match ledger.settle(&indexed) {
+            None if is_whole => return Ok(()),
+            right => right.unwrap_or(indexed),
+        };
+        let replaced = index.replace(disk, &[right, later].concat());
+        replaced.map_err(|error| CleanError::of_write(error, directory))?;
+        tracing::warn!(path = %index.path().display(), "rebuilt a transaction index that differed from the records");
+        Ok(())
+    });
+    settled.unwrap_or(Err(CleanError::Aborted))
+}
