@@ -434,6 +434,8 @@ impl Loader<'_> {
             && size == active.size()
             && (end > base_offset) == (size > 0)
             && end >= base_offset
+            // The checkpoints have no checksum, so two of them must agree.
+            && checkpoints.high_watermark == Some(end)
         {
             return Ok(Some(end));
         }

@@ -193,12 +193,21 @@ impl Segment {
         Ok(self.index.lock().largest.unwrap_or(NO_LARGEST))
     }
 
-    /// Whether the batch that a time index entry points to has the entry's timestamp.
+    /// Whether the batch that the last time index entry points to has the entry's timestamp, and the
+    /// last batches have no later one. The file may have lost its end.
     fn is_borne_out(&self, entry: TimestampOffset) -> Result<bool, FileError> {
-        match self.find(entry.offset, self.size(), self.generation()) {
-            Ok(batch) => Ok(batch.is_some_and(|BatchAt { header, .. }| {
-                header.last_offset() == entry.offset && header.max_timestamp == entry.timestamp
-            })),
+        let (size, generation) = (self.size(), self.generation());
+        let is_its_batch = |BatchAt { header, .. }| {
+            header.last_offset() == entry.offset && header.max_timestamp == entry.timestamp
+        };
+        let judge = || {
+            let batch = self.find(entry.offset, size, generation)?;
+            let tail = self.scan_start(Offset::MAX, generation)?.min(size);
+            Ok(batch.is_some_and(is_its_batch)
+                && self.largest_from(entry, tail, size)?.timestamp <= entry.timestamp)
+        };
+        match judge() {
+            Ok(is_borne_out) => Ok(is_borne_out),
             Err(LookupError::File(error)) => Err(error),
             Err(
                 LookupError::DamagedIndex | LookupError::Corrupt { .. } | LookupError::Gap { .. },

@@ -166,7 +166,7 @@ impl Segment {
 
     /// The larger of `known` and the timestamps of the batches between the positions `from` and
     /// `to`.
-    fn largest_from(
+    pub(super) fn largest_from(
         &self,
         known: TimestampOffset,
         from: u64,

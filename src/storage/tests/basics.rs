@@ -95,7 +95,7 @@ fn cleanly_closed_log_opens_without_reading_records() {
     for n in 0..50 {
         append(&mut log, &[&format!("value {n}")]).unwrap();
     }
-    log.set_high_watermark(40);
+    log.set_high_watermark(50);
     let before = read_all(&log, 0, 50, 1000);
     log.close().unwrap();
     let checkpoints = checkpoints_of(&log);
@@ -115,7 +115,7 @@ fn cleanly_closed_log_opens_without_reading_records() {
             log.high_watermark(),
             log.log_end_offset()
         ),
-        (0, 40, 50)
+        (0, 50, 50)
     );
     assert_eq!(read_all(&log, 0, 50, 1000), before);
     let mut log = bench.reopen(log);

@@ -509,3 +509,31 @@ fn unsynced_index_of_a_segment_sealed_at_the_recovery_point_is_rebuilt() {
     }
     assert!(sealed > 150, "{sealed}");
 }
+
+#[test]
+fn shortened_time_index_does_not_make_a_segment_look_older() {
+    let (mut bench, checkpoints, _) = closed_log();
+    let newest = |log: &Log| log.segments()[1].largest_timestamp().unwrap();
+    let expected = newest(&bench.open(LastStop::Clean, checkpoints).0);
+    let path = first_segments(&bench, ".timeindex");
+    bench.disk.damage(&path, |bytes| bytes.truncate(12));
+    assert_eq!(
+        newest(&bench.open(LastStop::Clean, checkpoints).0),
+        expected
+    );
+}
+
+#[test]
+fn damaged_recovery_point_does_not_move_the_end_of_a_closed_log() {
+    for wrong in [RECORDS - 1, RECORDS + 100] {
+        let (mut bench, checkpoints, _) = closed_log();
+        let damaged = Checkpoints {
+            recovery_point: Some(wrong),
+            ..checkpoints
+        };
+        assert_eq!(
+            bench.open(LastStop::Clean, damaged).0.log_end_offset(),
+            RECORDS
+        );
+    }
+}
