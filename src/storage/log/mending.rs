@@ -14,6 +14,8 @@ pub(super) struct Doubts {
     compacted_to: Offset,
     /// Another replica has the same gaps below this offset.
     accepted_to: Offset,
+    /// Old segments have lost bytes, so any gap may be a loss.
+    is_shortened: bool,
     /// The transaction indexes were compared with the records.
     is_audited: bool,
 }
@@ -24,6 +26,7 @@ impl Doubts {
         Self {
             compacted_to: cleaned.unwrap_or(0),
             accepted_to: 0,
+            is_shortened: false,
             is_audited: false,
         }
     }
@@ -34,6 +37,7 @@ impl Log {
     /// unexplained gap in a replicated log, so that the records can be copied from another replica.
     pub fn accept_gaps(&mut self) {
         self.accept_gaps_below(self.log_end_offset());
+        self.set_shortened(false);
     }
 
     pub(super) fn accept_gaps_below(&mut self, offset: Offset) {
@@ -49,9 +53,21 @@ impl Log {
         self.doubts.compacted_to
     }
 
+    /// Whether old segments have lost bytes, and compaction no longer explains any gap.
+    pub(in crate::storage) fn is_shortened(&self) -> bool {
+        self.doubts.is_shortened
+    }
+
+    pub(in crate::storage) fn set_shortened(&mut self, is_shortened: bool) {
+        self.doubts.is_shortened = is_shortened;
+    }
+
     /// Readers must not skip an offset from this one on.
     pub(in crate::storage) fn complete_from(&self) -> Offset {
-        let known = self.doubts.compacted_to.max(self.doubts.accepted_to);
+        let known = match self.is_shortened() {
+            true => 0,
+            false => self.doubts.compacted_to.max(self.doubts.accepted_to),
+        };
         match self.is_replicated {
             true => known.max(self.log_start_offset()),
             false => Offset::MAX,

@@ -174,6 +174,7 @@ impl Log {
             .map_err(|error| self.error(error))?;
         self.change_segments(|segments| *segments = vec![new]);
         self.epochs.clear();
+        self.set_shortened(false);
         let (disk, dir) = (self.home().disk().clone(), self.dir());
         self.producers
             .truncate_fully_and_start_at(&*disk, &dir, offset)

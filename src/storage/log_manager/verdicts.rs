@@ -37,6 +37,7 @@ impl Evidence<'_> {
                 "segments of a log were shortened or removed while the broker was stopped; their records are missing on this node"
             );
             log.mark_damaged();
+            log.set_shortened(true);
         }
         let is_marked = self.checkpoints.flush_on_ack.contains_key(&partition);
         if is_marked {

@@ -154,10 +154,10 @@ fn check_segment(
         reason: reason.to_owned(),
         is_certain,
         is_gap: false,
-        may_be_compacted: view.may_have_gaps(),
+        may_be_compacted: view.may_have_gaps() && !view.is_shortened,
     };
     let gap = |place: &Place, is_certain| {
-        (place.next >= view.compacted_to).then(|| Damage {
+        (place.next >= view.compacted_to || view.is_shortened).then(|| Damage {
             is_gap: true,
             ..damage(place, "records are missing", is_certain)
         })

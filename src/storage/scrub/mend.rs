@@ -5,7 +5,8 @@
 //!   offset. Batches with the same offset and epoch contain the same records (KIP-101);
 //! - a patch has no gap between offsets, so it omits no record;
 //! - replicas of a compacted log differ, and a mixture could lack a tombstone or marker. So a patch
-//!   must fill the damaged bytes exactly. Otherwise all segments are copied from one replica;
+//!   must fill the damaged bytes exactly, or come from a part in which neither replica has removed one.
+//!   Otherwise all segments are copied from one replica;
 //! - the log does not change unless all damage in the segment is repaired.
 
 use std::collections::BTreeMap;
@@ -106,17 +107,29 @@ impl Mender<'_> {
         let patch = |gaps_below| {
             let mut patches = Patches::default();
             // Nothing is rolled or written unless a copy exists.
-            self.patch_at(&view, &mut patches, offset..view.log.log_end)?;
+            self.patch_at(
+                &view,
+                &mut patches,
+                offset..view.log.log_end,
+                offset < gaps_below,
+            )?;
             self.patch_segment(offset.max(view.log.log_start), gaps_below, patches)
         };
-        let patched = match patch(view.compacted_to) {
-            // The segment may have been copied with gaps.
-            Err(MendError::Differs) if !damage.is_gap => patch(Offset::MAX),
-            patched => patched,
+        let patched = match damage.is_gap {
+            // Nothing tells which of the gaps is the loss.
+            true if view.is_shortened && view.may_have_gaps() => Err(MendError::Differs),
+            true => patch(view.compacted_to),
+            false => match patch(view.compacted_to) {
+                // The segment may have been copied with gaps.
+                Err(MendError::Differs) => patch(Offset::MAX),
+                patched => patched,
+            },
         };
-        let is_copyable = view.may_have_gaps() && view.log.shared.size() <= i32::MAX as u64;
+        let is_copyable = view.log.shared.size() <= i32::MAX as u64;
         match patched {
-            Err(MendError::Differs) if damage.is_certain && is_copyable => self.copy_log(offset),
+            Err(MendError::Differs) if (damage.is_certain || damage.is_gap) && is_copyable => {
+                self.copy_log(offset)
+            }
             patched => patched,
         }
     }
@@ -158,12 +171,13 @@ impl Mender<'_> {
     }
 
     /// The batch of another replica that starts at `wanted.start`, or contains the log start offset
-    /// if that is higher.
+    /// if that is higher. Unless it `must_fit` the damaged bytes, it must have all its tombstones.
     fn patch_at(
         &self,
         view: &RepairView,
         patches: &mut Patches,
         wanted: Range<Offset>,
+        must_fit: bool,
     ) -> Result<(BatchHeader, Bytes), MendError> {
         let offset = wanted.start.max(view.log.log_start);
         let take = |records: &Bytes| {
@@ -183,6 +197,10 @@ impl Mender<'_> {
             let Some(copied) = source(offset).filter(|copied| copied.log_end > offset) else {
                 continue;
             };
+            if !must_fit && copied.purged_to > offset {
+                error = MendError::Differs;
+                continue;
+            }
             found = take(&copied.records).filter(|(it, ..)| it.base_offset <= offset);
             match found {
                 Some(_) => add_aborted(&mut patches.aborted, copied.aborted),
@@ -231,7 +249,8 @@ impl Mender<'_> {
                     }
                     None => {
                         let wanted = next..offsets.end;
-                        let (header, bytes) = self.patch_at(&view, &mut patches, wanted)?;
+                        let (header, bytes) =
+                            self.patch_at(&view, &mut patches, wanted, has_gaps)?;
                         output.bytes.extend_from_slice(&bytes);
                         header
                     }
@@ -269,6 +288,7 @@ impl Mender<'_> {
             };
             let permit = |log: &mut Log, purged_to| {
                 log.note_gaps_below(offsets.end);
+                log.set_shortened(false);
                 log.raise_purged_to(purged_to).map(|()| true)
             };
             let old = &view.log.segments[..=last];

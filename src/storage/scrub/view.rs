@@ -16,6 +16,8 @@ pub(super) struct RepairView {
     /// Compaction explains gaps below this offset. Later ones can be filled without bringing back a
     /// deleted key.
     pub compacted_to: Offset,
+    /// See [`Log::is_shortened`].
+    pub is_shortened: bool,
     active_size: u64,
     epochs: Vec<EpochEntry>,
 }
@@ -27,6 +29,7 @@ impl RepairView {
             high_watermark: log.high_watermark(),
             has_lost_records: log.is_damaged(),
             compacted_to: log.compacted_to().max(log.purged_to()),
+            is_shortened: log.is_shortened(),
             active_size: log.segments().last().map_or(0, |active| active.size()),
             epochs: log.epochs().to_vec(),
         }

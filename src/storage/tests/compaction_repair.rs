@@ -376,3 +376,37 @@ fn records_that_a_compacted_log_has_lost_are_restored_before_they_are_compacted(
     assert_eq!(log.left(), good.left());
     assert!(log.clean());
 }
+
+#[test]
+fn lost_tombstone_is_not_replaced_by_the_empty_batch_of_another_replica() {
+    // The log has lost it above its cleaner checkpoint, or is known to have lost bytes below it.
+    for is_compacted in [false, true] {
+        let replica = || {
+            let log = Compacted::new(compacted_config());
+            log.put(&[("deleted", Some("secret")), ("kept", Some("value"))]);
+            log.roll();
+            log.put(&[("deleted", None)]);
+            log.roll();
+            log
+        };
+        let (mut log, mut good) = (replica(), replica());
+        assert!(good.clean());
+        good.time.advance(std::time::Duration::from_secs(2));
+        assert!(good.clean());
+        let path = log.log(|log| log.segments()[1].path());
+        log.bench
+            .checkpoint(log.owner.0.lock().as_ref().unwrap())
+            .unwrap();
+        drop(log.owner.0.lock().take());
+        log.bench.disk.damage(&path, |bytes| bytes.clear());
+        let (mut opened, _) = log.bench.open_as_left(LastStop::Killed).unwrap();
+        if is_compacted {
+            opened.note_gaps_below(3);
+            opened.set_shortened(true);
+        }
+        *log.owner.0.lock() = Some(opened);
+        repair(&log, &[&good]).unwrap();
+        assert!(!format!("{:?}", log.left()).contains("secret"));
+        assert!(scrub(&log).is_empty());
+    }
+}
