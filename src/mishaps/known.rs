@@ -190,3 +190,10 @@ pub fn clock_jumps() -> Vec<Plan> {
         of(Target::Leader(Topic::TransactionState)),
     ]
 }
+
+/// A follower with a full disk falls behind the start of its leader's log.
+pub fn full_followers() -> Vec<Plan> {
+    let aim = Aim(Target::Leader(Topic::Trimmed));
+    let steps = [aim, Serve, Fill(1, 0), Wait(2000), Serve, Serve, Serve];
+    vec![plan(3, Flush::Auto, &[Workload::Deletions], &[&steps])]
+}

@@ -148,3 +148,8 @@ fn power_failure_during_a_raise_from_one_replica_loses_no_record() {
 fn clients_are_served_while_a_wall_clock_jumps() {
     assert_all_pass(&known::clock_jumps());
 }
+
+#[test]
+fn records_can_be_deleted_while_a_follower_has_a_full_disk() {
+    assert_all_pass(&known::full_followers());
+}

@@ -4,7 +4,8 @@
 //! - v2: flexible
 //!
 //! Offset −1 means the high watermark. The response has the low watermark: the lowest log start
-//! offset of all replicas on brokers that are alive. It is sent when that has reached the offset.
+//! offset of the in-sync replicas. It is sent when that has reached the offset. Kafka waits for all
+//! running replicas, so one with a full disk would prevent the deletion that makes room.
 //!
 //! Invariant: the response is sent after the new log start offset is durable here and, if there are
 //! other replicas, in the metadata. So no later leader brings the records back, even one that is away
@@ -39,7 +40,7 @@ use crate::replica::partition::Partition;
 use crate::replica::waiters::Signal;
 use crate::storage::{LogDirectory, LogManager};
 
-/// Interval at which a waiting request notices that a follower is no longer alive.
+/// Interval at which a waiting request notices that a follower no longer counts.
 const RECHECK: Duration = Duration::from_millis(500);
 
 /// A result, with what has to happen before it is true.
@@ -151,7 +152,7 @@ async fn record(broker: &Broker, mut deleted: Vec<&mut Deleted>, deadline: Insta
     }
 }
 
-/// Waits until all replicas on live brokers start at `offset` or later. Returns the low watermark.
+/// Waits until the in-sync replicas start at `offset` or later. Returns the low watermark.
 async fn replicated(
     broker: &Broker,
     partition: &Partition,
@@ -162,8 +163,15 @@ async fn replicated(
     let mut is_watching = false;
     loop {
         let image = broker.metadata.image();
-        let is_alive = |id| image.broker(id).is_some_and(|broker| !broker.fenced);
-        let low_watermark = partition.low_watermark(is_alive)?;
+        let topic = image.topic_by_id(partition.topic_id());
+        let registration = topic.and_then(|topic| topic.partition(partition.name().partition));
+        // Until level 1, the other replicas learn of the deletion only from their leader.
+        let in_sync = registration.filter(|_| image.klamm_version() >= 1);
+        let counts = |id| {
+            image.broker(id).is_some_and(|broker| !broker.fenced)
+                && in_sync.is_none_or(|it| it.isr.contains(&id))
+        };
+        let low_watermark = partition.low_watermark(counts)?;
         if low_watermark >= offset {
             return Ok(low_watermark);
         }

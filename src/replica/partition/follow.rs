@@ -217,8 +217,14 @@ impl Partition {
         }
         self.give_up_committed(&mut state, leader_log_start)?;
         let log = state.followed_at(leader_epoch, offset)?;
+        let restarted = log.truncate_fully_and_start_at(leader_log_start, now);
+        if matches!(restarted, Err(LogError::Refused { .. })) && offset <= leader_log_start {
+            // The leader has deleted all these records. Retention can now free their space.
+            log.maybe_increment_high_watermark(offset);
+            log.maybe_increment_log_start_offset(offset)?;
+        }
+        restarted?;
         info!(partition = %self.name, from = offset, to = leader_log_start, "the leader no longer has the next records; copying its log from the start");
-        log.truncate_fully_and_start_at(leader_log_start, now)?;
         Ok(())
     }
 
