@@ -90,6 +90,9 @@ impl Cluster {
         if let Some(error) = error {
             info!("node {} has ended: {error}", self.machines[n].id());
         }
+        // The manual requires `--join` of an empty first node if no member can call it.
+        let is_alone = self.machines.iter().all(|it| it.state() != State::Serving);
+        self.machines[n].joins |= is_alone && self.machines[n].was_wiped;
         let settings = self.settings_of(&self.machines[n]);
         let machine = &mut self.machines[n];
         machine.kill();

@@ -66,7 +66,7 @@ pub struct Machine {
     /// Its disk was set back to a snapshot since the cluster was last whole.
     pub was_set_back: bool,
     /// Its node has no `node.id`, and must get its old one by its address.
-    was_wiped: bool,
+    pub was_wiped: bool,
     boots: u64,
     starts: u64,
     conditions: Conditions,
