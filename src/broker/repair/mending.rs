@@ -209,7 +209,8 @@ fn attempt(
         Err(_) if stop.is_cancelled() => {}
         Err(_) if !damage.is_certain && (is_final || !damage.is_gap) => {
             partition.with_log(Log::accept_gaps);
-            if damage.is_gap && !damage.may_be_compacted {
+            // A gap that other replicas have, too, comes from an earlier compaction.
+            if damage.is_gap && !damage.may_be_compacted && others.is_empty() {
                 let (offset, now) = (damage.place.offset(), broker.clock.wall_ms());
                 broker.replicas.note_loss(partition.name(), offset, now);
             }

@@ -10,7 +10,7 @@ use crate::storage::shared::LogShared;
 
 /// Not stored: a start doubts everything again.
 pub(super) struct Doubts {
-    /// Compaction has left gaps below this offset.
+    /// Compaction, here or on the leader, has left gaps below this offset.
     compacted_to: Offset,
     /// Another replica has the same gaps below this offset.
     accepted_to: Offset,
@@ -36,12 +36,17 @@ impl Log {
     /// Lets reads and compaction skip the offsets that are missing now. Until then they stop at an
     /// unexplained gap in a replicated log, so that the records can be copied from another replica.
     pub fn accept_gaps(&mut self) {
-        self.accept_gaps_below(self.log_end_offset());
+        self.doubts.accepted_to = self.log_end_offset();
         self.set_shortened(false);
     }
 
-    pub(super) fn accept_gaps_below(&mut self, offset: Offset) {
-        self.doubts.accepted_to = self.doubts.accepted_to.max(offset);
+    /// The leader has no records just before `end`. Unless its compaction explains that, the scrub asks
+    /// the other replicas for them.
+    pub(super) fn note_copied_gap(&mut self, end: Offset) {
+        match self.config.cleanup_compact {
+            true => self.note_gaps_below(end),
+            false => self.doubts.accepted_to = self.doubts.accepted_to.max(end),
+        }
     }
 
     pub(in crate::storage) fn note_gaps_below(&mut self, offset: Offset) {

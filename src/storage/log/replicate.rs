@@ -46,7 +46,7 @@ impl Log {
                 return Err(AppendError::OffsetsOutOfOrder { last, next });
             }
             if next > last + 1 {
-                self.accept_gaps_below(next);
+                self.note_copied_gap(next);
             }
             last = batch.header.last_offset();
             all.push(batch);

@@ -410,3 +410,20 @@ fn lost_tombstone_is_not_replaced_by_the_empty_batch_of_another_replica() {
         assert!(scrub(&log).is_empty());
     }
 }
+
+#[test]
+fn gaps_that_a_follower_has_copied_from_a_compacted_log_are_no_damage() {
+    let mut leader = Compacted::new(compacted_config());
+    for key in ["a", "b", "a", "b"] {
+        leader.put(&[(key, Some("value"))]);
+    }
+    leader.roll_and_clean();
+    let follower = Compacted::new(compacted_config());
+    let records = copy_out(&*leader.owner, 0).unwrap().records;
+    follower.log(|log| {
+        log.set_replicated(true);
+        log.append_as_follower(&records, 0, NOW).unwrap()
+    });
+    assert!(scrub(&follower).is_empty());
+    assert_eq!(follower.left(), leader.left());
+}
