@@ -128,7 +128,10 @@ func made(client Client, stem string, partitions int32, configs ...string) strin
 	for i := 0; i < len(configs); i += 2 {
 		given[configs[i]] = configs[i+1]
 	}
-	must(client.CreateTopic(topic, partitions, nodes, given), "create topic "+topic)
+	// If a node is killed before it answers, the client's retry finds the topic.
+	if err := client.CreateTopic(topic, partitions, nodes, given); code(err) != kerr.TopicAlreadyExists.Code {
+		must(err, "create topic "+topic)
+	}
 	eventually("the topic is listed", func() bool {
 		topics, err := client.Topics()
 		return err == nil && topics[topic] == int(partitions)

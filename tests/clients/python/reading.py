@@ -2,13 +2,21 @@
 
 import time
 
+from adapters import Refused
 from suite import NODES, PATIENCE, eventually, unique
+
+TOPIC_ALREADY_EXISTS = 36
 
 
 def made(client, stem: str, partitions: int = 1, **options) -> str:
     """A new topic that is listed."""
     topic = unique(stem)
-    client.create_topic(topic, partitions, replicas=NODES, **options)
+    try:
+        client.create_topic(topic, partitions, replicas=NODES, **options)
+    except Refused as error:
+        # If a node is killed before it answers, the client's retry finds the topic.
+        if error.code != TOPIC_ALREADY_EXISTS:
+            raise
     eventually(
         "the topic is listed",
         lambda: topic in client.topics() and client.partitions(topic) == partitions,
