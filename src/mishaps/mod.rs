@@ -94,6 +94,7 @@ fn seeds() {
 }
 
 #[test]
+#[ignore = "takes minutes, so only .ci/run runs it"]
 fn deliberate_bugs_are_found() {
     let chosen: Option<Vec<Bug>> = variants("MISHAPS_BUG");
     let mut plans = known::plans();

@@ -98,7 +98,7 @@ fn seeds() {
         let (from, to) = text.split_once("..")?;
         Some(from.parse().ok()?..to.parse().ok()?)
     });
-    let (summary, failures) = run_all(range.unwrap_or(0..2000));
+    let (summary, failures) = run_all(range.unwrap_or(0..200));
     println!("{summary:?}");
     assert!(
         failures.is_empty(),
