@@ -45,7 +45,7 @@ use crate::base::deliberate_bug::Bug;
 /// Without a range of seeds, no run begins after this time.
 const DEFAULT_TIME: Duration = Duration::from_secs(50);
 /// Some bugs depend on the timing of a run, so their plans are repeated.
-const ATTEMPTS: u64 = 12;
+const ATTEMPTS: u64 = 60;
 
 fn chosen_seeds() -> Option<Range<u64>> {
     let range = std::env::var("MISHAPS").ok()?;
