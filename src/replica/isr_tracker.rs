@@ -212,9 +212,9 @@ impl IsrTracker {
         followers.all(|f| f.log_end >= offset || !(f.in_sync || is_requested(f.id)))
     }
 
-    /// The lowest log start offset of the leader and of the followers that are alive.
-    pub fn low_watermark(&self, own: Offset, is_alive: impl Fn(BrokerId) -> bool) -> Offset {
-        let alive = self.followers.iter().filter(|f| is_alive(f.id));
+    /// The lowest log start offset of the leader and of the followers that count.
+    pub fn low_watermark(&self, own: Offset, counts: impl Fn(BrokerId) -> bool) -> Offset {
+        let alive = self.followers.iter().filter(|f| counts(f.id));
         alive.fold(own, |lowest, follower| lowest.min(follower.log_start))
     }
 

@@ -476,17 +476,21 @@ fn vote_borrows_the_reserve() {
     log.append(vec![entry(1, 10)]).unwrap();
 }
 
+/// The log has one durable entry, and one whose sync has failed.
+fn disk_after_a_failed_sync() -> SimulatedDisk {
+    let disk = SimulatedDisk::default();
+    let mut log = open(&disk).unwrap();
+    log.append(vec![entry(0, 10)]).unwrap();
+    disk.fail_when(|operation, _| (operation == Operation::Sync).then_some(io::ErrorKind::Other));
+    assert!(log.append(vec![entry(1, 10)]).is_err());
+    disk.fail_no_more();
+    disk
+}
+
 #[test]
 fn entry_that_only_the_page_cache_has_is_not_continued() {
     for seed in 0..20 {
-        let disk = SimulatedDisk::default();
-        let mut log = open(&disk).unwrap();
-        log.append(vec![entry(0, 10)]).unwrap();
-        disk.fail_when(|operation, _| {
-            (operation == Operation::Sync).then_some(io::ErrorKind::Other)
-        });
-        assert!(log.append(vec![entry(1, 10)]).is_err());
-        disk.fail_no_more();
+        let disk = disk_after_a_failed_sync();
         disk.fail_write_back();
         disk.crash(Crash::Process);
 
@@ -502,14 +506,7 @@ fn entry_that_only_the_page_cache_has_is_not_continued() {
 #[test]
 fn entries_that_a_start_has_found_survive_a_power_failure() {
     for seed in 0..20 {
-        let disk = SimulatedDisk::default();
-        let mut log = open(&disk).unwrap();
-        log.append(vec![entry(0, 10)]).unwrap();
-        disk.fail_when(|operation, _| {
-            (operation == Operation::Sync).then_some(io::ErrorKind::Other)
-        });
-        assert!(log.append(vec![entry(1, 10)]).is_err());
-        disk.fail_no_more();
+        let disk = disk_after_a_failed_sync();
         disk.crash(Crash::Process);
         let found = indexes(&mut open(&disk).unwrap());
         disk.crash(Crash::Power { seed });

@@ -176,15 +176,15 @@ impl Partition {
         }
     }
 
-    /// The lowest log start offset of all replicas on brokers that are alive.
-    pub fn low_watermark(&self, is_alive: impl Fn(BrokerId) -> bool) -> Result<Offset, ErrorCode> {
+    /// The lowest log start offset of this replica and of the followers that count.
+    pub fn low_watermark(&self, counts: impl Fn(BrokerId) -> bool) -> Result<Offset, ErrorCode> {
         let state = self.state.lock();
         let leadership = state.role.leadership()?;
         let log = state.log.as_ref().ok_or(ErrorCode::NotLeaderOrFollower)?;
         let own = log.log_start_offset();
         Ok(match &leadership.followers {
             None => own,
-            Some(followers) => followers.tracker.low_watermark(own, is_alive),
+            Some(followers) => followers.tracker.low_watermark(own, counts),
         })
     }
 

@@ -12,7 +12,7 @@ use crate::storage::shared::LogShared;
 pub(super) struct Doubts {
     /// Compaction, here or on the leader, has left gaps below this offset.
     compacted_to: Offset,
-    /// Another replica has the same gaps below this offset.
+    /// Reads skip gaps below this offset: the leader has them too, or no replica could fill them.
     accepted_to: Offset,
     /// Old segments have lost bytes, so any gap may be a loss.
     is_shortened: bool,

@@ -346,6 +346,17 @@ fn compaction_does_not_believe_a_damaged_transaction_index() {
     );
 }
 
+/// Empties the second segment while the process is down. Returns the log that the next one opens.
+fn reopen_with_an_emptied_segment(log: &mut Compacted) -> Log {
+    let path = log.log(|log| log.segments()[1].path());
+    log.bench
+        .checkpoint(log.owner.0.lock().as_ref().unwrap())
+        .unwrap();
+    drop(log.owner.0.lock().take());
+    log.bench.disk.damage(&path, |bytes| bytes.clear());
+    log.bench.open_as_left(LastStop::Killed).unwrap().0
+}
+
 #[test]
 fn records_that_a_compacted_log_has_lost_are_restored_before_they_are_compacted() {
     let replica = || {
@@ -361,13 +372,7 @@ fn records_that_a_compacted_log_has_lost_are_restored_before_they_are_compacted(
         log
     };
     let (mut log, good) = (replica(), replica());
-    let path = log.log(|log| log.segments()[1].path());
-    log.bench
-        .checkpoint(log.owner.0.lock().as_ref().unwrap())
-        .unwrap();
-    drop(log.owner.0.lock().take());
-    log.bench.disk.damage(&path, |bytes| bytes.clear());
-    let (mut opened, _) = log.bench.open_as_left(LastStop::Killed).unwrap();
+    let mut opened = reopen_with_an_emptied_segment(&mut log);
     opened.set_replicated(true);
     *log.owner.0.lock() = Some(opened);
 
@@ -393,13 +398,7 @@ fn lost_tombstone_is_not_replaced_by_the_empty_batch_of_another_replica() {
         assert!(good.clean());
         good.time.advance(std::time::Duration::from_secs(2));
         assert!(good.clean());
-        let path = log.log(|log| log.segments()[1].path());
-        log.bench
-            .checkpoint(log.owner.0.lock().as_ref().unwrap())
-            .unwrap();
-        drop(log.owner.0.lock().take());
-        log.bench.disk.damage(&path, |bytes| bytes.clear());
-        let (mut opened, _) = log.bench.open_as_left(LastStop::Killed).unwrap();
+        let mut opened = reopen_with_an_emptied_segment(&mut log);
         if is_compacted {
             opened.note_gaps_below(3);
             opened.set_shortened(true);
