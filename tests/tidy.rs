@@ -91,6 +91,8 @@ const PURE: &[&str] = &[
     "security/sasl/jwt",
     "security/sasl/plain.rs",
     "security/sasl/scram.rs",
+    "security/tls/certificate.rs",
+    "security/tls/identity.rs",
     "security/tls/mapping.rs",
     "security/tls/name.rs",
     "security/tls/pem.rs",

@@ -66,13 +66,19 @@ pub(super) async fn keep_current(
 ) {
     let mut changes = broker.effective.changes();
     let mut told_s = 0;
+    let report = |now_s| {
+        for warning in tls.warnings(now_s) {
+            warn!(listener, "{warning}");
+        }
+    };
+    report(broker.clock.wall_ms() / 1000);
     loop {
         let now_s = broker.clock.wall_ms() / 1000;
         let expires_s = tls.expires_s();
         metrics.certificate_expires(expires_s);
         if expires_s - now_s < EXPIRES_SOON_S && now_s - told_s >= DAY_S {
             told_s = now_s;
-            match (expires_s - now_s) / DAY_S {
+            match (expires_s - now_s).div_euclid(DAY_S) {
                 ..0 => warn!(listener, "the certificate has expired; clients reject it"),
                 days => warn!(listener, days, "the certificate expires soon"),
             }
@@ -83,20 +89,21 @@ pub(super) async fn keep_current(
         }
         let config = broker.config().clone();
         let tls = tls.clone();
-        let name = listener.to_owned();
+        let (name, now_s) = (listener.to_owned(), broker.clock.wall_ms() / 1000);
         let refreshing = tokio::task::spawn_blocking(move || {
             let security = config.listener(&name)?;
-            Some(tls.refresh(&security.tls))
+            Some(tls.refresh(&security.tls, now_s))
         });
         match refreshing.await {
             Ok(Some(Refreshed::Changed)) => {
                 told_s = 0;
                 info!(listener, "new connections use the changed certificates");
+                report(now_s);
             }
             Ok(Some(Refreshed::Failed(why))) => {
                 warn!(
                     listener,
-                    "the changed certificates cannot be used, the previous ones still apply: {why}"
+                    "the changed certificates cannot be used, the previous ones still apply; trying again every few seconds: {why}"
                 );
             }
             _ => {}

@@ -280,8 +280,10 @@ async fn eventually<T>(what: &str, mut attempt: impl AsyncFnMut() -> Option<T>) 
 #[tokio::test]
 async fn cluster_replicates_over_tls() {
     let certificates = Certificates::new();
-    let mut nodes = certificates.launch().start_cluster(3);
-    let client = certificates.client(None);
+    let launch = certificates.launch();
+    let launch = launch.arguments(&["--set", "ssl.client.auth=required"]);
+    let mut nodes = launch.start_cluster(3);
+    let client = certificates.client(Some("broker"));
     let addresses: Vec<SocketAddr> = nodes.iter().map(BrokerProcess::address).collect();
     let first = connect(addresses[0], &client).await.unwrap();
     eventually("three nodes are registered", async || {

@@ -12,8 +12,8 @@ keys! {
     /// listener: `listener.name.internal.ssl.keystore.location`. klamm reads the files again when
     /// they change, without closing connections.
     pub struct TlsConfig "TLS" {
-        /// PEM or PKCS12 file with the private key and the certificates of this broker, its own one
-        /// first.
+        /// PEM or PKCS12 file with the private key and the certificates of this broker, in any
+        /// order.
         "ssl.keystore.location" = null => ssl_keystore_location: Option<String> { paths, cluster_wide, example("/etc/klamm/broker.pem") }
 
         /// Format of the key store. klamm recognizes PEM and PKCS12 by their contents, whatever is
@@ -29,11 +29,12 @@ keys! {
         /// The private key in PEM form, instead of a key store.
         "ssl.keystore.key" = null => ssl_keystore_key: Option<Password> { cluster_wide, example("-----BEGIN PRIVATE KEY-----") }
 
-        /// The certificates in PEM form for `ssl.keystore.key`, the broker's own one first.
+        /// The certificates in PEM form for `ssl.keystore.key`.
         "ssl.keystore.certificate.chain" = null => ssl_keystore_certificate_chain: Option<Password> { cluster_wide, example("-----BEGIN CERTIFICATE-----") }
 
         /// PEM or PKCS12 file with the certificate authorities that certificates of clients must
-        /// come from. Without it, klamm uses the authorities of the system.
+        /// come from. Other certificates in it are trusted themselves, but cannot sign. Without it,
+        /// klamm uses the authorities of the system.
         "ssl.truststore.location" = null => ssl_truststore_location: Option<String> { paths, cluster_wide, example("/etc/klamm/clients-ca.pem") }
 
         /// Format of the trust store, recognized like that of the key store.

@@ -10,7 +10,9 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::trust::{Check, OfServer, Trusted};
+use super::identity::Identity;
+use super::trust::Trusted;
+use super::verifiers::{Check, OfServer};
 use super::{provider, reason, store, versions};
 use crate::config::def::tls::TlsConfig;
 
@@ -29,37 +31,35 @@ impl TlsClient {
     /// authorities of the system. `checks_names` requires certificates for the names of the hosts.
     pub fn new(config: &TlsConfig, checks_names: bool) -> Result<Self, String> {
         let trusted = Trusted::of(config)?;
-        Self::with(
-            config,
-            match checks_names {
-                true => Check::Name(trusted),
-                false => Check::Authority(trusted),
-            },
-        )
+        let check = match checks_names {
+            true => Check::Name(trusted),
+            false => Check::Authority(trusted),
+        };
+        let own = store::identity(config, &provider())?;
+        Self::with(config, check, own.as_ref())
     }
 
     /// For connections to other nodes, whatever their certificates are. Both sides must then prove
     /// on this connection that they know the cluster secret ([`binding`](super::binding)).
-    pub(super) fn for_nodes(config: &TlsConfig) -> Result<Self, String> {
-        Self::with(config, Check::Nothing)
+    pub(super) fn for_nodes(config: &TlsConfig, own: &Identity) -> Result<Self, String> {
+        Self::with(config, Check::Nothing, Some(own))
     }
 
-    fn with(config: &TlsConfig, check: Check) -> Result<Self, String> {
+    fn with(config: &TlsConfig, check: Check, own: Option<&Identity>) -> Result<Self, String> {
         let provider = provider();
-        let verifier = Arc::new(OfServer::new(check, &provider)?);
+        let algorithms = provider.signature_verification_algorithms;
+        let needs_binding = matches!(check, Check::Nothing);
         let builder = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&versions(config))
-            .map_err(|error| error.to_string())?
+            .map_err(|_| "ssl.enabled.protocols must contain TLSv1.2 or TLSv1.3")?
             .dangerous()
-            .with_custom_certificate_verifier(verifier);
-        let mut client = match store::identity(config)? {
-            Some(own) => builder
-                .with_client_auth_cert(own.chain, own.key)
-                .map_err(|error| format!("the certificate cannot be used: {error}"))?,
+            .with_custom_certificate_verifier(Arc::new(OfServer { check, algorithms }));
+        let mut client = match own {
+            Some(own) => builder.with_client_cert_resolver(own.resolver()),
             None => builder.with_no_client_auth(),
         };
         // Without it, `binding` would not identify a connection with TLS 1.2.
-        client.require_ems = true;
+        client.require_ems = needs_binding;
         Ok(Self(Arc::new(client)))
     }
 

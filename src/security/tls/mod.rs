@@ -1,16 +1,21 @@
 //! TLS of listeners and clients, on rustls: keys and certificates from files, who is trusted, and
 //! the principal in a client's certificate.
 
+mod aws_lc;
+mod certificate;
 mod client;
+mod identity;
 pub mod mapping;
 mod name;
 mod pem;
+mod private_key;
 pub mod reason;
 mod server;
 mod store;
 #[cfg(test)]
 mod tests;
 mod trust;
+mod verifiers;
 
 use std::sync::Arc;
 

@@ -1,17 +1,32 @@
 //! Sections of PEM texts. Keys in `ssl.keystore.key` and similar values often have no line ends, so
 //! the parsers of other crates reject them.
 
+use encoding_rs::{Encoding, UTF_16BE, UTF_16LE, mem};
+
 use crate::base::base64;
 
 /// A section: its label, for example `CERTIFICATE`, and its contents.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Section<'a> {
     pub label: &'a str,
+    /// The header `DEK-Info` of a key in OpenSSL's traditional encrypted form.
+    pub cipher: Option<String>,
     pub der: Vec<u8>,
 }
 
-const BEGIN: &str = "-----BEGIN ";
+pub const BEGIN: &str = "-----BEGIN ";
 const DASHES: &str = "-----";
+
+/// The text of a file. Sections are ASCII, but the text between them can be in any encoding.
+pub fn text_of(bytes: &[u8]) -> String {
+    let encoding = match (Encoding::for_bom(bytes), bytes) {
+        (Some((encoding, _)), _) => encoding,
+        (None, [1..=0x7f, 0, ..]) => UTF_16LE,
+        (None, [0, 1..=0x7f, ..]) => UTF_16BE,
+        (None, _) => return mem::decode_latin1(bytes).into_owned(),
+    };
+    encoding.decode(bytes).0.into_owned()
+}
 
 /// All sections of a text. Anything between them is ignored.
 pub fn sections(text: &str) -> Result<Vec<Section<'_>>, String> {
@@ -24,17 +39,33 @@ pub fn sections(text: &str) -> Result<Vec<Section<'_>>, String> {
         let (body, after) = body
             .split_once(&format!("-----END {label}{DASHES}"))
             .ok_or_else(incomplete)?;
-        if body.contains(':') {
-            return Err(format!(
-                "the {label} is encrypted in an old format; convert it with `openssl pkcs8 -topk8 -in OLD.pem -out NEW.pem`"
-            ));
-        }
-        let digits: String = body.split_whitespace().collect();
-        let der = base64::decode(&digits).ok_or_else(|| format!("the {label} is damaged"))?;
-        found.push(Section { label, der });
+        // Environment variables often have `\n` as two characters.
+        let body = body.replace(r"\n", " ").replace(r"\r", " ");
+        let encrypted = body.split_once("DEK-Info:");
+        let mut words = encrypted
+            .map_or(&*body, |(_, rest)| rest)
+            .split_whitespace();
+        let cipher = encrypted.and_then(|_| words.next()).map(str::to_owned);
+        let der = base64::decode(&words.collect::<String>());
+        let der = der.ok_or_else(|| format!("the {label} is damaged"))?;
+        found.push(Section { label, cipher, der });
         rest = after;
     }
     Ok(found)
+}
+
+impl Section<'_> {
+    /// The section in the strict form that other libraries read.
+    pub fn text(&self) -> String {
+        let mut text = format!("{BEGIN}{}{DASHES}\n", self.label);
+        if let Some(cipher) = &self.cipher {
+            text += &format!("Proc-Type: 4,ENCRYPTED\nDEK-Info: {cipher}\n\n");
+        }
+        for line in self.der.chunks(48) {
+            text += &(base64::encode(line) + "\n");
+        }
+        text + &format!("-----END {}{DASHES}\n", self.label)
+    }
 }
 
 #[cfg(test)]
@@ -45,10 +76,12 @@ mod tests {
     fn sections_are_found_with_and_without_line_ends() {
         let of = |label, der: &[u8]| Section {
             label,
+            cipher: None,
             der: der.to_vec(),
         };
         for text in [
             "subject=CN = a\r\n-----BEGIN CERTIFICATE-----\r\nAQ\r\nID\r\n-----END CERTIFICATE-----\r\n-----BEGIN PRIVATE KEY-----\nBA==\n-----END PRIVATE KEY-----",
+            r"-----BEGIN CERTIFICATE-----\r\nAQID\n-----END CERTIFICATE-----\n-----BEGIN PRIVATE KEY-----\nBA==\n-----END PRIVATE KEY-----",
             "-----BEGIN CERTIFICATE----- AQID -----END CERTIFICATE----------BEGIN PRIVATE KEY-----BA==-----END PRIVATE KEY-----",
         ] {
             let found = sections(text).unwrap();
@@ -68,10 +101,6 @@ mod tests {
             (
                 "-----BEGIN CERTIFICATE-----\nA?\n-----END CERTIFICATE-----",
                 "damaged",
-            ),
-            (
-                "-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n-----END RSA PRIVATE KEY-----",
-                "openssl pkcs8 -topk8",
             ),
         ] {
             let error = sections(text).unwrap_err();

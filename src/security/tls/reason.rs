@@ -1,8 +1,19 @@
 //! Explains why a TLS connection failed.
 
 use std::io;
+use std::sync::Arc;
 
-use rustls::{AlertDescription, CertificateError, Error};
+use rustls::{AlertDescription, CertificateError, Error, OtherError, PeerIncompatible};
+
+/// The end of a sentence that begins with "the certificate of the other side".
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Rejection(String);
+
+/// The error for a certificate that is not accepted. `why` continues "the certificate".
+pub(super) fn rejected(why: impl Into<String>) -> Error {
+    CertificateError::Other(OtherError(Arc::new(Rejection(why.into())))).into()
+}
 
 /// The reason in an error of a stream. `None` if TLS is not the cause.
 pub fn of_io(error: &io::Error) -> Option<String> {
@@ -10,6 +21,7 @@ pub fn of_io(error: &io::Error) -> Option<String> {
     Some(of(inner))
 }
 
+/// rustls's own texts contain names of Rust types, so they are not used.
 fn of(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(error) => certificate(error),
@@ -17,47 +29,61 @@ fn of(error: &Error) -> String {
             "the client has no certificate, but this listener requires one (ssl.client.auth)".into()
         }
         Error::InvalidMessage(_) => "the other side does not use TLS".into(),
-        Error::PeerIncompatible(why) => format!(
-            "the two sides have no version of TLS, cipher suite or signature in common ({why:?})"
-        ),
+        Error::PeerIncompatible(why) => incompatible(why).into(),
         Error::AlertReceived(alert) => self::alert(*alert),
+        Error::DecryptError => "a message of the other side cannot be decrypted".into(),
+        Error::PeerMisbehaved(_)
+        | Error::InappropriateMessage { .. }
+        | Error::InappropriateHandshakeMessage { .. } => {
+            "the other side sent a message that TLS does not allow at this point".into()
+        }
         error => error.to_string(),
     }
 }
 
+fn incompatible(why: &PeerIncompatible) -> &'static str {
+    match why {
+        PeerIncompatible::NoCipherSuitesInCommon => {
+            "the two sides have no cipher suite in common; klamm supports AES-GCM and ChaCha20, with ECDHE"
+        }
+        PeerIncompatible::NoKxGroupsInCommon => "the two sides have no curve in common",
+        PeerIncompatible::NoSignatureSchemesInCommon
+        | PeerIncompatible::NoCertificateRequestSignatureSchemesInCommon => {
+            "the two sides have no signature algorithm in common"
+        }
+        _ => {
+            "the two sides have no version of TLS in common, or the other side lacks a required extension; see ssl.enabled.protocols"
+        }
+    }
+}
+
 fn certificate(error: &CertificateError) -> String {
-    match error {
-        CertificateError::UnknownIssuer => {
-            "the certificate of the other side comes from an unknown authority".into()
-        }
-        CertificateError::BadSignature => {
-            "the certificate of the other side comes from an unknown authority, which has the name of a known one".into()
-        }
-        CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-            "the certificate of the other side has expired".into()
-        }
-        CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-            "the certificate of the other side is not valid yet; check the clocks".into()
-        }
+    let why = match error {
+        CertificateError::UnknownIssuer => "comes from an unknown authority",
+        CertificateError::BadEncoding => "is damaged",
+        CertificateError::Expired => "has expired",
+        CertificateError::NotValidYet => "is not valid yet; check the clocks",
         CertificateError::NotValidForNameContext {
             expected,
             presented,
-        } => format!(
-            "the certificate of the broker is not for {}, but for {}",
-            expected.to_str(),
-            match presented.is_empty() {
-                true => "no name (it needs a subjectAltName)".to_owned(),
-                false => presented.join(", "),
-            }
-        ),
-        CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
-            "the certificate of the other side is for another purpose (extendedKeyUsage)".into()
+        } => {
+            return format!(
+                "the certificate of the server is not for {}, but for {}",
+                expected.to_str(),
+                match presented.is_empty() {
+                    true => "no name (it needs a subjectAltName)".to_owned(),
+                    false => presented.join(", "),
+                }
+            );
         }
-        error if format!("{error:?}").contains("UnsupportedCertVersion") => {
-            "the certificate of the other side has version 1 of X.509; create it again with extensions, for example a subjectAltName".into()
-        }
-        error => format!("the certificate of the other side is not valid: {error}"),
-    }
+        CertificateError::Other(OtherError(other)) => match other.downcast_ref::<Rejection>() {
+            Some(Rejection(why)) => why,
+            None => "is not valid",
+        },
+        // The remaining errors come from the signature of the handshake.
+        _ => "does not belong to the key that signed the handshake",
+    };
+    format!("the certificate of the other side {why}")
 }
 
 fn alert(alert: AlertDescription) -> String {
@@ -67,13 +93,25 @@ fn alert(alert: AlertDescription) -> String {
         | AlertDescription::CertificateUnknown => {
             "the other side does not trust the certificate of this one".into()
         }
+        AlertDescription::UnsupportedCertificate => {
+            "the other side does not support the certificate of this one, or it is for another purpose".into()
+        }
         AlertDescription::CertificateExpired => {
             "the other side says that the certificate of this one has expired".into()
         }
         AlertDescription::CertificateRequired => "the other side requires a certificate".into(),
+        AlertDescription::DecryptError => {
+            "the other side cannot verify a signature; it may trust another authority with the same name".into()
+        }
+        AlertDescription::HandshakeFailure => {
+            "the other side has no cipher suite in common with this one, or requires a certificate".into()
+        }
         AlertDescription::ProtocolVersion => {
             "the other side supports no common version of TLS".into()
         }
-        alert => format!("the other side ended the connection ({alert:?})"),
+        alert => format!(
+            "the other side ended the connection with the TLS alert {}",
+            u8::from(alert)
+        ),
     }
 }

@@ -1,41 +1,58 @@
 //! TLS of a listener. Its files are read again when they change; connections keep what they have.
 
-use std::fs;
+use std::path::Path;
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
-use rustls::crypto::CryptoProvider;
-use rustls::pki_types::CertificateDer;
+use rustls::server::NoServerSessionStorage;
 use rustls::{ServerConfig, ServerConnection};
+use sha2::{Digest, Sha256};
 use tokio_rustls::TlsAcceptor;
-use x509_parser::parse_x509_certificate;
 
+use super::certificate::{self, Role};
 use super::client::TlsClient;
+use super::identity::{Identity, Validity};
 use super::mapping::Rules;
-use super::{name, provider, store, trust, versions};
-use crate::config::def::tls::TlsConfig;
+use super::trust::Trusted;
+use super::verifiers::OfClient;
+use super::{name, provider, store, versions};
+use crate::config::def::tls::{ClientAuth, TlsConfig};
 use crate::security::Principal;
 
 /// The TLS of one listener.
 pub struct ServerTls {
     current: ArcSwap<Loaded>,
-    /// From what `current` was loaded, or could not be loaded.
-    source: Mutex<Source>,
+    last: Mutex<Attempt>,
 }
 
 struct Loaded {
+    own: Identity,
+    clients: Option<Clients>,
     server: Arc<ServerConfig>,
     for_nodes: TlsClient,
     rules: Rules,
-    expires_s: i64,
+}
+
+/// The certificates that a listener asks its clients for.
+struct Clients {
+    trusted: Arc<Trusted>,
+    is_required: bool,
+    /// Whether `trusted` is a trust store, and not the authorities of the system.
+    is_named: bool,
+}
+
+/// An attempt to load the files.
+struct Attempt {
+    source: Source,
+    problem: Option<String>,
 }
 
 #[derive(PartialEq)]
 struct Source {
     config: TlsConfig,
-    files: Vec<Option<(SystemTime, u64)>>,
+    /// Hashes of the contents: a renewed file can have the size and the time of the previous one.
+    files: [Option<Vec<u8>>; 2],
 }
 
 /// The result of [`ServerTls::refresh`].
@@ -44,35 +61,70 @@ pub enum Refreshed {
     Unchanged,
     /// New connections use the new files and settings.
     Changed,
-    /// They cannot be used, for this reason; the previous ones still apply.
+    /// A store cannot be used, for this reason; the previous one still applies.
     Failed(String),
 }
 
 impl ServerTls {
     /// Reads the files of a listener.
     pub fn open(config: &TlsConfig) -> Result<Self, String> {
-        let source = Source::of(config);
+        let (source, problem) = (Source::of(config), None);
+        let loaded = Loaded::new(config, identity(config)?, Clients::of(config)?)?;
         Ok(Self {
-            current: ArcSwap::from_pointee(Loaded::of(config)?),
-            source: Mutex::new(source),
+            current: ArcSwap::from_pointee(loaded),
+            last: Mutex::new(Attempt { source, problem }),
         })
     }
 
-    /// Reads the files again if they or the configuration have changed. Reports each problem once.
-    pub fn refresh(&self, config: &TlsConfig) -> Refreshed {
+    /// Reads the files again if they or the configuration have changed, or if the last attempt
+    /// failed. Reports each problem once.
+    pub fn refresh(&self, config: &TlsConfig, now_s: i64) -> Refreshed {
         // Before the files are read, so that a later change is seen next time.
-        let now = Source::of(config);
-        let mut source = self.source.lock();
-        if *source == now {
+        let source = Source::of(config);
+        let mut last = self.last.lock();
+        let is_same_source = last.source == source;
+        if is_same_source && last.problem.is_none() {
             return Refreshed::Unchanged;
         }
-        *source = now;
-        match Loaded::of(config) {
-            Ok(loaded) => {
-                self.current.store(Arc::new(loaded));
-                Refreshed::Changed
+        let problem = self.reload(config, now_s).err();
+        let refreshed = match &problem {
+            None => Refreshed::Changed,
+            Some(_) if is_same_source && problem == last.problem => Refreshed::Unchanged,
+            Some(why) => Refreshed::Failed(why.clone()),
+        };
+        *last = Attempt { source, problem };
+        refreshed
+    }
+
+    /// Replaces each store that is usable. An unusable key store must not keep a withdrawn
+    /// authority trusted, and an unusable trust store must not delay a renewal.
+    fn reload(&self, config: &TlsConfig, now_s: i64) -> Result<(), String> {
+        let previous = self.current.load_full();
+        let own = identity(config).and_then(|own| {
+            let validity = own.validity_at(now_s);
+            match validity < previous.own.validity_at(now_s) {
+                true => Err(format!("the new certificate {}", validity.text())),
+                false => Ok(own),
             }
-            Err(why) => Refreshed::Failed(why),
+        });
+        let clients = Clients::of(config);
+        let problems = [own.as_ref().err(), clients.as_ref().err()];
+        let problems: Vec<String> = problems.into_iter().flatten().cloned().collect();
+        let own = own.unwrap_or_else(|_| previous.own.clone());
+        let clients = clients.unwrap_or_else(|_| {
+            // `ssl.client.auth` applies in any case. Without a previous store, no client is trusted.
+            let before = previous.clients.as_ref();
+            Some(Clients {
+                trusted: before.map(|one| one.trusted.clone()).unwrap_or_default(),
+                is_required: config.ssl_client_auth == ClientAuth::Required,
+                is_named: before.is_none_or(|one| one.is_named),
+            })
+        });
+        let loaded = Loaded::new(config, own, clients)?;
+        self.current.store(Arc::new(loaded));
+        match problems.is_empty() {
+            true => Ok(()),
+            false => Err(problems.join("; ")),
         }
     }
 
@@ -88,16 +140,33 @@ impl ServerTls {
 
     /// When the first certificate of the listener expires, in seconds since 1970.
     pub fn expires_s(&self) -> i64 {
-        self.current.load().expires_s
+        self.current.load().own.expires_s
+    }
+
+    /// What the operator should know about the certificates in use.
+    pub fn warnings(&self, now_s: i64) -> Vec<String> {
+        let loaded = self.current.load();
+        let mut warnings = Vec::new();
+        if loaded.own.validity_at(now_s) == Validity::NotYet {
+            warnings.push("the certificate is not valid yet; clients reject it".to_owned());
+        }
+        if let Err(why) = loaded.own.check(Role::Server) {
+            warnings.push(format!("clients reject the certificate, which {why}"));
+        }
+        match &loaded.clients {
+            Some(clients) if clients.is_named => warnings.extend(clients.trusted.warnings(now_s)),
+            Some(_) => warnings.push("there is no trust store, so every authority of the system can sign certificates of clients; set ssl.truststore.location".into()),
+            None => {}
+        }
+        warnings
     }
 
     /// The principal in the client's certificate; `None` if it has none.
     pub fn principal(&self, connection: &ServerConnection) -> Result<Option<Principal>, String> {
-        let Some(certificate) = connection.peer_certificates().and_then(<[_]>::first) else {
+        let Some(own) = connection.peer_certificates().and_then(<[_]>::first) else {
             return Ok(None);
         };
-        let (_, parsed) = parse_x509_certificate(certificate)
-            .map_err(|error| format!("the client's certificate cannot be read: {error}"))?;
+        let parsed = certificate::parse(own).ok_or("the client's certificate is damaged")?;
         let name = name::text(parsed.subject());
         match self.current.load().rules.apply(&name) {
             Some(name) => Ok(Some(Principal::user(&name))),
@@ -114,58 +183,67 @@ impl Source {
             &config.ssl_keystore_location,
             &config.ssl_truststore_location,
         ];
-        let state = |path: &Option<String>| {
-            let file = fs::metadata(path.as_ref()?).ok()?;
-            Some((file.modified().ok()?, file.len()))
+        let hash = |path: &Option<String>| {
+            // A pipe can be read only once.
+            let path = path.as_ref().filter(|path| Path::new(path).is_file())?;
+            Some(Sha256::digest(store::read(path).ok()?).to_vec())
         };
         Self {
             config: config.clone(),
-            files: paths.into_iter().map(state).collect(),
+            files: paths.map(hash),
         }
     }
 }
 
-impl Loaded {
-    fn of(config: &TlsConfig) -> Result<Self, String> {
-        let provider = provider();
-        let own = store::identity(config)?
-            .ok_or("there is no certificate; set ssl.keystore.location to a PEM or PKCS12 file")?;
-        let expires_s = expires_s(&own.chain)?;
-        let rules = Rules::parse(&config.ssl_principal_mapping_rules)
-            .map_err(|why| format!("ssl.principal.mapping.rules: {why}"))?;
-        Ok(Self {
-            server: Arc::new(server(config, own, &provider)?),
-            for_nodes: TlsClient::for_nodes(config)?,
-            rules,
-            expires_s,
-        })
+fn identity(config: &TlsConfig) -> Result<Identity, String> {
+    store::identity(config, &provider())?.ok_or_else(|| {
+        "there is no certificate; set ssl.keystore.location to a PEM or PKCS12 file".into()
+    })
+}
+
+impl Clients {
+    fn of(config: &TlsConfig) -> Result<Option<Self>, String> {
+        if config.ssl_client_auth == ClientAuth::None {
+            return Ok(None);
+        }
+        Ok(Some(Self {
+            trusted: Trusted::of(config)?,
+            is_required: config.ssl_client_auth == ClientAuth::Required,
+            is_named: config.ssl_truststore_location.is_some()
+                || config.ssl_truststore_certificates.is_some(),
+        }))
     }
 }
 
-fn server(
-    config: &TlsConfig,
-    own: store::Identity,
-    provider: &Arc<CryptoProvider>,
-) -> Result<ServerConfig, String> {
-    ServerConfig::builder_with_provider(provider.clone())
-        .with_protocol_versions(&versions(config))
-        .map_err(|error| format!("ssl.enabled.protocols: {error}"))?
-        .with_client_cert_verifier(trust::of_clients(config, provider)?)
-        .with_single_cert(own.chain, own.key)
-        .map_err(|error| match error {
-            rustls::Error::InconsistentKeys(_) => {
-                "the private key does not belong to the first certificate".into()
-            }
-            error => format!("the certificate cannot be used: {error}"),
+impl Loaded {
+    fn new(config: &TlsConfig, own: Identity, clients: Option<Clients>) -> Result<Self, String> {
+        let provider = provider();
+        let algorithms = provider.signature_verification_algorithms;
+        let rules = Rules::parse(&config.ssl_principal_mapping_rules)
+            .map_err(|why| format!("ssl.principal.mapping.rules: {why}"))?;
+        let builder = ServerConfig::builder_with_provider(provider)
+            .with_protocol_versions(&versions(config))
+            .map_err(|_| "ssl.enabled.protocols must contain TLSv1.2 or TLSv1.3")?;
+        let builder = match &clients {
+            None => builder.with_no_client_auth(),
+            Some(clients) => builder.with_client_cert_verifier(Arc::new(OfClient {
+                trusted: clients.trusted.clone(),
+                is_required: clients.is_required,
+                algorithms,
+            })),
+        };
+        let mut server = builder.with_cert_resolver(own.resolver());
+        if clients.is_some() {
+            // A resumed session would skip the check, and outlive the client's certificate.
+            server.session_storage = Arc::new(NoServerSessionStorage {});
+            server.send_tls13_tickets = 0;
+        }
+        Ok(Self {
+            server: Arc::new(server),
+            for_nodes: TlsClient::for_nodes(config, &own)?,
+            own,
+            clients,
+            rules,
         })
-}
-
-fn expires_s(chain: &[CertificateDer<'_>]) -> Result<i64, String> {
-    let ends = chain.iter().map(|certificate| {
-        let parsed = parse_x509_certificate(certificate);
-        let (_, parsed) = parsed.map_err(|error| format!("a certificate is damaged: {error}"))?;
-        Ok(parsed.validity().not_after.timestamp())
-    });
-    let ends: Vec<i64> = ends.collect::<Result<_, String>>()?;
-    Ok(ends.into_iter().min().unwrap_or(i64::MAX))
+    }
 }

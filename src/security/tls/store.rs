@@ -1,46 +1,43 @@
 //! Reads key stores and trust stores: PEM and PKCS12, recognized by their contents.
 
-use std::fs;
+use std::fs::File;
+use std::io::{self, Read};
 
-use p12_keystore::Pkcs12Archive;
-use pkcs8::EncryptedPrivateKeyInfoRef;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
+use p12_keystore::error::Error as Pkcs12Error;
+use p12_keystore::{CertificateBag, Pkcs12Archive};
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use x509_parser::asn1_rs::{Any, Class, FromDer, Sequence};
 
-use super::pem;
+use super::identity::Identity;
+use super::pem::{self, Section};
+use super::{certificate, private_key};
 use crate::config::def::tls::{Password, TlsConfig};
 
-/// A private key with its certificates, the one for the key first.
-pub(super) struct Identity {
-    pub key: PrivateKeyDer<'static>,
-    pub chain: Vec<CertificateDer<'static>>,
-}
+/// Largest file. The authorities of a whole system have about 200 KiB.
+const LARGEST: u64 = 16 << 20;
 
-/// The contents of a file or a value.
-struct Contents {
-    keys: Vec<PrivateKeyDer<'static>>,
-    certificates: Vec<CertificateDer<'static>>,
+enum Store {
+    Pem(String),
+    Pkcs12(Pkcs12Archive),
 }
 
 /// The key and the certificates that a configuration names, if any.
-pub(super) fn identity(config: &TlsConfig) -> Result<Option<Identity>, String> {
-    let key_password = config.ssl_key_password.as_ref();
-    let (what, contents) = match (
+pub(super) fn identity(
+    config: &TlsConfig,
+    provider: &CryptoProvider,
+) -> Result<Option<Identity>, String> {
+    let password = config.ssl_keystore_password.as_ref();
+    let (what, store) = match (
         &config.ssl_keystore_location,
         &config.ssl_keystore_key,
         &config.ssl_keystore_certificate_chain,
     ) {
         (None, None, None) => return Ok(None),
-        (Some(path), None, None) => {
-            let password = config.ssl_keystore_password.as_ref();
-            let what = format!("ssl.keystore.location={path}");
-            let contents = read(path, password, key_password, "ssl.keystore")?;
-            (what, contents)
-        }
+        (Some(path), None, None) => open(path, password, "ssl.keystore")?,
         (None, Some(key), Some(chain)) => {
             let text = format!("{}\n{}", key.reveal(), chain.reveal());
-            let what = "ssl.keystore.key".to_owned();
-            let contents = of_pem(&text, key_password).map_err(|why| format!("{what}: {why}"))?;
-            (what, contents)
+            ("ssl.keystore.key".to_owned(), Store::Pem(text))
         }
         (Some(_), _, _) => {
             return Err(
@@ -54,41 +51,24 @@ pub(super) fn identity(config: &TlsConfig) -> Result<Option<Identity>, String> {
             );
         }
     };
-    let Contents {
-        mut keys,
-        certificates,
-    } = contents;
-    match (keys.len(), certificates.is_empty()) {
-        (1, false) => Ok(Some(Identity {
-            key: keys.remove(0),
-            chain: certificates,
-        })),
-        (_, true) => Err(format!("{what} contains no certificate")),
-        (0, _) => Err(format!("{what} contains no private key")),
-        (n, _) => Err(format!(
-            "{what} contains {n} private keys, but must have one"
-        )),
-    }
+    let identity = store.identity(config.ssl_key_password.as_ref().or(password), provider);
+    identity.map(Some).map_err(|why| format!("{what}: {why}"))
 }
 
-/// The certificate authorities that a configuration names, if any.
-pub(super) fn authorities(
-    config: &TlsConfig,
-) -> Result<Option<Vec<CertificateDer<'static>>>, String> {
-    let (what, contents) = match (
+/// The trusted certificates that a configuration names, if any.
+pub(super) fn trusted(config: &TlsConfig) -> Result<Option<Vec<CertificateDer<'static>>>, String> {
+    let (what, store) = match (
         &config.ssl_truststore_location,
         &config.ssl_truststore_certificates,
     ) {
         (None, None) => return Ok(None),
         (Some(path), None) => {
             let password = config.ssl_truststore_password.as_ref();
-            let what = format!("ssl.truststore.location={path}");
-            (what, read(path, password, None, "ssl.truststore")?)
+            open(path, password, "ssl.truststore")?
         }
         (None, Some(text)) => {
-            let what = "ssl.truststore.certificates".to_owned();
-            let contents = of_pem(text.reveal(), None).map_err(|why| format!("{what}: {why}"))?;
-            (what, contents)
+            let store = Store::Pem(text.reveal().to_owned());
+            ("ssl.truststore.certificates".to_owned(), store)
         }
         (Some(_), Some(_)) => {
             return Err(
@@ -97,104 +77,171 @@ pub(super) fn authorities(
             );
         }
     };
-    match contents.certificates.is_empty() {
-        true => Err(format!("{what} contains no certificate")),
-        false => Ok(Some(contents.certificates)),
+    let trusted = store.trusted();
+    trusted.map(Some).map_err(|why| format!("{what}: {why}"))
+}
+
+pub(super) fn read(path: &str) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    File::open(path)?
+        .take(LARGEST + 1)
+        .read_to_end(&mut bytes)?;
+    match bytes.len() as u64 > LARGEST {
+        true => Err(io::Error::other("it is larger than 16 MiB")),
+        false => Ok(bytes),
     }
 }
 
-/// Reads a store. `keys` is the beginning of the names of its keys.
-fn read(
+/// Reads a file, and returns its name for errors. `keys` is the beginning of the names of its keys.
+fn open(path: &str, password: Option<&Password>, keys: &str) -> Result<(String, Store), String> {
+    if path.contains(pem::BEGIN) {
+        return Err(format!(
+            "{keys}.location must be the path of a file, but is a PEM text"
+        ));
+    }
+    let what = format!("{keys}.location={path}");
+    let bytes = read(path).map_err(|error| format!("{what}: cannot read it: {error}"))?;
+    let store = match &bytes[..] {
+        [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => Err(format!(
+            "klamm does not read JKS files. Convert it with `keytool -importkeystore -srckeystore {path} -destkeystore {path}.p12 -deststoretype PKCS12`, and set {keys}.location={path}.p12"
+        )),
+        // A single certificate, as Windows exports it.
+        der if certificate::parse(der).is_some() => {
+            let (label, cipher, der) = ("CERTIFICATE", None, der.to_vec());
+            Ok(Store::Pem(Section { label, cipher, der }.text()))
+        }
+        // The beginning of every PKCS12 file. No text begins like this.
+        [0x30, 0x80..=0x84, ..] => of_pkcs12(&bytes, path, password, keys).map(Store::Pkcs12),
+        _ => Ok(Store::Pem(pem::text_of(&bytes))),
+    };
+    match store {
+        Ok(store) => Ok((what, store)),
+        Err(why) => Err(format!("{what}: {why}")),
+    }
+}
+
+fn of_pkcs12(
+    bytes: &[u8],
     path: &str,
     password: Option<&Password>,
-    key_password: Option<&Password>,
     keys: &str,
-) -> Result<Contents, String> {
-    let failed = |why: String| format!("{keys}.location={path}: {why}");
-    let bytes = fs::read(path).map_err(|error| failed(format!("cannot read it: {error}")))?;
-    match &bytes[..] {
-        [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => Err(failed(format!(
-            "klamm does not read JKS files. Convert it with `keytool -importkeystore -srckeystore {path} -destkeystore {path}.p12 -deststoretype PKCS12`, and set {keys}.location={path}.p12"
-        ))),
-        // The beginning of every PKCS12 file. No text begins like this.
-        [0x30, 0x80..=0x84, ..] => of_pkcs12(&bytes, password, keys).map_err(failed),
-        _ => match std::str::from_utf8(&bytes) {
-            Ok(text) => of_pem(text, key_password.or(password)).map_err(failed),
-            Err(_) => Err(failed("it is neither a PEM nor a PKCS12 file".into())),
-        },
+) -> Result<Pkcs12Archive, String> {
+    let text = password.map_or("", Password::reveal);
+    Pkcs12Archive::from_pkcs12(bytes, text).map_err(|error| {
+        let why = match error {
+            Pkcs12Error::MacError(_) if password.is_none() => {
+                return format!("it needs a password; set {keys}.password");
+            }
+            Pkcs12Error::MacError(_) => return format!("{keys}.password is wrong"),
+            Pkcs12Error::UnsupportedEncryptionScheme | Pkcs12Error::UnsupportedMacAlgorithm => {
+                "this PKCS12 file uses a cipher that klamm does not read"
+            }
+            Pkcs12Error::UnpadError | Pkcs12Error::Pkcs5Error(_) => {
+                "a part of this PKCS12 file has another password than the file"
+            }
+            _ => "it is damaged, or no PKCS12 file in DER encoding",
+        };
+        format!(
+            "{why}. Convert a PKCS12 file with `openssl pkcs12 -legacy -nodes -in {path} -out NEW.pem`, and a PKCS7 file with `openssl pkcs7 -print_certs -inform DER -in {path} -out NEW.pem`"
+        )
+    })
+}
+
+impl Store {
+    fn identity(
+        &self,
+        password: Option<&Password>,
+        provider: &CryptoProvider,
+    ) -> Result<Identity, String> {
+        let (mut keys, certificates) = match self {
+            Self::Pem(text) => {
+                let sections = pem::sections(text)?;
+                let mut keys = Vec::new();
+                for section in &sections {
+                    keys.extend(private_key::of(section, password)?);
+                }
+                // The key's file and the chain can be the same file.
+                keys.dedup();
+                (keys, certificates_in(&sections)?)
+            }
+            Self::Pkcs12(archive) => {
+                let keys = archive.keys.iter().map(|one| one.key.as_der().to_vec());
+                let keys = keys.map(|der| PrivateKeyDer::Pkcs8(der.into())).collect();
+                // The same key can also have an older certificate among the trusted ones.
+                let mut bags: Vec<_> = archive.certs.iter().collect();
+                bags.sort_by_key(|bag| bag.local_key_id.is_none());
+                (keys, bags.into_iter().map(der_of).collect())
+            }
+        };
+        let is_pem = matches!(self, Self::Pem(_));
+        match (keys.len(), certificates.is_empty()) {
+            (1, false) => Identity::new(keys.remove(0), &certificates, is_pem, provider),
+            (_, true) => Err("it contains no certificate".into()),
+            (0, _) => Err("it contains no private key".into()),
+            (n, _) if is_pem => Err(format!("it contains {n} private keys, but must have one")),
+            (n, _) => Err(format!(
+                "it contains {n} private keys, but must have one. Copy one with `keytool -importkeystore -srckeystore OLD.p12 -srcalias ALIAS -destkeystore NEW.p12`"
+            )),
+        }
+    }
+
+    fn trusted(&self) -> Result<Vec<CertificateDer<'static>>, String> {
+        let certificates = match self {
+            Self::Pem(text) => certificates_in(&pem::sections(text)?)?,
+            Self::Pkcs12(Pkcs12Archive { keys, certs, .. }) => {
+                // Java trusts the marked certificates, and the own one of each key, but not its
+                // issuers. OpenSSL marks none.
+                let is_plain_list = keys.is_empty() && !certs.iter().any(|bag| bag.trusted);
+                let is_of_key = |bag: &CertificateBag| {
+                    let mut ids = keys.iter().filter_map(|key| key.local_key_id.as_ref());
+                    ids.any(|id| bag.local_key_id.as_deref() == Some(id.as_ref()))
+                };
+                let bags = certs.iter();
+                let bags = bags.filter(|bag| is_plain_list || bag.trusted || is_of_key(bag));
+                bags.map(der_of).collect()
+            }
+        };
+        match certificates
+            .iter()
+            .any(|der| certificate::parse(der).is_some())
+        {
+            true => Ok(certificates),
+            false => Err("it contains no certificate".into()),
+        }
     }
 }
 
-fn of_pem(text: &str, password: Option<&Password>) -> Result<Contents, String> {
-    let (mut keys, mut certificates) = (Vec::new(), Vec::new());
-    for pem::Section { label, der } in pem::sections(text)? {
-        match label {
-            "CERTIFICATE" | "TRUSTED CERTIFICATE" => certificates.push(der.into()),
-            "PRIVATE KEY" => keys.push(PrivateKeyDer::Pkcs8(der.into())),
-            "RSA PRIVATE KEY" => keys.push(PrivateKeyDer::Pkcs1(der.into())),
-            "EC PRIVATE KEY" => keys.push(PrivateKeyDer::Sec1(der.into())),
-            "ENCRYPTED PRIVATE KEY" => {
-                let password =
-                    password.ok_or("the private key is encrypted; set ssl.key.password")?;
-                keys.push(decrypted(&der, password)?);
+fn der_of(bag: &CertificateBag) -> CertificateDer<'static> {
+    bag.cert.as_der().to_vec().into()
+}
+
+fn certificates_in(sections: &[Section<'_>]) -> Result<Vec<CertificateDer<'static>>, String> {
+    let mut certificates = Vec::new();
+    for Section { label, der, .. } in sections {
+        match *label {
+            "CERTIFICATE" | "X509 CERTIFICATE" => certificates.push(der.clone().into()),
+            "TRUSTED CERTIFICATE" => certificates.extend(unless_distrusted(der)),
+            "PKCS7" => {
+                return Err("it has certificates in PKCS7 form; convert them with `openssl pkcs7 -print_certs -in OLD.p7b -out NEW.pem`".into());
             }
             _ => {}
         }
     }
-    Ok(Contents { keys, certificates })
+    Ok(certificates)
 }
 
-fn decrypted(der: &[u8], password: &Password) -> Result<PrivateKeyDer<'static>, String> {
-    let info = EncryptedPrivateKeyInfoRef::try_from(der);
-    let info = info.map_err(|error| {
-        format!(
-            "the private key is encrypted in an unsupported way ({error}); use `openssl pkcs8 -topk8 -v2 aes-256-cbc`"
-        )
-    })?;
-    let key = info.decrypt(password.reveal());
-    let key = key.map_err(|_| "ssl.key.password does not decrypt the private key")?;
-    Ok(PrivatePkcs8KeyDer::from(key.as_bytes().to_vec()).into())
-}
-
-fn of_pkcs12(bytes: &[u8], password: Option<&Password>, keys: &str) -> Result<Contents, String> {
-    let text = password.map_or("", Password::reveal);
-    let archive = Pkcs12Archive::from_pkcs12(bytes, text).map_err(|error| match error {
-        p12_keystore::error::Error::MacError(_) if password.is_none() => {
-            format!("it needs a password; set {keys}.password")
-        }
-        p12_keystore::error::Error::MacError(_) => format!("{keys}.password is wrong"),
-        error => format!("it is not a readable PKCS12 file: {error}"),
-    })?;
-    let Pkcs12Archive { keys, certs, .. } = archive;
-    let certificate = |at: usize| CertificateDer::from(certs[at].cert.as_der().to_vec());
-    let Some(key) = keys.first() else {
-        // Java marks the certificates that it trusts; OpenSSL marks none.
-        let is_marked = certs.iter().any(|one| one.trusted);
-        let trusted = (0..certs.len()).filter(|at| certs[*at].trusted || !is_marked);
-        return Ok(Contents {
-            keys: Vec::new(),
-            certificates: trusted.map(certificate).collect(),
-        });
-    };
-    // The certificates have no order, so each issuer is looked for.
-    let id = key.local_key_id.as_ref().map(AsRef::as_ref);
-    let of_key = certs
-        .iter()
-        .position(|one| one.local_key_id.as_deref() == id);
-    let mut chain: Vec<usize> = of_key.into_iter().collect();
-    while let Some(last) = chain.last() {
-        let issuer = certs[*last].cert.issuer();
-        let next = certs.iter().position(|one| one.cert.subject() == issuer);
-        match next.filter(|next| !chain.contains(next)) {
-            Some(next) => chain.push(next),
-            None => break,
+/// OpenSSL appends the trusted and the rejected purposes to a `TRUSTED CERTIFICATE`. Systems list
+/// distrusted authorities in this form.
+fn unless_distrusted(der: &[u8]) -> Option<CertificateDer<'static>> {
+    let (settings, _) = Sequence::from_der(der).ok()?;
+    if let Ok((_, settings)) = Sequence::from_der(settings) {
+        let mut rest = &*settings.content;
+        while let Ok((after, field)) = Any::from_der(rest) {
+            if field.class() == Class::ContextSpecific && field.tag().0 == 0 {
+                return None;
+            }
+            rest = after;
         }
     }
-    Ok(Contents {
-        keys: keys
-            .iter()
-            .map(|key| PrivatePkcs8KeyDer::from(key.key.as_der().to_vec()).into())
-            .collect(),
-        certificates: chain.into_iter().map(certificate).collect(),
-    })
+    Some(der[..der.len() - settings.len()].to_vec().into())
 }

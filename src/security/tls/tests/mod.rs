@@ -1,7 +1,11 @@
 //! Key stores and trust stores as users have them, and handshakes between clients and listeners.
 
+mod forms;
+mod renewal;
+mod trust;
+
 use std::fs;
-use std::process::Command;
+use std::process::{Command, Output};
 
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
@@ -58,13 +62,61 @@ impl Files {
         self.write(&format!("{name}.pem"), &text);
     }
 
+    fn run(&self, program: &str, arguments: &str) -> Output {
+        let mut command = Command::new(program);
+        command.args(arguments.split_whitespace());
+        command.current_dir(self.dir.path()).output().unwrap()
+    }
+
     fn openssl(&self, arguments: &str) {
-        let output = Command::new("openssl")
-            .args(arguments.split_whitespace())
-            .current_dir(self.dir.path())
-            .output()
-            .unwrap();
+        let output = self.run("openssl", arguments);
         assert!(output.status.success(), "{arguments}: {output:?}");
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).unwrap()
+    }
+
+    /// Writes a file with the contents of others, whose names are separated by blanks.
+    fn join(&self, name: &str, parts: &str) {
+        let parts = parts.split_whitespace().map(|part| self.read(part));
+        self.write(name, &parts.collect::<String>());
+    }
+
+    /// Writes `NAME.key` and `NAME.crt` for `CN=NAME`, valid for ten days.
+    fn sign(&self, name: &str, issuer: &str, extensions: &str) {
+        self.request(name, &format!("{EC} -subj /CN={name}"));
+        self.sign_request(name, issuer, extensions, "-days 10");
+    }
+
+    fn request(&self, name: &str, options: &str) {
+        self.openssl(&format!(
+            "req -new -nodes {options} -keyout {name}.key -out {name}.csr"
+        ));
+    }
+
+    /// Without extensions, the certificate has version 1.
+    fn sign_request(&self, name: &str, issuer: &str, extensions: &str, options: &str) {
+        let signer = match issuer == name {
+            true => format!("-key {name}.key"),
+            false => format!("-CA {issuer}.crt -CAkey {issuer}.key"),
+        };
+        let common = format!("-in {name}.csr {signer} {options} -out {name}.crt");
+        if !extensions.is_empty() {
+            self.write("extensions", extensions);
+            self.openssl(&format!("x509 -req {common} -extfile extensions"));
+            return;
+        }
+        // OpenSSL 3.2 and later need this option, and earlier versions lack it.
+        let explicit = self.run(
+            "openssl",
+            &format!("req -x509v1 -config /dev/null {common}"),
+        );
+        if !explicit.status.success() {
+            self.openssl(&format!("x509 -req {common}"));
+        }
+        let text = self.run("openssl", &format!("x509 -text -in {name}.crt"));
+        assert!(String::from_utf8_lossy(&text.stdout).contains("Version: 1"));
     }
 
     /// The configuration with these keys. Locations are names of files in the directory.
@@ -82,6 +134,15 @@ impl Files {
         let of = |key: &str| Some(&*values.iter().find(|(own, _)| *own == key)?.1);
         TlsConfig::of_client(of).unwrap()
     }
+}
+
+const EC: &str = "-newkey ec -pkeyopt ec_paramgen_curve:P-256";
+const AUTHORITY: &str = "basicConstraints=critical,CA:TRUE\nkeyUsage=keyCertSign";
+const LEAF: &str = "basicConstraints=CA:FALSE";
+const DAY_S: i64 = 24 * 3600;
+
+fn now_s() -> i64 {
+    rustls::pki_types::UnixTime::now().as_secs() as i64
 }
 
 const KEY_STORE: &str = "ssl.keystore.location";
@@ -284,30 +345,4 @@ async fn clients_check_the_broker() {
             Some(why) => assert!(met.as_ref().unwrap_err().contains(why), "{met:?}"),
         }
     }
-}
-
-#[tokio::test]
-async fn changed_files_are_used_if_they_are_valid() {
-    let files = Files::new();
-    files.issue("broker", "localhost");
-    let config = files.config(&[(KEY_STORE, "broker.pem")]);
-    let server = ServerTls::open(&config).unwrap();
-    assert_eq!(server.refresh(&config), Refreshed::Unchanged);
-    files.write("broker.pem", "half a file");
-    assert!(matches!(server.refresh(&config), Refreshed::Failed(_)));
-    assert_eq!(
-        server.refresh(&config),
-        Refreshed::Unchanged,
-        "reported once"
-    );
-    let client = TlsClient::new(&files.config(&[(TRUST_STORE, "ca.pem")]), true).unwrap();
-    assert_eq!(
-        meet(&server, &client).await,
-        Ok(None),
-        "the old one applies"
-    );
-    files.issue("broker", "k1.example.org");
-    assert_eq!(server.refresh(&config), Refreshed::Changed);
-    let error = meet(&server, &client).await.unwrap_err();
-    assert!(error.contains("k1.example.org"), "{error}");
 }
