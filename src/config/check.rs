@@ -9,6 +9,24 @@ use super::key::{Allowed, Key, Type};
 /// Replaces passwords in messages (`Password.HIDDEN`).
 pub const HIDDEN: &str = "[hidden]";
 
+/// A text without the user, the password and the query of a URL in it. A backtick ends the query.
+pub(super) fn without_url_secrets(text: &str) -> String {
+    let Some((scheme, rest)) = text.split_once("://") else {
+        return text.to_owned();
+    };
+    let (user, rest) = match rest.rsplit_once('@') {
+        Some((_, rest)) => (format!("{HIDDEN}@"), rest),
+        None => (String::new(), rest),
+    };
+    match rest.split_once('?') {
+        Some((path, query)) => {
+            let after = query.find('`').map_or("", |at| &query[at..]);
+            format!("{scheme}://{user}{path}?{HIDDEN}{after}")
+        }
+        None => format!("{scheme}://{user}{rest}"),
+    }
+}
+
 /// An invalid value of a key, with Kafka's message (`ConfigException`).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("Invalid value {value} for configuration {key}: {why}")]
@@ -27,7 +45,7 @@ impl Key {
             key: self.name,
             value: match self.value_type {
                 Type::Password => HIDDEN.to_owned(),
-                _ => value.to_owned(),
+                _ => without_url_secrets(value),
             },
             why,
         };

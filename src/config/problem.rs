@@ -1,9 +1,14 @@
 //! Configuration errors with their place: the line of the file with the value underlined, the
-//! environment variable, or the argument.
+//! environment variable, or the argument. Values that may be passwords are hidden.
 
 use std::fmt::{self, Write};
 use std::ops::Range;
 use std::sync::Arc;
+
+use super::check::{HIDDEN, without_url_secrets};
+use super::secrets;
+
+const SET: &str = "--set ";
 
 /// The text of a configuration file.
 #[derive(Debug, PartialEq, Eq)]
@@ -64,11 +69,25 @@ impl Problem {
         self.help.push(help.into());
         self
     }
+
+    /// The message quotes the text before `=` as a key. If the `=` after the key is missing, that
+    /// text includes the value.
+    fn public_message(&self) -> String {
+        let mut message = self.message.clone();
+        if let Some(Place::CommandLine { argument }) = &self.place
+            && let Some(setting) = argument.strip_prefix(SET)
+            && let Some(name) = setting.split('=').next().map(str::trim)
+            && name.contains([' ', ':'])
+        {
+            message = message.replace(name, &secrets::shown(name));
+        }
+        without_url_secrets(&message)
+    }
 }
 
 impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "error: {}", visible(&self.message))?;
+        writeln!(f, "error: {}", visible(&self.public_message()))?;
         let margin = match &self.place {
             None => 1,
             Some(Place::File { file, span }) => snippet(f, file, span)?,
@@ -77,7 +96,11 @@ impl fmt::Display for Problem {
                 1
             }
             Some(Place::CommandLine { argument }) => {
-                writeln!(f, " --> command line: {}", visible(argument))?;
+                let argument = match argument.strip_prefix(SET) {
+                    Some(setting) => format!("{SET}{}", secrets::shown(setting)),
+                    None => without_url_secrets(argument),
+                };
+                writeln!(f, " --> command line: {}", visible(&argument))?;
                 1
             }
             Some(Place::Cluster) => {
@@ -154,10 +177,18 @@ fn snippet(
     let spot = Spot::of(&file.text, span);
     let number = spot.line.to_string();
     let margin = number.len() + 1;
-    let before = spot.column - 1;
+    let (mut before, mut width) = (spot.column - 1, spot.width);
+    if let Some(length) = secrets::public_part(spot.text) {
+        let public = spot.text[..length].chars().count();
+        if before + width > public {
+            before = before.min(public);
+            width = public + HIDDEN.len() - before;
+        }
+    }
+    let text = secrets::shown(spot.text);
     let skipped = before.saturating_sub(SHOWN / 2);
-    let shown: String = spot.text.chars().skip(skipped).take(SHOWN).collect();
-    let underlined = spot.width.min(SHOWN - (before - skipped));
+    let shown: String = text.chars().skip(skipped).take(SHOWN).collect();
+    let underlined = width.min(SHOWN - (before - skipped));
     writeln!(
         f,
         "{:margin$}--> {}:{}:{}",
@@ -209,14 +240,14 @@ mod tests {
 
     #[test]
     fn value_is_underlined_in_its_line() {
-        let text = "# größe\r\na = 1\r\n\tünter = \"x\" \r\n";
+        let text = "# größe\r\na = 1\r\n\tlog.dirs = [\"ü\", \"x\"] \r\n";
         let start = text.find("\"x\"").unwrap();
         let expected = "\
 error: that is wrong
-  --> klamm.toml:3:10
+  --> klamm.toml:3:19
   |
-3 |  ünter = \"x\"
-  |          ^^^
+3 |  log.dirs = [\"ü\", \"x\"]
+  |                   ^^^
   = help: write it right
 ";
         assert_eq!(at(text, start..start + 3).to_string(), expected);
@@ -237,7 +268,7 @@ error: that is wrong
     #[test]
     fn control_characters_do_not_reach_the_terminal() {
         assert!(
-            !at("a = \"\u{1b}[31m\"", 4..5)
+            !at("node.id = \"\u{1b}[31m\"", 10..11)
                 .to_string()
                 .contains('\u{1b}')
         );

@@ -70,3 +70,25 @@ fn secrets_are_never_printed() {
         }
     }
 }
+
+#[test]
+fn mistakes_in_a_login_do_not_show_the_password() {
+    let profile = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(profile.path(), "user = 'alice'\npassword = 8675309\n").unwrap();
+    for (arguments, why) in [
+        (
+            ["--profile", profile.path().to_str().unwrap()],
+            "must be a string",
+        ),
+        (["-b", "kafka://alice:8675309@localhost:1"], "use --user"),
+    ] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_klamm"));
+        let output = command
+            .args(["topic", "list"])
+            .args(arguments)
+            .env_clear()
+            .output();
+        let error = String::from_utf8(output.unwrap().stderr).unwrap();
+        assert!(error.contains(why) && !error.contains("8675309"), "{error}");
+    }
+}

@@ -1,7 +1,10 @@
 //! A login, and the settings that describe it.
 
+use std::ffi::OsStr;
 use std::path::PathBuf;
 
+use clap::builder::TypedValueParser;
+use clap::error::ErrorKind;
 use serde::Deserialize;
 
 use super::{password, stores};
@@ -11,6 +14,9 @@ use crate::security::tls::TlsClient;
 
 /// The variable with the password of `--user`.
 const PASSWORD: &str = "KLAMM_PASSWORD";
+
+const USER_IN_ADDRESS: &str =
+    "the address of a broker cannot contain a user or a password; write HOST:PORT, and use --user";
 
 /// The resolved login.
 #[derive(Clone, Debug, Default)]
@@ -101,6 +107,9 @@ impl Chosen {
 
 /// Addresses of brokers, separated by commas.
 pub(super) fn addresses(text: &str) -> Result<Vec<Address>> {
+    if text.contains('@') {
+        return Err(CliError::Usage(USER_IN_ADDRESS.into()));
+    }
     let parts = text
         .split(',')
         .map(str::trim)
@@ -108,4 +117,25 @@ pub(super) fn addresses(text: &str) -> Result<Vec<Address>> {
     parts
         .map(|part| part.parse().map_err(CliError::Usage))
         .collect()
+}
+
+/// Parses `--bootstrap-server`. The errors of clap quote the value, which may have a password.
+#[derive(Clone)]
+pub(super) struct AddressParser;
+
+impl TypedValueParser for AddressParser {
+    type Value = Address;
+
+    fn parse_ref(
+        &self,
+        command: &clap::Command,
+        argument: Option<&clap::Arg>,
+        value: &OsStr,
+    ) -> Result<Address, clap::Error> {
+        if value.as_encoded_bytes().contains(&b'@') {
+            let message = format!("{USER_IN_ADDRESS}\n");
+            return Err(clap::Error::raw(ErrorKind::ValueValidation, message).with_cmd(command));
+        }
+        (|text: &str| text.parse::<Address>()).parse_ref(command, argument, value)
+    }
 }

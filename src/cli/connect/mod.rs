@@ -57,7 +57,8 @@ struct Options {
         env = BOOTSTRAP_SERVER,
         hide_env_values = true,
         default_value = default_broker(std::env::var(LISTENERS).ok()),
-        value_delimiter = ','
+        value_delimiter = ',',
+        value_parser = login::AddressParser
     )]
     bootstrap_server: Vec<Address>,
 

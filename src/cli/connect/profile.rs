@@ -43,7 +43,14 @@ pub(super) fn read(name: &str) -> Result<Chosen> {
             .span()
             .map(|span| text[..span.start].lines().count().max(1));
         let place = line.map(|line| format!(":{line}")).unwrap_or_default();
-        CliError::Usage(format!("{}{place}: {}", path.display(), error.message()))
+        // This message quotes the value, for example a password of digits.
+        let message = match error.message().rsplit_once(", expected ") {
+            Some((start, expected)) if start.starts_with("invalid type") => {
+                format!("the value must be {expected}")
+            }
+            _ => error.message().to_owned(),
+        };
+        CliError::Usage(format!("{}{place}: {message}", path.display()))
     })
 }
 

@@ -64,6 +64,11 @@ pub(super) fn of_properties(given: &BTreeMap<String, String>) -> Result<TlsClien
         };
         let is_file = theirs.ends_with(".location") && ours != AUTHORITIES;
         let value = match is_file {
+            true if value.contains("-----BEGIN") => {
+                return Err(CliError::Usage(format!(
+                    "{theirs} must be the path of a file, but is a PEM text"
+                )));
+            }
             true => read_text(Path::new(value))?,
             false => value.to_owned(),
         };
