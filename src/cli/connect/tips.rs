@@ -143,7 +143,7 @@ fn quoted(text: &str) -> String {
 fn on_topic(command: &str) -> &'static str {
     match command {
         "produce" | "topic copy" => "write",
-        "consume" | "group reset-offsets" | "group delete-offsets" => "read",
+        "consume" | "group reset-offsets" | "group delete-offsets" | "share redrive" => "read",
         "topic create" => "create",
         "topic delete" | "topic delete-records" => "delete",
         "topic add-partitions" => "alter",
@@ -155,7 +155,7 @@ fn on_topic(command: &str) -> &'static str {
 
 fn on_group(command: &str) -> &'static str {
     match command {
-        "consume" | "group reset-offsets" => "read",
+        "consume" | "group reset-offsets" | "share redrive" => "read",
         "group delete" | "group delete-offsets" => "delete",
         "config alter" => "alter-configs",
         "config describe" => "describe-configs",
