@@ -1,6 +1,6 @@
 //! OAUTHBEARER with the keys of an issuer on this machine.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -8,6 +8,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256};
+use rustls::crypto::aws_lc_rs;
+use rustls::pki_types::PrivateKeyDer;
+use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use serde_json::{Value, json};
 
 use crate::login::{assert_refused, handshake, is_served, launch, send};
@@ -15,6 +18,8 @@ use crate::support::Client;
 use crate::support::process::BrokerProcess;
 
 const REJECTED: &str = r#"{"status":"invalid_token"}"#;
+const NO_KEYS: &str = r#"{"keys":[]}"#;
+const AUDIENCE: &str = "sasl.oauthbearer.expected.audience=kafka";
 
 /// A key that signs tokens.
 struct Issuer {
@@ -71,26 +76,107 @@ fn log_in(broker: &BrokerProcess, token: &str) -> Result<i64, String> {
     Err(reason)
 }
 
+/// Starts a web server, and returns its port. `answer` returns the response for a path.
+fn provider(tls: Option<ServerConfig>, answer: impl Fn(&str) -> String + Send + 'static) -> u16 {
+    fn serve(mut stream: impl Read + Write, answer: impl Fn(&str) -> String) {
+        let lines = BufReader::new(&mut stream).lines().map_while(Result::ok);
+        let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
+        // Firewalls of providers reject requests without this header.
+        if head
+            .iter()
+            .any(|line| line.starts_with("user-agent: klamm/"))
+        {
+            let _ = stream.write_all(answer(head[0].split(' ').nth(1).unwrap()).as_bytes());
+        }
+    }
+    let server = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (port, tls) = (server.local_addr().unwrap().port(), tls.map(Arc::new));
+    std::thread::spawn(move || {
+        for stream in server.incoming().map_while(Result::ok) {
+            match tls.clone().map(|tls| ServerConnection::new(tls).unwrap()) {
+                Some(session) => serve(StreamOwned::new(session, stream), &answer),
+                None => serve(stream, &answer),
+            }
+        }
+    });
+    port
+}
+
+fn found(body: &str) -> String {
+    let length = body.len();
+    format!("HTTP/1.1 200 OK\r\nContent-Length: {length}\r\n\r\n{body}")
+}
+
+fn moved(location: &str) -> String {
+    format!("HTTP/1.1 302 Found\r\nLocation: {location}\r\nContent-Length: 0\r\n\r\n")
+}
+
+#[test]
+fn withdrawn_keys_disappear_without_a_login() {
+    let issuer = Issuer::new("a");
+    let response = Arc::new(Mutex::new(found(&issuer.keys())));
+    let served = response.clone();
+    let port = provider(None, move |_| served.lock().unwrap().clone());
+    let broker = launch(&[
+        &format!("sasl.oauthbearer.jwks.endpoint.url=http://127.0.0.1:{port}/keys?key=hush"),
+        "sasl.oauthbearer.jwks.endpoint.refresh.ms=100",
+        AUDIENCE,
+    ])
+    .start();
+    log_in(&broker, &issuer.token(json!({}))).unwrap();
+    *response.lock().unwrap() = found("<html>down for maintenance");
+    broker.wait_until_it_says("previous keys still apply");
+    log_in(&broker, &issuer.token(json!({}))).unwrap();
+    *response.lock().unwrap() = found(NO_KEYS);
+    broker.wait_until_it_says("keys=0");
+    assert!(log_in(&broker, &issuer.token(json!({}))).is_err());
+    assert!(!broker.said().contains("hush"), "{}", broker.said());
+}
+
+#[test]
+fn provider_can_have_a_private_authority_and_redirect_but_not_to_http() {
+    let issuer = Issuer::new("a");
+    let (keys, same_keys) = (issuer.keys(), issuer.keys());
+    let plain = provider(None, move |_| found(&same_keys));
+    let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let store = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(store.path(), own.cert.pem()).unwrap();
+    let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
+    let tls = ServerConfig::builder_with_provider(aws_lc_rs::default_provider().into());
+    let tls = tls.with_safe_default_protocol_versions().unwrap();
+    let tls = tls.with_no_client_auth();
+    let tls = tls.with_single_cert(vec![own.cert.der().clone()], key);
+    let port = provider(Some(tls.unwrap()), move |path| match path {
+        "/moved" => moved("keys"),
+        "/circle" => moved("/circle"),
+        "/lower" => moved(&format!("http://127.0.0.1:{plain}/keys")),
+        _ => found(&keys),
+    });
+    let jaas = format!(
+        "sasl.jaas.config=OAuthBearerLoginModule required ssl.truststore.location=\"{}\";",
+        store.path().display()
+    );
+    for (path, setting, refusal) in [
+        ("moved", &*jaas, None),
+        ("lower", &jaas, Some("from https to http")),
+        ("circle", &jaas, Some("redirects more than")),
+        ("keys", AUDIENCE, Some("ssl.truststore.location")),
+    ] {
+        let url = format!("sasl.oauthbearer.jwks.endpoint.url=https://127.0.0.1:{port}/{path}");
+        let broker = launch(&[&url, AUDIENCE, setting]).start();
+        let outcome = log_in(&broker, &issuer.token(json!({})));
+        assert_eq!(outcome.is_ok(), refusal.is_none(), "{}", broker.said());
+        broker.wait_until_it_says(refusal.unwrap_or("keys=1"));
+    }
+}
+
 #[test]
 fn tokens_are_checked_with_keys_from_a_server() {
     let (first, second) = (Issuer::new("first"), Issuer::new("second"));
     let document = Arc::new(Mutex::new(first.keys()));
-    let server = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("http://{}/keys", server.local_addr().unwrap());
     let served = document.clone();
-    std::thread::spawn(move || {
-        for mut stream in server.incoming().map_while(Result::ok) {
-            let lines = BufReader::new(&stream).lines().map_while(Result::ok);
-            let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
-            assert!(head[0].starts_with("GET /keys HTTP/1.1"), "{head:?}");
-            let body = served.lock().unwrap().clone();
-            let length = body.len();
-            let _ = write!(
-                stream,
-                "HTTP/1.1 200 OK\r\nContent-Length: {length}\r\n\r\n{body}"
-            );
-        }
-    });
+    let port = provider(None, move |_| found(&served.lock().unwrap()));
+    let url = format!("http://127.0.0.1:{port}/keys");
     let broker = launch(&[
         &format!("sasl.oauthbearer.jwks.endpoint.url={url}"),
         "sasl.oauthbearer.jwks.endpoint.refresh.ms=100",
@@ -133,11 +219,20 @@ fn keys_can_be_in_a_file() {
         "sasl.oauthbearer.jwks.endpoint.url=file://{}",
         file.path().display()
     );
-    let audience = "sasl.oauthbearer.expected.audience=kafka";
-    let broker = launch(&[&url, audience]).start();
+    let broker = launch(&[&url, AUDIENCE]).start();
     log_in(&broker, &issuer.token(json!({}))).unwrap();
     assert!(
         log_in(&broker, &Issuer::new("a").token(json!({}))).is_err(),
         "of another issuer"
     );
+    std::fs::write(file.path(), NO_KEYS).unwrap();
+    let outcome = log_in(&broker, &issuer.token(json!({})));
+    assert!(outcome.is_err(), "a withdrawn key");
+    std::fs::write(file.path(), issuer.keys()).unwrap();
+    log_in(&broker, &issuer.token(json!({}))).unwrap();
+    std::fs::write(file.path(), "{\"keys\": [").unwrap();
+    log_in(&broker, &issuer.token(json!({}))).expect("half a file");
+    file.close().unwrap();
+    let outcome = log_in(&broker, &issuer.token(json!({})));
+    assert!(outcome.is_err(), "a removed file");
 }

@@ -10,7 +10,7 @@ use super::stores;
 use crate::cli::config_import::properties;
 use crate::cli::error::{CliError, Result};
 use crate::cli::files;
-use crate::config::def::sasl::jaas;
+use crate::config::def::sasl::{file_of_url, jaas};
 use crate::remote::Credentials;
 
 /// Reads the file. Keys that have nothing to do with the connection are ignored.
@@ -30,6 +30,7 @@ struct Protocol {
 
 impl Properties {
     fn login(&self) -> Result<Login> {
+        self.check_joined_lines()?;
         let protocol = self.protocol()?;
         Ok(Login {
             servers: addresses(self.get(&["bootstrap.servers"]).unwrap_or_default())?,
@@ -42,6 +43,37 @@ impl Properties {
                 false => None,
             },
         })
+    }
+
+    /// A backslash at the end of a line appends the next line, which may have a password. Errors
+    /// about the values of these keys would show it.
+    fn check_joined_lines(&self) -> Result<()> {
+        let is_used = |key: &str| {
+            [
+                "bootstrap.",
+                "security.",
+                "sasl.mechanism",
+                "sasl.username",
+                "ssl.",
+            ]
+            .iter()
+            .any(|start| key.starts_with(start))
+        };
+        let is_joined = |value: &str| {
+            ["password=", "password ="]
+                .iter()
+                .any(|one| value.contains(one))
+        };
+        match self
+            .0
+            .iter()
+            .find(|(key, value)| is_used(key) && is_joined(value))
+        {
+            Some((key, _)) => Err(CliError::Usage(format!(
+                "the value of {key} contains another setting; put each key on its own line, without a backslash at the end"
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// The value of the first of these keys that is set.
@@ -76,8 +108,7 @@ impl Properties {
         }
         let options = self.jaas_options()?;
         let option = |name: &str, key: &str| {
-            let of_jaas = options.iter().find(|(own, _)| own == name);
-            let value = of_jaas.map(|(_, value)| value.as_str());
+            let value = options.get(name).map(String::as_str);
             value.or_else(|| self.get(&[key])).ok_or_else(|| {
                 CliError::Usage(format!(
                     "there is no {name} in sasl.jaas.config, and no {key}"
@@ -87,31 +118,28 @@ impl Properties {
         let user = option("username", "sasl.username")?;
         let password = option("password", "sasl.password")?;
         let is_token = options
-            .iter()
-            .any(|(name, value)| name == "tokenauth" && value == "true");
+            .get("tokenauth")
+            .is_some_and(|value| value.eq_ignore_ascii_case("true"));
         Ok(match is_token {
             true => Credentials::delegation_token(user, password, mechanism),
             false => Credentials::password(user, password, mechanism),
         })
     }
 
-    fn jaas_options(&self) -> Result<Vec<(String, String)>> {
+    fn jaas_options(&self) -> Result<BTreeMap<String, String>> {
         let Some(text) = self.get(&["sasl.jaas.config"]) else {
-            return Ok(Vec::new());
+            return Ok(BTreeMap::new());
         };
         let entries =
             jaas::parse(text).map_err(|why| CliError::Usage(format!("sasl.jaas.config: {why}")))?;
-        Ok(entries
-            .into_iter()
-            .flat_map(|entry| entry.options)
-            .collect())
+        Ok(jaas::options(entries.into_iter()))
     }
 
     /// Tokens come from files. klamm does not fetch them from a server.
     fn token(&self) -> Result<Credentials> {
         let url = self.get(&["sasl.oauthbearer.token.endpoint.url"]);
-        match url.and_then(|url| url.strip_prefix("file://")) {
-            Some(path) => Ok(Credentials::bearer_token(from_file(Path::new(path))?.trim())),
+        match url.and_then(file_of_url) {
+            Some(path) => Ok(Credentials::bearer_token(from_file(Path::new(&path))?.trim())),
             None => Err(CliError::Usage(
                 "klamm does not fetch OAUTHBEARER tokens from a server; write a token to a file, and set sasl.oauthbearer.token.endpoint.url=file:///PATH, or use --mechanism OAUTHBEARER --password-file FILE".into(),
             )),
@@ -156,6 +184,27 @@ sasl.password=hunter2
     fn login_is_used_only_if_the_protocol_needs_it() {
         let told = login("sasl.mechanism=PLAIN\nsasl.username=a\nsasl.password=b\nretries=3\n");
         assert_eq!(told.unwrap(), "[] None");
+    }
+
+    #[test]
+    fn errors_do_not_show_passwords() {
+        for text in [
+            "security.protocol=SASL_PLAINTEXT\\\nsasl.password=hunter2",
+            "bootstrap.servers=k1:9092 sasl.password=hunter2",
+            "bootstrap.servers=kafka://alice:hunter2@k1:9092",
+            "security.protocol=SASL_PLAINTEXT\nsasl.jaas.config=M required password=\"hunter2\"",
+            "security.protocol=SSL\nssl.key.location=-----BEGIN PRIVATE KEY-----hunter2",
+            "security.protocol=SSL\nssl.ca.location=-----BEGIN PRIVATE KEY-----hunter2",
+        ] {
+            let error = login(text).expect_err(text);
+            assert!(!error.contains("hunter2"), "{error}");
+        }
+    }
+
+    #[test]
+    fn last_value_of_a_jaas_option_counts() {
+        let text = "security.protocol=SASL_PLAINTEXT\nsasl.jaas.config=M required /* old */ username=a username=bob password=x;";
+        assert!(login(text).unwrap().contains("as bob"));
     }
 
     #[test]

@@ -13,6 +13,7 @@ use uuid::Uuid;
 
 use super::accounts::{self, PasswordCheck};
 use super::bearer::{BearerMessage, INVALID_TOKEN};
+use super::download::Origin;
 use super::exchange::{Exchange, Failure, Identity, Step};
 use super::failures::Failures;
 use super::jwt::{Claims, InvalidToken};
@@ -30,8 +31,8 @@ use crate::security::Principal;
 
 pub struct Authentication {
     failures: Mutex<Failures>,
-    /// By URL.
-    key_sources: Mutex<HashMap<String, Arc<KeySource>>>,
+    /// By listener.
+    key_sources: Mutex<HashMap<Arc<str>, Arc<KeySource>>>,
     /// Salting a password takes milliseconds of a core. Clients must not occupy all of them.
     salting: Arc<Semaphore>,
 }
@@ -155,17 +156,20 @@ impl Authentication {
 
     async fn check_token(&self, token: &str, at: &Surroundings) -> Result<jwt::Claims, String> {
         let rules = at.rules(Mechanism::OauthBearer);
-        let Some(url) = &rules.sasl_oauthbearer_jwks_endpoint_url else {
-            return Err("sasl.oauthbearer.jwks.endpoint.url is not set".into());
-        };
+        let origin = Origin::of(rules)?;
         let source = {
             let mut sources = self.key_sources.lock();
-            let source = sources.entry(url.clone());
-            source.or_insert_with(|| KeySource::new(url)).clone()
+            let existing = sources.get(&at.listener);
+            let source = match existing.filter(|source| source.origin == origin) {
+                Some(source) => source.clone(),
+                None => KeySource::start(origin, Pace::of(rules), at.clock.clone()),
+            };
+            sources.insert(at.listener.clone(), source.clone());
+            source
         };
-        let (pace, mut has_unknown_key) = (Pace::of(rules), false);
+        let mut has_unknown_key = false;
         loop {
-            let keys = source.keys(pace, has_unknown_key, at.clock.mono()).await?;
+            let keys = source.keys(has_unknown_key).await?;
             match keys.check(token, rules, at.clock.wall_ms()) {
                 Ok(claims) => return Ok(claims),
                 Err(InvalidToken::Because(reason)) => return Err(reason),

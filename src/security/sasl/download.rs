@@ -1,79 +1,170 @@
-//! Reads a document from a `file://`, `http://` or `https://` URL, with limits on size and time.
+//! Reads a key set from a `file://`, `http://` or `https://` URL, with limits on size and time.
 
+use std::collections::BTreeMap;
 use std::io::Read;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Empty, Limited};
-use hyper::header::{ACCEPT, HOST};
-use hyper::{Request, StatusCode, Uri};
+use hyper::body::Incoming;
+use hyper::header::{ACCEPT, HOST, LOCATION, USER_AGENT};
+use hyper::{Request, Response, Uri};
 use hyper_util::rt::TokioIo;
-use rustls::crypto::aws_lc_rs;
-use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
+use tokio::task::spawn_blocking;
+
+use crate::config::def::sasl::{SaslConfig, file_of_url, jaas};
+use crate::config::def::tls::TlsConfig;
+use crate::security::tls::TlsClient;
 
 const SIZE: usize = 1 << 20;
 const PATIENCE: Duration = Duration::from_secs(10);
+const REDIRECTS: usize = 10;
 
-/// Redirects are not followed: only the configured server is trusted.
-pub async fn download(url: String) -> Result<Vec<u8>, String> {
-    let reading = async {
-        match url.strip_prefix("file://") {
-            Some(path) => {
-                let path = path.to_owned();
-                let read = tokio::task::spawn_blocking(move || read_file(&path));
-                read.await.map_err(|error| error.to_string())?
+/// Where the keys are, and which servers are trusted.
+#[derive(PartialEq)]
+pub struct Origin {
+    url: String,
+    /// The options `ssl.*` of `sasl.jaas.config`.
+    tls: BTreeMap<String, String>,
+}
+
+impl Origin {
+    pub fn of(config: &SaslConfig) -> Result<Self, String> {
+        let url = config.sasl_oauthbearer_jwks_endpoint_url.clone();
+        let url = url.ok_or("sasl.oauthbearer.jwks.endpoint.url is not set")?;
+        let mut tls = match &config.sasl_jaas_config {
+            Some(text) => jaas::options(jaas::parse(text.reveal())?.into_iter()),
+            None => BTreeMap::new(),
+        };
+        // The contents of a store show its type.
+        tls.retain(|name, value| {
+            name.starts_with("ssl.") && !name.ends_with("store.type") && !value.is_empty()
+        });
+        Ok(Self { url, tls })
+    }
+
+    pub fn is_file(&self) -> bool {
+        self.url.starts_with("file:")
+    }
+
+    /// The URL without its query, which may contain a secret.
+    pub fn shown(&self) -> &str {
+        self.url.split(['?', '#']).next().unwrap_or_default()
+    }
+
+    pub async fn download(&self) -> Result<Vec<u8>, String> {
+        let reading = async {
+            match file_of_url(&self.url) {
+                Some(path) => {
+                    let read = spawn_blocking(move || read_file(&path)).await;
+                    read.map_err(|error| error.to_string())?
+                }
+                None => self.fetch().await,
             }
-            None => fetch(&url).await,
+        };
+        let read = tokio::time::timeout(PATIENCE, reading).await;
+        read.unwrap_or_else(|_| Err(format!("no answer within {} s", PATIENCE.as_secs())))
+    }
+
+    async fn fetch(&self) -> Result<Vec<u8>, String> {
+        let mut uri: Uri = self.url.parse().map_err(|_| "the URL is invalid")?;
+        for _ in 0..=REDIRECTS {
+            let response = self.get(&uri).await?;
+            match (response.status().as_u16(), response.headers().get(LOCATION)) {
+                (200, _) => {
+                    let body = Limited::new(response.into_body(), SIZE).collect().await;
+                    let body = body.map_err(|_| "the answer is incomplete or larger than 1 MiB")?;
+                    return Ok(body.to_bytes().to_vec());
+                }
+                (301..=303 | 307 | 308, Some(location)) => {
+                    uri = redirected(&uri, &String::from_utf8_lossy(location.as_bytes()))?;
+                }
+                _ => return Err(format!("the server answered {}", response.status())),
+            }
         }
-    };
-    let read = tokio::time::timeout(PATIENCE, reading).await;
-    read.unwrap_or_else(|_| Err(format!("no answer within {} s", PATIENCE.as_secs())))
+        Err(format!("the server redirects more than {REDIRECTS} times"))
+    }
+
+    async fn get(&self, uri: &Uri) -> Result<Response<Incoming>, String> {
+        let host = uri.host().ok_or("the URL has no host")?;
+        let host = host.trim_matches(['[', ']']);
+        let tls = match is_tls(uri) {
+            true => Some(self.tls_client().await?),
+            false => None,
+        };
+        let port = uri.port_u16().unwrap_or(if is_tls(uri) { 443 } else { 80 });
+        let stream = TcpStream::connect((host, port)).await;
+        let stream = stream.map_err(|error| format!("cannot connect to {host}:{port}: {error}"))?;
+        let Some(tls) = tls else {
+            return send(stream, uri).await;
+        };
+        let stream = tls.connect(host, stream).await.map_err(|why| {
+            format!("no TLS with {host}:{port}: {why}; the option ssl.truststore.location in sasl.jaas.config names a private authority")
+        })?;
+        send(stream, uri).await
+    }
+
+    /// Reads the stores each time, so that renewed ones apply.
+    async fn tls_client(&self) -> Result<TlsClient, String> {
+        let options = self.tls.clone();
+        let opening = spawn_blocking(move || {
+            let config = TlsConfig::of_client(|key| options.get(key).map(String::as_str))?;
+            TlsClient::new(&config, true)
+        });
+        let client = opening.await.map_err(|error| error.to_string())?;
+        client.map_err(|why| format!("sasl.jaas.config: {why}"))
+    }
 }
 
 fn read_file(path: &str) -> Result<Vec<u8>, String> {
     let mut document = Vec::new();
     std::fs::File::open(path)
-        .and_then(|file| file.take(SIZE as u64).read_to_end(&mut document))
+        .and_then(|file| file.take(SIZE as u64 + 1).read_to_end(&mut document))
         .map_err(|error| error.to_string())?;
-    Ok(document)
-}
-
-async fn fetch(url: &str) -> Result<Vec<u8>, String> {
-    let uri: Uri = url.parse().map_err(|_| "the URL is invalid")?;
-    let host = uri.host().ok_or("the URL has no host")?;
-    let host = host.trim_matches(['[', ']']);
-    let is_tls = uri.scheme_str() == Some("https");
-    let port = uri.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
-    let stream = TcpStream::connect((host, port))
-        .await
-        .map_err(|error| error.to_string())?;
-    if !is_tls {
-        return get(stream, &uri).await;
+    match document.len() > SIZE {
+        true => Err("the file is larger than 1 MiB".into()),
+        false => Ok(document),
     }
-    let name = ServerName::try_from(host.to_owned()).map_err(|error| error.to_string())?;
-    let stream = TlsConnector::from(Arc::new(tls()?))
-        .connect(name, stream)
-        .await
-        .map_err(|error| error.to_string())?;
-    get(stream, &uri).await
 }
 
-/// Trusts the certificate authorities of the system.
-fn tls() -> Result<ClientConfig, String> {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    let config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
-        .with_safe_default_protocol_versions()
-        .map_err(|error| error.to_string())?;
-    Ok(config.with_root_certificates(roots).with_no_client_auth())
+fn is_tls(uri: &Uri) -> bool {
+    uri.scheme_str() == Some("https")
 }
 
-async fn get<S>(stream: S, uri: &Uri) -> Result<Vec<u8>, String>
+/// The target of a redirect. The server resolves `.` and `..` in its path.
+fn redirected(from: &Uri, location: &str) -> Result<Uri, String> {
+    let scheme = from.scheme_str().unwrap_or_default();
+    let server = from.authority().map_or("", |server| server.as_str());
+    let first = location.split(['/', '?', '#']).next().unwrap_or_default();
+    let target = match location.as_bytes() {
+        _ if first.contains(':') => location.to_owned(),
+        [b'/', b'/', ..] => format!("{scheme}:{location}"),
+        [b'/', ..] => format!("{scheme}://{server}{location}"),
+        [b'?', ..] => format!("{scheme}://{server}{}{location}", from.path()),
+        _ => {
+            let (directory, _) = from.path().rsplit_once('/').unwrap_or_default();
+            format!("{scheme}://{server}{directory}/{location}")
+        }
+    };
+    let target = target.parse::<Uri>().ok();
+    let has_no_user = |uri: &Uri| {
+        uri.authority()
+            .is_some_and(|one| !one.as_str().contains('@'))
+    };
+    let unsupported = "the server redirects to an unsupported URL";
+    let target = target.filter(has_no_user).ok_or(unsupported)?;
+    match target.scheme_str() {
+        Some("http") if is_tls(from) => Err(
+            "the server redirects from https to http, where anybody could replace the keys".into(),
+        ),
+        Some("http" | "https") => Ok(target),
+        _ => Err(unsupported.into()),
+    }
+}
+
+async fn send<S>(stream: S, uri: &Uri) -> Result<Response<Incoming>, String>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
@@ -82,19 +173,46 @@ where
         .map_err(|error| error.to_string())?;
     // Ends when `sender` is dropped and the response is read.
     tokio::spawn(connection);
-    let path = uri.path_and_query().map_or("/", |path| path.as_str());
+    let path = match uri.query() {
+        Some(query) => format!("{}?{query}", uri.path()),
+        None => uri.path().to_owned(),
+    };
     let authority = uri.authority().map_or("", |authority| authority.as_str());
     let request = Request::get(path)
         .header(HOST, authority)
-        .header(ACCEPT, "application/json")
+        .header(
+            ACCEPT,
+            "application/json, application/jwk-set+json, */*;q=0.1",
+        )
+        .header(USER_AGENT, concat!("klamm/", env!("CARGO_PKG_VERSION")))
         .body(Empty::<Bytes>::new())
         .map_err(|error| error.to_string())?;
     let response = sender.send_request(request).await;
-    let response = response.map_err(|error| error.to_string())?;
-    if response.status() != StatusCode::OK {
-        return Err(format!("the server answered {}", response.status()));
+    response.map_err(|error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn redirects_never_lower_security() {
+        let secure = Uri::from_static("https://a.example/x/keys?v=1");
+        for (location, target) in [
+            ("https://b.example/k", Some("https://b.example/k")),
+            ("//b.example/k", Some("https://b.example/k")),
+            ("/k?u=http://c", Some("https://a.example/k?u=http://c")),
+            ("keys.json", Some("https://a.example/x/keys.json")),
+            ("?v=2", Some("https://a.example/x/keys?v=2")),
+            ("http://a.example/k", None),
+            ("HTTP://a.example/k", None),
+            ("file:///etc/keys.json", None),
+            ("https://user:secret@b.example/k", None),
+        ] {
+            let found = redirected(&secure, location).ok();
+            assert_eq!(found.map(|uri| uri.to_string()).as_deref(), target);
+        }
+        let plain = Uri::from_static("http://a.example/");
+        assert!(redirected(&plain, "https://a.example/k").is_ok());
     }
-    let body = Limited::new(response.into_body(), SIZE).collect().await;
-    let body = body.map_err(|error| error.to_string())?;
-    Ok(body.to_bytes().to_vec())
 }

@@ -1,20 +1,26 @@
 //! The public keys of one URL. They are read when the first token arrives, then regularly, and when
-//! a token names an unknown key. Old keys stay in use while new ones cannot be read.
+//! a token names an unknown key. A file is read for each token. Old keys stay in use while a server is
+//! down, or a document is damaged.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tracing::{info, warn};
 
-use super::download::download;
+use super::download::Origin;
 use super::jwt::KeySet;
-use crate::base::time::Mono;
+use crate::base::time::{Clock, Mono};
 use crate::config::def::sasl::SaslConfig;
 
+/// Shortest pause between two regular requests.
+const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
+
 pub struct KeySource {
-    url: String,
+    pub origin: Origin,
+    pace: Pace,
+    clock: Clock,
     state: Mutex<State>,
     read: Notify,
 }
@@ -22,6 +28,8 @@ pub struct KeySource {
 #[derive(Default)]
 struct State {
     keys: Option<Arc<KeySet>>,
+    /// The result of the last attempt.
+    document: Option<Result<Vec<u8>, String>>,
     /// Why the last attempt failed.
     error: String,
     /// Attempts since the last successful one.
@@ -31,7 +39,7 @@ struct State {
     is_reading: bool,
 }
 
-/// How often a source may be read.
+/// How often a server may be asked.
 #[derive(Clone, Copy, Debug)]
 pub struct Pace {
     /// Without a reason.
@@ -46,11 +54,9 @@ pub struct Pace {
 impl Pace {
     pub fn of(config: &SaslConfig) -> Self {
         let millis = |ms: i64| Duration::from_millis(ms.max(0) as u64);
-        let url = config.sasl_oauthbearer_jwks_endpoint_url.as_deref();
-        let is_file = url.is_some_and(|url| url.starts_with("file:"));
         Self {
             refresh: millis(config.sasl_oauthbearer_jwks_endpoint_refresh_ms),
-            unknown_key: Duration::from_secs(if is_file { 1 } else { 10 }),
+            unknown_key: Duration::from_secs(10),
             retry: millis(config.sasl_oauthbearer_jwks_endpoint_retry_backoff_ms),
             longest_retry: millis(config.sasl_oauthbearer_jwks_endpoint_retry_backoff_max_ms),
         }
@@ -58,8 +64,11 @@ impl Pace {
 }
 
 impl State {
-    fn is_due(&self, pace: &Pace, has_unknown_key: bool, now: Mono) -> bool {
-        let Some(last) = self.last else { return true };
+    /// The time until the next attempt.
+    fn pause(&self, pace: &Pace, has_unknown_key: bool, now: Mono) -> Duration {
+        let Some(last) = self.last else {
+            return Duration::ZERO;
+        };
         let pause = match self.failures {
             0 if has_unknown_key => pace.unknown_key.min(pace.refresh),
             0 => pace.refresh,
@@ -68,66 +77,128 @@ impl State {
                 doubled.min(pace.longest_retry)
             }
         };
-        !self.is_reading && now.since(last) >= pause
+        pause.saturating_sub(now.since(last))
     }
 
-    fn finish(&mut self, read: Result<KeySet, String>) {
+    fn is_due(&self, pace: &Pace, has_unknown_key: bool, now: Mono) -> bool {
+        !self.is_reading && self.pause(pace, has_unknown_key, now).is_zero()
+    }
+
+    /// Returns whether the result differs from the previous one.
+    fn finish(&mut self, document: Result<Vec<u8>, String>) -> bool {
         self.is_reading = false;
-        match read {
-            Ok(keys) => (self.keys, self.failures) = (Some(Arc::new(keys)), 0),
-            Err(error) => (self.error, self.failures) = (error, self.failures.saturating_add(1)),
+        let is_new = self.document.as_ref() != Some(&document);
+        if is_new {
+            let read = document.as_deref().map_err(Clone::clone);
+            match read.and_then(KeySet::parse) {
+                Ok(keys) => (self.keys, self.error) = (Some(Arc::new(keys)), String::new()),
+                Err(error) => self.error = error,
+            }
+            self.document = Some(document);
         }
+        self.failures = match self.error.is_empty() {
+            true => 0,
+            false => self.failures.saturating_add(1),
+        };
+        is_new
     }
 
     fn keys(&self) -> Result<Arc<KeySet>, String> {
-        self.keys.clone().ok_or_else(|| self.error.clone())
+        let unread = || format!("the public keys cannot be read: {}", self.error);
+        self.keys.clone().ok_or_else(unread)
     }
 }
 
 impl KeySource {
-    pub fn new(url: &str) -> Arc<Self> {
-        Arc::new(Self {
-            url: url.to_owned(),
+    /// The keys of a server are kept current until the source is dropped.
+    pub fn start(origin: Origin, pace: Pace, clock: Clock) -> Arc<Self> {
+        let source = Arc::new(Self {
+            origin,
+            pace,
+            clock,
             state: Mutex::default(),
             read: Notify::new(),
-        })
+        });
+        if !source.origin.is_file() {
+            tokio::spawn(Self::keep_current(Arc::downgrade(&source)));
+        }
+        source
     }
 
-    /// The current keys. Waits for new ones only if there are none yet, or if a token names an
+    /// A withdrawn key must disappear even if no token arrives.
+    async fn keep_current(source: Weak<Self>) {
+        while let Some(source) = source.upgrade() {
+            source.read_if_due(false);
+            let now = source.clock.mono();
+            let pause = match &*source.state.lock() {
+                // The result decides the next pause.
+                state if state.is_reading => Duration::ZERO,
+                state => state.pause(&source.pace, false, now),
+            };
+            drop(source);
+            tokio::time::sleep(pause.max(SHORTEST_PAUSE)).await;
+        }
+    }
+
+    /// The current keys. Waits for a server only if there are no keys yet, or if a token names an
     /// unknown key.
-    pub async fn keys(
-        self: &Arc<Self>,
-        pace: Pace,
-        has_unknown_key: bool,
-        now: Mono,
-    ) -> Result<Arc<KeySet>, String> {
-        // Created before the state is read, so that no notification is missed.
-        let read = self.read.notified();
-        let is_reading = {
-            let mut state = self.state.lock();
-            if state.is_due(&pace, has_unknown_key, now) {
-                (state.is_reading, state.last) = (true, Some(now));
-                tokio::spawn(self.clone().read());
+    pub async fn keys(self: &Arc<Self>, has_unknown_key: bool) -> Result<Arc<KeySet>, String> {
+        if !self.origin.is_file() {
+            // Created before the state is read, so that no notification is missed.
+            let read = self.read.notified();
+            if self.read_if_due(has_unknown_key) {
+                read.await;
             }
-            state.is_reading && (state.keys.is_none() || has_unknown_key)
-        };
-        if is_reading {
-            read.await;
+        } else if !has_unknown_key {
+            return self.clone().read().await;
         }
         self.state.lock().keys()
     }
 
-    async fn read(self: Arc<Self>) {
-        let document = download(self.url.clone()).await;
-        let keys = document.and_then(|document| KeySet::parse(&document));
+    /// Returns whether a token must wait for the running attempt.
+    fn read_if_due(self: &Arc<Self>, has_unknown_key: bool) -> bool {
+        let now = self.clock.mono();
+        let mut state = self.state.lock();
+        if state.is_due(&self.pace, has_unknown_key, now) {
+            (state.is_reading, state.last) = (true, Some(now));
+            tokio::spawn(self.clone().read());
+        }
+        state.is_reading && (state.keys.is_none() || has_unknown_key)
+    }
+
+    async fn read(self: Arc<Self>) -> Result<Arc<KeySet>, String> {
+        let document = self.origin.download().await;
+        let (is_new, error, keys) = {
+            let mut state = self.state.lock();
+            // To remove the file is a way to withdraw its keys.
+            if self.origin.is_file() && document.is_err() {
+                state.keys = None;
+            }
+            (state.finish(document), state.error.clone(), state.keys())
+        };
+        self.read.notify_waiters();
+        let url = self.origin.shown();
         match &keys {
-            Ok(_) => info!(url = self.url, "read the public keys for OAUTHBEARER"),
-            Err(error) => {
-                warn!(url = self.url, %error, "cannot read the public keys for OAUTHBEARER; trying again when the next token arrives");
+            _ if !is_new => {}
+            Ok(keys) if error.is_empty() => {
+                info!(
+                    url,
+                    keys = keys.count(),
+                    "read the public keys for OAUTHBEARER"
+                );
+                if !keys.unusable.is_empty() {
+                    let some = keys.unusable[..keys.unusable.len().min(10)].join("; ");
+                    warn!(url, "ignored public keys for OAUTHBEARER: {some}");
+                }
+            }
+            Ok(_) => {
+                warn!(url, %error, "cannot read the public keys for OAUTHBEARER; previous keys still apply");
+            }
+            Err(_) => {
+                warn!(url, %error, "cannot read the public keys for OAUTHBEARER; all tokens are rejected");
             }
         }
-        self.state.lock().finish(keys);
-        self.read.notify_waiters();
+        keys
     }
 }
 
@@ -142,6 +213,8 @@ mod tests {
         longest_retry: Duration::from_secs(5),
     };
 
+    const EMPTY: &str = r#"{"keys":[]}"#;
+
     fn seconds(seconds: u64) -> Mono {
         Mono::from_millis(seconds * 1000)
     }
@@ -153,7 +226,7 @@ mod tests {
         assert!(is_due(&state, false, 0));
         (state.is_reading, state.last) = (true, Some(seconds(0)));
         assert!(!is_due(&state, true, 100), "one request at a time");
-        state.finish(Ok(KeySet::default()));
+        state.finish(Ok(EMPTY.into()));
         assert!(!is_due(&state, true, 9) && is_due(&state, true, 10));
         assert!(!is_due(&state, false, 3599) && is_due(&state, false, 3600));
     }
@@ -164,7 +237,7 @@ mod tests {
             last: Some(seconds(0)),
             ..State::default()
         };
-        state.finish(Ok(KeySet::default()));
+        state.finish(Ok(EMPTY.into()));
         for pause in [1, 2, 4, 5, 5] {
             state.finish(Err("down".into()));
             let is_due = |ms| state.is_due(&PACE, true, Mono::from_millis(ms));
@@ -172,6 +245,6 @@ mod tests {
         }
         assert!(state.keys().is_ok());
         state.keys = None;
-        assert_eq!(state.keys().unwrap_err(), "down");
+        assert!(state.keys().unwrap_err().ends_with("down"));
     }
 }

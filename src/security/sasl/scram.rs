@@ -113,7 +113,11 @@ impl Challenge {
         let (end, proof) = std::str::from_utf8(message).ok()?.rsplit_once(",p=")?;
         let mut fields = end.split(',');
         fields.next()?.strip_prefix("c=")?;
-        if fields.next()?.strip_prefix("r=")? != self.nonce {
+        // librdkafka before 2.6.1 repeats its own nonce before the combined one. That is harmless:
+        // the proof covers the broker's challenge in any case.
+        let nonce = fields.next()?.strip_prefix("r=")?;
+        let repeated = nonce.strip_suffix(&self.nonce)?;
+        if !repeated.is_empty() && repeated != self.first.nonce {
             return None;
         }
         let ScramCredential {
@@ -182,6 +186,34 @@ mod tests {
                 Err(Failure::Credentials),
                 "{message}"
             );
+        }
+    }
+
+    #[test]
+    fn only_the_nonce_of_old_librdkafka_may_precede_the_combined_one() {
+        let (challenge, _) = challenge();
+        let salted = salt_password(SHA_256, b"pencil", &pencil().salt, 4096);
+        let client_key = hmac(SHA_256, &salted, &[b"Client Key"]);
+        let is_accepted = |nonce: String| {
+            let end = format!("c=biws,r={nonce}");
+            let signed = format!("{},{end}", challenge.signed);
+            let signature = hmac(SHA_256, &pencil().stored_key, &[signed.as_bytes()]);
+            let proof: Vec<u8> = client_key
+                .iter()
+                .zip(&signature)
+                .map(|(a, b)| a ^ b)
+                .collect();
+            let message = format!("{end},p={}", base64::encode(&proof));
+            challenge.answer(message.as_bytes()).is_ok()
+        };
+        let (own, combined) = (&challenge.first.nonce, &challenge.nonce);
+        assert!(is_accepted(combined.clone()) && is_accepted(format!("{own}{combined}")));
+        for wrong in [
+            own.clone(),
+            format!("x{combined}"),
+            format!("{combined}{own}"),
+        ] {
+            assert!(!is_accepted(wrong.clone()), "{wrong}");
         }
     }
 

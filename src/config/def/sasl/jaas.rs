@@ -1,15 +1,14 @@
-//! Reads users from Kafka's JAAS entries:
+//! Reads Kafka's JAAS entries:
 //! `org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="secret";`.
 //!
 //! Error messages never contain a part of the text, because it has passwords.
 
-use std::iter::Peekable;
-use std::str::Chars;
+use std::collections::BTreeMap;
 
 /// The login module whose options `user_NAME` are users.
 const MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
-const USER: &str = "user_";
 const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
+const LINE_ENDS: [char; 2] = ['\n', '\r'];
 
 /// A login module with its options.
 pub struct Entry {
@@ -26,12 +25,15 @@ enum Token {
 
 /// The password of a user of PLAIN.
 pub fn password_of(text: &str, user: &str) -> Option<String> {
-    let entries = parse(text).ok()?;
-    let plain = entries.into_iter().filter(|entry| entry.module == MODULE);
-    plain
-        .flat_map(|entry| entry.options)
-        .find(|(name, _)| name.strip_prefix(USER) == Some(user))
-        .map(|(_, password)| password)
+    let entries = parse(text).ok()?.into_iter();
+    options(entries.filter(|entry| entry.module == MODULE)).remove(&format!("user_{user}"))
+}
+
+/// The options by name. As in Kafka, the first entry with an option counts, and its last value.
+pub fn options(entries: impl DoubleEndedIterator<Item = Entry>) -> BTreeMap<String, String> {
+    let mut options = BTreeMap::new();
+    options.extend(entries.rev().flat_map(|entry| entry.options));
+    options
 }
 
 pub(super) fn check(text: &str) -> Result<(), String> {
@@ -45,23 +47,29 @@ pub fn parse(text: &str) -> Result<Vec<Entry>, String> {
         let Token::Text(module) = first else {
             return Err("an entry must begin with the class of a login module".into());
         };
-        let is_flag = |flag: &str| FLAGS.iter().any(|one| one.eq_ignore_ascii_case(flag));
-        if !matches!(tokens.next(), Some(Token::Text(flag)) if is_flag(&flag)) {
-            return Err("the class of a login module must be followed by `required`".into());
+        match tokens.next() {
+            Some(Token::Text(flag)) if FLAGS.iter().any(|one| one.eq_ignore_ascii_case(&flag)) => {}
+            Some(Token::Text(word)) if word.starts_with('{') => {
+                return Err(
+                    "this is a section of a JAAS file; use only the text between its braces".into(),
+                );
+            }
+            _ => return Err("the class of a login module must be followed by `required`".into()),
         }
         let mut options = Vec::new();
         loop {
+            let number = options.len() + 1;
             match tokens.next() {
                 Some(Token::End) => break,
                 Some(Token::Text(name)) => {
                     let (Some(Token::Equals), Some(Token::Text(value))) =
                         (tokens.next(), tokens.next())
                     else {
-                        return Err("an option is not of the form name=\"value\"".into());
+                        return Err(format!("option {number} is not of the form name=\"value\""));
                     };
                     options.push((name, value));
                 }
-                Some(Token::Equals) => return Err("an option has no name".into()),
+                Some(Token::Equals) => return Err(format!("option {number} has no name")),
                 None => return Err("an entry must end with a semicolon".into()),
             }
         }
@@ -75,42 +83,78 @@ pub fn parse(text: &str) -> Result<Vec<Entry>, String> {
 
 fn tokens(text: &str) -> Result<Vec<Token>, String> {
     let mut tokens = Vec::new();
-    let mut chars = text.chars().peekable();
-    while let Some(char) = chars.next() {
-        tokens.push(match char {
-            blank if blank.is_whitespace() => continue,
-            '=' => Token::Equals,
-            ';' => Token::End,
-            '"' | '\'' => Token::Text(quoted(&mut chars, char)?),
-            first => {
-                let mut word = String::from(first);
-                while let Some(next) =
-                    chars.next_if(|next| !next.is_whitespace() && !"=;\"'".contains(*next))
-                {
-                    word.push(next);
-                }
-                Token::Text(word)
+    let mut rest = text.trim_start_matches('\u{feff}');
+    while let Some(first) = rest.chars().next() {
+        let after = &rest[first.len_utf8()..];
+        let is_value = tokens.last() == Some(&Token::Equals);
+        let token;
+        (token, rest) = match first {
+            blank if blank.is_whitespace() => (None, after),
+            '/' if after.starts_with('*') => {
+                let end = after[1..].split_once("*/");
+                (None, end.map_or("", |(_, rest)| rest))
             }
-        });
+            // In Kafka, a single slash begins a comment, too.
+            '/' if after.starts_with('/') || !is_value => {
+                let end = after.split_once(LINE_ENDS);
+                (None, end.map_or("", |(_, rest)| rest))
+            }
+            // The users in the rest of such a line could log in.
+            '#' if !is_value => return Err("`#` does not begin a comment; use `//`".into()),
+            '=' => (Some(Token::Equals), after),
+            ';' => (Some(Token::End), after),
+            '"' | '\'' => {
+                let (text, rest) = quoted(after, first).ok_or("a quotation mark is missing")?;
+                (Some(Token::Text(text)), rest)
+            }
+            _ => {
+                let (word, rest) = rest.split_at(word_length(rest));
+                (Some(Token::Text(word.to_owned())), rest)
+            }
+        };
+        tokens.extend(token);
     }
     Ok(tokens)
 }
 
-/// The text up to the closing quote. As in Java, a backslash escapes the next character.
-fn quoted(chars: &mut Peekable<Chars<'_>>, quote: char) -> Result<String, String> {
-    let mut text = String::new();
+fn word_length(text: &str) -> usize {
+    let is_end = |(at, char): &(usize, char)| {
+        let is_comment = text[*at..].starts_with("//") || text[*at..].starts_with("/*");
+        char.is_whitespace() || "=;\"'".contains(*char) || is_comment
+    };
+    let end = text.char_indices().skip(1).find(is_end);
+    end.map_or(text.len(), |(at, _)| at)
+}
+
+/// The text up to the closing quote, with Java's escapes, and the text after that quote.
+fn quoted(text: &str, quote: char) -> Option<(String, &str)> {
+    let (mut value, mut chars) = (String::new(), text.chars());
     loop {
-        match chars.next() {
-            Some(char) if char == quote => return Ok(text),
-            Some('\\') => text.extend(chars.next().map(|escaped| match escaped {
+        value.push(match chars.next()? {
+            char if char == quote => return Some((value, chars.as_str())),
+            '\\' => match chars.next()? {
+                'a' => '\x07',
+                'b' => '\x08',
+                'f' => '\x0c',
                 'n' => '\n',
-                't' => '\t',
                 'r' => '\r',
+                't' => '\t',
+                'v' => '\x0b',
+                first @ '0'..='7' => {
+                    // Up to three octal digits, and at most 255.
+                    let mut code = first as u8 - b'0';
+                    for _ in 0..if first <= '3' { 2 } else { 1 } {
+                        if let Some(digit @ b'0'..=b'7') = chars.as_str().bytes().next() {
+                            code = code * 8 + (digit - b'0');
+                            chars.next();
+                        }
+                    }
+                    char::from(code)
+                }
                 other => other,
-            })),
-            Some(char) => text.push(char),
-            None => return Err("a quotation mark is missing".into()),
-        }
+            },
+            char => char,
+        });
     }
 }
 
@@ -136,6 +180,30 @@ mod tests {
     }
 
     #[test]
+    fn comments_repetitions_and_escapes_mean_what_they_mean_in_kafka() {
+        for (options, password) in [
+            (r#"user_a="old" user_a="new";"#, Some("new")),
+            (
+                &format!("user_a=first; {MODULE} required user_a=second;"),
+                Some("first"),
+            ),
+            ("//user_b=\"y\" user_a=\"x\"\n;", None),
+            ("/ user_b=\"y\" user_a=\"x\"\n;", None),
+            ("// it's Bob's\r user_a=x;", Some("x")),
+            ("user_a=x// user_a=y\r\n;", Some("x")),
+            ("user_a=x /* user_a=y\n user_a=z; */;", Some("x")),
+            ("/*/ user_a=y */ user_a/**/=/**/x; // the end", Some("x")),
+            (r##"user_a="http://x/*y*/#";"##, Some("http://x/*y*/#")),
+            (r#"user_a="\101\61\400\b\q";"#, Some("A1 0\x08q")),
+            ("user_a=/x/y#z;", Some("/x/y#z")),
+        ] {
+            let text = format!("\u{feff}{MODULE} required {options}");
+            assert_eq!(check(&text), Ok(()), "{options}");
+            assert_eq!(password_of(&text, "a").as_deref(), password, "{options}");
+        }
+    }
+
+    #[test]
     fn malformed_entries_are_rejected_without_showing_passwords() {
         for text in [
             "",
@@ -146,6 +214,9 @@ mod tests {
             "M required user_a \"secret\";",
             "M required =\"secret\";",
             "M required \"secret\";",
+            "M required #user_a=\"secret\" user_b=\"secret\"\n;",
+            "M required /* user_a=\"secret\";",
+            "KafkaServer { M required user_a=\"secret\"; };",
         ] {
             let error = check(text).unwrap_err();
             assert!(!error.contains("secret"), "{error}");
@@ -161,7 +232,7 @@ mod tests {
         }
 
         #[test]
-        fn any_text_is_read_or_rejected(text in "[a\"'=; \\\\]*") {
+        fn any_text_is_read_or_rejected(text in "[aü\"'=; \\\\/*#37\n]*") {
             let _ = check(&text);
         }
     }

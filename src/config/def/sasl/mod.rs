@@ -17,6 +17,8 @@ keys! {
 
         /// Users and passwords for PLAIN in Kafka's form, in addition to the users that `klamm user`
         /// or `kafka-configs` creates. klamm reads the options `user_NAME` of `PlainLoginModule`.
+        /// For OAUTHBEARER, the options `ssl.truststore.*` and `ssl.keystore.*` apply to the server of
+        /// the public keys.
         "sasl.jaas.config" = null => sasl_jaas_config: Option<Password>
             { form("JAAS entries", jaas::check), cluster_wide, example("org.apache.kafka.common.security.plain.PlainLoginModule required user_alice=\"secret\";") }
 
@@ -39,7 +41,8 @@ keys! {
             { form("a URL that begins with https://, http:// or file:///", check_url), example("https://login.example.org/keys.json") }
 
         /// Time after which klamm reads the public keys again. It also reads them when a token
-        /// names an unknown key, but not more often than every ten seconds.
+        /// names an unknown key, but not more often than every ten seconds. A file is read for each
+        /// token.
         "sasl.oauthbearer.jwks.endpoint.refresh.ms" = "3600000" => sasl_oauthbearer_jwks_endpoint_refresh_ms: i64 { millis }
 
         /// Pause after a failed attempt to read the public keys. It doubles with each failure.
@@ -93,14 +96,45 @@ fn check_mechanisms(plain: &str) -> Result<(), String> {
     }
 }
 
+/// Errors do not repeat the URL, which may contain a password.
 fn check_url(plain: &str) -> Result<(), String> {
     let rest = |scheme: &str| plain.strip_prefix(scheme).filter(|rest| !rest.is_empty());
-    match rest("https://").or(rest("http://")).or(rest("file:///")) {
-        Some(_) if !plain.contains([' ', '@']) => Ok(()),
-        _ => Err(format!(
-            "{plain} is not a URL that begins with https://, http:// or file:///"
-        )),
+    if file_of_url(plain).is_some() {
+        return Ok(());
     }
+    let Some(rest) = rest("https://").or(rest("http://")) else {
+        return Err("it is not a URL that begins with https://, http:// or file:///".into());
+    };
+    let server = rest.split(['/', '?', '#']).next().unwrap_or_default();
+    let port = server
+        .rsplit(']')
+        .next()
+        .and_then(|end| end.split_once(':'));
+    let is_port = |(_, port): (&str, &str)| port.is_empty() || port.parse::<u16>().is_ok();
+    if server.contains('@') || !port.is_none_or(is_port) {
+        return Err("the URL must have a host and a valid port, and no user or password".into());
+    }
+    match rest.contains(' ') {
+        true => Err("the URL contains a blank; write it as %20".into()),
+        false => Ok(()),
+    }
+}
+
+/// The path in a URL of the forms `file:///PATH`, `file://localhost/PATH` and `file:/PATH`.
+pub fn file_of_url(url: &str) -> Option<String> {
+    let rest = url.strip_prefix("file:")?;
+    let path = rest.strip_prefix("//localhost").or(rest.strip_prefix("//"));
+    let path = Some(path.unwrap_or(rest)).filter(|path| path.len() > 1 && path.starts_with('/'))?;
+    let mut parts = path.split('%');
+    let mut bytes = parts.next()?.as_bytes().to_vec();
+    for part in parts {
+        let escaped = part.split_at_checked(2);
+        match escaped.and_then(|(hex, rest)| Some((u8::from_str_radix(hex, 16).ok()?, rest))) {
+            Some((byte, rest)) => bytes.extend([byte].into_iter().chain(rest.bytes())),
+            None => bytes.extend("%".bytes().chain(part.bytes())),
+        }
+    }
+    String::from_utf8(bytes).ok()
 }
 
 #[cfg(test)]
@@ -123,6 +157,8 @@ mod tests {
         for url in [
             "https://a.example/k",
             "http://127.0.0.1:1/",
+            "http://[::1]:8080/k",
+            "https://a.example/jwk/robot@b.example?v=1",
             "file:///etc/k",
         ] {
             assert_eq!(check_url(url), Ok(()), "{url}");
@@ -134,8 +170,16 @@ mod tests {
             "file://k",
             "/etc/k",
             "http://u:p@a/",
+            "http://u:p/q@a/",
         ] {
             assert!(check_url(url).is_err(), "{url}");
+        }
+        for url in [
+            "file:/a b/ü%",
+            "file:///a%20b/%C3%BC%",
+            "file://localhost/a b/ü%25",
+        ] {
+            assert_eq!(file_of_url(url).as_deref(), Some("/a b/ü%"), "{url}");
         }
     }
 }

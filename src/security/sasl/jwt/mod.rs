@@ -4,11 +4,14 @@
 //! Only signatures with public keys are accepted. A key set is no secret, so a token that is
 //! "signed" with a shared key, or not at all, proves nothing.
 
-use jsonwebtoken::jwk::{Jwk, PublicKeyUse};
-use jsonwebtoken::{Algorithm, DecodingKey, Validation, decode, decode_header};
-use serde::Deserialize;
+mod public_key;
+
+use encoding_rs::{Encoding, UTF_8};
+use jsonwebtoken::errors::{Error, ErrorKind};
+use jsonwebtoken::{Algorithm, Validation, decode, decode_header};
 use serde_json::{Map, Value};
 
+use self::public_key::PublicKey;
 use crate::base::ids::TimestampMs;
 use crate::config::def::sasl::SaslConfig;
 
@@ -25,8 +28,6 @@ const ALGORITHMS: [Algorithm; 9] = [
     Algorithm::EdDSA,
 ];
 
-/// Maximum number of keys in a set.
-const KEYS: usize = 100;
 /// How many keys are tried for a token that does not name its key.
 const ATTEMPTS: usize = 8;
 
@@ -34,14 +35,8 @@ const ATTEMPTS: usize = 8;
 #[derive(Debug, Default)]
 pub struct KeySet {
     keys: Vec<PublicKey>,
-}
-
-#[derive(Debug)]
-struct PublicKey {
-    id: Option<String>,
-    /// The only algorithm for which the issuer uses the key.
-    algorithm: Option<String>,
-    key: DecodingKey,
+    /// Why other keys for signatures are ignored.
+    pub unusable: Vec<String>,
 }
 
 /// What a valid token says.
@@ -60,31 +55,27 @@ pub enum InvalidToken {
 }
 
 impl KeySet {
-    /// Parses a JWKS document. Keys that cannot be used are ignored.
+    /// Parses a JWKS document. A set without usable keys is valid: it withdraws all keys.
     pub fn parse(json: &[u8]) -> Result<Self, String> {
-        #[derive(Deserialize)]
-        struct Document {
-            keys: Vec<Value>,
-        }
-        let document: Document = serde_json::from_slice(json)
+        let (encoding, _) = Encoding::for_bom(json).unwrap_or((UTF_8, 0));
+        let (text, _) = encoding.decode_with_bom_removal(json);
+        // Errors for a typed document would quote its values, and the URL may name a secret file.
+        let document: Value = serde_json::from_str(&text)
             .map_err(|error| format!("it is not a key set (JWKS): {error}"))?;
-        let keys = document.keys.into_iter().filter_map(|value| {
-            let jwk: Jwk = serde_json::from_value(value).ok()?;
-            let key = DecodingKey::from_jwk(&jwk).ok()?;
-            let is_public = ALGORITHMS.iter().any(|one| one.family() == key.family());
-            let is_for_signatures =
-                !matches!(jwk.common.public_key_use, Some(PublicKeyUse::Encryption));
-            (is_public && is_for_signatures).then(|| PublicKey {
-                id: jwk.common.key_id,
-                algorithm: jwk.common.key_algorithm.map(|one| one.to_string()),
-                key,
-            })
-        });
-        let keys: Vec<_> = keys.take(KEYS).collect();
-        match keys.is_empty() {
-            true => Err("it contains no public key for signatures".into()),
-            false => Ok(Self { keys }),
+        let listed = document["keys"].as_array();
+        let mut set = Self::default();
+        for jwk in listed.ok_or("it is not a key set (JWKS): it has no list `keys`")? {
+            match PublicKey::of(jwk) {
+                Ok(key) => set.keys.extend(key),
+                Err(why) => set.unusable.push(format!("key {}: {why}", jwk["kid"])),
+            }
         }
+        Ok(set)
+    }
+
+    /// The number of usable keys.
+    pub fn count(&self) -> usize {
+        self.keys.len()
     }
 
     /// Checks a token. `rules` has the expected issuer and audience.
@@ -95,7 +86,9 @@ impl KeySet {
         now_ms: TimestampMs,
     ) -> Result<Claims, InvalidToken> {
         let because = |reason: String| InvalidToken::Because(reason);
-        let header = decode_header(token).map_err(|error| because(error.to_string()))?;
+        let header = decode_header(token).map_err(|_| {
+            because("it is no signed JWT, or its header has an algorithm or a `crit` that klamm does not support, such as none or ES512".into())
+        })?;
         if !ALGORITHMS.contains(&header.alg) {
             return Err(because(format!(
                 "it is signed with {:?}, which klamm does not accept",
@@ -112,13 +105,26 @@ impl KeySet {
         let mut result = Err(InvalidToken::UnknownKey);
         for PublicKey { key, .. } in self.keys.iter().filter(fits).take(ATTEMPTS) {
             result = decode::<Map<String, Value>>(token, key, &validation)
-                .map_err(|error| because(error.to_string()))
+                .map_err(|error| because(explained(&error)))
                 .and_then(|data| claims(&data.claims, rules, now_ms).map_err(because));
             if result.is_ok() {
                 break;
             }
         }
         result
+    }
+}
+
+/// The library's own texts are names of Rust types, and can quote the token.
+fn explained(error: &Error) -> String {
+    match error.kind() {
+        ErrorKind::InvalidSignature => "its signature is wrong".into(),
+        ErrorKind::InvalidIssuer => "its claim iss is not sasl.oauthbearer.expected.issuer".into(),
+        ErrorKind::InvalidAudience => {
+            "its claim aud is not in sasl.oauthbearer.expected.audience".into()
+        }
+        ErrorKind::MissingRequiredClaim(name) => format!("it has no claim {name}"),
+        _ => "it is malformed".into(),
     }
 }
 

@@ -7,6 +7,7 @@ use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_RSA_SHA256};
 use serde_json::json;
 
 use super::*;
+use crate::base::base64;
 use crate::config::BrokerConfig;
 
 const NOW_MS: TimestampMs = 1_000_000_000;
@@ -86,7 +87,7 @@ fn tokens_without_a_valid_public_signature_are_rejected() {
     let (signed, _) = token.rsplit_once('.').unwrap();
     let (_, claims) = signed.split_once('.').unwrap();
     let encoded = |header: &str| {
-        let text = crate::base::base64::encode(header.as_bytes());
+        let text = base64::encode(header.as_bytes());
         text.trim_end_matches('=').to_owned()
     };
     let none = encoded(r#"{"alg":"none"}"#);
@@ -114,11 +115,60 @@ fn tokens_without_a_valid_public_signature_are_rejected() {
 fn shared_keys_are_ignored_in_key_sets() {
     let shared = json!({ "kty": "oct", "k": "c2VjcmV0", "alg": "HS256", "kid": "a" });
     let only_shared = json!({ "keys": [shared] }).to_string();
-    assert!(KeySet::parse(only_shared.as_bytes()).is_err());
+    assert_eq!(KeySet::parse(only_shared.as_bytes()).unwrap().count(), 0);
     let issuer = Issuer::new(Algorithm::ES256);
     let keys = set(&[shared, json!({ "kty": "new" }), issuer.public_key("b")]);
-    assert_eq!(keys.keys.len(), 1);
+    assert_eq!((keys.count(), keys.unusable.len()), (1, 2));
     assert!(KeySet::parse(b"<html>").is_err() && KeySet::parse(b"{}").is_err());
+}
+
+#[test]
+fn keys_are_read_in_the_spellings_of_providers() {
+    let spellings: [fn(Vec<u8>) -> String; 3] = [
+        |bytes| base64::encode(&bytes),
+        |bytes| base64::encode(&[&[0], &bytes[..]].concat()).replace('/', "_"),
+        |bytes| base64::encode(&bytes).replace('=', "") + "\r\n",
+    ];
+    for (algorithm, numbers) in [
+        (Algorithm::RS256, ["n", "e"]),
+        (Algorithm::ES256, ["x", "y"]),
+    ] {
+        let issuer = Issuer::new(algorithm);
+        let token = issuer.sign(Some("a"), &alice());
+        let is_valid = |key| set(&[key]).check(&token, &rules(|_| ()), NOW_MS).is_ok();
+        for spelling in spellings {
+            let mut key = issuer.public_key("a");
+            for name in numbers {
+                let text = key[name].as_str().unwrap().replace('-', "+");
+                key[name] = spelling(base64::decode(&text.replace('_', "/")).unwrap()).into();
+            }
+            assert!(is_valid(key.clone()), "{key}");
+        }
+        for (name, value, expected) in [
+            ("alg", json!(null), true),
+            ("x5c", json!("no list"), true),
+            ("key_ops", json!(["verify"]), true),
+            ("key_ops", json!(["encrypt"]), false),
+            ("use", json!("enc"), false),
+            ("alg", json!("RSA-OAEP"), false),
+        ] {
+            let mut key = issuer.public_key("a");
+            key[name] = value;
+            assert_eq!(is_valid(key.clone()), expected, "{key}");
+        }
+    }
+}
+
+#[test]
+fn key_is_found_in_a_large_set_with_a_byte_order_mark() {
+    let issuer = Issuer::new(Algorithm::ES256);
+    let keys: Vec<_> = (0..200)
+        .map(|id| issuer.public_key(&id.to_string()))
+        .collect();
+    let document = format!("\u{feff}{}\r\n", json!({ "keys": keys }));
+    let keys = KeySet::parse(document.as_bytes()).unwrap();
+    let token = issuer.sign(Some("199"), &alice());
+    assert!(keys.check(&token, &rules(|_| ()), NOW_MS).is_ok());
 }
 
 #[test]
