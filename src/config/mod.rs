@@ -25,7 +25,7 @@ mod parity;
 pub mod problem;
 pub mod render;
 pub mod resource;
-mod secrets;
+pub mod secrets;
 pub mod settings;
 #[cfg(test)]
 mod testing;
