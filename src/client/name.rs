@@ -55,7 +55,7 @@ impl FromStr for NameOrPattern {
             text.to_owned()
         } else if text.contains(['*', '?']) {
             let escaped = regex::escape(text);
-            format!("^{}$", escaped.replace(r"\*", ".*").replace(r"\?", "."))
+            format!("(?s)^{}$", escaped.replace(r"\*", ".*").replace(r"\?", "."))
         } else {
             return Ok(Self::Name(text.to_owned()));
         };

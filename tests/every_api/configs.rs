@@ -608,3 +608,19 @@ fn list_config_resources_lists_configured_resources() {
         (Some(ErrorCode::UnsupportedVersion), 0)
     );
 }
+
+#[test]
+fn describing_too_many_resources_is_rejected_with_the_limit() {
+    let node = TestNode::start(&[]);
+    for (kind, limit) in [(GROUP, 10_000), (BROKER, 16)] {
+        let resources = (0..=limit).map(|n| {
+            DescribeConfigsResource::default()
+                .with_resource_type(kind)
+                .with_resource_name(text(&n.to_string()))
+        });
+        let request = DescribeConfigsRequest::default().with_resources(resources.collect());
+        let result = node.connect().call(4, &request).results.remove(0);
+        let said = outcome(result.error_code, &result.error_message);
+        assert!(said.contains(&format!("The limit is {limit} ")), "{said}");
+    }
+}

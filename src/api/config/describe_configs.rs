@@ -8,6 +8,8 @@
 //! A broker describes only itself and the cluster-wide default. Clients send requests about another
 //! broker to that broker.
 
+use std::collections::HashSet;
+
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
@@ -33,6 +35,10 @@ use crate::metadata::{ConfigResource, ResourceType};
 const MALFORMED: &str = "This most likely occurs because of a request being malformed by the client library or the message was sent to an \
                          incompatible broker. See the broker logs for more details.";
 
+/// Every name of a group or subscription has a description, and a broker's id has many spellings.
+const OTHER_RESOURCES_MAX: usize = 10_000;
+const BROKERS_MAX: usize = 16;
+
 pub fn handle(cx: &Context, request: DescribeConfigsRequest) -> Reply<DescribeConfigsResponse> {
     let detail = Detail {
         version: cx.version(),
@@ -47,15 +53,20 @@ pub fn handle(cx: &Context, request: DescribeConfigsRequest) -> Reply<DescribeCo
     let resources = deduplicate(request.resources, |r| {
         (r.resource_type, r.resource_name.clone())
     });
+    let excess = excess(&resources);
     let results = resources.iter().map(|asked| {
         let (kind, name) = (
             ResourceType::from_code(asked.resource_type),
             &asked.resource_name,
         );
         let check = |kind| cx.session.check_config(DescribeConfigs, kind, name);
-        let described = match kind.map_or(Ok(()), check) {
+        let allowed = match &excess {
+            Some(error) => Err(error.clone()),
+            None => kind.map_or(Ok(()), check).map_err(ApiError::from),
+        };
+        let described = match allowed {
             _ if malformed => Err(ApiError::new(ErrorCode::InvalidRequest, MALFORMED)),
-            Err(code) => Err(code.into()),
+            Err(error) => Err(error),
             Ok(()) if kind == Some(ResourceType::BrokerLogger) => {
                 broker_logger::describe(cx.broker(), name, wanted(asked))
             }
@@ -77,6 +88,26 @@ pub fn handle(cx: &Context, request: DescribeConfigsRequest) -> Reply<DescribeCo
         }
     });
     Reply::Now(DescribeConfigsResponse::default().with_results(results.collect()))
+}
+
+/// The error for a request with too many resources. Topics are described only if they exist.
+fn excess(resources: &[DescribeConfigsResource]) -> Option<ApiError> {
+    use ResourceType::{Broker, BrokerLogger, ClientMetrics, Group};
+    let limits = [
+        ([Broker, BrokerLogger], BROKERS_MAX, "brokers"),
+        (
+            [Group, ClientMetrics],
+            OTHER_RESOURCES_MAX,
+            "groups or subscriptions",
+        ),
+    ];
+    limits.into_iter().find_map(|(kinds, max, what)| {
+        let named = resources
+            .iter()
+            .filter(|it| kinds.iter().any(|kind| *kind as i8 == it.resource_type));
+        let message = || format!("The limit is {max} {what} in a request.");
+        (named.count() > max).then(|| ApiError::new(ErrorCode::InvalidRequest, message()))
+    })
 }
 
 fn describe_resource(
@@ -118,11 +149,9 @@ fn describe_resource(
 
 /// Whether a key is requested. Without a list of keys, all are.
 fn wanted(asked: &DescribeConfigsResource) -> impl Fn(&str) -> bool {
-    let keys = asked
-        .configuration_keys
-        .as_ref()
-        .filter(|keys| !keys.is_empty());
-    move |name| keys.is_none_or(|keys| keys.iter().any(|key| **key == *name))
+    let keys = asked.configuration_keys.iter().flatten();
+    let keys: HashSet<&str> = keys.map(|key| key.as_str()).collect();
+    move |name| keys.is_empty() || keys.contains(name)
 }
 
 /// The optional fields that the client requests.
