@@ -173,8 +173,16 @@ impl DeleteRecords {
     async fn wanted(&self, client: &Client) -> Result<Vec<(TopicPartition, Offset)>> {
         if let Some(path) = &self.upto.offset_json_file {
             let text = read_text(path)?;
-            return offsets_of(&text)
-                .map_err(|why| CliError::Usage(format!("{}: {why}", path.display())));
+            let offsets = offsets_of(&text)
+                .map_err(|why| CliError::Usage(format!("{}: {why}", path.display())))?;
+            let by_topic = offsets.chunk_by(|a, b| a.0.topic == b.0.topic);
+            let named = by_topic.map(|rows| TopicPartitions {
+                topic: rows[0].0.topic.to_string(),
+                partitions: Some(rows.iter().map(|(it, _)| it.partition).collect()),
+            });
+            // Fails before anything is deleted if a partition does not exist.
+            meant_partitions(client, &named.collect::<Vec<_>>()).await?;
+            return Ok(offsets);
         }
         let partitions = meant_partitions(client, self.topic.as_slice()).await?;
         let Some(before) = self.upto.before else {
