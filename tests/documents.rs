@@ -222,6 +222,11 @@ fn commands_of_troubleshooting_work() {
 }
 
 #[test]
+fn commands_of_work_queues_work() {
+    read_through("docs/work-queues.md");
+}
+
+#[test]
 fn other_documents_have_no_untested_commands() {
     let run = [
         "README.md",
@@ -231,6 +236,7 @@ fn other_documents_have_no_untested_commands() {
         "docs/quotas.md",
         "docs/running.md",
         "docs/troubleshooting.md",
+        "docs/work-queues.md",
     ];
     let listed = Command::new("git")
         .args(["ls-files", "*.md"])

@@ -14,6 +14,7 @@ mod connect;
 mod consume;
 mod dump;
 mod error;
+mod escapes;
 mod files;
 mod group;
 mod man;

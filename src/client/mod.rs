@@ -22,6 +22,7 @@ pub mod producer;
 pub mod reassignments;
 pub mod registered;
 pub mod retry;
+pub mod share;
 pub mod transactions;
 pub mod watch;
 

@@ -39,6 +39,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ("errors.deadletterqueue.auto.create.topics.enable", "From KIP-1191, which Kafka 4.3.1 does not have yet."),
     ("errors.deadletterqueue.copy.record.enable", "From KIP-1191, which Kafka 4.3.1 does not have yet."),
     ("errors.deadletterqueue.group.enable", "From KIP-1191, which Kafka 4.3.1 does not have yet."),
+    ("errors.deadletterqueue.owner", "Only in klamm. Kafka writes dead letters without a check of rights."),
     ("errors.deadletterqueue.topic.name", "From KIP-1191, which Kafka 4.3.1 does not have yet."),
     ("errors.deadletterqueue.topic.name.prefix", "From KIP-1191, which Kafka 4.3.1 does not have yet."),
     ("group.streams.num.warmup.replicas", "From Kafka 4.4."),

@@ -10,6 +10,9 @@ api!(78, 1..=2, ShareFetchRequest => ShareFetchResponse);
 api!(79, 1..=2, ShareAcknowledgeRequest => ShareAcknowledgeResponse);
 api!(90, 0..=1, DescribeShareGroupOffsetsRequest => DescribeShareGroupOffsetsResponse);
 
+/// `share_acquire_mode` of `share.acquire.mode=record_limit`.
+pub const RECORD_LIMIT: i8 = 1;
+
 fields! {
     ShareFetchRequest {
         group_id: Option<StrBytes>,

@@ -13,6 +13,7 @@ mod support;
 mod changes;
 mod cluster_requests;
 mod data_requests;
+mod dead_letters;
 mod group_requests;
 mod recorded;
 mod rights;

@@ -21,19 +21,23 @@ pub fn jaas(users: impl IntoIterator<Item = String>) -> String {
     format!("org.apache.kafka.common.security.plain.PlainLoginModule required{users};")
 }
 
-/// A broker with an authorizer, the super user `admin` and these users.
-pub fn start(users: impl IntoIterator<Item = String>, settings: &[&str]) -> TestNode {
+/// The settings of a broker with an authorizer, the super user `admin` and these users.
+pub fn secured(users: impl IntoIterator<Item = String>) -> [String; 6] {
     let users = std::iter::once("admin".to_owned()).chain(users);
-    let jaas = format!("sasl.jaas.config={}", jaas(users));
-    let own = [
+    [
         "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT",
         "sasl.enabled.mechanisms=PLAIN",
-        &jaas,
+        &format!("sasl.jaas.config={}", jaas(users)),
         "authorizer.class.name=StandardAuthorizer",
         "super.users=User:admin",
         "group.initial.rebalance.delay.ms=0",
-    ];
-    TestNode::start(&[&own, settings].concat())
+    ]
+    .map(str::to_owned)
+}
+
+pub fn start(users: impl IntoIterator<Item = String>, settings: &[&str]) -> TestNode {
+    let own = secured(users);
+    TestNode::start(&[&own.each_ref().map(String::as_str), settings].concat())
 }
 
 pub fn log_in(client: &mut Client, user: &str) {

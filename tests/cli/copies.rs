@@ -118,3 +118,34 @@ fn lossy_copies_are_rejected() {
         &["does not keep the timestamps"],
     );
 }
+
+#[test]
+fn a_record_that_fits_only_compressed_is_copied() {
+    let node = TestNode::start(&[]);
+    let at = Terminal::at(&node);
+    at.ok("topic create orders --config max.message.bytes=1000");
+    let input = format!("a\n{}\nb\n", "x".repeat(5000));
+    at.ok_with(&input, "produce orders -z zstd");
+    at.ok("topic copy orders backup");
+    assert_eq!(at.ok("consume backup --from-beginning -e"), input);
+}
+
+#[test]
+fn progress_is_committed_with_a_retention_of_its_own() {
+    let node = TestNode::start(&["offsets.topic.num.partitions=1"]);
+    let at = Terminal::at(&node);
+    at.ok("topic create orders");
+    at.ok("topic copy orders backup");
+    let (_, commit) = node
+        .connect()
+        .read_from("__consumer_offsets", 0, 0)
+        .pop()
+        .unwrap();
+    // Version 1 of a committed offset ends with the time of its expiry.
+    let expiry = i64::from_be_bytes(*commit.last_chunk().unwrap());
+    let year_2500 = 530 * 365 * 24 * 3_600_000;
+    assert!(
+        commit.starts_with(&[0, 1]) && expiry > year_2500,
+        "{commit:?}"
+    );
+}

@@ -12,6 +12,7 @@ mod files;
 mod first_mistakes;
 mod groups;
 mod operating;
+mod queues;
 mod records;
 mod restarts;
 mod security;

@@ -309,3 +309,44 @@ fn records_are_found_by_key_and_by_text() {
     );
     at.fails(2, "consume orders --grep '('", &["regex parse error"]);
 }
+
+#[test]
+fn separators_understand_escapes() {
+    let node = TestNode::start(&[]);
+    let at = Terminal::at(&node);
+    at.ok("topic create t");
+    at.ok_with("a\t1\n", r"produce t -K \t");
+    // These bytes look like UTF-16.
+    at.ok_with("b\x002\0c\x003\0", r"produce t -D \0c\0 -K \0");
+    at.ok_with("d\n4;;e\n5;6", r"produce t -D ;; -K \n");
+    assert_eq!(
+        at.ok("consume t --from-beginning -e -f %k=%v|"),
+        "a=1|b=2|3=|d=4|e=5;6|"
+    );
+}
+
+#[test]
+fn no_records_are_deleted_if_a_partition_in_the_file_does_not_exist() {
+    let node = TestNode::start(&[]);
+    let at = Terminal::at(&node);
+    at.ok("topic create orders");
+    at.ok_with("a\n", "produce orders");
+    for (topic, partition, says) in [
+        ("other", 0, "does not exist"),
+        ("orders", 1, "no partition 1"),
+    ] {
+        let rows = [("orders", 0), (topic, partition)].map(|(topic, partition)| {
+            serde_json::json!({"topic": topic, "partition": partition, "offset": 1})
+        });
+        at.file(
+            "offsets.json",
+            serde_json::json!({"partitions": rows}).to_string(),
+        );
+        at.fails(
+            1,
+            "topic delete-records --offset-json-file offsets.json",
+            &[says],
+        );
+        assert_eq!(at.ok("consume orders --from-beginning -e"), "a\n");
+    }
+}

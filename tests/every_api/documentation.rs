@@ -122,7 +122,7 @@ const NOTES: &[(&str, &str)] = &[
     ),
     (
         "ShareFetch",
-        "klamm responds as soon as it has a record, and ignores `min_bytes` and `batch_size`. Only incomplete records count towards `share.partition.max.record.locks`, so one slow record does not stop its partition.",
+        "klamm responds as soon as it has a record, and ignores `min_bytes` and `batch_size`. Only incomplete records count towards `share.partition.max.record.locks`, so one slow record does not stop its partition. A client above its fetch quota is throttled only when it has no records to acknowledge.",
     ),
     (
         "StreamsGroupHeartbeat",

@@ -16,6 +16,7 @@ mod configs;
 mod documentation;
 mod every_version;
 mod fetch;
+mod redrive;
 mod retries;
 mod share;
 mod told;

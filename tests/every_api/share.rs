@@ -3,25 +3,28 @@
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
+use kafka_protocol::messages::ShareGroupHeartbeatRequest;
 use klamm::base::ErrorCode;
+use klamm::protocol::fields::ByTopic;
+use klamm::protocol::share::*;
 use klamm::record::builder::BatchBuilder;
 use klamm::record::compression::Codec;
 use klamm::record::owned::{Record, decode};
 
 use crate::support::Client;
 use crate::support::cluster::Cluster;
-use crate::support::everyday::batch;
+use crate::support::everyday::{batch, text, topic_name};
 use crate::support::process::BrokerProcess;
-use crate::support::share::{ACCEPT, REJECT, RELEASE, Session, create_group, eventually};
+use crate::support::share::{ACCEPT, GROUP, REJECT, RELEASE, Session, create_group, eventually};
 
-const DEAD_LETTERS: [&str; 3] = [
+pub const DEAD_LETTERS: [&str; 3] = [
     "errors.deadletterqueue.topic.name=dlq.jobs",
     "errors.deadletterqueue.copy.record.enable=true",
     "share.delivery.count.limit=2",
 ];
 
 /// A broker with four jobs, and a group with these settings.
-fn queue(settings: &[&str]) -> BrokerProcess {
+pub fn queue(settings: &[&str]) -> BrokerProcess {
     let broker = BrokerProcess::start(&["group.share.min.record.lock.duration.ms=1000"]);
     let mut client = Client::connect(broker.address());
     client.create_topic("jobs", &[]);
@@ -30,13 +33,13 @@ fn queue(settings: &[&str]) -> BrokerProcess {
     broker
 }
 
-fn member(broker: &BrokerProcess) -> Session {
+pub fn member(broker: &BrokerProcess) -> Session {
     eventually("a leader", || {
         Session::open(broker.address(), "jobs", 0).ok()
     })
 }
 
-fn run(broker: &BrokerProcess, line: &str) -> Output {
+pub fn run(broker: &BrokerProcess, line: &str) -> Output {
     Command::new(env!("CARGO_BIN_EXE_klamm"))
         .args(line.split(' '))
         .args(["--bootstrap-server", &broker.bootstrap()])
@@ -45,20 +48,20 @@ fn run(broker: &BrokerProcess, line: &str) -> Output {
 }
 
 /// The output of a command, with single spaces.
-fn klamm(broker: &BrokerProcess, line: &str) -> String {
+pub fn klamm(broker: &BrokerProcess, line: &str) -> String {
     let output = run(broker, line);
     assert!(output.status.success(), "{line}: {output:?}");
     Vec::from_iter(String::from_utf8(output.stdout).unwrap().split_whitespace()).join(" ")
 }
 
 #[track_caller]
-fn assert_prints(broker: &BrokerProcess, line: &str, words: &str) {
+pub fn assert_prints(broker: &BrokerProcess, line: &str, words: &str) {
     let printed = klamm(broker, line);
     assert!(printed.contains(words), "{line}: {printed}");
 }
 
-/// Waits for dead letters; returns the value and the values of the headers of each.
-fn dead_letters(client: &mut Client, count: i64) -> Vec<String> {
+/// Waits for dead letters; returns the value and the values of Kafka's headers of each.
+pub fn dead_letters(client: &mut Client, count: i64) -> Vec<String> {
     let fetched = eventually("dead letters", || {
         client
             .try_fetch("dlq.jobs", 0, 0, 1 << 20)
@@ -68,7 +71,7 @@ fn dead_letters(client: &mut Client, count: i64) -> Vec<String> {
     let line = |record: Record| {
         let values = [record.value]
             .into_iter()
-            .chain(record.headers.into_iter().map(|it| it.1));
+            .chain(record.headers.into_iter().take(6).map(|it| it.1));
         let words: Vec<_> = values
             .map(|it| String::from_utf8(it.unwrap_or_default().into()).unwrap())
             .collect();
@@ -280,4 +283,123 @@ fn operators_see_reset_and_delete_a_share_group() {
     klamm(&broker, "group delete workers --yes");
     create_group(broker.address(), "jobs", &[]);
     assert_eq!(member(&broker).take(1), [(0, 1)]);
+}
+
+#[test]
+fn an_added_partition_has_a_lag_and_is_read_from_its_first_record() {
+    let broker = queue(&[]);
+    assert_eq!(member(&broker).take(9).len(), 4);
+    klamm(
+        &broker,
+        "config alter --group workers -a share.auto.offset.reset=latest",
+    );
+    klamm(&broker, "topic add-partitions jobs -n 1");
+    let mut client = Client::connect(broker.address());
+    eventually("the new partition", || {
+        client.try_produce("jobs", 1, -1, batch(&[b"e", b"f"])).ok()
+    });
+    // Start offset 0, end offset 2, lag 2.
+    assert_prints(&broker, "group describe workers", "jobs 1 0 2 2");
+    let printed = klamm(&broker, "consume jobs --share-group workers -e");
+    assert!(printed.contains("e f"), "{printed}");
+}
+
+#[test]
+fn a_fetch_quota_delays_records_but_no_acknowledgement() {
+    let broker = queue(&[]);
+    let mut client = Client::connect(broker.address());
+    client.produce("jobs", &[&[0; 900_000]]);
+    client.produce("jobs", &[b"later"]);
+    let mut worker = member(&broker);
+    assert_eq!(worker.take(4).len(), 4);
+    // The large record costs a quarter of an hour.
+    klamm(&broker, "quota set --client-id * --fetch 1KB");
+    assert_eq!((worker.take(1), worker.throttle_ms), (vec![(4, 1)], 0));
+    assert_eq!((worker.fetch(9, 0), worker.throttle_ms), (Ok(vec![]), 0));
+    worker
+        .acknowledge(&[0, 1, 2, 3, 4].map(|it| (it, ACCEPT)))
+        .unwrap();
+    assert_eq!(worker.fetch(9, 0), Ok(vec![]));
+    assert!(worker.throttle_ms > 600_000, "{}", worker.throttle_ms);
+}
+
+#[test]
+fn a_clean_restart_is_no_failed_delivery() {
+    let mut broker = queue(&DEAD_LETTERS);
+    for _ in 0..2 {
+        let mut worker = member(&broker);
+        assert_eq!(worker.take(1), [(0, 1)]);
+        broker.stop();
+        broker.start_again();
+    }
+}
+
+#[test]
+fn deleted_records_get_no_dead_letters() {
+    let broker = queue(&DEAD_LETTERS);
+    let (mut worker, mut client) = (member(&broker), Client::connect(broker.address()));
+    client.create_topic(
+        "dlq.jobs",
+        &[("errors.deadletterqueue.group.enable", "true")],
+    );
+    assert_eq!(worker.take(9).len(), 4);
+    client.delete_records("jobs", 3).unwrap();
+    worker
+        .acknowledge(&[0, 1, 2, 3].map(|it| (it, REJECT)))
+        .unwrap();
+    assert_eq!(
+        dead_letters(&mut client, 1),
+        ["d jobs 0 3 workers 1 Offset rejected by client."]
+    );
+}
+
+#[test]
+fn oversized_and_repeated_lists_are_rejected_with_their_limit() {
+    let broker = queue(&[]);
+    let mut client = Client::connect(broker.address());
+    let many = ShareFetchRequest {
+        group_id: Some(text(GROUP)),
+        member_id: Some(text("m")),
+        forgotten_topics_data: ByTopic::group((0..30_000).map(|n| (Default::default(), n))),
+        ..Default::default()
+    };
+    let entry = PartitionAcknowledgements {
+        partition_index: 0,
+        acknowledgement_batches: vec![AcknowledgementBatch::default()],
+    };
+    let repeated = ShareFetchRequest {
+        share_session_epoch: 1,
+        topics: ByTopic::group(vec![(Default::default(), entry); 2]),
+        forgotten_topics_data: Vec::new(),
+        ..many.clone()
+    };
+    let subscription = ShareGroupHeartbeatRequest::default()
+        .with_group_id(text(GROUP).into())
+        .with_member_id(text("m"))
+        .with_subscribed_topic_names(Some(vec![topic_name("t"); 2000]));
+    let errors = [
+        client.call(2, &many).error_message,
+        client.call(2, &repeated).error_message,
+        client.call(1, &subscription).error_message,
+    ];
+    for (error, limit) in errors
+        .into_iter()
+        .zip(["20000 more", "one list", "1000 more"])
+    {
+        assert!(
+            error.as_ref().is_some_and(|it| it.contains(limit)),
+            "{error:?}"
+        );
+    }
+    let topic = WantedTopic {
+        topic_name: text("jobs"),
+        partitions: vec![0; 1000],
+    };
+    let groups = vec![WantedOffsets {
+        group_id: text(GROUP),
+        topics: Some(vec![topic; 100]),
+    }];
+    let described = client.call(1, &DescribeShareGroupOffsetsRequest { groups });
+    let topics = described.groups[0].topics.iter();
+    assert_eq!(topics.map(|it| it.partitions.len()).sum::<usize>(), 1);
 }

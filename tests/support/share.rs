@@ -29,6 +29,15 @@ pub const REJECT: i8 = 3;
 
 /// Sets keys of a resource of this type.
 pub fn configure(client: &mut Client, kind: i8, name: &str, settings: &[&str]) {
+    try_configure(client, kind, name, settings).unwrap();
+}
+
+pub fn try_configure(
+    client: &mut Client,
+    kind: i8,
+    name: &str,
+    settings: &[&str],
+) -> Result<(), ErrorCode> {
     let configs = settings.iter().map(|setting| {
         let (key, value) = setting.split_once('=').expect("key=value");
         AlterableConfig::default()
@@ -43,7 +52,7 @@ pub fn configure(client: &mut Client, kind: i8, name: &str, settings: &[&str]) {
         1,
         &IncrementalAlterConfigsRequest::default().with_resources(vec![resource]),
     );
-    assert_eq!(response.responses[0].error_code, 0, "{response:?}");
+    result(response.responses[0].error_code)
 }
 
 /// Creates the group with its state for a topic, from the first record on. Leaders do not check membership, so the member leaves again.
@@ -118,6 +127,8 @@ pub struct Session {
     partition: i32,
     /// The epoch of the last request.
     pub epoch: i32,
+    /// The throttle time of the last fetch.
+    pub throttle_ms: i32,
 }
 
 impl Session {
@@ -146,7 +157,22 @@ impl Session {
             topic_id: topic.topic_id,
             partition,
             epoch: -1,
+            throttle_ms: 0,
         })
+    }
+
+    /// On an existing connection to the leader of partition 0.
+    pub fn on(mut client: Client, topic: &str) -> Self {
+        let wanted = MetadataRequestTopic::default().with_name(Some(topic_name(topic)));
+        let request = MetadataRequest::default().with_topics(Some(vec![wanted]));
+        Self {
+            topic_id: client.call(12, &request).topics[0].topic_id,
+            client,
+            member: Uuid::new_v4().to_string(),
+            partition: 0,
+            epoch: -1,
+            throttle_ms: 0,
+        }
     }
 
     fn topics(
@@ -183,6 +209,7 @@ impl Session {
         };
         let response = call(&mut self.client, 2, &request)?;
         result(response.error_code)?;
+        self.throttle_ms = response.throttle_time_ms;
         let mut records = Vec::new();
         for (_, partition) in ByTopic::each(&response.responses) {
             result(partition.error_code)?;

@@ -7,13 +7,14 @@ use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceRespon
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
 use super::alteration::Preprocessed;
+use super::dead_letters;
 use crate::api::forward::{FORWARD_TIMEOUT_MS, mutate};
 use crate::api::reply::Reply;
 use crate::api::session::Context;
 use crate::metadata::access::AclOperation::AlterConfigs;
 
 pub fn handle(cx: &Context, mut request: AlterConfigsRequest) -> Reply<AlterConfigsResponse> {
-    let preprocessed = Preprocessed::new(
+    let mut preprocessed = Preprocessed::new(
         cx.broker().id,
         &request.resources,
         |resource| (resource.resource_type, resource.resource_name.clone()),
@@ -26,7 +27,9 @@ pub fn handle(cx: &Context, mut request: AlterConfigsRequest) -> Reply<AlterConf
         |kind, name| cx.session.check_config(AlterConfigs, kind, name),
         |_| None,
     );
-    preprocessed.retain(&mut request.resources);
+    preprocessed.retain(&mut request.resources, |resource| {
+        dead_letters::on_replacement(cx.session, resource)
+    });
     mutate(
         cx,
         FORWARD_TIMEOUT_MS,

@@ -59,10 +59,21 @@ impl Preprocessed {
         Self(judged.collect())
     }
 
-    /// Keeps only the resources that the controller must decide.
-    pub fn retain<R>(&self, resources: &mut Vec<R>) {
-        let mut judged = self.0.iter();
-        resources.retain(|_| judged.next().is_some_and(|(_, settled)| settled.is_none()));
+    /// Keeps only the resources that the controller must decide. `complete` may change or reject each
+    /// of them.
+    pub fn retain<R>(
+        &mut self,
+        resources: &mut Vec<R>,
+        complete: impl Fn(&mut R) -> Result<(), ApiError>,
+    ) {
+        let mut judged = self.0.iter_mut();
+        resources.retain_mut(|resource| {
+            let (_, settled) = judged.next().expect("each resource was judged");
+            if settled.is_none() {
+                *settled = complete(resource).err().map(Err);
+            }
+            settled.is_none()
+        });
     }
 
     /// Returns the result of each resource. `decided` has the controller's results in any order, or
@@ -158,7 +169,7 @@ mod tests {
     #[test]
     fn controller_gets_only_resources_without_a_result() {
         let mut resources = vec![(2, "a"), (4, "9"), (2, "b"), (2, "b"), (4, "")];
-        preprocessed(&resources.clone()).retain(&mut resources);
+        preprocessed(&resources.clone()).retain(&mut resources, |_| Ok(()));
         assert_eq!(resources, [(2, "a"), (4, "")]);
     }
 

@@ -8,6 +8,7 @@ use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterC
 
 use super::alteration::Preprocessed;
 use super::broker_logger;
+use super::dead_letters;
 use crate::api::forward::{FORWARD_TIMEOUT_MS, mutate};
 use crate::api::reply::Reply;
 use crate::api::session::Context;
@@ -19,7 +20,7 @@ pub fn handle(
     cx: &Context,
     mut request: IncrementalAlterConfigsRequest,
 ) -> Reply<IncrementalAlterConfigsResponse> {
-    let preprocessed = Preprocessed::new(
+    let mut preprocessed = Preprocessed::new(
         cx.broker().id,
         &request.resources,
         |resource| (resource.resource_type, resource.resource_name.clone()),
@@ -40,7 +41,9 @@ pub fn handle(
             })
         },
     );
-    preprocessed.retain(&mut request.resources);
+    preprocessed.retain(&mut request.resources, |resource| {
+        dead_letters::on_alteration(cx.session, resource)
+    });
     mutate(
         cx,
         FORWARD_TIMEOUT_MS,

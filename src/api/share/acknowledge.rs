@@ -3,6 +3,7 @@
 //! - v2: renewal of locks (KIP-1222)
 
 use super::answer::Answer;
+use super::limits::check_partitions;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
 use crate::base::ErrorCode;
@@ -52,6 +53,7 @@ fn begin(cx: &Context, request: &ShareAcknowledgeRequest) -> Result<Answer, ApiE
     if epoch == OPEN {
         return Err(ErrorCode::InvalidShareSessionEpoch.into());
     }
+    check_partitions(&cx.broker().metadata.image(), &request.topics, &[])?;
     answer.next_request(epoch, |_| {})?;
     for (topic, sent) in ByTopic::each(&request.topics) {
         answer.part((topic, sent.partition_index));

@@ -20,13 +20,14 @@ use crate::controller::ApiError;
 use crate::coordinator::group::record::owned;
 use crate::coordinator::group::refusal::require;
 use crate::coordinator::share::record::ShareKey;
-use crate::metadata::access::AclOperation::Read;
+use crate::metadata::access::AclOperation::{Read, Write};
 use crate::metadata::access::AclResourceType::Topic;
 use crate::protocol::fields::ByTopic;
 use crate::protocol::share::{
     AcknowledgementBatch, CurrentLeader, FetchedPartition, NodeEndpoint, PartitionAcknowledgements,
     ShareFetchResponse,
 };
+use crate::security::authorizer::Rule;
 
 /// As in Kafka: the length of a UUID.
 const MEMBER_ID_MAX: usize = 36;
@@ -38,9 +39,27 @@ pub struct Answer {
     pub session: Arc<Session>,
     pub member: MemberKey,
     pub config: Arc<ShareGroupConfig>,
+    /// Set if an ACL denies the client to write to the group's dead-letter topic.
+    denial: Option<ApiError>,
     parts: BTreeMap<PartitionId, FetchedPartition>,
     /// The write that stores the acknowledgements of each partition.
     writes: Vec<(PartitionId, Arc<SharePartition>, u64)>,
+}
+
+/// Workers need no right on the dead-letter topic. But each record that a worker fetches can become a
+/// dead letter, so a worker that an ACL excludes from that topic gets no records.
+fn dead_letter_denial(session: &Session, topic: &str) -> Option<ApiError> {
+    if topic.is_empty() {
+        return None;
+    }
+    let authorizer = session.broker.access.authorizer()?;
+    let verdict = authorizer.decide(session.principal(), session.peer.ip(), Write, Topic, topic);
+    if !matches!(verdict.by, Rule::Acl(_)) {
+        return None;
+    }
+    let code = session.check(Write, Topic, topic).err()?;
+    let message = "An ACL denies this user to write to the group's dead-letter topic.";
+    Some(ApiError::new(code, message))
 }
 
 impl Answer {
@@ -56,12 +75,12 @@ impl Answer {
             (1..=MEMBER_ID_MAX).contains(&id.len()),
             "Invalid member id in the request.",
         )?;
+        let broker = cx.broker();
+        let config = (broker.effective).share_group(&broker.metadata.image(), &group);
         Ok(Self {
             session: cx.session.clone(),
-            config: cx
-                .broker()
-                .effective
-                .share_group(&cx.broker().metadata.image(), &group),
+            denial: dead_letter_denial(cx.session, &config.dead_letter_topic),
+            config,
             member: MemberKey { group, id },
             parts: BTreeMap::new(),
             writes: Vec::new(),
@@ -88,12 +107,15 @@ impl Answer {
     }
 
     /// A partition that this broker leads and the client may read.
-    pub fn partition(&self, id: PartitionId) -> Result<Arc<SharePartition>, ErrorCode> {
+    pub fn partition(&self, id: PartitionId) -> Result<Arc<SharePartition>, ApiError> {
         let broker = &self.session.broker;
         let image = broker.metadata.image();
         let topic = image.topic_by_id(id.0).ok_or(ErrorCode::UnknownTopicId)?;
         self.session.check(Read, Topic, &topic.name)?;
-        broker.share_partition(ShareKey::new(&self.member.group, id), &self.config)
+        if let Some(denial) = &self.denial {
+            return Err(denial.clone());
+        }
+        Ok(broker.share_partition(ShareKey::new(&self.member.group, id), &self.config)?)
     }
 
     /// Adds a partition to the response if it is not there yet.

@@ -36,21 +36,16 @@ async fn delete(
     session: &Session,
     request: DeleteShareGroupOffsetsRequest,
 ) -> Result<Vec<DeleteShareGroupOffsetsResponseTopic>, ApiError> {
-    let known = find(session, Delete, &request.group_id).await?.topics;
-    let with_state = known
-        .initialized_topics
-        .iter()
-        .chain(&known.initializing_topics)
-        .map(|it| it.topic_id);
-    let known: BTreeSet<_> = with_state
-        .chain(known.deleting_topics.iter().map(|it| it.topic_id))
+    let state = find(session, Delete, &request.group_id).await?.topics;
+    let image = session.broker.metadata.image().clone();
+    let begun = state.begun_topics(&image);
+    let known: BTreeSet<_> = (begun.values().map(|it| it.topic.id))
+        .chain(state.initializing_topics.iter().map(|it| it.topic_id))
+        .chain(state.deleting_topics.iter().map(|it| it.topic_id))
         .collect();
     let (mut ids, mut results) = (BTreeSet::new(), Vec::new());
     for topic in request.topics {
-        let id = session
-            .broker
-            .metadata
-            .image()
+        let id = image
             .topics()
             .id_of(&topic.topic_name)
             .filter(|id| known.contains(id));

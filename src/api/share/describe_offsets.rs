@@ -2,6 +2,8 @@
 //!
 //! - v1: the lag, which is the number of records that are not complete (KIP-1226)
 
+use std::collections::HashSet;
+
 use futures_util::{StreamExt, stream};
 use kafka_protocol::messages::ListOffsetsRequest;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -18,6 +20,8 @@ use crate::broker::Broker;
 use crate::broker::share::state::AT_ONCE;
 use crate::controller::ApiError;
 use crate::coordinator::group::record::owned;
+use crate::coordinator::group::share::group::TopicsWithState;
+use crate::coordinator::group::share::topics::BegunTopic;
 use crate::coordinator::share::record::ShareKey;
 use crate::metadata::access::AclOperation::Describe;
 use crate::metadata::access::AclResourceType::Topic;
@@ -63,52 +67,38 @@ async fn describe(
     group: &StrBytes,
     wanted: Option<Vec<WantedTopic>>,
 ) -> Result<Vec<TopicOffsets>, ApiError> {
-    let mut known = match find(session, Describe, group).await {
-        Err(error) if error.code == ErrorCode::GroupIdNotFound => Vec::new(),
-        found => found?.topics.initialized_topics,
+    let state = match find(session, Describe, group).await {
+        Err(error) if error.code == ErrorCode::GroupIdNotFound => TopicsWithState::default(),
+        found => found?.topics,
     };
-    known.retain(|it| {
-        session
-            .broker
-            .metadata
-            .image()
-            .topic_by_id(it.topic_id)
-            .is_some()
-    });
+    let image = session.broker.metadata.image().clone();
+    let known = state.begun_topics(&image);
     let wanted = wanted.unwrap_or_else(|| {
         let visible = known
             .iter()
-            .filter(|it| session.may_quietly(Describe, Topic, &it.topic_name));
+            .filter(|(name, _)| session.may_quietly(Describe, Topic, name));
         visible
-            .map(|it| WantedTopic {
-                topic_name: it.topic_name.clone(),
-                partitions: it.partitions.clone(),
+            .map(|(name, begun)| WantedTopic {
+                topic_name: owned(name),
+                partitions: begun.topic.iter().map(|(number, _)| number).collect(),
             })
             .collect()
     });
-    let mut topics = Vec::new();
+    let (mut topics, mut seen) = (Vec::new(), HashSet::new());
     for WantedTopic {
         topic_name,
-        partitions,
+        mut partitions,
     } in wanted
     {
         let allowed = session.check(Describe, Topic, &topic_name);
-        let topic = known
-            .iter()
-            .find(|it| allowed.is_ok() && it.topic_name == topic_name);
+        let begun = known.get(&*topic_name).filter(|_| allowed.is_ok());
+        // A partition of the group costs two requests to other brokers, so it is described once.
+        partitions.retain(|number| begun.is_none_or(|it| seen.insert((it.topic.id, *number))));
         let partitions = stream::iter(partitions).map(|partition_index: i32| async move {
-            let result =
-                match topic.filter(|it| it.partitions.binary_search(&partition_index).is_ok()) {
-                    Some(topic) => {
-                        offset(
-                            &session.broker,
-                            ShareKey::new(group, (topic.topic_id, partition_index)),
-                            &topic.topic_name,
-                        )
-                        .await
-                    }
-                    None => allowed.map(|()| PartitionOffset::default()),
-                };
+            let result = match begun.filter(|it| it.topic.partition(partition_index).is_some()) {
+                Some(begun) => offset(&session.broker, group, begun, partition_index).await,
+                None => allowed.map(|()| PartitionOffset::default()),
+            };
             PartitionOffset {
                 partition_index,
                 error_code: code_of(&result),
@@ -117,18 +107,26 @@ async fn describe(
         });
         topics.push(TopicOffsets {
             topic_name,
-            topic_id: topic.map_or(Uuid::nil(), |it| it.topic_id),
+            topic_id: begun.map_or(Uuid::nil(), |it| it.topic.id),
             partitions: partitions.buffered(AT_ONCE).collect().await,
         });
     }
     Ok(topics)
 }
 
-async fn offset(broker: &Broker, key: ShareKey, topic: &str) -> Result<PartitionOffset, ErrorCode> {
-    let state = broker
-        .ask_share_coordinator::<SUMMARIZE>(&key, PartitionState::default())
-        .await?;
-    let end = high_watermark(broker, TopicPartition::new(topic, key.partition))
+async fn offset(
+    broker: &Broker,
+    group: &StrBytes,
+    begun: &BegunTopic<'_>,
+    partition: i32,
+) -> Result<PartitionOffset, ErrorCode> {
+    // The group will begin at offset 0 of an added partition.
+    let mut state = PartitionState::default();
+    if begun.has_state(partition) {
+        let key = ShareKey::new(group, (begun.topic.id, partition));
+        state = (broker.ask_share_coordinator::<SUMMARIZE>(&key, state)).await?;
+    }
+    let end = high_watermark(broker, TopicPartition::new(&*begun.topic.name, partition))
         .await
         .filter(|_| state.start_offset >= 0);
     let lag = end.map_or(-1, |end| {

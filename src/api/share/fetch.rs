@@ -3,6 +3,9 @@
 //! - v2: a strict limit of records (KIP-1206), and renewal of locks (KIP-1222)
 //!
 //! The response is sent as soon as there is a record, whatever `min_bytes` says.
+//!
+//! A client above its fetch quota gets no further records. It is throttled only when it has nothing
+//! left to acknowledge, because a throttled connection cannot acknowledge.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,23 +13,22 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::answer::Answer;
+use super::limits::check_partitions;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
 use crate::api::throttle::fetch::FetchQuota;
+use crate::api::throttle::in_millis;
 use crate::base::ErrorCode;
 use crate::base::time::millis;
-use crate::broker::share::deliveries::Demand;
+use crate::broker::share::demand::Demand;
 use crate::broker::share::fetch::ShareFetch;
 use crate::broker::share::sessions::OPEN;
 use crate::config::def::share::IsolationLevel;
 use crate::controller::ApiError;
 use crate::coordinator::group::refusal::require;
 use crate::protocol::fields::ByTopic;
-use crate::protocol::share::{ShareFetchRequest, ShareFetchResponse};
+use crate::protocol::share::{RECORD_LIMIT, ShareFetchRequest, ShareFetchResponse};
 use crate::replica::isolation::Isolation;
-
-/// `share_acquire_mode` of `share.acquire.mode=record_limit`.
-const RECORD_LIMIT: i8 = 1;
 
 pub fn handle(cx: &Context, request: ShareFetchRequest) -> Reply<ShareFetchResponse> {
     let refused = |error: ApiError| ShareFetchResponse {
@@ -47,9 +49,23 @@ pub fn handle(cx: &Context, request: ShareFetchRequest) -> Reply<ShareFetchRespo
         Err(error) => return Reply::Now(refused(error)),
     };
     Reply::later(async move {
+        let (session, pause) = (&answer.session, quota.share_pause());
+        let (broker, mut throttle) = (&session.broker, Duration::ZERO);
         let fetched = match fetch {
-            Some(fetch) => fetch.run(&answer.session.broker).await,
             None => Vec::new(),
+            Some(fetch) if pause.is_zero() => fetch.run(broker).await,
+            Some(fetch) if broker.shares.has_locks(session.share_connection()) => {
+                let wait = ShareFetch {
+                    partitions: Vec::new(),
+                    max_wait: fetch.max_wait.min(pause),
+                    ..fetch
+                };
+                wait.run(broker).await
+            }
+            Some(_) => {
+                throttle = pause;
+                Vec::new()
+            }
         };
         let mut bytes = 0;
         for (id, result) in fetched {
@@ -62,8 +78,9 @@ pub fn handle(cx: &Context, request: ShareFetchRequest) -> Reply<ShareFetchRespo
                 Err(error) => part.error_code = error.code(),
             }
         }
+        quota.charge_delivered(bytes);
         ShareFetchResponse {
-            throttle_time_ms: quota.charge_delivered(bytes),
+            throttle_time_ms: in_millis(throttle),
             ..answer.finish().await
         }
     })
@@ -82,6 +99,11 @@ fn begin(
 ) -> Result<(Answer, Option<ShareFetch>), ApiError> {
     let (broker, epoch) = (cx.broker(), request.share_session_epoch);
     let mut answer = Answer::new(cx, &request.group_id, &request.member_id)?;
+    check_partitions(
+        &broker.metadata.image(),
+        &request.topics,
+        &request.forgotten_topics_data,
+    )?;
     let acknowledges =
         ByTopic::each(&request.topics).any(|(_, it)| !it.acknowledgement_batches.is_empty());
     require(
@@ -136,7 +158,8 @@ fn begin(
                 partitions.push(partition);
             }
             Err(error) => {
-                answer.part(id).error_code = error.code();
+                let part = answer.part(id);
+                (part.error_code, part.error_message) = (error.code.code(), error.text());
                 max_wait = Duration::ZERO;
             }
         }

@@ -3,6 +3,7 @@
 use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 
 use super::admit;
+use super::limits::check_subscription;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
 use crate::controller::ApiError;
@@ -51,7 +52,12 @@ pub fn handle(
 
 fn validate(cx: &Context, request: &ShareGroupHeartbeatRequest) -> Result<(), ApiError> {
     admit(cx.session, Read, &request.group_id)?;
-    for topic in request.subscribed_topic_names.iter().flatten() {
+    let topics = request
+        .subscribed_topic_names
+        .as_deref()
+        .unwrap_or_default();
+    check_subscription(&cx.broker().metadata.image(), topics.len())?;
+    for topic in topics {
         cx.session.check(Describe, Topic, topic)?;
     }
     check(request)

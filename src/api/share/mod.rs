@@ -8,6 +8,7 @@ pub mod describe;
 pub mod describe_offsets;
 pub mod fetch;
 pub mod heartbeat;
+mod limits;
 pub mod state;
 
 use kafka_protocol::protocol::StrBytes;

@@ -4,6 +4,8 @@
 //!
 //! - v1: the number of complete records after the start offset (KIP-1226)
 
+use std::collections::HashSet;
+
 use futures_util::future::join_all;
 use kafka_protocol::protocol::StrBytes;
 
@@ -35,6 +37,7 @@ fn submit(
     topics: &[ByTopic<PartitionState>],
 ) -> Pending<Vec<ByTopic<PartitionState>>> {
     let (allowed, image) = (cx.check_api(), cx.broker().metadata.image());
+    let mut seen = HashSet::new();
     let answers: Vec<_> = ByTopic::each(topics)
         .map(|(topic_id, asked)| {
             let partition = asked.partition;
@@ -43,6 +46,10 @@ fn submit(
                     .topic_by_id(topic_id)
                     .and_then(|it| it.partition(partition))
                     .ok_or(ErrorCode::UnknownTopicOrPartition)?;
+                // Each repetition would read or write the whole state again.
+                if !seen.insert((topic_id, partition)) {
+                    return Err(ErrorCode::InvalidRequest);
+                }
                 Ok(cx.broker().ask_own_share_coordinator(
                     api,
                     ShareKey::new(&group, (topic_id, partition)),

@@ -36,11 +36,25 @@ impl FetchQuota {
         }
     }
 
-    /// Charges the records of a ShareFetch, which are always sent. Returns the throttle time.
-    pub fn charge_delivered(&self, bytes: usize) -> i32 {
-        self.client.as_ref().map_or(0, |limited| {
-            let quotas = &limited.session.broker.quotas;
-            in_millis(quotas.delivered(limited.client(), bytes, limited.now()))
+    /// Charges the records of a ShareFetch, which are always sent. The pause applies to the next
+    /// fetches, so that it delays no acknowledgement.
+    pub fn charge_delivered(&self, bytes: usize) {
+        let Some(limited) = self.client.as_ref().filter(|_| bytes > 0) else {
+            return;
+        };
+        let (session, now) = (&limited.session, limited.now());
+        let pause = (session.broker.quotas).delivered(limited.client(), bytes, now);
+        let mut sessions = session.broker.shares.sessions.lock();
+        sessions.pause(session.share_connection(), now + pause);
+    }
+
+    /// The rest of the pause after earlier deliveries on this connection.
+    pub fn share_pause(&self) -> Duration {
+        self.client.as_ref().map_or(Duration::ZERO, |limited| {
+            let session = &limited.session;
+            let sessions = session.broker.shares.sessions.lock();
+            let until = sessions.paused_until(session.share_connection());
+            until.since(limited.now())
         })
     }
 

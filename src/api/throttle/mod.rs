@@ -52,13 +52,22 @@ impl Limited {
         }
     }
 
+    /// Returns `pause`. Share consumers cannot acknowledge during it, so their locks last longer.
+    fn mute(&self, pause: Duration) -> Duration {
+        if !pause.is_zero() {
+            let session = &self.session;
+            (session.broker.shares).muted(session.share_connection(), pause);
+        }
+        pause
+    }
+
     fn now(&self) -> Mono {
         self.session.broker.clock.mono()
     }
 }
 
 /// `throttle_time_ms` of a response.
-fn in_millis(throttle: Duration) -> i32 {
+pub fn in_millis(throttle: Duration) -> i32 {
     i32::try_from(throttle.as_millis()).unwrap_or(i32::MAX)
 }
 
@@ -118,15 +127,15 @@ impl Charge {
         if let Some(throttle_time_ms) = response.throttle_time_ms() {
             *throttle_time_ms = in_millis(throttle);
         }
-        throttle
+        measured.client.mute(throttle)
     }
 
     /// Charges a produce request with acks=0, which has no response. Only its bytes count, as in
     /// Kafka. Returns how long the connection must be muted.
     pub fn silent(&self) -> Duration {
-        self.0
-            .as_ref()
-            .map_or(Duration::ZERO, |measured| measured.produced())
+        self.0.as_ref().map_or(Duration::ZERO, |measured| {
+            measured.client.mute(measured.produced())
+        })
     }
 }
 

@@ -2,41 +2,38 @@
 //!
 //! While that fails, the records stay incomplete. After a crash, a dead letter may be written twice.
 
-use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{CreateTopicsRequest, ProduceRequest};
+use tokio::task::spawn_blocking;
 use tracing::warn;
 
 use super::deliveries::GivenUp;
+use super::letters::Template;
+use super::owner::OwnerRights;
 use super::partition::SharePartition;
 use crate::base::ErrorCode;
-use crate::base::ids::{Offset, TimestampMs, TopicPartition};
+use crate::base::ids::{Offset, TopicPartition};
 use crate::base::time::millis;
 use crate::broker::Broker;
 use crate::config::TopicConfig;
 use crate::coordinator::group::record::owned;
 use crate::peer::Purpose;
-use crate::record::builder::BatchBuilder;
-use crate::record::compression::Codec;
-use crate::record::owned::{Record, decode};
+use crate::record::compression::{Codec, Compression};
 use crate::record::validate::validate;
 use crate::replica::acknowledgement::{AcknowledgementWait, Unacknowledged};
 use crate::replica::fetch::read_one;
 use crate::replica::isolation::Isolation;
 use crate::replica::partition::Acks;
 
-/// The names of the headers that klamm adds begin with this.
-pub const HEADER_PREFIX: &str = "__dlq.errors.";
-
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 const TIMEOUT_MS: i32 = 10_000;
 /// Bytes to read at a time.
 const READ_BYTES: usize = 256 << 10;
-const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 /// The newest version with topic names.
 const PRODUCE_VERSION: i16 = 12;
 
@@ -49,15 +46,8 @@ pub(super) async fn send_all(broker: &Broker, source: &SharePartition) {
             source.dead_letters.notified().await;
             continue;
         }
-        match send_some(broker, source, &waiting).await {
-            Ok(end) => {
-                last_problem = None;
-                source.change(|deliveries| {
-                    for it in waiting.iter().filter(|it| it.offsets.start < end) {
-                        deliveries.archived(it.offsets.start..it.offsets.end.min(end));
-                    }
-                });
-            }
+        match send_some(broker, source, waiting.into()).await {
+            Ok(()) => last_problem = None,
             Err(problem) => {
                 if last_problem.as_ref() != Some(&problem) {
                     warn!(group = %source.key.group, partition = %source.log.name(), "dead letters must wait: {problem}");
@@ -69,51 +59,77 @@ pub(super) async fn send_all(broker: &Broker, source: &SharePartition) {
     }
 }
 
-/// Sends one batch. Returns the offset before which all waiting records are done.
+/// Sends the dead letters of the first waiting records, and completes these records.
 async fn send_some(
     broker: &Broker,
     source: &SharePartition,
-    waiting: &[GivenUp],
-) -> Result<Offset, String> {
+    waiting: Arc<[GivenUp]>,
+) -> Result<(), String> {
+    let complete_before = |end: Offset| {
+        source.change(|deliveries| {
+            for it in waiting.iter().take_while(|it| it.offsets.start < end) {
+                deliveries.archived(it.offsets.start..it.offsets.end.min(end));
+            }
+        });
+    };
     let config = broker
         .effective
         .share_group(&broker.metadata.image(), &source.key.group);
-    let name = &*config.dead_letter_topic;
+    let (name, source_topic) = (&*config.dead_letter_topic, source.log.name().topic.clone());
     // Dead letters of dead letters would never end.
-    if name.is_empty() || name == &*source.log.name().topic {
-        return Ok(Offset::MAX);
+    if name.is_empty() || name == &*source_topic {
+        complete_before(Offset::MAX);
+        return Ok(());
     }
-    let (partitions, topic) = prepare_topic(broker, name).await?;
-    let mut letters = Letters {
-        source,
-        batch: BatchBuilder::new(Codec::None),
-        max_bytes: topic.max_message_bytes.max(0) as usize,
+    let rights = OwnerRights::of(broker, &config)?;
+    rights.check_transfer(&source_topic, &config)?;
+    let (partitions, topic) = prepare_topic(broker, name, &rights).await?;
+    let first = waiting[0].offsets.start;
+    let (records, start) = read(source, first)
+        .await
+        .map_err(|error| format!("cannot read offset {first}: {error}"))?;
+    let template = Template {
+        key: source.key.clone(),
+        topic: source_topic,
+        copies: config.copies_dead_letters,
+        max_bytes: max_batch_bytes(&topic),
         now: broker.record_time(),
     };
-    let (mut originals, mut end) = match config.copies_dead_letters {
-        true => read_originals(source, waiting).await?,
-        false => (BTreeMap::new(), Offset::MAX),
-    };
-    for (offset, why) in waiting
-        .iter()
-        .flat_map(|it| it.offsets.clone().map(move |offset| (offset, it)))
-    {
-        if offset >= end || !letters.add(offset, why, originals.remove(&offset)) {
-            end = offset;
-            break;
-        }
-    }
-    let count = letters.batch.len();
-    let target = TopicPartition::new(name, source.key.partition % partitions);
-    produce(broker, &target, &topic, letters.batch.build())
+    let given_up = waiting.clone();
+    let letters = spawn_blocking(move || template.letters(&given_up, &records))
         .await
-        .map_err(|error| format!("cannot write to {target}: {error}"))?;
-    broker.metrics.share.dead_letters_written(count as u64);
-    Ok(end)
+        .map_err(|error| format!("cannot decode offset {first}: {error}"))?;
+    let target = TopicPartition::new(name, source.key.partition % partitions);
+    for batch in letters.batches {
+        produce(broker, &target, &topic, batch.bytes)
+            .await
+            .map_err(|error| format!("cannot write to {target}: {error}"))?;
+        broker
+            .metrics
+            .share
+            .dead_letters_written(batch.count as u64);
+        complete_before(batch.end);
+    }
+    complete_before(letters.end.max(start));
+    Ok(())
+}
+
+/// The largest uncompressed batch that the topic accepts, whatever its content is.
+fn max_batch_bytes(topic: &TopicConfig) -> usize {
+    let max = topic.max_message_bytes.min(topic.segment_bytes).max(0) as usize;
+    match Compression::of_topic(topic.compression, Codec::None).codec {
+        Codec::None => max,
+        // Random bytes grow when they are compressed, with Snappy by at most a sixth.
+        _ => (max - max / 7).saturating_sub(64),
+    }
 }
 
 /// The number of partitions and the configuration of a dead-letter topic, if it may be used.
-async fn prepare_topic(broker: &Broker, name: &str) -> Result<(i32, TopicConfig), String> {
+async fn prepare_topic(
+    broker: &Broker,
+    name: &str,
+    rights: &OwnerRights<'_>,
+) -> Result<(i32, TopicConfig), String> {
     const ENABLE: &str = "errors.deadletterqueue.group.enable";
     let share = broker.config().share.clone();
     if !name.starts_with(&share.dead_letter_prefix) {
@@ -122,6 +138,7 @@ async fn prepare_topic(broker: &Broker, name: &str) -> Result<(i32, TopicConfig)
         ));
     }
     if share.creates_dead_letter_topics && broker.metadata.image().topic(name).is_none() {
+        rights.check_creation(name)?;
         let enable = CreatableTopicConfig::default()
             .with_name(ENABLE.into())
             .with_value(Some("true".into()));
@@ -146,104 +163,17 @@ async fn prepare_topic(broker: &Broker, name: &str) -> Result<(i32, TopicConfig)
     }
 }
 
-/// The first waiting records that still exist, and the offset up to which they were looked for.
-async fn read_originals(
-    source: &SharePartition,
-    waiting: &[GivenUp],
-) -> Result<(BTreeMap<Offset, Record>, Offset), String> {
-    let first = waiting[0].offsets.start;
-    let (mut found, mut end) = (BTreeMap::new(), first + 1);
-    let records = match read_one(&source.log, first, READ_BYTES, Isolation::ReadUncommitted).await {
-        Err(ErrorCode::OffsetOutOfRange) => return Ok((found, end)),
-        read => {
-            read.map_err(|error| format!("cannot read offset {first}: {error}"))?
-                .records
+/// The batches from an offset on. If that offset was deleted, no batches and the log start offset.
+async fn read(source: &SharePartition, first: Offset) -> Result<(Bytes, Offset), ErrorCode> {
+    match read_one(&source.log, first, READ_BYTES, Isolation::ReadUncommitted).await {
+        Err(ErrorCode::OffsetOutOfRange) => {
+            let start = source.log.with_log(|log| log.log_start_offset());
+            let start = start.filter(|start| first < *start);
+            Ok((Bytes::new(), start.ok_or(ErrorCode::OffsetOutOfRange)?))
         }
-    };
-    let is_waiting = |offset| {
-        let at = waiting.partition_point(|it| it.offsets.end <= offset);
-        waiting
-            .get(at)
-            .is_some_and(|it| it.offsets.contains(&offset))
-    };
-    let mut bytes = 0;
-    // Clients reject damaged batches. Their dead letters have no copy.
-    for batch in decode(&records, DECOMPRESSED_BYTES_MAX).map_while(Result::ok) {
-        end = end.max(batch.header.next_offset());
-        for record in batch.records().map_while(Result::ok) {
-            bytes += size(&record);
-            if is_waiting(record.offset) {
-                found.insert(record.offset, record);
-            }
-        }
-        if bytes > READ_BYTES {
-            break;
-        }
-    }
-    Ok((found, end))
-}
-
-/// Most bytes that a record takes in a batch.
-fn size(record: &Record) -> usize {
-    let field = |bytes: Option<&Bytes>| 5 + bytes.map_or(0, Bytes::len);
-    let headers = record
-        .headers
-        .iter()
-        .map(|(key, value)| field(Some(key)) + field(value.as_ref()));
-    20 + field(record.key.as_ref()) + field(record.value.as_ref()) + headers.sum::<usize>()
-}
-
-struct Letters<'a> {
-    source: &'a SharePartition,
-    batch: BatchBuilder,
-    max_bytes: usize,
-    now: TimestampMs,
-}
-
-impl Letters<'_> {
-    /// Returns `false` if the batch is full. A record that is too large by itself is not copied.
-    fn add(&mut self, offset: Offset, why: &GivenUp, original: Option<Record>) -> bool {
-        let message = match why.is_rejected {
-            true => "Offset rejected by client.",
-            false => "Offset delivery count exceeded the threshold.",
-        };
-        let SharePartition { key, log, .. } = self.source;
-        let context = [
-            ("topic", log.name().topic.to_string()),
-            ("partition", key.partition.to_string()),
-            ("offset", offset.to_string()),
-            ("group", key.group.to_string()),
-            ("delivery.count", why.count.to_string()),
-            ("message", message.to_owned()),
-        ];
-        let context = context
-            .map(|(name, value)| (format!("{HEADER_PREFIX}{name}").into(), Some(value.into())));
-        let mut letter = original.unwrap_or_default();
-        // A producer must not be able to choose where the record is sent back to.
-        letter
-            .headers
-            .retain(|(name, _)| !name.starts_with(HEADER_PREFIX.as_bytes()));
-        letter.headers.extend(context.clone());
-        if self.batch.uncompressed_size() + size(&letter) > self.max_bytes {
-            if !self.batch.is_empty() {
-                return false;
-            }
-            letter = Record {
-                headers: context.into(),
-                ..Record::default()
-            };
-        }
-        let headers = letter
-            .headers
-            .iter()
-            .map(|(name, value)| (&**name, value.as_deref()));
-        self.batch.push(
-            self.now,
-            letter.key.as_deref(),
-            letter.value.as_deref(),
-            headers,
-        );
-        true
+        // The high watermark of a new leader can be below records that were delivered.
+        Ok(read) if read.records.is_empty() => Err(ErrorCode::OffsetNotAvailable),
+        read => Ok((read?.records, first)),
     }
 }
 

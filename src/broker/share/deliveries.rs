@@ -16,13 +16,15 @@
 //! - a locked record has been delivered at least once;
 //! - changes for the share coordinator concern no new record.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::protocol::StrBytes;
 
+use super::acknowledgements::{REJECT, RELEASE, RENEW};
+use super::demand::Demand;
 use crate::base::ErrorCode;
 use crate::base::ids::Offset;
 use crate::base::time::{Mono, millis};
@@ -32,13 +34,6 @@ use crate::coordinator::group::refusal::refuse;
 use crate::coordinator::share::batches::combine;
 use crate::protocol::share::AcquiredRecords;
 use crate::protocol::share_state::StateBatch;
-
-/// The types of acknowledgements. A gap is an offset without a record.
-pub const GAP: i8 = 0;
-pub const ACCEPT: i8 = 1;
-pub const RELEASE: i8 = 2;
-pub const REJECT: i8 = 3;
-pub const RENEW: i8 = 4;
 
 /// Not even a large batch makes more records incomplete, so that their state fits into one record.
 const INCOMPLETE_MAX: i64 = 20_000;
@@ -65,17 +60,6 @@ pub struct GivenUp {
     pub offsets: Range<Offset>,
     pub count: i16,
     pub is_rejected: bool,
-}
-
-/// A fetch of a member.
-pub struct Demand {
-    pub member: StrBytes,
-    /// How many more records it takes.
-    pub records: i64,
-    /// Whether that limit also holds within a batch (KIP-1206).
-    pub is_strict: bool,
-    /// Whether it has acquired any.
-    pub has_records: bool,
 }
 
 #[derive(Debug)]
@@ -212,8 +196,9 @@ impl Deliveries {
     ) -> bool {
         let before = demand.records;
         let lock = self.lock(&demand.member, now);
+        let mut rest = batch.clone();
         while demand.records > 0
-            && let Some((first, run)) = self.first_available(&batch)
+            && let Some((first, run)) = self.first_available(&rest)
         {
             let count = run.count;
             let mut records = (run.end.min(batch.end) - first).min(demand.records);
@@ -235,6 +220,7 @@ impl Deliveries {
             if careful.is_some() {
                 demand.records = 0;
             }
+            rest.start = first + records;
         }
         if demand.records > 0 && self.room() > 0 && batch.contains(&self.end) {
             let most = match demand.is_strict {
@@ -251,7 +237,7 @@ impl Deliveries {
     fn first_available(&self, batch: &Range<Offset>) -> Option<(Offset, &Run)> {
         let mut runs = self.overlapping(batch.clone());
         let (first, run) = runs.find(|(_, run)| run.state == State::Available)?;
-        Some((batch.start.max(*first), run))
+        (!batch.is_empty()).then_some((batch.start.max(*first), run))
     }
 
     /// Records that have failed often are delivered in smaller portions, and alone for the last time.
@@ -288,7 +274,7 @@ impl Deliveries {
             let offsets = offsets.start.max(self.start())..offsets.end;
             let own = self
                 .overlapping(offsets.clone())
-                .filter(|(_, run)| run.is_held_by(member));
+                .filter(|(_, run)| run.holder() == Some(member));
             let held: i64 = own
                 .map(|(first, run)| run.end.min(offsets.end) - offsets.start.max(*first))
                 .sum();
@@ -310,14 +296,30 @@ impl Deliveries {
         Ok(())
     }
 
-    /// A member has gone. Its records have not failed, so they are not delayed.
-    pub fn release(&mut self, member: &StrBytes, now: Mono) {
-        for first in self.firsts(|run| run.is_held_by(member)) {
+    /// Members have gone. Their records have not failed, so they are not delayed.
+    pub fn release(&mut self, members: &HashSet<StrBytes>, now: Mono) {
+        for first in self.firsts(|run| run.holder().is_some_and(|it| members.contains(it))) {
             let next = match self.failed(self.runs[&first].count, now) {
                 Some(State::Delayed { .. }) => Some(State::Available),
                 other => other,
             };
             self.set(first, next);
+        }
+    }
+
+    pub fn has_locks(&self, members: &HashSet<StrBytes>) -> bool {
+        let mut holders = self.runs.values().filter_map(Run::holder);
+        holders.any(|it| members.contains(it))
+    }
+
+    /// Stops the clock of these members' locks for a pause in which they cannot acknowledge.
+    pub fn extend_locks(&mut self, members: &HashSet<StrBytes>, pause: Duration) {
+        for run in self.runs.values_mut() {
+            if let State::Acquired { member, until } = &mut run.state
+                && members.contains(&*member)
+            {
+                *until = *until + pause;
+            }
         }
     }
 
@@ -463,31 +465,17 @@ impl Deliveries {
 }
 
 impl Run {
-    fn is_held_by(&self, id: &StrBytes) -> bool {
-        matches!(&self.state, State::Acquired { member, .. } if member == id)
+    fn holder(&self) -> Option<&StrBytes> {
+        match &self.state {
+            State::Acquired { member, .. } => Some(member),
+            _ => None,
+        }
     }
 
     fn deadline(&self) -> Option<Mono> {
         match self.state {
             State::Acquired { until, .. } | State::Delayed { until } => Some(until),
             _ => None,
-        }
-    }
-}
-
-impl Demand {
-    fn take(&mut self, offsets: Range<Offset>, count: i16, acquired: &mut Vec<AcquiredRecords>) {
-        self.records -= offsets.end - offsets.start;
-        self.has_records = true;
-        match acquired.last_mut() {
-            Some(last) if (last.last_offset + 1, last.delivery_count) == (offsets.start, count) => {
-                last.last_offset = offsets.end - 1
-            }
-            _ => acquired.push(AcquiredRecords {
-                first_offset: offsets.start,
-                last_offset: offsets.end - 1,
-                delivery_count: count,
-            }),
         }
     }
 }

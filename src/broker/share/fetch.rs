@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
 
-use super::deliveries::Demand;
+use super::demand::Demand;
 use super::partition::{Delivery, SharePartition};
 use super::sessions::Turn;
 use crate::base::ErrorCode;

@@ -9,28 +9,36 @@
 //! Invariants:
 //! - an acknowledgement is confirmed only after the share coordinator has committed it;
 //! - a record that the group gives up is complete only after its dead letter is committed;
+//! - a pause for a quota does not count towards a lock;
 //! - locks are not stored. After an error or a new leader, all incomplete records are delivered again.
 
-pub mod deliveries;
 pub mod acknowledgements;
+pub mod demand;
+pub mod deliveries;
 mod rewind;
 pub mod partition;
 pub mod sessions;
 pub mod state;
-pub mod dead_letters;
+pub mod letters;
+pub mod owner;
+mod dead_letters;
 mod task;
 pub mod fetch;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
 
+use kafka_protocol::protocol::StrBytes;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
+use self::deliveries::Deliveries;
 use self::partition::SharePartition;
-use self::sessions::{MemberKey, Sessions};
+use self::sessions::{MemberKey, Members, Sessions};
 use crate::base::ErrorCode;
 use crate::base::cluster_clock::ClusterClock;
 use crate::base::ids::TopicId;
@@ -47,6 +55,7 @@ pub struct Shares {
     pub coordinator: Shards<ShareShard>,
     pub sessions: Mutex<Sessions>,
     partitions: Mutex<BTreeMap<ShareKey, Arc<SharePartition>>>,
+    is_stopping: AtomicBool,
 }
 
 impl Shares {
@@ -55,7 +64,13 @@ impl Shares {
             coordinator: Shards::new(config.share.state_topic_num_partitions, clock),
             sessions: Mutex::default(),
             partitions: Mutex::default(),
+            is_stopping: AtomicBool::new(false),
         }
+    }
+
+    /// Call this before the broker closes its connections. Their deliveries then do not count as failed.
+    pub fn begin_shutdown(&self) {
+        self.is_stopping.store(true, Relaxed);
     }
 
     pub fn shutdown(&self) {
@@ -65,24 +80,53 @@ impl Shares {
         }
     }
 
+    /// Calls `change` for each partition of these members' groups, with the members of that group.
+    fn for_members(
+        &self,
+        members: &Members,
+        mut change: impl FnMut(&mut Deliveries, &HashSet<StrBytes>),
+    ) {
+        for (group, ids) in members {
+            let first = ShareKey::new(group, (TopicId::nil(), 0));
+            let partitions: Vec<_> = (self.partitions.lock().range(first..))
+                .take_while(|(key, _)| key.group == *group)
+                .map(|(_, partition)| partition.clone())
+                .collect();
+            for partition in partitions {
+                partition.change(|deliveries| change(deliveries, ids));
+            }
+        }
+    }
+
     /// Makes all records of a member available to the others.
     pub fn release(&self, member: &MemberKey, now: Mono) {
-        let first = ShareKey::new(&member.group, (TopicId::nil(), 0));
-        let partitions = self.partitions.lock();
-        for (_, partition) in partitions
-            .range(first..)
-            .take_while(|(key, _)| key.group == member.group)
-        {
-            partition.change(|deliveries| deliveries.release(&member.id, now));
-        }
+        let members = Members::from([(member.group.clone(), [member.id.clone()].into())]);
+        self.for_members(&members, |deliveries, ids| deliveries.release(ids, now));
     }
 
     /// Ends the sessions of a connection that was closed.
     pub fn disconnected(&self, connection: Uuid, now: Mono) {
         let members = self.sessions.lock().disconnect(connection);
-        for member in members {
-            self.release(&member, now);
+        if !self.is_stopping.load(Relaxed) {
+            self.for_members(&members, |deliveries, ids| deliveries.release(ids, now));
         }
+    }
+
+    /// The broker does not read the requests of a connection for this time.
+    pub fn muted(&self, connection: Uuid, pause: Duration) {
+        let members = self.sessions.lock().members_of(connection);
+        self.for_members(&members, |deliveries, ids| {
+            deliveries.extend_locks(ids, pause)
+        });
+    }
+
+    /// Whether a member of this connection has records to acknowledge.
+    pub fn has_locks(&self, connection: Uuid) -> bool {
+        let (members, mut has_locks) = (self.sessions.lock().members_of(connection), false);
+        self.for_members(&members, |deliveries, ids| {
+            has_locks |= deliveries.has_locks(ids)
+        });
+        has_locks
     }
 
     pub fn gauges(&self) -> Vec<SharePartitionGauges> {

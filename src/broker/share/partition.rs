@@ -1,5 +1,6 @@
 //! The deliveries of a partition under a lock, with the requests and the task that wait for them.
 
+use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,9 +9,10 @@ use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 
-use super::deliveries::{Deliveries, Demand, GivenUp};
+use super::deliveries::{Deliveries, GivenUp};
+use super::demand::Demand;
 use crate::base::ErrorCode;
-use crate::base::ids::{LeaderEpoch, Offset};
+use crate::base::ids::{LeaderEpoch, Offset, ProducerId};
 use crate::base::lag::lag;
 use crate::base::time::Mono;
 use crate::config::ShareGroupConfig;
@@ -22,7 +24,6 @@ use crate::record::batch::BatchHeader;
 use crate::record::batches::batches;
 use crate::replica::partition::{Partition, PartitionRead};
 use crate::replica::waiters::{OffsetWaiters, Signal, Ticket};
-use crate::storage::transaction_index::AbortedTxn;
 
 /// Bounds for the bytes that a fetch looks at. Within them, it is twice what the last fetch took.
 const READ_BYTES: RangeInclusive<usize> = 64 << 10..=16 << 20;
@@ -243,6 +244,10 @@ impl SharePartition {
         now: Mono,
     ) -> Option<Delivery> {
         let (mut acquired, mut bytes) = (Vec::new(), None::<Range<usize>>);
+        let aborted = read.aborted.iter();
+        let aborted = aborted
+            .map(|it| ((it.producer_id, it.first_offset), it.last_offset))
+            .collect();
         self.change(|deliveries| {
             let (mut walk, mut next) = (batches(&read.records), from);
             while demand.records > 0
@@ -252,7 +257,7 @@ impl SharePartition {
                 let offsets = batch.header.base_offset.max(from)..batch.header.next_offset();
                 deliveries.skip(next..offsets.start);
                 next = offsets.end;
-                if !is_deliverable(&batch.header, &read.aborted) {
+                if !is_deliverable(&batch.header, &aborted) {
                     deliveries.skip(offsets);
                 } else if deliveries.acquire(offsets, demand, now, &mut acquired) {
                     let end = walk.position();
@@ -294,10 +299,11 @@ fn wake_fetches(mut inner: MutexGuard<'_, Inner>) {
     signals.iter().for_each(|signal| signal.raise());
 }
 
-fn is_deliverable(batch: &BatchHeader, aborted: &[AbortedTxn]) -> bool {
-    let contains = |it: &AbortedTxn| {
-        it.producer_id == batch.producer_id
-            && (it.first_offset..it.last_offset).contains(&batch.base_offset)
-    };
-    batch.record_count > 0 && !batch.is_control() && !aborted.iter().any(contains)
+/// `aborted` has the last offset of each aborted transaction, by its producer and first offset.
+fn is_deliverable(batch: &BatchHeader, aborted: &BTreeMap<(ProducerId, Offset), Offset>) -> bool {
+    let mut before = aborted.range(..=(batch.producer_id, batch.base_offset));
+    let is_aborted = before.next_back().is_some_and(|((producer, _), last)| {
+        *producer == batch.producer_id && batch.base_offset < *last
+    });
+    batch.record_count > 0 && !batch.is_control() && !is_aborted
 }

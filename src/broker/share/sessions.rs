@@ -2,7 +2,7 @@
 //!
 //! The requests of a session have consecutive epochs. A session ends with its connection.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use kafka_protocol::protocol::StrBytes;
@@ -11,6 +11,7 @@ use uuid::Uuid;
 
 use crate::base::ErrorCode;
 use crate::base::ids::TopicId;
+use crate::base::time::Mono;
 use crate::replica::waiters::Signal;
 
 pub const OPEN: i32 = 0;
@@ -45,12 +46,26 @@ pub struct ShareSession {
     pub turn: Arc<Turn>,
 }
 
+/// Member ids by their group.
+pub type Members = HashMap<StrBytes, HashSet<StrBytes>>;
+
 #[derive(Default)]
-pub struct Sessions(HashMap<MemberKey, ShareSession>);
+struct Connection {
+    /// The members whose sessions it has opened.
+    members: Members,
+    /// It gets no records before this time, because its client has exceeded the fetch quota.
+    paused_until: Mono,
+}
+
+#[derive(Default)]
+pub struct Sessions {
+    by_member: HashMap<MemberKey, ShareSession>,
+    connections: HashMap<Uuid, Connection>,
+}
 
 impl Sessions {
     pub fn count(&self) -> usize {
-        self.0.len()
+        self.by_member.len()
     }
 
     /// Accepts a request of a member. Returns its session, unless the request closes it.
@@ -62,30 +77,27 @@ impl Sessions {
         max_sessions: usize,
     ) -> Result<Option<&mut ShareSession>, ErrorCode> {
         if epoch == CLOSE {
-            self.0
-                .remove(member)
-                .ok_or(ErrorCode::ShareSessionNotFound)?
-                .turn
-                .end();
+            self.remove(member).ok_or(ErrorCode::ShareSessionNotFound)?;
             return Ok(None);
         }
         if epoch == OPEN {
-            if let Some(old) = self.0.remove(member) {
-                old.turn.end();
-            }
-            if self.0.len() >= max_sessions {
+            self.remove(member);
+            if self.count() >= max_sessions {
                 return Err(ErrorCode::ShareSessionLimitReached);
             }
-            self.0.insert(
+            self.by_member.insert(
                 member.clone(),
                 ShareSession {
                     connection,
                     ..ShareSession::default()
                 },
             );
+            let members = &mut self.connections.entry(connection).or_default().members;
+            let ids = members.entry(member.group.clone()).or_default();
+            ids.insert(member.id.clone());
         }
         let session = self
-            .0
+            .by_member
             .get_mut(member)
             .ok_or(ErrorCode::ShareSessionNotFound)?;
         if epoch != session.next_epoch {
@@ -96,16 +108,45 @@ impl Sessions {
         Ok(Some(session))
     }
 
+    /// Returns `None` if the member has no session.
+    fn remove(&mut self, member: &MemberKey) -> Option<()> {
+        let session = self.by_member.remove(member)?;
+        session.turn.end();
+        if let Some(Connection { members, .. }) = self.connections.get_mut(&session.connection)
+            && let Some(ids) = members.get_mut(&member.group)
+        {
+            ids.remove(&member.id);
+            if ids.is_empty() {
+                members.remove(&member.group);
+            }
+        }
+        Some(())
+    }
+
+    pub fn members_of(&self, connection: Uuid) -> Members {
+        let connection = self.connections.get(&connection);
+        connection.map(|it| it.members.clone()).unwrap_or_default()
+    }
+
+    pub fn pause(&mut self, connection: Uuid, until: Mono) {
+        let connection = self.connections.entry(connection).or_default();
+        connection.paused_until = connection.paused_until.max(until);
+    }
+
+    pub fn paused_until(&self, connection: Uuid) -> Mono {
+        let connection = self.connections.get(&connection);
+        connection.map_or(Mono::ZERO, |it| it.paused_until)
+    }
+
     /// Ends the sessions of a connection and returns their members.
-    pub fn disconnect(&mut self, connection: Uuid) -> Vec<MemberKey> {
-        let ended = self
-            .0
-            .extract_if(|_, session| session.connection == connection);
-        ended
-            .map(|(member, session)| {
-                session.turn.end();
-                member
-            })
-            .collect()
+    pub fn disconnect(&mut self, connection: Uuid) -> Members {
+        let Connection { members, .. } = self.connections.remove(&connection).unwrap_or_default();
+        for (group, ids) in &members {
+            for id in ids {
+                let (group, id) = (group.clone(), id.clone());
+                self.remove(&MemberKey { group, id });
+            }
+        }
+        members
     }
 }

@@ -3,7 +3,9 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::deliveries::{ACCEPT, Deliveries, Demand, REJECT, RELEASE, RENEW};
+use super::acknowledgements::{ACCEPT, REJECT, RELEASE, RENEW};
+use super::deliveries::Deliveries;
+use super::demand::Demand;
 use crate::base::random::Random;
 use crate::base::time::{Mono, millis};
 use crate::config::{Overrides, Settings, ShareGroupConfig};
@@ -129,10 +131,20 @@ impl World {
     }
 
     fn disconnect(&mut self, member: &'static str) {
-        self.deliveries.release(&member.into(), self.now);
+        self.deliveries.release(&[member.into()].into(), self.now);
         for record in self.model.iter_mut().filter(|it| it.holder == Some(member)) {
             record.fail(self.now);
             record.until = self.now;
+        }
+    }
+
+    fn throttle(&mut self, member: &'static str) {
+        let (members, pause) = ([member.into()].into(), millis(LOCK_MS / 2));
+        let holds = self.model.iter().any(|it| it.holder == Some(member));
+        assert_eq!(self.deliveries.has_locks(&members), holds);
+        self.deliveries.extend_locks(&members, pause);
+        for record in self.model.iter_mut().filter(|it| it.holder == Some(member)) {
+            record.until = record.until + pause;
         }
     }
 
@@ -205,7 +217,8 @@ fn every_record_is_accepted_or_gets_a_dead_letter_and_has_one_holder_at_a_time()
             match random.below(100) {
                 0 => world.change_leader(),
                 1 | 2 => world.disconnect(member),
-                3..8 => world.write_dead_letters(),
+                3 => world.throttle(member),
+                4..8 => world.write_dead_letters(),
                 8..25 => world.wait(),
                 25..45 => world.fetch(member, 1 + random.below(9) as i64, random.chance(2)),
                 _ => {

@@ -6,6 +6,7 @@
 
 use bytes::Bytes;
 
+use crate::cli::escapes::escaped;
 use crate::cli::when;
 use crate::record::owned::Record;
 
@@ -189,26 +190,6 @@ impl Style {
 
 fn hex(byte: u8) -> Vec<u8> {
     format!("\\x{byte:02x}").into_bytes()
-}
-
-/// The byte that follows a backslash.
-fn escaped(chars: &mut std::str::Chars<'_>) -> Result<u8, String> {
-    match chars.next() {
-        Some('n') => Ok(b'\n'),
-        Some('t') => Ok(b'\t'),
-        Some('r') => Ok(b'\r'),
-        Some('0') => Ok(0),
-        Some('\\') => Ok(b'\\'),
-        Some('x') => {
-            let digits: String = chars.by_ref().take(2).collect();
-            u8::from_str_radix(&digits, 16)
-                .map_err(|_| format!("\\x{digits} is not \\x and two hexadecimal digits"))
-        }
-        other => Err(format!(
-            "\\{} is unknown; use \\n \\t \\r \\0 \\\\ or \\xHH",
-            other.map(String::from).unwrap_or_default()
-        )),
-    }
 }
 
 #[cfg(test)]

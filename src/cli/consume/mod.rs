@@ -7,6 +7,7 @@ mod membership;
 mod printer;
 mod reading;
 mod start;
+mod worker;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal};
@@ -24,6 +25,7 @@ use self::membership::Membership;
 use self::printer::{Form, Printer};
 use self::reading::Reading;
 use self::start::{Start, positions};
+use self::worker::Worker;
 use super::bounds::bounds;
 use super::choice::chosen_topics;
 use super::connect::Connect;
@@ -33,6 +35,7 @@ use super::partitions::numbers;
 use super::runtime;
 use super::when;
 use crate::base::ids::{Offset, TimestampMs, TopicPartition};
+use crate::broker::share::acknowledgements::{ACCEPT, REJECT, RELEASE};
 use crate::client::Client;
 use crate::client::consumer::{Consumer, ConsumerOptions};
 use crate::client::name::NameOrPattern;
@@ -44,6 +47,9 @@ use crate::client::watch::{PartitionCounts, TopicWatch};
     after_help = "By default the command shows new records until Ctrl-C. It also reads partitions that are added, and new topics that match a pattern.
 In a pattern, * matches any text and ? matches one character; a regular expression begins with ^.
 
+In a share group, a record is acknowledged after it was printed. --exit-at-end exits when the group has completed the existing records, or
+when it has had none to deliver for 3 seconds.
+
 Format: %t topic, %p partition, %o offset, %T timestamp (ms), %d date, %k key, %v value, %h headers, %K and %V lengths of key and value,
 %% percent sign; \\n, \\t, \\r, \\0, \\\\, \\xHH.
 
@@ -54,6 +60,7 @@ Examples:
   klamm consume orders --since '1h ago' --until '30m ago' --output json
   klamm consume orders --partition 3 --offset 1000 --max-messages 1
   klamm consume orders payments --group billing --from-beginning
+  klamm consume jobs --share-group workers --max-messages 1
   klamm consume orders --key customer-42 --from-beginning --exit-at-end
   klamm consume 'orders-*' --grep 'error|timeout'
   klamm consume orders --format '%d %p:%o %k=%v\\n'"
@@ -136,6 +143,15 @@ struct MembershipArgs {
     /// Keep the membership across restarts (static member)
     #[arg(long, value_name = "ID", requires = "group")]
     group_instance_id: Option<String>,
+    /// Work as a member of this share group, and accept each printed record
+    #[arg(long, value_name = "GROUP", conflicts_with_all = ["group", "group_instance_id", "partition", "key", "grep", "offset", "since", "last", "until", "isolation_level"])]
+    share_group: Option<String>,
+    /// Release each printed record, so that the share group delivers it again
+    #[arg(long, requires = "share_group", conflicts_with_all = ["reject", "group"])]
+    release: bool,
+    /// Reject each printed record, so that the share group gives it up
+    #[arg(long, requires = "share_group", conflicts_with = "group")]
+    reject: bool,
 }
 
 #[derive(Args)]
@@ -173,8 +189,34 @@ pub fn run(args: ConsumeArgs) -> Result {
 
 impl ConsumeArgs {
     async fn run(self, client: Arc<Client>) -> Result {
-        let reading = runtime::unless_interrupted(self.prepare(client)).await?;
-        reading.run().await
+        let Some(group) = &self.membership.share_group else {
+            let reading = runtime::unless_interrupted(self.prepare(client)).await?;
+            return reading.run().await;
+        };
+        let worker = Worker {
+            client,
+            group: group.clone(),
+            topics: self.topics.clone(),
+            printer: self.printer(),
+            answer: match self.membership {
+                MembershipArgs { release: true, .. } => RELEASE,
+                MembershipArgs { reject: true, .. } => REJECT,
+                _ => ACCEPT,
+            },
+            from_beginning: self.begin.from_beginning,
+            exit_at_end: self.end.exit_at_end,
+            idle: self.end.timeout_ms,
+        };
+        worker.run().await
+    }
+
+    fn printer(&self) -> Printer {
+        let form = match (self.format.is_json(), &self.look.format_text) {
+            (true, _) => Form::Json,
+            (false, Some(format)) => Form::Text(format.clone()),
+            (false, None) => Form::Text(RecordFormat::of_fields(&self.look.print)),
+        };
+        Printer::new(form, self.look.null_marker.clone(), self.end.max_messages)
     }
 
     async fn prepare(&self, client: Arc<Client>) -> Result<Reading> {
@@ -188,11 +230,6 @@ impl ConsumeArgs {
         let isolation = match self.isolation_level {
             IsolationName::ReadUncommitted => IsolationLevel::ReadUncommitted,
             IsolationName::ReadCommitted => IsolationLevel::ReadCommitted,
-        };
-        let form = match (self.format.is_json(), &self.look.format_text) {
-            (true, _) => Form::Json,
-            (false, Some(format)) => Form::Text(format.clone()),
-            (false, None) => Form::Text(RecordFormat::of_fields(&self.look.print)),
         };
         let group = self.membership.group.clone().map(|group| {
             Membership::new(
@@ -212,7 +249,7 @@ impl ConsumeArgs {
         let mut reading = Reading {
             client: client.clone(),
             consumer: Consumer::new(client.clone(), options),
-            printer: Printer::new(form, self.look.null_marker.clone(), self.end.max_messages),
+            printer: self.printer(),
             isolation,
             topics: self.topics.clone(),
             choice,

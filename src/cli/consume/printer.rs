@@ -44,8 +44,13 @@ impl Printer {
         self.limit.is_some()
     }
 
+    /// How many more records it writes.
+    pub fn room(&self) -> u64 {
+        self.limit.map_or(u64::MAX, |limit| limit - self.written)
+    }
+
     pub fn is_full(&self) -> bool {
-        self.limit.is_some_and(|limit| self.written >= limit)
+        self.room() == 0
     }
 
     /// Writes a record; `false` if the limit was reached.

@@ -22,7 +22,9 @@ pub enum InputForm {
 pub struct Template {
     pub form: InputForm,
     /// Text between key and value in a line.
-    pub key_separator: Option<String>,
+    pub key_separator: Option<Bytes>,
+    /// Text that ends a line in place of a line break.
+    pub delimiter: Option<Bytes>,
     /// Key of all records.
     pub key: Option<Bytes>,
     pub headers: Vec<(Bytes, Option<Bytes>)>,
@@ -39,9 +41,15 @@ impl Template {
     pub fn is_text(&self) -> bool {
         match self.form {
             InputForm::Json => true,
-            InputForm::Lines => self.key_separator.is_some(),
+            InputForm::Lines => self.key_separator.is_some() && !self.has_zero_separator(),
             InputForm::Whole => false,
         }
+    }
+
+    /// Input with such separators can look like UTF-16.
+    pub fn has_zero_separator(&self) -> bool {
+        let mut separators = self.key_separator.iter().chain(&self.delimiter);
+        separators.any(|it| it.contains(&0))
     }
 
     /// The record for one piece of the input, and its partition if that is fixed. `None` for an
@@ -70,10 +78,11 @@ impl Template {
             InputForm::Lines => {
                 let (key, value) = match &self.key_separator {
                     None => (self.key.clone(), input),
-                    Some(separator) => match find(&input, separator.as_bytes()) {
+                    Some(separator) => match find(&input, separator) {
                         Some(at) => (Some(input.slice(..at)), input.slice(at + separator.len()..)),
                         None if input.trim_ascii().is_empty() => return Ok(None),
                         None => {
+                            let separator = String::from_utf8_lossy(separator);
                             return Err(format!("there is no {separator:?} between key and value"));
                         }
                     },
@@ -134,6 +143,7 @@ mod tests {
         Template {
             form: InputForm::Lines,
             key_separator: None,
+            delimiter: None,
             key: None,
             headers: Vec::new(),
             partition: None,

@@ -23,6 +23,7 @@ use self::input::{InputForm, Template, header};
 use self::source::Source;
 use super::connect::{Connect, missing_target};
 use super::error::{CliError, Result};
+use super::escapes::separator;
 use super::output::{Format, note};
 use super::plural::plural;
 use super::runtime;
@@ -53,9 +54,12 @@ pub struct ProduceArgs {
     /// How the input is read
     #[arg(long, value_enum, value_name = "FORM", default_value_t = InputForm::Lines)]
     input: InputForm,
-    /// Text between key and value in a line
-    #[arg(long, short = 'K', value_name = "TEXT", conflicts_with = "key", value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    key_separator: Option<String>,
+    /// Text between key and value in a line; \t, \n, \r, \0, \\ and \xHH are escapes
+    #[arg(long, short = 'K', value_name = "TEXT", conflicts_with = "key", value_parser = separator)]
+    key_separator: Option<Bytes>,
+    /// Text that ends a line, with the same escapes [default: a line break]
+    #[arg(long, short = 'D', value_name = "TEXT", conflicts_with = "input", value_parser = separator)]
+    delimiter: Option<Bytes>,
     /// Key of all records
     #[arg(long, short)]
     key: Option<String>,
@@ -269,6 +273,7 @@ impl ProduceArgs {
             },
             idempotent: !self.no_idempotence,
             compression: self.compression.into(),
+            compresses_to_fit: false,
             batch_bytes: self.batch_size,
             linger: self.linger_ms,
             auto_create: self.allow_auto_topic_creation,
@@ -279,6 +284,7 @@ impl ProduceArgs {
         Template {
             form: self.input,
             key_separator: self.key_separator.clone(),
+            delimiter: self.delimiter.clone(),
             key: self.key.clone().map(Bytes::from),
             headers: self.header.clone(),
             partition: self.partition,

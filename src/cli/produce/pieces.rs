@@ -2,6 +2,7 @@
 
 use std::io::{self, BufRead, ErrorKind, Read};
 
+use bytes::Bytes;
 use memchr::{memchr_iter, memchr3};
 
 use super::input::{InputForm, without_line_end};
@@ -13,6 +14,8 @@ pub const PIECE_MAX: u64 = 1 << 30;
 pub struct Pieces<R> {
     input: R,
     form: InputForm,
+    /// Ends a line in place of a line break. Not empty.
+    pub delimiter: Option<Bytes>,
     /// Number of the next line.
     line: u64,
     /// Whether an open array contains the JSON objects.
@@ -32,6 +35,7 @@ impl<R: BufRead> Pieces<R> {
         Self {
             input,
             form,
+            delimiter: None,
             line: 1,
             in_array: false,
             done: false,
@@ -63,16 +67,21 @@ impl<R: BufRead> Pieces<R> {
     }
 
     fn one_line(&mut self) -> io::Result<Option<Piece>> {
-        let mut bytes = Vec::new();
-        let read = self
-            .input
-            .by_ref()
-            .take(PIECE_MAX + 1)
-            .read_until(b'\n', &mut bytes)?;
-        let line = self.line;
+        let (mut bytes, end) = (Vec::new(), self.delimiter.as_deref().unwrap_or(b"\n"));
+        let mut input = self.input.by_ref().take(PIECE_MAX + 1);
+        let last = end[end.len() - 1];
+        while input.read_until(last, &mut bytes)? > 0
+            && bytes.last() == Some(&last)
+            && !bytes.ends_with(end)
+        {}
+        let (line, is_empty) = (self.line, bytes.is_empty());
         self.line += 1;
-        without_line_end(&mut bytes);
-        Ok((read > 0).then_some(Piece { line, bytes }))
+        match self.delimiter {
+            None => without_line_end(&mut bytes),
+            Some(_) if bytes.ends_with(end) => bytes.truncate(bytes.len() - end.len()),
+            Some(_) => {}
+        }
+        Ok((!is_empty).then_some(Piece { line, bytes }))
     }
 
     /// An object, over as many lines as it takes. Blanks and commas between objects, and brackets

@@ -71,7 +71,9 @@ impl Source {
         }
         // Record bytes are not converted.
         let start = input.fill_buf().map_err(CliError::file("read", path))?;
-        if let (InputForm::Lines, Some((encoding, _))) = (self.template.form, encoding_of(start)) {
+        if let (InputForm::Lines, Some((encoding, mark))) = (self.template.form, encoding_of(start))
+            && (mark > 0 || !self.template.has_zero_separator())
+        {
             let saved_as = match encoding == UTF_8 {
                 true => "UTF-8 with a byte-order mark",
                 false => encoding.name(),
@@ -93,6 +95,7 @@ impl Source {
     ) -> Result<bool> {
         let clock = Clock::system();
         let mut pieces = Pieces::new(input, self.template.form);
+        pieces.delimiter.clone_from(&self.template.delimiter);
         while let Some(Piece { line, bytes }) =
             pieces.next().map_err(CliError::file("read", path))?
         {

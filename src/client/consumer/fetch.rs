@@ -19,7 +19,7 @@ use crate::remote::ClientError;
 /// First version with topic ids instead of names.
 const TOPIC_IDS: i16 = 13;
 /// Maximum decompressed size of a batch.
-const DECOMPRESSED_LIMIT: usize = 1 << 30;
+pub const DECOMPRESSED_LIMIT: usize = 1 << 30;
 
 #[derive(Clone, Copy, Debug)]
 pub struct ConsumerOptions {

@@ -16,7 +16,7 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-pub use self::fetch::{ConsumerOptions, Fetched};
+pub use self::fetch::{ConsumerOptions, DECOMPRESSED_LIMIT, Fetched};
 use self::fetch::{fetch, read};
 use super::cluster::Client;
 use super::retry;

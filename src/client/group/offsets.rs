@@ -20,6 +20,10 @@ use crate::remote::ClientError;
 
 /// The last version with topic names; later ones have only topic ids.
 const NAMES: i16 = 9;
+/// The last version of OffsetCommit in which the client chooses the retention (KIP-211).
+const OWN_RETENTION: i16 = 4;
+/// A thousand years. Kafka adds the current time to it, which must not overflow.
+const FOREVER_MS: i64 = 1000 * 365 * 24 * 3_600_000;
 /// First version of OffsetFetch with a list of groups (KIP-709).
 const GROUPS: i16 = 8;
 
@@ -152,15 +156,30 @@ impl Client {
             (partition.clone(), (*offset, String::new()))
         };
         let offsets = offsets.iter().map(plain).collect();
-        self.commit_offsets_with(group, membership, &offsets).await
+        self.commit(group, membership, &offsets, NAMES).await
     }
 
-    /// The same with metadata beside each offset.
-    pub async fn commit_offsets_with(
+    /// Stores the progress of a command as offsets with metadata. They do not expire with
+    /// `offsets.retention.minutes`.
+    pub async fn commit_progress(
+        &self,
+        group: &str,
+        offsets: &BTreeMap<TopicPartition, (Offset, String)>,
+    ) -> Result<(), ClientError> {
+        let answers = (self.commit(group, &Membership::default(), offsets, OWN_RETENTION)).await?;
+        answers.into_iter().try_for_each(|(partition, answer)| {
+            let subject = || format!("offset of group {group} in {partition}");
+            answer.map_err(|code| ClientError::refused(subject(), code))
+        })
+    }
+
+    /// `most` is the highest version to use.
+    async fn commit(
         &self,
         group: &str,
         membership: &Membership,
         offsets: &BTreeMap<TopicPartition, (Offset, String)>,
+        most: i16,
     ) -> Result<PerPartition<()>, ClientError> {
         let mut topics = BTreeMap::<&str, Vec<OffsetCommitRequestPartition>>::new();
         for (partition, (offset, metadata)) in offsets {
@@ -181,6 +200,11 @@ impl Client {
             .with_generation_id_or_member_epoch(membership.generation)
             .with_member_id(StrBytes::from_string(membership.member_id.clone()))
             .with_group_instance_id(membership.instance_id.clone().map(StrBytes::from_string))
+            .with_retention_time_ms(if most == OWN_RETENTION {
+                FOREVER_MS
+            } else {
+                -1
+            })
             .with_topics(topics.iter().map(topic).collect());
         let check = |response: &kafka_protocol::messages::OffsetCommitResponse| {
             let codes = response
@@ -197,7 +221,7 @@ impl Client {
             }
         };
         let response = self
-            .ask_coordinator(Coordinated::Group(group), NAMES, |_| request.clone(), check)
+            .ask_coordinator(Coordinated::Group(group), most, |_| request.clone(), check)
             .await?;
         let mut rows = PerPartition::new();
         for topic in response.topics {

@@ -15,8 +15,22 @@ use crate::base::ids::{BrokerId, ProducerEpoch, ProducerId, TimestampMs};
 use crate::base::time::Mono;
 use crate::record::batch::increment_sequence;
 use crate::record::builder::{BatchBuilder, Producer};
-use crate::record::compression::Compression;
+use crate::record::compression::{Codec, Compression};
 use crate::record::owned;
+
+/// Compressions for a record that is too large, in the order in which they are tried. All consumers
+/// can read gzip.
+const GZIP: Compression = Compression {
+    codec: Codec::Gzip,
+    level: Some(9),
+};
+const ZSTD: Compression = Compression {
+    codec: Codec::Zstd,
+    level: Some(19),
+};
+
+/// A larger record is compressed at once. Brokers close the connection for a request above 100 MiB.
+const UNCOMPRESSED_MAX: usize = 64 << 20;
 
 /// A record to produce.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,6 +62,7 @@ pub struct BatchLimits {
     /// Maximum time that a batch waits for more records.
     pub linger: Duration,
     pub compression: Compression,
+    pub compresses_to_fit: bool,
 }
 
 /// A complete batch. Every attempt to send it uses the same bytes.
@@ -109,9 +124,13 @@ impl Accumulator {
         if let Some((builder, _)) = queue.filling.take_if(|(builder, _)| !fits(builder)) {
             queue.full.push_back(builder);
         }
+        let compression = match self.limits.compresses_to_fit && record.size() > UNCOMPRESSED_MAX {
+            true => GZIP,
+            false => self.limits.compression,
+        };
         let (builder, _) = queue
             .filling
-            .get_or_insert_with(|| (BatchBuilder::new(self.limits.compression), now));
+            .get_or_insert_with(|| (BatchBuilder::new(compression), now));
         let before = builder.uncompressed_size();
         let headers = record
             .headers
@@ -230,22 +249,25 @@ impl Accumulator {
         self.answered(partition).again = Some(batch);
     }
 
-    /// The batch is too large for the topic, so its records are split into two batches. Returns
-    /// false if it has only one record.
-    pub fn split(&mut self, batch: &SealedBatch) -> bool {
-        if batch.records < 2 {
-            return false;
-        }
-        let compression = self.limits.compression;
+    /// The batch is too large for the topic, so its records are split into two batches, or its only
+    /// record is compressed. Returns false if neither is possible.
+    pub fn shrink(&mut self, batch: &SealedBatch) -> bool {
+        let decoded = owned::decode(&batch.bytes, usize::MAX)
+            .next()
+            .and_then(Result::ok)
+            .expect("the batch was built here");
+        let compression = match Codec::from_id(decoded.header.compression_id()) {
+            _ if batch.records > 1 => self.limits.compression,
+            _ if !self.limits.compresses_to_fit => return false,
+            Some(Codec::Zstd) => return false,
+            Some(Codec::Gzip) => ZSTD,
+            _ => GZIP,
+        };
         let half = batch.records.div_ceil(2);
         let mut builders = [
             BatchBuilder::new(compression),
             BatchBuilder::new(compression),
         ];
-        let decoded = owned::decode(&batch.bytes, usize::MAX)
-            .next()
-            .and_then(Result::ok)
-            .expect("the batch was built here");
         for (pushed, record) in decoded.record_refs().enumerate() {
             let record = record.expect("the batch was built here");
             builders[pushed / half].push(
@@ -261,7 +283,7 @@ impl Accumulator {
             .map(|builder| builder.uncompressed_size() - empty)
             .sum::<usize>();
         let queue = self.answered(batch.partition);
-        for builder in builders.into_iter().rev() {
+        for builder in builders.into_iter().rev().filter(|it| !it.is_empty()) {
             queue.full.push_front(builder);
         }
         true
@@ -288,7 +310,6 @@ impl Queue {
 mod tests {
     use super::*;
     use crate::record::batch::BatchHeader;
-    use crate::record::compression::Codec;
 
     const LINGER: Duration = Duration::from_millis(5);
 
@@ -297,6 +318,7 @@ mod tests {
             bytes,
             linger: LINGER,
             compression: Codec::None.into(),
+            compresses_to_fit: false,
         };
         Accumulator::new(limits, Some((7, 0)))
     }
@@ -419,7 +441,7 @@ mod tests {
             accumulator.push(0, &record(value), at(0));
         }
         let whole = take(&mut accumulator, at(9)).remove(0);
-        assert!(accumulator.split(&whole));
+        assert!(accumulator.shrink(&whole));
         let first = take(&mut accumulator, at(9)).remove(0);
         accumulator.accepted(&first);
         let second = take(&mut accumulator, at(9)).remove(0);
@@ -428,7 +450,7 @@ mod tests {
             (vec!["a".to_owned(), "b".into()], vec!["c".to_owned()])
         );
         assert_eq!((sequence(&first), sequence(&second)), (0, 2));
-        assert!(!accumulator.split(&second), "one record cannot be split");
+        assert!(!accumulator.shrink(&second), "one record cannot be split");
         accumulator.refused(&second);
         assert!(accumulator.is_empty() && accumulator.bytes() == 0);
     }

@@ -19,6 +19,9 @@ pub struct ProducerOptions {
     /// Lets the broker drop duplicates. Only with [`Acks::All`].
     pub idempotent: bool,
     pub compression: Compression,
+    /// Compresses a record that is too large for the topic. A copied record may have fitted into its
+    /// own topic only in this way.
+    pub compresses_to_fit: bool,
     /// Maximum size of a batch before compression.
     pub batch_bytes: usize,
     pub linger: Duration,
@@ -32,6 +35,7 @@ impl Default for ProducerOptions {
             acks: Acks::All,
             idempotent: true,
             compression: Compression::NONE,
+            compresses_to_fit: false,
             batch_bytes: 256 << 10,
             linger: Duration::from_millis(5),
             auto_create: false,

@@ -86,6 +86,7 @@ impl Sender {
             bytes: options.batch_bytes,
             linger: options.linger,
             compression: options.compression,
+            compresses_to_fit: options.compresses_to_fit,
         };
         let clock = Clock::system();
         let start = usize::try_from(clock.wall_ms()).unwrap_or(0);
@@ -244,7 +245,7 @@ impl Sender {
                 }
                 Err(error)
                     if error.code() == Some(ErrorCode::MessageTooLarge)
-                        && self.accumulator.split(&batch) => {}
+                        && self.accumulator.shrink(&batch) => {}
                 Err(error) if self.is_worth_another(&error, &batch) => {
                     passing = true;
                     self.accumulator.again(batch);

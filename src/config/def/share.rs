@@ -106,7 +106,8 @@ keys! {
         /// may exceed it.
         "share.partition.max.record.locks" = "2000" => partition_max_record_locks: i32 { between(100, 10_000), synonyms(&[same("group.share.partition.max.record.locks")]) }
 
-        /// Where the group begins in a partition that it has not read yet.
+        /// Where the group begins in a topic that it has not read yet. Partitions that are added
+        /// later are read from their first record.
         "share.auto.offset.reset" = "latest" => auto_offset_reset: OffsetReset { form("latest, earliest, or by_duration: and an ISO 8601 duration", OffsetReset::check) }
 
         /// With `read_committed`, records of a transaction are delivered only if it was committed.
@@ -129,6 +130,10 @@ keys! {
         /// Whether dead letters have the key, value and headers of their records. Otherwise they
         /// only say where the record is.
         "errors.deadletterqueue.copy.record.enable" = "false" => copies_dead_letters: bool
+
+        /// The user who has set up the dead letters. The broker writes them with this user's rights.
+        /// Only the broker sets this key. It is empty for a super user, and without an authorizer.
+        "errors.deadletterqueue.owner" = "" => dead_letter_owner: String
     }
 }
 

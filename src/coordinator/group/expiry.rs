@@ -25,6 +25,10 @@ use super::record::Record;
 use super::request::GroupResponse;
 use super::shard::{Group, GroupShard, Timer};
 
+/// Prefixes of the groups in which `klamm share redrive` and `klamm topic copy` store their progress.
+/// Earlier releases committed it without a retention of its own (decision 0026).
+const PROGRESS_GROUPS: [&str; 2] = ["klamm-redrive-", "klamm-copy-to-"];
+
 /// When the retention of a group's offsets starts.
 enum RetentionFrom {
     /// At this time, when the group became empty.
@@ -127,7 +131,10 @@ impl GroupShard {
                 next: is_pending.then_some(at.wall_ms),
             };
         };
-        let from = retention_from(group);
+        let from = match PROGRESS_GROUPS.iter().any(|prefix| id.starts_with(prefix)) {
+            true => RetentionFrom::Never,
+            false => retention_from(group),
+        };
         let mut found = Found {
             is_all_gone: !is_pending,
             next: is_pending.then_some(at.wall_ms),

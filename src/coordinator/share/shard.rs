@@ -3,7 +3,7 @@
 //! Invariant: only the leader that has read a state last can change it. A new leader fences the old one
 //! with its read, and a reset fences all of them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
@@ -147,6 +147,8 @@ impl ShareShard {
     ) -> Result<PartitionState, ErrorCode> {
         match (api, self.states.get(&key)) {
             (INITIALIZE, Some(_)) if asked.start_offset == NO_START => {}
+            // A late copy of a request must not reset a partition that the group has begun to read.
+            (INITIALIZE, Some(state)) if asked.state_epoch == state.current.state_epoch => {}
             (INITIALIZE, Some(state)) if asked.state_epoch < state.current.state_epoch => {
                 return Err(ErrorCode::FencedStateEpoch);
             }
@@ -259,6 +261,7 @@ impl Shard for ShareShard {
                 self.decide(at, api, key, &asked, &mut records)
             }
             ShareRequest::TopicsDeleted(topics) => {
+                let topics = BTreeSet::from_iter(topics);
                 let gone = self
                     .states
                     .keys()

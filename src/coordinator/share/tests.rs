@@ -68,6 +68,8 @@ fn new_leaders_and_resets_fence_old_leaders() {
         (READ, 0, 0, Some(ErrorCode::InvalidRequest)),
         (INITIALIZE, 1, 0, None),
         (READ, 0, 4, None),
+        // A late copy changes nothing.
+        (INITIALIZE, 1, 0, None),
         (WRITE, 1, 4, None),
         (READ, 0, 5, None),
         (WRITE, 1, 4, Some(ErrorCode::FencedLeaderEpoch)),

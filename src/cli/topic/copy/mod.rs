@@ -38,7 +38,7 @@ const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 #[command(
     after_help = "Copies the records that exist now, each to the partition of the same number, with its key, value, headers and timestamp. Records of aborted transactions are left out. A TARGET that does not exist is created with the partitions and the configuration of SOURCE.
 
-The command commits its progress in the cluster of SOURCE, in the group klamm-copy-to-TARGET. After an interruption, or when SOURCE has new records, the same command continues there and copies no record twice.
+The command commits its progress in the cluster of SOURCE, in the group klamm-copy-to-TARGET, whose offsets do not expire. After an interruption, or when SOURCE has new records, the same command continues there and copies no record twice.
 
 Examples:
   klamm topic copy orders orders-backup
@@ -157,6 +157,7 @@ impl Copy {
             target,
             options: ProducerOptions {
                 compression: self.compression.into(),
+                compresses_to_fit: true,
                 ..ProducerOptions::default()
             },
             partitions,

@@ -17,9 +17,8 @@ use crate::cli::topic::timeout_ms;
 use crate::client::Client;
 use crate::client::cluster::{Topics, topic_name};
 use crate::client::configs::ConfigResource;
-use crate::client::group::offsets::Membership;
 use crate::client::metadata::Topic;
-use crate::remote::{ClientError, kafka_name};
+use crate::remote::kafka_name;
 
 const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 
@@ -129,20 +128,9 @@ impl Target {
             let partition = TopicPartition::new(self.source.as_str(), number);
             (partition, (checkpoint.source, metadata))
         });
-        let answers = here
-            .commit_offsets_with(&self.group, &Membership::default(), &offsets.collect())
-            .await?;
-        match answers
-            .into_iter()
-            .find_map(|(partition, answer)| Some((partition, answer.err()?)))
-        {
-            None => Ok(()),
-            Some((partition, code)) => Err(ClientError::refused(
-                format!("offset of group {} in {partition}", self.group),
-                code,
-            )
-            .into()),
-        }
+        Ok(here
+            .commit_progress(&self.group, &offsets.collect())
+            .await?)
     }
 
     fn ids(&self) -> String {

@@ -1,7 +1,7 @@
 //! The assignor `simple`. All partitions of a topic get the same number of members, every subscriber
 //! gets at least one, and members keep what they have as far as that allows. Pure.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::group::{ShareGroup, TargetAssignment};
 use crate::protocol::fields::ByTopic;
@@ -10,28 +10,29 @@ use crate::protocol::fields::ByTopic;
 pub fn assign(group: &ShareGroup) -> Vec<TargetAssignment> {
     let mut targets = vec![TargetAssignment::default(); group.members.len()];
     let mut loads = vec![0; group.members.len()];
-    for topic in &group.topics.initialized_topics {
-        let members = group.members.values().enumerate();
-        let mut subscribers: Vec<_> = members
-            .filter(|(_, member)| {
-                member
-                    .metadata
-                    .subscribed_topic_names
-                    .contains(&topic.topic_name)
-            })
-            .collect();
+    let initialized = &group.topics.initialized_topics;
+    let mut subscribers: HashMap<_, Vec<usize>> =
+        (initialized.iter().map(|it| (&it.topic_name, Vec::new()))).collect();
+    let mut previous = HashMap::new();
+    for (n, member) in group.members.values().enumerate() {
+        for name in &member.metadata.subscribed_topic_names {
+            subscribers.entry(name).and_modify(|it| it.push(n));
+        }
+        let topics = member.target.topic_partitions.iter();
+        previous.extend(topics.map(|it| ((n, it.topic_id), &it.partitions)));
+    }
+    for topic in initialized {
+        let mut subscribers = subscribers[&topic.topic_name].clone();
         // The first ones get the partitions that are left over.
-        subscribers.sort_by_key(|(n, _)| loads[*n]);
+        subscribers.sort_by_key(|n| loads[*n]);
         let present: Vec<BTreeSet<i32>> = subscribers
             .iter()
-            .map(|(_, member)| {
-                let all = ByTopic::each(&member.target.topic_partitions);
-                all.filter(|(id, _)| *id == topic.topic_id)
-                    .map(|(_, it)| *it)
-                    .collect()
+            .map(|n| match previous.get(&(*n, topic.topic_id)) {
+                Some(partitions) => partitions.iter().copied().collect(),
+                None => BTreeSet::new(),
             })
             .collect();
-        for ((n, _), own) in subscribers.iter().zip(spread(&topic.partitions, &present)) {
+        for (n, own) in subscribers.iter().zip(spread(&topic.partitions, &present)) {
             loads[*n] += own.len();
             targets[*n].topic_partitions.push(ByTopic {
                 topic_id: topic.topic_id,

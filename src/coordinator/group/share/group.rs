@@ -57,6 +57,8 @@ fields! {
         initializing_topics: Vec<NamedPartitions>,
         initialized_topics: Vec<NamedPartitions>,
         deleting_topics: Vec<NamedTopic>,
+        /// Subscribed topics that did not exist, until they have a state. Only klamm has it.
+        [tag 10_000] awaited_topics: Vec<StrBytes>,
     }
 
     NamedPartitions {
@@ -107,6 +109,9 @@ impl ShareGroup {
     }
 
     pub fn has_state(&self) -> bool {
-        self.topics != TopicsWithState::default()
+        let topics = &self.topics;
+        !(topics.initializing_topics.is_empty()
+            && topics.initialized_topics.is_empty()
+            && topics.deleting_topics.is_empty())
     }
 }

@@ -6,5 +6,6 @@
 
 pub mod group;
 mod assignor;
+pub mod topics;
 pub mod state_change;
 pub mod heartbeat;

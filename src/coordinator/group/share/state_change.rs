@@ -10,6 +10,7 @@ use std::time::Duration;
 use kafka_protocol::protocol::StrBytes;
 
 use super::group::{Live, NamedPartitions, NamedTopic, Share, ShareGroup, TopicsWithState};
+use super::topics::start_offset;
 use crate::base::ErrorCode;
 use crate::base::ids::{Offset, TopicId};
 use crate::base::time::Mono;
@@ -20,6 +21,7 @@ use crate::coordinator::group::refusal::{refuse, too_large};
 use crate::coordinator::group::shard::GroupShard;
 use crate::coordinator::group::stored::{Fact, fits};
 use crate::coordinator::shard::At;
+use crate::coordinator::share::shard::NO_START;
 use crate::metadata::MetadataImage;
 use crate::protocol::fields::Field;
 
@@ -46,14 +48,19 @@ pub enum OffsetChange {
     Delete(Option<BTreeSet<TopicId>>),
 }
 
-fn add(topics: &mut Vec<NamedPartitions>, more: NamedPartitions) {
-    match topics.iter_mut().find(|it| it.topic_id == more.topic_id) {
-        Some(topic) => {
-            topic.partitions.extend(more.partitions);
-            topic.partitions.sort_unstable();
-            topic.partitions.dedup();
+fn add(topics: &mut Vec<NamedPartitions>, all: impl Iterator<Item = NamedPartitions>) {
+    let places = topics.iter().enumerate().map(|(n, it)| (it.topic_id, n));
+    let places: BTreeMap<_, _> = places.collect();
+    for more in all {
+        match places.get(&more.topic_id) {
+            Some(place) => {
+                let partitions = &mut topics[*place].partitions;
+                partitions.extend(more.partitions);
+                partitions.sort_unstable();
+                partitions.dedup();
+            }
+            None => topics.push(more),
         }
-        None => topics.push(more),
     }
 }
 
@@ -73,18 +80,22 @@ impl ShareGroup {
             .values()
             .flat_map(|it| &it.metadata.subscribed_topic_names)
             .collect();
-        let subscribed = names.into_iter().filter_map(|name| metadata.topic(name));
-        let mut missing: BTreeMap<Partition, Offset> = subscribed
-            .flat_map(|topic| topic.iter().map(|(n, _)| ((topic.id, n), -1)))
-            .collect();
-        let mut is_outdated = false;
-        for topic in &self.topics.initialized_topics {
-            is_outdated |= metadata.topic_by_id(topic.topic_id).is_none();
-            for partition in &topic.partitions {
-                missing.remove(&(topic.topic_id, *partition));
-            }
+        let begun = self.topics.begun_topics(metadata);
+        let mut missing = BTreeMap::new();
+        for topic in names.iter().filter_map(|name| metadata.topic(name)) {
+            let begun = begun.get(&*topic.name);
+            let numbers = topic.iter().map(|(n, _)| n);
+            let new = numbers.filter(|n| !begun.is_some_and(|it| it.has_state(*n)));
+            missing.extend(new.map(|n| ((topic.id, n), start_offset(begun, n))));
         }
+        let mut known = self.topics.initialized_topics.iter();
+        let is_outdated = known.any(|it| metadata.topic_by_id(it.topic_id).is_none());
+        let mut topics = self.topics.clone();
+        topics.await_topics(&names, metadata);
         if missing.is_empty() && !is_outdated {
+            if topics != self.topics && fits(at, &topics) {
+                self.write(records, Fact::Topics(Some(topics)));
+            }
             self.live.complete_at = Some(metadata.offset());
             return Ok(None);
         }
@@ -92,8 +103,7 @@ impl ShareGroup {
             // Members lose deleted topics even if the change fails.
             self.raise_epoch(records, |_| {});
         }
-        self.begin(at, records, metadata, self.topics.clone(), missing)
-            .map(Some)
+        self.begin(at, records, metadata, topics, missing).map(Some)
     }
 
     fn begin(
@@ -104,29 +114,33 @@ impl ShareGroup {
         mut topics: TopicsWithState,
         mut initialize: BTreeMap<Partition, Offset>,
     ) -> Result<StateChange, ApiError> {
-        // The share coordinator deletes the state of deleted topics by itself.
-        let exists = |topic: &NamedPartitions| metadata.topic_by_id(topic.topic_id).is_some();
-        topics.initializing_topics.retain(exists);
-        topics.initialized_topics.retain(exists);
-        for (topic_id, partitions) in by_topic(initialize.keys()) {
-            if let Some(topic) = metadata.topic_by_id(topic_id) {
-                add(
-                    &mut topics.initializing_topics,
-                    NamedPartitions {
-                        topic_id,
-                        topic_name: owned(&topic.name),
-                        partitions,
-                    },
-                );
-            }
-        }
-        if !fits(at, &topics) {
-            return too_large();
+        topics.forget_deleted(metadata);
+        let begun = topics.begun_topics(metadata);
+        // A topic joins the group with all its partitions, so that later ones are known to be added.
+        let ids: BTreeSet<_> = initialize.keys().map(|(id, _)| *id).collect();
+        let named = ids.into_iter().filter_map(|id| metadata.topic_by_id(id));
+        let new = named.filter(|topic| !begun.contains_key(&*topic.name));
+        for partition in new.flat_map(|topic| topic.iter().map(|(n, _)| (topic.id, n))) {
+            initialize.entry(partition).or_insert(NO_START);
         }
         for topic in &topics.initializing_topics {
-            for partition in &topic.partitions {
-                initialize.entry((topic.topic_id, *partition)).or_insert(-1);
+            let begun = begun.get(&*topic.topic_name);
+            for n in &topic.partitions {
+                let start = start_offset(begun, *n);
+                initialize.entry((topic.topic_id, *n)).or_insert(start);
             }
+        }
+        let initializing = by_topic(initialize.keys()).into_iter();
+        let initializing = initializing.filter_map(|(topic_id, partitions)| {
+            Some(NamedPartitions {
+                topic_id,
+                topic_name: owned(&metadata.topic_by_id(topic_id)?.name),
+                partitions,
+            })
+        });
+        add(&mut topics.initializing_topics, initializing);
+        if !fits(at, &topics) {
+            return too_large();
         }
         let deleted = topics
             .deleting_topics
@@ -180,9 +194,13 @@ impl GroupShard {
         let offsets = match change {
             OffsetChange::Set(offsets) => offsets,
             OffsetChange::Delete(ids) => {
-                let is_meant = |topic: &mut NamedPartitions| {
-                    ids.as_ref().is_none_or(|ids| ids.contains(&topic.topic_id))
+                // By name, so that a deleted predecessor of a topic is forgotten too.
+                let is_named = |name: &str| {
+                    let id = metadata.topics().id_of(name);
+                    (ids.as_ref()).is_none_or(|ids| id.is_some_and(|id| ids.contains(&id)))
                 };
+                let is_meant = |topic: &mut NamedPartitions| is_named(&topic.topic_name);
+                topics.awaited_topics.retain(|name| !is_named(name));
                 for list in [
                     &mut topics.initializing_topics,
                     &mut topics.initialized_topics,
@@ -212,14 +230,17 @@ impl GroupShard {
         group.live = Live::default();
         if is_done {
             let mut initialized_topics = group.topics.initialized_topics.clone();
-            for topic in &group.topics.initializing_topics {
-                add(&mut initialized_topics, topic.clone());
-            }
+            let new = &group.topics.initializing_topics;
+            add(&mut initialized_topics, new.iter().cloned());
+            let arrived: BTreeSet<_> = new.iter().map(|it| &it.topic_name).collect();
+            let mut awaited_topics = group.topics.awaited_topics.clone();
+            awaited_topics.retain(|name| !arrived.contains(name));
             let metadata_hash = crc32c::crc32c(&initialized_topics.encoded()).into();
             group.write(
                 records,
                 Fact::Topics(Some(TopicsWithState {
                     initialized_topics,
+                    awaited_topics,
                     ..TopicsWithState::default()
                 })),
             );

@@ -1,5 +1,6 @@
 //! Offsets: commit, fetch, expiry and deletion.
 
+use super::world::World;
 use super::{check, check_with};
 use crate::coordinator::group::config::GroupConfig;
 
@@ -211,4 +212,16 @@ fn empty_groups_without_offsets_are_deleted() {
         "commit - t0=5; forget t0; wait 10m; state",
         "-: ok; forget: ok; no group",
     );
+}
+
+#[test]
+fn progress_of_commands_does_not_expire() {
+    for group in ["klamm-redrive-workers", "klamm-copy-to-backup"] {
+        let mut world = World::new(GroupConfig::default());
+        world.group = group.into();
+        for line in ["commit - t0=5", "wait 30d", "fetch all"] {
+            world.tell(line);
+        }
+        assert_eq!(world.answers, ["-: ok", "fetch: t0=5"]);
+    }
 }

@@ -15,6 +15,7 @@ use crate::coordinator::group::config::GroupConfig;
 use crate::coordinator::group::consumer::member::Partition;
 use crate::coordinator::group::request::{Client, GroupRequest};
 use crate::coordinator::group::share::heartbeat::{ShareBeat, ShareHeartbeat};
+use crate::coordinator::group::share::state_change::{OffsetChange, StateChange};
 
 #[derive(Default)]
 struct Member {
@@ -27,11 +28,47 @@ struct Fleet {
     world: World,
     config: Arc<ShareGroupConfig>,
     members: BTreeMap<&'static str, Member>,
-    /// The partitions that the share coordinator knows.
-    with_state: BTreeSet<Partition>,
+    /// The partitions that the share coordinator knows, with their start offsets.
+    with_state: BTreeMap<Partition, i64>,
 }
 
 impl Fleet {
+    fn new() -> Self {
+        let config = ShareGroupConfig::resolve(&Settings::default(), &Overrides::new());
+        Self {
+            world: World::new(GroupConfig::default()),
+            config: Arc::new(config),
+            members: BTreeMap::new(),
+            with_state: BTreeMap::new(),
+        }
+    }
+
+    fn join(&mut self, name: &'static str, topic: &'static str) {
+        self.members.insert(
+            name,
+            Member {
+                topic,
+                ..Member::default()
+            },
+        );
+    }
+
+    /// The start offsets of a topic's partitions, after a failed change and a restart.
+    fn starts(&mut self, member: &str, topic: &str) -> Vec<i64> {
+        let mut failures = [false, true].into_iter();
+        self.beat(member, || failures.next().unwrap());
+        self.world.compact();
+        self.world.restart();
+        for _ in 0..2 {
+            self.beat(member, || false);
+        }
+        let topic = self.world.metadata.topic(topic).unwrap();
+        topic
+            .iter()
+            .map(|(n, _)| self.with_state[&(topic.id, n)])
+            .collect()
+    }
+
     fn beat(&mut self, name: &str, mut fails: impl FnMut() -> bool) {
         let Some(member) = self.members.get_mut(name) else {
             return;
@@ -65,12 +102,17 @@ impl Fleet {
             member.assigned = topics
                 .flat_map(|it| it.partitions.iter().map(|n| (it.topic_id, *n)))
                 .collect();
-            assert!(member.assigned.is_subset(&self.with_state));
+            assert!(
+                member
+                    .assigned
+                    .iter()
+                    .all(|it| self.with_state.contains_key(it))
+            );
         }
         if let Some(change) = change {
             let is_done = !fails();
             self.with_state
-                .extend(change.initialize.keys().filter(|_| is_done));
+                .extend(change.initialize.iter().filter(|_| is_done));
             self.world
                 .ask(name, GroupRequest::EndStateChange { change, is_done });
         }
@@ -101,29 +143,14 @@ impl Fleet {
 
 #[test]
 fn every_partition_gets_a_state_and_then_members() {
-    let config = Arc::new(ShareGroupConfig::resolve(
-        &Settings::default(),
-        &Overrides::new(),
-    ));
     let (names, topics) = (["a", "b", "c", "d", "e"], ["t", "u"]);
     for seed in 0..100 {
         let mut random = Random(seed);
-        let mut fleet = Fleet {
-            world: World::new(GroupConfig::default()),
-            config: config.clone(),
-            members: BTreeMap::new(),
-            with_state: BTreeSet::new(),
-        };
+        let mut fleet = Fleet::new();
         for _ in 0..80 {
             let (name, topic) = (random.pick(&names), random.pick(&topics));
             match random.below(24) {
-                0..3 => drop(fleet.members.insert(
-                    name,
-                    Member {
-                        topic,
-                        ..Member::default()
-                    },
-                )),
+                0..3 => fleet.join(name, topic),
                 3 => drop(fleet.members.remove(name)),
                 4 | 5 => fleet.world.grow(topic, 2),
                 6 => fleet.world.delete_topic(topic),
@@ -147,4 +174,43 @@ fn every_partition_gets_a_state_and_then_members() {
         }
         fleet.world.assert_durable();
     }
+}
+
+#[test]
+fn partitions_that_are_newer_than_the_group_begin_at_offset_0() {
+    let mut fleet = Fleet::new();
+    fleet.world.grow("t", 1);
+    fleet.join("a", "t");
+    assert_eq!(fleet.starts("a", "t"), [-1]);
+    fleet.world.grow("t", 2);
+    assert_eq!(fleet.starts("a", "t"), [-1, 0, 0]);
+    for sees_deletion in [false, true] {
+        fleet.world.delete_topic("t");
+        if sees_deletion {
+            fleet.beat("a", || false);
+        }
+        fleet.world.grow("t", 1);
+        assert_eq!(fleet.starts("a", "t"), [0]);
+    }
+    fleet.join("b", "later");
+    fleet.beat("b", || false);
+    fleet.world.grow("later", 2);
+    assert_eq!(fleet.starts("b", "later"), [0, 0]);
+}
+
+#[test]
+fn offsets_for_one_partition_do_not_make_the_others_look_added() {
+    let mut fleet = Fleet::new();
+    fleet.world.grow("t", 2);
+    let id = fleet.world.metadata.topic("t").unwrap().id;
+    let change: Result<StateChange, ApiError> =
+        fleet.world.call(GroupRequest::ChangeShareOffsets {
+            group: text("g"),
+            change: OffsetChange::Set([((id, 0), 5)].into()),
+            metadata: fleet.world.metadata.clone(),
+        });
+    assert_eq!(
+        change.unwrap().initialize,
+        [((id, 0), 5), ((id, 1), -1)].into()
+    );
 }

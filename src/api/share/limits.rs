@@ -1,0 +1,52 @@
+//! Limits for the lists in a request. They are checked before any lock is taken.
+
+use std::collections::HashSet;
+
+use crate::base::ErrorCode;
+use crate::controller::ApiError;
+use crate::coordinator::group::refusal::refuse;
+use crate::metadata::MetadataImage;
+use crate::protocol::fields::ByTopic;
+use crate::protocol::share::PartitionAcknowledgements;
+
+/// Partitions that a request may name in addition to all existing ones. They may have been deleted.
+const UNKNOWN_PARTITIONS_MAX: usize = 20_000;
+/// The same for the topics of a subscription.
+const UNKNOWN_TOPICS_MAX: usize = 1000;
+
+pub fn check_partitions(
+    image: &MetadataImage,
+    topics: &[ByTopic<PartitionAcknowledgements>],
+    forgotten: &[ByTopic<i32>],
+) -> Result<(), ApiError> {
+    let count = ByTopic::each(topics)
+        .count()
+        .max(ByTopic::each(forgotten).count());
+    let existing = image.topics().partition_count();
+    check_count(count, existing, UNKNOWN_PARTITIONS_MAX, "partitions")?;
+    // Each entry costs a pass over all incomplete records of its partition.
+    let mut seen = HashSet::new();
+    for (topic, part) in ByTopic::each(topics) {
+        let number = part.partition_index;
+        if !part.acknowledgement_batches.is_empty() && !seen.insert((topic, number)) {
+            let message = format!(
+                "Partition {number} of a topic has two lists of acknowledgements. The limit is one list."
+            );
+            return refuse(ErrorCode::InvalidRequest, message);
+        }
+    }
+    Ok(())
+}
+
+pub fn check_subscription(image: &MetadataImage, topics: usize) -> Result<(), ApiError> {
+    check_count(topics, image.topics().len(), UNKNOWN_TOPICS_MAX, "topics")
+}
+
+fn check_count(count: usize, existing: usize, more: usize, what: &str) -> Result<(), ApiError> {
+    if count <= existing + more {
+        return Ok(());
+    }
+    let message =
+        format!("The request names {count} {what}. The limit is {more} more than the cluster has.");
+    refuse(ErrorCode::InvalidRequest, message)
+}

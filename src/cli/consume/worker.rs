@@ -1,0 +1,185 @@
+//! `klamm consume --share-group`: prints records as a member of a share group, and acknowledges them.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, timeout};
+
+use super::printer::Printer;
+use crate::base::ErrorCode;
+use crate::base::ids::TopicPartition;
+use crate::cli::bounds::{Bounds, bounds};
+use crate::cli::choice::chosen_topics;
+use crate::cli::error::{CliError, Result};
+use crate::cli::output::{self, note};
+use crate::cli::plural::plural;
+use crate::cli::runtime::{self, unless_interrupted};
+use crate::client::Client;
+use crate::client::name::NameOrPattern;
+use crate::client::offsets::IsolationLevel;
+use crate::client::share::{Jobs, ShareConsumer};
+use crate::remote::ClientError;
+
+/// Most records of one fetch (`max.poll.records`).
+const POLL_RECORDS: u64 = 500;
+/// `--exit-at-end` waits this long for records that are delayed, or locked by other members.
+const QUIET: Duration = Duration::from_secs(3);
+/// After an interrupt, the time for the running fetch, and the time to leave the group.
+const LAST_STEP: Duration = Duration::from_secs(2);
+
+type Ends = BTreeMap<TopicPartition, Bounds>;
+
+pub struct Worker {
+    pub client: Arc<Client>,
+    pub group: String,
+    pub topics: Vec<NameOrPattern>,
+    pub printer: Printer,
+    /// The type of acknowledgement for printed records.
+    pub answer: i8,
+    pub from_beginning: bool,
+    pub exit_at_end: bool,
+    /// How long to wait for a record.
+    pub idle: Option<Duration>,
+}
+
+impl Worker {
+    pub async fn run(mut self) -> Result {
+        let mut consumer =
+            ShareConsumer::new(self.client.clone(), &self.group, self.topics.clone());
+        let result = match unless_interrupted(self.join(&mut consumer)).await {
+            Ok(ends) => self.work(&mut consumer, &ends).await,
+            Err(error) => Err(error),
+        };
+        // Otherwise the group removes the member after its session timeout.
+        let _ = timeout(LAST_STEP, consumer.leave()).await;
+        let has_end = self.exit_at_end || self.idle.is_some() || self.printer.is_limited();
+        match result {
+            Err(CliError::Interrupted) if !has_end => Ok(()),
+            result => result,
+        }
+    }
+
+    /// Returns the offsets of all partitions at the start.
+    async fn join(&self, consumer: &mut ShareConsumer) -> Result<Ends> {
+        let counts = chosen_topics(&self.client, &self.topics).await?;
+        let partitions: Vec<_> = counts
+            .iter()
+            .flat_map(|(topic, count)| (0..*count).map(|n| TopicPartition::new(topic.as_str(), n)))
+            .collect();
+        let ends = bounds(&self.client, &partitions, IsolationLevel::ReadUncommitted).await?;
+        let starts = self.client.share_offsets(&self.group).await?.starts;
+        let new = ends.iter().filter(|(it, _)| !starts.contains_key(it));
+        let new: BTreeMap<_, _> = new
+            .map(|(it, bounds)| (it.clone(), bounds.earliest))
+            .collect();
+        if !new.is_empty() && !(self.from_beginning && self.begin_at(&new).await?) {
+            note(format!(
+                "Group {} has not read {} yet, and begins there as share.auto.offset.reset says: by default at the end. \
+                 --from-beginning reads existing records if the group has no other members.",
+                self.group,
+                plural(new.len() as i64, "partition")
+            ));
+        }
+        consumer.join().await?;
+        Ok(ends)
+    }
+
+    /// Returns `false` if the group has members, so that its offsets cannot be set.
+    async fn begin_at(&self, offsets: &BTreeMap<TopicPartition, i64>) -> Result<bool> {
+        let answers = match self.client.set_share_offsets(&self.group, offsets).await {
+            Err(error) if error.code() == Some(ErrorCode::NonEmptyGroup) => return Ok(false),
+            answers => answers?,
+        };
+        for (partition, answer) in answers {
+            answer.map_err(|code| ClientError::refused(format!("partition {partition}"), code))?;
+        }
+        Ok(true)
+    }
+
+    async fn work(&mut self, consumer: &mut ShareConsumer, ends: &Ends) -> Result {
+        let (mut last_record, mut quiet_since) = (Instant::now(), Instant::now());
+        while !self.printer.is_full() {
+            let (polled, stop) = {
+                let mut poll = pin!(consumer.poll(self.printer.room().min(POLL_RECORDS) as i32));
+                tokio::select! {
+                    polled = &mut poll => (polled?, None),
+                    // The fetch may have locked records. Without an acknowledgement, their delivery fails.
+                    () = runtime::interrupted() => {
+                        let polled = timeout(LAST_STEP, poll).await.ok().and_then(Result::ok);
+                        (polled.flatten(), Some(CliError::Interrupted))
+                    }
+                    error = output::reader_gone() => return Err(error),
+                }
+            };
+            let jobs = polled.as_deref().unwrap_or_default();
+            if !jobs.is_empty() {
+                self.print_and_acknowledge(consumer, jobs).await?;
+                last_record = Instant::now();
+            }
+            if !jobs.is_empty() || polled.is_none() {
+                quiet_since = Instant::now();
+            }
+            stop.map_or(Ok(()), Err)?;
+            if self
+                .idle
+                .is_some_and(|idle| jobs.is_empty() && last_record.elapsed() >= idle)
+            {
+                break;
+            }
+            let is_before_end = |it: &Jobs| {
+                let last = it.records.last().zip(ends.get(&it.partition));
+                last.is_some_and(|(record, bounds)| record.offset + 1 < bounds.latest)
+            };
+            if self.exit_at_end
+                && !jobs.iter().any(is_before_end)
+                && polled.is_some()
+                && (quiet_since.elapsed() >= QUIET
+                    || unless_interrupted(self.has_reached(ends)).await?)
+            {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    async fn print_and_acknowledge(
+        &mut self,
+        consumer: &mut ShareConsumer,
+        jobs: &[Jobs],
+    ) -> Result {
+        let mut printed = 0;
+        for Jobs {
+            partition, records, ..
+        } in jobs
+        {
+            for record in records {
+                printed += usize::from(self.printer.write(
+                    &partition.topic,
+                    partition.partition,
+                    record,
+                )?);
+            }
+        }
+        self.printer.flush()?;
+        if let Err(error) = consumer.acknowledge(jobs, printed, self.answer).await {
+            let records = plural(printed as i64, "record");
+            note(format!(
+                "warning: could not acknowledge {records}, which may be delivered again: {error}"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Whether the group has completed all records before these ends.
+    async fn has_reached(&self, ends: &Ends) -> Result<bool> {
+        let starts = self.client.share_offsets(&self.group).await?.starts;
+        let is_reached = |(partition, bounds): (_, &Bounds)| {
+            starts
+                .get(partition)
+                .is_some_and(|it| it.offset >= bounds.latest)
+        };
+        Ok(ends.iter().all(is_reached))
+    }
+}

@@ -1,0 +1,186 @@
+//! Finds the record of a dead letter, and the partition that it goes back to.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::base::ErrorCode;
+use crate::base::ids::{Offset, TopicId, TopicPartition};
+use crate::broker::share::letters::HEADER_PREFIX;
+use crate::cli::bounds::bounds;
+use crate::cli::error::{CliError, Result};
+use crate::client::consumer::{ConsumerOptions, Fetched, Polled};
+use crate::client::offsets::IsolationLevel;
+use crate::client::producer::partition_for_key;
+use crate::client::{Client, Consumer};
+use crate::metadata::uuid64;
+use crate::record::owned::Record;
+use crate::remote::ClientError;
+
+/// A record to send back.
+pub struct Job {
+    pub to: TopicPartition,
+    pub record: Record,
+}
+
+impl Job {
+    pub fn size(&self) -> usize {
+        let Record {
+            key,
+            value,
+            headers,
+            ..
+        } = &self.record;
+        let headers = headers
+            .iter()
+            .flat_map(|(name, value)| value.iter().chain([name]));
+        key.iter()
+            .chain(value)
+            .chain(headers)
+            .map(|it| it.len())
+            .sum()
+    }
+}
+
+/// Why a dead letter is not sent back.
+pub enum Skip {
+    /// A later run may succeed.
+    ForNow(String),
+    ForGood(&'static str),
+    /// It was not tried, because its result could not be stored.
+    Postponed,
+}
+
+pub struct Origins {
+    client: Arc<Client>,
+    /// The id and the number of partitions of each topic that the group reads. Without this limit, a
+    /// forged dead letter could make the command write to any topic.
+    topics: BTreeMap<Arc<str>, (TopicId, i32)>,
+    /// The next original is often near the last one.
+    last_read: Option<Fetched>,
+}
+
+impl Origins {
+    pub async fn of_group(client: &Arc<Client>, group: &str) -> Result<Self> {
+        let starts = client.share_offsets(group).await?.starts;
+        let mut topics = BTreeMap::new();
+        for name in BTreeSet::from_iter(starts.into_keys().map(|it| it.topic)) {
+            let topic = client.topic(&name, false).await?;
+            topics.insert(name, (topic.id, topic.partitions.len() as i32));
+        }
+        Ok(Self {
+            client: client.clone(),
+            topics,
+            last_read: None,
+        })
+    }
+
+    pub async fn find(&mut self, mut letter: Record) -> Result<Result<Job, Skip>> {
+        const FOREIGN: &str = "it is not from a partition that the group reads";
+        const REPLACED: &str = "it has no copy, and its topic was deleted and created again";
+        let Some((mut to, offset)) = origin(&letter) else {
+            return Ok(Err(Skip::ForGood(FOREIGN)));
+        };
+        // The topic may be missing, or hidden from this user.
+        let Some(&(id, count)) = self.topics.get(&to.topic) else {
+            return Ok(Err(Skip::ForNow(FOREIGN.into())));
+        };
+        // The letters of older versions and of Kafka have no id.
+        let is_same_topic = header(&letter, "topic.id").map(|it| uuid64::parse(it) == Some(id));
+        (letter.headers).retain(|(name, _)| !name.starts_with(HEADER_PREFIX.as_bytes()));
+        if letter.key.is_some() || letter.value.is_some() || !letter.headers.is_empty() {
+            if to.partition >= count {
+                let by_key = letter.key.as_ref().map(|key| partition_for_key(key, count));
+                to.partition = by_key.unwrap_or(to.partition % count);
+            }
+            return Ok(Ok(Job { to, record: letter }));
+        }
+        if is_same_topic == Some(false) || to.partition >= count {
+            return Ok(Err(Skip::ForGood(REPLACED)));
+        }
+        Ok(match self.original(&to, offset).await {
+            Ok(Some(record)) if is_same_topic.is_none() && record.timestamp > letter.timestamp => {
+                Err(Skip::ForNow(format!(
+                    "it has no copy and no topic id, and offset {offset} of {to} is newer than the letter, so it may be another record"
+                )))
+            }
+            Ok(Some(record)) => Ok(Job { to, record }),
+            Ok(None) => Err(Skip::ForGood("it has no copy, and the record was deleted")),
+            Err(CliError::Client(error)) if is_unreadable(&error) => {
+                Err(Skip::ForNow(error.to_string()))
+            }
+            Err(error) => return Err(error),
+        })
+    }
+
+    async fn original(
+        &mut self,
+        partition: &TopicPartition,
+        offset: Offset,
+    ) -> Result<Option<Record>> {
+        let look_up = |read: &Option<Fetched>| {
+            let records = &read
+                .as_ref()
+                .filter(|it| it.partition == *partition)?
+                .records;
+            Some(records[records.binary_search_by_key(&offset, |it| it.offset).ok()?].clone())
+        };
+        if look_up(&self.last_read).is_none() {
+            // A read at the end would wait for ever.
+            let one = std::slice::from_ref(partition);
+            let ends = bounds(&self.client, one, IsolationLevel::ReadUncommitted).await?;
+            if ends
+                .values()
+                .any(|it| (it.earliest..it.latest).contains(&offset))
+            {
+                self.last_read = read(&self.client, partition, offset).await?;
+            }
+        }
+        Ok(look_up(&self.last_read))
+    }
+}
+
+/// Whether the records of other letters may still be readable.
+fn is_unreadable(error: &ClientError) -> bool {
+    use ErrorCode::{CorruptMessage, KafkaStorageError, TopicAuthorizationFailed};
+    matches!(error, ClientError::Records { .. })
+        || matches!(
+            error.code(),
+            Some(TopicAuthorizationFailed | CorruptMessage | KafkaStorageError)
+        )
+}
+
+pub fn header<'a>(letter: &'a Record, name: &str) -> Option<&'a str> {
+    let (_, value) = letter
+        .headers
+        .iter()
+        .rfind(|(key, _)| key.strip_prefix(HEADER_PREFIX.as_bytes()) == Some(name.as_bytes()))?;
+    std::str::from_utf8(value.as_ref()?).ok()
+}
+
+fn origin(letter: &Record) -> Option<(TopicPartition, Offset)> {
+    let number = header(letter, "partition")?.parse().ok();
+    let partition = TopicPartition::new(header(letter, "topic")?, number.filter(|it| *it >= 0)?);
+    Some((partition, header(letter, "offset")?.parse().ok()?))
+}
+
+/// The next records from an offset on; `None` if it was deleted.
+pub async fn read(
+    client: &Arc<Client>,
+    partition: &TopicPartition,
+    offset: Offset,
+) -> Result<Option<Fetched>> {
+    // The consumer reads ahead, and later requests on its connection wait for that.
+    let mut consumer = Consumer::new(
+        client.clone(),
+        ConsumerOptions {
+            max_wait: Duration::from_millis(1),
+            ..ConsumerOptions::default()
+        },
+    );
+    consumer.add(partition.clone(), offset);
+    Ok(match consumer.poll().await? {
+        Polled::Records(fetched) => Some(fetched),
+        Polled::OutOfRange { .. } => None,
+    })
+}

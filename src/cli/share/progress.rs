@@ -1,0 +1,146 @@
+//! The offsets of one dead-letter partition that a redrive still has to look at. Pure.
+//!
+//! They are stored as a committed offset, from which on all letters are open. Its metadata has the id of
+//! the topic, and the earlier ranges with skipped letters: `ID 5-6 17-20`.
+
+use std::ops::Range;
+
+use crate::base::ids::{Offset, TopicId};
+use crate::cli::bounds::Bounds;
+
+/// So many ranges fit into the default of `offset.metadata.max.bytes`.
+pub const RANGES_MAX: usize = 150;
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Progress {
+    topic_id: TopicId,
+    /// Sorted, and none is empty. The last one has no end.
+    open: Vec<Range<Offset>>,
+}
+
+impl Progress {
+    /// An offset without metadata comes from an older version, or from `group reset-offsets`.
+    pub fn load(stored: Option<(Offset, &str)>, topic_id: TopicId, bounds: Bounds) -> Self {
+        let is_of_this_topic = |(_, metadata): &(Offset, &str)| {
+            let id = metadata.split(' ').next().map(str::parse::<TopicId>);
+            id.and_then(Result::ok).is_none_or(|id| id == topic_id)
+        };
+        let (offset, metadata) = stored.filter(is_of_this_topic).unwrap_or((0, ""));
+        // New letters take the offsets that a truncated log has lost.
+        let offset = offset.min(bounds.latest);
+        let mut open: Vec<Range<Offset>> = Vec::new();
+        for (start, end) in metadata
+            .split(' ')
+            .skip(1)
+            .filter_map(|it| it.split_once('-'))
+        {
+            if let (Ok(start), Ok(end)) = (start.parse::<Offset>(), end.parse::<Offset>()) {
+                let range = start.max(open.last().map_or(0, |it| it.end))..end.min(offset);
+                open.extend(Some(range).filter(|it| !it.is_empty()));
+            }
+        }
+        open.push(offset..Offset::MAX);
+        let mut progress = Self { topic_id, open };
+        progress.finish(0..bounds.earliest);
+        progress
+    }
+
+    /// The offset and the metadata to commit.
+    pub fn stored(&self) -> (Offset, String) {
+        let (last, earlier) = self.open.split_last().expect("the last range has no end");
+        let ranges = earlier.iter().map(|it| format!(" {}-{}", it.start, it.end));
+        (
+            last.start,
+            self.topic_id.to_string() + &ranges.collect::<String>(),
+        )
+    }
+
+    /// The first open offset that is not below `from`.
+    pub fn next_open(&self, from: Offset) -> Offset {
+        let at = self.open.partition_point(|it| it.end <= from);
+        self.open.get(at).map_or(from, |it| it.start.max(from))
+    }
+
+    /// How many further ranges can be stored. Each call of `finish` adds at most one.
+    pub fn room(&self) -> usize {
+        RANGES_MAX.saturating_sub(self.open.len())
+    }
+
+    /// Whether the result of finishing these offsets can be stored.
+    pub fn can_finish(&self, offsets: &Range<Offset>) -> bool {
+        let splits = |it: &Range<Offset>| it.start < offsets.start && offsets.end < it.end;
+        self.room() > 0 || !self.open.iter().any(splits)
+    }
+
+    /// No later run must look at these offsets.
+    pub fn finish(&mut self, offsets: Range<Offset>) {
+        if offsets.is_empty() {
+            return;
+        }
+        let rests = self.open.iter().flat_map(|it| {
+            [
+                it.start..it.end.min(offsets.start),
+                it.start.max(offsets.end)..it.end,
+            ]
+        });
+        self.open = rests.filter(|it| !it.is_empty()).collect();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ID: TopicId = TopicId::from_u128(7);
+
+    fn load(offset: Offset, metadata: &str, earliest: Offset) -> Progress {
+        Progress::load(
+            Some((offset, metadata)),
+            ID,
+            Bounds {
+                earliest,
+                latest: 50,
+            },
+        )
+    }
+
+    #[test]
+    fn skipped_letters_stay_open_until_they_are_finished_or_deleted() {
+        let mut progress = load(0, "", 0);
+        for offsets in [0..5, 6..17, 20..30] {
+            progress.finish(offsets);
+        }
+        let (offset, metadata) = progress.stored();
+        assert_eq!((offset, &*metadata), (30, &*format!("{ID} 5-6 17-20")));
+        assert_eq!(load(offset, &metadata, 0), progress);
+        assert_eq!(
+            [0, 6, 18, 20, 40].map(|it| progress.next_open(it)),
+            [5, 17, 18, 30, 40]
+        );
+        assert_eq!(
+            load(offset, &metadata, 18).stored().1,
+            format!("{ID} 18-20")
+        );
+    }
+
+    #[test]
+    fn progress_applies_only_to_the_letters_that_it_was_stored_for() {
+        assert_eq!(load(30, "", 0).next_open(0), 30);
+        assert_eq!(
+            load(30, &TopicId::from_u128(8).to_string(), 0).next_open(0),
+            0
+        );
+        assert_eq!(load(70, &ID.to_string(), 0).next_open(0), 50);
+    }
+
+    #[test]
+    fn a_full_progress_fits_into_the_metadata_and_can_only_shrink() {
+        let (mut progress, mut offset) = (load(0, "", 0), 100_000_000_000);
+        while progress.can_finish(&(offset..offset + 1)) {
+            progress.finish(offset..offset + 1);
+            offset += 3;
+        }
+        assert!(progress.stored().1.len() <= 4096);
+        assert!(progress.can_finish(&(0..1)));
+    }
+}

@@ -1,0 +1,195 @@
+//! A member of a share group (KIP-932).
+//!
+//! It asks one leader at a time and never reads ahead. So it locks only records that the caller takes,
+//! and its end counts as a failed delivery for no other record.
+
+mod member;
+mod session;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use self::member::Member;
+pub use self::session::Jobs;
+use self::session::{PartitionId, Session};
+use super::cluster::{Client, Topics};
+use super::name::NameOrPattern;
+use super::retry::pause;
+use crate::base::ErrorCode;
+use crate::base::ids::{BrokerId, TopicId};
+use crate::remote::ClientError;
+
+/// The time that all leaders together may wait for records, if none had any in the last round.
+const ROUND: Duration = Duration::from_millis(300);
+
+pub struct ShareConsumer {
+    client: Arc<Client>,
+    /// Has connections of its own, so that a pause for a quota delays no heartbeat.
+    fetcher: Client,
+    member: Member,
+    names: BTreeMap<TopicId, Arc<str>>,
+    /// The assigned partitions by their leader.
+    led: BTreeMap<BrokerId, BTreeSet<PartitionId>>,
+    /// Whether the leaders must be looked up.
+    is_outdated: bool,
+    sessions: BTreeMap<BrokerId, Session>,
+    /// The leader of the last fetch.
+    leader: BrokerId,
+    /// Fetches since the last record.
+    empty_fetches: usize,
+    /// The number of failures since the last successful fetch, and the time of the first one.
+    failing: Option<(u32, Instant)>,
+}
+
+impl ShareConsumer {
+    pub fn new(client: Arc<Client>, group: &str, topics: Vec<NameOrPattern>) -> Self {
+        Self {
+            fetcher: Client::new(client.bootstrap().to_vec(), client.options().clone()),
+            client,
+            member: Member::new(group, topics),
+            names: BTreeMap::new(),
+            led: BTreeMap::new(),
+            is_outdated: true,
+            sessions: BTreeMap::new(),
+            leader: BrokerId::MIN,
+            empty_fetches: 0,
+            failing: None,
+        }
+    }
+
+    /// Joins the group, and waits until it has assigned partitions.
+    pub async fn join(&mut self) -> Result<(), ClientError> {
+        let mut retry = self.client.retry();
+        loop {
+            self.member.beat(&self.client).await?;
+            if !self.member.assigned.is_empty() {
+                return Ok(());
+            }
+            let subject = format!("assignment of group {}", self.member.group);
+            (retry.after(ClientError::refused(
+                subject,
+                ErrorCode::CoordinatorNotAvailable,
+            )))
+            .await?;
+        }
+    }
+
+    /// Asks the next leader for at most `max_records`. `None` if there may be records that it could
+    /// not fetch. Call [`acknowledge`](Self::acknowledge) before the next poll.
+    pub async fn poll(&mut self, max_records: i32) -> Result<Option<Vec<Jobs>>, ClientError> {
+        if self.member.is_due() {
+            self.is_outdated |= self.member.beat(&self.client).await?;
+        }
+        let error = match self.fetch(max_records).await {
+            Ok(jobs) => return Ok(jobs),
+            Err(error) => error,
+        };
+        self.is_outdated = true;
+        let (failures, since) = self.failing.unwrap_or((0, Instant::now()));
+        let passes = error.is_retriable()
+            || matches!(
+                error,
+                ClientError::Timeout { .. } | ClientError::UnknownBroker(_)
+            );
+        if !passes || since.elapsed() > self.client.options().operation_timeout {
+            return Err(error);
+        }
+        self.failing = Some((failures + 1, since));
+        sleep(pause(failures)).await;
+        Ok(None)
+    }
+
+    async fn fetch(&mut self, max_records: i32) -> Result<Option<Vec<Jobs>>, ClientError> {
+        if self.is_outdated {
+            self.look_up_leaders().await?;
+        }
+        let later = self.led.range(self.leader + 1..);
+        let Some((&leader, partitions)) = later.chain(&self.led).next() else {
+            sleep(ROUND).await;
+            return Ok(None);
+        };
+        self.leader = leader;
+        let max_wait = match self.empty_fetches < self.led.len() {
+            true => Duration::ZERO,
+            false => ROUND / self.led.len() as u32,
+        };
+        if !self.sessions.get(&leader).is_some_and(Session::is_usable) {
+            let connection = self.fetcher.broker(leader).await?;
+            let session = Session::new(connection, &self.member.group, &self.member.id);
+            self.sessions.insert(leader, session);
+        }
+        let session = self.sessions.get_mut(&leader).expect("it was just opened");
+        if session.is_throttled() {
+            sleep(max_wait).await;
+            self.empty_fetches += 1;
+            return Ok(None);
+        }
+        let (jobs, error) = (session.fetch(partitions, &self.names, max_records, max_wait)).await?;
+        let is_throttled = session.is_throttled();
+        if jobs.is_empty() {
+            self.empty_fetches += 1;
+            error.map_or(Ok(()), Err)?;
+        } else {
+            self.empty_fetches = 0;
+            // The error of another partition returns with the next fetch, if it lasts.
+            self.is_outdated |= error.is_some();
+        }
+        self.failing = None;
+        Ok(Some(jobs).filter(|jobs| !jobs.is_empty() || !(self.is_outdated || is_throttled)))
+    }
+
+    async fn look_up_leaders(&mut self) -> Result<(), ClientError> {
+        let names = Vec::from_iter(self.member.subscribed.iter().map(String::as_str));
+        let topics = self
+            .fetcher
+            .metadata(Topics::Named(&names), false)
+            .await?
+            .topics;
+        self.led.clear();
+        let mut found = 0;
+        for topic in topics.into_values() {
+            for partition in &topic.partitions {
+                let id = (topic.id, partition.partition);
+                if let Some(leader) = partition
+                    .leader
+                    .filter(|_| self.member.assigned.contains(&id))
+                {
+                    self.led.entry(leader).or_default().insert(id);
+                    found += 1;
+                }
+            }
+            self.names.insert(topic.id, topic.name.into());
+        }
+        self.is_outdated = found < self.member.assigned.len();
+        match found == 0 && self.is_outdated {
+            true => Err(ClientError::refused(
+                format!("partitions of group {}", self.member.group),
+                ErrorCode::LeaderNotAvailable,
+            )),
+            false => Ok(()),
+        }
+    }
+
+    /// Acknowledges the first `count` records of the last poll with this type, and releases the others.
+    /// After an error, the group may deliver them again.
+    pub async fn acknowledge(
+        &mut self,
+        jobs: &[Jobs],
+        count: usize,
+        kind: i8,
+    ) -> Result<(), ClientError> {
+        let session = self.sessions.get_mut(&self.leader);
+        session
+            .expect("the records came from it")
+            .acknowledge(jobs, count, kind)
+            .await
+    }
+
+    /// Leaves the group. Records without an acknowledgement are released when the connections close.
+    pub async fn leave(mut self) -> Result<(), ClientError> {
+        self.member.leave(&self.client).await
+    }
+}
