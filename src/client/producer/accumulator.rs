@@ -252,7 +252,7 @@ impl Accumulator {
     /// The batch is too large for the topic, so its records are split into two batches, or its only
     /// record is compressed. Returns false if neither is possible.
     pub fn shrink(&mut self, batch: &SealedBatch) -> bool {
-        let decoded = owned::decode(&batch.bytes, usize::MAX)
+        let decoded = owned::decode(&batch.bytes, i32::MAX as usize)
             .next()
             .and_then(Result::ok)
             .expect("the batch was built here");
