@@ -21,6 +21,7 @@ pub mod supervisor;
 pub mod tasks;
 pub mod time;
 pub mod units;
+pub mod visible;
 
 /// Kafka's error codes. The absence of an error (code 0) is `Ok` or `None`, never a value of this
 /// type.

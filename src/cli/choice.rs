@@ -6,6 +6,7 @@ use super::connect::existing_topic;
 use super::error::{CliError, Result};
 use super::output::note;
 use super::plural::plural;
+use crate::base::visible::escaped;
 use crate::client::Client;
 use crate::client::cluster::Topics;
 use crate::client::name::NameOrPattern;
@@ -67,7 +68,7 @@ pub async fn confirm_deletion(noun: &str, names: &[String], yes: bool) -> Result
             "nothing was deleted; pass --yes to delete without asking",
         ));
     }
-    names.iter().for_each(note);
+    names.iter().for_each(|name| note(escaped(name)));
     match is_confirmed(&format!("Delete {count}?")).await {
         true => Ok(()),
         false => Err(CliError::failed("nothing was deleted")),

@@ -28,6 +28,13 @@ pub enum CliError {
         message: String,
         tip: Option<String>,
     },
+    /// Several problems, which are reported on lines of their own.
+    #[error("{message}")]
+    Several {
+        message: String,
+        items: Vec<String>,
+        tip: Option<String>,
+    },
     #[error("topic {name:?} does not exist")]
     NoTopic {
         name: String,
@@ -105,11 +112,18 @@ impl CliError {
         })
     }
 
+    pub fn items(&self) -> &[String] {
+        match self {
+            Self::Several { items, .. } => items,
+            _ => &[],
+        }
+    }
+
     /// What to do about the error, if that is known.
     pub fn tip(&self) -> Option<String> {
         match self {
             Self::Client(error) => client_tip(error),
-            Self::Failed { tip, .. } => tip.clone(),
+            Self::Failed { tip, .. } | Self::Several { tip, .. } => tip.clone(),
             Self::NoTopic {
                 name,
                 nearest,

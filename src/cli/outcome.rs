@@ -4,6 +4,7 @@ use serde::Serialize;
 
 use super::error::{CliError, Result};
 use super::output::{self, Format};
+use crate::base::visible::escaped;
 use crate::remote::{ClientError, kafka_name};
 
 /// An item and its result.
@@ -55,7 +56,10 @@ pub fn conclude<T: Serialize>(
         .collect();
     format.print(&rows, || {
         rows.iter()
-            .filter_map(|row| row.done.map(|done| format!("{}\n", line(row.name, done))))
+            .filter_map(|row| {
+                row.done
+                    .map(|done| format!("{}\n", escaped(&line(row.name, done))))
+            })
             .collect()
     })?;
     let all = outcomes.len();

@@ -1,20 +1,30 @@
 //! Output of commands: text for people, or JSON for programs. Colours and progress appear only on
 //! terminals.
 //!
-//! Invariant: with `--output json`, standard output contains only JSON. Everything except the
-//! result goes to standard error.
+//! Invariants:
+//! - with `--output json`, standard output contains only JSON; everything except the result goes to
+//!   standard error
+//! - no escape sequence or direction mark from a name is written, also not to a pipe, which often
+//!   ends in a terminal
+//!
+//! Tables, lists and errors also escape line breaks. Other text has line breaks of its own, so a
+//! name in it needs [`escaped`].
 
 use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::time::Duration;
 
 use clap::builder::styling::{AnsiColor, Style};
 use clap::{Args, ValueEnum};
-use comfy_table::{Attribute, Cell, CellAlignment, presets};
+use comfy_table::{Cell, CellAlignment, presets};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde::Serialize;
 use tokio::time::sleep;
 
 use super::error::{CliError, Result};
+use crate::base::visible::{self, escaped, escaped_lines};
+
+const BOLD: &str = "\x1b[1m";
+const PLAIN: &str = "\x1b[0m";
 
 #[derive(Args, Clone, Copy, Debug)]
 pub struct Format {
@@ -41,10 +51,9 @@ impl Format {
         let text = match self.output {
             Output::Text => text(),
             Output::Json => {
-                let mut json =
+                let json =
                     serde_json::to_string_pretty(answer).map_err(|e| CliError::Output(e.into()))?;
-                json.push('\n');
-                json
+                format!("{}\n", visible::json(&json))
             }
         };
         print(&text)
@@ -55,9 +64,23 @@ impl Format {
 pub fn print(text: &str) -> Result {
     let mut stdout = io::stdout().lock();
     stdout
-        .write_all(text.as_bytes())
+        .write_all(printable(text, colours(&stdout)).as_bytes())
         .and_then(|()| stdout.flush())
         .map_err(CliError::Output)
+}
+
+/// Escapes a text, except for the style of the headings of tables.
+fn printable(text: &str, has_colours: bool) -> String {
+    let line = |line: &str| {
+        let heading = line
+            .strip_prefix(BOLD)
+            .and_then(|it| it.strip_suffix('\n')?.strip_suffix(PLAIN));
+        match heading.filter(|_| has_colours) {
+            Some(heading) => format!("{BOLD}{}{PLAIN}\n", escaped(heading)),
+            None => escaped_lines(line).into_owned(),
+        }
+    };
+    text.split_inclusive('\n').map(line).collect()
 }
 
 /// Waits until the reader has closed standard output, as `head` does. A command that waits for new
@@ -78,8 +101,12 @@ pub async fn reader_gone() -> CliError {
 
 /// Writes a message about the command's progress to standard error.
 pub fn note(text: impl AsRef<str>) {
+    to_stderr(&escaped_lines(text.as_ref()));
+}
+
+fn to_stderr(line: &str) {
     // Standard error is closed, so this error cannot be reported.
-    let _ = writeln!(io::stderr(), "{}", text.as_ref());
+    let _ = writeln!(io::stderr(), "{line}");
 }
 
 /// Writes an error to standard error, with its tip on the next line.
@@ -90,9 +117,16 @@ pub fn report(error: &CliError) {
     };
     let red = AnsiColor::Red.on_default().bold();
     let green = AnsiColor::Green.on_default();
-    note(format!("{} {error}", paint(red, "error:")));
+    to_stderr(&format!(
+        "{} {}",
+        paint(red, "error:"),
+        escaped(&error.to_string())
+    ));
+    for item in error.items() {
+        to_stderr(&format!("- {}", escaped(item)));
+    }
     if let Some(tip) = error.tip() {
-        note(format!("\n  {} {tip}", paint(green, "tip:")));
+        to_stderr(&format!("\n  {} {}", paint(green, "tip:"), escaped(&tip)));
     }
 }
 
@@ -117,15 +151,10 @@ impl Table {
             .iter()
             .map(|heading| heading.starts_with('>'))
             .collect();
-        let bold = colours(&io::stdout());
-        table.set_header(headings.iter().zip(&right).map(|(heading, right)| {
-            let cell = cell(heading.trim_start_matches('>'), *right);
-            if bold {
-                cell.add_attribute(Attribute::Bold)
-            } else {
-                cell
-            }
-        }));
+        let cells = headings.iter().zip(&right);
+        table.set_header(
+            cells.map(|(heading, right)| cell(heading.trim_start_matches('>'), *right)),
+        );
         Self { table, right }
     }
 
@@ -144,27 +173,17 @@ impl Table {
         for (index, column) in self.table.column_iter_mut().enumerate() {
             column.set_padding((0, if index == last { 0 } else { 2 }));
         }
-        self.table
-            .lines()
-            .map(|line| format!("{}\n", line.trim_end()))
-            .collect()
+        let is_bold = colours(&io::stdout());
+        let line = |(n, line): (usize, String)| match n {
+            0 if is_bold => format!("{BOLD}{}{PLAIN}\n", line.trim_end()),
+            _ => format!("{}\n", line.trim_end()),
+        };
+        self.table.lines().enumerate().map(line).collect()
     }
 }
 
 fn cell(text: &str, right: bool) -> Cell {
-    // Names and values in a cluster can come from anyone. Control characters in them must not reach
-    // the terminal.
-    let text: String = text
-        .chars()
-        .map(|c| {
-            if c.is_control() {
-                char::REPLACEMENT_CHARACTER
-            } else {
-                c
-            }
-        })
-        .collect();
-    Cell::new(text).set_alignment(if right {
+    Cell::new(escaped(text)).set_alignment(if right {
         CellAlignment::Right
     } else {
         CellAlignment::Left
@@ -177,7 +196,7 @@ pub fn list<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
     if items.is_empty() {
         "-".into()
     } else {
-        items.join(",")
+        escaped(&items.join(",")).into_owned()
     }
 }
 
@@ -185,7 +204,7 @@ pub fn list<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
 pub fn lines<T: AsRef<str>>(items: &[T]) -> String {
     items
         .iter()
-        .map(|item| format!("{}\n", item.as_ref()))
+        .map(|item| format!("{}\n", escaped(item.as_ref())))
         .collect()
 }
 
@@ -220,7 +239,7 @@ mod tests {
         table.row(["a\u{1b}[2J", "12", ""]);
         assert_eq!(
             table.render(),
-            "TOPIC   PARTITIONS  ISR\norders           3  1,2\na\u{fffd}[2J           12\n"
+            "TOPIC       PARTITIONS  ISR\norders               3  1,2\na\\u{1b}[2J          12\n"
         );
     }
 
@@ -231,5 +250,15 @@ mod tests {
             ["0 B", "1023 B", "1.0 KiB", "1.5 MiB", "5.0 TiB"]
         );
         assert_eq!((list([1, 2]), list::<i32>([])), ("1,2".into(), "-".into()));
+    }
+
+    #[test]
+    fn only_headings_keep_their_style() {
+        let text = "\x1b[1mGROUP\x1b[0m\nGroup \x1b[1ma\u{202e}\x1b[0m\n";
+        assert_eq!(
+            printable(text, true),
+            "\x1b[1mGROUP\x1b[0m\nGroup \\u{1b}[1ma\\u{202e}\\u{1b}[0m\n"
+        );
+        assert!(!printable(text, false).contains('\x1b'));
     }
 }

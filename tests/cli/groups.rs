@@ -251,3 +251,36 @@ fn groups_can_be_named_with_kafkas_options() {
     at.ok("group delete --group billing");
     assert_eq!(at.json("group list"), json!([]));
 }
+
+#[test]
+fn group_names_stay_text_and_survive_an_export() {
+    let (_node, at) = with_a_group();
+    let names = ["x\u{1b}[2J\u{9b}\u{202e}\nforged", "=1+1"];
+    for name in names {
+        at.ok(&format!(
+            "group reset-offsets '{name}' --topic orders --to-offset 2 --execute"
+        ));
+    }
+    let export = "group reset-offsets --all-groups --all-topics --to-current --export";
+    let exported = at.ok(export);
+    at.ok("group reset-offsets --all-groups --all-topics --to-latest --execute");
+    at.file("offsets.csv", &exported);
+    at.ok("group reset-offsets --all-groups --from-file offsets.csv --execute");
+    assert_eq!(at.ok(export), exported);
+    assert!(exported.starts_with("'=1+1,orders,0,2\n"), "{exported}");
+    assert_eq!(at.json("group list --names")[2], names[0]);
+    for line in [
+        export,
+        "group list",
+        "group list --names",
+        "group list --output json",
+        "group describe --all-groups",
+        "group delete '^x'",
+        "group delete '^x' --yes",
+    ] {
+        let ran = at.run(line);
+        let all = ran.stdout + &ran.stderr;
+        assert!(all.contains(r"\nforged"), "{line}: {all}");
+        assert!(all.is_ascii() && !all.contains("\nforged"), "{line}: {all}");
+    }
+}

@@ -12,6 +12,7 @@ use tracing_subscriber::fmt::{FmtContext, MakeWriter};
 use tracing_subscriber::registry::LookupSpan;
 
 use super::limit::Limiter;
+use crate::base::visible;
 
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -82,7 +83,8 @@ where
     }
 }
 
-/// Adds the number of similar lines that were suppressed before this one.
+/// Adds the number of similar lines that were suppressed before this one, and escapes what the JSON
+/// formatter leaves as it is.
 struct ToldLeftOut<F> {
     inner: F,
     format: LogFormat,
@@ -102,18 +104,20 @@ where
         event: &Event<'_>,
     ) -> fmt::Result {
         let left_out = self.limiter.take_left_out(event.metadata().callsite());
-        if left_out == 0 {
+        if left_out == 0 && self.format == LogFormat::Human {
             return self.inner.format_event(ctx, writer, event);
         }
         let mut line = String::new();
         self.inner
             .format_event(ctx, Writer::new(&mut line), event)?;
         let line = line.trim_end();
-        match (self.format, line.strip_suffix('}')) {
-            (LogFormat::Json, Some(object)) => {
-                writeln!(writer, "{object},\"left_out\":{left_out}}}")
-            }
-            _ => writeln!(writer, "{line} left_out={left_out}"),
+        if self.format == LogFormat::Human {
+            return writeln!(writer, "{line} left_out={left_out}");
+        }
+        let line = visible::json(line);
+        match line.strip_suffix('}').filter(|_| left_out > 0) {
+            Some(object) => writeln!(writer, "{object},\"left_out\":{left_out}}}"),
+            None => writeln!(writer, "{line}"),
         }
     }
 }
@@ -123,20 +127,6 @@ struct Escaping<'a, 'w>(&'a mut Writer<'w>);
 
 impl Write for Escaping<'_, '_> {
     fn write_str(&mut self, text: &str) -> fmt::Result {
-        let mut rest = text;
-        while let Some(at) = rest.find(is_control) {
-            let (plain, control) = rest.split_at(at);
-            let c = control.chars().next().expect("found one");
-            write!(self.0, "{plain}{}", c.escape_debug())?;
-            rest = &control[c.len_utf8()..];
-        }
-        self.0.write_str(rest)
+        self.0.write_str(&visible::escaped(text))
     }
-}
-
-/// Control characters, and characters that change the text direction or start a line in some
-/// viewers.
-fn is_control(c: char) -> bool {
-    c.is_control()
-        || matches!(c, '\u{2028}' | '\u{2029}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }

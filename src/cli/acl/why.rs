@@ -9,6 +9,7 @@ use serde::Serialize;
 use super::rules::{self, Resources, exists};
 use super::wire::{self, Row};
 use crate::base::ErrorCode;
+use crate::base::visible::escaped;
 use crate::cli::error::{CliError, Result};
 use crate::cli::output::{Format, note};
 use crate::client::Client;
@@ -90,7 +91,9 @@ impl Why {
         }
         format.print(&answers, || {
             let sentences = answers.iter().map(|answer| &answer.sentence);
-            sentences.map(|sentence| format!("{sentence}\n")).collect()
+            sentences
+                .map(|sentence| format!("{}\n", escaped(sentence)))
+                .collect()
         })
     }
 

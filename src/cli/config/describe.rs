@@ -4,6 +4,7 @@ use clap::Args;
 use serde::Serialize;
 
 use super::{Entity, scope};
+use crate::base::visible::escaped;
 use crate::cli::connect::existing_topic;
 use crate::cli::error::{CliError, Result};
 use crate::cli::nearest::nearest;
@@ -182,13 +183,18 @@ fn table(rows: &[Row]) -> String {
 fn explained(rows: &[Row]) -> String {
     let text = |row: &Row| {
         let documentation = row.documentation.as_deref().unwrap_or("(not documented)");
-        let mut text = format!("{} = {}\n  from {}\n", row.name, row.shown(), row.source);
+        let mut text = format!(
+            "{} = {}\n  from {}\n",
+            row.name,
+            escaped(&row.shown()),
+            row.source
+        );
         for synonym in row
             .synonyms
             .iter()
             .filter(|s| s.source != row.source || s.source == ConfigSource::Unknown.name())
         {
-            let value = synonym.value.as_deref().unwrap_or("(null)");
+            let value = escaped(synonym.value.as_deref().unwrap_or("(null)"));
             text += &format!(
                 "  overrides {} = {value} from {}\n",
                 synonym.name, synonym.source

@@ -12,6 +12,7 @@ use super::sink::Sink;
 use super::transaction_records;
 use crate::base::disk::{Disk, OpenMode, RealDisk};
 use crate::base::ids::Offset;
+use crate::base::visible::escaped;
 use crate::cli::error::{CliError, Result};
 use crate::record::batch::{BatchHeader, increment_sequence};
 use crate::record::compression::Codec;
@@ -118,7 +119,7 @@ impl Data {
 
     fn shown(&self) -> String {
         match self {
-            Self::Text(text) => text.clone(),
+            Self::Text(text) => escaped(text).into_owned(),
             other => serde_json::to_string(other).expect("strings, numbers and lists are JSON"),
         }
     }
@@ -373,7 +374,7 @@ fn record_text(record: &RecordLine, timestamp_type: &str) -> String {
         header_keys,
         ..
     } = record;
-    let keys = header_keys.join(",");
+    let keys = escaped(&header_keys.join(",")).into_owned();
     let mut text = format!(
         "| offset: {offset} {timestamp_type}: {timestamp} keySize: {key_size} valueSize: {value_size} sequence: {sequence} \
          headerKeys: [{keys}]"

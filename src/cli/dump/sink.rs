@@ -4,6 +4,7 @@ use std::io::{self, StdoutLock, Write};
 
 use serde::Serialize;
 
+use crate::base::visible;
 use crate::cli::error::{CliError, Result};
 use crate::cli::output::Format;
 
@@ -30,9 +31,8 @@ impl Sink {
         if !self.is_json() {
             return self.text(&text());
         }
-        serde_json::to_writer(&mut self.out, json)
-            .map_err(|error| CliError::Output(error.into()))?;
-        self.out.write_all(b"\n").map_err(CliError::Output)
+        let json = serde_json::to_string(json).map_err(|error| CliError::Output(error.into()))?;
+        self.text(&visible::json(&json))
     }
 
     /// Writes a line only if the format is text.
@@ -49,6 +49,6 @@ impl Sink {
     }
 
     fn text(&mut self, line: &str) -> Result {
-        writeln!(self.out, "{line}").map_err(CliError::Output)
+        writeln!(self.out, "{}", visible::escaped_lines(line)).map_err(CliError::Output)
     }
 }

@@ -8,6 +8,7 @@ use serde::Serialize;
 use super::lag::{Progress, partitions, progress, total};
 use super::{chosen_groups, explain, latencies};
 use crate::base::ids::TopicPartition;
+use crate::base::visible::escaped;
 use crate::cli::bounds::known_bounds;
 use crate::cli::error::Result;
 use crate::cli::outcome::show;
@@ -139,10 +140,11 @@ impl Describe {
             members,
             offsets,
         } = described;
+        let [group, state, assignor] = [group, state, assignor].map(|it| escaped(it));
         let summary = format!(
             "{group}\n  state        {state}\n  type         {group_type}\n  assignor     {}\n  coordinator  {coordinator}\n  \
              members      {}\n  lag          {}\n",
-            if assignor.is_empty() { "-" } else { assignor },
+            if assignor.is_empty() { "-" } else { &assignor },
             member_count,
             or_dash(*total_lag),
         );

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use clap::Args;
 
+use crate::base::visible::escaped;
 use crate::metadata::access::{QuotaEntity, QuotaName};
 
 /// The default for all names without a quota of their own.
@@ -63,7 +64,7 @@ pub fn argument(part: &Option<QuotaName>) -> Option<&str> {
 pub fn words(entity: &QuotaEntity) -> String {
     let part = |part: &Option<QuotaName>, one: &str, every: &str| match part {
         None => None,
-        Some(QuotaName::Named(name)) => Some(format!("{one} {name}")),
+        Some(QuotaName::Named(name)) => Some(format!("{one} {}", escaped(name))),
         Some(QuotaName::Default) => Some(format!("every other {every}")),
     };
     let parts = [

@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep};
 use self::facts::{Facts, waiting_nodes};
 use self::judgement::{NodeStatus, RECOVER, Status, judge};
 use crate::base::ids::BrokerId;
+use crate::base::visible::escaped;
 use crate::cli::error::{CliError, Result};
 use crate::cli::output::{Format, Table, list, or_dash, size};
 use crate::client::Client;
@@ -70,13 +71,13 @@ async fn wait_for_a_serving_node(client: &Client) -> Result {
             continue;
         }
         let ids = list(waiting.iter().map(|node| node.node_id));
-        let mut message = format!(
+        let message = format!(
             "the cluster serves no clients: the nodes that answer ({ids}) have not joined it"
         );
         let concerns = waiting.iter().flat_map(|node| &node.concerns);
-        let mut advice = Vec::new();
+        let (mut items, mut advice) = (Vec::new(), Vec::new());
         for concern in concerns.filter(|concern| !concern.is_past) {
-            message.push_str(&format!("\n- {}", concern.problem.as_str()));
+            items.push(concern.problem.to_string());
             if !advice.contains(&concern.advice.as_str()) {
                 advice.push(concern.advice.as_str());
             }
@@ -85,7 +86,11 @@ async fn wait_for_a_serving_node(client: &Client) -> Result {
             true => format!("start the other nodes. {RECOVER}"),
             false => advice.join(" "),
         };
-        return Err(CliError::failed_with_tip(message, tip));
+        return Err(CliError::Several {
+            message,
+            items,
+            tip: Some(tip),
+        });
     }
     Ok(())
 }
@@ -97,9 +102,9 @@ fn text(status: &Status) -> String {
             text.push_str(&format!("\n{heading}:\n"));
         }
         for problem in all {
-            text.push_str(&format!("- {}\n", problem.message));
+            text.push_str(&format!("- {}\n", escaped(&problem.message)));
             if let Some(advice) = &problem.advice {
-                text.push_str(&format!("  {advice}\n"));
+                text.push_str(&format!("  {}\n", escaped(advice)));
             }
         }
     }
@@ -113,7 +118,7 @@ fn text(status: &Status) -> String {
         }
     }
     if let Some(step) = &status.next_step {
-        text.push_str(&format!("\nNext step: {step}.\n"));
+        text.push_str(&format!("\nNext step: {}.\n", escaped(step)));
     }
     text
 }

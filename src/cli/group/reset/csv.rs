@@ -3,12 +3,16 @@
 //! A line is `topic,partition,offset` for one group, and `group,topic,partition,offset` for
 //! several. Files that a spreadsheet has saved are accepted: with a header row, empty rows and
 //! columns, and semicolons or tabs instead of commas.
+//!
+//! A name that a spreadsheet would take for a formula, or that has hidden characters, is written
+//! with an apostrophe in front and with escapes. Only what is written so is read so.
 
 use std::collections::BTreeMap;
 
 use csv::{ReaderBuilder, StringRecord};
 
 use crate::base::ids::{Offset, TopicPartition};
+use crate::base::visible::{escaped, is_hidden};
 
 /// Offsets by group.
 pub type Plan = BTreeMap<String, BTreeMap<TopicPartition, Offset>>;
@@ -19,11 +23,11 @@ pub fn write(plan: &Plan, single: bool) -> String {
     for (group, offsets) in plan {
         for (partition, offset) in offsets {
             if !single {
-                text += &format!("{},", quoted(group));
+                text += &format!("{},", quoted(&protected(group)));
             }
             text += &format!(
                 "{},{},{offset}\n",
-                quoted(&partition.topic),
+                quoted(&protected(&partition.topic)),
                 partition.partition
             );
         }
@@ -39,8 +43,8 @@ pub fn read(text: &str, single: Option<&str>) -> Result<Plan, String> {
         let fields: Vec<&str> = row.fields.iter().take(row.filled).collect();
         let (group, rest) = match (fields.as_slice(), single) {
             _ if index == 0 && is_heading(&fields) => continue,
-            ([group, rest @ ..], _) if rest.len() == 3 => (*group, rest),
-            (rest, Some(single)) if rest.len() == 3 => (single, rest),
+            ([group, rest @ ..], _) if rest.len() == 3 => (restored(group), rest),
+            (rest, Some(single)) if rest.len() == 3 => (single.to_owned(), rest),
             (rest, None) if rest.len() == 3 => {
                 return Err(wrong(
                     "the group is missing: expected group,topic,partition,offset",
@@ -65,9 +69,10 @@ pub fn read(text: &str, single: Option<&str>) -> Result<Plan, String> {
             .trim()
             .parse::<Offset>()
             .map_err(|_| wrong(&format!("the offset is not an integer: {:?}", rest[2])))?;
-        plan.entry(group.to_owned())
-            .or_default()
-            .insert(TopicPartition::new(rest[0].trim(), partition), offset);
+        plan.entry(group).or_default().insert(
+            TopicPartition::new(restored(rest[0].trim()), partition),
+            offset,
+        );
     }
     Ok(plan)
 }
@@ -134,9 +139,50 @@ fn is_heading(fields: &[&str]) -> bool {
         if topic.contains("topic") && partition.contains("partition") && offset.contains("offset"))
 }
 
+/// A name as a cell that is only text.
+fn protected(name: &str) -> String {
+    const FORMULAS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
+    // A name that looks protected must be protected, too, or it would be read as another.
+    let is_formula = name
+        .trim_start_matches(|c: char| matches!(c, '\'' | '"') || c.is_whitespace())
+        .starts_with(FORMULAS);
+    let looks_escaped = name.starts_with('\'') && name.contains('\\');
+    match is_formula || looks_escaped || name.contains(is_hidden) {
+        true => format!("'{}", escaped(&name.replace('\\', r"\\"))),
+        false => name.to_owned(),
+    }
+}
+
+/// The name in a cell.
+fn restored(cell: &str) -> String {
+    let name = cell.strip_prefix('\'').and_then(unescaped);
+    name.filter(|name| protected(name) == cell)
+        .unwrap_or_else(|| cell.to_owned())
+}
+
+fn unescaped(mut text: &str) -> Option<String> {
+    let mut name = String::new();
+    while let Some((plain, rest)) = text.split_once('\\') {
+        let (c, rest) = match rest.split_at_checked(1)? {
+            ("\\", rest) => ('\\', rest),
+            ("n", rest) => ('\n', rest),
+            ("r", rest) => ('\r', rest),
+            ("t", rest) => ('\t', rest),
+            _ => {
+                let (digits, rest) = rest.strip_prefix("u{")?.split_once('}')?;
+                (char::from_u32(u32::from_str_radix(digits, 16).ok()?)?, rest)
+            }
+        };
+        name.push_str(plain);
+        name.push(c);
+        text = rest;
+    }
+    Some(name + text)
+}
+
 /// Quotes a field if its characters require that.
 fn quoted(field: &str) -> String {
-    if field.contains([',', '"', '\n', '\r', ' ']) {
+    if field.contains([',', ';', '"', ' ']) {
         format!("\"{}\"", field.replace('"', "\"\""))
     } else {
         field.to_owned()
@@ -224,5 +270,31 @@ mod tests {
             let error = read(text, single).expect_err(text);
             assert!(error.contains(word), "{text}: {error}");
         }
+    }
+
+    #[test]
+    fn names_are_no_formulas() {
+        let written = write(
+            &plan(&[
+                ("=1+1", "-a1", 0, 5),
+                ("a;@b", "t", 0, 5),
+                ("x\n", "t", 0, 5),
+            ]),
+            false,
+        );
+        assert_eq!(written, "'=1+1,'-a1,0,5\n\"a;@b\",t,0,5\n'x\\n,t,0,5\n");
+        let of_kafka = plan(&[("'g", "t", 0, 5), ("=1", "-a", 0, 5)]);
+        assert_eq!(read("'g,t,0,5\n=1,-a,0,5\n", None), Ok(of_kafka));
+    }
+
+    proptest::proptest! {
+    #[test]
+    fn every_name_is_read_as_it_was_written(group in r#"(['=@ ,;"\\nä\n\r\t\x1b\x{202e}\x{feff}]|u\{1b\}){0,6}"#) {
+    let plan = plan(&[(&group, "-t", 0, 5)]);
+    let text = write(&plan, false);
+    proptest::prop_assert!(!text.trim_end().contains(is_hidden));
+    proptest::prop_assert!(!text.trim_start_matches(['"', ' ']).starts_with(['=', '@']));
+    proptest::prop_assert_eq!(read(&text, None), Ok(plan));
+    }
     }
 }

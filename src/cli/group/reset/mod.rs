@@ -34,6 +34,8 @@ use crate::remote::ClientError;
 #[command(
     after_help = "Stop all members of the group first. Nothing is changed without --execute, or if a named topic does not exist.
 
+In exported CSV, a name gets an apostrophe in front if a spreadsheet would take it for a formula, or if it has control characters, which are escaped. --from-file restores such names; Kafka's tool does not.
+
 Examples:
   klamm group reset-offsets billing --all-topics --to-earliest
   klamm group reset-offsets billing --topic orders:0,2 --to-offset 1000 --execute
