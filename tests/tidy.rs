@@ -14,6 +14,7 @@ use paths::{identifiers, paths};
 
 /// Files that decide, by the beginning of their path.
 const PURE: &[&str] = &[
+    "base/pattern",
     "record",
     "metadata",
     "storage/cleaner/candidate.rs",

@@ -20,6 +20,9 @@ pub const FORWARD_TIMEOUT_MS: i32 = 30_000;
 /// durable and applied. This minimum prevents failures that Kafka would not have with very short
 /// timeouts.
 const LEAST_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum size of a request for a change. Its records are one batch, which every node must write and
+/// apply before the controller answers the next heartbeat.
+const CHANGE_MAX_BYTES: usize = 16 << 20;
 
 /// Forwards a request that changes nothing. The connection's next requests are handled meanwhile.
 /// Returns an error if the client lacks the right on the cluster that the API needs.
@@ -57,6 +60,9 @@ where
 {
     if let Err(code) = cx.check_api() {
         return Reply::Now(respond(Err(code.into())));
+    }
+    if let Err(error) = ApiError::check_limit(cx.header.body_len, CHANGE_MAX_BYTES, "bytes") {
+        return Reply::Now(respond(Err(error)));
     }
     if timeout_ms <= 0 {
         return Reply::Now(respond(Err(ErrorCode::RequestTimedOut.into())));

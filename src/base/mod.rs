@@ -14,6 +14,7 @@ pub mod ids;
 pub mod kernel;
 pub mod lag;
 pub mod logging;
+pub mod pattern;
 pub mod random;
 pub mod remedy;
 pub mod replace_file;

@@ -38,8 +38,8 @@ impl Access {
     /// Applies the ACLs of a metadata image.
     pub fn follow(&self, image: &AccessImage, config: &AuthorizerConfig) {
         if let Some(authorizer) = &self.authorizer {
-            let acls = image.acls().map(|(_, acl)| acl.clone());
-            authorizer.store(Arc::new(Authorizer::new(config, acls)));
+            let acls = image.acl_index().clone();
+            authorizer.store(Arc::new(Authorizer::with_index(config, acls)));
         }
     }
 

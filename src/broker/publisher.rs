@@ -28,7 +28,6 @@ use super::topics::{
 use super::transactions::transaction_config;
 use crate::base::ids::TopicId;
 use crate::base::time::millis;
-use crate::config::client_metrics::SubscriptionConfig;
 use crate::coordinator::group::request::DeletedTopic;
 use crate::coordinator::partition_log::PartitionLog;
 use crate::coordinator::share::shard::{ShareRequest, ShareShard};
@@ -153,19 +152,15 @@ fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
         broker.access.follow(new.access(), &config.authorizer);
         broker.quotas.follow(new.access(), &config.quota);
     }
-    if delta
+    for changed in delta
         .configs
         .iter()
-        .any(|it| it.kind == ResourceType::ClientMetrics)
+        .filter(|it| it.kind == ResourceType::ClientMetrics)
     {
-        let (settings, all) = (
-            broker.effective.settings(),
-            new.configs().of_type(ResourceType::ClientMetrics),
-        );
-        broker
-            .client_metrics
-            .lock()
-            .subscribe(all.map(|(_, own)| SubscriptionConfig::resolve(&settings, &overrides(own))));
+        let own = overrides(new.configs_of(changed));
+        let mut all = broker.client_metrics.lock().subscriptions.clone();
+        all.set(&changed.name, &broker.effective.settings(), &own);
+        broker.client_metrics.lock().subscriptions = all;
     }
     let transaction_version = new.feature_level(TRANSACTION_VERSION);
     if configured || transaction_version != old.feature_level(TRANSACTION_VERSION) {

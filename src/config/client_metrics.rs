@@ -1,7 +1,7 @@
 //! The effective configuration of a subscription to client metrics.
 
 use super::def::CLIENT_METRICS;
-pub use super::def::client_metrics::{PROPERTIES, SubscriptionConfig, condition};
+pub use super::def::client_metrics::{PROPERTIES, SubscriptionConfig, conditions};
 use super::settings::{Overrides, Settings};
 
 impl SubscriptionConfig {

@@ -75,6 +75,15 @@ impl ApiError {
             "Unable to perform excessively large batch operation.",
         )
     }
+
+    /// Rejects a request that has more of `what` than `max`, with Kafka's code for too large changes.
+    pub fn check_limit(count: usize, max: usize, what: &str) -> Result<(), Self> {
+        if count <= max {
+            return Ok(());
+        }
+        let message = format!("The request exceeds the limit of {max} {what}. Split it.");
+        Err(Self::new(ErrorCode::PolicyViolation, message))
+    }
 }
 
 impl From<ErrorCode> for ApiError {

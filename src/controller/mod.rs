@@ -38,6 +38,7 @@ pub use runtime::{
 pub use topics::coordinator_topics;
 pub use topics::topic_name::{CLUSTER_METADATA_TOPIC, validate as validate_topic_name};
 
+use self::access::token_index::TokenIndex;
 use crate::base::ErrorCode;
 use crate::base::ids::{BrokerId, NO_LEADER};
 use crate::base::time::Mono;
@@ -79,6 +80,7 @@ pub struct Controller {
     comparisons: Comparisons,
     full_directories: FullDirectories,
     random: Random,
+    tokens: TokenIndex,
     metrics: Arc<ControllerMetrics>,
     next_election: Mono,
     /// Stopped nodes that must also leave the metadata quorum.
@@ -119,6 +121,7 @@ impl Controller {
             comparisons: Comparisons::default(),
             full_directories: FullDirectories::default(),
             random: Random::new(seed),
+            tokens: TokenIndex::default(),
             metrics: Arc::default(),
             next_raise: None,
             departed: Vec::new(),

@@ -21,7 +21,7 @@ mod record;
 mod record_codec;
 mod replay;
 pub mod snapshot;
-mod sorted_map;
+pub mod sorted_map;
 #[cfg(test)]
 pub(crate) mod testing;
 mod topics;

@@ -1,28 +1,39 @@
-//! A sorted map whose clones share unchanged parts. It is a sorted list of sorted chunks; each
-//! chunk has its own `Arc`.
+//! A sorted map whose clones share unchanged parts. It is a sorted list of shelves, which are sorted
+//! lists of sorted chunks. Each shelf and each chunk has its own `Arc`.
 //!
-//! A clone costs two reference counts. A write copies the list of chunks (8 bytes per about a
-//! hundred entries) and one chunk, and only if a clone still uses them. An entry takes only its own
-//! size; a tree would need about a hundred bytes more.
+//! A clone costs one reference count. A write copies the list of shelves (8 bytes per several
+//! thousand entries), one shelf and one chunk, and only if a clone still uses them. An entry takes
+//! only its own size; a tree would need about a hundred bytes more.
 //!
 //! Invariants:
-//! - keys ascend within and across chunks
-//! - 0 < entries of a chunk ≤ [`CHUNK`]
+//! - keys ascend within and across chunks and shelves
+//! - 0 < entries of a chunk ≤ [`CHUNK`], and 0 < chunks of a shelf ≤ [`SHELF`]
 //! - `len` is the sum over all chunks
 
 use std::borrow::Borrow;
 use std::fmt;
 use std::sync::Arc;
 
-/// Maximum number of entries in a chunk: large enough for a short list of chunks, small enough to
+/// Maximum number of entries in a chunk: large enough for short lists of chunks, small enough to
 /// copy a chunk cheaply.
 const CHUNK: usize = 128;
+/// Maximum number of chunks on a shelf.
+const SHELF: usize = 64;
 
 type Chunk<K, V> = Arc<Vec<(K, V)>>;
+type Shelf<K, V> = Arc<Vec<Chunk<K, V>>>;
 
 pub struct SortedMap<K, V> {
-    chunks: Arc<Vec<Chunk<K, V>>>,
+    shelves: Arc<Vec<Shelf<K, V>>>,
     len: usize,
+}
+
+/// The position after an entry, in the chunk of that entry. All zero before the first entry.
+#[derive(Clone, Copy, Default)]
+struct Place {
+    shelf: usize,
+    chunk: usize,
+    after: usize,
 }
 
 impl<K: Ord + Clone, V: Clone> SortedMap<K, V> {
@@ -30,68 +41,130 @@ impl<K: Ord + Clone, V: Clone> SortedMap<K, V> {
         self.len
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
     pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
     {
-        let (chunk, Ok(at)) = self.find(key) else {
-            return None;
-        };
-        Some(&self.chunks[chunk][at].1)
+        let (_, value) = self.before(self.find(key).ok()?)?;
+        Some(value)
     }
 
     pub fn contains_key<Q: Ord + ?Sized>(&self, key: &Q) -> bool
     where
         K: Borrow<Q>,
     {
-        self.find(key).1.is_ok()
+        self.find(key).is_ok()
     }
 
     /// In key order.
     pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
-        self.chunks
-            .iter()
+        let chunks = self.shelves.iter().flat_map(|shelf| shelf.iter());
+        chunks
             .flat_map(|chunk| chunk.iter())
             .map(|(key, value)| (key, value))
+    }
+
+    /// The entries after those for which `is_before` holds. It must hold for the lowest keys only.
+    pub fn iter_from<'a, F: Fn(&K) -> bool>(
+        &'a self,
+        is_before: F,
+    ) -> impl Iterator<Item = (&'a K, &'a V)> + use<'a, K, V, F> {
+        let Place {
+            shelf,
+            chunk,
+            after,
+        } = self.seek(is_before);
+        let shelves = self.shelves[shelf..].iter().enumerate();
+        let chunks = shelves.flat_map(move |(n, it)| &it[if n == 0 { chunk } else { 0 }..]);
+        let entries = chunks
+            .enumerate()
+            .flat_map(move |(n, it)| &it[if n == 0 { after } else { 0 }..]);
+        entries.map(|(key, value)| (key, value))
+    }
+
+    /// The last entry for which `is_before` holds. It must hold for the lowest keys only.
+    pub fn last_before(&self, is_before: impl Fn(&K) -> bool) -> Option<(&K, &V)> {
+        self.before(self.seek(is_before))
     }
 
     pub fn values(&self) -> impl Iterator<Item = &V> {
         self.iter().map(|(_, value)| value)
     }
 
+    /// The keys that differ from those of `old`, each with its old and its new value. Skips what the
+    /// maps share, so it is cheap if this one is a changed clone of `old`.
+    pub fn changes_since<'a>(
+        &'a self,
+        old: &'a Self,
+    ) -> impl Iterator<Item = (&'a K, Option<&'a V>, Option<&'a V>)>
+    where
+        V: PartialEq,
+    {
+        let removed = old
+            .unshared(self)
+            .filter(|(key, _)| !self.contains_key(key));
+        let removed = removed.map(|(key, value)| (key, Some(value), None));
+        let set = self
+            .unshared(old)
+            .map(|(key, value)| (key, old.get(key), Some(value)));
+        removed.chain(set.filter(|(_, old, new)| old != new))
+    }
+
+    /// The entries of the chunks that `other` does not use.
+    fn unshared<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a (K, V)> {
+        let find = move |chunk: &Chunk<K, V>| other.find(&chunk[0].0).ok();
+        let shelves = self.shelves.iter().filter(move |shelf| {
+            find(&shelf[0]).is_none_or(|at| !Arc::ptr_eq(shelf, &other.shelves[at.shelf]))
+        });
+        let chunks = shelves.flat_map(|shelf| shelf.iter()).filter(move |chunk| {
+            find(chunk).is_none_or(|at| !Arc::ptr_eq(chunk, &other.shelves[at.shelf][at.chunk]))
+        });
+        chunks.flat_map(|chunk| chunk.iter())
+    }
+
     pub fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
     {
-        let (chunk, Ok(at)) = self.find(key) else {
-            return None;
-        };
-        Some(&mut own(&mut Arc::make_mut(&mut self.chunks)[chunk])[at].1)
+        let place = self.find(key).ok()?;
+        Some(self.value_before(place))
+    }
+
+    fn value_before(&mut self, place: Place) -> &mut V {
+        let shelf = own(&mut own(&mut self.shelves)[place.shelf]);
+        &mut own(&mut shelf[place.chunk])[place.after - 1].1
     }
 
     /// Sets a key. Returns its previous value.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
-        let (chunk, at) = self.find(&key);
-        let chunks = Arc::make_mut(&mut self.chunks);
-        match at {
-            Ok(at) => return Some(std::mem::replace(&mut own(&mut chunks[chunk])[at].1, value)),
-            Err(at) if chunk == chunks.len() => {
-                // After the last chunk, which is full, or the map is empty. Keys inserted in
-                // ascending order thus fill one chunk after the other.
-                debug_assert_eq!(at, 0);
-                chunks.push(Arc::new(vec![(key, value)]));
-            }
-            Err(at) => {
-                let entries = own(&mut chunks[chunk]);
-                entries.insert(at, (key, value));
-                if entries.len() > CHUNK {
-                    let upper = entries.split_off(CHUNK / 2);
-                    chunks.insert(chunk + 1, Arc::new(upper));
-                }
-            }
-        }
+        let Place {
+            shelf,
+            chunk,
+            after,
+        } = match self.find(&key) {
+            Ok(place) => return Some(std::mem::replace(self.value_before(place), value)),
+            Err(place) => place,
+        };
         self.len += 1;
-        self.check_chunks();
+        let shelves = own(&mut self.shelves);
+        if shelves.is_empty() {
+            shelves.push(Arc::new(vec![Arc::new(vec![(key, value)])]));
+            return None;
+        }
+        let is_last = shelf + 1 == shelves.len() && chunk + 1 == shelves[shelf].len();
+        let chunks = own(&mut shelves[shelf]);
+        if is_last && after == CHUNK {
+            // Keys that are inserted in ascending order thus fill one chunk after the other.
+            chunks.push(Arc::new(vec![(key, value)]));
+        } else {
+            own(&mut chunks[chunk]).insert(after, (key, value));
+            split(chunks, chunk, CHUNK);
+        }
+        split(shelves, shelf, SHELF);
         None
     }
 
@@ -100,66 +173,96 @@ impl<K: Ord + Clone, V: Clone> SortedMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let (chunk, Ok(at)) = self.find(key) else {
-            return None;
-        };
-        let chunks = Arc::make_mut(&mut self.chunks);
-        let (_, value) = own(&mut chunks[chunk]).remove(at);
+        let Place {
+            shelf,
+            chunk,
+            after,
+        } = self.find(key).ok()?;
         self.len -= 1;
-        let left = chunks[chunk].len();
-        if left == 0 {
-            chunks.remove(chunk);
-        } else if left < CHUNK / 4
-            && chunk + 1 < chunks.len()
-            && left + chunks[chunk + 1].len() <= CHUNK
-        {
-            let next = chunks.remove(chunk + 1);
-            own(&mut chunks[chunk]).extend(next.iter().cloned());
-        }
-        self.check_chunks();
+        let shelves = own(&mut self.shelves);
+        let chunks = own(&mut shelves[shelf]);
+        let (_, value) = own(&mut chunks[chunk]).remove(after - 1);
+        merge(chunks, chunk, CHUNK);
+        merge(shelves, shelf, SHELF);
         Some(value)
     }
 
-    /// Checks the sizes of the chunks in debug builds.
-    fn check_chunks(&self) {
-        debug_assert!(self.chunks.iter().all(|c| (1..=CHUNK).contains(&c.len())));
-        debug_assert_eq!(self.len, self.chunks.iter().map(|c| c.len()).sum::<usize>());
-    }
-
-    /// The chunk that a key belongs to, and its position there: `Ok` if the key exists.
-    fn find<Q: Ord + ?Sized>(&self, key: &Q) -> (usize, Result<usize, usize>)
+    /// The place after a key if it exists, or else the place where it belongs.
+    fn find<Q: Ord + ?Sized>(&self, key: &Q) -> Result<Place, Place>
     where
         K: Borrow<Q>,
     {
-        let after = self
-            .chunks
-            .partition_point(|chunk| chunk[0].0.borrow() <= key);
-        let Some(at) = after.checked_sub(1) else {
-            return (0, Err(0));
-        };
-        let chunk = &self.chunks[at];
-        match chunk.binary_search_by(|(k, _)| k.borrow().cmp(key)) {
-            Err(place) if place == CHUNK && after == self.chunks.len() => (after, Err(0)),
-            place => (at, place),
+        let place = self.seek(|it| it.borrow() <= key);
+        match self.before(place) {
+            Some((found, _)) if found.borrow() == key => Ok(place),
+            _ => Err(place),
         }
+    }
+
+    /// The place after the last key for which `is_before` holds.
+    fn seek(&self, is_before: impl Fn(&K) -> bool) -> Place {
+        let shelves = self
+            .shelves
+            .partition_point(|shelf| is_before(&shelf[0][0].0));
+        let Some(shelf) = shelves.checked_sub(1) else {
+            return Place::default();
+        };
+        let chunks = &self.shelves[shelf];
+        let chunk = chunks[1..].partition_point(|chunk| is_before(&chunk[0].0));
+        let after = 1 + chunks[chunk][1..].partition_point(|(key, _)| is_before(key));
+        Place {
+            shelf,
+            chunk,
+            after,
+        }
+    }
+
+    fn before(&self, place: Place) -> Option<(&K, &V)> {
+        let at = place.after.checked_sub(1)?;
+        let (key, value) = &self.shelves[place.shelf][place.chunk][at];
+        Some((key, value))
     }
 }
 
-/// The entries of a chunk, for writing. Copies the chunk if a clone of the map also uses it.
-fn own<K: Clone, V: Clone>(chunk: &mut Chunk<K, V>) -> &mut Vec<(K, V)> {
-    if Arc::get_mut(chunk).is_none() {
-        // Leave space for a few more entries. Otherwise the next insert would copy the chunk again.
-        let mut copy = Vec::with_capacity((chunk.len() / 16 + 1) * 16);
-        copy.extend(chunk.iter().cloned());
-        *chunk = Arc::new(copy);
+/// A list, for writing. Copies it if a clone of the map also uses it.
+fn own<T: Clone>(list: &mut Arc<Vec<T>>) -> &mut Vec<T> {
+    if Arc::get_mut(list).is_none() {
+        // Leave space for a few more elements. Otherwise the next insert would copy the list again.
+        let mut copy = Vec::with_capacity((list.len() / 16 + 1) * 16);
+        copy.extend(list.iter().cloned());
+        *list = Arc::new(copy);
     }
-    Arc::get_mut(chunk).expect("the chunk is not shared")
+    Arc::get_mut(list).expect("the list is not shared")
+}
+
+/// Halves a list that has grown beyond `max`.
+fn split<T: Clone>(lists: &mut Vec<Arc<Vec<T>>>, at: usize, max: usize) {
+    if lists[at].len() > max {
+        let upper = own(&mut lists[at]).split_off(max / 2);
+        lists.insert(at + 1, Arc::new(upper));
+    }
+    debug_assert!((1..=max).contains(&lists[at].len()));
+}
+
+/// Removes a list that has become empty, or joins a short one with the next.
+fn merge<T: Clone>(lists: &mut Vec<Arc<Vec<T>>>, at: usize, max: usize) {
+    let left = lists[at].len();
+    if left == 0 {
+        lists.remove(at);
+    } else if left < max / 4
+        && lists
+            .get(at + 1)
+            .is_some_and(|next| left + next.len() <= max)
+    {
+        let next = lists.remove(at + 1);
+        own(&mut lists[at]).extend(next.iter().cloned());
+    }
 }
 
 impl<K, V> Clone for SortedMap<K, V> {
     fn clone(&self) -> Self {
         Self {
-            chunks: self.chunks.clone(),
+            shelves: self.shelves.clone(),
             len: self.len,
         }
     }
@@ -168,7 +271,7 @@ impl<K, V> Clone for SortedMap<K, V> {
 impl<K, V> Default for SortedMap<K, V> {
     fn default() -> Self {
         Self {
-            chunks: Arc::new(Vec::new()),
+            shelves: Arc::new(Vec::new()),
             len: 0,
         }
     }
@@ -178,7 +281,7 @@ impl<K: Ord + Clone, V: Clone + PartialEq> PartialEq for SortedMap<K, V> {
     /// Compares entries: equal maps may have different chunks.
     fn eq(&self, other: &Self) -> bool {
         self.len == other.len
-            && (Arc::ptr_eq(&self.chunks, &other.chunks) || self.iter().eq(other.iter()))
+            && (Arc::ptr_eq(&self.shelves, &other.shelves) || self.iter().eq(other.iter()))
     }
 }
 
@@ -201,11 +304,10 @@ mod tests {
     fn check(map: &SortedMap<u16, u32>, model: &BTreeMap<u16, u32>) {
         assert!(map.iter().eq(model.iter()));
         assert_eq!(map.len(), model.len());
-        assert!(
-            map.chunks
-                .iter()
-                .all(|chunk| (1..=CHUNK).contains(&chunk.len()))
-        );
+        for shelf in map.shelves.iter() {
+            assert!((1..=SHELF).contains(&shelf.len()));
+            assert!(shelf.iter().all(|it| (1..=CHUNK).contains(&it.len())));
+        }
     }
 
     proptest! {
@@ -232,6 +334,15 @@ mod tests {
             check(&map, &model);
             if let Some((old, old_model)) = old {
                 check(&old, &old_model);
+                let mut followed = old_model;
+                for (key, before, after) in map.changes_since(&old) {
+                    let replaced = match after {
+                        Some(value) => followed.insert(*key, *value),
+                        None => followed.remove(key),
+                    };
+                    prop_assert_eq!(replaced.as_ref(), before);
+                }
+                prop_assert_eq!(followed, model);
             }
         }
     }
@@ -242,7 +353,7 @@ mod tests {
         for key in 0..10 * CHUNK {
             map.insert(key, ());
         }
-        assert_eq!(map.chunks.len(), 10);
+        assert_eq!(map.shelves[0].len(), 10);
     }
 
     #[test]
@@ -252,9 +363,45 @@ mod tests {
             up.insert(key, key);
             down.insert(999 - key, 999 - key);
         }
-        assert_ne!(up.chunks.len(), down.chunks.len());
+        assert_ne!(up.shelves[0].len(), down.shelves[0].len());
         assert_eq!(up, down);
         down.insert(7, 8);
         assert_ne!(up, down);
+    }
+
+    #[test]
+    fn shelves_split_and_merge() {
+        let (mut map, mut model) = (SortedMap::default(), BTreeMap::new());
+        let keys = || (0..30_000_u16).map(|n| n.wrapping_mul(40_503));
+        for key in keys() {
+            assert_eq!(map.insert(key, 0), model.insert(key, 0));
+        }
+        assert!(map.shelves.len() > 3);
+        check(&map, &model);
+        for from in (0..u16::MAX).step_by(97) {
+            let rest = map.iter_from(|key| *key < from).take(200);
+            assert!(rest.eq(model.range(from..).take(200)));
+            assert_eq!(
+                map.last_before(|key| *key < from),
+                model.range(..from).next_back()
+            );
+        }
+        for key in keys().skip(50) {
+            assert_eq!(map.remove(&key), model.remove(&key));
+        }
+        assert!(map.shelves.len() <= 2);
+        check(&map, &model);
+    }
+
+    #[test]
+    fn one_change_copies_one_chunk() {
+        let mut old = SortedMap::default();
+        for key in 0..20_000 {
+            old.insert(key, 0);
+        }
+        let mut new = old.clone();
+        new.insert(7, 1);
+        assert_eq!(new.unshared(&old).count(), CHUNK);
+        assert!(new.changes_since(&old).eq([(&7, Some(&0), Some(&1))]));
     }
 }

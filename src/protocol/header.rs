@@ -20,6 +20,8 @@ pub struct RequestHeader {
     pub api: ApiVersion,
     pub correlation_id: i32,
     pub client_id: Option<StrBytes>,
+    /// Number of bytes after the header.
+    pub body_len: usize,
 }
 
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
@@ -68,6 +70,7 @@ pub fn take(frame: &mut Bytes, flexible: bool) -> Result<RequestHeader, InvalidH
         api,
         correlation_id,
         client_id,
+        body_len: frame.len(),
     })
 }
 

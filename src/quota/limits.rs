@@ -4,12 +4,12 @@
 //! client id, user; then the same for the default user; then client id, and default client id.
 //! Requests without a client id have only quotas of users.
 
-use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::key::{CONNECTION_CREATION_RATE, QuotaKind};
-use crate::metadata::access::{QuotaEntity, QuotaLimits, QuotaName};
+use crate::metadata::access::{QuotaEntity, QuotaName, QuotasByEntity};
+use crate::metadata::sorted_map::SortedMap;
 
 /// The client of a request.
 #[derive(Clone, Copy, Debug)]
@@ -20,34 +20,37 @@ pub struct Client<'a> {
 }
 
 /// The quotas of one kind.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct ClientLimits {
-    users: HashMap<Arc<str>, UserLimits>,
+    users: SortedMap<Arc<str>, UserLimits>,
     default_user: UserLimits,
     ids: ById,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct UserLimits {
     /// Quotas of the user with a client id.
     ids: ById,
     all_ids: Option<f64>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct ById {
-    named: HashMap<Arc<str>, f64>,
+    named: SortedMap<Arc<str>, f64>,
     default: Option<f64>,
 }
 
 impl ById {
-    fn set(&mut self, name: &QuotaName, limit: f64) {
-        match name {
-            QuotaName::Default => self.default = Some(limit),
-            QuotaName::Named(name) => {
-                self.named.insert(name.clone(), limit);
-            }
+    fn set(&mut self, name: &QuotaName, limit: Option<f64>) {
+        match (name, limit) {
+            (QuotaName::Default, _) => self.default = limit,
+            (QuotaName::Named(name), Some(limit)) => _ = self.named.insert(name.clone(), limit),
+            (QuotaName::Named(name), None) => _ = self.named.remove(name),
         }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.default.is_none() && self.named.is_empty()
     }
 
     fn of(&self, id: &str) -> Option<f64> {
@@ -59,6 +62,17 @@ impl ById {
 }
 
 impl UserLimits {
+    fn set(&mut self, id: Option<&QuotaName>, limit: Option<f64>) {
+        match id {
+            Some(id) => self.ids.set(id, limit),
+            None => self.all_ids = limit,
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.all_ids.is_none() && self.ids.is_empty()
+    }
+
     fn of<'a>(&self, client: Client<'a>) -> Option<(Client<'a>, f64)> {
         let with_id = self.ids.of(client.id).map(|limit| (client, limit));
         let all_ids = Client { id: "", ..client };
@@ -67,18 +81,24 @@ impl UserLimits {
 }
 
 impl ClientLimits {
-    pub fn set(&mut self, entity: &QuotaEntity, limit: f64) {
-        let user = match &entity.user {
-            None => None,
-            Some(QuotaName::Default) => Some(&mut self.default_user),
-            Some(QuotaName::Named(name)) => Some(self.users.entry(name.clone()).or_default()),
-        };
-        match (user, &entity.client_id) {
-            (Some(user), Some(id)) => user.ids.set(id, limit),
-            (Some(user), None) => user.all_ids = Some(limit),
+    /// Sets a quota, or removes it.
+    fn set(&mut self, entity: &QuotaEntity, limit: Option<f64>) {
+        match (&entity.user, entity.client_id.as_ref()) {
+            (Some(QuotaName::Default), id) => self.default_user.set(id, limit),
+            (Some(QuotaName::Named(name)), id) => {
+                let mut user = self.users.remove(name).unwrap_or_default();
+                user.set(id, limit);
+                if !user.is_empty() {
+                    self.users.insert(name.clone(), user);
+                }
+            }
             (None, Some(id)) => self.ids.set(id, limit),
             (None, None) => {}
         }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.users.is_empty() && self.default_user.is_empty() && self.ids.is_empty()
     }
 
     /// The quota of a client, and the clients that share it: those of a user if the client id is
@@ -94,39 +114,51 @@ impl ClientLimits {
     }
 }
 
-/// All quotas of a cluster.
-#[derive(Debug, Default)]
+/// All quotas of a cluster. A clone is cheap.
+#[derive(Clone, Debug, Default)]
 pub struct Limits {
+    /// The quotas from which the other fields are derived.
+    source: QuotasByEntity,
     clients: [ClientLimits; QuotaKind::ALL.len()],
-    /// Whether a quota of each kind is set.
-    pub is_set: [bool; QuotaKind::ALL.len()],
-    addresses: HashMap<IpAddr, f64>,
+    /// By the canonical form and the spelling: several entities may name the same address.
+    addresses: SortedMap<(IpAddr, Arc<str>), f64>,
     default_address: Option<f64>,
 }
 
 impl Limits {
-    pub fn of<'a>(quotas: impl Iterator<Item = (&'a QuotaEntity, &'a Arc<QuotaLimits>)>) -> Self {
-        let mut all = Self::default();
-        for (entity, limits) in quotas {
-            if let Some(address) = &entity.ip {
-                let limit = limits.get(CONNECTION_CREATION_RATE).map(|limit| limit.0);
-                match address {
-                    QuotaName::Default => all.default_address = limit,
-                    QuotaName::Named(name) => {
-                        let address = name.parse().ok().map(|ip: IpAddr| ip.to_canonical());
-                        all.addresses.extend(address.zip(limit));
+    /// Applies the quotas that have changed.
+    pub fn follow(&mut self, quotas: &QuotasByEntity) {
+        let old = std::mem::replace(&mut self.source, quotas.clone());
+        for (entity, _, limits) in quotas.changes_since(&old) {
+            let limit = |key: &str| Some(limits?.get(key)?.0);
+            match &entity.ip {
+                Some(address) => self.set_address(address, limit(CONNECTION_CREATION_RATE)),
+                None => {
+                    for kind in QuotaKind::ALL {
+                        self.clients[kind as usize].set(entity, limit(kind.key()));
                     }
-                }
-                continue;
-            }
-            for kind in QuotaKind::ALL {
-                if let Some(limit) = limits.get(kind.key()) {
-                    all.clients[kind as usize].set(entity, limit.0);
-                    all.is_set[kind as usize] = true;
                 }
             }
         }
-        all
+    }
+
+    fn set_address(&mut self, address: &QuotaName, limit: Option<f64>) {
+        let QuotaName::Named(name) = address else {
+            self.default_address = limit;
+            return;
+        };
+        let Ok(address) = name.parse::<IpAddr>() else {
+            return;
+        };
+        let key = (address.to_canonical(), name.clone());
+        match limit {
+            Some(limit) => self.addresses.insert(key, limit),
+            None => self.addresses.remove(&key),
+        };
+    }
+
+    pub fn has_clients(&self) -> bool {
+        !self.clients.iter().all(ClientLimits::is_empty)
     }
 
     pub fn of_client<'a>(&self, kind: QuotaKind, client: Client<'a>) -> Option<(Client<'a>, f64)> {
@@ -135,7 +167,8 @@ impl Limits {
 
     /// New connections per second from an address in canonical form.
     pub fn of_address(&self, address: IpAddr) -> Option<f64> {
-        let own = self.addresses.get(&address).copied();
+        let last = self.addresses.last_before(|(it, _)| *it <= address);
+        let own = last.and_then(|((it, _), limit)| (*it == address).then_some(*limit));
         own.or(self.default_address)
     }
 
@@ -147,7 +180,7 @@ impl Limits {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::access::QuotaLimit;
+    use crate::metadata::access::{QuotaLimit, QuotaLimits};
 
     fn name(text: &str) -> Option<QuotaName> {
         match text {
@@ -194,7 +227,7 @@ mod tests {
         for (first, (user, id)) in shared.into_iter().enumerate() {
             let mut limits = ClientLimits::default();
             for (limit, (user, id)) in order.iter().enumerate().skip(first) {
-                limits.set(&entity(user, id), limit as f64);
+                limits.set(&entity(user, id), Some(limit as f64));
             }
             let (who, limit) = limits.of(client).expect("a quota is set");
             assert_eq!((who.user, who.id, limit), (user, id, first as f64));
@@ -211,7 +244,7 @@ mod tests {
             ("", "other"),
             ("bob", "app"),
         ] {
-            limits.set(&entity(user, id), 1.0);
+            limits.set(&entity(user, id), Some(1.0));
         }
         let of = |user, id| limits.of(Client { user, id }).map(|(_, limit)| limit);
         assert_eq!(of("alice", "app"), None);
@@ -231,11 +264,38 @@ mod tests {
                 QuotaLimit(value),
             )]))
         };
-        let quotas = [(of("10.0.0.1"), limit(5.0)), (of("*"), limit(50.0))];
-        let limits = Limits::of(quotas.iter().map(|(entity, limits)| (entity, limits)));
+        let (mut quotas, mut limits) = (QuotasByEntity::default(), Limits::default());
+        quotas.insert(of("10.0.0.1"), limit(5.0));
+        quotas.insert(of("*"), limit(50.0));
+        limits.follow(&quotas);
         let of = |address: &str| limits.of_address(address.parse().unwrap());
         assert_eq!((of("10.0.0.1"), of("::1")), (Some(5.0), Some(50.0)));
-        assert!(limits.has_addresses() && limits.is_set == [false; 4]);
+        assert!(limits.has_addresses() && !limits.has_clients());
         assert!(!Limits::default().has_addresses());
+    }
+
+    #[test]
+    fn removed_quotas_no_longer_apply() {
+        let limit = |value| {
+            let limits = [(QuotaKind::Produce.key().into(), QuotaLimit(value))];
+            Arc::new(QuotaLimits::from(limits))
+        };
+        let (mut quotas, mut limits) = (QuotasByEntity::default(), Limits::default());
+        let order = [("alice", "app"), ("alice", ""), ("*", "*"), ("", "app")];
+        for (n, (user, id)) in order.into_iter().enumerate() {
+            quotas.insert(entity(user, id), limit(n as f64));
+        }
+        let client = Client {
+            user: "alice",
+            id: "app",
+        };
+        for (n, (user, id)) in order.into_iter().enumerate() {
+            limits.follow(&quotas);
+            let found = limits.of_client(QuotaKind::Produce, client);
+            assert_eq!(found.map(|(_, limit)| limit), Some(n as f64));
+            quotas.remove(&entity(user, id));
+        }
+        limits.follow(&quotas);
+        assert!(!limits.has_clients());
     }
 }

@@ -78,8 +78,9 @@ impl Quotas {
 
     /// Applies changed quotas and the current configuration.
     pub fn follow(&self, access: &AccessImage, config: &QuotaConfig) {
-        let limits = Limits::of(access.quotas());
-        let is_set = limits.is_set.contains(&true);
+        let mut limits = Limits::clone(&self.limits.load());
+        limits.follow(access.quotas_by_entity());
+        let is_set = limits.has_clients();
         self.connections
             .configure(config.max_connection_creation_rate, limits.has_addresses());
         self.limits.store(limits.into());

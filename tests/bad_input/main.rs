@@ -13,3 +13,4 @@ mod frames;
 mod records;
 mod names;
 mod requests;
+mod work;

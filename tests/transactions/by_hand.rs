@@ -390,6 +390,7 @@ pub fn context_for<R: ApiRequest>(node: &TestNode, version: i16) -> (Arc<Session
         api,
         correlation_id: 1,
         client_id: None,
+        body_len: 0,
     };
     (session, header)
 }

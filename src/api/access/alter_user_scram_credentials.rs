@@ -11,7 +11,7 @@ use kafka_protocol::protocol::StrBytes;
 use crate::api::forward::{FORWARD_TIMEOUT_MS, mutate};
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::controller::ApiError;
+use crate::controller::{ApiError, MAX_RECORDS_PER_USER_OP};
 
 pub fn handle(
     cx: &Context,
@@ -20,6 +20,10 @@ pub fn handle(
     let deleted = request.deletions.iter().map(|deletion| &deletion.name);
     let set = request.upsertions.iter().map(|upsertion| &upsertion.name);
     let users: BTreeSet<StrBytes> = deleted.chain(set).cloned().collect();
+    let count = request.deletions.len() + request.upsertions.len();
+    if let Err(error) = ApiError::check_limit(count, MAX_RECORDS_PER_USER_OP, "credentials") {
+        return Reply::Now(refused(users, &error));
+    }
     mutate(
         cx,
         FORWARD_TIMEOUT_MS,

@@ -37,7 +37,8 @@ pub fn handle(cx: &Context, request: DescribeAclsRequest) -> Reply<DescribeAclsR
     };
     let image = cx.broker().metadata.image();
     let mut resources: BTreeMap<&AclResource, Vec<&Acl>> = BTreeMap::new();
-    for (_, acl) in image.access().acls().filter(|(_, acl)| filter.matches(acl)) {
+    let candidates = image.access().acl_index().candidates(&filter);
+    for (_, acl) in candidates.filter(|(_, acl)| filter.matches(acl)) {
         resources.entry(&acl.resource).or_default().push(acl);
     }
     let resources = resources.into_iter().map(|(resource, acls)| {

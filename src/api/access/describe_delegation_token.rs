@@ -3,6 +3,8 @@
 //! - v2: flexible
 //! - v3: who created the token (KIP-373)
 
+use std::collections::HashSet;
+
 use kafka_protocol::messages::describe_delegation_token_response::{
     DescribedDelegationToken, DescribedDelegationTokenRenewer,
 };
@@ -34,7 +36,7 @@ pub fn handle(
     let owners = request.owners.map(|owners| {
         let owners = owners.iter();
         let name = owners.map(|one| format!("{}:{}", &*one.principal_type, &*one.principal_name));
-        name.collect::<Vec<_>>()
+        name.collect::<HashSet<_>>()
     });
     let (image, now_ms) = (broker.metadata.image(), broker.clock.wall_ms());
     let session = cx.session;
@@ -45,7 +47,11 @@ pub fn handle(
             || session.may_quietly(DescribeTokens, AclResourceType::User, &token.owner)
     };
     let is_asked = |token: &DelegationToken| match &owners {
-        Some(owners) => owners.iter().any(|owner| token.is_of(owner)),
+        Some(owners) => token
+            .renewers
+            .iter()
+            .chain([&token.owner])
+            .any(|it| owners.contains(&**it)),
         None => true,
     };
     let tokens = image

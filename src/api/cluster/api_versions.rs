@@ -60,7 +60,12 @@ pub fn unsupported_version(
 }
 
 fn response(session: &Session, version: i16) -> ApiVersionsResponse {
-    let has_telemetry = session.broker.client_metrics.lock().has_subscriptions();
+    let has_telemetry = !session
+        .broker
+        .client_metrics
+        .lock()
+        .subscriptions
+        .is_empty();
     versions(&session.broker.metadata.image(), has_telemetry, version)
 }
 

@@ -55,5 +55,6 @@ pub(super) fn wanted(cx: &Context, id: Uuid) -> Wanted {
         session.peer.ip().to_canonical().to_string(),
         session.peer.port().to_string(),
     ];
-    cx.broker().client_metrics.lock().wanted(&properties)
+    let subscriptions = cx.broker().client_metrics.lock().subscriptions.clone();
+    subscriptions.wanted(&properties)
 }

@@ -57,7 +57,13 @@ pub fn handle(cx: &Context, request: MetadataRequest) -> Reply<MetadataResponse>
     };
     // Kafka also uses a set here.
     let topics = deduplicate(request.topics.unwrap_or_default(), |t| {
-        (t.topic_id, t.name.clone())
+        // A topic with an id is found by its id, whatever name it has.
+        (
+            t.topic_id,
+            t.name
+                .clone()
+                .filter(|_| version < 12 || t.topic_id.is_nil()),
+        )
     });
     if version < 12
         && topics

@@ -7,22 +7,35 @@
 
 use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
+use crate::api::deduplicate::deduplicate;
 use crate::api::forward::{FORWARD_TIMEOUT_MS, mutate};
 use crate::api::reply::Reply;
 use crate::api::session::Context;
+use crate::controller::ApiError;
 
-pub fn handle(cx: &Context, request: UpdateFeaturesRequest) -> Reply<UpdateFeaturesResponse> {
+/// Far more than exist. Unknown features can be set to level 0, and each takes a record.
+const FEATURES_MAX: usize = 100;
+
+pub fn handle(cx: &Context, mut request: UpdateFeaturesRequest) -> Reply<UpdateFeaturesResponse> {
     let version = cx.version();
+    let refused = |error: ApiError| {
+        UpdateFeaturesResponse::default()
+            .with_error_code(error.code.code())
+            .with_error_message(error.text())
+    };
+    // An update may look at all partitions. As in Kafka, the last one of a feature counts.
+    request.feature_updates.reverse();
+    request.feature_updates = deduplicate(request.feature_updates, |it| it.feature.clone());
+    request.feature_updates.reverse();
+    if let Err(error) =
+        ApiError::check_limit(request.feature_updates.len(), FEATURES_MAX, "features")
+    {
+        return Reply::Now(refused(error));
+    }
     mutate(
         cx,
         FORWARD_TIMEOUT_MS,
         move |controller| async move { controller.update_features(request, version).await },
-        |decided| {
-            decided.unwrap_or_else(|error| {
-                UpdateFeaturesResponse::default()
-                    .with_error_code(error.code.code())
-                    .with_error_message(error.text())
-            })
-        },
+        move |decided| decided.unwrap_or_else(refused),
     )
 }

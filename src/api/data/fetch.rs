@@ -35,6 +35,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::denied_fetch::DeniedFetch;
 use super::follower_fetch;
+use crate::api::deduplicate::deduplicate;
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
 use crate::api::throttle::fetch::FetchQuota;
@@ -51,6 +52,9 @@ use crate::replica::isolation::Isolation;
 /// First version that may return zstd (KIP-110).
 const ZSTD_SINCE: i16 = 10;
 const TOPIC_IDS_SINCE: i16 = 13;
+/// A repeated partition would be read and watched again each time. In a request with no more partitions
+/// than this, looking for repetitions costs more than it can save.
+const REPEATS_IGNORED: usize = 16;
 
 pub fn handle(cx: &Context, request: FetchRequest) -> Reply<FetchResponse> {
     let version = cx.version();
@@ -162,6 +166,9 @@ pub(super) fn session_request(cx: &Context, request: FetchRequest) -> SessionReq
             log_start_offset: p.log_start_offset,
             max_bytes: p.partition_max_bytes,
         }));
+    }
+    if partitions.len() > REPEATS_IGNORED {
+        partitions = deduplicate(partitions, |it| (it.topic.clone(), it.partition));
     }
     let mut forgotten = Vec::new();
     for gone in &request.forgotten_topics_data {

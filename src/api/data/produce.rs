@@ -45,6 +45,11 @@ use crate::storage::producer_state::VerificationGuard;
 
 /// Kafka's own admin client may write to internal topics (`AdminUtils.ADMIN_CLIENT_ID`).
 const ADMIN_CLIENT_ID: &str = "__admin_client";
+/// The work after which no further batch of a request is validated, in bytes of decompressed records. A
+/// batch of a few KiB can have 64 MiB of them. The first batch is always validated, so retries make progress.
+const WORK_MAX_BYTES: usize = 128 << 20;
+/// What the message for an invalid record counts. It is far larger than the smallest record.
+const RECORD_ERROR_BYTES: usize = 1024;
 
 pub fn handle(cx: &Context, request: ProduceRequest) -> Reply<ProduceResponse> {
     let acks = match request.acks {
@@ -109,6 +114,7 @@ fn append(
         now,
         waiting: Vec::new(),
         failed: false,
+        work_bytes: 0,
     };
     let topics = request
         .topic_data
@@ -165,6 +171,8 @@ struct Walk<'a> {
     /// Appends that must be acknowledged before the response.
     waiting: Vec<(Place, Unacknowledged)>,
     failed: bool,
+    /// See [`WORK_MAX_BYTES`].
+    work_bytes: usize,
 }
 
 impl Walk<'_> {
@@ -280,12 +288,20 @@ impl Walk<'_> {
                 "this topic is the cluster's own, which clients cannot write to",
             ));
         }
-        let batch = validate::validate(
+        if self.work_bytes >= WORK_MAX_BYTES {
+            let message = format!(
+                "the batches before this one exceed the limit of {WORK_MAX_BYTES} decompressed bytes; send it again"
+            );
+            return Err(Refusal::new(ErrorCode::RequestTimedOut, message));
+        }
+        let batch = validate::validate_counting(
             data.records.as_ref(),
             &topic.config(),
             self.cx.version(),
             self.now,
-        )?;
+            &mut self.work_bytes,
+        )
+        .inspect_err(|it| self.work_bytes += it.record_errors.len() * RECORD_ERROR_BYTES)?;
         let guard = if batch.header().is_transactional() {
             self.proof(place).map_err(Refusal::of)?
         } else {

@@ -7,6 +7,7 @@
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 
+use crate::api::deduplicate::deduplicate;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
 use crate::base::ErrorCode;
@@ -22,6 +23,9 @@ pub fn handle(cx: &Context, mut request: LeaveGroupRequest) -> Reply<LeaveGroupR
         let member_id = std::mem::take(&mut request.member_id);
         request.members = vec![MemberIdentity::default().with_member_id(member_id)];
     }
+    request.members = deduplicate(request.members, |it| {
+        (it.member_id.clone(), it.group_instance_id.clone())
+    });
     let answer = cx.broker().groups.leave(request);
     Reply::later(async move { shape(answer.await, version) })
 }

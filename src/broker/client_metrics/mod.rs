@@ -3,20 +3,18 @@
 //! A client that no subscription matches takes no memory.
 
 pub mod otlp;
+mod subscriptions;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use regex::Regex;
 use uuid::Uuid;
 
+pub use self::subscriptions::{Subscriptions, Wanted};
 use crate::base::time::{Mono, millis};
-use crate::config::client_metrics::{PROPERTIES, SubscriptionConfig, condition};
 use crate::metrics::clients::Report;
 
-/// How often a client without a subscription asks again.
-const DEFAULT_INTERVAL_MS: i32 = 300_000;
 /// Limits for the memory of all reports.
 const CLIENTS_MAX: usize = 10_000;
 const POINTS_MAX: usize = 100_000;
@@ -25,17 +23,6 @@ const POINTS_OF_CLIENT_MAX: usize = 2000;
 /// The tagged field of GetTelemetrySubscriptions in which `klamm group describe` gets the reports, as
 /// JSON. Kafka ignores it.
 pub const REPORTS_TAG: i32 = 10_000;
-
-/// A client's values of [`PROPERTIES`].
-pub type Properties = [String; PROPERTIES.len()];
-
-/// The sum of all subscriptions that match a client.
-pub struct Wanted {
-    /// Changes whenever the other fields do.
-    pub id: i32,
-    pub interval_ms: i32,
-    pub prefixes: BTreeSet<String>,
-}
 
 struct Pushed {
     report: Arc<Report>,
@@ -46,51 +33,12 @@ struct Pushed {
 
 #[derive(Default)]
 pub struct ClientMetrics {
-    subscriptions: Vec<(SubscriptionConfig, Vec<(usize, Regex)>)>,
+    pub subscriptions: Subscriptions,
     clients: HashMap<Uuid, Pushed>,
     points: usize,
 }
 
 impl ClientMetrics {
-    /// Replaces all subscriptions.
-    pub fn subscribe(&mut self, all: impl Iterator<Item = SubscriptionConfig>) {
-        let compiled = all.map(|it| {
-            let conditions = it
-                .conditions
-                .iter()
-                .filter_map(|text| condition(text))
-                .collect();
-            (it, conditions)
-        });
-        self.subscriptions = compiled.collect();
-    }
-
-    pub fn has_subscriptions(&self) -> bool {
-        !self.subscriptions.is_empty()
-    }
-
-    pub fn wanted(&self, client: &Properties) -> Wanted {
-        let (mut interval_ms, mut prefixes) = (DEFAULT_INTERVAL_MS, BTreeSet::new());
-        for (config, conditions) in &self.subscriptions {
-            if conditions
-                .iter()
-                .all(|(n, regex)| regex.is_match(&client[*n]))
-            {
-                interval_ms = interval_ms.min(config.interval_ms);
-                prefixes.extend(config.metrics.iter().cloned());
-            }
-        }
-        if prefixes.contains("*") {
-            prefixes.retain(|it| it == "*");
-        }
-        let id = crc32c::crc32c(format!("{prefixes:?}{interval_ms}").as_bytes()) as i32;
-        Wanted {
-            id,
-            interval_ms,
-            prefixes,
-        }
-    }
-
     /// Whether a client sends more often than it was asked to.
     pub fn is_early(&self, client: Uuid, wanted: &Wanted, now: Mono) -> bool {
         self.clients

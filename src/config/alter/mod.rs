@@ -193,17 +193,15 @@ fn refuse_nulls<'a>(
 
 fn joined(list: &str, value: &str) -> String {
     let mut elements: Vec<&str> = elements_of(list).collect();
-    for element in elements_of(value) {
-        if !elements.contains(&element) {
-            elements.push(element);
-        }
-    }
+    let mut seen: HashSet<&str> = elements.iter().copied().collect();
+    elements.extend(elements_of(value).filter(|element| seen.insert(element)));
     elements.join(",")
 }
 
 fn without(list: &str, value: &str) -> String {
+    let gone: HashSet<&str> = elements_of(value).collect();
     elements_of(list)
-        .filter(|element| !elements_of(value).any(|gone| gone == *element))
+        .filter(|element| !gone.contains(element))
         .collect::<Vec<_>>()
         .join(",")
 }

@@ -1,8 +1,7 @@
 //! Subscriptions to the metrics of clients (KIP-714).
 
-use regex::{Regex, RegexBuilder};
-
 use super::keys;
+use crate::base::pattern::{Alphabet, Pattern};
 use crate::config::check::elements_of;
 
 keys! {
@@ -32,20 +31,40 @@ pub const PROPERTIES: [&str; 6] = [
     "client_source_port",
 ];
 
-/// Parses a condition into an index of [`PROPERTIES`] and a pattern for the whole value.
-pub fn condition(text: &str) -> Option<(usize, Regex)> {
-    let (property, pattern) = text.split_once('=')?;
-    let property = PROPERTIES.iter().position(|it| *it == property.trim())?;
-    let mut regex = RegexBuilder::new(&format!("^(?:{})$", pattern.trim()));
-    Some((property, regex.size_limit(1 << 20).build().ok()?))
+/// Limits for the conditions of one subscription, which every broker compiles and keeps.
+const CONDITIONS_MAX: usize = 16;
+const CONDITIONS_SIZE_MAX: usize = 16_384;
+
+/// Parses each condition into an index of [`PROPERTIES`] and a valid pattern for the whole value.
+pub fn conditions(list: &str) -> Result<Vec<(usize, &str)>, String> {
+    let (mut all, mut size) = (Vec::new(), 0);
+    for text in elements_of(list) {
+        let parsed = text.split_once('=').and_then(|(property, pattern)| {
+            Some((
+                PROPERTIES.iter().position(|it| *it == property.trim())?,
+                pattern.trim(),
+            ))
+        });
+        let Some((property, pattern)) = parsed else {
+            return Err(format!(
+                "`{text:.200}` must be one of {}, then = and a regular expression",
+                PROPERTIES.join(", ")
+            ));
+        };
+        size += Pattern::measure(pattern, Alphabet::Unicode).map_err(|error| {
+            format!("`{pattern:.200}` is not a valid regular expression: {error}")
+        })?;
+        all.push((property, pattern));
+        if all.len() > CONDITIONS_MAX || size > CONDITIONS_SIZE_MAX {
+            return Err(format!(
+                "a subscription can have {CONDITIONS_MAX} conditions, with {CONDITIONS_SIZE_MAX} characters \
+                 when their repetitions and classes are written out"
+            ));
+        }
+    }
+    Ok(all)
 }
 
 fn check_conditions(list: &str) -> Result<(), String> {
-    match elements_of(list).find(|text| condition(text).is_none()) {
-        Some(text) => Err(format!(
-            "`{text}` must be one of {}, then = and a regular expression",
-            PROPERTIES.join(", ")
-        )),
-        None => Ok(()),
-    }
+    conditions(list).map(drop)
 }

@@ -1,6 +1,6 @@
 //! Access control lists (`AclControlManager`, `AclApis`).
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 use kafka_protocol::messages::create_acls_request::AclCreation;
@@ -13,17 +13,24 @@ use kafka_protocol::messages::{
     CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse,
 };
 use kafka_protocol::protocol::StrBytes;
+use uuid::Uuid;
 
 use crate::base::ErrorCode;
 use crate::controller::decision::{MAX_RECORDS_PER_USER_OP, code_and_text};
 use crate::controller::{ApiError, Controller, Decision};
 use crate::metadata::access::{
-    Acl, AclFilter, AclOperation, AclPermission, AclResource, AclResourceType, PatternType,
+    Acl, AclFilter, AclIndex, AclOperation, AclPermission, AclResource, AclResourceType,
+    PatternType,
 };
 use crate::metadata::{MetadataImage, MetadataRecord};
 
 /// The only name of the resource type CLUSTER (`Resource.CLUSTER_NAME`).
 const CLUSTER_NAME: &str = "kafka-cluster";
+
+/// How many ACLs the filters of a request may look at, in addition to one pass over all of them.
+const COMPARISONS_MAX: usize = 1_000_000;
+/// Maximum size of the matches of all filters. Several filters may match the same ACL.
+const MATCHES_MAX_BYTES: usize = 32 << 20;
 
 impl Controller {
     /// An ACL that exists already is not added again.
@@ -32,25 +39,27 @@ impl Controller {
         draft: &MetadataImage,
         request: &CreateAclsRequest,
     ) -> Decision<CreateAclsResponse> {
-        let mut known: HashSet<Arc<Acl>> =
-            draft.access().acls().map(|(_, acl)| acl.clone()).collect();
+        let existing = draft.access().acl_index();
+        let mut new = HashSet::new();
         let mut records = Vec::new();
         let mut results = Vec::with_capacity(request.creations.len());
         for creation in &request.creations {
             let acl = read(creation).map(Arc::new);
             if let Ok(acl) = &acl
-                && known.insert(acl.clone())
+                && !existing.contains(acl)
+                && new.insert(acl.clone())
             {
                 records.push(MetadataRecord::AccessControlEntry {
                     id: self.random.uuid(),
                     acl: acl.clone(),
                 });
             }
+            if records.len() > MAX_RECORDS_PER_USER_OP {
+                records.clear();
+                results = vec![Err(ApiError::too_many_records()); request.creations.len()];
+                break;
+            }
             results.push(acl);
-        }
-        if records.len() > MAX_RECORDS_PER_USER_OP {
-            records.clear();
-            results.fill(Err(ApiError::too_many_records()));
         }
         let results = results.iter().map(|result| {
             let (code, message) = code_and_text(result);
@@ -67,28 +76,51 @@ impl Controller {
         draft: &MetadataImage,
         request: &DeleteAclsRequest,
     ) -> Decision<DeleteAclsResponse> {
-        let mut deleted = BTreeMap::new();
-        let results = request.filters.iter().map(|filter| {
-            let filter = filter_of(filter);
-            if !filter.is_valid() {
-                return failed(&ApiError::new(ErrorCode::InvalidRequest, "Unknown filter."));
-            }
-            let matching = draft.access().acls().filter(|(_, acl)| filter.matches(acl));
-            let matching: Vec<_> = matching.collect();
-            deleted.extend(matching.iter().map(|(id, _)| (*id, ())));
-            let matching = matching.into_iter().map(|(_, acl)| describe(acl));
-            DeleteAclsFilterResult::default().with_matching_acls(matching.collect())
-        });
-        let mut results: Vec<_> = results.collect();
-        if deleted.len() > MAX_RECORDS_PER_USER_OP {
-            deleted.clear();
-            results.fill(failed(&ApiError::too_many_records()));
-        }
-        let records = deleted.into_keys();
-        let records = records.map(|id| MetadataRecord::RemoveAccessControlEntry { id });
+        let filters = &request.filters;
+        let (deleted, results) = matching(draft.access().acl_index(), filters)
+            .unwrap_or_else(|error| (BTreeSet::new(), vec![failed(&error); filters.len()]));
+        let records = deleted
+            .into_iter()
+            .map(|id| MetadataRecord::RemoveAccessControlEntry { id });
         let response = DeleteAclsResponse::default().with_filter_results(results);
         Decision::atomic(records.collect(), response)
     }
+}
+
+/// The ids of the ACLs that filters match, and the result of each filter.
+fn matching(
+    acls: &AclIndex,
+    filters: &[DeleteAclsFilter],
+) -> Result<(BTreeSet<Uuid>, Vec<DeleteAclsFilterResult>), ApiError> {
+    ApiError::check_limit(filters.len(), MAX_RECORDS_PER_USER_OP, "filters")?;
+    let (mut ids, mut results) = (BTreeSet::new(), Vec::new());
+    let (mut compared, mut bytes) = (0_usize, 0);
+    for filter in filters.iter().map(filter_of) {
+        if !filter.is_valid() {
+            let unknown = ApiError::new(ErrorCode::InvalidRequest, "Unknown filter.");
+            results.push(failed(&unknown));
+            continue;
+        }
+        let mut matches = Vec::new();
+        for (id, acl) in acls.candidates(&filter) {
+            compared += 1;
+            let repeated = compared.saturating_sub(acls.count());
+            ApiError::check_limit(repeated, COMPARISONS_MAX, "comparisons of ACLs")?;
+            if !filter.matches(acl) {
+                continue;
+            }
+            ids.insert(id);
+            if ids.len() > MAX_RECORDS_PER_USER_OP {
+                return Err(ApiError::too_many_records());
+            }
+            let texts = acl.resource.name.len() + acl.principal.len() + acl.host.len();
+            bytes += size_of::<DeleteAclsMatchingAcl>() + texts;
+            ApiError::check_limit(bytes, MATCHES_MAX_BYTES, "bytes of matching ACLs")?;
+            matches.push(describe(acl));
+        }
+        results.push(DeleteAclsFilterResult::default().with_matching_acls(matches));
+    }
+    Ok((ids, results))
 }
 
 fn read(creation: &AclCreation) -> Result<Acl, ApiError> {
@@ -258,5 +290,29 @@ mod tests {
             [(0, 2), (0, 1), (0, 0), (42, 0)]
         );
         assert_eq!(world.image.access().acls().count(), 1);
+    }
+
+    #[test]
+    fn filters_that_multiply_the_work_delete_nothing() {
+        let mut world = World::new(&[1]);
+        let rules = (0..1000).map(|n| creation(2, &format!("t{n}"), "User:alice", 3));
+        create(&mut world, rules.collect());
+        let all = DeleteAclsFilter::default()
+            .with_resource_type_filter(1)
+            .with_resource_name_filter(None)
+            .with_pattern_type_filter(1)
+            .with_principal_filter(None)
+            .with_host_filter(None)
+            .with_operation(1)
+            .with_permission_type(1);
+        let none = all.clone().with_host_filter(Some(text("10.0.0.1")));
+        let one = all.clone().with_resource_name_filter(Some(text("t7")));
+        let refused = (ErrorCode::PolicyViolation.code(), 0);
+        for (filter, count) in [(&all, 500), (&none, 2000), (&one, 10_001)] {
+            let results = delete(&mut world, vec![filter.clone(); count]);
+            assert_eq!(results, vec![refused; count]);
+        }
+        assert_eq!(world.image.access().acls().count(), 1000);
+        assert_eq!(delete(&mut world, vec![one; 2000]), [(0, 1); 2000]);
     }
 }

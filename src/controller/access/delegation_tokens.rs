@@ -16,9 +16,12 @@ use crate::controller::request::Moment;
 use crate::controller::{Controller, Decision, MAX_RECORDS_PER_USER_OP};
 use crate::metadata::access::DelegationToken;
 use crate::metadata::{MetadataRecord, uuid64};
-use crate::security::sasl::{requester, token_hmac, token_with_hmac};
+use crate::security::sasl::{requester, token_hmac};
 
 const USER: &str = "User";
+/// Every user may create tokens, and every node keeps them in memory.
+const RENEWERS_MAX: usize = 100;
+const RENEWERS_MAX_BYTES: usize = 16 << 10;
 
 /// The new end of a token, and the records for it.
 type Change = (TimestampMs, Vec<MetadataRecord>);
@@ -61,6 +64,15 @@ impl Controller {
         if !are_users || owner_kind != USER {
             return refused(ErrorCode::InvalidPrincipalType);
         }
+        let bytes: usize = request
+            .renewers
+            .iter()
+            .map(|it| it.principal_name.len())
+            .sum();
+        if request.renewers.len() > RENEWERS_MAX || bytes > RENEWERS_MAX_BYTES {
+            tracing::info!(%requester, "rejected a delegation token: it can have {RENEWERS_MAX} renewers, with {RENEWERS_MAX_BYTES} bytes in all");
+            return refused(ErrorCode::PolicyViolation);
+        }
         let longest = config.delegation_token_max_lifetime_ms;
         let lifetime = match request.max_lifetime_ms {
             ..=0 => longest,
@@ -89,12 +101,11 @@ impl Controller {
             .with_max_timestamp_ms(token.max_ms)
             .with_token_id(text(&id))
             .with_hmac(token_hmac(secret_key.reveal(), &id).into());
-        let tokens = at.draft.access().tokens();
-        let expired = tokens
-            .filter(|token| token.end_ms() < at.wall_ms)
-            .map(|token| MetadataRecord::RemoveDelegationToken {
-                id: token.id.clone(),
-            })
+        let expired = at
+            .draft
+            .access()
+            .expired_tokens(at.wall_ms)
+            .map(|id| MetadataRecord::RemoveDelegationToken { id: id.clone() })
             .take(MAX_RECORDS_PER_USER_OP - 1);
         let mut records: Vec<_> = expired.collect();
         records.push(MetadataRecord::DelegationToken(Arc::new(token)));
@@ -102,7 +113,7 @@ impl Controller {
     }
 
     pub(in crate::controller) fn renew_delegation_token(
-        &self,
+        &mut self,
         at: &Moment<'_>,
         request: &RenewDelegationTokenRequest,
     ) -> Decision<RenewDelegationTokenResponse> {
@@ -124,7 +135,7 @@ impl Controller {
     }
 
     pub(in crate::controller) fn expire_delegation_token(
-        &self,
+        &mut self,
         at: &Moment<'_>,
         request: &ExpireDelegationTokenRequest,
     ) -> Decision<ExpireDelegationTokenResponse> {
@@ -152,7 +163,7 @@ impl Controller {
 
     /// The token with this secret part.
     fn token<'a>(
-        &self,
+        &mut self,
         at: &Moment<'a>,
         hmac: &[u8],
     ) -> Result<&'a Arc<DelegationToken>, ErrorCode> {
@@ -160,7 +171,8 @@ impl Controller {
         let secret_key = secret_key
             .as_ref()
             .ok_or(ErrorCode::DelegationTokenAuthDisabled)?;
-        token_with_hmac(at.draft.access(), secret_key.reveal(), hmac)
+        self.tokens
+            .find(at.draft.access().tokens_by_id(), secret_key.reveal(), hmac)
             .ok_or(ErrorCode::DelegationTokenNotFound)
     }
 }
@@ -307,5 +319,27 @@ mod tests {
         request.renewers[0].principal_type = text("Group");
         let refused = ask!(world at 0, "alice" create_delegation_token request);
         assert_eq!(refused.error_code, ErrorCode::InvalidPrincipalType.code());
+    }
+
+    #[test]
+    fn renewers_of_a_token_are_limited() {
+        let mut world = World::with_settings(&[1], SETTINGS);
+        let mut request = create();
+        request.renewers = vec![request.renewers[0].clone(); 101];
+        let refused = ask!(world at 0, "alice" create_delegation_token request);
+        assert_eq!(refused.error_code, ErrorCode::PolicyViolation.code());
+    }
+
+    #[test]
+    fn only_existing_tokens_are_found_by_their_hmac() {
+        let mut world = World::with_settings(&[1], SETTINGS);
+        for _ in 0..3 {
+            let token = ask!(world at 0, "alice" create_delegation_token create());
+            for code in [0, ErrorCode::DelegationTokenNotFound.code()] {
+                let deleted =
+                    ask!(world at 0, "alice" expire_delegation_token expire(&token.hmac, -1));
+                assert_eq!(deleted.error_code, code);
+            }
+        }
     }
 }

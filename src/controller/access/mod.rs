@@ -4,3 +4,4 @@ mod acls;
 mod client_quotas;
 mod delegation_tokens;
 mod scram;
+pub(super) mod token_index;

@@ -25,6 +25,8 @@ use crate::security::sasl::credential_from;
 /// As in Kafka. With fewer iterations, passwords could be guessed from stolen metadata; with more,
 /// each login would keep a core busy.
 const ITERATIONS: std::ops::RangeInclusive<i32> = 4096..=16_384;
+/// Every node stores the salt, and sends it to each client that begins a login.
+const SALT_MAX_BYTES: usize = 1024;
 
 type Outcome = Result<MetadataRecord, ApiError>;
 
@@ -96,6 +98,11 @@ fn upsert(upsertion: &ScramCredentialUpsertion) -> Outcome {
     }
     if iterations > ITERATIONS.end() {
         return Err(unacceptable("Too many iterations"));
+    }
+    if salt.len() > SALT_MAX_BYTES {
+        return Err(unacceptable(&format!(
+            "The salt is longer than {SALT_MAX_BYTES} bytes"
+        )));
     }
     let credential = credential_from(mechanism, salted_password, salt.to_vec(), *iterations);
     Ok(record(name, mechanism, Some(credential)))

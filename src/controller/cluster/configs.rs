@@ -31,6 +31,8 @@ use crate::metadata::{
 
 /// Maximum length of a value in bytes (`Short.MAX_VALUE`, the limit of Kafka's record).
 const MAX_VALUE_BYTES: usize = i16::MAX as usize;
+/// A change of a broker or of a subscription to client metrics takes much more work than others.
+const EXPENSIVE_RESOURCES_MAX: usize = 32;
 
 impl From<Refused> for ApiError {
     fn from(refused: Refused) -> Self {
@@ -125,6 +127,14 @@ impl Controller {
         validate_only: bool,
         changes: impl Fn(usize, Resource, &Settings, &Overrides) -> Result<Vec<Change>, Refused>,
     ) -> Result<(Vec<MetadataRecord>, Vec<Outcome<'a>>), ApiError> {
+        ApiError::check_limit(names.len(), MAX_RECORDS_PER_USER_OP, "resources")?;
+        let expensive = [
+            ResourceType::Broker as i8,
+            ResourceType::ClientMetrics as i8,
+        ];
+        let expensive = names.iter().filter(|(code, _)| expensive.contains(code));
+        let what = "brokers and subscriptions to client metrics";
+        ApiError::check_limit(expensive.count(), EXPENSIVE_RESOURCES_MAX, what)?;
         let duplicates = duplicates(names);
         let mut records = Vec::new();
         let mut outcomes = Vec::new();
@@ -150,9 +160,9 @@ impl Controller {
                 };
             let (error, text) = code_and_text(&outcome);
             outcomes.push((code, name, error, text));
-        }
-        if records.len() > MAX_RECORDS_PER_USER_OP {
-            return Err(ApiError::too_many_records());
+            if records.len() > MAX_RECORDS_PER_USER_OP {
+                return Err(ApiError::too_many_records());
+            }
         }
         if validate_only {
             records.clear();

@@ -43,6 +43,8 @@ impl Controller {
         request: &CreateTopicsRequest,
     ) -> Result<Decision<CreateTopicsResponse>, ApiError> {
         self.check_total_partitions(request)?;
+        // Invalid topics count no partitions, but their errors take work, too.
+        ApiError::check_limit(request.topics.len(), MAX_RECORDS_PER_USER_OP, "topics")?;
         let duplicates = duplicate_names(request.topics.iter().map(|t| &*t.name.0));
         let mut records = Vec::new();
         let mut results = Vec::new();

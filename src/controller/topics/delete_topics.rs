@@ -111,6 +111,7 @@ impl Deletion<'_> {
                 }
             }
         }
+        let (mut cancelled, by_id) = (BTreeSet::new(), self.results.len());
         for name in names
             .into_iter()
             .filter(|name| !duplicate_names.contains(&*name.0))
@@ -125,7 +126,9 @@ impl Deletion<'_> {
                     );
                 }
                 Some(id) if duplicate_ids.contains(&id) || self.chosen.contains(&id) => {
-                    self.cancel(id);
+                    if self.chosen.remove(&id) {
+                        cancelled.insert(id);
+                    }
                     self.answer(
                         Some(name),
                         id,
@@ -135,6 +138,7 @@ impl Deletion<'_> {
                 Some(id) => self.delete(Some(name.clone()), id),
             }
         }
+        self.cancel(&cancelled, by_id);
     }
 
     fn delete(&mut self, name: Option<TopicName>, id: TopicId) {
@@ -144,15 +148,15 @@ impl Deletion<'_> {
         self.answer(name.as_ref(), id, Ok(()));
     }
 
-    /// Cancels the deletion of a topic that the request lists by name and by id, and removes its
-    /// result.
-    fn cancel(&mut self, id: TopicId) {
-        if self.chosen.remove(&id) {
-            self.records.retain(
-                |r| !matches!(r, MetadataRecord::RemoveTopic { topic_id } if *topic_id == id),
-            );
-            self.results.retain(|r| r.topic_id != id);
-        }
+    /// Cancels the deletion of topics that the request lists by name and by id, and removes their
+    /// results from the first `by_id` ones.
+    fn cancel(&mut self, ids: &BTreeSet<TopicId>, by_id: usize) {
+        self.records.retain(
+            |r| !matches!(r, MetadataRecord::RemoveTopic { topic_id } if ids.contains(topic_id)),
+        );
+        self.results
+            .extract_if(..by_id, |r| ids.contains(&r.topic_id))
+            .for_each(drop);
     }
 
     fn answer(&mut self, name: Option<&TopicName>, id: TopicId, outcome: Result<(), ApiError>) {

@@ -1,6 +1,7 @@
 //! OffsetCommit and TxnOffsetCommit: checks the member and writes the offsets
 //! (`OffsetMetadataManager.commitOffset`, `ClassicGroup.validateOffsetCommit`). Pure.
 
+use std::cell::LazyCell;
 use std::collections::HashMap;
 
 use kafka_protocol::messages::offset_commit_response::{
@@ -15,6 +16,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
+use super::streams::tasks::Role;
 use crate::base::ErrorCode;
 use crate::base::ids::{NO_TIMESTAMP, TopicId};
 use crate::coordinator::shard::{At, Effects, Producer, RequestId, Write};
@@ -64,7 +66,10 @@ impl Committer<'_> {
             }
             Group::Streams(group) => {
                 let member = group.members.get(self.member_id).ok_or(unknown)?;
-                let tasks = partitions.map(|(name, _, n)| group.task_of(name, n));
+                let readers = LazyCell::new(|| group.readers());
+                let tasks = partitions.map(|(name, _, n)| {
+                    Some((Role::Active, (StrBytes::clone(readers.get(name)?), n)))
+                });
                 (member.current.read().may_commit(epoch, tasks), false)
             }
         };

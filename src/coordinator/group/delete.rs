@@ -47,9 +47,13 @@ impl GroupShard {
             }
         };
         let mut records = Vec::new();
+        // A request may repeat topics and partitions.
+        let (mut subscribed, mut deleted) = (HashMap::new(), HashSet::new());
         let topics = request.topics.iter().map(|topic| {
             let name = &topic.name.0;
-            let is_subscribed = group.is_subscribed_to(name);
+            let is_subscribed = *subscribed
+                .entry(name)
+                .or_insert_with(|| group.is_subscribed_to(name));
             let partitions = topic.partitions.iter().map(|partition| {
                 let partition = partition.partition_index;
                 let exists = self
@@ -58,7 +62,7 @@ impl GroupShard {
                     .get(group_id, name, partition)
                     .is_some()
                     || self.offsets.is_pending(group_id, name, partition);
-                if exists && !is_subscribed {
+                if exists && !is_subscribed && deleted.insert((name, partition)) {
                     records.push(Record::offset_tombstone(group_id, name, partition));
                 }
                 let error = if is_subscribed {

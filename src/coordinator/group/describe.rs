@@ -1,5 +1,7 @@
 //! DescribeGroups, ListGroups, and group metrics. Pure.
 
+use std::collections::BTreeSet;
+
 use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::protocol::StrBytes;
@@ -17,23 +19,29 @@ const GROUP_ID_NOT_FOUND_SINCE: i16 = 6;
 /// Filters groups by state and type. An empty list matches all.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupFilter {
-    states: Vec<StrBytes>,
-    types: Vec<StrBytes>,
+    /// Both in lower case.
+    states: BTreeSet<String>,
+    types: BTreeSet<String>,
 }
 
 impl GroupFilter {
     /// Names are compared without case; unknown names match nothing.
     pub fn of(states: &[StrBytes], types: &[StrBytes]) -> Self {
+        let plain = |names: &[StrBytes]| {
+            names
+                .iter()
+                .map(|it| it.trim().to_ascii_lowercase())
+                .collect()
+        };
         Self {
-            states: states.to_vec(),
-            types: types.to_vec(),
+            states: plain(states),
+            types: plain(types),
         }
     }
 
     fn admits(&self, group: &ListedGroup) -> bool {
-        let named = |filter: &[StrBytes], name: &StrBytes| {
-            let mut wanted = filter.iter();
-            filter.is_empty() || wanted.any(|it| it.trim().eq_ignore_ascii_case(name))
+        let named = |filter: &BTreeSet<String>, name: &StrBytes| {
+            filter.is_empty() || filter.contains(&name.to_ascii_lowercase())
         };
         named(&self.states, &group.group_state) && named(&self.types, &group.group_type)
     }

@@ -234,7 +234,7 @@ impl TransactionCoordinator {
                     Err(error) => return Err(client_error(error)),
                 }
             }
-            Ok(listed)
+            filter.matching(listed)
         })
     }
 }

@@ -8,17 +8,14 @@ use kafka_protocol::messages::describe_transactions_response::{
 use kafka_protocol::messages::list_transactions_response::TransactionState as Listed;
 use kafka_protocol::messages::{ListTransactionsRequest, TransactionalId};
 use kafka_protocol::protocol::StrBytes;
-use regex::Regex;
 
 use super::metadata::TransactionMetadata;
 use super::shard::TransactionShard;
 use super::state::TransactionState;
 use crate::base::ErrorCode;
 use crate::base::ids::ProducerId;
+use crate::base::pattern::{Alphabet, Pattern};
 use crate::coordinator::shard::At;
-
-/// Maximum size of a compiled pattern.
-const PATTERN_BYTES_MAX: usize = 1 << 20;
 
 /// A filter for transactions. An empty field excludes nothing.
 #[derive(Clone, Debug, Default)]
@@ -30,7 +27,7 @@ pub struct TransactionFilter {
     /// Negative: any duration.
     duration_ms: i64,
     /// Must match the whole id.
-    pattern: Option<Regex>,
+    pattern: Option<Pattern>,
 }
 
 impl TransactionFilter {
@@ -51,12 +48,7 @@ impl TransactionFilter {
             .transactional_id_pattern
             .as_ref()
             .filter(|pattern| !pattern.is_empty());
-        let whole = |pattern: &StrBytes| {
-            let pattern = regex::RegexBuilder::new(&format!("^(?:{})$", &**pattern))
-                .size_limit(PATTERN_BYTES_MAX)
-                .build();
-            pattern.map_err(|_| ErrorCode::InvalidRegularExpression)
-        };
+        let whole = |pattern: &StrBytes| Pattern::new(pattern, Alphabet::Unicode).map_err(rejected);
         let filter = Self {
             producer_ids: request.producer_id_filters.iter().map(|id| id.0).collect(),
             states: (!request.state_filters.is_empty()).then_some(states),
@@ -66,18 +58,34 @@ impl TransactionFilter {
         Ok((filter, unknown.into_iter().cloned().collect()))
     }
 
-    fn admits(&self, id: &str, it: &TransactionMetadata, at: &At) -> bool {
+    /// Applies the pattern to the transactions of all shards, so that they share its limit of work.
+    pub(super) fn matching(&self, listed: Vec<Listed>) -> Result<Vec<Listed>, ErrorCode> {
+        let Some(pattern) = &self.pattern else {
+            return Ok(listed);
+        };
+        let (mut matcher, mut matching) = (pattern.matcher(), Vec::new());
+        for it in listed {
+            if matcher.matches(&it.transactional_id).map_err(rejected)? {
+                matching.push(it);
+            }
+        }
+        Ok(matching)
+    }
+
+    fn admits(&self, it: &TransactionMetadata, at: &At) -> bool {
         (self.producer_ids.is_empty() || self.producer_ids.contains(&it.producer_id))
             && self
                 .states
                 .as_ref()
                 .is_none_or(|states| states.contains(&it.state))
             && (self.duration_ms < 0 || at.wall_ms - it.start_timestamp > self.duration_ms)
-            && self
-                .pattern
-                .as_ref()
-                .is_none_or(|pattern| pattern.is_match(id))
     }
+}
+
+/// The response has no field for the reason.
+fn rejected(reason: impl std::error::Error) -> ErrorCode {
+    tracing::info!(%reason, "rejected the pattern of a ListTransactions request");
+    ErrorCode::InvalidRegularExpression
 }
 
 impl TransactionShard {
@@ -85,7 +93,7 @@ impl TransactionShard {
         let listed = self
             .transactions
             .iter()
-            .filter(|(id, it)| filter.admits(id, it, at))
+            .filter(|(_, it)| filter.admits(it, at))
             .map(|(id, it)| {
                 Listed::default()
                     .with_transactional_id(TransactionalId(id.clone()))

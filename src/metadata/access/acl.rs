@@ -121,7 +121,7 @@ impl AclFilter<'_> {
     /// Matches all types, patterns, operations or permissions.
     pub const ANY: i8 = 1;
     /// Matches the patterns that match a name.
-    const MATCH: i8 = 2;
+    pub const MATCH: i8 = 2;
 
     /// Whether all numbers are known to Kafka.
     pub fn is_valid(&self) -> bool {

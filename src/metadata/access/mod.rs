@@ -2,6 +2,7 @@
 //! delegation tokens.
 
 mod acl;
+mod acl_index;
 mod credential;
 mod quota;
 mod token;
@@ -13,36 +14,44 @@ use uuid::Uuid;
 pub use acl::{
     Acl, AclFilter, AclOperation, AclPermission, AclResource, AclResourceType, PatternType,
 };
+pub use acl_index::AclIndex;
 pub use credential::{ScramCredential, ScramMechanism};
 pub use quota::{QuotaEntity, QuotaLimit, QuotaLimits, QuotaName};
 pub use token::DelegationToken;
 
 use super::sorted_map::SortedMap;
+use crate::base::ids::TimestampMs;
+
+pub type QuotasByEntity = SortedMap<QuotaEntity, Arc<QuotaLimits>>;
+pub type TokensById = SortedMap<Arc<str>, Arc<DelegationToken>>;
 
 /// All of it at one offset of the metadata log. A clone is cheap.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AccessImage {
-    acls: SortedMap<Uuid, Arc<Acl>>,
+    acls: AclIndex,
     credentials: SortedMap<(Arc<str>, ScramMechanism), Arc<ScramCredential>>,
-    quotas: SortedMap<QuotaEntity, Arc<QuotaLimits>>,
-    tokens: SortedMap<Arc<str>, Arc<DelegationToken>>,
+    quotas: QuotasByEntity,
+    tokens: TokensById,
+    /// The ids of all tokens, by their end.
+    token_ends: SortedMap<(TimestampMs, Arc<str>), ()>,
 }
 
 impl AccessImage {
     pub fn acls(&self) -> impl Iterator<Item = (Uuid, &Arc<Acl>)> {
-        self.acls.iter().map(|(id, acl)| (*id, acl))
+        self.acls.iter()
+    }
+
+    pub fn acl_index(&self) -> &AclIndex {
+        &self.acls
     }
 
     pub fn acl(&self, id: Uuid) -> Option<&Arc<Acl>> {
-        self.acls.get(&id)
+        self.acls.get(id)
     }
 
     /// Adds an ACL, or removes it.
     pub(super) fn set_acl(&mut self, id: Uuid, acl: Option<Arc<Acl>>) {
-        match acl {
-            Some(acl) => self.acls.insert(id, acl),
-            None => self.acls.remove(&id),
-        };
+        self.acls.set(id, acl);
     }
 
     /// The credentials of all users, by user and mechanism.
@@ -80,6 +89,10 @@ impl AccessImage {
         self.quotas.iter()
     }
 
+    pub fn quotas_by_entity(&self) -> &QuotasByEntity {
+        &self.quotas
+    }
+
     pub fn quotas_of(&self, entity: &QuotaEntity) -> Option<&Arc<QuotaLimits>> {
         self.quotas.get(entity)
     }
@@ -109,16 +122,32 @@ impl AccessImage {
         self.tokens.values()
     }
 
+    pub fn tokens_by_id(&self) -> &TokensById {
+        &self.tokens
+    }
+
+    /// The ids of the tokens that have expired.
+    pub fn expired_tokens(&self, now_ms: TimestampMs) -> impl Iterator<Item = &Arc<str>> {
+        let ends = self.token_ends.iter().map(|(end, ())| end);
+        ends.take_while(move |(end_ms, _)| *end_ms < now_ms)
+            .map(|(_, id)| id)
+    }
+
     pub fn token(&self, id: &str) -> Option<&Arc<DelegationToken>> {
         self.tokens.get(id)
     }
 
     /// Adds or changes a token.
     pub(super) fn set_token(&mut self, token: Arc<DelegationToken>) {
+        self.remove_token(&token.id);
+        self.token_ends
+            .insert((token.end_ms(), token.id.clone()), ());
         self.tokens.insert(token.id.clone(), token);
     }
 
     pub(super) fn remove_token(&mut self, id: &str) {
-        self.tokens.remove(id);
+        if let Some(token) = self.tokens.remove(id) {
+            self.token_ends.remove(&(token.end_ms(), token.id.clone()));
+        }
     }
 }

@@ -8,6 +8,7 @@
 //! - `0 ≤ length ≤ left`, and `length ≤ 32767` for strings
 //! - `0 ≤ count`, and `count × minimum size of an element ≤ left`
 //! - `elements + 4 × tagged_fields ≤ MAX_ELEMENTS`
+//! - long names are not repeated beyond [`MAX_REPEATED_BYTES`]
 //! - null only where the version allows it
 //! - known tagged fields have exactly their announced size
 //!
@@ -27,6 +28,13 @@ use kafka_protocol::protocol::VersionRange;
 /// 4, because the decoder stores each in a tree node of half a KiB. Kafka has no such limit. Its
 /// clients stay far below it: they request at most the partitions of one broker at a time.
 pub const MAX_ELEMENTS: usize = 1 << 18;
+
+/// A name is sent once for an array, but compared, hashed or stored with each element: a topic with
+/// each partition, a group with each offset. This limits the product, counting only the bytes of a name
+/// beyond [`USUAL_NAME_BYTES`]. Otherwise a request of 1 MiB could cause work on 8 GiB.
+pub const MAX_REPEATED_BYTES: usize = 16 << 20;
+/// More than the longest name of a topic.
+const USUAL_NAME_BYTES: usize = 255;
 
 /// The result of a successful check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,6 +77,10 @@ pub enum ShapeError {
     TaggedVersion { at: usize, tag: u32 },
     #[error("more than {MAX_ELEMENTS} elements before byte {at}")]
     TooManyElements { at: usize },
+    #[error(
+        "names of more than {USUAL_NAME_BYTES} bytes, counted for each element that they apply to, exceed {MAX_REPEATED_BYTES} bytes before byte {at}"
+    )]
+    RepeatedNames { at: usize },
 }
 
 /// The versions of an API that klamm can decode and answer; `None` for unknown APIs.
@@ -118,6 +130,8 @@ enum Kind {
     /// A fixed number of bytes. Consecutive fields of the same versions may be combined.
     Fixed(usize),
     String,
+    /// A string that does not apply to the arrays after it.
+    Pattern,
     /// Bytes, or the records of a produce request.
     Bytes,
     /// An array of numbers with this size in bytes.

@@ -142,7 +142,7 @@ static REQUESTS: &[Request] = &[
     request(ListTransactions, 0..=2, 0, &[STRINGS, numbers(8), fixed(8).since(1), STRING.since(2).or_null()]),
     request(AllocateProducerIds, 0..=0, 0, &[fixed(4 + 8)]),
     request(ConsumerGroupHeartbeat, 0..=1, 0, &[
-        STRING, STRING, fixed(4), STRING.or_null(), STRING.or_null(), fixed(4), STRINGS.or_null(), STRING.since(1).or_null(),
+        STRING, STRING, fixed(4), STRING.or_null(), STRING.or_null(), fixed(4), STRINGS.or_null(), PATTERN.since(1).or_null(),
         STRING.or_null(), array(&[UUID, numbers(4)]).or_null(),
     ]),
     request(ConsumerGroupDescribe, 0..=1, 0, &[STRINGS, fixed(1)]),
@@ -194,6 +194,7 @@ static REQUESTS: &[Request] = &[
 const NOT_FLEXIBLE: i16 = i16::MAX;
 const UUID: Field = fixed(16);
 const STRING: Field = field(Kind::String);
+const PATTERN: Field = field(Kind::Pattern);
 const BYTES: Field = field(Kind::Bytes);
 const STRINGS: Field = field(Kind::Strings);
 const INTERNAL_TOPICS: Field = array(&[STRING, fixed(4 + 2), array(&[STRING, STRING])]);

@@ -2,7 +2,9 @@
 //!
 //! Invariant: `rest` has the bytes after the last checked field. It never grows.
 
-use super::{Field, Kind, MAX_ELEMENTS, Request, ShapeError, Walked};
+use super::{
+    Field, Kind, MAX_ELEMENTS, MAX_REPEATED_BYTES, Request, ShapeError, USUAL_NAME_BYTES, Walked,
+};
 
 /// The weight of an unknown tagged field in [`MAX_ELEMENTS`].
 const TAGGED_FIELD_WEIGHT: usize = 4;
@@ -18,6 +20,8 @@ pub(super) fn walk(request: &Request, version: i16, body: &[u8]) -> Result<Walke
         flexible,
         elements: 0,
         tagged_fields: 0,
+        long_names: 0,
+        repeated: 0,
     };
     walk.fields(request.fields)?;
     Ok(Walked {
@@ -35,6 +39,10 @@ struct Walk<'a> {
     flexible: bool,
     elements: usize,
     tagged_fields: usize,
+    /// The bytes beyond [`USUAL_NAME_BYTES`] in the strings of the enclosing structs.
+    long_names: usize,
+    /// The sum of `long_names` over all elements.
+    repeated: usize,
 }
 
 impl<'a> Walk<'a> {
@@ -44,11 +52,13 @@ impl<'a> Walk<'a> {
 
     /// Checks the fields of a struct. The recursion is as deep as the schema: at most four structs.
     fn fields(&mut self, fields: &[Field]) -> Result<(), ShapeError> {
+        let outer_names = self.long_names;
         for field in fields {
             if field.since <= self.version && self.version <= field.until && field.tag.is_none() {
                 self.field(field)?;
             }
         }
+        self.long_names = outer_names;
         if self.flexible {
             self.tagged_fields(fields)
         } else {
@@ -60,7 +70,11 @@ impl<'a> Walk<'a> {
         let nullable = self.version >= field.null_since;
         match field.kind {
             Kind::Fixed(size) => self.skip(size),
-            Kind::String => self.string(nullable),
+            Kind::String => {
+                self.long_names += self.string(nullable)?.saturating_sub(USUAL_NAME_BYTES);
+                Ok(())
+            }
+            Kind::Pattern => self.string(nullable).map(drop),
             Kind::Bytes => {
                 let length = self.length(nullable)?;
                 self.skip_counted(length)
@@ -73,7 +87,7 @@ impl<'a> Walk<'a> {
             Kind::Strings => {
                 let count = self.count(nullable, 1)?;
                 self.spend(count, 0)?;
-                (0..count).try_for_each(|_| self.string(false))
+                (0..count).try_for_each(|_| self.string(false).map(drop))
             }
             Kind::Structs { fields, least } => {
                 let count = self.count(nullable, least)?;
@@ -89,7 +103,8 @@ impl<'a> Walk<'a> {
         }
     }
 
-    fn string(&mut self, nullable: bool) -> Result<(), ShapeError> {
+    /// Returns the length.
+    fn string(&mut self, nullable: bool) -> Result<usize, ShapeError> {
         let length = if self.flexible {
             self.compact_length(nullable)?
         } else {
@@ -102,7 +117,7 @@ impl<'a> Walk<'a> {
                 length,
             });
         }
-        self.skip_counted(length)
+        self.skip_counted(length).map(|()| length)
     }
 
     fn tagged_fields(&mut self, fields: &[Field]) -> Result<(), ShapeError> {
@@ -134,6 +149,10 @@ impl<'a> Walk<'a> {
         self.tagged_fields += tagged_fields;
         if self.elements + TAGGED_FIELD_WEIGHT * self.tagged_fields > MAX_ELEMENTS {
             return Err(ShapeError::TooManyElements { at: self.at() });
+        }
+        self.repeated += elements * self.long_names;
+        if self.repeated > MAX_REPEATED_BYTES {
+            return Err(ShapeError::RepeatedNames { at: self.at() });
         }
         Ok(())
     }

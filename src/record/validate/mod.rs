@@ -116,6 +116,18 @@ pub fn validate(
     produce_version: i16,
     now: TimestampMs,
 ) -> Result<Validated, Refusal> {
+    validate_counting(records, config, produce_version, now, &mut 0)
+}
+
+/// Like [`validate`], and adds the size of the decompressed records to `decompressed`, also if the
+/// batch is rejected.
+pub fn validate_counting(
+    records: Option<&Bytes>,
+    config: &TopicConfig,
+    produce_version: i16,
+    now: TimestampMs,
+    decompressed: &mut usize,
+) -> Result<Validated, Refusal> {
     let records = records.ok_or_else(no_batch)?;
     let batch = single_batch(records, produce_version)?;
     let codec = check_batch(&batch, config)?;
@@ -127,7 +139,11 @@ pub fn validate(
         finish(&rules, batch.header, &bytes, batch.body(), target)?
     } else {
         compression::with_buffer(|buffer| {
-            compression::decompress(codec, batch.body(), buffer, decompressed_max(config))?;
+            let max = decompressed_max(config);
+            let result = compression::decompress(codec, batch.body(), buffer, max);
+            // A codec does not tell how far it got before an error.
+            *decompressed += if result.is_ok() { buffer.len() } else { max };
+            result?;
             finish(&rules, batch.header, &bytes, buffer, target)
         })?
     };

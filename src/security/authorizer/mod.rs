@@ -6,23 +6,29 @@
 //! - a decision allocates nothing
 
 pub mod denials;
-mod patterns;
+mod entry;
 
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use self::patterns::Patterns;
+use uuid::Uuid;
+
+use self::entry::applies;
 use super::Principal;
 use crate::config::def::authorizer::AuthorizerConfig;
-use crate::metadata::access::{Acl, AclOperation, AclPermission, AclResourceType};
+use crate::metadata::access::{
+    Acl, AclIndex, AclOperation, AclPermission, AclResourceType, PatternType,
+};
 
-/// The ACLs of a cluster, prepared for decisions. Immutable: a change creates a new one.
+/// The type of the principals that ACLs can name.
+const USER: &str = "User:";
+
+/// The ACLs of a cluster at one time. It shares them with the metadata, so a new one is cheap.
 pub struct Authorizer {
     super_users: Vec<Arc<str>>,
     allow_without_acl: bool,
-    /// In the order of [`AclResourceType::ALL`].
-    resources: [Patterns; AclResourceType::ALL.len()],
+    acls: AclIndex,
 }
 
 /// A decision, with the reason.
@@ -58,18 +64,18 @@ impl fmt::Display for Rule<'_> {
 
 impl Authorizer {
     pub fn new(config: &AuthorizerConfig, acls: impl IntoIterator<Item = Arc<Acl>>) -> Self {
-        let mut by_type = AclResourceType::ALL
-            .iter()
-            .map(|_| Vec::new())
-            .collect::<Vec<_>>();
-        for acl in acls {
-            by_type[acl.resource.kind.place()].push(acl);
+        let mut index = AclIndex::default();
+        for (id, acl) in (0..).zip(acls) {
+            index.set(Uuid::from_u128(id), Some(acl));
         }
-        let mut by_type = by_type.into_iter();
+        Self::with_index(config, index)
+    }
+
+    pub fn with_index(config: &AuthorizerConfig, acls: AclIndex) -> Self {
         Self {
             super_users: config.super_users().map(Arc::from).collect(),
             allow_without_acl: config.allow_everyone_if_no_acl_found,
-            resources: std::array::from_fn(|_| Patterns::new(by_type.next().unwrap_or_default())),
+            acls,
         }
     }
 
@@ -88,12 +94,12 @@ impl Authorizer {
         }
         let host = host.to_canonical();
         let (mut has_acls, mut allowed_by) = (false, None);
-        for entries in self.resources[kind.place()].matching(name) {
+        for resource in self.acls.including(kind, name) {
             has_acls = true;
-            for entry in entries.of(who).filter(|e| e.applies(host, operation)) {
-                match entry.acl.permission {
-                    AclPermission::Deny => return verdict(false, Rule::Acl(&entry.acl)),
-                    AclPermission::Allow => allowed_by = allowed_by.or(Some(&entry.acl)),
+            for acl in self.applying(resource, who, host, operation) {
+                match acl.permission {
+                    AclPermission::Deny => return verdict(false, Rule::Acl(acl)),
+                    AclPermission::Allow => allowed_by = allowed_by.or(Some(acl)),
                 }
             }
         }
@@ -105,7 +111,7 @@ impl Authorizer {
     }
 
     /// Decides whether a principal may do an operation on at least one resource of a type, existing
-    /// or not (KIP-679). Takes time in proportion to the number of ACLs.
+    /// or not (KIP-679). Takes time in proportion to the number of its ACLs.
     pub fn may_somewhere(
         &self,
         who: &Principal,
@@ -121,8 +127,44 @@ impl Authorizer {
             } => return false,
             _ => {}
         }
-        self.resources[kind.place()].allow_any(who, host.to_canonical(), operation)
+        let host = host.to_canonical();
+        let denies = |resource| {
+            let mut acls = self.applying(resource, who, host, operation);
+            acls.any(|acl| acl.permission == AclPermission::Deny)
+        };
+        let own = principals(who)
+            .into_iter()
+            .flat_map(|it| self.acls.of_principal(it));
+        own.map(|(_, acl)| acl)
+            .filter(|acl| acl.resource.kind == kind && acl.permission == AclPermission::Allow)
+            .filter(|acl| applies(acl, host, operation))
+            .any(|acl| {
+                let name = &*acl.resource.name;
+                !denies((kind, acl.resource.pattern, name))
+                    && !self.acls.prefixes(kind, name).any(denies)
+            })
     }
+
+    /// The ACLs of a resource that are about this request.
+    fn applying<'a>(
+        &'a self,
+        resource: (AclResourceType, PatternType, &str),
+        who: &Principal,
+        host: IpAddr,
+        operation: AclOperation,
+    ) -> impl Iterator<Item = &'a Arc<Acl>> {
+        let named = principals(who)
+            .into_iter()
+            .flat_map(move |it| self.acls.of_resource(resource, Some(it)));
+        named
+            .map(|(_, acl)| acl)
+            .filter(move |acl| applies(acl, host, operation))
+    }
+}
+
+/// The principals in ACLs that include a client.
+fn principals(who: &Principal) -> [[&str; 2]; 2] {
+    [[USER, who.name()], [USER, "*"]]
 }
 
 #[cfg(test)]

@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::credential::{credential_from, hmac, is_same, salt_password};
+use super::credential::{credential_from, hmac, salt_password};
 use super::exchange::{Failure, Identity};
 use crate::base::base64;
 use crate::base::ids::TimestampMs;
-use crate::metadata::access::{AccessImage, DelegationToken, ScramCredential, ScramMechanism};
+use crate::metadata::access::{AccessImage, ScramCredential, ScramMechanism};
 use crate::security::Principal;
 
 /// The tagged field in which a broker tells the controller who sends a request about tokens.
@@ -37,16 +37,6 @@ pub fn credential_of(secret_key: &str, id: &str, mechanism: ScramMechanism) -> S
     let salt = hmac(mechanism, secret_key.as_bytes(), &[b"salt", id.as_bytes()]);
     let salted = salt_password(mechanism, password.as_bytes(), &salt, ITERATIONS);
     credential_from(mechanism, &salted, salt, ITERATIONS)
-}
-
-/// The token with this secret part.
-pub fn token_with_hmac<'a>(
-    access: &'a AccessImage,
-    secret_key: &str,
-    hmac: &[u8],
-) -> Option<&'a Arc<DelegationToken>> {
-    let mut tokens = access.tokens();
-    tokens.find(|token| is_same(&token_hmac(secret_key, &token.id), hmac))
 }
 
 /// The tagged fields of a request about tokens. They replace those of the client.
@@ -81,6 +71,7 @@ pub fn owner(access: &AccessImage, id: &str, now_ms: TimestampMs) -> Result<Iden
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::metadata::access::DelegationToken;
     use crate::metadata::{MetadataDelta, MetadataImage, MetadataRecord};
     use crate::security::sasl::credential::is_password;
 

@@ -23,6 +23,6 @@ mod scram;
 
 pub use authentication::{Authentication, Surroundings};
 pub use credential::{credential_from, credential_of, hash, hmac, is_same, salt_password};
-pub use delegation::{requester, sent_by, token_hmac, token_with_hmac};
+pub use delegation::{requester, sent_by, token_hmac};
 pub use exchange::{Exchange, Failure, Identity, Step};
 pub use mechanism::Mechanism;

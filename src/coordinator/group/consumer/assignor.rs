@@ -155,13 +155,20 @@ fn balanced(
     loop {
         let mut moved = false;
         for from in 0..assigned.len() {
+            // If one partition of a topic cannot move, the following ones cannot either.
+            let mut settled = None;
             for partition in assigned[from].clone() {
+                if settled == Some(partition.0) {
+                    continue;
+                }
                 let to = least_loaded(&partition.0, &assigned);
                 let to = to.filter(|to| assigned[*to].len() + 1 < assigned[from].len());
                 if let Some(to) = to {
                     assigned[from].remove(&partition);
                     assigned[to].insert(partition);
                     moved = true;
+                } else {
+                    settled = Some(partition.0);
                 }
             }
         }

@@ -7,6 +7,7 @@
 //! 4. compute the target assignment of all members;
 //! 5. move this member towards its target.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -22,7 +23,7 @@ use super::member::{
 use super::migration::upgrade;
 use super::reconcile::{Target, check_epoch, reconcile};
 use super::record::{Fact, ResolvedRegex, TargetEpoch};
-use super::subscriptions::{Topics, Visible, compile, names, resolve};
+use super::subscriptions::{Topics, Visible, matching, names};
 use crate::base::ErrorCode;
 use crate::base::ids::TimestampMs;
 use crate::config::ConsumerGroupConfig;
@@ -260,7 +261,7 @@ fn beat(
     let mut topics = None;
     if changed
         || is_behind
-        || regexes != group.regexes
+        || matches!(&regexes, Cow::Owned(new) if *new != group.regexes)
         || group.compared_with != heartbeat.metadata.offset()
     {
         let all = others()
@@ -455,14 +456,14 @@ fn returning(current: &Current) -> Current {
 
 /// Takes over what a heartbeat says about its member, and returns the regular expressions of the
 /// group with their topics.
-fn update(
-    group: &ConsumerGroup,
+fn update<'a>(
+    group: &'a ConsumerGroup,
     id: &StrBytes,
     member: &mut Member,
     heartbeat: &Heartbeat,
     wall_ms: TimestampMs,
     records: &mut Vec<Record>,
-) -> Result<BTreeMap<StrBytes, ResolvedRegex>, ApiError> {
+) -> Result<Cow<'a, BTreeMap<StrBytes, ResolvedRegex>>, ApiError> {
     let request = &heartbeat.request;
     let text = |text: &Option<StrBytes>| text.as_deref().map(owned);
     let subscription = &mut member.subscription;
@@ -487,21 +488,7 @@ fn update(
         assignor: text(&request.server_assignor).or(subscription.assignor.take()),
         classic: heartbeat.classic.clone(),
     };
-    let mut regexes = group.regexes.clone();
-    let now = |text: &StrBytes| {
-        let regex = compile(text).or_else(|reason| {
-            let message = format!(
-                "SubscribedTopicRegex `{text}` is not a valid regular expression: {reason}."
-            );
-            refuse(ErrorCode::InvalidRegularExpression, message)
-        })?;
-        Ok::<_, ApiError>(resolve(
-            &regex,
-            &heartbeat.metadata,
-            &heartbeat.visible,
-            wall_ms,
-        ))
-    };
+    let mut regexes = Cow::Borrowed(&group.regexes);
     if let Some(regex) = &subscription.regex {
         let is_due = |resolved: &ResolvedRegex| {
             resolved.version != heartbeat.metadata.offset()
@@ -509,18 +496,56 @@ fn update(
         };
         let known = regexes.get(regex);
         if known.is_none_or(is_due) {
-            let resolved = now(regex)?;
+            let resolved = ResolvedRegex {
+                topics: resolve(regex, known, heartbeat)?,
+                version: heartbeat.metadata.offset(),
+                timestamp: wall_ms,
+            };
             records.push(group.record(Fact::Regex(regex.clone(), Some(resolved.clone()))));
-            regexes.insert(regex.clone(), resolved);
+            regexes.to_mut().insert(regex.clone(), resolved);
         }
     }
     if let Some(old) = before.filter(|old| subscription.regex.as_ref() != Some(old))
         && !group.uses_regex(&old, id)
     {
         records.push(group.record(Fact::Regex(old.clone(), None)));
-        regexes.remove(&old);
+        regexes.to_mut().remove(&old);
     }
     Ok(regexes)
+}
+
+/// The topics of a regular expression. One that the group already uses keeps its topics if it is
+/// rejected now: an earlier version had another syntax and no limits, or new topics exceed a limit.
+fn resolve(
+    regex: &StrBytes,
+    known: Option<&ResolvedRegex>,
+    heartbeat: &Heartbeat,
+) -> Result<BTreeSet<StrBytes>, ApiError> {
+    let shown = || format!("{:.200}", regex.as_str());
+    match (
+        matching(regex, &heartbeat.metadata, &heartbeat.visible),
+        known,
+    ) {
+        (Ok(topics), _) => Ok(topics),
+        (Err(reason), Some(known)) => {
+            let group = heartbeat.request.group_id.as_str();
+            tracing::warn!(
+                group,
+                regex = shown(),
+                reason,
+                "a subscription keeps its topics, but finds no new ones; change its regular expression"
+            );
+            let visible = known.topics.iter().filter(|it| (heartbeat.visible.0)(it));
+            Ok(visible.cloned().collect())
+        }
+        (Err(reason), None) => refuse(
+            ErrorCode::InvalidRegularExpression,
+            format!(
+                "SubscribedTopicRegex `{}` is not a valid regular expression: {reason}.",
+                shown()
+            ),
+        ),
+    }
 }
 
 /// Computes the target assignment of all members: the records of those that change, and the target

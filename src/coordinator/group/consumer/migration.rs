@@ -5,6 +5,7 @@
 //! and partitions, and the generation becomes the epoch.
 
 use std::collections::BTreeSet;
+use std::collections::HashSet;
 
 use kafka_protocol::messages::JoinGroupRequest;
 use kafka_protocol::protocol::StrBytes;
@@ -146,23 +147,22 @@ impl ConsumerGroup {
         &self,
         request: &'a JoinGroupRequest,
     ) -> Option<&'a StrBytes> {
-        let is_common = |name: &&StrBytes| {
-            let mut members = self
-                .members
-                .values()
-                .filter_map(|it| it.subscription.classic.as_ref());
-            members.all(|member| {
-                member
-                    .supported_protocols
-                    .iter()
-                    .any(|it| it.name == **name)
-            })
-        };
+        let mut common: HashSet<&StrBytes> = request.protocols.iter().map(|it| &it.name).collect();
+        for member in self
+            .members
+            .values()
+            .filter_map(|it| it.subscription.classic.as_ref())
+        {
+            let supported = member.supported_protocols.iter();
+            common = supported
+                .filter_map(|it| common.get(&it.name).copied())
+                .collect();
+        }
         request
             .protocols
             .iter()
             .map(|it| &it.name)
-            .find(is_common)
+            .find(|name| common.contains(name))
             .filter(|_| request.protocol_type == *CONSUMER)
     }
 

@@ -5,18 +5,15 @@ use std::fmt;
 use std::sync::Arc;
 
 use kafka_protocol::protocol::StrBytes;
-use regex::{Regex, RegexBuilder};
 use twox_hash::XxHash3_128;
 
 use super::group::ConsumerGroup;
 use super::member::{Partition, Subscription};
 use super::record::ResolvedRegex;
-use crate::base::ids::{TimestampMs, TopicId};
+use crate::base::ids::TopicId;
+use crate::base::pattern::{Alphabet, Pattern};
 use crate::coordinator::group::record::owned;
 use crate::metadata::MetadataImage;
-
-/// Memory for a compiled regular expression.
-const REGEX_MAX_BYTES: usize = 1 << 20;
 
 /// Whether a client may see a topic. A regular expression must not reveal others.
 #[derive(Clone)]
@@ -34,32 +31,27 @@ impl fmt::Debug for Visible {
     }
 }
 
-/// A regular expression that matches whole names, with the syntax of RE2.
+/// The topics that match a regular expression, and that the client may see.
 ///
 /// # Errors
-/// What is wrong with it.
-pub fn compile(text: &str) -> Result<Regex, String> {
-    let build = |text: &str| RegexBuilder::new(text).size_limit(REGEX_MAX_BYTES).build();
-    // Alone first: `a)|(b` is valid only between the parentheses.
-    build(text)
-        .and_then(|_| build(&format!("^(?:{text})$")))
-        .map_err(|error| error.to_string())
-}
-
-/// The topics that match, and that the client may see.
-pub fn resolve(
-    regex: &Regex,
+/// Why the expression is invalid, or which limit it exceeds.
+pub fn matching(
+    regex: &str,
     metadata: &MetadataImage,
     visible: &Visible,
-    timestamp: TimestampMs,
-) -> ResolvedRegex {
-    let names = metadata.topics().iter().map(|topic| &*topic.name);
-    let names = names.filter(|name| regex.is_match(name) && (visible.0)(name));
-    ResolvedRegex {
-        topics: names.map(owned).collect(),
-        version: metadata.offset(),
-        timestamp,
+) -> Result<BTreeSet<StrBytes>, String> {
+    let pattern = Pattern::new(regex, Alphabet::Ascii).map_err(|error| error.to_string())?;
+    let (mut matcher, mut topics) = (pattern.matcher(), BTreeSet::new());
+    // Rights first: otherwise the limit of work could reveal the names of other topics.
+    for topic in metadata.topics().iter().filter(|it| (visible.0)(&it.name)) {
+        if matcher
+            .matches(&topic.name)
+            .map_err(|error| error.to_string())?
+        {
+            topics.insert(owned(&topic.name));
+        }
     }
+    Ok(topics)
 }
 
 /// The existing topics of a group.
@@ -141,17 +133,5 @@ impl ConsumerGroup {
         others
             .filter_map(|(_, member)| member.subscription.regex.as_ref())
             .any(|used| used == regex)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn patterns_match_whole_names() {
-        let regex = compile("a|b").unwrap();
-        assert!(regex.is_match("b") && !regex.is_match("ab"));
-        assert!(compile("a)|(b").is_err());
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use kafka_protocol::protocol::StrBytes;
 
 use super::progress::Progress;
-use super::tasks::{CurrentAssignment, Role, Task};
+use super::tasks::CurrentAssignment;
 use super::topology::{Configured, inputs};
 use crate::base::ids::Offset;
 use crate::base::time::Mono;
@@ -105,22 +105,16 @@ impl StreamsGroup {
         }
     }
 
-    /// The subtopology that consumes a topic.
-    fn reader_of(&self, topic: &StrBytes) -> Option<&StrBytes> {
-        let mut parts = self.topics.subtopologies.iter();
-        Some(
-            &parts
-                .find(|part| inputs(part).any(|it| it == topic))?
-                .subtopology_id,
-        )
+    /// The first subtopology that consumes each topic.
+    pub fn readers(&self) -> BTreeMap<&StrBytes, &StrBytes> {
+        let parts = self.topics.subtopologies.iter().rev();
+        parts
+            .flat_map(|part| inputs(part).map(|topic| (topic, &part.subtopology_id)))
+            .collect()
     }
 
     pub fn is_subscribed_to(&self, topic: &StrBytes) -> bool {
-        !self.members.is_empty() && self.reader_of(topic).is_some()
-    }
-
-    /// The active task that consumes a partition.
-    pub fn task_of(&self, topic: &StrBytes, partition: i32) -> Option<Task> {
-        Some((Role::Active, (self.reader_of(topic)?.clone(), partition)))
+        let mut topics = self.topics.subtopologies.iter().flat_map(inputs);
+        !self.members.is_empty() && topics.any(|it| it == topic)
     }
 }

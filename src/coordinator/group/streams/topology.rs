@@ -14,6 +14,8 @@ pub const MISSING_INTERNAL_TOPICS: i8 = 3;
 
 /// With more tasks, the assignment of a member might not fit into a record.
 const TASKS_MAX: i64 = 50_000;
+/// Every heartbeat lists the topics of all tasks for interactive queries.
+const TASK_INPUTS_MAX: i64 = 1_000_000;
 
 type Counts = BTreeMap<StrBytes, i32>;
 
@@ -85,6 +87,14 @@ impl Configured {
         }
         if tasks.values().map(|it| i64::from(*it)).sum::<i64>() > TASKS_MAX {
             return wrong(format!("The topology has more than {TASKS_MAX} tasks."));
+        }
+        let task_inputs = parts
+            .iter()
+            .map(|it| i64::from(tasks[&it.subtopology_id]) * inputs(it).count() as i64);
+        if task_inputs.sum::<i64>() > TASK_INPUTS_MAX {
+            return wrong(format!(
+                "The tasks of the topology have more than {TASK_INPUTS_MAX} input topics together."
+            ));
         }
         let internal = parts.iter().flat_map(|it| {
             it.repartition_source_topics
@@ -166,15 +176,24 @@ pub fn with_repartition_topics(
         .flat_map(|it| &it.repartition_source_topics)
         .filter(|it| it.partitions > 0);
     counts.extend(chosen.map(|it| (it.name.clone(), it.partitions)));
-    let mut open: Vec<&Subtopology> = parts.iter().collect();
+    // Only a subtopology with a known input is looked at, so the rounds do not repeat all topics.
+    let mut readers: BTreeMap<&StrBytes, Vec<usize>> = BTreeMap::new();
+    for (n, part) in parts.iter().enumerate() {
+        inputs(part).for_each(|name| readers.entry(name).or_default().push(n));
+    }
+    let mut is_ready = Vec::from_iter(parts.iter().map(|it| most(it, &counts).is_some()));
+    let mut open = Vec::from_iter(0..parts.len());
     loop {
         let before = open.len();
-        open.retain(|part| {
-            let Some(count) = most(part, &counts) else {
+        open.retain(|n| {
+            let Some(count) = is_ready[*n].then(|| most(&parts[*n], &counts)).flatten() else {
                 return true;
             };
-            for sink in &part.repartition_sink_topics {
+            for sink in &parts[*n].repartition_sink_topics {
                 counts.entry(sink.clone()).or_insert(count);
+                for reader in readers.remove(sink).unwrap_or_default() {
+                    is_ready[reader] = true;
+                }
             }
             false
         });

@@ -24,7 +24,9 @@ use crate::coordinator::group::consumer::ConsumerGroup;
 use crate::coordinator::group::consumer::classic_data::{read_assignment, write_assignment};
 use crate::coordinator::group::consumer::heartbeat::{Heartbeat, LEAVE};
 use crate::coordinator::group::consumer::member::{AWAY, Partition, by_topic};
+use crate::coordinator::group::consumer::record::{ConsumerRecord, Fact, ResolvedRegex};
 use crate::coordinator::group::consumer::subscriptions::Visible;
+use crate::coordinator::group::record::Record;
 use crate::coordinator::group::request::{Client, GroupRequest};
 use crate::coordinator::group::shard::Group;
 
@@ -370,6 +372,33 @@ fn groups_follow_their_topics() {
     fleet.world.delete_topic("orders");
     fleet.settle();
     assert_eq!(fleet.owned(), "a: ordinary0");
+}
+
+#[test]
+fn stored_pattern_beyond_the_limits_keeps_its_topics() {
+    const STORED: &str = "orders|(a{1000}){1000}";
+    let mut fleet = Fleet::new(GroupConfig::default(), &[("orders", 1)]);
+    fleet.join("a", &[]);
+    fleet.consumers.get_mut("a").unwrap().regex = Some(STORED);
+    assert_eq!(
+        fleet.beat("a", true),
+        ErrorCode::InvalidRegularExpression.code()
+    );
+    let resolved = ResolvedRegex {
+        topics: [text("orders")].into(),
+        version: -1,
+        timestamp: 0,
+    };
+    let record = ConsumerRecord {
+        group: text("g"),
+        fact: Fact::Regex(text(STORED), Some(resolved)),
+    };
+    fleet
+        .world
+        .append(None, vec![Record::Consumer(record.into())]);
+    fleet.world.restart();
+    fleet.settle();
+    assert_eq!(fleet.owned(), "a: orders0");
 }
 
 #[test]

@@ -14,6 +14,7 @@ use crate::coordinator::group::request::{Client, GroupRequest};
 use crate::coordinator::group::shard::Group;
 use crate::coordinator::group::streams::heartbeat::{StreamsBeat, StreamsHeartbeat};
 use crate::coordinator::group::streams::tasks::{Role, Task, TaskId, assignment, tasks};
+use crate::coordinator::group::streams::topology::Configured;
 use crate::protocol::streams::{
     Assignment, CopartitionGroup, StreamsGroupHeartbeatRequest, Subtopology, TaskOffset, TopicInfo,
     Topology,
@@ -367,4 +368,26 @@ fn a_standby_takes_over_although_another_member_has_fewer_tasks() {
     fleet.settle(&["c1", "b1"]);
     assert_eq!(fleet.with_state("b1", Role::Active), [0, 1, 2, 3, 4]);
     assert_eq!(fleet.with_state("c1", Role::Warmup).len(), 2);
+}
+
+#[test]
+fn tasks_have_a_limited_number_of_input_topics() {
+    let mut world = World::new(GroupConfig::default());
+    world.grow("t", 200);
+    let tasks = |topics| {
+        let part = Subtopology {
+            subtopology_id: text("0"),
+            source_topics: vec![text("t"); topics],
+            ..Subtopology::default()
+        };
+        let topology = Topology {
+            subtopologies: vec![part],
+            ..Topology::default()
+        };
+        Configured::of(&topology, &world.metadata)
+            .tasks
+            .into_values()
+            .sum::<i32>()
+    };
+    assert_eq!([tasks(5000), tasks(5001)], [200, 0]);
 }

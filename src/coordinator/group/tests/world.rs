@@ -149,7 +149,7 @@ impl World {
         }
     }
 
-    fn append(&mut self, transaction: Option<i64>, records: Vec<Record>) {
+    pub fn append(&mut self, transaction: Option<i64>, records: Vec<Record>) {
         for record in records {
             let (key, value) = record.encode();
             assert_eq!(Record::decode(&key, value.as_deref()).as_ref(), Ok(&record));

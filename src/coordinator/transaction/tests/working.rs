@@ -339,8 +339,10 @@ fn transactions_are_filtered() {
     let mut listed = |request: ListTransactionsRequest| {
         let (filter, _) = TransactionFilter::of(&request).unwrap();
         let listed: Vec<kafka_protocol::messages::list_transactions_response::TransactionState> =
-            world.ask(TransactionRequest::List(Arc::new(filter)));
-        listed
+            world.ask(TransactionRequest::List(Arc::new(filter.clone())));
+        filter
+            .matching(listed)
+            .unwrap()
             .iter()
             .map(|it| it.transactional_id.to_string())
             .collect::<Vec<_>>()
