@@ -102,6 +102,7 @@ const PURE: &[&str] = &[
     "remote/credentials/mechanism.rs",
     "remote/credentials/scram.rs",
     "api/authentication/login.rs",
+    "cli/acl/mistakes.rs",
     "cli/acl/rules.rs",
     "cli/cluster/elect/plan.rs",
     "cli/cluster/status/judgement.rs",

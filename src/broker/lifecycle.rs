@@ -69,16 +69,26 @@ impl Broker {
 }
 
 /// Registers and sends heartbeats until unfenced. Returns the broker epoch.
+///
+/// # Errors
+/// POLICY_VIOLATION if this node is more open than it may be; the errors of the registration.
 pub async fn join(broker: &Broker, registration: &Registration) -> Result<i64, ApiError> {
+    let check_protection = || {
+        let checked = broker.check_own_protection();
+        checked.map_err(|why| ApiError::new(ErrorCode::PolicyViolation, why))
+    };
     loop {
         let epoch = register(broker, registration).await?;
         let is_registered = reports::prove(broker, epoch).await;
         if is_registered {
             // From here on, the logs forget what they have lost: the controller knows it.
             broker.replicas.logs.set_broker_epoch(epoch);
+            // Before this broker gets partitions to lead. Only the second check has all metadata.
+            check_protection()?;
         }
         if is_registered && become_unfenced(broker, epoch).await {
             broker.catch_up().await;
+            check_protection()?;
             broker.joined.set();
             return Ok(epoch);
         }

@@ -12,6 +12,7 @@ mod config;
 pub mod config_import;
 mod connect;
 mod consume;
+mod credentials;
 mod dump;
 mod error;
 mod escapes;

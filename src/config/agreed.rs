@@ -7,6 +7,7 @@ use std::cmp::Ordering;
 
 use super::def::{BROKER, TOPIC};
 use super::key::{Key, Synonym, Update};
+use super::protection;
 use super::settings::{Agreed, Overrides, Settings, Source, scaled};
 use crate::base::deliberate_bug::{Bug, has_bug};
 use crate::base::ids::BrokerId;
@@ -262,6 +263,7 @@ impl Settings {
 /// The values of a node that is gone, without those that all present nodes have set themselves.
 pub fn without_replaced(gone: &Overrides, nodes: &[NodeValues]) -> Overrides {
     let mut rest = gone.clone();
+    rest.remove(protection::PUBLISHED_AS);
     for family in families().filter(|family| family.is_set_by_all(nodes)) {
         rest.retain(|name, _| family.keys.iter().all(|key| key.name != name));
     }

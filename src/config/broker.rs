@@ -138,6 +138,13 @@ impl BrokerConfig {
             "listeners",
             "",
         );
+        rule(
+            cluster.cluster_previous_secret.is_none() || cluster.cluster_secret.is_some(),
+            "cluster.previous.secret",
+            "be set together with",
+            "cluster.secret",
+            "",
+        );
         let is_listener = |name: &String| {
             let listeners = network.listeners();
             listeners

@@ -78,6 +78,20 @@ error: unknown key `log.retention.hour`
    = help: the nearest key is `log.retention.hours`
 ```
 
+## Values from files and variables
+
+A value, or a part of it, can be a placeholder of Kafka's configuration providers. klamm reads it at
+each start, and needs no `config.providers`.
+
+| Placeholder | Value |
+|---|---|
+| `${file:/etc/klamm/secrets.properties:admin}` | the key `admin` of a properties file |
+| `${directory:/run/secrets:password}` | the contents of `/run/secrets/password`, without the last line break |
+| `${env:PASSWORD}` | an environment variable |
+
+klamm does not start if the value is missing or empty. Values that are set while the cluster runs
+cannot have placeholders.
+
 ## Changing values while the cluster runs
 
 Use `klamm config`, `kafka-configs.sh` or any admin client. All topic keys can be changed. Broker

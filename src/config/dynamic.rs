@@ -3,6 +3,7 @@
 use super::broker::BrokerConfig;
 use super::def::BROKER;
 use super::key::Update;
+use super::placeholder;
 use super::problem::Problem;
 use super::resource::Resource;
 use super::settings::{Layer, Overrides, Settings};
@@ -75,6 +76,7 @@ fn usable(overrides: &Overrides, problems: &mut Vec<Problem>) -> Layer {
             Some(key) if key.update == Update::ReadOnly => {
                 Some("the key cannot be changed while the broker runs".to_owned())
             }
+            Some(_) if placeholder::is_in(text) => Some(placeholder::NOT_DYNAMIC.to_owned()),
             Some(key) => match key.check(text) {
                 Ok(plain) => {
                     usable.insert(key.name, plain);

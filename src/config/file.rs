@@ -15,6 +15,7 @@ use toml::de::{DeTable, DeValue};
 use super::def::{BROKER, TOPIC};
 use super::key::{Key, Type, Unit};
 use super::listener_keys::{find, stored_name};
+use super::placeholder::{self, Providers};
 use super::problem::{Place, Problem, SourceFile};
 use super::settings::Fixed;
 use super::unsupported;
@@ -22,6 +23,7 @@ use super::unsupported;
 /// Reads the values of a file and adds errors to `problems`.
 pub(super) fn read(
     file: &Arc<SourceFile>,
+    providers: Option<Providers>,
     problems: &mut Vec<Problem>,
 ) -> BTreeMap<&'static str, Fixed> {
     let place = |span: Range<usize>| Place::File {
@@ -69,7 +71,7 @@ pub(super) fn read(
             ));
             continue;
         }
-        match text_of(key, value).and_then(|text| human(key, &text)) {
+        match text_of(key, value).and_then(|text| human(key, &text, providers)) {
             Ok(value_text) => {
                 set.insert(
                     stored,
@@ -87,6 +89,13 @@ pub(super) fn read(
 
 /// An unknown key, with a suggestion.
 pub(super) fn unknown(name: &str, place: Place) -> Problem {
+    if let Some((unsupported::NOT_IMPORTED, key)) = name.split_once('.') {
+        let message =
+            format!("`klamm config import` could not take over {key}, which restricts clients");
+        return Problem::new(message, Some(place)).with_help(
+            "set the restriction in another way, or decide to do without it; then delete this line",
+        );
+    }
     let problem = Problem::new(format!("unknown key `{name}`"), Some(place));
     if let Some(why) = unsupported::why_absent(name) {
         return problem.with_help(why);
@@ -123,9 +132,10 @@ pub(super) fn refused(name: &str, key: &Key, why: &str, place: Place) -> Problem
     }
 }
 
-/// Converts a value with units to the plain form of a key.
-pub(super) fn human(key: &Key, text: &str) -> Result<String, String> {
-    let plain = key.unit.plain(text)?;
+/// Converts a value with units and placeholders to the plain form of a key.
+pub(super) fn human(key: &Key, text: &str, providers: Option<Providers>) -> Result<String, String> {
+    let text = placeholder::resolve(text, providers)?;
+    let plain = key.unit.plain(&text)?;
     key.check(&plain).map_err(
         |error| match error.why.strip_prefix("Not a number of type ") {
             Some(_) => format!("`{}` is not {}", error.value, wanted(key)),

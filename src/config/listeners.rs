@@ -57,7 +57,7 @@ impl Protocol {
         Self::SaslSsl,
     ];
 
-    fn parse(name: &str) -> Option<Self> {
+    pub(super) fn parse(name: &str) -> Option<Self> {
         let is_same = |known: &&str| known.eq_ignore_ascii_case(name);
         Some(Self::ALL[PROTOCOLS.iter().position(is_same)?])
     }

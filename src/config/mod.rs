@@ -22,7 +22,9 @@ pub mod listeners;
 pub mod load;
 #[cfg(test)]
 mod parity;
+pub mod placeholder;
 pub mod problem;
+pub mod protection;
 pub mod render;
 pub mod resource;
 pub mod secrets;

@@ -14,6 +14,8 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ("node.id", "Kafka has no default. In klamm, the first node has the number 1, and joining nodes get the next ones."),
     ("controller.quorum.bootstrap.servers", "Kafka needs formatted data directories. In klamm, a node with an empty one joins the cluster, or the first node in the list creates it."),
     ("cluster.secret", "Only in klamm. Kafka lets everybody who reaches a listener act as a broker, unless it has an authorizer."),
+    ("cluster.previous.secret", "Only in klamm."),
+    ("security.downgrade.enable", "Only in klamm. Kafka starts without the security whose keys are left out."),
     ("broker.heartbeat.interval.ms", "Kafka's default is 2 seconds."),
     ("broker.session.timeout.ms", "Kafka's default is 9 seconds. klamm's is shorter, because heartbeats have a connection of their own."),
     ("process.roles", "Kafka has no default. Every klamm node is broker and controller."),

@@ -6,6 +6,7 @@ use super::check::elements_of;
 use super::def::{Area, BROKER};
 use super::describe;
 use super::key::{Allowed, Key, Type};
+use super::placeholder;
 use super::settings::Settings;
 use super::units;
 
@@ -35,6 +36,7 @@ fn toml_key(name: &str) -> String {
 
 fn toml_value(key: &Key, plain: &str) -> String {
     match key.value_type {
+        _ if placeholder::is_in(plain) => quoted(plain),
         Type::Boolean | Type::Double => plain.to_owned(),
         Type::Int | Type::Short | Type::Long => match plain
             .parse()

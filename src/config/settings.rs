@@ -66,6 +66,8 @@ pub struct Settings {
     pub(super) agreed: BTreeMap<&'static str, Agreed>,
     /// Keys that the startup configuration of some node does not set.
     pub(super) not_set_by_all: BTreeSet<&'static str>,
+    /// Whether klamm has composed `listeners` from an address.
+    has_implied_listeners: bool,
 }
 
 impl Settings {
@@ -89,6 +91,35 @@ impl Settings {
             place: Place::Cluster,
         });
         self
+    }
+
+    /// These settings, whose `listeners` the user has not named with their protocols.
+    pub fn with_implied_listeners(mut self) -> Settings {
+        self.has_implied_listeners = true;
+        self
+    }
+
+    pub(super) fn has_chosen_listeners(&self) -> bool {
+        self.fixed.contains_key("listeners") && !self.has_implied_listeners
+    }
+
+    /// These settings with the listener that other nodes have used so far. A configured one stays.
+    pub fn with_node_listener(mut self, name: &str) -> Settings {
+        if !self.fixed.contains_key("security.inter.broker.protocol") {
+            let used = Fixed {
+                value: name.to_owned(),
+                place: Place::Cluster,
+            };
+            self.fixed
+                .entry("inter.broker.listener.name")
+                .or_insert(used);
+        }
+        self
+    }
+
+    /// The value of the startup configuration by its full name, which may be that for one listener.
+    pub(super) fn startup_text(&self, name: &str) -> Option<&str> {
+        self.fixed.get(name).map(|fixed| fixed.value.as_str())
     }
 
     /// The effective value of a broker key, in plain form; `None` is null.

@@ -2,6 +2,12 @@
 //! key: in the file, in a request, or in an imported `server.properties`. Declared keys are never
 //! in this list.
 
+/// The table in which `klamm config import` lists restrictions that klamm cannot apply. A file with
+/// an entry in it does not start.
+pub const NOT_IMPORTED: &str = "not-imported";
+
+const PROVIDERS: &str =
+    "klamm always has the providers file, directory and env, as in ${file:PATH:KEY}, and no others";
 const NO_LOGIN: &str = "nodes prove that they know the cluster secret, without SASL";
 const NO_TOKENS: &str = "only clients request tokens";
 const PLUGIN: &str = "klamm loads no Java classes";
@@ -37,8 +43,8 @@ pub(super) const ABSENT: &[(&str, &str)] = &[
     ("broker.id", "use node.id"),
     ("broker.id.generation.enable", ZOOKEEPER),
     ("client.quota.callback.class", PLUGIN),
-    ("config.providers", "klamm reads environment variables: KLAMM_ and the key in capitals"),
-    ("config.providers.", "klamm reads environment variables: KLAMM_ and the key in capitals"),
+    ("config.providers", PROVIDERS),
+    ("config.providers.", PROVIDERS),
     ("confluent.", "it belongs to Confluent's distribution"),
     ("control.plane.listener.name", DROPPED),
     ("consumer.assignment.interval.ms", ASSIGNED_AT_ONCE),

@@ -17,6 +17,7 @@ use crate::broker::markers::remote::remote_markers;
 use crate::broker::share::Shares;
 use crate::broker::transactions::remote::remote_coordinators;
 use crate::broker::transactions::transaction_config;
+use crate::config::protection::Protection;
 use crate::config::{BrokerConfig, Settings};
 use crate::controller::ControllerHandle;
 use crate::coordinator::group::coordinator::GroupCoordinator;
@@ -42,6 +43,7 @@ pub(super) fn assemble(
     let id = config.node.node_id;
     let session_slots = config.network.max_incremental_fetch_session_cache_slots;
     let cluster_clock = ClusterClock::new(clock.clone());
+    let protection = Protection::of(&settings);
     Arc::new(Broker {
         id,
         metrics,
@@ -61,7 +63,7 @@ pub(super) fn assemble(
         replicas,
         replication: Default::default(),
         repair: Default::default(),
-        agreement: Agreement::new(cluster_clock.clone()),
+        agreement: Agreement::new(cluster_clock.clone(), protection),
         cleaner: LogCleaner::new(clock.clone(), config.cleaner.clone()),
         fetch_sessions: Mutex::new(FetchSessionCache::new(session_slots.max(0) as usize)),
         follower_sessions: Default::default(),

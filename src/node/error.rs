@@ -7,6 +7,7 @@ use std::time::Duration;
 use thiserror::Error;
 
 use super::data_dirs::DirectoriesError;
+use crate::base::ErrorCode;
 use crate::base::bind::BindError;
 use crate::base::ids::BrokerId;
 use crate::controller::ApiError;
@@ -51,7 +52,7 @@ pub enum StartError {
     )]
     JoinTimeout(Duration),
     #[error(
-        "the node at {0} has another cluster secret. `klamm cluster token` on its machine prints the --join option with the right one; if cluster.secret is configured, it must be the same on all nodes"
+        "the node at {0} has another cluster secret. `klamm cluster token` on its machine prints the right one; if cluster.secret is configured, it must be the same on all nodes"
     )]
     OtherSecret(Address),
     #[error(
@@ -65,6 +66,8 @@ pub enum StartError {
     },
     #[error("{0}")]
     NotAdmitted(String),
+    #[error("{0}")]
+    MoreOpen(String),
     #[error("{0}")]
     Rejected(#[from] Rejection),
     #[error("the node was stopped before it served")]
@@ -108,6 +111,9 @@ impl StartError {
 
 impl From<ApiError> for StartError {
     fn from(error: ApiError) -> Self {
+        if error.code == ErrorCode::PolicyViolation {
+            return StartError::MoreOpen(error.message.unwrap_or_default().to_string());
+        }
         StartError::Join(format!(
             "{:?}: {}",
             error.code,

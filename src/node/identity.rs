@@ -12,9 +12,10 @@ use super::joining::{self, Joiner};
 use super::listening::Sockets;
 use crate::base::disk::Disk;
 use crate::base::ids::BrokerId;
+use crate::config::protection::Protection;
 use crate::config::{BrokerConfig, Settings};
 use crate::peer::kept_secret::KeptSecret;
-use crate::peer::secret::Secret;
+use crate::peer::secret::Secrets;
 use crate::quorum::{Start, inspect};
 use crate::remote::Address;
 
@@ -40,8 +41,7 @@ pub(super) async fn find(
     caller: Option<Address>,
 ) -> Result<(Identity, Sockets), StartError> {
     let config = BrokerConfig::of(&settings);
-    let configured = config.cluster.cluster_secret.as_ref();
-    let configured = configured.and_then(|secret| Secret::parse(secret.reveal()).ok());
+    let configured = Secrets::configured(&config.cluster);
     let secret = KeptSecret::open(dir, configured).map_err(|source| StartError::Secret {
         dir: dir.to_owned(),
         source,
@@ -72,6 +72,8 @@ pub(super) async fn find(
         seeds,
         node_id: identity.settings.chosen_node_id(),
         secret: &identity.secret,
+        protection: Protection::of(&identity.settings),
+        may_be_more_open: config.cluster.security_downgrade_enable,
         listeners: &OwnListeners::of(&config, &listening)?,
         tls: listening[config.node_listener()]
             .tls()

@@ -17,6 +17,7 @@ mod data_dirs;
 mod error;
 mod identity;
 mod joining;
+pub mod last_start;
 mod launch;
 mod listening;
 mod machine;
@@ -65,7 +66,7 @@ use crate::server::limits::RequestMemory;
 
 /// Directory of the metadata log, in the first data directory. Partition directories cannot have
 /// this name, because they end in a number.
-const METADATA_DIR: &str = "metadata";
+pub const METADATA_DIR: &str = "metadata";
 /// Write a metadata snapshot after this many bytes of log, or after this time (Kafka's defaults).
 const SNAPSHOT_BYTES: u64 = 20 << 20;
 const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(3600);
@@ -156,6 +157,7 @@ impl Node {
         let (disk, clock) = (machine.disk.clone(), machine.clock.clone());
         let data_dirs: Vec<PathBuf> = config.node.data_dirs().iter().map(PathBuf::from).collect();
         let is_new = data_dirs::check(&*disk, &data_dirs)?;
+        let settings = last_start::check(&*disk, settings)?;
         let first_start = is_new.then(|| Box::new((launch, Existing::list(&*disk, &data_dirs))));
 
         let metrics = Metrics::new(APIS.iter().map(|api| api.name));
@@ -318,6 +320,7 @@ impl Node {
                 return Err(error);
             }
         };
+        stages::keep_security(&broker, &*disk, &data_dirs[0]);
         // No cluster can expect a member at a port that the system has chosen.
         let has_fixed_port = config.network.listeners()[config.node_listener()].port != 0;
         if has_fixed_port && quorum.member_keys().len() == 1 {

@@ -88,7 +88,7 @@ fn report(broker: &Broker, missing: &[Missing]) -> String {
         Some(Missing { name, .. }) => Concern {
             problem: format!("Node {id} has another cluster secret than {name}."),
             advice: format!(
-                "Give node {id} the secret of the others, which 'klamm cluster token' prints there: set cluster.secret, and restart it."
+                "Give node {id} the secret of the others, which 'klamm cluster token' prints there: restart it with --secret-file FILE or cluster.secret. To change the secret, follow docs/security.md."
             ),
         },
         None => Concern {

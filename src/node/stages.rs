@@ -1,7 +1,7 @@
 //! The stages of a node's start, in the order in which [`Node::launch`](super::Node) runs
 //! them.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -11,18 +11,20 @@ use tokio::time::timeout;
 use tracing::{info, warn};
 use uuid::Uuid;
 
-use super::{Machine, StartError, Upkeep, others};
+use super::{Machine, StartError, Upkeep, last_start, others};
+use crate::base::disk::Disk;
 use crate::base::kernel;
 use crate::base::tasks::spawn_vital_thread;
 use crate::broker::lifecycle::{self, Registration};
 use crate::broker::{Broker, background, publisher};
+use crate::config::protection::DOWNGRADE;
 use crate::config::{BrokerConfig, Overrides, Settings, TopicConfig};
 use crate::controller::RunningController;
 use crate::quorum::MetadataChange;
 use crate::remote::Address;
 use crate::storage::{FileCache, Log, LogManager, LogManagerConfig, LogSettings};
 
-/// Warns about an old kernel and about configured values without effect.
+/// Warns about an old kernel, and about configured values that are useless or dangerous.
 pub(super) fn warn_about(settings: &Settings) {
     if kernel::version() < kernel::OLDEST {
         let (major, minor) = kernel::OLDEST;
@@ -32,6 +34,25 @@ pub(super) fn warn_about(settings: &Settings) {
     }
     for (key, value, why) in settings.without_effect() {
         warn!(key, value, "a configured value has no effect: {why}");
+    }
+    if BrokerConfig::of(settings).cluster.security_downgrade_enable {
+        warn!(
+            "{DOWNGRADE} is set, so a missing key can open this node; remove it after this start"
+        );
+    }
+}
+
+/// Keeps the protection and the cluster secret of a node that has joined, for its next start.
+pub(super) fn keep_security(broker: &Broker, disk: &dyn Disk, first_dir: &Path) {
+    last_start::record(disk, first_dir, broker.protection());
+    let secret = broker.peers.secret();
+    if let Err(error) = secret.replace_outdated() {
+        warn!(%error, "cannot write the new cluster secret to the data directory; keep it in the configuration");
+    }
+    if secret.get().is_some_and(|it| it.previous.is_some()) {
+        warn!(
+            "this node still accepts the previous cluster secret; remove it when all nodes have the new one"
+        );
     }
 }
 

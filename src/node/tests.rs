@@ -200,7 +200,7 @@ async fn second_wrong_proof_closes_the_connection() {
     let node = start(data.path(), &[]).await.unwrap();
     let connection = open(&place(&node), 5, None).await.unwrap();
     let greeted = greet(&connection, 5).await.unwrap();
-    let wrong = Secret::random();
+    let wrong = Secret::random().into();
     for is_closed in [false, true] {
         let own = Introduction::default();
         let proven = introduce(&connection, &greeted, &wrong, Purpose::Requests, own);

@@ -4,7 +4,7 @@
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use super::secret::{Greeting, Secret, Side};
+use super::secret::{Greeting, Secret, Secrets, Side};
 use super::{CONNECT_TIMEOUT, Purpose};
 use crate::base::ErrorCode;
 use crate::base::ids::BrokerId;
@@ -113,7 +113,7 @@ pub struct Answer {
 pub async fn introduce(
     connection: &Connection,
     greeted: &Greeted,
-    secret: &Secret,
+    secrets: &Secrets,
     purpose: Purpose,
     own: Introduction,
 ) -> Result<Answer, ClientError> {
@@ -121,8 +121,11 @@ pub async fn introduce(
         (address.host, i32::from(address.port))
     });
     let greeting = &greeted.greeting;
+    let prove = |secret: &Secret| secret.prove(Side::Caller, greeting).to_vec().into();
+    let new_secret = secrets.previous.as_ref().map(|_| &secrets.current);
     let proof = PeerProofRequest {
-        proof: secret.prove(Side::Caller, greeting).to_vec().into(),
+        proof: prove(secrets.oldest()),
+        proof_of_new_secret: new_secret.map(prove).unwrap_or_default(),
         purpose: purpose as i8,
         host: StrBytes::from_string(host),
         port,
@@ -134,7 +137,10 @@ pub async fn introduce(
         generation: own.generation,
     };
     let answer = connection.send_version(&proof, VERSION).await?;
-    if !secret.is_proven(Side::Called, greeting, &answer.proof) {
+    if secrets
+        .proven(Side::Called, greeting, &[&answer.proof])
+        .is_none()
+    {
         return Err(refused(
             connection,
             ErrorCode::ClusterAuthorizationFailed,

@@ -10,58 +10,80 @@ use std::sync::OnceLock;
 
 use parking_lot::Mutex;
 
-use super::secret::Secret;
+use super::secret::{Secret, Secrets};
 use crate::base::replace_file::replace_file;
 
 /// Name of the file, in the directory of the metadata log.
 pub const FILE_NAME: &str = "secret";
 
 pub struct KeptSecret {
-    known: OnceLock<Secret>,
-    /// `None` if there is no file, or if it has been written.
-    unwritten: Mutex<Option<PathBuf>>,
+    known: OnceLock<Secrets>,
+    file: Mutex<File>,
+}
+
+/// How the file differs from the known secrets.
+enum File {
+    Same,
+    Missing(PathBuf),
+    /// It has other secrets than the configuration, or is damaged.
+    Outdated(PathBuf),
 }
 
 impl KeptSecret {
     /// Reads the secret in the directory of the metadata log. `configured` takes precedence.
-    pub fn open(dir: &Path, configured: Option<Secret>) -> io::Result<Self> {
+    pub fn open(dir: &Path, configured: Option<Secrets>) -> io::Result<Self> {
         let path = dir.join(FILE_NAME);
-        let kept = match fs::read_to_string(&path) {
-            Ok(text) => Some(Secret::parse(&text).map_err(io::Error::other)?),
+        let kept = match fs::read(&path) {
+            Ok(bytes) => Some(Secrets::parse(&String::from_utf8_lossy(&bytes))),
             Err(error) if error.kind() == ErrorKind::NotFound => None,
             // Opening the logs fails later, with a better reason.
             Err(_) if !dir.is_dir() => None,
             Err(error) => return Err(error),
         };
-        let unwritten = kept.is_none().then_some(path);
-        let secret = configured.or(kept);
+        let (known, file) = match (configured, kept) {
+            (configured, None) => (configured, File::Missing(path)),
+            (None, Some(kept)) => (Some(kept.map_err(io::Error::other)?), File::Same),
+            (Some(configured), Some(Ok(kept))) if kept == configured => (Some(kept), File::Same),
+            (configured, Some(_)) => (configured, File::Outdated(path)),
+        };
         Ok(Self {
-            known: secret.map(OnceLock::from).unwrap_or_default(),
-            unwritten: Mutex::new(unwritten),
+            known: known.map(OnceLock::from).unwrap_or_default(),
+            file: Mutex::new(file),
         })
     }
 
-    /// The secret, if this node has one.
-    pub fn get(&self) -> Option<&Secret> {
+    /// The secrets, if this node has any.
+    pub fn get(&self) -> Option<&Secrets> {
         self.known.get()
     }
 
-    /// The secret, which is created if there is none, and written if no file keeps it. Waits for the
-    /// disk.
-    pub fn get_or_create(&self) -> io::Result<&Secret> {
-        let mut unwritten = self.unwritten.lock();
-        let secret = self.known.get_or_init(Secret::random);
-        if let Some(path) = &*unwritten {
-            replace_file(path, &format!("{}\n", secret.reveal()), 0o600)?;
-            *unwritten = None;
+    /// The secrets, which are created if there are none, and written if there is no file. Waits for
+    /// the disk.
+    pub fn get_or_create(&self) -> io::Result<&Secrets> {
+        let mut file = self.file.lock();
+        let secrets = self.known.get_or_init(|| Secret::random().into());
+        if let File::Missing(path) = &*file {
+            replace_file(path, &secrets.to_text(), 0o600)?;
+            *file = File::Same;
         }
-        Ok(secret)
+        Ok(secrets)
     }
 
-    /// Keeps the secret that the cluster has told. A configured one still takes precedence. Waits
-    /// for the disk.
-    pub fn adopt(&self, secret: Secret) -> io::Result<()> {
-        let _ = self.known.set(secret);
+    /// Writes the configured secrets over other ones, so that a withdrawn secret never returns. Call
+    /// it only after the cluster has accepted them. Waits for the disk.
+    pub fn replace_outdated(&self) -> io::Result<()> {
+        let mut file = self.file.lock();
+        if let (File::Outdated(path), Some(secrets)) = (&*file, self.get()) {
+            replace_file(path, &secrets.to_text(), 0o600)?;
+            *file = File::Same;
+        }
+        Ok(())
+    }
+
+    /// Keeps the secrets that the cluster has told. Configured ones still take precedence. Waits for
+    /// the disk.
+    pub fn adopt(&self, secrets: Secrets) -> io::Result<()> {
+        let _ = self.known.set(secrets);
         self.get_or_create().map(drop)
     }
 }
@@ -70,8 +92,8 @@ impl From<Secret> for KeptSecret {
     /// A secret without a file.
     fn from(secret: Secret) -> Self {
         Self {
-            known: secret.into(),
-            unwritten: Mutex::default(),
+            known: Secrets::from(secret).into(),
+            file: Mutex::new(File::Same),
         }
     }
 }
@@ -102,7 +124,7 @@ mod tests {
     #[test]
     fn configured_secret_takes_precedence_and_is_kept() {
         let dir = tempfile::tempdir().unwrap();
-        let (one, other) = (Secret::random(), Secret::random());
+        let [one, other] = [Secret::random(), Secret::random()].map(Secrets::from);
         let kept = KeptSecret::open(dir.path(), Some(one.clone())).unwrap();
         assert_eq!(kept.get_or_create().unwrap(), &one);
         assert_eq!(
@@ -110,7 +132,11 @@ mod tests {
             Some(&one)
         );
         let changed = KeptSecret::open(dir.path(), Some(other.clone())).unwrap();
-        assert_eq!(changed.get(), Some(&other));
+        assert_eq!(changed.get_or_create().unwrap(), &other);
+        let in_file = || KeptSecret::open(dir.path(), None).unwrap().get().cloned();
+        assert_eq!(in_file(), Some(one));
+        changed.replace_outdated().unwrap();
+        assert_eq!(in_file(), Some(other));
     }
 
     #[test]

@@ -13,7 +13,8 @@ use sha2::Sha256;
 use uuid::Uuid;
 
 use crate::base::ids::BrokerId;
-use crate::config::def::cluster::check_secret;
+use crate::config::def::cluster::{ClusterConfig, check_secret};
+use crate::config::def::tls::Password;
 
 /// The secret of the cluster: printable ASCII without spaces and slashes, so that it fits into an
 /// address (`host:port/secret`).
@@ -70,7 +71,7 @@ impl Secret {
     }
 
     /// Checks a proof of the other side, in constant time.
-    pub fn is_proven(&self, side: Side, greeting: &Greeting, proof: &[u8]) -> bool {
+    fn is_proven(&self, side: Side, greeting: &Greeting, proof: &[u8]) -> bool {
         self.mac(side, greeting).verify_slice(proof).is_ok()
     }
 
@@ -89,6 +90,69 @@ impl Secret {
             mac.update(binding);
         }
         mac
+    }
+}
+
+/// The secrets that a node accepts: two while the cluster changes its secret node by node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Secrets {
+    pub current: Secret,
+    pub previous: Option<Secret>,
+}
+
+impl From<Secret> for Secrets {
+    fn from(current: Secret) -> Self {
+        Self {
+            current,
+            previous: None,
+        }
+    }
+}
+
+impl Secrets {
+    /// The secrets of a configuration, if it has any.
+    pub fn configured(config: &ClusterConfig) -> Option<Self> {
+        let secret = |text: &Password| Secret(text.reveal().to_owned());
+        Some(Self {
+            current: secret(config.cluster_secret.as_ref()?),
+            previous: config.cluster_previous_secret.as_ref().map(secret),
+        })
+    }
+
+    /// Reads a file with the current secret, and the previous one in a second line.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let mut lines = text.split(['\n', '\r']).filter(|it| !it.trim().is_empty());
+        let secrets = Self {
+            current: Secret::parse(lines.next().unwrap_or_default())?,
+            previous: lines.next().map(Secret::parse).transpose()?,
+        };
+        match lines.next() {
+            None => Ok(secrets),
+            Some(_) => Err(
+                "expected the cluster secret, and at most the previous one in a second line".into(),
+            ),
+        }
+    }
+
+    /// The text that [`Self::parse`] reads.
+    pub fn to_text(&self) -> String {
+        self.iter().map(|it| format!("{}\n", it.0)).collect()
+    }
+
+    /// The current one first.
+    pub fn iter(&self) -> impl Iterator<Item = &Secret> {
+        std::iter::once(&self.current).chain(&self.previous)
+    }
+
+    /// The one that every node knows until the change is complete.
+    pub fn oldest(&self) -> &Secret {
+        self.previous.as_ref().unwrap_or(&self.current)
+    }
+
+    /// The secret that one of the proofs of the other side is valid for.
+    pub fn proven(&self, side: Side, greeting: &Greeting, proofs: &[&[u8]]) -> Option<&Secret> {
+        let is_proven = |it: &&Secret| proofs.iter().any(|one| it.is_proven(side, greeting, one));
+        self.iter().find(is_proven)
     }
 }
 
@@ -139,6 +203,17 @@ mod tests {
         for other in others {
             assert!(!secret.is_proven(Side::Caller, &other, &proof), "{other:?}");
         }
+    }
+
+    #[test]
+    fn file_has_one_secret_or_two() {
+        let (new, old) = (Secret::random(), Secret::random());
+        let both = Secrets::parse(&format!("{}\r\n\r\n {}", new.0, old.0)).unwrap();
+        assert_eq!((&both.current, both.oldest()), (&new, &old));
+        assert_eq!(Secrets::parse(&both.to_text()), Ok(both.clone()));
+        assert_eq!(Secrets::parse(&new.0), Ok(new.into()));
+        assert!(Secrets::parse("\n").is_err());
+        assert!(Secrets::parse(&both.to_text().repeat(2)).is_err());
     }
 
     #[test]

@@ -58,6 +58,8 @@ fields! {
         [tag 4] epoch_before_move: i64 = -1,
         /// The number of recoveries that the directory knew at the start of the sender.
         [tag 5] generation: i64,
+        /// Set while the cluster changes its secret; `proof` is then that of the previous one.
+        [tag 6] proof_of_new_secret: Bytes,
     }
 }
 
@@ -101,6 +103,10 @@ fields! {
         port: i32,
         /// The nonce in the sender's responses to PeerHello, which identifies it under any address.
         [tag 0] nonce: Uuid,
+        /// The security of the sender's configuration; see [`crate::config::protection`].
+        [tag 1] protection: StrBytes,
+        /// The sender has `security.downgrade.enable`.
+        [tag 2] may_be_more_open: bool,
     }
 }
 
@@ -111,7 +117,8 @@ fields! {
         error_message: StrBytes,
         cluster_id: StrBytes,
         node_id: i32,
-        /// The secret of the cluster, if the sender did not know it and may learn it.
+        /// The secret of the cluster, if the sender did not know it and may learn it. While it is
+        /// changed, the previous one follows in a second line.
         secret: StrBytes,
         members: Vec<Member>,
     }
@@ -172,6 +179,10 @@ fields! {
         host: StrBytes,
         port: i32,
         secret: StrBytes,
+        /// Set while the cluster changes its secret.
+        [tag 0] previous_secret: StrBytes,
+        /// The node is secured by keys of its configuration, which a new node needs, too.
+        [tag 1] needs_configuration: bool,
     }
 }
 

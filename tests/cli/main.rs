@@ -8,6 +8,7 @@ mod configs;
 mod copies;
 mod dumps;
 mod endings;
+mod failing_closed;
 mod files;
 mod first_mistakes;
 mod groups;
@@ -15,7 +16,9 @@ mod operating;
 mod queues;
 mod records;
 mod restarts;
+mod secured_clusters;
 mod security;
+mod served;
 mod signals;
 #[allow(unused)]
 #[path = "../support/mod.rs"]

@@ -1,9 +1,8 @@
 //! A secured broker, from the first user to the last rule, as people type it.
 
-use std::io::{BufRead, BufReader};
 use std::os::unix::fs::PermissionsExt;
-use std::process::{Child, Command, Stdio};
 
+use crate::served::Served;
 use crate::support::process::{BrokerProcess, Launch};
 use crate::terminal::Terminal;
 
@@ -89,6 +88,54 @@ fn user_gets_the_rights_that_the_tips_name() {
     at.ok(&format!("acl remove '*' write 'ord*' {AS_ADMIN}"));
     at.ok(&format!("acl remove alice --yes {AS_ADMIN}"));
     assert_eq!(at.ok(&format!("acl list {AS_ADMIN}")), "No rules.\n");
+}
+
+#[test]
+fn rules_that_deny_nothing_are_refused() {
+    let broker = secured_broker();
+    let at = terminal(&broker);
+    for (rule, says) in [
+        ("alice read '*-pii'", "prefixes such as"),
+        ("'svc-*' read orders", "a rule is for one user"),
+        ("alice read a,b", "an argument of its own"),
+        ("admin read orders", "super.users"),
+    ] {
+        at.fails(1, &format!("acl deny {rule} {AS_ADMIN}"), &[says, "--yes"]);
+    }
+    assert_eq!(at.ok(&format!("acl list {AS_ADMIN}")), "No rules.\n");
+    at.ok(&format!(
+        "acl deny alice read --group 'a*b' --yes {AS_ADMIN}"
+    ));
+    let allowed = at.run(&format!("acl allow alice read 'a?' {AS_ADMIN}"));
+    allowed.failed(0, "acl allow", &["warning: nothing is likely to match"]);
+}
+
+#[test]
+fn last_administrator_is_not_locked_out_without_asking() {
+    let broker = secured_broker();
+    let at = terminal(&broker);
+    let asks = ["no known user could change users and rules", "--yes"];
+    at.ok(&format!(
+        "user create alice --new-password-file alice {AS_ADMIN}"
+    ));
+    at.fails(1, &format!("user delete admin {AS_ADMIN}"), &asks);
+    at.ok(&format!(
+        "acl allow alice alter,describe-configs --cluster {AS_ADMIN}"
+    ));
+    at.fails(1, &format!("user delete admin alice {AS_ADMIN}"), &asks);
+    at.ok(&format!("user delete admin {AS_ADMIN}"));
+    for change in [
+        "acl remove alice alter --cluster",
+        "acl deny '*' all --cluster",
+        "user delete alice",
+    ] {
+        at.fails(1, &format!("{change} {AS_ALICE}"), &asks);
+    }
+    at.ok(&format!(
+        "acl remove alice describe-configs --cluster {AS_ALICE}"
+    ));
+    at.ok(&format!("user delete alice --yes {AS_ALICE}"));
+    at.fails(1, &format!("user list {AS_ALICE}"), &["cannot log in"]);
 }
 
 #[test]
@@ -189,64 +236,10 @@ fn commands_without_a_login_say_how_to_log_in() {
     );
 }
 
-/// `klamm serve` for a user whose home is the directory of the terminal.
-struct Served {
-    process: Child,
-    greeting: String,
-}
-
-impl Served {
-    fn start(at: &Terminal, arguments: &[&str]) -> Self {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_klamm"));
-        for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("KLAMM_")) {
-            command.env_remove(name);
-        }
-        let mut process = command
-            .args(["serve", "--listen", "127.0.0.1:0"])
-            .args(arguments)
-            .env("HOME", at.dir())
-            .env_remove("XDG_CONFIG_HOME")
-            .current_dir(at.dir())
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()
-            .expect("the binary starts");
-        let lines = BufReader::new(process.stdout.take().expect("it is piped")).lines();
-        let lines = lines.map(|line| line.expect("klamm prints UTF-8"));
-        let greeting = lines.take_while(|line| !line.starts_with("Ctrl-C"));
-        let greeting = greeting.map(|line| line + "\n").collect();
-        Self { process, greeting }
-    }
-
-    /// The address in the greeting.
-    fn address(&self) -> &str {
-        let rest = self.greeting.split("listens on ").nth(1);
-        rest.and_then(|rest| rest.split(' ').next())
-            .unwrap_or_else(|| panic!("it did not start: {}", self.greeting))
-    }
-
-    /// The commands in the greeting, without the name of the program and the pipe.
-    fn commands(&self) -> Vec<&str> {
-        let program = concat!(env!("CARGO_BIN_EXE_klamm"), " ");
-        let commands = self.greeting.lines().filter(|line| line.starts_with("  "));
-        commands
-            .filter_map(|line| Some(line.split_once(program)?.1))
-            .collect()
-    }
-}
-
-impl Drop for Served {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
 #[test]
 fn one_option_starts_a_secured_broker_and_later_starts_need_none() {
     let at = Terminal::without_broker();
-    let broker = Served::start(&at, &["--secure", "--data", "data"]);
+    let broker = Served::start(&at, "--secure --data data --listen 127.0.0.1:0");
     // The terminal has another home than the broker.
     let profile = "--profile ./.config/klamm/secure.toml";
     let [create, produce, consume] = broker.commands()[..] else {
@@ -291,7 +284,7 @@ fn one_option_starts_a_secured_broker_and_later_starts_need_none() {
     }
     drop(broker);
 
-    let broker = Served::start(&at, &["--data", "data"]);
+    let broker = Served::start(&at, "--data data --listen 127.0.0.1:0");
     let server = format!("-b {}", broker.address());
     let topics = at.ok(&format!("topic list --names {server} {profile}"));
     assert_eq!(topics, "greetings\n");
@@ -301,7 +294,10 @@ fn one_option_starts_a_secured_broker_and_later_starts_need_none() {
     let ["klamm", "serve", "--secure", "--join", address, ..] = joining[..] else {
         panic!("{command}");
     };
-    let _second = Served::start(&at, &["--secure", "--join", address, "--data", "two"]);
+    let _second = Served::start(
+        &at,
+        &format!("--secure --join {address} --data two --listen 127.0.0.1:0"),
+    );
     let brokers = at.json(&format!("cluster brokers {server} {profile}"));
     assert_eq!(brokers.as_array().map(Vec::len), Some(2), "{brokers}");
 }

@@ -155,7 +155,7 @@ impl Ran {
 }
 
 /// Splits a line at blanks outside of single quotes.
-fn words(line: &str) -> Vec<String> {
+pub fn words(line: &str) -> Vec<String> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
     let mut quoted = false;

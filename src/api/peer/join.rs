@@ -20,9 +20,12 @@ use crate::api::session::{Context, Session};
 use crate::base::ErrorCode;
 use crate::base::ids::BrokerId;
 use crate::broker::Broker;
+use crate::config::Settings;
+use crate::config::protection::Protection;
 use crate::peer::Purpose;
 use crate::peer::occupant::Occupant;
 use crate::peer::own_address::is_loopback;
+use crate::peer::secret::Secrets;
 use crate::protocol::peer::{JoinClusterRequest, JoinClusterResponse, Member, VERSION};
 use crate::quorum::QuorumError;
 use crate::remote::Address;
@@ -67,7 +70,7 @@ async fn admit(
     let broker = &session.broker;
     let invalid = |message: &str| (ErrorCode::InvalidRequest, message.to_owned());
     let Some(origin) = origin(session) else {
-        let message = "nodes on other machines, and all nodes of a cluster with an authorizer, need the cluster secret: use --join HOST:PORT/SECRET or the key cluster.secret. `klamm cluster token` on a running node prints it";
+        let message = "nodes on other machines, and all nodes of a cluster with an authorizer, need the cluster secret: use --secret-file FILE or the key cluster.secret. `klamm cluster token --to FILE` on a running node writes the file";
         return Err((ErrorCode::ClusterAuthorizationFailed, message.into()));
     };
     if let Some(objection) = broker.peers.recall().objection() {
@@ -81,6 +84,7 @@ async fn admit(
         return Err(invalid("the joining node has sent no valid address"));
     };
     if origin != Origin::Member {
+        check_protection(broker, &request)?;
         check_address(session, &address)?;
     }
     // From now on this node needs the secret for connections to the new one.
@@ -112,10 +116,22 @@ async fn admit(
         broker.peers.learn(response.node_id, address);
     }
     let secret = match origin {
-        Origin::SameMachine => StrBytes::from_string(secret),
+        Origin::SameMachine => StrBytes::from_string(secret.to_text().trim_end().into()),
         Origin::Proven | Origin::Member => StrBytes::default(),
     };
     Ok(JoinClusterResponse { secret, ..response })
+}
+
+/// Rejects a node that would be a way around the security of the members. A node that says nothing
+/// about its own counts as open.
+fn check_protection(broker: &Broker, request: &JoinClusterRequest) -> Result<(), Refusal> {
+    if request.may_be_more_open {
+        return Ok(());
+    }
+    let joining = Protection::parse(&request.protection);
+    let joining = joining.unwrap_or_else(|| Protection::of(&Settings::default()));
+    let checked = broker.check_protection_of(&joining);
+    checked.map_err(|why| (ErrorCode::PolicyViolation, why))
 }
 
 /// Adds the node to the metadata quorum, which this node leads. Returns its id.
@@ -196,12 +212,9 @@ pub(super) fn is_same_machine(session: &Session) -> bool {
 }
 
 /// The cluster secret. The first call creates its file.
-pub(super) async fn create_secret(broker: &Broker) -> Result<String, Refusal> {
+pub(super) async fn create_secret(broker: &Broker) -> Result<Secrets, Refusal> {
     let peers = broker.peers.clone();
-    let creating = tokio::task::spawn_blocking(move || {
-        let secret = peers.secret().get_or_create();
-        secret.map(|secret| secret.reveal().to_owned())
-    });
+    let creating = tokio::task::spawn_blocking(move || peers.secret().get_or_create().cloned());
     let failed = |error: &dyn Display| {
         let message = format!("cannot write the cluster secret: {error}");
         (ErrorCode::KafkaStorageError, message)

@@ -1,13 +1,17 @@
 //! JoinToken: a user on the same machine asks for the address and the secret with which another node
 //! can join the cluster.
 
+use std::path::Path;
+
 use kafka_protocol::protocol::StrBytes;
 
 use super::join::{create_secret, is_same_machine};
 use crate::api::reply::Reply;
 use crate::api::session::Context;
 use crate::base::ErrorCode;
+use crate::broker::Broker;
 use crate::metadata::access::AclOperation;
+use crate::peer::secret::Secret;
 use crate::protocol::peer::{JoinTokenRequest, JoinTokenResponse};
 
 pub fn handle(cx: &Context, _: JoinTokenRequest) -> Reply<JoinTokenResponse> {
@@ -30,17 +34,30 @@ pub fn handle(cx: &Context, _: JoinTokenRequest) -> Reply<JoinTokenResponse> {
     let broker = cx.broker().clone();
     Reply::later(async move {
         match create_secret(&broker).await {
-            Ok(secret) => {
+            Ok(secrets) => {
+                let text = |secret: &Secret| StrBytes::from_string(secret.reveal().to_owned());
                 let address = broker.peers.own().for_new_nodes();
                 let (host, port) = address.map_or_else(Default::default, |a| (a.host, a.port));
                 JoinTokenResponse {
                     host: StrBytes::from_string(host),
                     port: port.into(),
-                    secret: StrBytes::from_string(secret),
+                    secret: text(&secrets.current),
+                    previous_secret: secrets.previous.as_ref().map(text).unwrap_or_default(),
+                    needs_configuration: needs_configuration(&broker),
                     ..Default::default()
                 }
             }
             Err((code, message)) => refused(code, &message),
         }
     })
+}
+
+/// Whether the node is secured in another way than by `--secure`, which creates its certificate.
+fn needs_configuration(broker: &Broker) -> bool {
+    let config = broker.config();
+    let listeners = config.listener_security.values();
+    let mut stores = listeners.filter_map(|it| it.tls.ssl_keystore_location.as_deref());
+    let data = Path::new(&config.node.data_dirs()[0]);
+    let created = std::path::absolute(data.join("security/broker.pem")).unwrap_or_default();
+    broker.protection().is_secured() && !stores.any(|store| created == Path::new(store))
 }

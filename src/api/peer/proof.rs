@@ -19,9 +19,10 @@ pub fn handle(cx: &Context, request: PeerProofRequest) -> Reply<PeerProofRespons
     let peers = &cx.broker().peers;
     let proven = cx.session.greeting().and_then(|greeting| {
         // Without a secret, this node has never admitted another one.
-        let secret = peers.secret().get()?;
-        let is_proven = secret.is_proven(Side::Caller, greeting, &request.proof);
-        Some((greeting, secret, Purpose::from_code(request.purpose)?)).filter(|_| is_proven)
+        let secrets = peers.secret().get()?;
+        let proofs = [&*request.proof, &*request.proof_of_new_secret];
+        let secret = secrets.proven(Side::Caller, greeting, &proofs)?;
+        Some((greeting, secret, Purpose::from_code(request.purpose)?))
     });
     let address = address(cx.session, &request);
     let is_foreign = !request.cluster_id.is_empty() && peers.is_other_cluster(&request.cluster_id);

@@ -9,6 +9,7 @@ use crate::base::concerns::Concern;
 use crate::base::ids::BrokerId;
 use crate::broker::Broker;
 use crate::config::agreed::Difference;
+use crate::config::protection::PUBLISHED_AS;
 use crate::metadata::MetadataImage;
 use crate::protocol::agreement::{PublishDefaultsRequest, StartupValue};
 
@@ -25,13 +26,17 @@ pub(super) fn unpublished(image: &MetadataImage, own: BrokerId) -> Vec<BrokerId>
     others.filter(is_missing).collect()
 }
 
-/// Never returns. A node that has always been alone publishes nothing.
+/// Never returns. An open node that has always been alone publishes nothing.
 pub(super) async fn publish(broker: &Broker) {
-    let values = broker.effective.settings().shared_values();
+    let mut values = broker.effective.settings().shared_values();
+    let is_secured = broker.protection().is_secured();
+    if is_secured {
+        values.insert(PUBLISHED_AS.into(), broker.protection().to_text());
+    }
     let is_due = |image: &MetadataImage| match image.defaults_of(broker.id) {
         _ if image.klamm_version() < 1 || image.broker(broker.id).is_none() => false,
         Some((_, published)) => published.values != values,
-        None => image.brokers().len() > 1 || !image.defaults().is_empty(),
+        None => is_secured || image.brokers().len() > 1 || !image.defaults().is_empty(),
     };
     // The registration of this process. A later one belongs to a process that has replaced it.
     let epoch = broker.metadata.image().broker(broker.id).map(|it| it.epoch);

@@ -1,8 +1,9 @@
-//! What the nodes of a cluster must agree on: the time, and the defaults of topics. Nodes compare
-//! neither before level 1 of `klamm.version`.
+//! What the nodes of a cluster must agree on: the time, the defaults of topics, and the security.
+//! Nodes compare none of them before level 1 of `klamm.version`.
 
 mod clocks;
 mod defaults;
+mod protection;
 
 use std::sync::Arc;
 
@@ -13,19 +14,22 @@ use super::Broker;
 use super::transactions::hanging;
 use crate::base::cluster_clock::ClusterClock;
 use crate::base::ids::TimestampMs;
+use crate::config::protection::Protection;
 use crate::metadata::MetadataImage;
 
 pub struct Agreement {
     clock: ClusterClock,
     /// Notified when the set of other nodes has changed.
     nodes_changed: Notify,
+    protection: Protection,
 }
 
 impl Agreement {
-    pub fn new(clock: ClusterClock) -> Self {
+    pub fn new(clock: ClusterClock, protection: Protection) -> Self {
         Self {
             clock,
             nodes_changed: Notify::new(),
+            protection,
         }
     }
 }
@@ -66,6 +70,7 @@ impl Broker {
         let is_known = defaults::unpublished(image, self.id).is_empty();
         self.agreement.clock.hold(!is_known);
         defaults::report_differences(self, image);
+        protection::report(self, image);
     }
 }
 

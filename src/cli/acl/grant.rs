@@ -3,15 +3,17 @@
 use clap::Args;
 use kafka_protocol::messages::CreateAclsRequest;
 
-use super::explained;
+use super::lockout::{self, Change};
+use super::mistakes::mistake;
 use super::rules::{self, Operations, Resources, acls};
 use super::wire::{Row, creation};
+use super::{explained, settings};
 use crate::base::ErrorCode;
 use crate::cli::error::{CliError, Result};
 use crate::cli::outcome::{Outcome, conclude};
-use crate::cli::output::Format;
+use crate::cli::output::{Format, note};
 use crate::client::Client;
-use crate::metadata::access::AclPermission;
+use crate::metadata::access::{Acl, AclPermission};
 use crate::remote::ClientError;
 
 #[derive(Args)]
@@ -27,22 +29,28 @@ Examples:
 )]
 pub struct Allow {
     #[command(flatten)]
-    pub rules: Rules,
+    rules: Rules,
 }
 
 #[derive(Args)]
-#[command(after_help = "A rule that denies outweighs all that allow.
+#[command(
+    after_help = "A rule that denies outweighs all that allow. It does not apply to super users.
 
 Examples:
   klamm acl deny alice delete '*'
-  klamm acl deny '*' read salaries --from 10.1.0.0/16")]
+  klamm acl deny '*' read salaries --from 10.1.0.0/16"
+)]
 pub struct Deny {
     #[command(flatten)]
-    pub rules: Rules,
+    rules: Rules,
+    /// Add the rule even if a name looks like a pattern or a list, if the user is a super user, or if
+    /// it locks out the last administrator
+    #[arg(long, short)]
+    yes: bool,
 }
 
 #[derive(Args)]
-pub struct Rules {
+struct Rules {
     /// User, such as alice; '*' is everybody
     #[arg(value_name = "USER", value_parser = rules::user)]
     user: String,
@@ -57,47 +65,81 @@ pub struct Rules {
     from: Vec<String>,
 }
 
-impl Rules {
-    pub async fn run(self, client: &Client, format: Format, permission: AclPermission) -> Result {
-        let acls = acls(
-            &self.user,
-            permission,
-            &self.operations.0,
-            &self.resources.all(),
-            &self.from,
-        )
-        .map_err(CliError::Usage)?;
-        let request =
-            CreateAclsRequest::default().with_creations(acls.iter().map(creation).collect());
-        let response = client.send_controller(&request).await?;
-        let outcomes: Vec<Outcome<Row>> = acls
-            .iter()
-            .zip(&response.results)
-            .map(|(acl, row)| Outcome {
-                name: acl.to_string(),
-                result: match ErrorCode::try_from_code(row.error_code) {
-                    None => Ok(acl.into()),
-                    Some(code) => Err(ClientError::refused_with(
-                        acl.to_string(),
-                        code,
-                        row.error_message.as_deref(),
-                    )),
-                },
-            })
-            .collect();
-        // Without an authorizer, all of them fail for the same reason.
-        let is_disabled = |one: &Outcome<Row>| {
-            let code = one.result.as_ref().err().and_then(ClientError::code);
-            code == Some(ErrorCode::SecurityDisabled)
-        };
-        if outcomes.iter().any(is_disabled) {
-            return Err(explained(ClientError::refused(
-                "access control lists",
-                ErrorCode::SecurityDisabled,
-            )));
+impl Allow {
+    pub async fn run(self, client: &Client, format: Format) -> Result {
+        let acls = self.rules.acls(AclPermission::Allow)?;
+        if let Some(mistake) = acls.iter().find_map(mistake) {
+            note(format!("warning: {mistake}"));
         }
-        conclude(format, "rules", outcomes, |name, _| {
-            format!("Added the rule: {name}.")
-        })
+        create(client, format, &acls).await
     }
+}
+
+impl Deny {
+    /// A rule without an effect is refused, because the administrator would rely on it.
+    pub async fn run(self, client: &Client, format: Format) -> Result {
+        let acls = self.rules.acls(AclPermission::Deny)?;
+        if self.yes {
+            return create(client, format, &acls).await;
+        }
+        let refused = |why: String| {
+            let tip = "no rule was added; pass --yes to add it as it is";
+            Err(CliError::failed_with_tip(why, tip))
+        };
+        if let Some(mistake) = acls.iter().find_map(mistake) {
+            return refused(mistake);
+        }
+        let user = &self.rules.user;
+        let config = settings::of_authorizer(client).await;
+        if config.is_ok_and(|config| config.super_users().any(|it| it == user)) {
+            return refused(format!("no rule applies to {user}, who is in super.users"));
+        }
+        let change = Change {
+            added_rules: &acls,
+            ..Change::default()
+        };
+        lockout::confirm(client, change).await?;
+        create(client, format, &acls).await
+    }
+}
+
+impl Rules {
+    fn acls(&self, permission: AclPermission) -> Result<Vec<Acl>> {
+        let (operations, resources) = (&self.operations.0, self.resources.all());
+        acls(&self.user, permission, operations, &resources, &self.from).map_err(CliError::Usage)
+    }
+}
+
+async fn create(client: &Client, format: Format, acls: &[Acl]) -> Result {
+    let request = CreateAclsRequest::default().with_creations(acls.iter().map(creation).collect());
+    let response = client.send_controller(&request).await?;
+    let outcomes: Vec<Outcome<Row>> = acls
+        .iter()
+        .zip(&response.results)
+        .map(|(acl, row)| Outcome {
+            name: acl.to_string(),
+            result: match ErrorCode::try_from_code(row.error_code) {
+                None => Ok(acl.into()),
+                Some(code) => Err(ClientError::refused_with(
+                    acl.to_string(),
+                    code,
+                    row.error_message.as_deref(),
+                )),
+            },
+        })
+        .collect();
+    // Without an authorizer, all of them fail for the same reason.
+    let is_disabled = |one: &Outcome<Row>| {
+        let code = one.result.as_ref().err().and_then(ClientError::code);
+        code == Some(ErrorCode::SecurityDisabled)
+    };
+    if outcomes.iter().any(is_disabled) {
+        return Err(explained(ClientError::refused(
+            "access control lists",
+            ErrorCode::SecurityDisabled,
+        )));
+    }
+    conclude(format, "rules", outcomes, |name, _| {
+        format!("Added the rule: {name}.")
+    })
 }

@@ -2,8 +2,11 @@
 
 mod grant;
 mod list;
+pub(super) mod lockout;
+mod mistakes;
 mod remove;
 mod rules;
+mod settings;
 mod why;
 mod wire;
 
@@ -14,7 +17,6 @@ use super::error::{CliError, Result};
 use super::output::Format;
 use super::runtime;
 use crate::base::ErrorCode;
-use crate::metadata::access::AclPermission;
 use crate::remote::ClientError;
 
 #[derive(Args)]
@@ -52,15 +54,8 @@ pub fn run(args: AclArgs) -> Result {
     runtime::run(async {
         let (client, format) = (&*client, args.format);
         match args.command {
-            AclCommand::Allow(command) => {
-                command
-                    .rules
-                    .run(client, format, AclPermission::Allow)
-                    .await
-            }
-            AclCommand::Deny(command) => {
-                command.rules.run(client, format, AclPermission::Deny).await
-            }
+            AclCommand::Allow(command) => command.run(client, format).await,
+            AclCommand::Deny(command) => command.run(client, format).await,
             AclCommand::Remove(command) => command.run(client, format).await,
             AclCommand::List(command) => command.run(client, format).await,
             AclCommand::Why(command) => command.run(client, format).await,

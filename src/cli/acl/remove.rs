@@ -4,6 +4,7 @@ use clap::Args;
 use kafka_protocol::messages::DeleteAclsRequest;
 
 use super::explained;
+use super::lockout::{self, Change};
 use super::rules::{self, Operations, Resources};
 use super::wire::{self, Row, exactly};
 use crate::base::ErrorCode;
@@ -33,7 +34,7 @@ pub struct Remove {
     operations: Option<Operations>,
     #[command(flatten)]
     resources: Resources,
-    /// Remove all matching rules of the user without asking
+    /// Remove the rules without asking, even those of the last administrator
     #[arg(long, short)]
     yes: bool,
 }
@@ -51,6 +52,13 @@ impl Remove {
         if self.resources.all().is_empty() {
             let names: Vec<String> = found.iter().map(ToString::to_string).collect();
             confirm_deletion("rule", &names, self.yes).await?;
+        }
+        if !self.yes {
+            let change = Change {
+                removed_rules: &found,
+                ..Change::default()
+            };
+            lockout::confirm(client, change).await?;
         }
         let request =
             DeleteAclsRequest::default().with_filters(found.iter().map(exactly).collect());

@@ -7,21 +7,16 @@ use clap::Args;
 use serde::Serialize;
 
 use super::rules::{self, Resources, exists};
+use super::settings;
 use super::wire::{self, Row};
 use crate::base::ErrorCode;
 use crate::base::visible::escaped;
 use crate::cli::error::{CliError, Result};
 use crate::cli::output::{Format, note};
 use crate::client::Client;
-use crate::client::configs::ConfigResource;
-use crate::config::{BrokerConfig, Inputs, load};
 use crate::metadata::access::{Acl, AclOperation, AclResource, AclResourceType};
-use crate::remote::ClientError;
 use crate::security::Principal;
 use crate::security::authorizer::{Authorizer, Rule, Verdict};
-
-/// The keys that decide where no ACL does.
-const KEYS: [&str; 2] = ["super.users", "allow.everyone.if.no.acl.found"];
 
 #[derive(Args)]
 #[command(
@@ -73,7 +68,7 @@ impl Why {
             Err(error) => return Err(error.into()),
         };
         let authorizer = match acls {
-            Some(acls) => Some(authorizer(client, acls).await?),
+            Some(acls) => Some(authorizer(client, acls).await),
             None => None,
         };
         let fitting = resources
@@ -159,39 +154,14 @@ impl Why {
 }
 
 /// An authorizer like that of the brokers.
-async fn authorizer(client: &Client, acls: Vec<Acl>) -> Result<Authorizer> {
-    let set = match settings(client).await {
-        Ok(set) => set,
-        Err(error) => {
+async fn authorizer(client: &Client, acls: Vec<Acl>) -> Authorizer {
+    let config = settings::of_authorizer(client)
+        .await
+        .unwrap_or_else(|error| {
             note(format!(
                 "cannot read the super users, so the answer is for a user who is none: {error}"
             ));
-            Vec::new()
-        }
-    };
-    let settings = load(Inputs {
-        set,
-        ..Inputs::default()
-    });
-    let settings = settings.map_err(|problems| CliError::failed(problems.to_string()))?;
-    let config = BrokerConfig::of(&settings).authorizer;
-    Ok(Authorizer::new(&config, acls.into_iter().map(Arc::new)))
-}
-
-/// The settings of a broker that the authorizer uses, as `key=value`.
-async fn settings(client: &Client) -> Result<Vec<String>, ClientError> {
-    let metadata = client
-        .metadata(crate::client::cluster::Topics::None, false)
-        .await?;
-    let Some(broker) = metadata.brokers.keys().next() else {
-        return Ok(Vec::new());
-    };
-    let entries = client
-        .describe_configs(&ConfigResource::Broker(*broker), false)
-        .await?;
-    Ok(entries
-        .into_iter()
-        .filter(|entry| KEYS.contains(&entry.name.as_str()))
-        .filter_map(|entry| Some(format!("{}={}", entry.name, entry.value?)))
-        .collect())
+            settings::default()
+        });
+    Authorizer::new(&config, acls.into_iter().map(Arc::new))
 }

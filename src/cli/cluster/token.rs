@@ -1,14 +1,21 @@
 //! `klamm cluster token`: the command with which another node joins the cluster.
 
+use std::fs::OpenOptions;
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
 use clap::Args;
 use serde::Serialize;
 
 use crate::base::ErrorCode;
 use crate::cli::error::{CliError, Result};
+use crate::cli::files;
 use crate::cli::output::{Format, note};
 use crate::client::Client;
 use crate::peer::own_address::is_loopback;
-use crate::protocol::peer::{JoinTokenRequest, VERSION};
+use crate::peer::secret::{Secret, Secrets};
+use crate::protocol::peer::{JoinTokenRequest, JoinTokenResponse, VERSION};
 use crate::remote::Address;
 
 #[derive(Args)]
@@ -16,16 +23,27 @@ use crate::remote::Address;
     after_help = "Run this command on the machine of a node. A node shows the secret only to programs on its own machine. With the secret, a node can join the cluster and read all records.
 
 Examples:
-  klamm cluster token
-  klamm cluster token --output json"
+  klamm cluster token --to cluster.secret
+  klamm cluster token --output json
+  klamm cluster token --rotate --to cluster.secret"
 )]
-pub struct Token {}
+pub struct Token {
+    /// Write the secret to this new file, for 'klamm serve --secret-file', and do not print it
+    #[arg(long, value_name = "FILE", value_parser = files::path())]
+    to: Option<PathBuf>,
+    /// Write a new secret before the current one, to change it. The cluster stays as it is until its
+    /// nodes are restarted with the file
+    #[arg(long, requires = "to")]
+    rotate: bool,
+}
 
 #[derive(Debug, PartialEq, Eq, Serialize)]
 struct Answer {
     /// The address of this node for others.
     address: String,
-    secret: String,
+    /// Left out if it was written to a file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    secret: Option<String>,
     command: String,
 }
 
@@ -40,13 +58,34 @@ impl Token {
         }
         let port = u16::try_from(token.port).unwrap_or(0);
         let address = Address::new(&*token.host, port);
-        let options = client.options();
-        let security = Security {
-            tls: options.tls.is_some(),
-            login: options.credentials.is_some(),
+        let security = match (token.needs_configuration, client.options()) {
+            (true, _) => Security::Configured,
+            (false, options) if options.tls.is_some() => Security::Created,
+            // Nodes before level 1 of `klamm.version` do not say how they are secured.
+            (false, options) if options.credentials.is_some() => Security::Configured,
+            (false, _) => Security::None,
         };
-        let answer = answer(&address, &token.secret, security);
+        if let Some(path) = &self.to {
+            write(path, &self.secrets(&token)?)?;
+        }
+        if let Some(path) = self.to.as_ref().filter(|_| self.rotate) {
+            let (path, steps) = (path.display().to_string(), ROTATION);
+            let text = || format!("Wrote a new secret and the current one to {path}.\n{steps}");
+            return format.print(&serde_json::json!({ "file": path }), text);
+        }
+        let answer = answer(&address, &token.secret, self.to.as_deref(), security);
         format.print(&answer, || format!("{}\n", answer.command))?;
+        if answer.command.contains(&*token.secret) && !format.is_json() {
+            note(
+                "\nOther users of a machine can see this command while it runs. It is safer to leave out /SECRET, and to use\n\
+                 the variable KLAMM_CLUSTER_SECRET or --secret-file FILE. 'klamm cluster token --to FILE' writes that file.",
+            );
+        }
+        if security == Security::Configured {
+            note(
+                "\nThis cluster is secured, and admits no node that is more open. Write the security keys of this node to klamm.toml.",
+            );
+        }
         if is_loopback(&address.host) {
             note(format!(
                 "\nThis node can be reached from this machine only. For nodes on other machines, restart it with --listen 0.0.0.0:{port}.\n\
@@ -55,42 +94,74 @@ impl Token {
         }
         Ok(())
     }
+
+    /// The secrets for the file.
+    fn secrets(&self, token: &JoinTokenResponse) -> Result<Secrets> {
+        let told = format!("{}\n{}", &*token.secret, &*token.previous_secret);
+        match Secrets::parse(&told).map_err(CliError::failed)? {
+            secrets if !self.rotate => Ok(secrets),
+            Secrets {
+                current,
+                previous: None,
+            } => Ok(Secrets {
+                current: Secret::random(),
+                previous: Some(current),
+            }),
+            _ => Err(CliError::failed_with_tip(
+                "this node still accepts a previous secret",
+                "finish that change first: restart every node with only the current secret",
+            )),
+        }
+    }
 }
 
-/// How this command is connected.
-#[derive(Clone, Copy)]
-struct Security {
-    tls: bool,
-    login: bool,
+const ROTATION: &str = "\
+1. Copy the file to all nodes, and restart one after the other with --secret-file FILE.
+2. If the cluster was created with --secure, give all clients the new security/ca.pem.
+3. Delete the second line of the file, and restart one node after the other again.
+";
+
+/// Never replaces a file: it may have the only copy of another secret.
+fn write(path: &Path, secrets: &Secrets) -> Result {
+    let mut options = OpenOptions::new();
+    let file = options.write(true).create_new(true).mode(0o600).open(path);
+    file.and_then(|mut file| file.write_all(secrets.to_text().as_bytes()))
+        .map_err(CliError::file("create", path))
+}
+
+/// How the cluster is secured.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Security {
+    None,
+    /// By `--secure`.
+    Created,
+    /// By keys of the configuration.
+    Configured,
 }
 
 /// A node on the same machine needs no secret, unless the cluster is secured.
-fn answer(address: &Address, secret: &str, security: Security) -> Answer {
-    let serve = match security.tls {
-        true => "klamm serve --secure",
-        false => "klamm serve",
+fn answer(address: &Address, secret: &str, file: Option<&Path>, security: Security) -> Answer {
+    let is_local = is_loopback(&address.host);
+    let serve = match security {
+        Security::None => "klamm serve",
+        Security::Created => "klamm serve --secure",
+        Security::Configured => "klamm serve --config klamm.toml",
     };
-    let command = if is_loopback(&address.host) {
-        let other = if address.port == u16::MAX {
-            9092
-        } else {
-            address.port + 1
-        };
-        let needs_secret = security.tls || security.login;
-        let secret = match needs_secret {
-            true => format!("/{secret}"),
-            false => String::new(),
-        };
-        format!(
-            "{serve} --join {address}{secret} --listen 127.0.0.1:{other} --data klamm-data-{other}"
-        )
-    } else {
-        format!("{serve} --join {address}/{secret} --listen 0.0.0.0:9092")
+    let join = match file {
+        Some(file) => format!("--join {address} --secret-file {}", file.display()),
+        None if is_local && security == Security::None => format!("--join {address}"),
+        None => format!("--join {address}/{secret}"),
+    };
+    let other = address.port.checked_add(1).unwrap_or(9092);
+    let place = match security {
+        _ if is_local => format!(" --listen 127.0.0.1:{other} --data klamm-data-{other}"),
+        Security::Configured => String::new(),
+        Security::None | Security::Created => " --listen 0.0.0.0:9092".into(),
     };
     Answer {
         address: address.to_string(),
-        secret: secret.to_owned(),
-        command,
+        secret: file.is_none().then(|| secret.to_owned()),
+        command: format!("{serve} {join}{place}"),
     }
 }
 
@@ -98,23 +169,32 @@ fn answer(address: &Address, secret: &str, security: Security) -> Answer {
 mod tests {
     use super::*;
 
+    fn command(host: &str, file: Option<&str>, security: Security) -> String {
+        let (address, file) = (Address::new(host, 9092), file.map(Path::new));
+        answer(&address, "0123456789abcdef", file, security).command
+    }
+
     #[test]
     fn only_other_machines_and_secured_clusters_need_the_secret() {
-        let command = |host: &str, tls: bool| {
-            let security = Security { tls, login: false };
-            answer(&Address::new(host, 9092), "0123456789abcdef", security).command
-        };
         assert_eq!(
-            command("n1.example", false),
+            command("n1.example", None, Security::None),
             "klamm serve --join n1.example:9092/0123456789abcdef --listen 0.0.0.0:9092"
         );
         assert_eq!(
-            command("127.0.0.1", false),
+            command("127.0.0.1", None, Security::None),
             "klamm serve --join 127.0.0.1:9092 --listen 127.0.0.1:9093 --data klamm-data-9093"
         );
         assert_eq!(
-            command("127.0.0.1", true),
+            command("127.0.0.1", None, Security::Created),
             "klamm serve --secure --join 127.0.0.1:9092/0123456789abcdef --listen 127.0.0.1:9093 --data klamm-data-9093"
+        );
+    }
+
+    #[test]
+    fn node_of_a_configured_cluster_takes_its_listeners_from_the_configuration() {
+        assert_eq!(
+            command("n1.example", Some("secret"), Security::Configured),
+            "klamm serve --config klamm.toml --join n1.example:9092 --secret-file secret"
         );
     }
 }

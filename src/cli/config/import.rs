@@ -13,12 +13,14 @@ use crate::cli::error::{CliError, Result};
 use crate::cli::files::{self, read_properties};
 use crate::cli::output::{Format, note, print};
 use crate::cli::plural::plural;
+use crate::config::unsupported::NOT_IMPORTED;
 
 #[derive(Args)]
 #[command(
     after_help = "The TOML goes to standard output, or to --to FILE. Keys that were changed or left out are listed on standard error, and in
 comments at the end of the TOML. Passwords of supported keys are part of the TOML, and --to FILE then creates a file that
-only its owner can read.
+only its owner can read. If klamm cannot apply a restriction, the command fails, and the TOML does not start until you
+have edited it.
 
 Examples:
   klamm config import server.properties > klamm.toml
@@ -51,19 +53,29 @@ impl Import {
             file.and_then(|mut file| file.write_all(imported.toml.as_bytes()))
                 .map_err(CliError::file("write", to))?;
         }
+        let lost = imported.notes.iter().filter(|note| note.blocks_start);
+        let lost: Vec<&str> = lost.map(|note| &*note.key).collect();
+        let outcome = match lost.is_empty() {
+            true => Ok(()),
+            false => Err(CliError::failed_with_tip(
+                format!("klamm would be more open without {}", lost.join(", ")),
+                format!(
+                    "the result does not start until you have worked through its table [{NOT_IMPORTED}]"
+                ),
+            )),
+        };
         if format.is_json() {
-            return format.print(
-                &Imported {
-                    toml: imported.toml,
-                    notes: imported.notes,
-                },
-                String::new,
-            );
+            let (toml, notes) = (imported.toml, imported.notes);
+            format.print(&Imported { toml, notes }, String::new)?;
+            return outcome;
         }
         if self.to.is_none() {
             print(&imported.toml)?;
         }
-        for Note { key, value, what } in &imported.notes {
+        for Note {
+            key, value, what, ..
+        } in &imported.notes
+        {
             note(format!("{key} = {value}: {what}"));
         }
         let counted = match imported.notes.len() {
@@ -80,6 +92,6 @@ impl Import {
             Some(to) => format!("{counted} Wrote {}.", to.display()),
             None => counted,
         });
-        Ok(())
+        outcome
     }
 }

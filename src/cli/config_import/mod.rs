@@ -1,9 +1,13 @@
 //! `klamm config import`: converts Kafka's `server.properties` to klamm's TOML.
 //!
-//! Every key of the input is in the TOML or in a note, and klamm can always load the TOML.
+//! Invariants:
+//! - every key of the input is in the TOML or in a note
+//! - the TOML is not more open than the input: if a restriction is left out, klamm refuses the TOML
 
 mod listeners;
 pub(in crate::cli) mod properties;
+mod providers;
+mod restrictions;
 mod security;
 
 use std::cmp::Reverse;
@@ -13,10 +17,11 @@ use std::fmt::Write;
 use serde::Serialize;
 
 use crate::config::def::BROKER;
-use crate::config::key::{Key, Type};
+use crate::config::key::{Allowed, Key, Type};
 use crate::config::listener_keys::{find, stored_name};
 use crate::config::problem::{Place, Problem};
-use crate::config::{Inputs, load, render, unsupported};
+use crate::config::unsupported::NOT_IMPORTED;
+use crate::config::{Inputs, load, placeholder, render, unsupported};
 
 /// The result of an import.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,6 +40,9 @@ enum Change {
     LeftOut(String),
 }
 
+/// The properties of the input.
+type Given = BTreeMap<String, String>;
+
 /// The converted keys by their names. A key for one listener has a prefix.
 type Kept = BTreeMap<&'static str, (&'static Key, String)>;
 
@@ -44,113 +52,39 @@ pub struct Note {
     pub key: String,
     pub value: String,
     pub what: String,
+    /// Whether a restriction is lost, so that klamm refuses to start with the result.
+    pub blocks_start: bool,
 }
 
 const LEFT_OUT: &str = "<left out>";
 
+/// The result so far.
+struct Conversion<'a> {
+    given: &'a Given,
+    kept: Kept,
+    notes: Vec<Note>,
+}
+
 /// Converts the text of a `server.properties`.
 pub fn import(text: &str) -> Imported {
     let given = properties::read(text);
-    let mut notes = Vec::new();
-    let mut kept = Kept::new();
-    let mut note = |key: &str, value: &str, what: String| {
-        let value = if is_secret(key) { LEFT_OUT } else { value };
-        notes.push(Note {
-            key: key.to_owned(),
-            value: value.to_owned(),
-            what,
-        });
+    let mut conversion = Conversion {
+        given: &given,
+        kept: Kept::new(),
+        notes: Vec::new(),
     };
     for (name, value) in &given {
-        let (name, value) = match name.as_str() {
-            "broker.id" if given.contains_key("node.id") => {
-                note(name, value, "replaced by node.id, which is also set".into());
-                continue;
-            }
-            "broker.id" => ("node.id", value.clone()),
-            "listeners" | "advertised.listeners" => {
-                let (usable, dropped) = listeners::usable(value, &given);
-                for (listener, why) in dropped {
-                    note(name, &listener, why);
-                }
-                if usable.is_empty() {
-                    continue;
-                }
-                (name.as_str(), usable)
-            }
-            "log.dirs" | "log.dir" => {
-                note(
-                    name,
-                    value,
-                    "klamm cannot take over data of Kafka; choose new directories with log.dirs"
-                        .into(),
-                );
-                continue;
-            }
-            "controller.quorum.bootstrap.servers" => {
-                note(
-                    name,
-                    value,
-                    "these are Kafka's controllers; list the listeners of the klamm nodes instead, if there will be several".into(),
-                );
-                continue;
-            }
-            // klamm's default.
-            "inter.broker.listener.name" if value.eq_ignore_ascii_case("PLAINTEXT") => {
-                note(
-                    name,
-                    value,
-                    "nodes use the listener PLAINTEXT or the first one; set the key again if they need another".into(),
-                );
-                continue;
-            }
-            // Most Kafka clusters separate the roles, but every klamm node has both. This needs a
-            // note, not an error.
-            "process.roles" if value.split(',').count() < 2 => {
-                note(
-                    name,
-                    value,
-                    "every node is both broker and controller".into(),
-                );
-                continue;
-            }
-            _ => match security::change(name, value) {
-                None => (name.as_str(), value.clone()),
-                Some(Change::LeftOut(why)) => {
-                    note(name, value, why);
-                    continue;
-                }
-                Some(Change::Replaced { value: new, why }) => {
-                    note(name, value, why);
-                    (name.as_str(), new)
-                }
-            },
-        };
-        match find(name) {
-            Some(key) => match key.check(&value) {
-                Ok(plain) => {
-                    kept.insert(stored_name(name, key), (key, plain));
-                }
-                Err(error) => note(
-                    name,
-                    &value,
-                    format!("klamm rejects this value: {}", error.why),
-                ),
-            },
-            None => note(name, &value, absence(name)),
-        }
+        conversion.convert(name, value);
     }
     if !given.contains_key("listeners") {
-        note(
-            "listeners",
-            "",
-            "without this key, Kafka listens on all interfaces, and klamm only on localhost".into(),
-        );
+        let why = "without this key, Kafka listens on all interfaces, and klamm only on localhost";
+        conversion.note("listeners", "", why);
     }
-    while let Some((key, why)) = conflict(&kept) {
-        let value = kept.remove(key).map(|(_, value)| value);
-        note(key, &value.unwrap_or_default(), why);
+    while let Some((key, why)) = conflict(&conversion.kept) {
+        let value = conversion.kept.remove(key).map(|(_, value)| value);
+        conversion.leave_out(key, &value.unwrap_or_default(), why);
     }
+    let Conversion { kept, notes, .. } = conversion;
     let has_secrets = kept
         .values()
         .any(|(key, _)| key.value_type == Type::Password);
@@ -159,6 +93,105 @@ pub fn import(text: &str) -> Imported {
         notes,
         has_secrets,
     }
+}
+
+impl Conversion<'_> {
+    fn convert(&mut self, name: &str, value: &str) {
+        if let Some(why) = without_use(name, value, self.given) {
+            return self.leave_out(name, value, why);
+        }
+        let value = match providers::renamed(value, self.given) {
+            Ok(value) => value,
+            Err(why) => return self.leave_out(name, value, why),
+        };
+        let (name, value) = match name {
+            "broker.id" => ("node.id", value),
+            "listeners" | "advertised.listeners" => {
+                let (usable, dropped) = listeners::usable(&value, self.given);
+                for (listener, why) in dropped {
+                    self.note(name, &listener, why);
+                }
+                if usable.is_empty() {
+                    // klamm's default listener would take their place.
+                    if restrictions::is_restriction(name, &value, self.given) {
+                        self.leave_out(name, &value, "klamm can use none of these listeners");
+                    }
+                    return;
+                }
+                (name, usable)
+            }
+            _ => match security::change(name, &value, self.given) {
+                None => (name, value),
+                Some(Change::LeftOut(why)) => return self.leave_out(name, &value, why),
+                Some(Change::Replaced { value: new, why }) => {
+                    self.note(name, &value, why);
+                    (name, new)
+                }
+            },
+        };
+        let Some(key) = find(name) else {
+            return self.leave_out(name, &value, absence(name));
+        };
+        match plain(key, &value) {
+            Ok(plain) => drop(self.kept.insert(stored_name(name, key), (key, plain))),
+            Err(why) => self.leave_out(name, &value, format!("klamm rejects this value: {why}")),
+        }
+    }
+
+    fn note(&mut self, key: &str, value: &str, what: impl Into<String>) {
+        self.notes.push(Note {
+            key: key.to_owned(),
+            value: if is_secret(key) { LEFT_OUT } else { value }.to_owned(),
+            what: what.into(),
+            blocks_start: false,
+        });
+    }
+
+    fn leave_out(&mut self, key: &str, value: &str, why: impl Into<String>) {
+        self.note(key, value, why);
+        let note = self.notes.last_mut().expect("it was just added");
+        note.blocks_start = restrictions::is_restriction(key, value, self.given);
+    }
+}
+
+/// Why a key that klamm has must not get Kafka's value.
+fn without_use(name: &str, value: &str, given: &Given) -> Option<&'static str> {
+    Some(match name {
+        "broker.id" if given.contains_key("node.id") => "replaced by node.id, which is also set",
+        "log.dirs" | "log.dir" => {
+            "klamm cannot take over data of Kafka; choose new directories with log.dirs"
+        }
+        "controller.quorum.bootstrap.servers" => {
+            "these are Kafka's controllers; list the listeners of the klamm nodes instead, if there will be several"
+        }
+        // klamm's default.
+        "inter.broker.listener.name" if value.eq_ignore_ascii_case("PLAINTEXT") => {
+            "nodes use the listener PLAINTEXT or the first one; set the key again if they need another"
+        }
+        // Most Kafka clusters separate the roles, but every klamm node has both. This needs a note,
+        // not an error.
+        "process.roles" if value.split(',').count() < 2 => {
+            "every node is both broker and controller"
+        }
+        _ if listeners::is_for_controllers(name, given) => listeners::SHARED,
+        _ => return None,
+    })
+}
+
+/// The value in plain form. Kafka reads some words in any case. The start checks a value with a
+/// placeholder.
+fn plain(key: &Key, value: &str) -> Result<String, String> {
+    if placeholder::is_in(value) {
+        return Ok(value.trim().to_owned());
+    }
+    let words = match key.allowed {
+        Allowed::OneOf(words) => words,
+        _ => &[],
+    };
+    let word = words
+        .iter()
+        .find(|it| it.eq_ignore_ascii_case(value.trim()));
+    key.check(word.unwrap_or(&value)).map_err(|error| error.why)
 }
 
 /// Whether a text in the properties format sets a key that klamm shares with Kafka.
@@ -195,7 +228,18 @@ fn is_secret(key: &str) -> bool {
 
 /// A converted key that conflicts with the others, and the reason.
 fn conflict(kept: &Kept) -> Option<(&'static str, String)> {
-    let file = Some((String::new(), to_toml(kept)));
+    // The values of placeholders are not known here, so examples stand in for them. Without the real
+    // listeners, their keys would look wrong.
+    let mut known = Kept::new();
+    for (name, (key, plain)) in kept {
+        match placeholder::is_in(plain) {
+            false => known.insert(name, (key, plain.clone())),
+            true if name.contains("listener") && *name == key.name => return None,
+            true if key.example.is_empty() => None,
+            true => known.insert(name, (key, key.example.to_owned())),
+        };
+    }
+    let file = Some((String::new(), to_toml(&known)));
     let problems = load(Inputs {
         file,
         ..Inputs::default()
@@ -247,12 +291,27 @@ fn with_notes(mut toml: String, notes: &[Note]) -> String {
     if !notes.is_empty() {
         toml.push_str("\n# Changed or left out:\n");
     }
-    for Note { key, value, what } in notes {
+    for Note {
+        key, value, what, ..
+    } in notes
+    {
         let comment = format!("{key} = {value}: {what}");
         let _ = writeln!(
             toml,
             "#   {}",
             comment.replace(|c: char| c.is_control(), " ")
+        );
+    }
+    let lost = notes.iter().filter(|note| note.blocks_start);
+    let lost: toml::Table = lost
+        .map(|it| (it.key.clone(), it.what.clone().into()))
+        .collect();
+    if !lost.is_empty() {
+        let _ = write!(
+            toml,
+            "\n# klamm does not start while this table has entries: it would be more open than Kafka was.\n\
+             # Set each restriction in another way, or decide to do without it. Then delete its line.\n\
+             [{NOT_IMPORTED}]\n{lost}"
         );
     }
     toml

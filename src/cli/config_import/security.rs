@@ -3,43 +3,38 @@
 //! Invariant: a secured node never becomes an open one. What klamm cannot check is replaced by
 //! something that denies more.
 
-use super::Change;
+use super::{Change, Given};
+use crate::config::placeholder;
 
 const AUTHORIZER: &str = "authorizer.class.name";
 const STANDARD: &str = "StandardAuthorizer";
 const MECHANISMS: [&str; 4] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"];
+const TLS_VERSIONS: [&str; 2] = ["TLSv1.2", "TLSv1.3"];
 
 /// How a key changes; `None` if its value can stay. `name` may be that of a key for one listener.
-pub(super) fn change(name: &str, value: &str) -> Option<Change> {
+pub(super) fn change(name: &str, value: &str, given: &Given) -> Option<Change> {
     if name == AUTHORIZER {
         let class = value.trim().rsplit('.').next().unwrap_or_default();
-        return (!class.is_empty() && class != STANDARD).then(|| Change::Replaced {
+        let stays = class.is_empty() || class == STANDARD || placeholder::is_in(value);
+        return (!stays).then(|| Change::Replaced {
             value: STANDARD.into(),
             why: "klamm loads no Java classes; StandardAuthorizer takes the place of this one, and 'klamm acl' adds its rules".into(),
         });
     }
-    if is(name, "sasl.enabled.mechanisms") {
-        let all = value
-            .split(',')
-            .map(str::trim)
-            .filter(|one| !one.is_empty());
-        let (known, unknown): (Vec<&str>, Vec<&str>) =
-            all.partition(|one| MECHANISMS.contains(one));
-        if unknown.is_empty() {
-            return None;
-        }
-        let why = format!(
-            "klamm does not support {}; it has {}",
-            unknown.join(", "),
-            MECHANISMS.join(", ")
-        );
-        return Some(match known.is_empty() {
-            true => Change::LeftOut(why),
-            false => Change::Replaced {
-                value: known.join(","),
-                why,
-            },
+    if name == "allow.everyone.if.no.acl.found" {
+        let has_rules = given
+            .get(AUTHORIZER)
+            .is_some_and(|it| !it.trim().is_empty());
+        return (has_rules && !value.trim().eq_ignore_ascii_case("false")).then(|| Change::Replaced {
+            value: "false".into(),
+            why: "set to false: klamm has none of Kafka's rules yet, so everybody could do everything; set it again after you have added them".into(),
         });
+    }
+    if is(name, "sasl.enabled.mechanisms") {
+        return only(&MECHANISMS, value);
+    }
+    if is(name, "ssl.enabled.protocols") {
+        return only(&TLS_VERSIONS, value);
     }
     let of_scram = name.contains(".scram-sha-") && is(name, "sasl.jaas.config");
     of_scram.then(|| {
@@ -47,6 +42,26 @@ pub(super) fn change(name: &str, value: &str) -> Option<Change> {
             "Kafka's brokers log in with it, and klamm's do not need it; 'klamm user create' adds users of SCRAM".into(),
         )
     })
+}
+
+/// Removes the elements of a list that klamm does not support.
+fn only(supported: &[&str], list: &str) -> Option<Change> {
+    let all = list.split(',').map(str::trim).filter(|one| !one.is_empty());
+    let is_known = |one: &&str| supported.contains(one) || placeholder::is_in(one);
+    let (known, unknown): (Vec<&str>, Vec<&str>) = all.partition(is_known);
+    let why = format!(
+        "klamm does not support {}; it has {}",
+        unknown.join(", "),
+        supported.join(", ")
+    );
+    match (&known[..], &unknown[..]) {
+        (_, []) => None,
+        ([], _) => Some(Change::LeftOut(why)),
+        _ => Some(Change::Replaced {
+            value: known.join(","),
+            why,
+        }),
+    }
 }
 
 fn is(name: &str, key: &str) -> bool {
@@ -57,6 +72,10 @@ fn is(name: &str, key: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn change(name: &str, value: &str) -> Option<Change> {
+        super::change(name, value, &Given::new())
+    }
 
     #[test]
     fn unknown_authorizers_are_replaced_and_never_dropped() {

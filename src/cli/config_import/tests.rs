@@ -65,7 +65,7 @@ fn unsupported_keys_become_notes() {
     };
     for (text, note) in [
         (
-            "num.partitions=${env:PARTITIONS}",
+            "num.partitions=many",
             "num.partitions: klamm rejects this value: Not a number of type INT",
         ),
         (
@@ -172,6 +172,92 @@ super.users = \"User:admin;User:CN=k1\"
     );
 }
 
+const SECURED: &str = "\
+listeners=OUT://:9093,CONTROLLER://:9094
+listener.security.protocol.map=OUT:SASL_SSL,CONTROLLER:SSL,OLD:SSL
+controller.listener.names=CONTROLLER
+ssl.keystore.location=/k.pem
+authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
+";
+
+/// Why klamm refuses the result of an import; empty if it starts. Every placeholder has the value 7.
+fn refusal(imported: &Imported) -> String {
+    let inputs = Inputs {
+        file: Some(("klamm.toml".to_owned(), imported.toml.clone())),
+        providers: Some(|_| Ok("7".into())),
+        ..Inputs::default()
+    };
+    load(inputs)
+        .err()
+        .map(|it| it.to_string())
+        .unwrap_or_default()
+}
+
+#[test]
+fn result_without_a_restriction_does_not_start() {
+    for line in [
+        "ssl.client.auth=mandatory",
+        "ssl.client.auht=required",
+        "listener.name.outt.ssl.client.auth=required",
+        "listener.name.out.sasl.enabled.mechanisms=GSSAPI",
+        "listener.name.out.plain.sasl.server.callback.handler.class=com.example.Ldap",
+        "listener.name.out.max.connections=0",
+        "Authorizer.Class.Name=x",
+        "principal.builder.class=com.example.Builder",
+        "create.topic.policy.class.name=com.example.Policy",
+        "ssl.enabled.protocols=TLSv1.1",
+        "ssl.truststore.password=${vault:kafka:trust}",
+        "max.connections.per.ip=none",
+        "delete.topic.enable=no",
+        "listeners=OUT://nowhere",
+        "listeners=${vault:kafka:listeners}",
+    ] {
+        let imported = import(&format!("{SECURED}{line}\n"));
+        let key = line.split('=').next().unwrap();
+        let refusal = refusal(&imported);
+        assert!(
+            refusal.contains(&format!("could not take over {key},")),
+            "{line}: {refusal}"
+        );
+    }
+}
+
+#[test]
+fn other_spellings_and_harmless_keys_start() {
+    for (line, kept) in [
+        (
+            "listener.name.out.ssl.client.auth=REQUIRED ",
+            "auth = \"required\"",
+        ),
+        ("ssl.keystore.type=pkcs12", "type = \"PKCS12\""),
+        (
+            "ssl.enabled.protocols=TLSv1.2,TLSv1.1",
+            "protocols = \"TLSv1.2\"",
+        ),
+        ("allow.everyone.if.no.acl.found=true", "found = false"),
+        ("listener.name.controller.ssl.client.auth=required", ""),
+        ("listener.name.old.ssl.client.auth=required", ""),
+        ("sasl.kerberos.service.name=kafka", ""),
+        (
+            "principal.builder.class=org.apache.kafka.DefaultKafkaPrincipalBuilder",
+            "",
+        ),
+        ("num.partitions=${env:N}", "partitions = \"${env:N}\""),
+        (
+            "config.providers.d.class=a.DirectoryConfigProvider\nssl.keystore.location=${d:/run:store}",
+            "location = \"${directory:/run:store}\"",
+        ),
+        (
+            "listeners=OUT://${env:HOST}:9093",
+            "listeners = \"OUT://${env:HOST}:9093\"",
+        ),
+    ] {
+        let imported = import(&format!("{SECURED}{line}\n"));
+        assert_eq!(refusal(&imported), "", "{line}");
+        assert!(imported.toml.contains(kept), "{}", imported.toml);
+    }
+}
+
 #[test]
 fn secrets_are_not_in_notes() {
     for key in [
@@ -191,11 +277,13 @@ fn secrets_are_not_in_notes() {
 
 proptest! {
     #[test]
-    fn whatever_is_imported_loads(lines in prop::collection::vec("(?s)(listeners|broker.id|log.dirs|log.roll.ms|num.partitions|queued.max.request.bytes|x)?[=: \\\\]?.{0,12}", 0..8)) {
+    fn whatever_is_imported_loads_unless_a_restriction_is_lost(lines in prop::collection::vec("(?s)(listeners|broker.id|log.dirs|log.roll.ms|num.partitions|queued.max.request.bytes|x)?[=: \\\\]?.{0,12}", 0..8)) {
         let imported = import(&lines.join("\n"));
         let file = Some(("klamm.toml".to_owned(), imported.toml.clone()));
         let loaded = load(Inputs { file, ..Inputs::default() });
-        prop_assert!(loaded.is_ok(), "{}\n{}", imported.toml, loaded.unwrap_err());
+        let starts = !imported.notes.iter().any(|note| note.blocks_start);
+        prop_assume!(!placeholder::is_in(&imported.toml));
+        prop_assert_eq!(loaded.is_ok(), starts, "{}\n{:?}", imported.toml, loaded.err());
     }
 
     #[test]

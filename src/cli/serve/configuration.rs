@@ -3,12 +3,14 @@
 
 use std::path::Path;
 
-use super::ServeArgs;
 use super::given::Given;
 use super::join::Join;
-use super::secure::{Options, Security};
+use super::secure::{self, Options, Security};
+use super::{ServeArgs, providers};
 use crate::cli::{config_import, files};
+use crate::config::protection::Protection;
 use crate::config::{BrokerConfig, Inputs, Settings, load};
+use crate::peer::secret::Secrets;
 use crate::security::tls::ServerTls;
 use crate::storage::checkpoint::meta_properties;
 
@@ -32,7 +34,11 @@ pub(super) fn read(args: &ServeArgs) -> Result<Configuration, String> {
         .and_then(|(path, text)| import_tip(path, text));
     let mut set = args.set.clone();
     set.extend(args.data.as_ref().map(|dir| format!("log.dirs={dir}")));
-    set.extend(args.join.iter().flat_map(Join::settings));
+    set.extend(args.join.iter().map(Join::setting));
+    let secrets = secrets(args)?
+        .into_iter()
+        .flat_map(|it| secure::settings_of(&it));
+    set.extend(secrets.map(|(key, value)| format!("{key}={value}")));
     // Ignores variables that are not valid Unicode; klamm has none.
     let text = |(name, value): (std::ffi::OsString, std::ffi::OsString)| {
         Some((name.into_string().ok()?, value.into_string().ok()?))
@@ -42,6 +48,7 @@ pub(super) fn read(args: &ServeArgs) -> Result<Configuration, String> {
         file: file.map(|(path, text)| (path.display().to_string(), text)),
         environment,
         set,
+        providers: Some(providers::value_of),
     };
     let given = Given::of(&inputs);
     // If this fails, loading all of it reports the reason.
@@ -59,9 +66,13 @@ pub(super) fn read(args: &ServeArgs) -> Result<Configuration, String> {
         .map_err(|why| format!("error: {why}"))?,
         None => None,
     };
-    let protocol = match security {
-        Some(_) => "SASL_SSL",
-        None => "PLAINTEXT",
+    let loaded = |inputs| load(inputs).map_err(|it| tip.clone().unwrap_or_else(|| it.to_string()));
+    let name = match security {
+        Some(_) => "SASL_SSL".into(),
+        None if args.listen.is_some() && given.has(LISTENERS) => {
+            listener_to_move(&loaded(inputs.clone())?)
+        }
+        None => "PLAINTEXT".into(),
     };
     let address = match &args.listen {
         Some(address) => Some(address.as_str()),
@@ -73,9 +84,12 @@ pub(super) fn read(args: &ServeArgs) -> Result<Configuration, String> {
         .filter(|(key, _)| !given.has(key))
         .map(|(key, value)| format!("{key}={value}"))
         .collect();
-    added.extend(address.map(|address| format!("{LISTENERS}={protocol}://{address}")));
+    added.extend(address.map(|address| format!("{LISTENERS}={name}://{address}")));
     inputs.set.extend(added);
-    let settings = load(inputs).map_err(|problems| tip.unwrap_or_else(|| problems.to_string()))?;
+    let settings = match address {
+        Some(_) => loaded(inputs)?.with_implied_listeners(),
+        None => loaded(inputs)?,
+    };
     let config = BrokerConfig::of(&settings);
     if args.secure
         && let Some(open) = open_listener(&config)
@@ -97,6 +111,28 @@ pub(super) fn read(args: &ServeArgs) -> Result<Configuration, String> {
     match unexpanded(config.node.data_dirs()) {
         Some(problem) => Err(problem),
         None => Ok(Configuration { settings, security }),
+    }
+}
+
+/// The secrets on the command line. A script may keep an old one in `--join`, so the file wins.
+fn secrets(args: &ServeArgs) -> Result<Option<Secrets>, String> {
+    let Some(path) = &args.secret_file else {
+        let secret = args.join.as_ref().and_then(|join| join.secret.clone());
+        return Ok(secret.map(Secrets::from));
+    };
+    let text = files::read_text(path).map_err(|error| format!("error: {error}"))?;
+    let secrets = Secrets::parse(&text);
+    let secrets = secrets.map_err(|why| format!("error: {}: {why}", path.display()))?;
+    Ok(Some(secrets))
+}
+
+/// The name of the listener that gets the address of `--listen`. The option must not open a node whose
+/// listeners are all secured.
+fn listener_to_move(settings: &Settings) -> String {
+    let protection = Protection::of(settings);
+    match protection.covers_all_listeners() {
+        true => protection.node_listener().to_owned(),
+        false => "PLAINTEXT".to_owned(),
     }
 }
 

@@ -63,6 +63,7 @@ impl<'a> Given<'a> {
         let environment = self.inputs.environment.iter();
         let inputs = Inputs {
             file: Some((String::new(), in_file.collect())),
+            providers: self.inputs.providers,
             environment: environment
                 .filter(|(name, _)| name == "HOME" || variables.contains(name))
                 .cloned()
@@ -100,6 +101,7 @@ mod tests {
             file: Some(("klamm.toml".into(), file.to_owned())),
             environment: environment.iter().map(owned).collect(),
             set: set.iter().map(|text| (*text).to_owned()).collect(),
+            providers: None,
         }
     }
 

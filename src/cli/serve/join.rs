@@ -1,7 +1,12 @@
 //! The argument of `--join`: a node of the cluster, and the cluster secret if this node is on
 //! another machine.
 
+use std::ffi::OsStr;
 use std::str::FromStr;
+
+use clap::builder::TypedValueParser;
+use clap::error::ErrorKind;
+use clap::{Arg, Command};
 
 use crate::config::listeners::Listener;
 use crate::peer::own_address::is_loopback;
@@ -29,13 +34,30 @@ impl FromStr for Join {
     }
 }
 
+/// Parses the argument. Unlike clap's own parsers, it does not repeat a wrong one with its secret.
+#[derive(Clone)]
+pub(super) struct JoinParser;
+
+impl TypedValueParser for JoinParser {
+    type Value = Join;
+
+    fn parse_ref(
+        &self,
+        command: &Command,
+        _: Option<&Arg>,
+        value: &OsStr,
+    ) -> Result<Join, clap::Error> {
+        value.to_string_lossy().parse().map_err(|why| {
+            let message = format!("invalid value for '--join <HOST:PORT[/SECRET]>': {why}\n");
+            clap::Error::raw(ErrorKind::ValueValidation, message).with_cmd(command)
+        })
+    }
+}
+
 impl Join {
-    /// The configuration keys that the argument stands for.
-    pub(super) fn settings(&self) -> Vec<String> {
-        let address = format!("controller.quorum.bootstrap.servers={}", self.address);
-        let secret = self.secret.as_ref();
-        let secret = secret.map(|secret| format!("cluster.secret={}", secret.reveal()));
-        [address].into_iter().chain(secret).collect()
+    /// The configuration key for the address.
+    pub(super) fn setting(&self) -> String {
+        format!("controller.quorum.bootstrap.servers={}", self.address)
     }
 
     /// Whether the address certainly belongs to this listener of the new node itself.
@@ -57,17 +79,16 @@ mod tests {
     fn secret_follows_the_address() {
         let join: Join = "n1:9093/0123456789abcdef".parse().unwrap();
         assert_eq!(
-            join.settings(),
-            [
-                "controller.quorum.bootstrap.servers=n1:9093",
-                "cluster.secret=0123456789abcdef"
-            ]
+            join.setting(),
+            "controller.quorum.bootstrap.servers=n1:9093"
         );
+        assert_eq!(join.secret.unwrap().reveal(), "0123456789abcdef");
         let join: Join = "n1".parse().unwrap();
         assert_eq!(
-            join.settings(),
-            ["controller.quorum.bootstrap.servers=n1:9092"]
+            join.setting(),
+            "controller.quorum.bootstrap.servers=n1:9092"
         );
+        assert_eq!(join.secret, None);
         for bad in ["", "n1:0", "n1:9092/", "n1:9092/short"] {
             assert!(bad.parse::<Join>().is_err(), "{bad:?}");
         }

@@ -5,6 +5,8 @@ mod first_users;
 mod given;
 mod greeting;
 mod join;
+mod private;
+mod providers;
 mod secure;
 mod signals;
 
@@ -22,17 +24,19 @@ use tracing::info;
 
 use self::configuration::Configuration;
 use self::greeting::{greet, listening, say};
-use self::join::Join;
-use self::secure::{ADMINISTRATOR, Security};
+use self::join::{Join, JoinParser};
+use self::secure::{ADMINISTRATOR, Prepared, Security};
 use self::signals::Signals;
 use super::files;
 use super::output::note;
+use crate::base::disk::RealDisk;
 use crate::base::logging::{Levels, LogFormat, Logging};
 use crate::base::supervisor;
 use crate::config::listeners::Listener;
+use crate::config::protection::Protection;
 use crate::config::{BrokerConfig, Settings, render};
 use crate::metadata::MetadataRecord;
-use crate::node::{Failure, Launch, Machine, Node, StartError};
+use crate::node::{Failure, Launch, Machine, Node, StartError, last_start};
 
 /// Longest time for a starting node to close its logs after a signal. Docker waits 10 s.
 const GIVING_UP: Duration = Duration::from_secs(8);
@@ -47,7 +51,7 @@ const EXAMPLES: &str = "Examples:
 
 Set configuration keys in the file, as environment variables (log.retention.hours is
 KLAMM_LOG_RETENTION_HOURS) or with --set. Later sources in this list override earlier ones;
---listen, --data and --join override all. 'klamm config keys' lists the keys.";
+--listen, --data, --join and --secret-file override all. 'klamm config keys' lists the keys.";
 
 /// Run a broker
 #[derive(Args)]
@@ -56,17 +60,22 @@ pub struct ServeArgs {
     /// Configuration file in TOML. config/klamm.toml in the source shows every key
     #[arg(long, value_name = "FILE", value_parser = files::path(), env = "KLAMM_CONFIG")]
     config: Option<PathBuf>,
-    /// Address to listen on; 0.0.0.0 is every interface. Sets the key `listeners`
+    /// Address to listen on; 0.0.0.0 is every interface. Sets the key `listeners`, and keeps its
+    /// protocol if all configured listeners are secured
     #[arg(long, value_name = "HOST:PORT", value_parser = address)]
     listen: Option<String>,
     /// Data directory. Sets the key `log.dirs`
     #[arg(long, value_name = "DIR")]
     data: Option<String>,
-    /// Join the cluster of another node, if the data directory is empty. The secret is only needed
-    /// for a node on another machine. Sets the keys `controller.quorum.bootstrap.servers` and
-    /// `cluster.secret`
-    #[arg(long, value_name = "HOST:PORT[/SECRET]")]
+    /// Join the cluster of another node, if the data directory is empty. Sets the key
+    /// `controller.quorum.bootstrap.servers`. Other users of the machine can see a secret here;
+    /// prefer --secret-file or the variable KLAMM_CLUSTER_SECRET
+    #[arg(long, value_name = "HOST:PORT[/SECRET]", value_parser = JoinParser)]
     join: Option<Join>,
+    /// File with the cluster secret, which nodes on other machines and secured nodes need to join.
+    /// Sets the key `cluster.secret`; a second line sets `cluster.previous.secret`
+    #[arg(long, value_name = "FILE", value_parser = files::path(), env = "KLAMM_SECRET_FILE")]
+    secret_file: Option<PathBuf>,
     /// Create a secured cluster, or join one: all connections use TLS, clients must log in, and access
     /// control lists apply. The first start creates certificates, the user admin with a random
     /// password, and files for clients in DATA/security. Later starts need no option
@@ -123,7 +132,9 @@ pub fn run(args: ServeArgs) -> ExitCode {
     };
     if args.check {
         say(&render::effective_toml(&configuration.settings));
-        return match configuration::unusable_certificate(&configuration) {
+        let more_open = last_start::check(&RealDisk, configuration.settings.clone()).err();
+        let more_open = more_open.map(|error| format!("error: {error}"));
+        return match more_open.or_else(|| configuration::unusable_certificate(&configuration)) {
             Some(problem) => wrong(problem),
             None => ExitCode::SUCCESS,
         };
@@ -178,13 +189,17 @@ async fn serve(
         Ok(signals) => signals,
         Err(error) => return failed(&format!("cannot wait for signals: {error}")),
     };
+    let config = BrokerConfig::of(&settings);
     let prepared = security
         .as_ref()
-        .map(|security| security.prepare(&BrokerConfig::of(&settings), password));
+        .map(|security| security.prepare(&config, password));
     let secured = match prepared.transpose() {
         Ok(secured) => secured,
         Err(error) => return failed(&error),
     };
+    if Protection::of(&settings).is_secured() {
+        private::keep_from_others(config.node.data_dirs());
+    }
     // Users of --add-scram come last, so that they can replace the administrator's password.
     if let Some(secured) = &secured {
         first_records.splice(..0, secured.first_records());
@@ -208,6 +223,7 @@ async fn serve(
             Err(StartError::Stopped) => return ExitCode::SUCCESS,
             Err(error) => return failed(&error),
         };
+        secured.iter().for_each(Prepared::keep_secrets);
         let access = secured.as_ref().and_then(|secured| {
             let own = greeting::own_address(&node)?;
             let other = node.broker().peers.own().for_new_nodes();

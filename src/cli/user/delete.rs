@@ -3,7 +3,8 @@
 use clap::Args;
 use serde::Serialize;
 
-use super::credentials::{self, users};
+use crate::cli::acl::lockout::{self, Change};
+use crate::cli::credentials::{self, users};
 use crate::cli::error::{CliError, Result};
 use crate::cli::outcome::{Outcome, conclude};
 use crate::cli::output::{Format, note};
@@ -21,6 +22,9 @@ pub struct Delete {
     /// Users to delete
     #[arg(value_name = "NAME", required = true)]
     names: Vec<String>,
+    /// Delete without asking, even the last administrator
+    #[arg(long, short)]
+    yes: bool,
 }
 
 #[derive(Serialize)]
@@ -36,6 +40,13 @@ impl Delete {
                 format!("user {missing} does not exist, so nothing was deleted"),
                 "'klamm user list' shows all users",
             ));
+        }
+        if !self.yes {
+            let change = Change {
+                deleted_users: &self.names,
+                ..Change::default()
+            };
+            lockout::confirm(client, change).await?;
         }
         let mut outcomes = Vec::new();
         for (name, mechanisms) in known {

@@ -3,7 +3,7 @@
 use clap::Args;
 use serde::Serialize;
 
-use super::credentials::{Mechanisms, users};
+use crate::cli::credentials::{Mechanisms, users};
 use crate::cli::error::Result;
 use crate::cli::output::{Format, Table, list};
 use crate::client::Client;

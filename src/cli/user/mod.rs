@@ -1,6 +1,5 @@
 //! `klamm user`: users with passwords (SCRAM credentials).
 
-mod credentials;
 mod delete;
 mod list;
 mod password;

@@ -3,8 +3,8 @@
 use clap::Args;
 use serde::Serialize;
 
-use super::credentials::{set_password, users};
 use super::password::NewPassword;
+use crate::cli::credentials::{set_password, users};
 use crate::cli::error::{CliError, Result};
 use crate::cli::output::{Format, note};
 use crate::client::Client;

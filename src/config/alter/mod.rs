@@ -13,6 +13,7 @@ use super::broker::BrokerConfig;
 use super::check::elements_of;
 use super::group;
 use super::key::{Key, Type, Update};
+use super::placeholder;
 use super::resource::{Refused, Resource};
 use super::settings::{Overrides, Settings};
 use super::topic::TopicConfig;
@@ -248,6 +249,12 @@ fn judge(
         let key = known(resource, name)?;
         if of_broker && key.update == Update::ReadOnly {
             fixed.push(key.name);
+        }
+        if of_broker && placeholder::is_in(value) {
+            let why = placeholder::NOT_DYNAMIC;
+            return Err(Refused::request(format!(
+                "Invalid value for configuration {name}: {why}"
+            )));
         }
         // Kafka returns INVALID_REQUEST here for brokers (KAFKA-13609) and for the interval of
         // client metrics, and clients expect it.

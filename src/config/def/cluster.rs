@@ -22,8 +22,16 @@ keys! {
         /// joining nodes keep it in their data directory.
         "cluster.secret" = null => cluster_secret: Option<Password> { form("at least 16 ASCII characters without spaces and slashes", check_secret), example("correct-horse-battery-staple") }
 
+        /// The secret that `cluster.secret` replaces. While it is set, the node works with nodes that
+        /// have either of them, so that the secret can be changed node by node.
+        "cluster.previous.secret" = null => cluster_previous_secret: Option<Password> { form("at least 16 ASCII characters without spaces and slashes", check_secret), example("the-secret-before-the-change") }
+
+        /// Start although this node would be more open than at its last start, or than the other
+        /// nodes. Set it for one start only.
+        "security.downgrade.enable" = "false" => security_downgrade_enable: bool
+
         /// The listener that other nodes use. By default the one called PLAINTEXT, or else the first
-        /// one. All nodes need a listener of this name.
+        /// one; a secured node keeps the one of its last start. All nodes need a listener of this name.
         "inter.broker.listener.name" = null => inter_broker_listener_name: Option<String> { example("PLAINTEXT") }
 
         /// Move the leads of this node to other nodes before it stops.

@@ -194,7 +194,7 @@ macro_rules! keys {
         }
 
         impl $name {
-            pub(in $crate::config) const AREA: $crate::config::def::Area = $crate::config::def::Area {
+            pub(crate) const AREA: $crate::config::def::Area = $crate::config::def::Area {
                 title: $title,
                 doc: concat!($($area_doc),+),
                 keys: &[$(

@@ -11,6 +11,7 @@ use super::check::elements_of;
 use super::def::BROKER;
 use super::file;
 use super::listener_keys::{find, listener_in, name_of_variable, stored_name};
+use super::placeholder::Providers;
 use super::problem::{Place, Problem, Problems, SourceFile};
 use super::settings::{Fixed, Settings};
 use crate::base::home;
@@ -24,6 +25,8 @@ pub struct Inputs {
     pub environment: Vec<(String, String)>,
     /// Arguments of `--set`, each `key=value`.
     pub set: Vec<String>,
+    /// Reads the values of placeholders. Without it, a placeholder is an error.
+    pub providers: Option<Providers>,
 }
 
 const PREFIX: &str = "KLAMM_";
@@ -38,6 +41,7 @@ const ARGUMENTS: &[&str] = &[
     "KLAMM_LOG_FORMAT",
     "KLAMM_PASSWORD",
     "KLAMM_PROFILE",
+    "KLAMM_SECRET_FILE",
     "KLAMM_SECURE",
     "KLAMM_USER",
 ];
@@ -46,9 +50,11 @@ const ARGUMENTS: &[&str] = &[
 pub fn load(inputs: Inputs) -> Result<Settings, Problems> {
     let mut problems = Vec::new();
     let mut fixed = BTreeMap::new();
+    let providers = inputs.providers;
     if let Some((path, text)) = inputs.file {
         fixed.extend(file::read(
             &Arc::new(SourceFile { path, text }),
+            providers,
             &mut problems,
         ));
     }
@@ -58,12 +64,12 @@ pub fn load(inputs: Inputs) -> Result<Settings, Problems> {
         .iter()
         .find_map(|(name, value)| (name == "HOME").then(|| value.clone()));
     for (variable, value) in environment {
-        if let Some(set) = from_environment(variable, &value, &mut problems) {
+        if let Some(set) = from_environment(variable, &value, providers, &mut problems) {
             fixed.extend([set]);
         }
     }
     for argument in inputs.set {
-        if let Some(set) = from_argument(argument, &mut problems) {
+        if let Some(set) = from_argument(argument, providers, &mut problems) {
             fixed.extend([set]);
         }
     }
@@ -117,6 +123,7 @@ pub fn variable_of(key: &str) -> String {
 fn from_environment(
     variable: String,
     value: &str,
+    providers: Option<Providers>,
     problems: &mut Vec<Problem>,
 ) -> Option<(&'static str, Fixed)> {
     let name = variable.strip_prefix(PREFIX)?;
@@ -131,7 +138,7 @@ fn from_environment(
         .map(|key| key.name.to_owned())
         .or_else(|| name_of_variable(name))
         .unwrap_or_else(|| name.replace('_', ".").to_ascii_lowercase());
-    accept(&name, value, place, problems)
+    accept(&name, value, place, providers, problems)
 }
 
 /// Kubernetes sets variables with the addresses of all services in every container. A service
@@ -151,7 +158,11 @@ fn is_service_link(name: &str) -> bool {
         })
 }
 
-fn from_argument(argument: String, problems: &mut Vec<Problem>) -> Option<(&'static str, Fixed)> {
+fn from_argument(
+    argument: String,
+    providers: Option<Providers>,
+    problems: &mut Vec<Problem>,
+) -> Option<(&'static str, Fixed)> {
     let place = Place::CommandLine {
         argument: format!("--set {argument}"),
     };
@@ -162,20 +173,21 @@ fn from_argument(argument: String, problems: &mut Vec<Problem>) -> Option<(&'sta
         );
         return None;
     };
-    accept(name.trim(), value, place, problems)
+    accept(name.trim(), value, place, providers, problems)
 }
 
 fn accept(
     name: &str,
     text: &str,
     place: Place,
+    providers: Option<Providers>,
     problems: &mut Vec<Problem>,
 ) -> Option<(&'static str, Fixed)> {
     let Some(key) = find(name) else {
         problems.push(file::unknown(name, place));
         return None;
     };
-    match file::human(key, text) {
+    match file::human(key, text, providers) {
         Ok(value) => Some((stored_name(name, key), Fixed { value, place })),
         Err(why) => {
             problems.push(file::refused(name, key, &why, place));

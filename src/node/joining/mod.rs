@@ -26,12 +26,13 @@ use super::addresses::OwnListeners;
 use crate::base::ErrorCode;
 use crate::base::disk::Disk;
 use crate::base::ids::BrokerId;
+use crate::config::protection::Protection;
 use crate::metadata::uuid64;
 use crate::peer::Purpose;
 use crate::peer::handshake::{Greeted, Introduction, address_of, greet, introduce, open};
 use crate::peer::kept_secret::KeptSecret;
 use crate::peer::own_address::is_loopback;
-use crate::peer::secret::Secret;
+use crate::peer::secret::Secrets;
 use crate::protocol::peer::{JoinClusterRequest, VERSION};
 use crate::remote::{Address, ClientError, Connection};
 use crate::security::tls::TlsClient;
@@ -51,6 +52,9 @@ pub(super) struct Joiner<'a> {
     /// `node.id`, if it is configured.
     pub node_id: Option<BrokerId>,
     pub secret: &'a KeptSecret,
+    pub protection: Protection,
+    /// `security.downgrade.enable`
+    pub may_be_more_open: bool,
     pub listeners: &'a OwnListeners,
     /// The TLS of the listeners for nodes, if they use it.
     pub tls: Option<TlsClient>,
@@ -194,6 +198,8 @@ impl Joiner<'_> {
             host: StrBytes::from_string(host),
             port: own.port.into(),
             nonce,
+            protection: StrBytes::from_string(self.protection.to_text()),
+            may_be_more_open: self.may_be_more_open,
         };
         let answer = connection.send_version(&request, VERSION).await;
         let answer = answer.map_err(|error| Refusal::Now(error.to_string()))?;
@@ -231,7 +237,7 @@ impl Joiner<'_> {
         let kept = match told.is_empty() {
             true => self.secret.get_or_create().map(drop),
             false => {
-                let secret = Secret::parse(told).map_err(StartError::NotAdmitted)?;
+                let secret = Secrets::parse(told).map_err(StartError::NotAdmitted)?;
                 self.secret.adopt(secret)
             }
         };

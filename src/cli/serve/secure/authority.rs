@@ -9,7 +9,8 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType,
     ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, date_time_ymd,
 };
-use rustls::pki_types::PrivatePkcs8KeyDer;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use sha2::Sha256;
 
 /// A private key for the curve P-256 in the form PKCS#8, without its last 32 bytes: the number.
@@ -18,6 +19,9 @@ const KEY_PREFIX: [u8; 35] = [
     0x06, 0x08, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07, 0x04, 0x27, 0x30, 0x25, 0x02, 0x01,
     0x01, 0x04, 0x20,
 ];
+
+/// The name of every authority begins with this.
+const NAME: &str = "klamm cluster";
 
 /// Years after which a certificate expires. Each start of a node creates a new one.
 const YEARS: i16 = 10;
@@ -40,7 +44,7 @@ impl Authority {
         let id = derive(secret, "name of the authority");
         let id: String = id[..4].iter().map(|byte| format!("{byte:02x}")).collect();
         let mut params = CertificateParams::default();
-        params.distinguished_name = name(&format!("klamm cluster {id}"));
+        params.distinguished_name = name(&format!("{NAME} {id}"));
         params.not_before = date_time_ymd(2024, 1, 1);
         params.not_after = date_time_ymd(2124, 1, 1);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -77,6 +81,12 @@ impl Authority {
     }
 }
 
+/// Whether the first certificate of a PEM file is that of such an authority.
+pub(super) fn is_of_klamm(pem: &[u8]) -> bool {
+    let certificate = CertificateDer::from_pem_slice(pem);
+    certificate.is_ok_and(|der| memchr::memmem::find(&der, NAME.as_bytes()).is_some())
+}
+
 fn name(common: &str) -> DistinguishedName {
     let mut name = DistinguishedName::new();
     name.push(DnType::CommonName, common);
@@ -100,8 +110,7 @@ mod tests {
     use rustls::RootCertStore;
     use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
     use rustls::crypto::aws_lc_rs::default_provider;
-    use rustls::pki_types::pem::PemObject;
-    use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+    use rustls::pki_types::{ServerName, UnixTime};
     use rustls::server::ParsedCertificate;
 
     use super::*;

@@ -6,6 +6,7 @@
 //!
 //! Invariants:
 //! - a value that the user has configured is never replaced
+//! - a secured directory without its secret does not start
 //! - files with a secret have the mode 0600 from their first byte on
 
 mod authority;
@@ -17,15 +18,19 @@ use std::io::{self, ErrorKind, IsTerminal};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use tracing::warn;
+
 use self::authority::{Authority, derive};
 use self::clients::Login;
 use super::first_users;
+use crate::base::disk::RealDisk;
 use crate::base::replace_file::replace_file;
 use crate::cli::connect::password::readable;
 use crate::cli::connect::profile;
 use crate::config::BrokerConfig;
 use crate::metadata::MetadataRecord;
-use crate::peer::secret::Secret;
+use crate::node::last_start;
+use crate::peer::secret::{Secret, Secrets};
 use crate::storage::checkpoint::meta_properties;
 
 const DIRECTORY: &str = "security";
@@ -45,6 +50,9 @@ pub(super) const ADMINISTRATOR: &str = "admin";
 /// test guesses.
 const SECRET_LENGTH: usize = 32;
 
+const RESTORE: &str = "\n = help: restore the file, or start the node with --secret-file FILE; 'klamm cluster token --to FILE' on another node writes it\n \
+    = help: a single node can take a new secret, such as the output of 'openssl rand -hex 32'; its clients then need the new ca.pem";
+
 /// What decides about the security of a node.
 pub(super) struct Options {
     /// `--secure`
@@ -60,8 +68,10 @@ pub(super) struct Options {
 /// A secured node.
 pub(super) struct Security {
     dir: PathBuf,
-    /// The secret in the directory, or a new one. The configured one takes precedence.
-    secret: Secret,
+    /// The secrets in the directory, or a new one. Configured ones take precedence.
+    secrets: Secrets,
+    /// Whether the directory has the secrets.
+    is_kept: bool,
     /// Whether this start creates the directory.
     is_new: bool,
     is_wanted: bool,
@@ -92,10 +102,11 @@ impl Security {
         let dir = data.join(DIRECTORY);
         let path = dir.join(SECRET);
         let kept = match fs::read_to_string(&path) {
-            Ok(text) => {
-                let secret = Secret::parse(&text);
-                Some(secret.map_err(|why| format!("{}: {why}", path.display()))?)
-            }
+            Ok(text) => match Secrets::parse(&text) {
+                Ok(secrets) => Some(secrets),
+                Err(_) if has_secret => Some(Secret::random().into()),
+                Err(why) => return Err(format!("{}: {why}{RESTORE}", path.display())),
+            },
             Err(error) if error.kind() == ErrorKind::NotFound => None,
             // Starting without security would open the data to everybody.
             Err(error) if path.parent().is_some_and(Path::is_dir) => {
@@ -103,27 +114,39 @@ impl Security {
             }
             Err(_) => None,
         };
-        if kept.is_none() && !is_wanted {
+        let has_data = data.join(meta_properties::FILE_NAME).exists();
+        let was_secure = kept.is_some()
+            || has_own_authority(&dir)
+            || is_wanted && last_start::was_secured(&RealDisk, &data);
+        if !was_secure && !is_wanted {
             return Ok(None);
         }
-        let is_new = kept.is_none();
-        if is_new && data.join(meta_properties::FILE_NAME).exists() {
+        // The first start writes the secret last, and may have been interrupted.
+        let is_new = kept.is_none() && !has_data && is_wanted;
+        if !is_new && !was_secure {
             return Err(format!(
                 "{} belongs to an existing cluster, and --secure can only create or join one\n \
                  = help: docs/security.md describes how to secure an existing cluster",
                 data.display()
             ));
         }
+        if !is_new && kept.is_none() && !has_secret {
+            return Err(format!(
+                "{} is missing, and this secured node does not start without it{RESTORE}",
+                path.display()
+            ));
+        }
         if is_new && joins && !has_secret {
             return Err(
                 "a node needs the cluster secret to join a secured cluster\n \
-                 = help: use --join HOST:PORT/SECRET; 'klamm cluster token' on a running node prints the command"
+                 = help: use --secret-file FILE; 'klamm cluster token --to FILE' on a running node writes it"
                     .into(),
             );
         }
         Ok(Some(Self {
             dir,
-            secret: kept.unwrap_or_else(Secret::random),
+            is_kept: kept.is_some(),
+            secrets: kept.unwrap_or_else(|| Secret::random().into()),
             is_new,
             is_wanted,
             has_secret,
@@ -138,13 +161,16 @@ impl Security {
 
     /// The configuration of a secured node, for keys that the user has not set.
     pub(super) fn settings(&self) -> Vec<(&'static str, String)> {
-        vec![
+        let mut settings = vec![
             ("authorizer.class.name", "StandardAuthorizer".into()),
             ("super.users", format!("User:{ADMINISTRATOR}")),
             ("ssl.keystore.location", self.path(CERTIFICATE)),
             ("ssl.keystore.type", "PEM".into()),
-            ("cluster.secret", self.secret.reveal().to_owned()),
-        ]
+        ];
+        if !self.has_secret {
+            settings.extend(settings_of(&self.secrets));
+        }
+        settings
     }
 
     fn path(&self, name: &str) -> String {
@@ -158,9 +184,8 @@ impl Security {
         config: &BrokerConfig,
         password: Option<String>,
     ) -> Result<Prepared<'_>, String> {
-        let configured = config.cluster.cluster_secret.as_ref();
-        let secret = configured.map_or(self.secret.reveal(), |secret| secret.reveal());
-        if secret.len() < SECRET_LENGTH {
+        let secrets = Secrets::configured(&config.cluster).unwrap_or_else(|| self.secrets.clone());
+        if secrets.iter().any(|it| it.reveal().len() < SECRET_LENGTH) {
             return Err(format!(
                 "with --secure, cluster.secret must have at least {SECRET_LENGTH} characters, because certificates and a password are derived from it"
             ));
@@ -171,37 +196,84 @@ impl Security {
                 self.dir.display()
             )
         };
-        let authority = Authority::of(secret).and_then(|authority| {
-            let today = jiff::Zoned::now().date();
-            let issued = authority.issue(&names::of_node(config), today)?;
-            Ok((authority.certificate(), issued))
-        });
-        let (authority, certificate) =
-            authority.map_err(|error| format!("cannot create a certificate: {error}"))?;
+        let (authority, certificate) = self
+            .certificates(&secrets, config)
+            .map_err(|error| format!("cannot create a certificate: {error}"))?;
         let written = fs::create_dir_all(&self.dir)
             .and_then(|()| replace_file(&self.dir.join(AUTHORITY), &authority, PUBLIC))
             .and_then(|()| replace_file(&self.dir.join(CERTIFICATE), &certificate, PRIVATE))
-            // Last, because this file marks the directory as secured.
-            .and_then(|()| replace_file(&self.dir.join(SECRET), &format!("{secret}\n"), PRIVATE));
+            .and_then(|()| match self.is_kept {
+                true => Ok(()),
+                false => replace_file(&self.dir.join(SECRET), &secrets.to_text(), PRIVATE),
+            });
         written.map_err(failed)?;
         let password = password.unwrap_or_else(|| {
+            let secret = secrets.oldest().reveal();
             readable(derive(secret, "password of the administrator").into_iter())
         });
         Ok(Prepared {
             security: self,
+            secrets,
             password,
         })
     }
+
+    /// The authorities for clients, the current one first, and the key and certificate of this node.
+    /// While the secret is changed, clients may know only the previous authority. After that, other
+    /// nodes still use it until they are restarted, so the one of the last start is listed, too.
+    fn certificates(
+        &self,
+        secrets: &Secrets,
+        config: &BrokerConfig,
+    ) -> Result<(String, String), rcgen::Error> {
+        let former = self
+            .secrets
+            .previous
+            .iter()
+            .filter(|_| secrets.previous.is_none());
+        let mut authorities = String::new();
+        for secret in secrets.iter().chain(former) {
+            authorities += &Authority::of(secret.reveal())?.certificate();
+        }
+        let today = jiff::Zoned::now().date();
+        let issuer = Authority::of(secrets.oldest().reveal())?;
+        Ok((authorities, issuer.issue(&names::of_node(config), today)?))
+    }
+}
+
+/// The configuration keys for these secrets.
+pub(super) fn settings_of(secrets: &Secrets) -> Vec<(&'static str, String)> {
+    let keys = ["cluster.secret", "cluster.previous.secret"].into_iter();
+    let values = secrets.iter().map(|secret| secret.reveal().to_owned());
+    keys.zip(values).collect()
+}
+
+/// Whether `--secure` has written to this directory. A backup that leaves out all secrets still has
+/// this file. Users may keep their own certificates in a directory of the same name.
+fn has_own_authority(dir: &Path) -> bool {
+    fs::read(dir.join(AUTHORITY)).is_ok_and(|pem| authority::is_of_klamm(&pem))
 }
 
 /// A secured node whose files exist.
 pub(super) struct Prepared<'a> {
     security: &'a Security,
+    /// The secrets of this start.
+    secrets: Secrets,
     /// The first password of the administrator.
     password: String,
 }
 
 impl Prepared<'_> {
+    /// Writes configured secrets over other ones. Call it only after the cluster has accepted them.
+    pub(super) fn keep_secrets(&self) {
+        let path = self.security.dir.join(SECRET);
+        if self.secrets != self.security.secrets
+            && let Err(error) = replace_file(&path, &self.secrets.to_text(), PRIVATE)
+        {
+            warn!(path = %path.display(), %error, "cannot write the new cluster secret; keep it in the configuration");
+        }
+    }
+
     /// The administrator, in case this node creates the cluster.
     pub(super) fn first_records(&self) -> Vec<MetadataRecord> {
         first_users::with_password(ADMINISTRATOR, &self.password)
@@ -347,7 +419,7 @@ mod tests {
     fn existing_and_foreign_clusters_are_not_secured() {
         let dir = tempfile::tempdir().unwrap();
         let error = of(dir.path(), true, true).err().unwrap();
-        assert!(error.contains("--join HOST:PORT/SECRET"), "{error}");
+        assert!(error.contains("--secret-file FILE"), "{error}");
         fs::write(dir.path().join(meta_properties::FILE_NAME), "").unwrap();
         let error = of(dir.path(), true, false).err().unwrap();
         assert!(error.contains("existing cluster"), "{error}");

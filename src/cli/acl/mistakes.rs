@@ -1,0 +1,109 @@
+//! Names in a rule that probably never match, because they look like patterns or lists. Pure.
+
+use crate::metadata::access::{Acl, AclResource, AclResourceType};
+
+const ONLY_PREFIXES: &str = "rules know only whole names, '*' and prefixes such as 'orders-*'";
+
+/// Why a rule probably has no effect; `None` if it looks right.
+pub fn mistake(acl: &Acl) -> Option<String> {
+    of_user(&acl.principal).or_else(|| of_resource(&acl.resource))
+}
+
+fn looks_like_pattern(name: &str) -> bool {
+    name != "*"
+        && (name.contains(['*', '?', '[', '|']) || name.starts_with('^') || name.ends_with('$'))
+}
+
+fn of_user(principal: &str) -> Option<String> {
+    let name = principal.strip_prefix("User:")?;
+    let kind = name
+        .split_once(':')
+        .map(|(kind, _)| kind.to_ascii_lowercase());
+    let is_certificate = name.contains('=');
+    let why = match kind.as_deref() {
+        Some("user") => "write the name alone, or with User: in this spelling",
+        Some("group" | "role") => "klamm has no groups of users",
+        // The name in a certificate can have a wildcard, and some identity providers use a bar.
+        _ if !is_certificate && looks_like_pattern(&name.replace('|', "")) => {
+            "a rule is for one user, or with '*' for everybody"
+        }
+        _ if !is_certificate && name.contains(',') => "a rule is for one user",
+        _ if is_certificate && (name.contains(", ") || name.starts_with('/')) => {
+            "the name of a certificate has the form CN=alice,O=Example, without blanks after commas"
+        }
+        _ if name.trim() != name => "the name begins or ends with a blank",
+        _ => return None,
+    };
+    Some(format!("no user is likely to be called {name:?}: {why}"))
+}
+
+fn of_resource(resource: &AclResource) -> Option<String> {
+    let name = &*resource.name;
+    let is_legal = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+    let why = match resource.kind {
+        AclResourceType::User if name == "User:*" => "write the name of one user",
+        AclResourceType::User => return of_user(name),
+        _ if looks_like_pattern(name) => ONLY_PREFIXES,
+        _ if name.contains(',') => "give each name as an argument of its own",
+        _ if name.trim() != name => "the name begins or ends with a blank",
+        AclResourceType::Topic if name != "*" && !name.chars().all(is_legal) => {
+            "names of topics have only ASCII letters, digits, '.', '_' and '-'"
+        }
+        _ => return None,
+    };
+    Some(format!("nothing is likely to match {resource}: {why}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::acl::rules::{Resources, acls, principal};
+    use crate::metadata::access::{AclOperation, AclPermission};
+
+    fn is_mistake(user: &str, topic: &str, group: &str) -> bool {
+        let resources = Resources {
+            topics: vec![topic.into()],
+            group: vec![group.into()],
+            ..Resources::default()
+        };
+        let (user, read) = (principal(user), [AclOperation::Read]);
+        let acls = acls(&user, AclPermission::Deny, &read, &resources.all(), &[]);
+        acls.unwrap().iter().any(|acl| mistake(acl).is_some())
+    }
+
+    #[test]
+    fn patterns_and_lists_are_mistakes() {
+        for topic in [
+            "*-pii", "pii-?", "^hr.*", "a,b", "a*b*", "a b", "ä", "a\r", "(a|b)",
+        ] {
+            assert!(is_mistake("alice", topic, "g"), "{topic}");
+        }
+        for user in [
+            "svc-*",
+            "user:a",
+            "Group:devs",
+            "a,b",
+            "CN=a, O=b",
+            "/CN=a",
+            "User: a",
+        ] {
+            assert!(is_mistake(user, "t", "g"), "{user}");
+        }
+        assert!(is_mistake("alice", "t", "*-test"));
+    }
+
+    #[test]
+    fn ordinary_names_are_none() {
+        for user in [
+            "*",
+            "User:a",
+            "a@example.org",
+            "CN=*.example.org,O=b",
+            "auth0|7",
+            "system:serviceaccount:a:b",
+        ] {
+            assert!(!is_mistake(user, "orders.eu-*", "billing (eu)"), "{user}");
+        }
+        assert!(!is_mistake("alice", "*", "*"));
+    }
+}

@@ -1,0 +1,36 @@
+//! The settings with which the brokers decide where no rule does.
+
+use crate::cli::error::{CliError, Result};
+use crate::client::Client;
+use crate::client::cluster::Topics;
+use crate::client::configs::ConfigResource;
+use crate::config::def::authorizer::AuthorizerConfig;
+use crate::config::{BrokerConfig, Inputs, load};
+
+const KEYS: [&str; 2] = ["super.users", "allow.everyone.if.no.acl.found"];
+
+/// Asks a broker. That needs the right to describe its configuration.
+pub async fn of_authorizer(client: &Client) -> Result<AuthorizerConfig> {
+    let metadata = client.metadata(Topics::None, false).await?;
+    let Some(broker) = metadata.brokers.keys().next() else {
+        return Ok(default());
+    };
+    let entries = client
+        .describe_configs(&ConfigResource::Broker(*broker), false)
+        .await?;
+    let set = entries
+        .into_iter()
+        .filter(|entry| KEYS.contains(&entry.name.as_str()))
+        .filter_map(|entry| Some(format!("{}={}", entry.name, entry.value?)));
+    let settings = load(Inputs {
+        set: set.collect(),
+        ..Inputs::default()
+    });
+    let settings = settings.map_err(|problems| CliError::failed(problems.to_string()))?;
+    Ok(BrokerConfig::of(&settings).authorizer)
+}
+
+/// Without super users.
+pub fn default() -> AuthorizerConfig {
+    BrokerConfig::default().authorizer
+}

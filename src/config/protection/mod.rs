@@ -1,0 +1,234 @@
+//! What protects a node from strangers, in a form that can be stored and compared (decision 0028).
+//!
+//! A node compares its protection with that of its last start, and with that of the other nodes. A key
+//! that is left out then stops the start instead of opening the node.
+//!
+//! Invariant: a protection contains no secret. It is written to a file and sent to other nodes.
+
+mod guards;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
+
+use self::guards::{CLIENT_AUTH, Guard, OF_LISTENERS, OF_NODE, PROTOCOL, Values};
+use super::broker::BrokerConfig;
+use super::listeners::Protocol;
+use super::settings::Settings;
+
+/// The name of the protection among the values that a node publishes.
+pub const PUBLISHED_AS: &str = "protection";
+/// The key that accepts every loss.
+pub const DOWNGRADE: &str = "security.downgrade.enable";
+
+const LISTENERS: &str = "listeners";
+
+/// The security of a startup configuration. Dynamic values do not count: nobody sets them by accident.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Protection {
+    node: Values,
+    listeners: BTreeMap<String, OfListener>,
+    /// Whether the user has named the listeners with their protocols. `--listen` names no protocol.
+    has_chosen_listeners: bool,
+    /// The listener that other nodes use.
+    node_listener: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+struct OfListener {
+    /// Whether only programs on the same machine can connect.
+    is_local: bool,
+    values: Values,
+}
+
+/// With what a node compares itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Standard {
+    /// Its own last start. A key that is set may allow more.
+    LastStart,
+    /// Another node. One open node opens the whole cluster, so some keys may never allow more.
+    OtherNode,
+}
+
+/// One respect in which a node is more open than its standard.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Loss {
+    /// The key without a prefix for a listener.
+    pub key: &'static str,
+    text: String,
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+/// The losses as part of a sentence.
+pub fn listed(losses: &[Loss]) -> String {
+    let texts: Vec<&str> = losses.iter().map(|loss| &*loss.text).collect();
+    texts.join("; ")
+}
+
+impl OfListener {
+    fn protocol(&self) -> Protocol {
+        let name = self.values.get(PROTOCOL).map_or("", |value| &value.text);
+        Protocol::parse(name).unwrap_or(Protocol::Plaintext)
+    }
+
+    fn has_tls(&self) -> bool {
+        self.protocol().has_tls()
+    }
+
+    fn needs_login(&self) -> bool {
+        let client_auth = self.values.get(CLIENT_AUTH);
+        self.protocol().has_sasl() || client_auth.is_some_and(|value| value.text == "required")
+    }
+}
+
+/// From where clients reach a listener.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Reach {
+    Nowhere,
+    ThisMachine,
+    Network,
+}
+
+impl Protection {
+    /// `settings` must have no dynamic values.
+    pub fn of(settings: &Settings) -> Self {
+        let config = BrokerConfig::of(settings);
+        let listeners = config.network.listeners();
+        let is_local = |host: &str| {
+            host.eq_ignore_ascii_case("localhost")
+                || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+        };
+        let all = listeners.iter().filter_map(|listener| {
+            let security = config.listener(&listener.name)?;
+            let own = OfListener {
+                is_local: listener.host.as_deref().is_some_and(is_local),
+                values: guards::of_listener(settings, &listener.name, security),
+            };
+            Some((listener.name.clone(), own))
+        });
+        Self {
+            node: guards::of_node(settings, &config),
+            listeners: all.collect(),
+            has_chosen_listeners: settings.has_chosen_listeners(),
+            node_listener: listeners[config.node_listener()].name.clone(),
+        }
+    }
+
+    /// `None` if the text is damaged.
+    pub fn parse(text: &str) -> Option<Self> {
+        serde_json::from_str(text).ok()
+    }
+
+    pub fn to_text(&self) -> String {
+        serde_json::to_string(self).expect("all keys of the maps are texts")
+    }
+
+    /// Whether the node has an authorizer, or a listener with TLS or SASL.
+    pub fn is_secured(&self) -> bool {
+        let mut listeners = self.listeners.values();
+        guards::has_authorizer(&self.node)
+            || listeners.any(|it| it.protocol() != Protocol::Plaintext)
+    }
+
+    /// Whether every listener has TLS or SASL.
+    pub fn covers_all_listeners(&self) -> bool {
+        let mut listeners = self.listeners.values();
+        listeners.all(|it| it.protocol() != Protocol::Plaintext)
+    }
+
+    pub fn node_listener(&self) -> &str {
+        &self.node_listener
+    }
+
+    /// The respects in which this node is more open than `before`.
+    pub fn losses(&self, before: &Self, standard: Standard) -> Vec<Loss> {
+        let mut losses = Vec::new();
+        let mut compare = |guards: &[Guard], now: &Values, before: &Values| {
+            for guard in guards {
+                let is_binding = guard.is_vital && standard == Standard::OtherNode;
+                let texts = guard.losses(now, before, is_binding);
+                losses.extend(texts.map(|text| Loss {
+                    key: guard.key,
+                    text,
+                }));
+            }
+        };
+        compare(OF_NODE, &self.node, &before.node);
+        for (name, now) in &self.listeners {
+            if let Some(before) = before.listeners.get(name) {
+                compare(OF_LISTENERS, &now.values, &before.values);
+            }
+        }
+        // A loss of a listener above already explains these.
+        let is_explained = |loss: &Loss| [PROTOCOL, CLIENT_AUTH].contains(&loss.key);
+        if (standard == Standard::OtherNode || !self.has_chosen_listeners)
+            && !losses.iter().any(is_explained)
+        {
+            let login = self.open_listener(before, OfListener::needs_login, "a login");
+            losses.extend(login.or_else(|| self.open_listener(before, OfListener::has_tls, "TLS")));
+        }
+        losses.sort();
+        losses.dedup();
+        losses
+    }
+
+    /// Fails with a message for the user if a key that has protected this node is left out.
+    pub fn check_against_last_start(&self, last: &Self) -> Result<(), String> {
+        match &self.losses(last, Standard::LastStart)[..] {
+            [] => Ok(()),
+            losses => Err(format!(
+                "this node would be more open than at its last start: {}\n \
+                 = help: start it with its configuration (--config FILE), or restore the directory `security` of --secure\n \
+                 = help: to open it on purpose, set the new values explicitly, or start it once with --set {DOWNGRADE}=true",
+                listed(losses)
+            )),
+        }
+    }
+
+    /// The losses that this node has against each of the others. If one of them is as open, the
+    /// cluster is being secured or opened node by node.
+    pub fn losses_against_all(&self, others: &[Self]) -> Vec<Loss> {
+        let mut each = others.iter().map(|it| self.losses(it, Standard::OtherNode));
+        let mut common = each.next().unwrap_or_default();
+        for losses in each {
+            common.retain(|loss| losses.iter().any(|it| it.key == loss.key));
+        }
+        common
+    }
+
+    /// A listener that lacks `what`, and that more clients reach than any such listener of `before`. An
+    /// additional one for the same machine is no loss: an administrator who is locked out needs it.
+    fn open_listener(
+        &self,
+        before: &Self,
+        has: fn(&OfListener) -> bool,
+        what: &str,
+    ) -> Option<Loss> {
+        let reach = |listener: &OfListener| match listener {
+            _ if has(listener) => Reach::Nowhere,
+            OfListener { is_local: true, .. } => Reach::ThisMachine,
+            _ => Reach::Network,
+        };
+        let mut accepted = before.listeners.values().map(reach).max()?;
+        if self.listeners.values().any(has) {
+            accepted = accepted.max(Reach::ThisMachine);
+        }
+        let (name, _) = self.listeners.iter().find(|(_, it)| reach(it) > accepted)?;
+        before.listeners.values().any(has).then(|| Loss {
+            key: LISTENERS,
+            text: format!("listener {name} in {LISTENERS} accepts clients without {what}"),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;
