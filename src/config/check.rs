@@ -10,7 +10,7 @@ use super::key::{Allowed, Key, Type};
 pub const HIDDEN: &str = "[hidden]";
 
 /// A text without the user, the password and the query of a URL in it. A backtick ends the query.
-pub(super) fn without_url_secrets(text: &str) -> String {
+pub fn without_url_secrets(text: &str) -> String {
     let Some((scheme, rest)) = text.split_once("://") else {
         return text.to_owned();
     };

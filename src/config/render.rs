@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use super::check::elements_of;
+use super::check::{elements_of, without_url_secrets};
 use super::def::{Area, BROKER};
 use super::describe;
 use super::key::{Allowed, Key, Type};
@@ -69,6 +69,10 @@ pub fn effective_toml(settings: &Settings) -> String {
             Some(_) if key.value_type == Type::Password => {
                 (format!("# {name} is set, and not shown"), source)
             }
+            Some(value) if key.name.ends_with(".url") => (
+                named_assignment(name, key, &without_url_secrets(value)),
+                source,
+            ),
             Some(value) => (named_assignment(name, key, value), source),
             None => (format!("# {name} is not set"), source),
         })

@@ -345,6 +345,7 @@ impl Node {
         tasks.spawn(standing::report(broker.clone(), stop.clone()));
         tasks.spawn(others::return_to(broker.clone(), places, stop.clone()));
         let upkeep = stages::start_upkeep(&broker)?;
+        broker.wait_for_published_protection().await;
         let listening = early.unwrap_or_else(serve);
         let _ = observed.set(observe::Observed {
             broker: broker.clone(),

@@ -5,9 +5,16 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+use futures_util::future::join_all;
+use kafka_protocol::messages::MetadataRequest;
+use klamm::config::def::tls::TlsConfig;
+use klamm::remote::{ClientOptions, Connection, Credentials};
+use klamm::security::tls::TlsClient;
 use proptest::prelude::*;
-use proptest::test_runner::{Config, RngSeed};
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use proptest::test_runner::{Config, RngSeed, TestRunner};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType, IsCa, KeyPair,
+};
 
 use crate::served::Served;
 use crate::support::process::own_port;
@@ -169,6 +176,7 @@ fn import_that_loses_a_restriction_fails_and_does_not_start() {
 fn certify(at: &Terminal, name: &str, users: &[&str]) {
     let named = |name: &str| {
         let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+        params.distinguished_name = DistinguishedName::new();
         params.distinguished_name.push(DnType::CommonName, name);
         params
     };
@@ -183,15 +191,11 @@ fn certify(at: &Terminal, name: &str, users: &[&str]) {
             &format!("{user}.pem"),
             key.serialize_pem() + &certificate.pem(),
         );
-        let client = format!(
-            "security.protocol=SSL\nssl.truststore.location=company.pem\nssl.keystore.location={user}.pem\n"
-        );
-        at.file(&format!("{user}.properties"), client);
     }
 }
 
-/// The keys of a node with one listener. The last one decides who logs in. Without the authorizer,
-/// every client that connects may do everything.
+/// The keys of a node with one listener. Without the authorizer, every client that connects may do
+/// everything.
 fn keys(port: u16, with_sasl: bool, with_authorizer: bool) -> Vec<String> {
     let protocol = if with_sasl { "SASL_SSL" } else { "SSL" };
     let mut keys = vec![
@@ -245,97 +249,140 @@ fn accident() -> impl Strategy<Value = Accident> {
     ]
 }
 
+/// A client: whether it uses TLS, its certificate, and its user, password and mechanism.
+type Client = (bool, Option<&'static str>, Option<[&'static str; 3]>);
+
+const ADMIN: [&str; 3] = ["admin", "right", "PLAIN"];
+
 /// The clients that see the topic `salaries`.
-fn admitted(at: &Terminal, node: &Served) -> Vec<String> {
-    let mut clients = vec![String::new(), "--ca company.pem".to_owned()];
-    clients.extend(
-        ["admin", "alice", "stranger"].map(|it| format!("--command-config {it}.properties")),
-    );
+fn admitted(at: &Terminal, node: &Served) -> Vec<Client> {
     let logins = [
-        "",
-        "--user admin --password-file right --mechanism PLAIN",
-        "--user admin --password-file placeholder --mechanism PLAIN",
-        "--user old --password-file right --mechanism SCRAM-SHA-256",
+        None,
+        Some(ADMIN),
+        Some(["admin", "${file:passwords:admin}", "PLAIN"]),
     ];
-    let all = clients
-        .iter()
-        .flat_map(|client| logins.map(|login| format!("{client} {login}")));
-    let all: Vec<String> = all.collect();
-    let sees = |client: &String| {
-        let ran = at.run(&format!(
-            "topic list --names -b {} --timeout 2 {client}",
-            node.address()
-        ));
-        ran.stdout.contains("salaries")
+    let with_tls = [None, Some("admin"), Some("alice"), Some("stranger")].map(|it| (true, it));
+    let connections = with_tls.into_iter().chain([(false, None)]);
+    let clients = connections.flat_map(|(tls, own)| logins.map(|login| (tls, own, login)));
+    let with_scram = (true, Some("admin"), Some(["old", "right", "SCRAM-SHA-256"]));
+    let clients = clients.chain([with_scram]);
+    let sees_topic = async |client: Client| {
+        let (has_tls, own, login) = client;
+        let path = |name: &str| format!("{}/{name}.pem", at.dir().display());
+        let (authority, own) = (path("company"), own.map(path));
+        let tls = TlsConfig::of_client(|key| match key {
+            "ssl.truststore.location" => Some(&authority),
+            "ssl.keystore.location" => own.as_deref(),
+            _ => None,
+        });
+        let options = ClientOptions {
+            tls: has_tls.then(|| TlsClient::new(&tls.unwrap(), true).unwrap()),
+            credentials: login.map(|[user, password, mechanism]| {
+                Credentials::password(user, password, mechanism.parse().ok())
+            }),
+            ..ClientOptions::default()
+        };
+        let connection = Connection::open(&node.address().parse().unwrap(), &options)
+            .await
+            .ok()?;
+        let topics = connection
+            .send(&MetadataRequest::default().with_topics(None))
+            .await
+            .ok()?
+            .topics;
+        (!topics.is_empty()).then_some(client)
     };
-    std::thread::scope(|scope| {
-        let asked: Vec<_> = all
-            .iter()
-            .map(|it| scope.spawn(|| sees(it).then(|| it.clone())))
-            .collect();
-        asked
-            .into_iter()
-            .filter_map(|it| it.join().unwrap())
-            .collect()
-    })
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap();
+    let answers = runtime.block_on(join_all(clients.map(sees_topic)));
+    answers.into_iter().flatten().collect()
 }
 
-proptest! {
-    #![proptest_config(Config { cases: 40, rng_seed: RngSeed::Fixed(22), max_shrink_iters: 20, ..Config::default() })]
+/// Returns the clients that a node admits after these accidents; `None` if it refuses to start.
+fn admitted_after(
+    accidents: &[Accident],
+    with_sasl: bool,
+    with_authorizer: bool,
+) -> Option<Vec<Client>> {
+    let (at, port) = (Terminal::without_broker(), own_port());
+    certify(&at, "company", &["broker", "admin", "alice"]);
+    certify(&at, "others", &["stranger"]);
+    fs::copy(at.dir().join("company.pem"), at.dir().join("trusted.pem")).unwrap();
+    at.file("trusted", "trusted.pem\n");
+    at.file("passwords", "admin=right\n");
+    at.file("right", "right");
+    at.file("admin.properties", "security.protocol=SSL\nssl.truststore.location=company.pem\nssl.keystore.location=admin.pem\n");
+    let mut keys = keys(port, with_sasl, with_authorizer);
+    at.file("klamm.toml", keys.join("\n"));
+    let always = "--data data --set connection.failed.authentication.delay.ms=0";
+    let old = "--add-scram SCRAM-SHA-256=[name=old,password=right]";
+    let node = Served::start(&at, &format!("--config klamm.toml {always} {old}"));
+    let login = if with_sasl {
+        "--user admin --password-file right --mechanism PLAIN"
+    } else {
+        ""
+    };
+    at.ok(&format!(
+        "topic create salaries -b {} --command-config admin.properties {login}",
+        node.address()
+    ));
+    node.stop();
 
-    #[test]
-    fn accidents_never_admit_more_clients(
-        with_sasl: bool,
-        with_authorizer: bool,
-        accidents in prop::collection::vec(accident(), 1..4),
-    ) {
-        let (at, port) = (Terminal::without_broker(), own_port());
-        certify(&at, "company", &["broker", "admin", "alice"]);
-        certify(&at, "others", &["stranger"]);
-        fs::copy(at.dir().join("company.pem"), at.dir().join("trusted.pem")).unwrap();
-        at.file("trusted", "trusted.pem\n");
-        at.file("passwords", "admin=right\n");
-        at.file("right", "right");
-        at.file("placeholder", "${file:passwords:admin}");
-        let mut keys = keys(port, with_sasl, with_authorizer);
-        at.file("klamm.toml", keys.join("\n"));
-        let always = "--data data --set connection.failed.authentication.delay.ms=0 --add-scram [name=old,password=right]";
-        let node = Served::start(&at, &format!("--config klamm.toml {always}"));
-        let login = if with_sasl { "--user admin --password-file right" } else { "" };
-        at.ok(&format!("topic create salaries -b {} --command-config admin.properties {login}", node.address()));
-        node.stop();
+    let (mut config, mut has_listen) = ("--config klamm.toml", false);
+    for accident in accidents {
+        match accident {
+            Accident::KeyLeftOut(index) => drop(keys.remove(index.index(keys.len()))),
+            Accident::KeyMisspelt(index) => drop(index.get_mut(&mut keys).remove(2)),
+            Accident::ListenOption => has_listen = true,
+            Accident::ConfigOptionLeftOut => config = "",
+            Accident::FileMissing(_) | Accident::FileEmpty(_) => {}
+        }
+    }
+    at.file("klamm.toml", keys.join("\n"));
+    for accident in accidents {
+        match accident {
+            Accident::FileMissing(name) => drop(fs::remove_file(at.dir().join(name))),
+            Accident::FileEmpty(name) => at.file(name, ""),
+            _ => {}
+        }
+    }
+    // The default port may be in use on this machine.
+    let text = fs::read_to_string(at.dir().join("klamm.toml")).unwrap_or_default();
+    let listen = match has_listen || config.is_empty() || !text.starts_with("listeners") {
+        true => format!("--listen 127.0.0.1:{port}"),
+        false => String::new(),
+    };
+    let node = Served::try_start(&at, &format!("{config} {listen} {always}")).ok()?;
+    Some(admitted(&at, &node))
+}
 
-        let (mut config, mut has_listen) = ("--config klamm.toml", false);
-        for accident in &accidents {
-            match accident {
-                Accident::KeyLeftOut(index) => drop(keys.remove(index.index(keys.len()))),
-                Accident::KeyMisspelt(index) => drop(index.get_mut(&mut keys).remove(2)),
-                Accident::ListenOption => has_listen = true,
-                Accident::ConfigOptionLeftOut => config = "",
-                Accident::FileMissing(_) | Accident::FileEmpty(_) => {}
-            }
-        }
-        at.file("klamm.toml", keys.join("\n"));
-        for accident in &accidents {
-            match accident {
-                Accident::FileMissing(name) => drop(fs::remove_file(at.dir().join(name))),
-                Accident::FileEmpty(name) => at.file(name, ""),
-                _ => {}
-            }
-        }
-        // The default port may be in use on this machine.
-        let text = fs::read_to_string(at.dir().join("klamm.toml")).unwrap_or_default();
-        let listen = match has_listen || config.is_empty() || !text.starts_with("listeners") {
-            true => format!("--listen 127.0.0.1:{port}"),
-            false => String::new(),
-        };
-        if let Ok(node) = Served::try_start(&at, &format!("{config} {listen} {always}")) {
-            for client in admitted(&at, &node) {
-                let is_known = client.contains("admin.properties")
-                    || client.contains("alice.properties") && (with_sasl || !with_authorizer);
-                let has_password = client.contains("admin --password-file right");
-                prop_assert!(is_known && has_password == with_sasl, "admitted: {client:?}");
-            }
-        }
+#[test]
+fn accidents_never_admit_more_clients() {
+    let kinds = [(false, false), (false, true), (true, false), (true, true)];
+    for (seed, (with_sasl, with_authorizer)) in (0..).zip(kinds) {
+        let before = admitted_after(&[], with_sasl, with_authorizer).expect("the node starts");
+        assert!(
+            before.contains(&(true, Some("admin"), with_sasl.then_some(ADMIN))),
+            "{before:?}"
+        );
+        assert!(before.len() <= 2, "{before:?}");
+        let mut runner = TestRunner::new(Config {
+            cases: 10,
+            rng_seed: RngSeed::Fixed(seed),
+            max_shrink_iters: 20,
+            failure_persistence: None,
+            ..Config::default()
+        });
+        let outcome = runner.run(&prop::collection::vec(accident(), 1..4), |accidents| {
+            let after = admitted_after(&accidents, with_sasl, with_authorizer).unwrap_or_default();
+            prop_assert!(
+                after.iter().all(|it| before.contains(it)),
+                "admitted: {after:?}"
+            );
+            Ok(())
+        });
+        outcome.unwrap();
     }
 }

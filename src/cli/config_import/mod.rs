@@ -16,6 +16,7 @@ use std::fmt::Write;
 
 use serde::Serialize;
 
+use crate::config::check::without_url_secrets;
 use crate::config::def::BROKER;
 use crate::config::key::{Allowed, Key, Type};
 use crate::config::listener_keys::{find, stored_name};
@@ -141,8 +142,8 @@ impl Conversion<'_> {
     fn note(&mut self, key: &str, value: &str, what: impl Into<String>) {
         self.notes.push(Note {
             key: key.to_owned(),
-            value: if is_secret(key) { LEFT_OUT } else { value }.to_owned(),
-            what: what.into(),
+            value: without_url_secrets(if is_secret(key) { LEFT_OUT } else { value }),
+            what: without_url_secrets(&what.into()),
             blocks_start: false,
         });
     }
@@ -214,7 +215,7 @@ fn absence(name: &str) -> String {
 /// Whether the value of a key is secret. Notes are printed, and must not show it.
 fn is_secret(key: &str) -> bool {
     const PARTS: [&str; 7] = [
-        "password",
+        "passw",
         "secret",
         "sasl.jaas.config",
         "keystore.key",
@@ -223,7 +224,9 @@ fn is_secret(key: &str) -> bool {
         "credential",
     ];
     let key = key.to_ascii_lowercase();
+    let meant = BROKER.nearest(&key).and_then(|name| BROKER.find(name));
     PARTS.iter().any(|part| key.contains(part))
+        || meant.is_some_and(|it| it.value_type == Type::Password)
 }
 
 /// A converted key that conflicts with the others, and the reason.

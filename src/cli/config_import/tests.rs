@@ -265,6 +265,7 @@ fn secrets_are_not_in_notes() {
         "listener.name.sasl_ssl.plain.sasl.jaas.config",
         "sasl.jaas.config",
         "azure.client.SECRET",
+        "ssl.key.pasword",
     ] {
         let imported = import(&format!("{key}=hunter2\n"));
         let notes = format!("{:?}", imported.notes);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::config::broker::BrokerConfig;
-use crate::config::check::{HIDDEN, elements_of};
+use crate::config::check::{HIDDEN, elements_of, without_url_secrets};
 use crate::config::def::BROKER;
 use crate::config::def::tls::ClientAuth;
 use crate::config::key::Type;
@@ -108,7 +108,7 @@ pub(super) const OF_LISTENERS: &[Guard] = &[
 
 /// Two secrets cannot be compared, so they count as different.
 fn differs(before: &str, now: &str) -> bool {
-    before != now || now == HIDDEN
+    before != now || now.contains(HIDDEN)
 }
 
 /// For keys that name who may log in: without a value, nobody does.
@@ -235,7 +235,7 @@ fn first_set(settings: &Settings, key: &str, names: impl IntoIterator<Item = Str
     let (text, set_by) = set.unwrap_or_else(|| (key.default.unwrap_or(""), String::new()));
     let is_secret = key.value_type == Type::Password && !text.is_empty();
     Value {
-        text: if is_secret { HIDDEN } else { text }.to_owned(),
+        text: without_url_secrets(if is_secret { HIDDEN } else { text }),
         set_by,
     }
 }

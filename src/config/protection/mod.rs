@@ -168,11 +168,7 @@ impl Protection {
                 compare(OF_LISTENERS, &now.values, &before.values);
             }
         }
-        // A loss of a listener above already explains these.
-        let is_explained = |loss: &Loss| [PROTOCOL, CLIENT_AUTH].contains(&loss.key);
-        if (standard == Standard::OtherNode || !self.has_chosen_listeners)
-            && !losses.iter().any(is_explained)
-        {
+        if standard == Standard::OtherNode || !self.has_chosen_listeners {
             let login = self.open_listener(before, OfListener::needs_login, "a login");
             losses.extend(login.or_else(|| self.open_listener(before, OfListener::has_tls, "TLS")));
         }
@@ -222,7 +218,10 @@ impl Protection {
         if self.listeners.values().any(has) {
             accepted = accepted.max(Reach::ThisMachine);
         }
-        let (name, _) = self.listeners.iter().find(|(_, it)| reach(it) > accepted)?;
+        // The guards judge a listener that has lost it under the same name.
+        let is_judged = |name: &String| before.listeners.get(name).is_some_and(has);
+        let mut listeners = self.listeners.iter();
+        let (name, _) = listeners.find(|(name, it)| reach(it) > accepted && !is_judged(name))?;
         before.listeners.values().any(has).then(|| Loss {
             key: LISTENERS,
             text: format!("listener {name} in {LISTENERS} accepts clients without {what}"),
