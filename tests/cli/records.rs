@@ -350,3 +350,13 @@ fn no_records_are_deleted_if_a_partition_in_the_file_does_not_exist() {
         assert_eq!(at.ok("consume orders --from-beginning -e"), "a\n");
     }
 }
+
+#[test]
+fn compressed_batches_are_split_if_they_are_too_large() {
+    let node = TestNode::start(&[]);
+    let at = Terminal::at(&node);
+    at.ok("topic create t --config max.message.bytes=500");
+    let input: String = (0..1000).map(|n| format!("{n}\n")).collect();
+    at.ok_with(&input, "produce t -z gzip --linger-ms 1000");
+    assert_eq!(at.ok("consume t --from-beginning -e"), input);
+}

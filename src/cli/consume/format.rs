@@ -6,6 +6,7 @@
 
 use bytes::Bytes;
 
+use crate::base::visible::is_hidden;
 use crate::cli::escapes::escaped;
 use crate::cli::when;
 use crate::record::owned::Record;
@@ -33,7 +34,7 @@ enum Piece {
 #[derive(Clone, Debug)]
 pub struct Style {
     pub null_marker: String,
-    /// Writes control characters as `\xHH`: for terminals, not for files.
+    /// Writes control characters and direction marks as `\xHH`: for terminals, not for files.
     pub escape: bool,
 }
 
@@ -155,7 +156,7 @@ impl RecordFormat {
                         if at > 0 {
                             out.push(b',');
                         }
-                        style.write(out, Some(key));
+                        style.write_keeping(out, key, &[]);
                         out.push(b'=');
                         style.write(out, value.as_deref());
                     }
@@ -167,17 +168,21 @@ impl RecordFormat {
 
 impl Style {
     fn write(&self, out: &mut Vec<u8>, bytes: Option<&[u8]>) {
-        let Some(bytes) = bytes else {
-            return out.extend_from_slice(self.null_marker.as_bytes());
-        };
+        match bytes {
+            Some(bytes) => self.write_keeping(out, bytes, &['\t', '\n']),
+            None => out.extend_from_slice(self.null_marker.as_bytes()),
+        }
+    }
+
+    /// The control characters in `kept` are not escaped.
+    fn write_keeping(&self, out: &mut Vec<u8>, bytes: &[u8], kept: &[char]) {
         if !self.escape {
             return out.extend_from_slice(bytes);
         }
         for chunk in bytes.utf8_chunks() {
             for c in chunk.valid().chars() {
                 match c {
-                    '\t' | '\n' => out.push(c as u8),
-                    c if c.is_control() => {
+                    c if is_hidden(c) && !kept.contains(&c) => {
                         out.extend(c.encode_utf8(&mut [0; 4]).bytes().flat_map(hex))
                     }
                     c => out.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes()),
@@ -244,6 +249,23 @@ mod tests {
             "v\u{1b}[2J\u{fffd}",
             "a byte that is no UTF-8 is shown so by the test only"
         );
+    }
+
+    #[test]
+    fn header_names_cannot_break_or_turn_a_line() {
+        let record = Record {
+            headers: vec![("a\n\u{202e}".into(), Some("1\n".into()))],
+            ..Record::default()
+        };
+        let style = Style {
+            null_marker: String::new(),
+            escape: true,
+        };
+        let mut out = Vec::new();
+        RecordFormat::parse("%h")
+            .unwrap()
+            .write(&mut out, &style, "t", 0, &record);
+        assert_eq!(out, b"a\\x0a\\xe2\\x80\\xae=1\n");
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::base::ids::{Offset, TopicPartition};
+use crate::base::visible::escaped;
 use crate::cli::bounds::{Bounds, bounds};
 use crate::cli::error::{CliError, Result};
 use crate::cli::output::note;
@@ -98,7 +99,7 @@ impl Membership {
             let added = plural(later, "added partition");
             note(format!(
                 "Group {}: reading {added} from the beginning.",
-                self.group
+                escaped(&self.group)
             ));
         }
         Ok(Assigned { positions, bounds })
@@ -112,7 +113,7 @@ impl Membership {
         };
         let reading = format!(
             "Group {}: reading {}",
-            self.group,
+            escaped(&self.group),
             plural(assigned, "partition")
         );
         match (assigned, new) {

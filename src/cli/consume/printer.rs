@@ -3,6 +3,7 @@
 use std::io::{self, IsTerminal, StdoutLock, Write};
 
 use super::format::{RecordFormat, Style};
+use crate::base::visible;
 use crate::cli::error::{CliError, Result};
 use crate::cli::record_json::OutputRecord;
 use crate::record::owned::Record;
@@ -65,8 +66,12 @@ impl Printer {
             }
             Form::Json => {
                 let record = OutputRecord::new(topic, partition, record);
-                serde_json::to_writer(&mut self.line, &record)
-                    .map_err(|error| CliError::Output(error.into()))?;
+                let written = match self.style.escape {
+                    true => serde_json::to_string(&record)
+                        .map(|json| self.line.extend(visible::json(&json).bytes())),
+                    false => serde_json::to_writer(&mut self.line, &record),
+                };
+                written.map_err(|error| CliError::Output(error.into()))?;
                 self.line.push(b'\n');
             }
         }

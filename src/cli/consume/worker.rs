@@ -10,6 +10,7 @@ use tokio::time::{Instant, timeout};
 use super::printer::Printer;
 use crate::base::ErrorCode;
 use crate::base::ids::TopicPartition;
+use crate::base::visible::escaped;
 use crate::cli::bounds::{Bounds, bounds};
 use crate::cli::choice::chosen_topics;
 use crate::cli::error::{CliError, Result};
@@ -78,7 +79,7 @@ impl Worker {
             note(format!(
                 "Group {} has not read {} yet, and begins there as share.auto.offset.reset says: by default at the end. \
                  --from-beginning reads existing records if the group has no other members.",
-                self.group,
+                escaped(&self.group),
                 plural(new.len() as i64, "partition")
             ));
         }
@@ -164,7 +165,8 @@ impl Worker {
         }
         self.printer.flush()?;
         if let Err(error) = consumer.acknowledge(jobs, printed, self.answer).await {
-            let records = plural(printed as i64, "record");
+            let (records, error) = (plural(printed as i64, "record"), error.to_string());
+            let error = escaped(&error);
             note(format!(
                 "warning: could not acknowledge {records}, which may be delivered again: {error}"
             ));

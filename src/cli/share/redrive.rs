@@ -12,6 +12,7 @@ use super::origins::{Job, Origins, Skip, header, read};
 use super::progress::{Progress, RANGES_MAX};
 use super::sending::{Sender, is_refusal};
 use crate::base::ids::{Offset, TopicPartition};
+use crate::base::visible::escaped;
 use crate::broker::share::owner::TOPIC_KEY;
 use crate::cli::bounds::bounds;
 use crate::cli::connect::existing_topic;
@@ -288,8 +289,9 @@ impl Run {
             }
         };
         note(format!(
-            "warning: skipped offset {offset} of {}: {why}",
-            source.partition
+            "warning: skipped offset {offset} of {}: {}",
+            source.partition,
+            escaped(&why)
         ));
         self.summary.skipped += 1;
         self.summary.kept += usize::from(!is_given_up);
@@ -312,7 +314,7 @@ impl Run {
         if records.is_empty() {
             return format!(
                 "{from} has nothing to send back for group {}.\n",
-                self.command.group
+                escaped(&self.command.group)
             );
         }
         let (verb, tip) = match self.command.execute {
