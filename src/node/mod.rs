@@ -449,6 +449,7 @@ impl Node {
                 () = &mut impatient => why = Some(SECOND_SIGNAL),
             }
         }
+        self.broker.shares.begin_shutdown();
         self.stop.cancel();
         self.tasks.close();
         if why.is_none() {
