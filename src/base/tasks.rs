@@ -1,9 +1,11 @@
-//! Named background tasks and threads, and what happens when they panic.
+//! Named background tasks and threads, what happens when they panic, and waiting for many futures.
 
 use std::thread;
 use std::{io, process};
 
+use futures_util::future::join_all;
 use tokio::task::JoinHandle;
+use tokio::task::coop::unconstrained;
 use tracing::error;
 
 /// Spawns a task that the broker needs. If it panics, the process exits: without its controller or
@@ -31,6 +33,12 @@ pub fn spawn_vital_thread(
     })
 }
 
+/// Waits for one future for each entry of a request. `join_all` alone takes quadratic time: tokio lets
+/// a task complete 128 operations in a turn, and all other futures are polled in vain in each turn.
+pub async fn join_many<F: Future>(futures: Vec<F>) -> Vec<F::Output> {
+    unconstrained(join_all(futures)).await
+}
+
 struct AbortOnPanic<N: AsRef<str>>(N);
 
 impl<N: AsRef<str>> Drop for AbortOnPanic<N> {
@@ -47,7 +55,12 @@ impl<N: AsRef<str>> Drop for AbortOnPanic<N> {
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+    use std::future::poll_fn;
+    use std::pin::Pin;
     use std::process::Command;
+
+    use tokio::sync::oneshot;
 
     use super::*;
 
@@ -81,5 +94,21 @@ mod tests {
             "{said}"
         );
         assert!(!died.status.success(), "{said}");
+    }
+
+    #[tokio::test]
+    async fn each_of_many_ready_futures_is_polled_once() {
+        let polls = &Cell::new(0);
+        let futures = (0..10_000).map(|n| {
+            let (sender, mut receiver) = oneshot::channel();
+            sender.send(n).unwrap();
+            poll_fn(move |cx| {
+                polls.set(polls.get() + 1);
+                Pin::new(&mut receiver).poll(cx)
+            })
+        });
+        let all = join_many(futures.collect()).await;
+        assert!(all.into_iter().eq((0..10_000).map(Ok)));
+        assert_eq!(polls.get(), 10_000);
     }
 }

@@ -3,8 +3,10 @@
 
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::{
-    CreatePartitionsRequest, DeleteGroupsRequest, GroupId, JoinGroupRequest, TopicName,
+    CreatePartitionsRequest, DeleteGroupsRequest, GroupId, JoinGroupRequest, OffsetFetchRequest,
+    TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
 use klamm::base::ErrorCode;
@@ -87,4 +89,16 @@ fn duplicate_topic_names_take_linear_time() {
                 .all(|result| error(result.error_code) == refused)
     );
     victim.still_works();
+}
+
+#[test]
+fn offsets_of_many_groups_take_linear_time() {
+    let victim = Victim::start(&[]);
+    let mut client = Client::connect(victim.address());
+    assert_eq!(client.commit("a group", "ordinary", 1), None);
+    let groups =
+        names().map(|name| OffsetFetchRequestGroup::default().with_group_id(GroupId(name)));
+    let request = OffsetFetchRequest::default().with_groups(groups.collect());
+    assert_eq!(client.call(8, &request).groups.len(), MAX_ELEMENTS);
+    victim.serves_and_stops();
 }

@@ -14,7 +14,6 @@ use std::collections::HashSet;
 use std::future::ready;
 use std::sync::Arc;
 
-use futures_util::future::join_all;
 use kafka_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
@@ -30,6 +29,7 @@ use crate::api::reply::{Pending, Reply};
 use crate::api::session::{Context, Session};
 use crate::base::ErrorCode;
 use crate::base::ids::TopicId;
+use crate::base::tasks::join_many;
 use crate::coordinator::group::fetch::group_error;
 use crate::metadata::MetadataImage;
 use crate::metadata::access::AclOperation::Describe;
@@ -82,7 +82,7 @@ pub fn handle(cx: &Context, request: OffsetFetchRequest) -> Reply<OffsetFetchRes
     }
     let session = cx.session.clone();
     Reply::later(async move {
-        let mut groups = join_all(answers).await;
+        let mut groups = join_many(answers).await;
         if version < GROUPS_SINCE {
             return single_response(groups.remove(0), version);
         }

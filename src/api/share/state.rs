@@ -6,13 +6,13 @@
 
 use std::collections::HashSet;
 
-use futures_util::future::join_all;
 use kafka_protocol::protocol::StrBytes;
 
 use super::code_of;
 use crate::api::reply::{Pending, Reply};
 use crate::api::session::Context;
 use crate::base::ErrorCode;
+use crate::base::tasks::join_many;
 use crate::coordinator::group::record::owned;
 use crate::coordinator::share::record::ShareKey;
 use crate::protocol::fields::ByTopic;
@@ -69,5 +69,5 @@ fn submit(
             }
         })
         .collect();
-    Box::pin(async move { ByTopic::group(join_all(answers).await) })
+    Box::pin(async move { ByTopic::group(join_many(answers).await) })
 }

@@ -10,7 +10,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures_util::future::join_all;
 use kafka_protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
@@ -27,6 +26,7 @@ use crate::api::session::{Context, Session};
 use crate::base::ErrorCode;
 use crate::base::crash_point::crash_point;
 use crate::base::ids::TopicPartition;
+use crate::base::tasks::join_many;
 use crate::broker::topics::is_internal;
 use crate::coordinator::shard::Producer;
 use crate::coordinator::transaction::config::EPOCH_BUMP_SINCE;
@@ -64,7 +64,7 @@ pub fn handle(
         .map(|transaction| answer(cx.session, transaction, version))
         .collect();
     Reply::later(async move {
-        let results = join_all(answers).await;
+        let results = join_many(answers).await;
         let response = AddPartitionsToTxnResponse::default();
         if version >= BATCHES_SINCE {
             return response.with_results_by_transaction(results);

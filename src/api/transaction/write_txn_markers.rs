@@ -8,7 +8,6 @@
 use std::iter::repeat;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use kafka_protocol::messages::WriteTxnMarkersResponse;
 use kafka_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
@@ -23,6 +22,7 @@ use crate::api::reply::{Pending, Reply};
 use crate::api::session::Context;
 use crate::base::ErrorCode;
 use crate::base::ids::TopicPartition;
+use crate::base::tasks::join_many;
 use crate::broker::Broker;
 use crate::coordinator::shard::{EndOfTransaction, Producer, TransactionResult};
 use crate::protocol::supplement::WriteTxnMarkersRequest;
@@ -47,9 +47,9 @@ pub fn handle(cx: &Context, request: WriteTxnMarkersRequest) -> Reply<WriteTxnMa
         .zip(versions)
         .map(|(marker, version)| write(cx.broker(), marker, version, patience))
         .collect();
-    Reply::later(
-        async move { WriteTxnMarkersResponse::default().with_markers(join_all(answers).await) },
-    )
+    Reply::later(async move {
+        WriteTxnMarkersResponse::default().with_markers(join_many(answers).await)
+    })
 }
 
 /// `WriteTxnMarkersRequest.getErrorResponse`.
@@ -115,7 +115,7 @@ fn write(
         let indexes = deduplicate(topic.partition_indexes, |index| *index);
         topics.push((
             topic.name,
-            join_all(indexes.into_iter().map(write).collect::<Vec<_>>()),
+            join_many(indexes.into_iter().map(write).collect::<Vec<_>>()),
         ));
     }
     Box::pin(async move {
