@@ -104,10 +104,11 @@ pub fn dispatch(
         return Err(format!("unknown api key {}", requested.key));
     };
     let api = &table::APIS[row];
-    if !session.broker.joined.is_set()
-        && api.access == Access::Clients
-        && api.key != table::API_VERSIONS
-        && !is_member
+    let has_joined = session.broker.joined.is_set();
+    if has_joined && !is_member && session.has_outdated_tls() {
+        return Err("the TLS settings have changed since the handshake".into());
+    }
+    if !has_joined && api.access == Access::Clients && api.key != table::API_VERSIONS && !is_member
     {
         return Ok(Dispatched {
             row,

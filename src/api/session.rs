@@ -1,7 +1,7 @@
 //! The state of a connection, and the context of a request.
 
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -15,6 +15,7 @@ use super::rejected_batches::RejectedBatches;
 use crate::base::ids::BrokerId;
 use crate::broker::Broker;
 use crate::broker::endpoints::reached_at;
+use crate::config::def::tls::TlsConfig;
 use crate::peer::Purpose;
 use crate::peer::secret::Greeting;
 use crate::protocol::header::RequestHeader;
@@ -44,6 +45,10 @@ pub struct Session {
     principal: OnceLock<Principal>,
     /// Identifies the TLS connection, so that a proof cannot be passed on over another one.
     tls_binding: OnceLock<[u8; 32]>,
+    /// The configuration of the TLS handshake.
+    tls_config: OnceLock<Arc<TlsConfig>>,
+    /// Whether that is still to be compared with the one of the cluster.
+    is_tls_unchecked: AtomicBool,
     /// Set if the client has authenticated itself with a delegation token.
     by_delegation_token: OnceLock<()>,
     /// Set with the first request of a share consumer.
@@ -145,6 +150,8 @@ impl Session {
             traffic: Traffic::default(),
             principal: OnceLock::new(),
             tls_binding: OnceLock::new(),
+            tls_config: OnceLock::new(),
+            is_tls_unchecked: AtomicBool::new(false),
             by_delegation_token: OnceLock::new(),
             share_connection: OnceLock::new(),
             rejected_batches: OnceLock::new(),
@@ -171,6 +178,26 @@ impl Session {
     /// Stores what identifies the TLS connection; later calls have no effect.
     pub fn set_tls_binding(&self, binding: [u8; 32]) {
         let _ = self.tls_binding.set(binding);
+    }
+
+    /// Stores the configuration with which the TLS handshake begins.
+    pub fn set_tls_config(&self, config: Arc<TlsConfig>) {
+        let _ = self.tls_config.set(config);
+        self.is_tls_unchecked.store(true, Relaxed);
+    }
+
+    /// Whether the handshake had other settings than the broker has at the first request after its
+    /// start. A starting broker does not know yet that clients now need certificates, for example.
+    #[inline]
+    pub(super) fn has_outdated_tls(&self) -> bool {
+        if !self.is_tls_unchecked.load(Relaxed) {
+            return false;
+        }
+        let config = self.broker.config();
+        let current = config.listener(&self.listener).map(|it| &it.tls);
+        let is_outdated = current != self.tls_config.get().map(|it| &**it);
+        self.is_tls_unchecked.store(is_outdated, Relaxed);
+        is_outdated
     }
 
     /// `None` without TLS.

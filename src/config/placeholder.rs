@@ -71,7 +71,7 @@ pub(super) const NOT_DYNAMIC: &str =
     "klamm replaces placeholders such as ${file:…} only in the startup configuration";
 
 /// The text with the values of its placeholders.
-pub(super) fn resolve(text: &str, providers: Option<Providers>) -> Result<String, String> {
+pub fn resolve(text: &str, providers: Option<Providers>) -> Result<String, String> {
     replace(text, |placeholder| {
         let value = providers.ok_or(NOT_DYNAMIC)?(placeholder)?;
         // An empty password, or an empty name of the authorizer, would open the node.

@@ -118,8 +118,8 @@ impl Settings {
     }
 
     /// The value of the startup configuration by its full name, which may be that for one listener.
-    pub(super) fn startup_text(&self, name: &str) -> Option<&str> {
-        self.fixed.get(name).map(|fixed| fixed.value.as_str())
+    pub(super) fn startup_value(&self, name: &str) -> Option<&Fixed> {
+        self.fixed.get(name)
     }
 
     /// The effective value of a broker key, in plain form; `None` is null.

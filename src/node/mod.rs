@@ -256,6 +256,8 @@ impl Node {
             replicas,
         );
         tasks.spawn(others::expire_concerns(broker.clone(), stop.clone()));
+        // Nodes may need the dynamic values of TLS to reach each other.
+        broker.effective.follow(&broker.controller.image());
         let learned = addresses::learn(&broker, &own).await;
         // After a power failure, a member may know no address, or have no log at all.
         let quorum = broker.controller.quorum();

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use parking_lot::Mutex;
+use tracing::warn;
 
 use super::secret::{Secret, Secrets};
 use crate::base::replace_file::replace_file;
@@ -44,6 +45,14 @@ impl KeptSecret {
             (configured, None) => (configured, File::Missing(path)),
             (None, Some(kept)) => (Some(kept.map_err(io::Error::other)?), File::Same),
             (Some(configured), Some(Ok(kept))) if kept == configured => (Some(kept), File::Same),
+            (Some(new), Some(Ok(kept)))
+                if kept.iter().all(|it| new.iter().all(|one| one != it)) =>
+            {
+                warn!(
+                    "the configured cluster secret replaces the one in the data directory; check that it is not an old one"
+                );
+                (Some(new), File::Outdated(path))
+            }
             (configured, Some(_)) => (configured, File::Outdated(path)),
         };
         Ok(Self {

@@ -155,6 +155,10 @@ impl Listener {
     /// Accepts until the broker stops.
     pub async fn serve(self, shared: Shared) {
         let metrics = shared.broker.metrics.listener(&self.name);
+        if let Some(tls) = &self.tls {
+            // The listener was opened before the dynamic values were known.
+            tls::refresh(tls, &self.name, &shared.broker).await;
+        }
         let sockets = self.sockets.iter();
         let accepting = join_all(sockets.map(|socket| self.accept(socket, &shared, &metrics)));
         let following = async {
@@ -329,6 +333,7 @@ async fn open(
     let Some(tls) = tls else {
         return Ok(Stream::Plain(socket));
     };
+    session.set_tls_config(tls.config());
     let stream = tls::accept(tls, socket).await?;
     let connection = stream.get_ref().1;
     if let Some(binding) = binding(connection) {

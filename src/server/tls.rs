@@ -66,12 +66,7 @@ pub(super) async fn keep_current(
 ) {
     let mut changes = broker.effective.changes();
     let mut told_s = 0;
-    let report = |now_s| {
-        for warning in tls.warnings(now_s) {
-            warn!(listener, "{warning}");
-        }
-    };
-    report(broker.clock.wall_ms() / 1000);
+    report(tls, listener, broker);
     loop {
         let now_s = broker.clock.wall_ms() / 1000;
         let expires_s = tls.expires_s();
@@ -87,26 +82,34 @@ pub(super) async fn keep_current(
             changed = changes.changed() => if changed.is_err() { return },
             () = sleep(REFRESH) => {}
         }
-        let config = broker.config().clone();
-        let tls = tls.clone();
-        let (name, now_s) = (listener.to_owned(), broker.clock.wall_ms() / 1000);
-        let refreshing = tokio::task::spawn_blocking(move || {
-            let security = config.listener(&name)?;
-            Some(tls.refresh(&security.tls, now_s))
-        });
-        match refreshing.await {
-            Ok(Some(Refreshed::Changed)) => {
-                told_s = 0;
-                info!(listener, "new connections use the changed certificates");
-                report(now_s);
-            }
-            Ok(Some(Refreshed::Failed(why))) => {
-                warn!(
-                    listener,
-                    "the changed certificates cannot be used, the previous ones still apply; trying again every few seconds: {why}"
-                );
-            }
-            _ => {}
+        if refresh(tls, listener, broker).await {
+            told_s = 0;
+            info!(listener, "new connections use the changed certificates");
+            report(tls, listener, broker);
         }
     }
+}
+
+fn report(tls: &ServerTls, listener: &str, broker: &Broker) {
+    for warning in tls.warnings(broker.clock.wall_ms() / 1000) {
+        warn!(listener, "{warning}");
+    }
+}
+
+/// Applies the current files and configuration. Returns whether they have changed and are usable.
+pub(super) async fn refresh(tls: &Arc<ServerTls>, listener: &str, broker: &Broker) -> bool {
+    let (config, tls) = (broker.config().clone(), tls.clone());
+    let (name, now_s) = (listener.to_owned(), broker.clock.wall_ms() / 1000);
+    let refreshing = tokio::task::spawn_blocking(move || {
+        let security = config.listener(&name)?;
+        Some(tls.refresh(&security.tls, now_s))
+    });
+    let refreshed = refreshing.await.ok().flatten();
+    if let Some(Refreshed::Failed(why)) = &refreshed {
+        warn!(
+            listener,
+            "the changed certificates cannot be used, the previous ones still apply; trying again every few seconds: {why}"
+        );
+    }
+    refreshed == Some(Refreshed::Changed)
 }

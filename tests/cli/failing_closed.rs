@@ -101,12 +101,14 @@ fn other_users_of_the_machine_read_only_the_authority() {
     // As an earlier release, or a restored backup, leaves them.
     let mut chmod = std::process::Command::new("chmod");
     chmod
-        .args(["-R", "o+rX", "metadata", "salaries-0"])
+        .args(["-R", "o+rX", "metadata", "salaries-0", "security"])
         .current_dir(&data);
     assert!(chmod.status().unwrap().success());
     assert!(!public_files(&data, b"confidential").is_empty());
     Served::start(&at, SECURE).stop();
     assert_private();
+    let secret = fs::read_to_string(data.join("security/secret")).unwrap();
+    assert_eq!(public_files(&data, secret.trim().as_bytes()), [""; 0]);
 }
 
 #[test]

@@ -178,3 +178,21 @@ fn secret_changes_node_by_node_while_clients_write() {
         &["another cluster secret"],
     );
 }
+
+#[test]
+fn first_node_with_a_new_disk_keeps_the_profile() {
+    let (at, places) = (Terminal::without_broker(), places());
+    let (mut nodes, login) = secure_cluster(&at, &places);
+    let profile = at.dir().join(".config/klamm/secure.toml");
+    let edited = fs::read_to_string(&profile).unwrap() + "# edited\n";
+    fs::write(&profile, &edited).unwrap();
+    drop(nodes.remove(0));
+    fs::remove_dir_all(at.dir().join("data0")).unwrap();
+    let _first = Served::start(
+        &at,
+        &format!("--secure --secret-file first {}", places[0].0),
+    );
+    wait_for(&at, &format!("cluster status --can-stop 2 {login}"), None);
+    let kept = [profile.clone(), profile.with_extension("toml.old")].map(fs::read_to_string);
+    assert!(kept.into_iter().flatten().any(|text| text == edited));
+}

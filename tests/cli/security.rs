@@ -127,6 +127,7 @@ fn last_administrator_is_not_locked_out_without_asking() {
     for change in [
         "acl remove alice alter --cluster",
         "acl deny '*' all --cluster",
+        "acl deny alice describe --cluster",
         "user delete alice",
     ] {
         at.fails(1, &format!("{change} {AS_ALICE}"), &asks);

@@ -11,8 +11,12 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
 use kafka_protocol::messages::{
-    ApiVersionsRequest, CreateTopicsRequest, DescribeClusterRequest, FetchResponse, MetadataRequest,
+    ApiVersionsRequest, CreateTopicsRequest, DescribeClusterRequest, FetchResponse,
+    IncrementalAlterConfigsRequest, MetadataRequest,
 };
 use klamm::config::def::tls::TlsConfig;
 use klamm::remote::{Address, ClientError, ClientOptions, Connection};
@@ -329,4 +333,69 @@ async fn cluster_replicates_over_tls() {
     })
     .await;
     assert!(text.windows(3).any(|part| part == b"one"));
+}
+
+/// Sets a dynamic value for all brokers.
+async fn set_for_all(connection: &Connection, key: &'static str, value: String) {
+    let config = AlterableConfig::default()
+        .with_name(key.into())
+        .with_value(Some(value.into()));
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(4)
+        .with_configs(vec![config]);
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    let response = connection.send(&request).await.unwrap();
+    assert_eq!(response.responses[0].error_code, 0, "{response:?}");
+}
+
+async fn is_served(connection: &Connection) -> bool {
+    connection.send(&MetadataRequest::default()).await.is_ok()
+}
+
+#[tokio::test]
+async fn starting_node_admits_no_client_with_outdated_settings() {
+    let certificates = Certificates::new();
+    let mut nodes = certificates.launch().start_cluster(2);
+    let (known, stranger) = (
+        certificates.client(Some("broker")),
+        certificates.client(None),
+    );
+    // The second node misses the change, and cannot learn it while the first one is stopped.
+    nodes[1].stop();
+    let first = connect(nodes[0].address(), &known).await.unwrap();
+    set_for_all(&first, "ssl.client.auth", "required".into()).await;
+    nodes[0].stop();
+    nodes[1].begin_again();
+    let at = nodes[1].address();
+    let early = eventually("a handshake", async || connect(at, &stranger).await.ok()).await;
+    nodes[0].start_again();
+    nodes[1].wait_until_it_serves();
+    assert!(!is_served(&early).await);
+    for node in &nodes {
+        if let Ok(connection) = connect(node.address(), &stranger).await {
+            assert!(!is_served(&connection).await);
+        }
+    }
+}
+
+#[tokio::test]
+async fn cluster_starts_again_with_a_dynamic_trust_store() {
+    let (old, new) = (Certificates::new(), Certificates::new());
+    let launch = old
+        .launch()
+        .arguments(&["--set", "ssl.client.auth=required"]);
+    let mut nodes = launch.start_cluster(2);
+    let both = old.authority.pem() + &new.authority.pem();
+    fs::write(old.path("both"), both).unwrap();
+    let first = connect(nodes[0].address(), &old.client(Some("broker")))
+        .await
+        .unwrap();
+    set_for_all(&first, "ssl.truststore.location", old.path("both")).await;
+    nodes[1].wait_until_it_says("new connections use the changed certificates");
+    nodes.iter_mut().rev().for_each(|node| _ = node.stop());
+    fs::copy(new.path("broker"), old.path("broker")).unwrap();
+    nodes.iter_mut().for_each(BrokerProcess::begin_again);
+    nodes
+        .iter_mut()
+        .for_each(BrokerProcess::wait_until_it_serves);
 }

@@ -90,9 +90,12 @@ impl Deny {
             return refused(mistake);
         }
         let user = &self.rules.user;
-        let config = settings::of_authorizer(client).await;
-        if config.is_ok_and(|config| config.super_users().any(|it| it == user)) {
-            return refused(format!("no rule applies to {user}, who is in super.users"));
+        match settings::of_authorizer(client).await {
+            Ok(config) if config.super_users().any(|it| it == user) => {
+                return refused(format!("no rule applies to {user}, who is in super.users"));
+            }
+            Ok(_) => {}
+            Err(_) => note("warning: cannot read super.users; no rule applies to a user in it"),
         }
         let change = Change {
             added_rules: &acls,

@@ -94,9 +94,11 @@ async fn locks_out(client: &Client, change: &Change<'_>) -> Result<bool> {
             .filter(|user| !deleted.contains(user))
             .any(|user| {
                 let (user, kind) = (Principal::user(user), AclResourceType::Cluster);
-                authorizer
-                    .decide(&user, host, AclOperation::Alter, kind, CLUSTER)
-                    .allowed
+                // Without the second right, the commands cannot read what they would change.
+                let needed = [AclOperation::Alter, AclOperation::Describe];
+                needed
+                    .into_iter()
+                    .all(|it| authorizer.decide(&user, host, it, kind, CLUSTER).allowed)
             })
     };
     Ok(has_administrator(before, &[]) && !has_administrator(after, change.deleted_users))

@@ -142,7 +142,11 @@ impl Conversion<'_> {
     fn note(&mut self, key: &str, value: &str, what: impl Into<String>) {
         self.notes.push(Note {
             key: key.to_owned(),
-            value: without_url_secrets(if is_secret(key) { LEFT_OUT } else { value }),
+            value: without_url_secrets(if is_secret(key, value) {
+                LEFT_OUT
+            } else {
+                value
+            }),
             what: without_url_secrets(&what.into()),
             blocks_start: false,
         });
@@ -212,8 +216,8 @@ fn absence(name: &str) -> String {
     }
 }
 
-/// Whether the value of a key is secret. Notes are printed, and must not show it.
-fn is_secret(key: &str) -> bool {
+/// Whether the value of a key may be secret. Notes are printed, and must not show it.
+fn is_secret(key: &str, value: &str) -> bool {
     const PARTS: [&str; 7] = [
         "passw",
         "secret",
@@ -224,9 +228,25 @@ fn is_secret(key: &str) -> bool {
         "credential",
     ];
     let key = key.to_ascii_lowercase();
-    let meant = BROKER.nearest(&key).and_then(|name| BROKER.find(name));
-    PARTS.iter().any(|part| key.contains(part))
-        || meant.is_some_and(|it| it.value_type == Type::Password)
+    let is_plain =
+        key.contains('.') && (value.parse::<i64>().is_ok() || value.parse::<bool>().is_ok());
+    // Plugins have keys of their own, with any names.
+    let is_of_plugin = [
+        "confluent.",
+        "config.providers.",
+        "listener.name.",
+        "remote.log.",
+    ];
+    let is_of_plugin = is_of_plugin.iter().any(|prefix| key.starts_with(prefix));
+    let is_public = match find(&key) {
+        Some(own) => own.value_type != Type::Password,
+        None if unsupported::why_absent(&key).is_some() && !is_of_plugin => true,
+        None => {
+            let meant = BROKER.nearest(&key).and_then(|name| BROKER.find(name));
+            is_plain && meant.is_none_or(|it| it.value_type != Type::Password)
+        }
+    };
+    !is_public || PARTS.iter().any(|part| key.contains(part))
 }
 
 /// A converted key that conflicts with the others, and the reason.

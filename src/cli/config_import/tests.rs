@@ -49,7 +49,7 @@ log.segment.bytes = \"1GiB\"
 #   log.dirs = /var/lib/kafka/a,/var/lib/kafka/b: klamm cannot take over data of Kafka; choose new directories with log.dirs
 #   log.retention.hour = 5: klamm has no counterpart; the nearest key is log.retention.hours
 #   num.network.threads = 3: klamm runs one thread per core, and all share the work
-#   retries = x: klamm has no counterpart
+#   retries = <left out>: klamm has no counterpart
 ";
     assert_eq!(import(text).toml, expected);
 }
@@ -266,6 +266,9 @@ fn secrets_are_not_in_notes() {
         "sasl.jaas.config",
         "azure.client.SECRET",
         "ssl.key.pasword",
+        "confluent.metadata.basic.auth.user.info",
+        "config.providers.vault.param.token",
+        "user_admin",
     ] {
         let imported = import(&format!("{key}=hunter2\n"));
         let notes = format!("{:?}", imported.notes);

@@ -165,7 +165,7 @@ fn on_group(command: &str) -> &'static str {
 
 fn on_cluster(command: &str) -> &'static str {
     match command {
-        "produce" => "idempotent-write",
+        "produce" | "share redrive" | "topic copy" => "idempotent-write",
         "topic create" => "create",
         "config alter" | "quota set" | "quota remove" => "alter-configs",
         "config describe" | "quota list" => "describe-configs",

@@ -1,13 +1,15 @@
 //! The argument of `--add-scram`: the first users of a new cluster, in the form of
-//! `kafka-storage format`. Pure, except for random salts.
+//! `kafka-storage format`. Values can have placeholders.
 //!
 //! Errors never contain a part of the argument, because it has a password.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use super::providers;
 use crate::base::base64;
 use crate::cli::connect::password::salt;
+use crate::config::placeholder;
 use crate::metadata::MetadataRecord;
 use crate::metadata::access::{ScramCredential, ScramMechanism};
 use crate::security::sasl::{credential_from, credential_of, salt_password};
@@ -93,7 +95,7 @@ impl User {
                 .split_once('=')
                 .ok_or("a field has no value (passwords cannot contain commas)")?;
             let inner = value.strip_prefix('"').and_then(|v| v.strip_suffix('"'));
-            let value = inner.unwrap_or(value);
+            let value = &*placeholder::resolve(inner.unwrap_or(value), Some(providers::value_of))?;
             match key.trim() {
                 "name" => name = Some(value.to_owned()),
                 "password" => password = Some(value.to_owned()),
@@ -198,6 +200,9 @@ mod tests {
         assert_eq!(password_of(argument, "admin").as_deref(), Some("a=b"));
         assert_eq!(password_of(argument, "alice"), None);
         assert_eq!(password_of("hunter2", "admin"), None);
+        let path = password_of("[name=admin,password=${env:PATH}]", "admin");
+        assert_eq!(path, std::env::var("PATH").ok());
+        assert!(records("[name=admin,password=${vault:admin}]").is_err());
     }
 
     #[test]

@@ -215,7 +215,8 @@ async fn serve(
             .map_or(launch.has_chosen_secret, Security::has_chosen_secret),
         ..launch
     };
-    let give_up = launch.give_up.clone();
+    let (give_up, has_chosen_secret) = (launch.give_up.clone(), launch.has_chosen_secret);
+    let mut has_returned = false;
     let mut started = start(Node::launch(launch), signals, &give_up).await;
     loop {
         let (mut node, mut signals) = match started {
@@ -224,11 +225,15 @@ async fn serve(
             Err(error) => return failed(&error),
         };
         secured.iter().for_each(Prepared::keep_secrets);
+        // The former cluster of an empty node can call it back, if it has the secret.
+        if secured.is_some() && has_chosen_secret {
+            has_returned |= !node.broker().is_intended_cluster().await;
+        }
         let access = secured.as_ref().and_then(|secured| {
             let own = greeting::own_address(&node)?;
             let other = node.broker().peers.own().for_new_nodes();
             let server = other.map_or_else(|| own.to_string(), |address| address.to_string());
-            Some(secured.access(&server, own))
+            Some(secured.access(&server, own, has_returned))
         });
         greet(&node, node.standing().await, access);
         supervisor::ready(&status(&node));
@@ -247,6 +252,7 @@ async fn serve(
             node.stop().await;
             return code;
         }
+        has_returned = true;
         started = start(node.rejoin(), signals, &give_up).await;
     }
 }

@@ -40,7 +40,8 @@ fn has_data(name: &str) -> bool {
         || LogDirName::parse(name) != LogDirName::Foreign
 }
 
-fn restrict(path: &Path) -> io::Result<()> {
+/// Takes all rights on a file or directory from the other users.
+pub(super) fn restrict(path: &Path) -> io::Result<()> {
     let mode = match fs::metadata(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         found => found?.permissions().mode(),

@@ -12,7 +12,8 @@ use crate::config::key::Type;
 use crate::config::listener_keys::{MECHANISMS, name_of};
 use crate::config::listener_security::ListenerSecurity;
 use crate::config::listeners::Protocol;
-use crate::config::settings::Settings;
+use crate::config::problem::Place;
+use crate::config::settings::{Fixed, Settings};
 
 pub(super) const PROTOCOL: &str = "listener.security.protocol.map";
 pub(super) const CLIENT_AUTH: &str = "ssl.client.auth";
@@ -231,8 +232,18 @@ pub(super) fn of_listener(settings: &Settings, name: &str, security: &ListenerSe
 fn first_set(settings: &Settings, key: &str, names: impl IntoIterator<Item = String>) -> Value {
     let key = BROKER.find(key).expect("guards have declared keys");
     let mut names = names.into_iter();
-    let set = names.find_map(|name| Some((settings.startup_text(&name)?, name)));
-    let (text, set_by) = set.unwrap_or_else(|| (key.default.unwrap_or(""), String::new()));
+    let (text, set_by) = match names.find_map(|name| Some((settings.startup_value(&name)?, name))) {
+        // Templates leave a variable empty if its value is missing, so nobody has chosen that.
+        Some((
+            Fixed {
+                value,
+                place: Place::Environment { .. },
+            },
+            _,
+        )) if value.is_empty() => ("", String::new()),
+        Some((fixed, name)) => (&*fixed.value, name),
+        None => (key.default.unwrap_or(""), String::new()),
+    };
     let is_secret = key.value_type == Type::Password && !text.is_empty();
     Value {
         text: without_url_secrets(if is_secret { HIDDEN } else { text }),

@@ -90,6 +90,19 @@ impl OfListener {
     }
 }
 
+fn compare(guards: &[Guard], now: &Values, before: &Values, standard: Standard) -> Vec<Loss> {
+    let mut losses = Vec::new();
+    for guard in guards {
+        let is_binding = guard.is_vital && standard == Standard::OtherNode;
+        let texts = guard.losses(now, before, is_binding);
+        losses.extend(texts.map(|text| Loss {
+            key: guard.key,
+            text,
+        }));
+    }
+    losses
+}
+
 /// From where clients reach a listener.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Reach {
@@ -151,22 +164,18 @@ impl Protection {
 
     /// The respects in which this node is more open than `before`.
     pub fn losses(&self, before: &Self, standard: Standard) -> Vec<Loss> {
-        let mut losses = Vec::new();
-        let mut compare = |guards: &[Guard], now: &Values, before: &Values| {
-            for guard in guards {
-                let is_binding = guard.is_vital && standard == Standard::OtherNode;
-                let texts = guard.losses(now, before, is_binding);
-                losses.extend(texts.map(|text| Loss {
-                    key: guard.key,
-                    text,
-                }));
-            }
-        };
-        compare(OF_NODE, &self.node, &before.node);
+        let mut losses = compare(OF_NODE, &self.node, &before.node, standard);
         for (name, now) in &self.listeners {
-            if let Some(before) = before.listeners.get(name) {
-                compare(OF_LISTENERS, &now.values, &before.values);
-            }
+            // A listener with a new name may replace any one of its protocol that is gone.
+            let precedes =
+                |(old, it): &(&String, &OfListener)| match before.listeners.contains_key(name) {
+                    true => *old == name,
+                    false => !self.listeners.contains_key(*old) && it.protocol() == now.protocol(),
+                };
+            let predecessors = before.listeners.iter().filter(precedes);
+            let each = predecessors
+                .map(|(_, it)| compare(OF_LISTENERS, &now.values, &it.values, standard));
+            losses.extend(each.min_by_key(Vec::len).unwrap_or_default());
         }
         if standard == Standard::OtherNode || !self.has_chosen_listeners {
             let login = self.open_listener(before, OfListener::needs_login, "a login");

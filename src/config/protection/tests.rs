@@ -189,3 +189,37 @@ fn cluster_enforces_what_all_other_nodes_have() {
     assert_eq!(count(&[secured, open.clone()]), 0);
     assert_eq!(count(&[]), 0);
 }
+
+#[test]
+fn renamed_listener_keeps_its_restrictions() {
+    let map = "listener.security.protocol.map=OLD:SSL,NEW:SSL";
+    let before = [
+        map,
+        TLS[1],
+        "listeners=OLD://:1",
+        "listener.name.old.ssl.client.auth=required",
+    ];
+    let now = [
+        map,
+        TLS[1],
+        "listeners=NEW://:1",
+        "listener.name.new.ssl.client.auth=required",
+    ];
+    for standard in [Standard::LastStart, Standard::OtherNode] {
+        assert!(lost(&before, &now[..3], standard).contains(&CLIENT_AUTH));
+        assert_eq!(lost(&before, &now, standard), [""; 0]);
+    }
+}
+
+#[test]
+fn empty_variable_counts_as_left_out() {
+    let inputs = Inputs {
+        environment: vec![("KLAMM_AUTHORIZER_CLASS_NAME".into(), String::new())],
+        ..Inputs::default()
+    };
+    let now = Protection::of(&load(inputs).unwrap());
+    assert!(
+        now.check_against_last_start(&protection(&[AUTHORIZER]))
+            .is_err()
+    );
+}

@@ -4,8 +4,6 @@ use super::exchange::Failure;
 
 /// Separates the fields of a message, and is the message with which a client acknowledges an error.
 const SEPARATOR: char = '\x01';
-/// Longest token. Real ones have a few KiB.
-const LONGEST: usize = 16 * 1024;
 /// The answer to an invalid token. It does not say why, like in Kafka; the broker's log does.
 pub const INVALID_TOKEN: &str = r#"{"status":"invalid_token"}"#;
 
@@ -43,9 +41,6 @@ impl<'a> BearerMessage<'a> {
         {
             return Err(malformed());
         }
-        if token.len() > LONGEST {
-            return Err(Failure::told("the token is longer than 16 KiB"));
-        }
         Ok(Self { token, wanted })
     }
 }
@@ -62,7 +57,8 @@ mod tests {
         assert_eq!((read.token, read.wanted), ("a.b-c.d=", None));
         let read = BearerMessage::parse(b"n,a=alice,\x01x=y\x01auth=bearer  t\x01\x01").unwrap();
         assert_eq!((read.token, read.wanted), ("t", Some("alice")));
-        let long = format!("n,,\x01auth=Bearer {}\x01\x01", "a".repeat(LONGEST + 1));
+        let long = format!("n,,\x01auth=Bearer {}\x01\x01", "a".repeat(100_000));
+        assert!(BearerMessage::parse(long.as_bytes()).is_ok());
         for message in [
             "",
             "\x01",
@@ -72,7 +68,6 @@ mod tests {
             "n,,\x01auth=Bearer t t\x01\x01",
             "n,,\x01auth=Bearer t\x01",
             "n,alice,\x01auth=Bearer t\x01\x01",
-            &long,
         ] {
             assert!(
                 BearerMessage::parse(message.as_bytes()).is_err(),

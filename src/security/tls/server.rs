@@ -23,6 +23,8 @@ use crate::security::Principal;
 /// The TLS of one listener.
 pub struct ServerTls {
     current: ArcSwap<Loaded>,
+    /// The configuration of the last attempt. It is stored after `current`.
+    config: ArcSwap<TlsConfig>,
     last: Mutex<Attempt>,
 }
 
@@ -72,6 +74,7 @@ impl ServerTls {
         let loaded = Loaded::new(config, identity(config)?, Clients::of(config)?)?;
         Ok(Self {
             current: ArcSwap::from_pointee(loaded),
+            config: ArcSwap::from_pointee(config.clone()),
             last: Mutex::new(Attempt { source, problem }),
         })
     }
@@ -87,6 +90,7 @@ impl ServerTls {
             return Refreshed::Unchanged;
         }
         let problem = self.reload(config, now_s).err();
+        self.config.store(Arc::new(config.clone()));
         let refreshed = match &problem {
             None => Refreshed::Changed,
             Some(_) if is_same_source && problem == last.problem => Refreshed::Unchanged,
@@ -126,6 +130,11 @@ impl ServerTls {
             true => Ok(()),
             false => Err(problems.join("; ")),
         }
+    }
+
+    /// The next connection gets this configuration, or a newer one.
+    pub fn config(&self) -> Arc<TlsConfig> {
+        self.config.load_full()
     }
 
     /// For the next connection.

@@ -22,7 +22,7 @@ use tracing::warn;
 
 use self::authority::{Authority, derive};
 use self::clients::Login;
-use super::first_users;
+use super::{first_users, private};
 use crate::base::disk::RealDisk;
 use crate::base::replace_file::replace_file;
 use crate::cli::connect::password::readable;
@@ -207,6 +207,10 @@ impl Security {
                 false => replace_file(&self.dir.join(SECRET), &secrets.to_text(), PRIVATE),
             });
         written.map_err(failed)?;
+        // Some archives keep no modes.
+        for name in [SECRET, JAVA, LIBRDKAFKA] {
+            private::restrict(&self.dir.join(name)).map_err(failed)?;
+        }
         let password = password.unwrap_or_else(|| {
             let secret = secrets.oldest().reveal();
             readable(derive(secret, "password of the administrator").into_iter())
@@ -280,8 +284,9 @@ impl Prepared<'_> {
     }
 
     /// Writes the files for clients at the first start, and again if the user asks for it with
-    /// `--secure`. `server` is the address for other machines, `own` the one on this machine.
-    pub(super) fn access(&self, server: &str, own: SocketAddr) -> Access {
+    /// `--secure`. `server` is the address for other machines, `own` the one on this machine. If the
+    /// node has returned to an existing cluster, the administrator may have another password.
+    pub(super) fn access(&self, server: &str, own: SocketAddr, has_returned: bool) -> Access {
         let Security {
             is_new,
             is_wanted,
@@ -290,7 +295,7 @@ impl Prepared<'_> {
         } = self.security;
         let (java, librdkafka) = (self.security.path(JAVA), self.security.path(LIBRDKAFKA));
         let ca = self.security.dir.join(AUTHORITY);
-        if !is_member && (*is_new || *is_wanted && !Path::new(&java).exists()) {
+        if !is_member && !has_returned && (*is_new || *is_wanted && !Path::new(&java).exists()) {
             let login = |server| Login {
                 server,
                 user: ADMINISTRATOR,
@@ -375,7 +380,12 @@ fn profile_of(server: &str) -> Option<(String, bool)> {
 fn write_profile(server: &str, text: &str) -> Option<String> {
     let (dir, (name, _)) = (profile::directory()?, profile_of(server)?);
     fs::create_dir_all(&dir).ok()?;
-    replace_file(&dir.join(format!("{name}.toml")), text, PRIVATE).ok()?;
+    let path = dir.join(format!("{name}.toml"));
+    // It may have the only copy of the password for another cluster.
+    if let Some(old) = fs::read_to_string(&path).ok().filter(|old| old != text) {
+        replace_file(&path.with_extension("toml.old"), &old, PRIVATE).ok()?;
+    }
+    replace_file(&path, text, PRIVATE).ok()?;
     Some(name)
 }
 
