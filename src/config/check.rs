@@ -4,6 +4,8 @@
 //! `false`, lists joined by commas. DescribeConfigs, AlterConfigs and the metadata log use the same
 //! form. Only [`Key::check`] creates it, so a checked text can always be parsed as the key's type.
 
+use std::collections::HashSet;
+
 use super::key::{Allowed, Key, Type};
 
 /// Replaces passwords in messages (`Password.HIDDEN`).
@@ -95,7 +97,7 @@ impl Key {
                 Ok(text.to_owned())
             }
             Type::List => {
-                let mut elements: Vec<&str> = Vec::new();
+                let (mut elements, mut seen) = (Vec::new(), HashSet::new());
                 for element in elements_of(text) {
                     if let Allowed::EachOf(names) = self.allowed
                         && !names.contains(&element)
@@ -105,7 +107,7 @@ impl Key {
                             format!("String must be one of: {}", names.join(", ")),
                         ));
                     }
-                    if !elements.contains(&element) {
+                    if seen.insert(element) {
                         elements.push(element);
                     }
                 }

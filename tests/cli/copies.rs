@@ -84,6 +84,31 @@ fn killed_copy_continues_without_duplicates() {
     }
 }
 
+#[test]
+fn copy_continues_although_the_target_has_deleted_its_first_records() {
+    let node = TestNode::start(&[]);
+    let at = Terminal::at(&node);
+    at.ok("topic create orders --config retention.ms=-1");
+    at.ok("topic copy orders backup");
+    let produce = |topic: &str, input: &str| {
+        at.ok_with(input, &format!("produce {topic} --timestamp 1700000000000"));
+    };
+    let read = || at.ok("consume backup --from-beginning -e");
+    // What a copy leaves that is killed before its next checkpoint.
+    produce("orders", "a\nb\nc\nd\n");
+    produce("backup", "a\nb\nc\n");
+    at.ok("topic delete-records backup --offset 1");
+    at.ok("topic copy orders backup");
+    assert_eq!(read(), "b\nc\nd\n");
+
+    // Deleted records of other producers take the place of no copy.
+    produce("backup", "x\ny\n");
+    at.ok("topic delete-records backup --offset 5");
+    produce("orders", "e\nf\n");
+    at.ok("topic copy orders backup");
+    assert_eq!(read(), "y\ne\nf\n");
+}
+
 /// Number of records in the target.
 fn copied(at: &Terminal) -> i64 {
     let listed = at.json("topic list backup");

@@ -1,5 +1,8 @@
 //! `klamm consume --share-group`.
 
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
+
 use crate::support::TestNode;
 use crate::support::cluster::Cluster;
 use crate::terminal::Terminal;
@@ -40,4 +43,44 @@ fn a_worker_reads_from_all_leaders() {
     let mut numbers: Vec<i32> = printed.lines().map(|it| it.parse().unwrap()).collect();
     numbers.sort_unstable();
     assert_eq!(numbers, Vec::from_iter(0..2000));
+}
+
+#[test]
+fn a_worker_keeps_its_locks_while_its_reader_is_slow() {
+    let node = TestNode::start(&["group.share.min.record.lock.duration.ms=1000"]);
+    let at = Terminal::at(&node);
+    at.ok("topic create jobs");
+    at.ok("config alter --group workers -a share.record.lock.duration.ms=3000");
+    // More than a pipe holds.
+    at.ok_with(&format!("{:0>2000}\n", 1).repeat(100), "produce jobs");
+    let mut worker = Command::new(env!("CARGO_BIN_EXE_klamm"))
+        .args("consume jobs --share-group workers --from-beginning -n 100".split(' '))
+        .env("KLAMM_BOOTSTRAP_SERVER", node.address().to_string())
+        .stdout(Stdio::piped())
+        .spawn()
+        .expect("the binary starts");
+    let mut lines = BufReader::new(worker.stdout.take().unwrap()).lines();
+    lines.next().expect("the first job").unwrap();
+    // Another worker waits for longer than a lock lasts.
+    assert_eq!(
+        at.ok("consume jobs --share-group workers --timeout-ms 4500"),
+        ""
+    );
+    assert_eq!(lines.count(), 99);
+    assert!(worker.wait().unwrap().success());
+    assert_eq!(at.ok("consume jobs --share-group workers -e"), "");
+}
+
+#[test]
+fn reset_to_the_current_offsets_repeats_no_finished_job() {
+    let node = TestNode::start(&[]);
+    let at = Terminal::at(&node);
+    at.ok("topic create jobs");
+    at.ok("config alter --group workers -a share.retry.backoff.ms=600000");
+    at.ok_with("a\nb\n", "produce jobs");
+    let work = |options: &str| at.ok(&format!("consume jobs --share-group workers {options}"));
+    assert_eq!(work("--from-beginning -n 1 --release"), "a\n");
+    assert_eq!(work("-n 1"), "b\n");
+    at.ok("group reset-offsets workers --all-topics --to-current --execute");
+    assert!(!work("--timeout-ms 1000").contains('b'));
 }

@@ -20,7 +20,6 @@ use crate::api::session::{Context, Session};
 use crate::base::ErrorCode;
 use crate::base::ids::BrokerId;
 use crate::broker::Broker;
-use crate::config::Settings;
 use crate::config::protection::Protection;
 use crate::peer::Purpose;
 use crate::peer::occupant::Occupant;
@@ -122,15 +121,18 @@ async fn admit(
     Ok(JoinClusterResponse { secret, ..response })
 }
 
-/// Rejects a node that would be a way around the security of the members. A node that says nothing
-/// about its own counts as open.
+/// Rejects a node that would be a way around the security of the members.
 fn check_protection(broker: &Broker, request: &JoinClusterRequest) -> Result<(), Refusal> {
     if request.may_be_more_open {
         return Ok(());
     }
-    let joining = Protection::parse(&request.protection);
-    let joining = joining.unwrap_or_else(|| Protection::of(&Settings::default()));
-    let checked = broker.check_protection_of(&joining);
+    let checked = match Protection::parse(&request.protection) {
+        Some(joining) => broker.check_protection_of(&joining),
+        None if broker.protection().is_secured() => {
+            Err("this version of klamm is too old to join a secured cluster; upgrade it".into())
+        }
+        None => Ok(()),
+    };
     checked.map_err(|why| (ErrorCode::PolicyViolation, why))
 }
 

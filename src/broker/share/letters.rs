@@ -19,6 +19,21 @@ use crate::record::owned::{Record, decode};
 
 /// The names of the headers that klamm adds begin with this.
 pub const HEADER_PREFIX: &str = "__dlq.errors.";
+/// The headers that the broker adds, without the prefix.
+const HEADERS: [&str; 7] = [
+    "topic",
+    "partition",
+    "offset",
+    "group",
+    "delivery.count",
+    "message",
+    "topic.id",
+];
+
+pub fn is_header_of_broker(name: &[u8]) -> bool {
+    let name = name.strip_prefix(HEADER_PREFIX.as_bytes());
+    name.is_some_and(|name| HEADERS.iter().any(|it| it.as_bytes() == name))
+}
 
 const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 /// No further batch is decoded after this many bytes.
@@ -89,24 +104,26 @@ impl Template {
             true => "Offset rejected by client.",
             false => "Offset delivery count exceeded the threshold.",
         };
-        let context = [
-            ("topic", self.topic.to_string()),
-            ("partition", self.key.partition.to_string()),
-            ("offset", original.offset.to_string()),
-            ("group", self.key.group.to_string()),
-            ("delivery.count", why.count.to_string()),
-            ("message", message.to_owned()),
-            ("topic.id", uuid64::to_string(self.key.topic_id)),
+        let values: [String; HEADERS.len()] = [
+            self.topic.to_string(),
+            self.key.partition.to_string(),
+            original.offset.to_string(),
+            self.key.group.to_string(),
+            why.count.to_string(),
+            message.to_owned(),
+            uuid64::to_string(self.key.topic_id),
         ];
-        let context = context
-            .map(|(name, value)| (format!("{HEADER_PREFIX}{name}").into(), Some(value.into())));
+        let header = |(name, value): (&&str, String)| {
+            (format!("{HEADER_PREFIX}{name}").into(), Some(value.into()))
+        };
+        let context: Vec<_> = HEADERS.iter().zip(values).map(header).collect();
         // A producer must not be able to choose where the record is sent back to.
-        (original.headers).retain(|(name, _)| !name.starts_with(HEADER_PREFIX.as_bytes()));
+        (original.headers).retain(|(name, _)| !is_header_of_broker(name));
         original.headers.extend(context.clone());
         match self.copies && HEADER_LEN + size(&original) <= self.max_bytes {
             true => original,
             false => Record {
-                headers: context.into(),
+                headers: context,
                 ..Record::default()
             },
         }

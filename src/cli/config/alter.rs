@@ -4,6 +4,8 @@ use clap::Args;
 use serde::Serialize;
 
 use super::{Entity, scope};
+use crate::base::ErrorCode;
+use crate::base::visible::escaped;
 use crate::cli::connect::existing_topic;
 use crate::cli::error::{CliError, Result};
 use crate::cli::output::Format;
@@ -56,6 +58,12 @@ impl Alter {
             .alter_configs(&resource, &changes, self.dry_run)
             .await
         {
+            let is_of_group = matches!(resource, ConfigResource::Group(_));
+            if is_of_group && error.code() == Some(ErrorCode::TopicAuthorizationFailed) {
+                let tip =
+                    "an administrator can allow this: klamm acl allow USER write DEAD-LETTER-TOPIC";
+                return Err(CliError::failed_with_tip(error.to_string(), tip));
+            }
             let settings = self
                 .add_config
                 .iter()
@@ -69,10 +77,11 @@ impl Alter {
                 None => error.into(),
             });
         }
-        let what = resource.describe();
+        let name = resource.describe();
+        let what = escaped(&name);
         format.print(
             &Altered {
-                resource: what.clone(),
+                resource: name.clone(),
                 altered: !self.dry_run,
             },
             || match self.dry_run {

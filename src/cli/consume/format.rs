@@ -158,7 +158,10 @@ impl RecordFormat {
                         }
                         style.write_keeping(out, key, &[]);
                         out.push(b'=');
-                        style.write(out, value.as_deref());
+                        match value {
+                            Some(value) => style.write_keeping(out, value, &[]),
+                            None => style.write(out, None),
+                        }
                     }
                 }
             }
@@ -252,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn header_names_cannot_break_or_turn_a_line() {
+    fn headers_cannot_break_or_turn_a_line() {
         let record = Record {
             headers: vec![("a\n\u{202e}".into(), Some("1\n".into()))],
             ..Record::default()
@@ -265,7 +268,7 @@ mod tests {
         RecordFormat::parse("%h")
             .unwrap()
             .write(&mut out, &style, "t", 0, &record);
-        assert_eq!(out, b"a\\x0a\\xe2\\x80\\xae=1\n");
+        assert_eq!(out, b"a\\x0a\\xe2\\x80\\xae=1\\x0a");
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! Writes records to standard output as text or JSON, and counts them.
 
+use std::fs::File;
 use std::io::{self, IsTerminal, StdoutLock, Write};
+use std::os::fd::AsFd;
 
 use super::format::{RecordFormat, Style};
 use crate::base::visible;
@@ -56,6 +58,17 @@ impl Printer {
 
     /// Writes a record; `false` if the limit was reached.
     pub fn write(&mut self, topic: &str, partition: i32, record: &Record) -> Result<bool> {
+        let is_added = self.add(topic, partition, record)?;
+        // Output is buffered while many records arrive and written at once when there are few; see
+        // `flush`.
+        if self.line.len() >= WRITE_AT {
+            self.flush()?
+        }
+        Ok(is_added)
+    }
+
+    /// Adds a record to the buffered output; `false` if the limit was reached.
+    pub fn add(&mut self, topic: &str, partition: i32, record: &Record) -> Result<bool> {
         if self.is_full() {
             return Ok(false);
         }
@@ -75,12 +88,23 @@ impl Printer {
                 self.line.push(b'\n');
             }
         }
-        // Output is buffered while many records arrive and written at once when there are few; see
-        // `flush`.
-        if self.line.len() >= WRITE_AT {
-            self.flush()?
-        }
         Ok(true)
+    }
+
+    /// Writes all buffered output on another thread, so that the caller can work while the reader is
+    /// slow.
+    pub async fn flush_in_background(&mut self) -> Result {
+        let out = self
+            .out
+            .as_fd()
+            .try_clone_to_owned()
+            .map_err(CliError::Output)?;
+        let bytes = std::mem::take(&mut self.line);
+        let writing = tokio::task::spawn_blocking(move || File::from(out).write_all(&bytes));
+        writing
+            .await
+            .expect("writing does not panic")
+            .map_err(CliError::Output)
     }
 
     /// Writes all buffered output.

@@ -75,7 +75,8 @@ impl Worker {
         let new: BTreeMap<_, _> = new
             .map(|(it, bounds)| (it.clone(), bounds.earliest))
             .collect();
-        if !new.is_empty() && !(self.from_beginning && self.begin_at(&new).await?) {
+        let has_start = new.is_empty() || self.from_beginning && self.begin_at(&new).await?;
+        if !has_start {
             note(format!(
                 "Group {} has not read {} yet, and begins there as share.auto.offset.reset says: by default at the end. \
                  --from-beginning reads existing records if the group has no other members.",
@@ -156,14 +157,21 @@ impl Worker {
         } in jobs
         {
             for record in records {
-                printed += usize::from(self.printer.write(
+                printed += usize::from(self.printer.add(
                     &partition.topic,
                     partition.partition,
                     record,
                 )?);
             }
         }
-        self.printer.flush()?;
+        let mut flush = pin!(self.printer.flush_in_background());
+        loop {
+            if let Ok(flushed) = timeout(consumer.renewal_interval(), &mut flush).await {
+                break flushed?;
+            }
+            // If this fails and the locks expire, the acknowledgement reports it.
+            let _ = consumer.renew(jobs).await;
+        }
         if let Err(error) = consumer.acknowledge(jobs, printed, self.answer).await {
             let (records, error) = (plural(printed as i64, "record"), error.to_string());
             let error = escaped(&error);

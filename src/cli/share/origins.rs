@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::base::ErrorCode;
 use crate::base::ids::{Offset, TopicId, TopicPartition};
-use crate::broker::share::letters::HEADER_PREFIX;
+use crate::broker::share::letters::{HEADER_PREFIX, is_header_of_broker};
 use crate::cli::bounds::bounds;
 use crate::cli::error::{CliError, Result};
 use crate::client::consumer::{ConsumerOptions, Fetched, Polled};
@@ -87,7 +87,7 @@ impl Origins {
         };
         // The letters of older versions and of Kafka have no id.
         let is_same_topic = header(&letter, "topic.id").map(|it| uuid64::parse(it) == Some(id));
-        (letter.headers).retain(|(name, _)| !name.starts_with(HEADER_PREFIX.as_bytes()));
+        (letter.headers).retain(|(name, _)| !is_header_of_broker(name));
         if letter.key.is_some() || letter.value.is_some() || !letter.headers.is_empty() {
             if to.partition >= count {
                 let by_key = letter.key.as_ref().map(|key| partition_for_key(key, count));

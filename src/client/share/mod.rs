@@ -20,10 +20,14 @@ use super::name::NameOrPattern;
 use super::retry::pause;
 use crate::base::ErrorCode;
 use crate::base::ids::{BrokerId, TopicId};
+use crate::broker::share::acknowledgements::RELEASE;
 use crate::remote::ClientError;
 
 /// The time that all leaders together may wait for records, if none had any in the last round.
 const ROUND: Duration = Duration::from_millis(300);
+
+/// Longest time between two renewals, which also send the heartbeats.
+const RENEWAL_MAX: Duration = Duration::from_secs(5);
 
 pub struct ShareConsumer {
     client: Arc<Client>,
@@ -181,11 +185,32 @@ impl ShareConsumer {
         count: usize,
         kind: i8,
     ) -> Result<(), ClientError> {
+        let mut kinds = std::iter::repeat_n(kind, count).chain(std::iter::repeat(RELEASE));
+        let batches = jobs
+            .iter()
+            .map(|it| it.acknowledgements(&mut kinds))
+            .collect();
+        self.last_session().acknowledge(jobs, batches, false).await
+    }
+
+    /// How often to call [`renew`](Self::renew) while the records of the last poll are in work.
+    pub fn renewal_interval(&mut self) -> Duration {
+        (self.last_session().lock_duration() / 3).min(RENEWAL_MAX)
+    }
+
+    /// Keeps the locks on the records of the last poll, and the membership.
+    pub async fn renew(&mut self, jobs: &[Jobs]) -> Result<(), ClientError> {
+        let batches = jobs.iter().map(Jobs::renewals).collect();
+        let renewed = self.last_session().acknowledge(jobs, batches, true).await;
+        if self.member.is_due() {
+            self.is_outdated |= self.member.beat(&self.client).await?;
+        }
+        renewed
+    }
+
+    fn last_session(&mut self) -> &mut Session {
         let session = self.sessions.get_mut(&self.leader);
-        session
-            .expect("the records came from it")
-            .acknowledge(jobs, count, kind)
-            .await
+        session.expect("the records came from it")
     }
 
     /// Leaves the group. Records without an acknowledgement are released when the connections close.

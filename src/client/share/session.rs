@@ -8,9 +8,10 @@ use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::protocol::StrBytes;
 use tokio::time::{Instant, sleep_until};
 
+use crate::base::ErrorCode;
 use crate::base::ids::{TopicId, TopicPartition};
 use crate::base::time::millis;
-use crate::broker::share::acknowledgements::{GAP, RELEASE};
+use crate::broker::share::acknowledgements::{GAP, RELEASE, RENEW};
 use crate::client::consumer::DECOMPRESSED_LIMIT;
 use crate::protocol::fields::ByTopic;
 use crate::protocol::share::{
@@ -21,6 +22,8 @@ use crate::record::owned::{Record, decode};
 use crate::remote::{ClientError, Connection};
 
 const MAX_BYTES: i32 = 16 << 20;
+/// The shortest lock that a broker can be configured with.
+const LOCK_MIN: Duration = Duration::from_secs(1);
 
 pub(super) type PartitionId = (TopicId, i32);
 
@@ -41,6 +44,7 @@ pub(super) struct Session {
     epoch: Option<i32>,
     partitions: BTreeSet<PartitionId>,
     throttled_until: Instant,
+    lock_duration: Duration,
 }
 
 impl Session {
@@ -52,6 +56,7 @@ impl Session {
             epoch: Some(0),
             partitions: BTreeSet::new(),
             throttled_until: Instant::now(),
+            lock_duration: Duration::MAX,
         }
     }
 
@@ -97,6 +102,7 @@ impl Session {
             &response.error_message,
         )?;
         self.partitions.clone_from(partitions);
+        self.lock_duration = millis(response.acquisition_lock_timeout_ms).max(LOCK_MIN);
         let (mut jobs, mut error) = (Vec::new(), None);
         for (topic_id, part) in ByTopic::each(&response.responses) {
             let Some(name) = names.get(&topic_id) else {
@@ -116,25 +122,30 @@ impl Session {
         Ok((jobs, error))
     }
 
+    /// How long the leader locks records.
+    pub fn lock_duration(&self) -> Duration {
+        self.lock_duration
+    }
+
+    /// `batches` has an element for each of `jobs`.
     pub async fn acknowledge(
         &mut self,
         jobs: &[Jobs],
-        count: usize,
-        kind: i8,
+        batches: Vec<Vec<AcknowledgementBatch>>,
+        is_renew_ack: bool,
     ) -> Result<(), ClientError> {
-        let mut kinds = std::iter::repeat_n(kind, count).chain(std::iter::repeat(RELEASE));
-        let topics = jobs.iter().map(|it| {
-            (
-                it.topic_id,
-                entry(it.partition.partition, it.acknowledgements(&mut kinds)),
-            )
-        });
-        let epoch = self.epoch.take().expect("the fetch was successful");
+        let topics = jobs.iter().zip(batches);
+        let topics =
+            topics.map(|(it, batches)| (it.topic_id, entry(it.partition.partition, batches)));
+        // A failed renewal has ended the session.
+        let Some(epoch) = self.epoch.take() else {
+            return self.check(ErrorCode::ShareSessionNotFound.code(), &None);
+        };
         let request = ShareAcknowledgeRequest {
             group_id: Some(self.group.clone()),
             member_id: Some(self.member.clone()),
             share_session_epoch: epoch,
-            is_renew_ack: false,
+            is_renew_ack,
             topics: ByTopic::group(topics),
         };
         sleep_until(self.throttled_until).await;
@@ -214,8 +225,20 @@ impl Jobs {
         })
     }
 
+    pub(super) fn renewals(&self) -> Vec<AcknowledgementBatch> {
+        let batch = |range: &AcquiredRecords| AcknowledgementBatch {
+            first_offset: range.first_offset,
+            last_offset: range.last_offset,
+            acknowledge_types: vec![RENEW],
+        };
+        self.acquired.iter().map(batch).collect()
+    }
+
     /// `kinds` has the type for each record. Offsets without a record are gaps.
-    fn acknowledgements(&self, kinds: &mut impl Iterator<Item = i8>) -> Vec<AcknowledgementBatch> {
+    pub(super) fn acknowledgements(
+        &self,
+        kinds: &mut impl Iterator<Item = i8>,
+    ) -> Vec<AcknowledgementBatch> {
         let mut batches: Vec<AcknowledgementBatch> = Vec::new();
         let mut add = |first_offset: i64, last_offset: i64, kind: i8| match batches.last_mut() {
             _ if first_offset > last_offset => {}

@@ -279,7 +279,23 @@ impl ResetOffsets {
         }
         if self.execute && !new.is_empty() {
             let answers = match is_share {
-                true => client.set_share_offsets(group, &new).await?,
+                true => {
+                    // Setting an offset forgets which of the later records are finished.
+                    let stays = |partition: &TopicPartition, offset: &mut Offset| {
+                        target == Target::Current
+                            && committed
+                                .get(partition)
+                                .is_some_and(|it| it.offset == *offset)
+                    };
+                    let mut answers: PerPartition<()> = new
+                        .extract_if(.., stays)
+                        .map(|(it, _)| (it, Ok(())))
+                        .collect();
+                    if !new.is_empty() {
+                        answers.extend(client.set_share_offsets(group, &new).await?);
+                    }
+                    answers
+                }
                 false => {
                     client
                         .commit_offsets(group, &Membership::default(), &new)

@@ -1,6 +1,7 @@
 //! `klamm topic copy`: copies the records of a topic to another topic, in the same cluster or
 //! another.
 
+mod catch_up;
 mod resume;
 mod target;
 
@@ -13,6 +14,7 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
 
+use self::catch_up::{changed, source_consumer};
 use self::resume::{Checkpoint, Copied, UnderWay};
 use self::target::Target;
 use crate::base::ids::{Offset, TopicPartition};
@@ -23,11 +25,11 @@ use crate::cli::output::{Format, note};
 use crate::cli::plural::plural;
 use crate::cli::produce::CodecName;
 use crate::cli::runtime;
-use crate::client::consumer::{ConsumerOptions, Polled};
+use crate::client::consumer::Polled;
 use crate::client::offsets::IsolationLevel;
 use crate::client::producer::accumulator::NewRecord;
 use crate::client::producer::{Deliveries, Delivery, ProducerOptions};
-use crate::client::{Client, Consumer, Producer};
+use crate::client::{Client, Producer};
 use crate::record::owned::Record;
 use crate::remote::{Address, ClientError};
 
@@ -149,7 +151,18 @@ impl Copy {
             };
             partitions.insert(from.partition, partition);
         }
-        add_copied(&there, unknown, &mut partitions).await?;
+        let begins: BTreeMap<_, _> = unknown
+            .iter()
+            .map(|(to, range)| (to.partition, range.0))
+            .collect();
+        for (number, copied) in catch_up::copied(&there, unknown).await? {
+            let partition = partitions
+                .get_mut(&number)
+                .expect("both topics have the same partitions");
+            partition.copied = copied;
+            let from = TopicPartition::new(source.name.as_str(), number);
+            partition.skip_deleted(&here, from, begins[&number]).await?;
+        }
         let job = Job {
             here,
             there,
@@ -172,42 +185,29 @@ impl Copy {
     }
 }
 
-/// Reads the records that the target received after the checkpoints, up to these ends.
-async fn add_copied(
-    there: &Arc<Client>,
-    unknown: BTreeMap<TopicPartition, (Offset, Offset)>,
-    partitions: &mut BTreeMap<i32, Partition>,
-) -> Result {
-    let mut consumer = Consumer::new(there.clone(), ConsumerOptions::default());
-    let begins = unknown
-        .iter()
-        .map(|(partition, (begin, _))| (partition.clone(), *begin));
-    consumer.assign(begins);
-    while !consumer.is_empty() {
-        match consumer.poll().await? {
-            Polled::Records(fetched) => {
-                let (_, end) = unknown[&fetched.partition];
-                let partition = partitions
-                    .get_mut(&fetched.partition.partition)
-                    .expect("both topics have the same partitions");
-                for record in fetched.records.iter().filter(|record| record.offset < end) {
-                    partition.copied.push(record);
-                }
-                if fetched.position >= end {
-                    consumer.remove(&fetched.partition);
-                }
-            }
-            Polled::OutOfRange { partition, .. } => return Err(changed(&partition)),
+impl Partition {
+    /// Moves the checkpoint past the copies that the target has deleted since. `begin` is the offset
+    /// of the first record in `copied`.
+    async fn skip_deleted(
+        &mut self,
+        here: &Arc<Client>,
+        from: TopicPartition,
+        begin: Offset,
+    ) -> Result {
+        let deleted = self.checkpoint.map_or(0, |it| begin - it.target) as usize;
+        let range = (self.position, self.end);
+        if deleted > 0
+            && let Some(source) =
+                catch_up::after_deleted(here, from, range, deleted, &self.copied).await?
+        {
+            self.position = source;
+            self.checkpoint = Some(Checkpoint {
+                source,
+                target: begin,
+            });
         }
+        Ok(())
     }
-    Ok(())
-}
-
-fn changed(partition: &TopicPartition) -> CliError {
-    CliError::failed_with_tip(
-        format!("records of {partition} were deleted before they were read"),
-        "run the same command again to continue after them",
-    )
 }
 
 impl Job {
@@ -260,11 +260,7 @@ impl Job {
         producer: Producer,
         partitions: &RefCell<BTreeMap<i32, Partition>>,
     ) -> Result {
-        let options = ConsumerOptions {
-            isolation: IsolationLevel::ReadCommitted,
-            ..ConsumerOptions::default()
-        };
-        let mut consumer = Consumer::new(self.here.clone(), options);
+        let mut consumer = source_consumer(&self.here);
         let open: Vec<_> = partitions
             .borrow()
             .iter()
@@ -378,7 +374,11 @@ impl Job {
             };
             Some((*number, checkpoint))
         };
-        let checkpoints = partitions.iter().filter_map(checkpoint).collect();
+        // A partition that was interrupted during the comparison keeps its checkpoint.
+        let compared = partitions
+            .iter()
+            .filter(|(_, it)| it.copied.is_empty() || it.position == it.end);
+        let checkpoints = compared.filter_map(checkpoint).collect();
         self.target.commit(&self.here, checkpoints).await
     }
 }

@@ -29,6 +29,15 @@ impl Copied {
         self.0.push_back(fingerprint(record));
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Whether the target has this record. Unlike [`Self::contains`], it changes nothing.
+    pub fn has(&self, record: &Record) -> bool {
+        self.0.contains(&fingerprint(record))
+    }
+
     /// Whether a record of the source was copied. Call it for the records in their order. After the
     /// first missing record, all others are missing. The target may contain other records in
     /// between.

@@ -141,7 +141,17 @@ impl Target {
 /// Creates a topic with the partitions and the configuration of the source.
 async fn create(here: &Client, there: &Client, source: &Topic, name: &str) -> Result {
     let resource = ConfigResource::Topic(source.name.clone());
-    let entries = here.describe_configs(&resource, false).await?;
+    let entries = here.describe_configs(&resource, false).await;
+    let entries = entries.map_err(|error| match error.code() {
+        Some(ErrorCode::TopicAuthorizationFailed) => CliError::failed_with_tip(
+            error.to_string(),
+            format!(
+                "create topic {name} first, or ask for the right describe-configs on {}",
+                source.name
+            ),
+        ),
+        _ => error.into(),
+    })?;
     // Copies keep the original timestamps, so message.timestamp.type is not copied.
     let set = entries
         .into_iter()

@@ -57,7 +57,7 @@ fields! {
         initializing_topics: Vec<NamedPartitions>,
         initialized_topics: Vec<NamedPartitions>,
         deleting_topics: Vec<NamedTopic>,
-        /// Subscribed topics that did not exist, until they have a state. Only klamm has it.
+        /// Subscribed topics that did not exist, until they have a state. Sorted. Only klamm has it.
         [tag 10_000] awaited_topics: Vec<StrBytes>,
     }
 

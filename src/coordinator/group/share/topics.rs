@@ -62,19 +62,24 @@ impl TopicsWithState {
         begun
     }
 
-    /// Remembers the subscribed topics that do not exist, and forgets those without subscribers.
+    /// Remembers the subscribed topics that do not exist. Their workers may only be stopped, so topics
+    /// without subscribers are forgotten only to make room.
     pub(super) fn await_topics(
         &mut self,
         subscribed: &BTreeSet<&StrBytes>,
         metadata: &MetadataImage,
     ) {
-        self.awaited_topics.retain(|name| subscribed.contains(name));
-        let missing = subscribed.iter().copied();
-        self.add_awaited(
-            missing
+        let missing = || {
+            subscribed
+                .iter()
+                .copied()
                 .filter(|name| metadata.topic(name).is_none())
-                .cloned(),
-        );
+        };
+        let new = missing().filter(|name| self.awaited_topics.binary_search(name).is_err());
+        if self.awaited_topics.len() + new.count() > AWAITED_MAX {
+            self.awaited_topics.retain(|name| subscribed.contains(name));
+        }
+        self.add_awaited(missing().cloned());
     }
 
     /// Keeps only the names of deleted topics. The share coordinator deletes their state by itself.

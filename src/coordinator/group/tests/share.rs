@@ -199,6 +199,20 @@ fn partitions_that_are_newer_than_the_group_begin_at_offset_0() {
 }
 
 #[test]
+fn group_awaits_the_topics_of_workers_that_are_stopped() {
+    let mut fleet = Fleet::new();
+    fleet.world.grow("t", 1);
+    fleet.join("a", "later");
+    fleet.beat("a", || false);
+    // No member has the first subscription any more.
+    fleet.join("a", "t");
+    assert_eq!(fleet.starts("a", "t"), [-1]);
+    fleet.world.grow("later", 1);
+    fleet.join("a", "later");
+    assert_eq!(fleet.starts("a", "later"), [0]);
+}
+
+#[test]
 fn offsets_for_one_partition_do_not_make_the_others_look_added() {
     let mut fleet = Fleet::new();
     fleet.world.grow("t", 2);
