@@ -4,6 +4,8 @@ import (
 	"maps"
 	"os"
 	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
 )
 
 // The admin client: topics, configurations, groups, what a cluster tells of itself.
@@ -35,6 +37,9 @@ func configs(client Client) error {
 	is := func(key, expected string) {
 		eventually(key+" is "+expected, func() bool { // a broker may learn of it after the controller answered
 			found, err := client.Configs(topic)
+			if code(err) == kerr.UnknownTopicOrPartition.Code {
+				return false
+			}
 			must(err, "describe configs")
 			return found[key] == expected
 		})

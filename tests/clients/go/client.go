@@ -6,6 +6,7 @@ import (
 
 	"github.com/IBM/sarama"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 // Where to read from, when it is not an offset; Kafka's own numbers.
@@ -128,8 +129,13 @@ func made(client Client, stem string, partitions int32, configs ...string) strin
 	for i := 0; i < len(configs); i += 2 {
 		given[configs[i]] = configs[i+1]
 	}
-	// If a node is killed before it answers, the client's retry finds the topic.
-	if err := client.CreateTopic(topic, partitions, nodes, given); code(err) != kerr.TopicAlreadyExists.Code {
+	// If a node is killed before it answers, the retry may find the topic. franz-go does not retry the
+	// first request of a connection itself.
+	err := client.CreateTopic(topic, partitions, nodes, given)
+	if nodes > 1 && errors.As(err, new(*kgo.ErrFirstReadEOF)) {
+		err = client.CreateTopic(topic, partitions, nodes, given)
+	}
+	if code(err) != kerr.TopicAlreadyExists.Code {
 		must(err, "create topic "+topic)
 	}
 	eventually("the topic is listed", func() bool {

@@ -20,9 +20,17 @@ def topics(client):
 def configs(client):
     topic = made(client, "configs", configs={"retention.ms": "3600000"})
 
+    def current(key):
+        try:
+            return client.configs(topic).get(key)
+        except Refused as error:
+            if error.code != 3:  # UNKNOWN_TOPIC_OR_PARTITION
+                raise
+            return None
+
     def becomes(key, value):
-        """A broker may learn of a change after the controller answered."""
-        eventually(f"{key} is {value}", lambda: client.configs(topic)[key] == value)
+        """A broker may learn of a change, or of the topic, after the controller answered."""
+        eventually(f"{key} is {value}", lambda: current(key) == value)
 
     becomes("retention.ms", "3600000")
     becomes("max.message.bytes", "1048588")

@@ -10,6 +10,7 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.AlterConfigOp;
@@ -32,6 +33,7 @@ import org.apache.kafka.common.errors.ElectionNotNeededException;
 import org.apache.kafka.common.errors.GroupIdNotFoundException;
 import org.apache.kafka.common.errors.GroupNotEmptyException;
 import org.apache.kafka.common.errors.OffsetOutOfRangeException;
+import org.apache.kafka.common.errors.UnknownTopicOrPartitionException;
 
 /** The admin client: topics, configurations, groups, what a cluster tells of itself. */
 final class Admins {
@@ -119,8 +121,15 @@ final class Admins {
     /** A broker may learn of a change after the controller answered. */
     private static void becomes(Admin admin, ConfigResource resource, String key, String value, ConfigSource source) throws Exception {
         Expect.eventually(key + " is " + value + " from " + source, () -> {
-            ConfigEntry entry = config(admin, resource).get(key);
-            return value.equals(entry.value()) && source == entry.source();
+            try {
+                ConfigEntry entry = config(admin, resource).get(key);
+                return value.equals(entry.value()) && source == entry.source();
+            } catch (ExecutionException error) {
+                if (error.getCause() instanceof UnknownTopicOrPartitionException) {
+                    return false;
+                }
+                throw error;
+            }
         });
     }
 
