@@ -123,15 +123,15 @@ fn dead_letters_wait_until_their_owner_has_the_rights() {
     queue.rule("tuner", ALLOW, "WRITE topic dlq.jobs");
     let mut tuner = queue.connect("tuner");
     configure(&mut tuner, GROUP_TYPE, GROUP, &[TOPIC, COPY]);
-    let nobody = "errors.deadletterqueue.owner=";
+    let no_owner = "errors.deadletterqueue.owner=";
     assert_eq!(
-        try_configure(&mut tuner, GROUP_TYPE, GROUP, &[nobody]),
+        try_configure(&mut tuner, GROUP_TYPE, GROUP, &[no_owner]),
         Err(InvalidConfig)
     );
     assert_eq!(
         replace(
             &mut tuner,
-            &[TOPIC, COPY, nobody, "share.auto.offset.reset=earliest"]
+            &[TOPIC, COPY, no_owner, "share.auto.offset.reset=earliest"]
         ),
         None
     );

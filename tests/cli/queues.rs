@@ -84,3 +84,34 @@ fn reset_to_the_current_offsets_repeats_no_finished_job() {
     at.ok("group reset-offsets workers --all-topics --to-current --execute");
     assert!(!work("--timeout-ms 1000").contains('b'));
 }
+
+#[test]
+fn redrive_keeps_the_headers_that_the_broker_does_not_write() {
+    let node = TestNode::start(&[]);
+    let at = Terminal::at(&node);
+    at.ok("topic create jobs");
+    at.ok("topic create dlq.jobs -c errors.deadletterqueue.group.enable=true");
+    at.ok(
+        "config alter --group workers -a errors.deadletterqueue.topic.name=dlq.jobs \
+           -a errors.deadletterqueue.copy.record.enable=true",
+    );
+    at.ok_with(
+        "a\n",
+        "produce jobs -H __dlq.errors.topic=forged -H __dlq.errors.mine=1",
+    );
+    at.ok("consume jobs --share-group workers --from-beginning -n 1 --reject");
+    at.ok("consume dlq.jobs --from-beginning -n 1");
+    at.ok("share redrive workers --execute");
+    assert_eq!(
+        at.ok("consume jobs -o 1 -n 1 --print headers"),
+        "__dlq.errors.mine=1\ta\n"
+    );
+}
+
+#[test]
+fn line_break_in_a_group_name_stays_text_when_the_group_is_configured() {
+    let node = TestNode::start(&[]);
+    let said =
+        Terminal::at(&node).ok("config alter --group 'a\nb' -a share.auto.offset.reset=earliest");
+    assert_eq!(said, "Altered the configuration of group a\\nb.\n");
+}

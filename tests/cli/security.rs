@@ -140,6 +140,32 @@ fn last_administrator_is_not_locked_out_without_asking() {
 }
 
 #[test]
+fn tips_of_copies_and_dead_letters_name_the_missing_right() {
+    let broker = secured_broker();
+    let at = terminal(&broker);
+    for command in [
+        "user create alice --new-password-file alice",
+        "topic create orders dlq.orders",
+        "acl allow alice read,alter-configs --group '*'",
+        "acl allow alice read orders",
+        "acl allow alice write,create backup",
+    ] {
+        at.ok(&format!("{command} {AS_ADMIN}"));
+    }
+    at.fails(
+        1,
+        &format!("topic copy orders backup {AS_ALICE}"),
+        &["describe-configs on orders"],
+    );
+    let alter = "config alter --group g -a errors.deadletterqueue.topic.name=dlq.orders";
+    at.fails(
+        1,
+        &format!("{alter} {AS_ALICE}"),
+        &["write DEAD-LETTER-TOPIC"],
+    );
+}
+
+#[test]
 fn status_says_what_a_user_may_not_see() {
     let broker = secured_broker();
     let at = terminal(&broker);

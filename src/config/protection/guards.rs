@@ -112,7 +112,7 @@ fn differs(before: &str, now: &str) -> bool {
     before != now || now.contains(HIDDEN)
 }
 
-/// For keys that name who may log in: without a value, nobody does.
+/// For keys that supply users or signing keys. An empty value admits no client.
 fn is_replaced(before: &str, now: &str) -> bool {
     !now.is_empty() && differs(before, now)
 }
@@ -233,7 +233,7 @@ fn first_set(settings: &Settings, key: &str, names: impl IntoIterator<Item = Str
     let key = BROKER.find(key).expect("guards have declared keys");
     let mut names = names.into_iter();
     let (text, set_by) = match names.find_map(|name| Some((settings.startup_value(&name)?, name))) {
-        // Templates leave a variable empty if its value is missing, so nobody has chosen that.
+        // Templates leave a variable empty if its value is missing, so that counts as left out.
         Some((
             Fixed {
                 value,

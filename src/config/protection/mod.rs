@@ -25,7 +25,7 @@ pub const DOWNGRADE: &str = "security.downgrade.enable";
 
 const LISTENERS: &str = "listeners";
 
-/// The security of a startup configuration. Dynamic values do not count: nobody sets them by accident.
+/// The security of a startup configuration. Dynamic values are left out, because a start cannot lose them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Protection {
