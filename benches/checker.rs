@@ -8,8 +8,6 @@
 #[allow(unused)]
 #[path = "../tests/support/mod.rs"]
 mod support;
-#[path = "../tests/support/random.rs"]
-mod random;
 
 #[path = "../tests/checker/analysis.rs"]
 mod analysis;
@@ -19,7 +17,7 @@ mod history;
 mod nemesis;
 #[path = "../tests/checker/trial.rs"]
 mod trial;
-#[path = "../tests/checker/workload.rs"]
+#[path = "../tests/checker/workload/mod.rs"]
 mod workload;
 
 use std::time::{Duration, Instant};
@@ -27,8 +25,8 @@ use std::time::{Duration, Instant};
 use clap::Parser;
 
 use nemesis::{OF_NETWORK, OF_PROCESSES};
-use random::Random;
 use support::process::network::Network;
+use support::random::Random;
 
 #[derive(Parser)]
 struct Options {

@@ -22,7 +22,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{
     Encodable, HeaderVersion, Request, StrBytes, decode_request_header_from_buffer,
 };
-use klamm::record::batch::{self, BatchHeader};
+use klamm_protocol::record::batch::{self, BatchHeader};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;

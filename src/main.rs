@@ -15,5 +15,9 @@ pub static MALLOC_CONF: Option<&'static std::ffi::c_char> =
     Some(unsafe { &*c"background_thread:true,dirty_decay_ms:3000,muzzy_decay_ms:0".as_ptr() });
 
 fn main() -> ExitCode {
-    klamm::cli::run()
+    let source = klamm_cli::Source {
+        commit: Some(env!("BUILD_COMMIT")).filter(|commit| !commit.is_empty()),
+        is_modified: env!("BUILD_MODIFIED") == "true",
+    };
+    klamm_cli::run(std::env::args_os().collect(), source)
 }

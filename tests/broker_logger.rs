@@ -1,5 +1,5 @@
 //! Clients read and change log levels: `kafka-configs --entity-type broker-loggers` and `klamm
-//! config --broker-logger`.
+//! config --broker-logger`. A program of its own, because a process has one log.
 
 #[allow(unused)]
 mod support;
@@ -15,7 +15,7 @@ use kafka_protocol::messages::incremental_alter_configs_request::{
 };
 use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use kafka_protocol::protocol::StrBytes;
-use klamm::base::logging::{Levels, LogFormat, Logging};
+use klamm_base::logging::{Levels, LogFormat, Logging};
 use support::{Client, TestNode};
 use terminal::Terminal;
 

@@ -1,8 +1,7 @@
 //! Compaction as users see it: the last record of each key stays, whatever happens to the broker,
 //! and what only coordinators write stays small.
 
-#[allow(unused)]
-mod support;
+use crate::support;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -19,10 +18,10 @@ use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use kafka_protocol::messages::{IncrementalAlterConfigsRequest, OffsetCommitRequest};
-use klamm::base::ErrorCode;
-use klamm::record::builder::BatchBuilder;
-use klamm::record::compression::Codec;
-use klamm::record::owned;
+use klamm_base::ErrorCode;
+use klamm_protocol::record::builder::BatchBuilder;
+use klamm_protocol::record::compression::Codec;
+use klamm_protocol::record::owned;
 use support::everyday::{text, topic_name};
 use support::node::Client;
 use support::process::Launch;

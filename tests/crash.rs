@@ -2,8 +2,7 @@
 //! idempotent producer; and records whose deletion was acknowledged stay away. After a power
 //! failure, the journal has what the segments lack.
 
-#[allow(unused)]
-mod support;
+use crate::support;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,10 +10,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use klamm::base::disk::RealDisk;
-use klamm::record::batches::batches;
-use klamm::storage::journal::format::Entry;
-use klamm::storage::journal::replay::read_rounds;
+use klamm_base::disk::RealDisk;
+use klamm_protocol::record::batches::batches;
+use klamm_storage::journal::format::Entry;
+use klamm_storage::journal::replay::read_rounds;
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::message::Message;
@@ -242,7 +241,7 @@ fn lose_power(broker: &BrokerProcess, topic: &str) -> usize {
             .unwrap();
     }
     let running = broker.data().join(".klamm-running");
-    let boot = klamm::storage::boot_id_of_machine();
+    let boot = klamm_storage::boot_id_of_machine();
     let marker = fs::read_to_string(&running).unwrap();
     assert!(marker.contains(&boot), "{marker}");
     fs::write(&running, marker.replace(&boot, "an earlier boot")).unwrap();

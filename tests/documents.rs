@@ -9,14 +9,13 @@
 //! A comment `<!-- sh … -->` prepares what the reader already has. Each line of a `text` block after
 //! commands must be in their output.
 
+use crate::support;
+
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use support::process::{BrokerProcess, Launch};
 use tempfile::TempDir;
-
-#[allow(unused)]
-mod support;
 
 const ADDRESS: &str = "127.0.0.1:9092";
 const OTHER_ADDRESS: &str = "old.example:9092";

@@ -1,7 +1,6 @@
 //! A running broker exports the metrics that `docs/metrics.md` lists, and counts correctly.
 
-#[allow(unused)]
-mod support;
+use crate::support;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
@@ -16,11 +15,11 @@ use kafka_protocol::messages::offset_commit_request::{
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
-use klamm::base::ErrorCode;
-use klamm::base::logging::{Levels, LogFormat, Logging};
-use klamm::broker::client_metrics::REPORTS_TAG;
-use klamm::record::builder::BatchBuilder;
-use klamm::record::compression::Codec;
+use klamm_base::ErrorCode;
+use klamm_base::logging::{Levels, LogFormat, Logging};
+use klamm_protocol::node_state::REPORTS_TAG;
+use klamm_protocol::record::builder::BatchBuilder;
+use klamm_protocol::record::compression::Codec;
 use support::TestNode;
 use support::everyday::error;
 use support::share::{ACCEPT, Session, configure, create_group};

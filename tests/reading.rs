@@ -1,16 +1,14 @@
 //! Records that are no longer at the end of a log: with a disk that fails to read them, on the
 //! oldest kernel that klamm serves, and for consumers that wait for more.
 
-#[path = "support/mod.rs"]
-#[allow(unused)]
-mod support;
+use crate::support;
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
-use klamm::base::ErrorCode;
+use klamm_base::ErrorCode;
 use support::everyday::{batch, fetch_request};
 use support::process::{Launch, older_kernel};
 use support::{Client, DEADLINE, TestNode, request_frame};

@@ -1,8 +1,9 @@
-//! Deliberate bugs, which the simulations must find. Only tests can switch them on.
+//! Deliberate bugs, which the simulations must find. Only tests switch them on, and release builds
+//! do not contain them.
 
 /// A bug that would lose or hide committed records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(test, derive(serde::Deserialize))]
+#[cfg_attr(debug_assertions, derive(serde::Deserialize))]
 pub enum Bug {
     /// Acknowledgements do not wait for the high watermark.
     EarlyAcknowledgement,
@@ -64,32 +65,32 @@ pub enum Bug {
     DamageStays,
 }
 
-#[cfg(test)]
+#[cfg(debug_assertions)]
 thread_local! {
     static SWITCHED_ON: std::cell::Cell<Option<Bug>> = const { std::cell::Cell::new(None) };
 }
 
-#[cfg(test)]
+#[cfg(debug_assertions)]
 static SWITCHED_ON_EVERYWHERE: std::sync::OnceLock<Bug> = std::sync::OnceLock::new();
 
 /// Switches a bug on for all threads, for good. Only for a process that runs a single test.
-#[cfg(test)]
+#[cfg(debug_assertions)]
 pub fn switch_on_everywhere(bug: Bug) {
     SWITCHED_ON_EVERYWHERE.get_or_init(|| bug);
 }
 
 /// Switches a bug on for this thread.
-#[cfg(test)]
+#[cfg(debug_assertions)]
 pub fn switch_on(bug: Option<Bug>) {
     SWITCHED_ON.set(bug);
 }
 
-#[cfg(test)]
+#[cfg(debug_assertions)]
 pub fn has_bug(bug: Bug) -> bool {
     SWITCHED_ON.get() == Some(bug) || SWITCHED_ON_EVERYWHERE.get() == Some(&bug)
 }
 
-#[cfg(not(test))]
+#[cfg(not(debug_assertions))]
 #[inline(always)]
 pub const fn has_bug(_: Bug) -> bool {
     false

@@ -9,7 +9,9 @@ use std::path::Path;
 ///
 /// If they differ; names the first different line and the `test` that regenerates the file.
 pub fn up_to_date(path: &str, expected: &str, test: &str) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(path);
+    let path = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../..")
+        .join(path);
     if std::env::var_os("KLAMM_REGENERATE").is_some() {
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         std::fs::write(&path, expected).unwrap();

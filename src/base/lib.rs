@@ -1,10 +1,14 @@
-//! Types and tools for all layers. Imports nothing else of klamm.
+//! What every crate of klamm builds on: identifiers, time, the disk, the log of the process, and the
+//! data that all layers read: [`config`], [`metadata`] and [`metrics`].
 
+mod api_error;
 pub mod base64;
 pub mod bind;
 pub mod cluster_clock;
 pub mod concerns;
-#[cfg(test)]
+pub mod config;
+pub mod coordinator_topics;
+#[cfg(debug_assertions)]
 pub mod generated_page;
 pub mod crash_point;
 pub mod deliberate_bug;
@@ -14,6 +18,8 @@ pub mod ids;
 pub mod kernel;
 pub mod lag;
 pub mod logging;
+pub mod metadata;
+pub mod metrics;
 pub mod pattern;
 pub mod random;
 pub mod remedy;
@@ -21,9 +27,11 @@ pub mod replace_file;
 pub mod supervisor;
 pub mod tasks;
 pub mod time;
+pub mod topic_name;
 pub mod units;
 pub mod visible;
 
+pub use api_error::ApiError;
 /// Kafka's error codes. The absence of an error (code 0) is `Ok` or `None`, never a value of this
 /// type.
 pub use kafka_protocol::error::ResponseError as ErrorCode;

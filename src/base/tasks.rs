@@ -80,7 +80,7 @@ mod tests {
                 .join();
             process::exit(0);
         }
-        let this = "base::tasks::tests::process_exits_if_and_only_if_a_vital_thread_panics";
+        let this = "tasks::tests::process_exits_if_and_only_if_a_vital_thread_panics";
         let mut child = Command::new(std::env::current_exe().unwrap());
         let died = child
             .args(["--exact", this, "--nocapture"])

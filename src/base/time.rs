@@ -113,7 +113,7 @@ pub enum Clock {
     /// A clock that changes only when a test moves it.
     Manual(Arc<ManualClock>),
     /// The system clock, under the control of a test.
-    #[cfg(test)]
+    #[cfg(debug_assertions)]
     Disturbed {
         start: Instant,
         disturbance: Disturbance,
@@ -122,11 +122,11 @@ pub enum Clock {
 
 /// Called before each reading of a clock. It may block, and returns the error of the wall clock in
 /// milliseconds.
-#[cfg(test)]
+#[cfg(debug_assertions)]
 #[derive(Clone)]
 pub struct Disturbance(Arc<dyn Fn() -> i64 + Send + Sync>);
 
-#[cfg(test)]
+#[cfg(debug_assertions)]
 impl std::fmt::Debug for Disturbance {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Disturbance")
@@ -166,7 +166,7 @@ impl Clock {
     }
 
     /// See [`Disturbance`].
-    #[cfg(test)]
+    #[cfg(debug_assertions)]
     pub fn disturbed(disturbance: impl Fn() -> i64 + Send + Sync + 'static) -> Self {
         Clock::Disturbed {
             start: Instant::now(),
@@ -179,7 +179,7 @@ impl Clock {
         match self {
             Clock::System { start } => Mono(start.elapsed().as_nanos() as u64),
             Clock::Manual(m) => Mono(m.mono_ns.load(Ordering::SeqCst)),
-            #[cfg(test)]
+            #[cfg(debug_assertions)]
             Clock::Disturbed { start, disturbance } => {
                 (disturbance.0)();
                 Clock::System { start: *start }.mono()
@@ -195,7 +195,7 @@ impl Clock {
                 .map(|d| d.as_millis() as i64)
                 .unwrap_or(0),
             Clock::Manual(m) => m.wall_ms.load(Ordering::SeqCst),
-            #[cfg(test)]
+            #[cfg(debug_assertions)]
             Clock::Disturbed { start, disturbance } => {
                 (disturbance.0)() + Clock::System { start: *start }.wall_ms()
             }
@@ -208,7 +208,7 @@ impl Clock {
         match self {
             Clock::System { start } => *start + Duration::from_nanos(at.0.min(u64::MAX / 4)),
             Clock::Manual(_) => Instant::now(),
-            #[cfg(test)]
+            #[cfg(debug_assertions)]
             Clock::Disturbed { start, .. } => Clock::System { start: *start }.instant_of(at),
         }
     }

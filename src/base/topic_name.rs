@@ -1,7 +1,7 @@
 //! Validates topic names (`org.apache.kafka.common.internals.Topic`).
 
-use crate::base::ErrorCode;
-use crate::controller::decision::ApiError;
+use crate::ApiError;
+use crate::ErrorCode;
 
 const MAX_NAME_LENGTH: usize = 249;
 
@@ -10,7 +10,7 @@ pub const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
 
 /// # Errors
 /// INVALID_TOPIC_EXCEPTION, with the reason.
-pub fn validate(name: &str) -> Result<(), ApiError> {
+pub fn validate_topic_name(name: &str) -> Result<(), ApiError> {
     let reason = match name {
         "" => "the empty string is not allowed".to_owned(),
         "." => "'.' is not allowed".to_owned(),
@@ -52,7 +52,7 @@ mod tests {
             "__consumer_offsets",
             &"x".repeat(249),
         ] {
-            assert_eq!(validate(name), Ok(()), "{name}");
+            assert_eq!(validate_topic_name(name), Ok(()), "{name}");
         }
         for (name, reason) in [
             ("", "the empty string is not allowed"),
@@ -67,7 +67,7 @@ mod tests {
                 "'ä' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'",
             ),
         ] {
-            let error = validate(name).unwrap_err();
+            let error = validate_topic_name(name).unwrap_err();
             assert_eq!(error.code, ErrorCode::InvalidTopicException);
             assert_eq!(
                 error.message,
@@ -76,7 +76,7 @@ mod tests {
         }
         let long = "x".repeat(250);
         assert_eq!(
-            validate(&long).unwrap_err().message,
+            validate_topic_name(&long).unwrap_err().message,
             Some(format!(
                 "Topic name is invalid: the length of '{long}' is longer than the max allowed length 249"
             ))

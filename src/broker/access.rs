@@ -7,12 +7,12 @@ use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
 use tracing::warn;
 
-use crate::base::time::Mono;
-use crate::config::def::authorizer::AuthorizerConfig;
-use crate::metadata::access::{AccessImage, AclOperation, AclResourceType};
-use crate::security::Principal;
-use crate::security::authorizer::denials::DenialLog;
-use crate::security::authorizer::{Authorizer, Rule};
+use klamm_base::config::def::authorizer::AuthorizerConfig;
+use klamm_base::metadata::access::{AccessImage, AclOperation, AclResourceType};
+use klamm_base::time::Mono;
+use klamm_network::security::Principal;
+use klamm_network::security::authorizer::denials::DenialLog;
+use klamm_network::security::authorizer::{Authorizer, Rule};
 
 pub struct Access {
     /// `None` if the broker has no authorizer: every client may do everything.

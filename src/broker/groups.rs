@@ -1,8 +1,8 @@
 //! Settings of the group coordinator, from the broker's configuration.
 
-use crate::config::BrokerConfig;
-use crate::config::def::group::MigrationPolicy::{Bidirectional, Downgrade, Upgrade};
-use crate::coordinator::group::config::GroupConfig;
+use klamm_base::config::BrokerConfig;
+use klamm_base::config::def::group::MigrationPolicy::{Bidirectional, Downgrade, Upgrade};
+use klamm_coordinator::group::config::GroupConfig;
 
 /// The settings in the units of the coordinator.
 pub fn group_config(config: &BrokerConfig) -> GroupConfig {

@@ -1,33 +1,17 @@
-//! The parts of a running broker that requests use.
-//!
-//! Contains no decisions: handlers get the parts and call them.
+//! A running broker. [`server`] receives requests, [`api`] answers them, and its handlers use the parts
+//! of [`Broker`]. The other folders keep these parts up to date in the background.
 
 pub mod access;
-pub mod agreement;
-pub mod background;
-pub mod cleaning;
+pub mod api;
 pub mod client_metrics;
-pub mod current_config;
-pub mod directories;
-pub mod endpoints;
-mod failovers;
+pub mod cluster_view;
+pub mod delivery;
 pub mod groups;
-pub mod health;
-pub mod isr;
-mod isolation;
-mod joined;
-pub mod lifecycle;
-pub mod markers;
-pub mod metadata_cache;
-pub mod node_requests;
-pub mod producer_ids;
-pub mod publisher;
-pub mod repair;
+pub mod membership;
 pub mod replication;
-pub mod reports;
-pub mod share;
-pub mod topics;
+pub mod server;
 pub mod transactions;
+pub mod upkeep;
 
 use std::sync::Arc;
 
@@ -36,36 +20,36 @@ use parking_lot::Mutex;
 use uuid::Uuid;
 
 use self::access::Access;
-use self::agreement::Agreement;
 use self::client_metrics::ClientMetrics;
-use self::current_config::Effective;
-use self::endpoints::Endpoints;
-use self::failovers::Failovers;
-use self::joined::Joined;
-use self::markers::remote::RemoteMarkers;
-use self::metadata_cache::MetadataCache;
-use self::producer_ids::ProducerIds;
-use self::repair::Repair;
-use self::replication::Replication;
-use self::share::Shares;
 use self::transactions::remote::RemoteCoordinators;
-use crate::base::concerns::Concerns;
-use crate::base::ids::BrokerId;
-use crate::base::logging::Logging;
-use crate::base::time::{Clock, Mono};
-use crate::config::BrokerConfig;
-use crate::controller::ControllerHandle;
-use crate::coordinator::group::coordinator::GroupCoordinator;
-use crate::coordinator::transaction::coordinator::TransactionCoordinator;
-use crate::metrics::Metrics;
-use crate::peer::Peers;
-use crate::quota::Quotas;
-use crate::replica::fetch_follower::FollowerSessions;
-use crate::replica::fetch_session::FetchSessionCache;
-use crate::replica::isr_changes::IsrChanges;
-use crate::replica::manager::ReplicaManager;
-use crate::security::sasl::Authentication;
-use crate::storage::cleaner::LogCleaner;
+use crate::cluster_view::current_config::Effective;
+use crate::cluster_view::endpoints::Endpoints;
+use crate::cluster_view::failovers::Failovers;
+use crate::cluster_view::metadata_cache::MetadataCache;
+use crate::delivery::Shares;
+use crate::membership::agreement::Agreement;
+use crate::membership::joined::Joined;
+use crate::replication::following::Replication;
+use crate::replication::repair::Repair;
+use crate::transactions::markers::remote::RemoteMarkers;
+use crate::transactions::producer_ids::ProducerIds;
+use klamm_base::concerns::Concerns;
+use klamm_base::config::BrokerConfig;
+use klamm_base::ids::BrokerId;
+use klamm_base::logging::Logging;
+use klamm_base::metrics::Metrics;
+use klamm_base::time::{Clock, Mono};
+use klamm_controller::ControllerHandle;
+use klamm_coordinator::group::coordinator::GroupCoordinator;
+use klamm_coordinator::transaction::coordinator::TransactionCoordinator;
+use klamm_network::peer::Peers;
+use klamm_network::quota::Quotas;
+use klamm_network::security::sasl::Authentication;
+use klamm_replica::fetch_follower::FollowerSessions;
+use klamm_replica::fetch_session::FetchSessionCache;
+use klamm_replica::isr_changes::IsrChanges;
+use klamm_replica::manager::ReplicaManager;
+use klamm_storage::cleaner::LogCleaner;
 
 pub struct Broker {
     pub id: BrokerId,

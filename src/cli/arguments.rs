@@ -91,7 +91,7 @@ mod tests {
     use clap::CommandFactory;
 
     use super::*;
-    use crate::cli::Cli;
+    use crate::Cli;
 
     fn rewritten(line: &str) -> String {
         let mut klamm = Cli::command();

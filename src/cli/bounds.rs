@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::error::Result;
-use crate::base::ids::{Offset, TimestampMs, TopicPartition};
-use crate::client::Client;
-use crate::client::offsets::{IsolationLevel, OffsetSpec, all_found};
+use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
+use klamm_client::Client;
+use klamm_client::offsets::{IsolationLevel, OffsetSpec, all_found};
 
 /// Offsets of a partition: `earliest ≤ latest`, and `latest` is the offset after the last readable
 /// record.

@@ -11,12 +11,12 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::base::ErrorCode;
-use crate::cli::connect::password::salt;
-use crate::client::Client;
-use crate::metadata::access::ScramMechanism;
-use crate::remote::ClientError;
-use crate::security::sasl::salt_password;
+use crate::connect::password::salt;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::access::ScramMechanism;
+use klamm_client::Client;
+use klamm_network::connection::ClientError;
+use klamm_network::security::sasl::salt_password;
 
 /// Iterations of new credentials. Kafka's default is 4096.
 const ITERATIONS: i32 = 8192;

@@ -13,8 +13,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use super::plural::plural;
-use crate::base::ErrorCode;
-use crate::remote::ClientError;
+use klamm_base::ErrorCode;
+use klamm_network::connection::ClientError;
 
 #[derive(Debug, thiserror::Error)]
 pub enum CliError {
@@ -62,7 +62,7 @@ pub enum CliError {
     #[error("interrupted")]
     Interrupted,
     #[error(transparent)]
-    Bench(#[from] crate::load::error::BenchError),
+    Bench(#[from] klamm_client::load::error::BenchError),
 }
 
 pub type Result<T = (), E = CliError> = std::result::Result<T, E>;
@@ -217,7 +217,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::remote::Address;
+    use klamm_network::connection::Address;
 
     #[test]
     fn common_errors_have_a_tip() {

@@ -9,7 +9,7 @@ use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, mem};
 use encoding_rs_io::DecodeReaderBytesBuilder;
 
 use super::error::{CliError, Result};
-use crate::base::home;
+use klamm_base::home;
 
 /// Parses the path of an option. Shells do not expand the `~` of `--option=~/file`.
 pub fn path() -> impl TypedValueParser<Value = PathBuf> {

@@ -45,6 +45,8 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
+pub use self::version::Source;
+
 const AFTER_HELP: &str = "\
 Commands that ask a broker speak Kafka's protocol, so they work with any Kafka. They ask 127.0.0.1:9092 unless --bootstrap-server or the variable KLAMM_BOOTSTRAP_SERVER names another. serve, dump, completion, man, version, config keys and config import ask none. --output json makes output for programs.
 
@@ -116,13 +118,8 @@ fn parse(words: Vec<OsString>) -> Result<Cli, clap::Error> {
         .map_err(arguments::without_misleading_tips)
 }
 
-/// Runs the command line of this process. Errors go to stderr, one line each.
-pub fn run() -> ExitCode {
-    run_words(std::env::args_os().collect())
-}
-
-/// Runs a command line. The first word is the name of the program.
-pub fn run_words(words: Vec<OsString>) -> ExitCode {
+/// Runs a command line, whose first word is the name of the program. Errors go to stderr, one line each.
+pub fn run(words: Vec<OsString>, source: Source) -> ExitCode {
     let cli = parse(words).unwrap_or_else(|error| error.exit());
     let outcome = match cli.command {
         Command::Serve(args) => return serve::run(args),
@@ -141,7 +138,7 @@ pub fn run_words(words: Vec<OsString>) -> ExitCode {
         Command::Bench(args) => bench::run(args).map_err(error::CliError::from),
         Command::Completion(args) => completion::run(args, Cli::command()),
         Command::Man(args) => man::run(args, Cli::command()),
-        Command::Version(args) => version::run(args),
+        Command::Version(args) => version::run(args, source),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,

@@ -13,13 +13,13 @@ use super::error::{CliError, Result};
 use super::outcome::tell_failures;
 use super::output::{list, note, report};
 use super::plural::plural;
-use crate::base::ids::{BrokerId, TopicPartition};
-use crate::client::cluster::Topics;
-use crate::client::reassignments::Reassignment;
-use crate::client::registered::Registered;
-use crate::client::{Client, ClusterMetadata};
-use crate::controller::reassign_placement::{Host, place};
-use crate::remote::ClientError;
+use klamm_base::ids::{BrokerId, TopicPartition};
+use klamm_client::cluster::Topics;
+use klamm_client::reassignments::Reassignment;
+use klamm_client::registered::Registered;
+use klamm_client::{Client, ClusterMetadata};
+use klamm_controller::reassign_placement::{Host, place};
+use klamm_network::connection::ClientError;
 
 /// Pause between two looks at the progress.
 const INTERVAL: Duration = Duration::from_millis(300);

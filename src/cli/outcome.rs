@@ -4,8 +4,8 @@ use serde::Serialize;
 
 use super::error::{CliError, Result};
 use super::output::{self, Format};
-use crate::base::visible::escaped;
-use crate::remote::{ClientError, kafka_name};
+use klamm_base::visible::escaped;
+use klamm_network::connection::{ClientError, kafka_name};
 
 /// An item and its result.
 #[derive(Debug)]

@@ -21,7 +21,7 @@ use serde::Serialize;
 use tokio::time::sleep;
 
 use super::error::{CliError, Result};
-use crate::base::visible::{self, escaped, escaped_lines};
+use klamm_base::visible::{self, escaped, escaped_lines};
 
 const BOLD: &str = "\x1b[1m";
 const PLAIN: &str = "\x1b[0m";

@@ -9,10 +9,10 @@ use serde_json::Value;
 use serde_json::error::Category;
 
 use super::when;
-use crate::base::base64;
-use crate::base::ids::{Offset, TimestampMs};
-use crate::client::producer::accumulator::NewRecord;
-use crate::record::owned::Record;
+use klamm_base::base64;
+use klamm_base::ids::{Offset, TimestampMs};
+use klamm_client::producer::accumulator::NewRecord;
+use klamm_protocol::record::owned::Record;
 
 #[derive(Serialize)]
 pub struct OutputRecord<'a> {

@@ -243,7 +243,7 @@ fn cell(text: &str) -> String {
 
 #[test]
 fn the_committed_page_is_up_to_date() {
-    crate::base::generated_page::up_to_date("docs/cli.md", &page(), "cli::reference");
+    klamm_base::generated_page::up_to_date("docs/cli.md", &page(), "cli::reference");
 }
 
 #[test]

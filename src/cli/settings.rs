@@ -5,8 +5,8 @@
 
 use std::str::FromStr;
 
-use crate::config::def::{Scope, TOPIC};
-use crate::config::key::Update;
+use klamm_base::config::def::{Scope, TOPIC};
+use klamm_base::config::key::Update;
 
 /// A key and its new value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,7 +88,7 @@ fn in_place_of(scope: &Scope, name: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::def::BROKER;
+    use klamm_base::config::def::BROKER;
 
     #[test]
     fn units_become_plain_numbers_where_the_key_is_known() {

@@ -28,11 +28,20 @@ struct Version {
     optimized: bool,
 }
 
-pub fn run(args: VersionArgs) -> Result {
+/// What the binary was built from. Only its own package can know that: a build script here would
+/// recompile this crate after every edit.
+#[derive(Clone, Copy, Default)]
+pub struct Source {
+    /// `None` if the build did not know the commit.
+    pub commit: Option<&'static str>,
+    pub is_modified: bool,
+}
+
+pub fn run(args: VersionArgs, source: Source) -> Result {
     let version = Version {
         version: env!("CARGO_PKG_VERSION"),
-        commit: Some(env!("BUILD_COMMIT")).filter(|commit| !commit.is_empty()),
-        modified: env!("BUILD_MODIFIED") == "true",
+        commit: source.commit,
+        modified: source.is_modified,
         arch: std::env::consts::ARCH,
         os: std::env::consts::OS,
         optimized: !cfg!(debug_assertions),

@@ -13,9 +13,9 @@ use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
 
 use super::output::note;
-use crate::base::ids::TimestampMs;
-use crate::base::time::Clock;
-use crate::base::units;
+use klamm_base::ids::TimestampMs;
+use klamm_base::time::Clock;
+use klamm_base::units;
 
 const EXPECTED: &str = "expected a time such as 2024-05-01T10:30:00, '2024-05-01 10:30:00 +0200', 2024-05-01, '2h ago', yesterday, \
                         or seconds or milliseconds since 1970";

@@ -6,10 +6,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::base::ids::{Offset, ProducerId};
-use crate::record::batch::BatchHeader;
-use crate::record::control::{EndTransactionMarker, TransactionResult};
-use crate::record::owned::DecodedBatch;
+use klamm_base::ids::{Offset, ProducerId};
+use klamm_protocol::record::batch::BatchHeader;
+use klamm_protocol::record::control::{EndTransactionMarker, TransactionResult};
+use klamm_protocol::record::owned::DecodedBatch;
 
 /// The aborted transactions of one partition in one fetch response.
 #[derive(Clone, Debug, Default)]
@@ -60,9 +60,9 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::record::builder::{BatchBuilder, Producer};
-    use crate::record::compression::Codec;
-    use crate::record::owned;
+    use klamm_protocol::record::builder::{BatchBuilder, Producer};
+    use klamm_protocol::record::compression::Codec;
+    use klamm_protocol::record::owned;
 
     fn data(offset: Offset, producer: ProducerId, transactional: bool) -> Vec<u8> {
         let mut builder = BatchBuilder::new(Codec::None);

@@ -5,9 +5,9 @@ use futures_util::future::join_all;
 use kafka_protocol::messages::GetTelemetrySubscriptionsRequest;
 
 use super::cluster::{Client, Topics};
-use crate::broker::client_metrics::REPORTS_TAG;
-use crate::metrics::clients::Report;
-use crate::remote::ClientError;
+use klamm_base::metrics::clients::Report;
+use klamm_network::connection::ClientError;
+use klamm_protocol::node_state::REPORTS_TAG;
 
 impl Client {
     /// Leaves out brokers that do not answer or are not klamm. Needs the right to describe the cluster.

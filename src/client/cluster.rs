@@ -13,12 +13,12 @@ use parking_lot::Mutex;
 
 use super::metadata::{ClusterMetadata, Topic};
 use super::retry::Retry;
-use crate::base::ErrorCode;
-use crate::base::ids::BrokerId;
-use crate::protocol::ApiRequest;
-use crate::remote::Address;
-use crate::remote::Connection;
-use crate::remote::{ClientError, ClientOptions};
+use klamm_base::ErrorCode;
+use klamm_base::ids::BrokerId;
+use klamm_network::connection::Address;
+use klamm_network::connection::Connection;
+use klamm_network::connection::{ClientError, ClientOptions};
+use klamm_protocol::ApiRequest;
 
 /// A client of a cluster. Cheap until the first request: connections are opened when needed.
 pub struct Client {

@@ -15,8 +15,8 @@ use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRe
 use kafka_protocol::protocol::StrBytes;
 
 use super::cluster::Client;
-use crate::base::ids::BrokerId;
-use crate::remote::ClientError;
+use klamm_base::ids::BrokerId;
+use klamm_network::connection::ClientError;
 
 /// A resource with a configuration (`ConfigResource.Type`).
 #[derive(Clone, Debug, PartialEq, Eq)]

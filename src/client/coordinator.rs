@@ -8,10 +8,10 @@ use kafka_protocol::messages::FindCoordinatorRequest;
 use kafka_protocol::protocol::StrBytes;
 
 use super::cluster::{Client, Topics};
-use crate::base::ids::BrokerId;
-use crate::protocol::ApiRequest;
-use crate::remote::ClientError;
-use crate::remote::Connection;
+use klamm_base::ids::BrokerId;
+use klamm_network::connection::ClientError;
+use klamm_network::connection::Connection;
+use klamm_protocol::ApiRequest;
 
 /// First version with several keys per request (KIP-699).
 const BATCHED: i16 = 4;

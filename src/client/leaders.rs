@@ -7,10 +7,10 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 
 use super::cluster::{Client, Topics};
-use crate::base::ErrorCode;
-use crate::base::ids::{BrokerId, TopicPartition};
-use crate::remote::ClientError;
-use crate::remote::Connection;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{BrokerId, TopicPartition};
+use klamm_network::connection::ClientError;
+use klamm_network::connection::Connection;
 
 /// The response of each partition's leader.
 pub type PerPartition<A> = BTreeMap<TopicPartition, Result<A, ErrorCode>>;

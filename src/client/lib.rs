@@ -14,6 +14,7 @@ pub mod consumer;
 pub mod coordinator;
 pub mod group;
 mod leaders;
+pub mod load;
 pub mod metadata;
 pub mod name;
 pub mod nodes;

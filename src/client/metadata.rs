@@ -8,9 +8,9 @@ use kafka_protocol::messages::metadata_response::{
     MetadataResponsePartition, MetadataResponseTopic,
 };
 
-use crate::base::ErrorCode;
-use crate::base::ids::{BrokerId, LeaderEpoch, NO_LEADER, TopicId};
-use crate::remote::Address;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{BrokerId, LeaderEpoch, NO_LEADER, TopicId};
+use klamm_network::connection::Address;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterMetadata {

@@ -5,10 +5,10 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::cluster::Client;
-use crate::metadata::features::KLAMM_VERSION;
-use crate::protocol::node_state::{DescribeNodeRequest, DescribeNodeResponse};
-use crate::protocol::peer::VERSION;
-use crate::remote::{Address, Connection};
+use klamm_base::metadata::features::KLAMM_VERSION;
+use klamm_network::connection::{Address, Connection};
+use klamm_protocol::node_state::{DescribeNodeRequest, DescribeNodeResponse};
+use klamm_protocol::peer::VERSION;
 
 /// Longest time to wait for a node. Commands must answer while parts of the cluster do not.
 const PATIENCE: Duration = Duration::from_secs(3);

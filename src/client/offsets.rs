@@ -9,10 +9,10 @@ use kafka_protocol::messages::{BrokerId, ListOffsetsRequest};
 
 use super::cluster::{Client, topic_name};
 use super::leaders::PerPartition;
-use crate::base::ErrorCode;
-use crate::base::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset, TimestampMs, TopicPartition};
-use crate::remote::ClientError;
-use crate::remote::Connection;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset, TimestampMs, TopicPartition};
+use klamm_network::connection::ClientError;
+use klamm_network::connection::Connection;
 
 /// The offset to look up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,8 +11,8 @@ use kafka_protocol::messages::{
 };
 
 use super::cluster::{Client, topic_name};
-use crate::base::ids::{BrokerId, TopicPartition};
-use crate::remote::ClientError;
+use klamm_base::ids::{BrokerId, TopicPartition};
+use klamm_network::connection::ClientError;
 
 /// Maximum number of partitions in a request, so that each is decided quickly.
 const AT_ONCE: usize = 1000;

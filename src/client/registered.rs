@@ -7,9 +7,9 @@ use kafka_protocol::messages::DescribeClusterRequest;
 
 use super::cluster::{Client, Topics};
 use super::metadata::Broker;
-use crate::base::ids::BrokerId;
-use crate::remote::Address;
-use crate::remote::ClientError;
+use klamm_base::ids::BrokerId;
+use klamm_network::connection::Address;
+use klamm_network::connection::ClientError;
 
 /// First version that also returns fenced brokers (KIP-1073).
 const FENCED: i16 = 2;

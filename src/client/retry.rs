@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::remote::ClientError;
+use klamm_network::connection::ClientError;
 
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 pub const LONGEST_PAUSE: Duration = Duration::from_secs(1);
@@ -47,7 +47,7 @@ impl Retry {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::ErrorCode;
+    use klamm_base::ErrorCode;
 
     #[test]
     fn pauses_double_up_to_one_second() {

@@ -24,10 +24,10 @@ use kafka_protocol::protocol::StrBytes;
 use super::cluster::{Client, Topics, topic_name};
 use super::coordinator::Coordinated;
 use super::leaders::PerPartition;
-use crate::base::ids::{Offset, ProducerEpoch, ProducerId, TimestampMs, TopicPartition};
-use crate::protocol::supplement::WriteTxnMarkersRequest;
-use crate::remote::ClientError;
-use crate::remote::Connection;
+use klamm_base::ids::{Offset, ProducerEpoch, ProducerId, TimestampMs, TopicPartition};
+use klamm_network::connection::ClientError;
+use klamm_network::connection::Connection;
+use klamm_protocol::supplement::WriteTxnMarkersRequest;
 
 /// Selects transactions. All conditions must match.
 #[derive(Clone, Debug, Default)]

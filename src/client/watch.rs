@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use super::cluster::{Client, Topics};
 use super::name::NameOrPattern;
-use crate::remote::ClientError;
+use klamm_network::connection::ClientError;
 
 /// Time between two looks.
 const INTERVAL: Duration = Duration::from_secs(5);

@@ -3,8 +3,8 @@
 
 use kafka_protocol::protocol::StrBytes;
 
-use crate::base::ErrorCode;
-use crate::metadata::MetadataRecord;
+use klamm_base::ApiError;
+use klamm_base::metadata::MetadataRecord;
 
 /// Maximum number of records that one request may write atomically
 /// (`QuorumController.MAX_RECORDS_PER_USER_OP`).
@@ -43,54 +43,6 @@ impl<T> Decision<T> {
             records,
             response,
             atomic: false,
-        }
-    }
-}
-
-/// An error code and message for a response. Without a message, clients show their own text for the
-/// code.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{code:?}: {}", message.as_deref().unwrap_or_default())]
-pub struct ApiError {
-    pub code: ErrorCode,
-    pub message: Option<String>,
-}
-
-impl ApiError {
-    pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
-        Self {
-            code,
-            message: Some(message.into()),
-        }
-    }
-
-    /// The message as a response field.
-    pub fn text(&self) -> Option<StrBytes> {
-        self.message.clone().map(StrBytes::from_string)
-    }
-
-    pub fn too_many_records() -> Self {
-        Self::new(
-            ErrorCode::PolicyViolation,
-            "Unable to perform excessively large batch operation.",
-        )
-    }
-
-    /// Rejects a request that has more of `what` than `max`, with Kafka's code for too large changes.
-    pub fn check_limit(count: usize, max: usize, what: &str) -> Result<(), Self> {
-        if count <= max {
-            return Ok(());
-        }
-        let message = format!("The request exceeds the limit of {max} {what}. Split it.");
-        Err(Self::new(ErrorCode::PolicyViolation, message))
-    }
-}
-
-impl From<ErrorCode> for ApiError {
-    fn from(code: ErrorCode) -> Self {
-        Self {
-            code,
-            message: None,
         }
     }
 }

@@ -16,10 +16,11 @@ mod brokers;
 mod cluster;
 mod decision;
 mod partitions;
+pub mod quorum;
 mod random;
 mod request;
 mod runtime;
-#[cfg(test)]
+#[cfg(debug_assertions)]
 pub mod testing;
 #[cfg(test)]
 mod tests;
@@ -30,24 +31,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use cluster::defaults::ClusterSettings;
-pub use decision::{ApiError, Decision, MAX_RECORDS_PER_USER_OP};
+pub use decision::{Decision, MAX_RECORDS_PER_USER_OP};
 pub use partitions::reassign_placement;
 pub use runtime::{
     ControllerHandle, ControllerOptions, RunningController, StartedController, start,
 };
-pub use topics::coordinator_topics;
-pub use topics::topic_name::{CLUSTER_METADATA_TOPIC, validate as validate_topic_name};
+pub use topics::coordinator_topics::check_deletion as check_coordinator_topic_deletion;
 
 use self::access::token_index::TokenIndex;
-use crate::base::ErrorCode;
-use crate::base::ids::{BrokerId, NO_LEADER};
-use crate::base::time::Mono;
-use crate::config::{BrokerConfig, Overrides, Settings, TopicConfig};
-use crate::metadata::{BrokerRegistration, ConfigMap, MetadataImage, MetadataRecord, ResourceType};
-use crate::metrics::controller::{ControllerMetrics, FencingCause};
 use brokers::flapping::Failures;
 use brokers::heartbeat_manager::BrokerHeartbeatManager;
 use cluster::own_level::raise_own_level;
+use klamm_base::config::{BrokerConfig, Overrides, Settings, TopicConfig};
+use klamm_base::ids::{BrokerId, NO_LEADER};
+use klamm_base::metadata::{
+    BrokerRegistration, ConfigMap, MetadataImage, MetadataRecord, ResourceType,
+};
+use klamm_base::metrics::controller::{ControllerMetrics, FencingCause};
+use klamm_base::time::Mono;
+use klamm_base::{ApiError, ErrorCode};
 use partitions::comparison::Comparisons;
 use partitions::report_replicas::FullDirectories;
 use random::Random;

@@ -3,7 +3,7 @@
 
 use uuid::Uuid;
 
-use crate::metadata::uuid64;
+use klamm_base::metadata::uuid64;
 
 /// SplitMix64 over a 128-bit counter. It passes the usual statistical tests, and two controllers
 /// with different seeds practically never produce the same sequence.

@@ -16,16 +16,17 @@ use kafka_protocol::messages::{
 use super::Controller;
 use super::brokers::registration::Origin;
 use super::cluster::describe_quorum::describe_quorum;
-use super::decision::{ApiError, Decision};
-use crate::base::ErrorCode;
-use crate::base::ids::{BrokerId, TimestampMs};
-use crate::base::time::Mono;
-use crate::metadata::MetadataImage;
-use crate::peer::Purpose;
-use crate::protocol::agreement::PublishDefaultsRequest;
-use crate::protocol::replicas::ReportReplicasRequest;
-use crate::protocol::{ApiMessage, ApiRequest, decode_request, encode_response};
+use super::decision::Decision;
 use crate::quorum::QuorumDescription;
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{BrokerId, TimestampMs};
+use klamm_base::metadata::MetadataImage;
+use klamm_base::time::Mono;
+use klamm_protocol::agreement::PublishDefaultsRequest;
+use klamm_protocol::peer::Purpose;
+use klamm_protocol::replicas::ReportReplicasRequest;
+use klamm_protocol::{ApiMessage, ApiRequest, decode_request, encode_response};
 
 /// What a decision depends on beside the request and the controller's own state.
 pub struct Moment<'a> {
@@ -225,7 +226,7 @@ mod tests {
     use kafka_protocol::messages::{BrokerHeartbeatResponse, CreateTopicsResponse};
 
     use super::*;
-    use crate::controller::testing::{World, heartbeat, topic};
+    use crate::testing::{World, heartbeat, topic};
 
     fn body<R: ApiRequest>(request: &R, version: i16) -> Bytes {
         let mut body = BytesMut::new();

@@ -15,12 +15,12 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use super::*;
-use crate::config::Inputs;
-use crate::metadata::features::SUPPORTED;
-use crate::metadata::{
+use klamm_base::config::Inputs;
+use klamm_base::metadata::features::SUPPORTED;
+use klamm_base::metadata::{
     BrokerRegistration, MetadataDelta, MetadataImage, RecordBatch, testing::broker,
 };
-use crate::protocol::replicas::ReportReplicasRequest;
+use klamm_protocol::replicas::ReportReplicasRequest;
 
 pub use super::brokers::failure_detection::Suspect;
 pub use super::brokers::registration::Origin;
@@ -31,7 +31,7 @@ pub fn activation(
     image: &MetadataImage,
     controller_id: BrokerId,
     cluster_id: Uuid,
-    wall_ms: crate::base::ids::TimestampMs,
+    wall_ms: klamm_base::ids::TimestampMs,
 ) -> RecordBatch {
     runtime::activation_batch(image, controller_id, cluster_id, 1, wall_ms, &[])
 }
@@ -66,7 +66,7 @@ pub fn apply(image: &mut MetadataImage, records: &[MetadataRecord]) {
 pub fn settings(file: &str) -> Arc<Settings> {
     let file = Some(("klamm.toml".to_owned(), file.to_owned()));
     Arc::new(
-        crate::config::load(Inputs {
+        klamm_base::config::load(Inputs {
             file,
             ..Inputs::default()
         })
@@ -244,7 +244,7 @@ impl World {
     }
 
     pub fn set(&mut self, kind: ResourceType, name: &str, key: &str, value: &str) {
-        let resource = crate::metadata::ConfigResource::new(kind, name);
+        let resource = klamm_base::metadata::ConfigResource::new(kind, name);
         let record = MetadataRecord::Config {
             resource,
             key: key.into(),

@@ -14,20 +14,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::base::ErrorCode;
-use crate::base::cluster_clock::ClusterClock;
-use crate::base::ids::{LeaderEpoch, Offset};
-use crate::base::time::Mono;
-use crate::record::builder::{self, BatchBuilder};
-use crate::record::compression::Codec;
-use crate::record::control::EndTransactionMarker;
+use klamm_base::ErrorCode;
+use klamm_base::cluster_clock::ClusterClock;
+use klamm_base::ids::{LeaderEpoch, Offset};
+use klamm_base::time::Mono;
+use klamm_protocol::record::builder::{self, BatchBuilder};
+use klamm_protocol::record::compression::Codec;
+use klamm_protocol::record::control::EndTransactionMarker;
 
 use super::loader::Loaded;
 use super::log::{Authority, CoordinatorLog};
 use super::mailbox::Reply;
 use super::parked::ParkedReplies;
 use super::shard::{At, Effects, EndOfTransaction, Position, Producer, RequestId, Shard, Write};
-use crate::storage::producer_state::VerificationGuard;
+use klamm_storage::producer_state::VerificationGuard;
 
 /// Expired timers to handle before other work gets a turn.
 const TIMERS_AT_ONCE: usize = 128;
@@ -57,7 +57,7 @@ impl<L> Clone for Place<L> {
 }
 
 /// A loaded shard and everything that is dropped with it.
-pub(crate) struct Active<S: Shard, L> {
+pub struct Active<S: Shard, L> {
     place: Place<L>,
     shard: S,
     /// Requests that the shard has not answered yet. Notices need no reply.

@@ -22,13 +22,13 @@ pub mod loader;
 pub mod mailbox;
 pub mod parked;
 pub mod partition_log;
-pub(crate) mod active;
+pub mod active;
 pub mod runtime;
 pub mod shards;
 mod wire;
 pub mod group;
-pub mod share;
+pub mod share_state;
 pub mod transaction;
 
-#[cfg(test)]
+#[cfg(debug_assertions)]
 pub mod memory_log;

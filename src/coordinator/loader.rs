@@ -8,12 +8,12 @@ use std::collections::HashSet;
 
 use tokio_util::sync::CancellationToken;
 
-use crate::base::ErrorCode;
-use crate::base::ids::Offset;
-use crate::record::batches::{Batch, batches};
-use crate::record::compression::{Codec, decompress, with_buffer};
-use crate::record::control::EndTransactionMarker;
-use crate::record::records::records;
+use klamm_base::ErrorCode;
+use klamm_base::ids::Offset;
+use klamm_protocol::record::batches::{Batch, batches};
+use klamm_protocol::record::compression::{Codec, decompress, with_buffer};
+use klamm_protocol::record::control::EndTransactionMarker;
+use klamm_protocol::record::records::records;
 
 use super::log::CoordinatorLog;
 use super::shard::{Position, Shard};

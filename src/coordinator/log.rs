@@ -12,9 +12,9 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use crate::base::ErrorCode;
-use crate::base::ids::{LeaderEpoch, Offset, TimestampMs, TopicPartition};
-use crate::storage::producer_state::VerificationGuard;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{LeaderEpoch, Offset, TimestampMs, TopicPartition};
+use klamm_storage::producer_state::VerificationGuard;
 
 /// The kind of a transactional batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

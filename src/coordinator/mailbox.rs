@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::oneshot;
 
-use crate::base::ErrorCode;
+use klamm_base::ErrorCode;
 
 use super::shard::Shard;
 
@@ -124,7 +124,7 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
-    use crate::coordinator::runtime::tests::{Ask, Words};
+    use crate::runtime::tests::{Ask, Words};
 
     #[test]
     fn full_mailbox_rejects_immediately() {

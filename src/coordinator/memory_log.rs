@@ -10,9 +10,9 @@ use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::watch;
 
-use crate::base::ErrorCode;
-use crate::base::ids::{LeaderEpoch, Offset, TimestampMs, TopicPartition};
-use crate::record::batch::BatchHeader;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{LeaderEpoch, Offset, TimestampMs, TopicPartition};
+use klamm_protocol::record::batch::BatchHeader;
 
 use super::log::{Authority, CoordinatorLog};
 

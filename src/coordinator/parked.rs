@@ -5,8 +5,8 @@
 
 use std::collections::VecDeque;
 
-use crate::base::ids::Offset;
-use crate::base::time::Mono;
+use klamm_base::ids::Offset;
+use klamm_base::time::Mono;
 
 #[derive(Debug)]
 struct Group<R> {

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::log::{Authority, CoordinatorLog};
-use crate::base::ids::{LeaderEpoch, Offset, TimestampMs, TopicPartition};
-use crate::base::{ErrorCode, disk};
-use crate::record::batches::batches;
-use crate::replica::partition::{Acks, Awaited, OffsetWatch, Partition};
-use crate::replica::waiters::Signal;
-use crate::storage::cleaner::LogOwner;
-use crate::storage::{Log, ReadError};
+use klamm_base::ids::{LeaderEpoch, Offset, TimestampMs, TopicPartition};
+use klamm_base::{ErrorCode, disk};
+use klamm_protocol::record::batches::batches;
+use klamm_replica::partition::{Acks, Awaited, OffsetWatch, Partition};
+use klamm_replica::waiters::Signal;
+use klamm_storage::cleaner::LogOwner;
+use klamm_storage::{Log, ReadError};
 
 pub struct PartitionLog(pub Arc<Partition>);
 
@@ -123,8 +123,8 @@ impl CoordinatorLog for PartitionLog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::disk::simulated::SimulatedDisk;
-    use crate::replica::testing::{OWN, Replicas, append, open, registration};
+    use klamm_base::disk::simulated::SimulatedDisk;
+    use klamm_replica::testing::{OWN, Replicas, append, open, registration};
 
     #[test]
     fn damaged_records_are_loaded_only_after_a_repair_has_failed() {

@@ -9,9 +9,9 @@
 
 use bytes::Bytes;
 
-use crate::base::ids::{Offset, ProducerEpoch, ProducerId, TimestampMs};
-use crate::base::time::Mono;
-use crate::storage::producer_state::VerificationGuard;
+use klamm_base::ids::{Offset, ProducerEpoch, ProducerId, TimestampMs};
+use klamm_base::time::Mono;
+use klamm_storage::producer_state::VerificationGuard;
 
 /// Identifies a request until its reply; unique within one runtime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -54,7 +54,7 @@ pub struct Producer {
 }
 
 /// The outcome of a transaction.
-pub use crate::record::control::TransactionResult;
+pub use klamm_protocol::record::control::TransactionResult;
 
 /// The end of a transaction, as its marker says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

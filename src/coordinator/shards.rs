@@ -15,8 +15,8 @@ use super::log::CoordinatorLog;
 use super::mailbox::Mailbox;
 use super::runtime::{self, Place};
 use super::shard::Shard;
-use crate::base::cluster_clock::ClusterClock;
-use crate::base::ids::LeaderEpoch;
+use klamm_base::cluster_clock::ClusterClock;
+use klamm_base::ids::LeaderEpoch;
 
 struct Led<S: Shard> {
     leader_epoch: LeaderEpoch,

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
 
-use crate::base::time::Mono;
+use klamm_base::time::Mono;
 
 #[derive(Debug)]
 pub struct Timers<K> {

@@ -9,7 +9,7 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use super::shard::Undecodable;
-use crate::protocol::fields::Field;
+use klamm_protocol::fields::Field;
 
 /// Most bytes of a string with a 16-bit length.
 pub const STRING_MAX: usize = i16::MAX as usize;

@@ -12,8 +12,8 @@ use hyper::{Method, Request, Response, StatusCode};
 use tokio::sync::Semaphore;
 
 use super::health::Readiness;
-use crate::base::time::Clock;
-use crate::metrics::{Exporter, Format};
+use klamm_base::metrics::{Exporter, Format};
+use klamm_base::time::Clock;
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const JSON: &str = "application/json";

@@ -24,7 +24,7 @@ use tokio_util::task::TaskTracker;
 use tracing::{debug, warn};
 
 use super::routes::App;
-use crate::base::bind::{BindError, bind, listen};
+use klamm_base::bind::{BindError, bind, listen};
 
 const MAX_CONNECTIONS: usize = 64;
 const MAX_HEADERS: usize = 64;

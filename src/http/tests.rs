@@ -13,8 +13,8 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
-use crate::base::time::Clock;
-use crate::metrics::{Exporter, Metrics};
+use klamm_base::metrics::{Exporter, Metrics};
+use klamm_base::time::Clock;
 
 struct Server {
     address: SocketAddr,

@@ -12,14 +12,14 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::StartError;
-use crate::broker::Broker;
-use crate::broker::endpoints::registered_host;
-use crate::broker::lifecycle::{self, Registration};
-use crate::config::BrokerConfig;
-use crate::config::listeners::{AdvertisedHost, AdvertisedListener};
-use crate::peer::own_address::is_loopback;
-use crate::remote::Address;
-use crate::server::listener::Listener;
+use klamm_base::config::BrokerConfig;
+use klamm_base::config::listeners::{AdvertisedHost, AdvertisedListener};
+use klamm_broker::Broker;
+use klamm_broker::cluster_view::endpoints::registered_host;
+use klamm_broker::membership::lifecycle::{self, Registration};
+use klamm_broker::server::listener::Listener;
+use klamm_network::connection::Address;
+use klamm_network::peer::own_address::is_loopback;
 
 /// Longest time to find the address that leads to other nodes. It may need DNS.
 const LOOKUP: Duration = Duration::from_secs(2);
@@ -191,7 +191,7 @@ pub(super) async fn keep_registered(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{Inputs, load};
+    use klamm_base::config::{Inputs, load};
 
     fn listeners(set: &[&str], bound: &[&str]) -> OwnListeners {
         let set = set.iter().map(|set| (*set).to_owned()).collect();

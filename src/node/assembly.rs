@@ -4,30 +4,30 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::base::cluster_clock::ClusterClock;
-use crate::base::logging::Logging;
-use crate::base::time::Clock;
-use crate::broker::Broker;
-use crate::broker::access::Access;
-use crate::broker::agreement::Agreement;
-use crate::broker::current_config::Effective;
-use crate::broker::endpoints::Endpoints;
-use crate::broker::groups::group_config;
-use crate::broker::markers::remote::remote_markers;
-use crate::broker::share::Shares;
-use crate::broker::transactions::remote::remote_coordinators;
-use crate::broker::transactions::transaction_config;
-use crate::config::protection::Protection;
-use crate::config::{BrokerConfig, Settings};
-use crate::controller::ControllerHandle;
-use crate::coordinator::group::coordinator::GroupCoordinator;
-use crate::coordinator::transaction::coordinator::TransactionCoordinator;
-use crate::metrics::Metrics;
-use crate::peer::Peers;
-use crate::quota::Quotas;
-use crate::replica::fetch_session::FetchSessionCache;
-use crate::replica::manager::ReplicaManager;
-use crate::storage::cleaner::LogCleaner;
+use klamm_base::cluster_clock::ClusterClock;
+use klamm_base::config::protection::Protection;
+use klamm_base::config::{BrokerConfig, Settings};
+use klamm_base::logging::Logging;
+use klamm_base::metrics::Metrics;
+use klamm_base::time::Clock;
+use klamm_broker::Broker;
+use klamm_broker::access::Access;
+use klamm_broker::cluster_view::current_config::Effective;
+use klamm_broker::cluster_view::endpoints::Endpoints;
+use klamm_broker::delivery::Shares;
+use klamm_broker::groups::group_config;
+use klamm_broker::membership::agreement::Agreement;
+use klamm_broker::transactions::markers::remote::remote_markers;
+use klamm_broker::transactions::remote::remote_coordinators;
+use klamm_broker::transactions::transaction_config;
+use klamm_controller::ControllerHandle;
+use klamm_coordinator::group::coordinator::GroupCoordinator;
+use klamm_coordinator::transaction::coordinator::TransactionCoordinator;
+use klamm_network::peer::Peers;
+use klamm_network::quota::Quotas;
+use klamm_replica::fetch_session::FetchSessionCache;
+use klamm_replica::manager::ReplicaManager;
+use klamm_storage::cleaner::LogCleaner;
 
 #[allow(clippy::too_many_arguments)]
 pub(super) fn assemble(

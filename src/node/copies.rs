@@ -11,10 +11,10 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
 
 use super::StartError;
-use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::peer::occupant::Verdict;
-use crate::peer::{Peers, Rejection};
-use crate::remote::Address;
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_network::connection::Address;
+use klamm_network::peer::occupant::Verdict;
+use klamm_network::peer::{Peers, Rejection};
 
 /// Longest time to wait for a process that accepts connections, but does not answer. It may be the
 /// original, paused or overloaded, or any other program.

@@ -12,9 +12,9 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use super::METADATA_DIR;
-use crate::base::disk::Disk;
-use crate::storage::checkpoint::meta_properties;
-use crate::storage::names::{CLUSTER_METADATA_TOPIC, LogDirName};
+use klamm_base::disk::Disk;
+use klamm_storage::checkpoint::meta_properties;
+use klamm_storage::names::{CLUSTER_METADATA_TOPIC, LogDirName};
 
 /// Why a node must not start with these directories.
 #[derive(Debug, thiserror::Error)]
@@ -140,7 +140,7 @@ pub(super) fn check(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<bool, Directori
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::disk::simulated::SimulatedDisk;
+    use klamm_base::disk::simulated::SimulatedDisk;
 
     /// A disk with these files; directories end in a slash.
     fn disk(names: &[&str]) -> SimulatedDisk {

@@ -7,15 +7,15 @@ use std::time::Duration;
 use thiserror::Error;
 
 use super::data_dirs::DirectoriesError;
-use crate::base::ErrorCode;
-use crate::base::bind::BindError;
-use crate::base::ids::BrokerId;
-use crate::controller::ApiError;
-use crate::peer::Rejection;
-use crate::quorum::QuorumError;
-use crate::remote::Address;
-use crate::storage::OpenError;
-use crate::storage::file_error::FileError;
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::bind::BindError;
+use klamm_base::ids::BrokerId;
+use klamm_controller::quorum::QuorumError;
+use klamm_network::connection::Address;
+use klamm_network::peer::Rejection;
+use klamm_storage::OpenError;
+use klamm_storage::file_error::FileError;
 
 /// Stands for the HTTP listener in errors, because it has no name.
 pub(super) const HTTP: &str = "http.listener";
@@ -168,7 +168,7 @@ fn directory_hint(error: &OpenError) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::UnusableDirectory;
+    use klamm_storage::UnusableDirectory;
 
     #[test]
     fn tip_matches_the_directory_error() {

@@ -10,14 +10,14 @@ use super::StartError;
 use super::addresses::OwnListeners;
 use super::joining::{self, Joiner};
 use super::listening::Sockets;
-use crate::base::disk::Disk;
-use crate::base::ids::BrokerId;
-use crate::config::protection::Protection;
-use crate::config::{BrokerConfig, Settings};
-use crate::peer::kept_secret::KeptSecret;
-use crate::peer::secret::Secrets;
-use crate::quorum::{Start, inspect};
-use crate::remote::Address;
+use klamm_base::config::protection::Protection;
+use klamm_base::config::{BrokerConfig, Settings};
+use klamm_base::disk::Disk;
+use klamm_base::ids::BrokerId;
+use klamm_controller::quorum::{Start, inspect};
+use klamm_network::connection::Address;
+use klamm_network::peer::kept_secret::KeptSecret;
+use klamm_network::peer::secret::Secrets;
 
 pub(super) struct Identity {
     /// With the effective `node.id`.

@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use tracing::warn;
 
 use super::{METADATA_DIR, StartError};
-use crate::base::disk::Disk;
-use crate::config::protection::Protection;
-use crate::config::{BrokerConfig, Settings};
+use klamm_base::config::protection::Protection;
+use klamm_base::config::{BrokerConfig, Settings};
+use klamm_base::disk::Disk;
 
 const FILE_NAME: &str = "protection";
 

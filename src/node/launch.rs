@@ -5,9 +5,9 @@ use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
 use super::machine::Machine;
-use crate::base::logging::Logging;
-use crate::config::{BrokerConfig, Settings};
-use crate::metadata::MetadataRecord;
+use klamm_base::config::{BrokerConfig, Settings};
+use klamm_base::logging::Logging;
+use klamm_base::metadata::MetadataRecord;
 
 #[derive(Clone)]
 pub struct Launch {

@@ -47,22 +47,24 @@ pub use self::machine::Machine;
 use self::memory::request_memory;
 pub use self::standing::Standing;
 use self::unused::Existing;
-use crate::api::table::APIS;
-use crate::base::logging::Logging;
-use crate::broker::lifecycle::{self, Registration};
-use crate::broker::{Broker, agreement, isr, repair, replication, reports};
-use crate::config::{BrokerConfig, Settings};
-use crate::controller::{self, ControllerOptions, RunningController};
-use crate::http::HttpListener;
-use crate::metadata::{MetadataRecord, uuid64};
-use crate::metrics::Metrics;
-use crate::peer::recall::Begun;
-use crate::peer::{Directory, Peers, Rejection};
-use crate::quorum::VoterNode;
-use crate::remote::Address;
-use crate::replica::manager::ReplicaManager;
-use crate::server::connections::Connections;
-use crate::server::limits::RequestMemory;
+use klamm_base::config::{BrokerConfig, Settings};
+use klamm_base::logging::Logging;
+use klamm_base::metadata::{MetadataRecord, uuid64};
+use klamm_base::metrics::Metrics;
+use klamm_broker::Broker;
+use klamm_broker::api::table::APIS;
+use klamm_broker::membership::agreement;
+use klamm_broker::membership::lifecycle::{self, Registration};
+use klamm_broker::replication::{following, isr, repair, reports};
+use klamm_broker::server::connections::Connections;
+use klamm_broker::server::limits::RequestMemory;
+use klamm_controller::quorum::VoterNode;
+use klamm_controller::{ControllerOptions, RunningController};
+use klamm_http::HttpListener;
+use klamm_network::connection::Address;
+use klamm_network::peer::recall::Begun;
+use klamm_network::peer::{Directory, Peers, Rejection};
+use klamm_replica::manager::ReplicaManager;
 
 /// Directory of the metadata log, in the first data directory. Partition directories cannot have
 /// this name, because they end in a number.
@@ -233,7 +235,7 @@ impl Node {
                 peers.use_tls(tls.clone());
             }
             let started =
-                controller::start(controller_options, disk.clone(), clock.clone()).await?;
+                klamm_controller::start(controller_options, disk.clone(), clock.clone()).await?;
             Ok::<_, StartError>((bound, own, started))
         };
         let (mut bound, own, started) = match opened.await {
@@ -334,7 +336,7 @@ impl Node {
 
         tasks.spawn(lifecycle::keep_alive(broker.clone(), epoch, stop.clone()));
         tasks.spawn(isr::run(broker.clone(), epoch, stop.clone()));
-        tasks.spawn(replication::run(broker.clone(), epoch, stop.clone()));
+        tasks.spawn(following::run(broker.clone(), epoch, stop.clone()));
         tasks.spawn(addresses::keep_registered(
             broker.clone(),
             own,

@@ -11,15 +11,15 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::error::StartError;
-use crate::broker::Broker;
-use crate::config::BrokerConfig;
-use crate::config::listeners::Listener as ListenerAddress;
-use crate::security::tls::ServerTls;
-use crate::server::connections::Connections;
-use crate::server::limits::{Bounds, ConnectionLimits, RequestMemory, sockets_of_process};
-use crate::server::listener::{self, Bound, Listener, Shared};
-use crate::server::lobby::Lobby;
-use crate::storage::FileCache;
+use klamm_base::config::BrokerConfig;
+use klamm_base::config::listeners::Listener as ListenerAddress;
+use klamm_broker::Broker;
+use klamm_broker::server::connections::Connections;
+use klamm_broker::server::limits::{Bounds, ConnectionLimits, RequestMemory, sockets_of_process};
+use klamm_broker::server::listener::{self, Bound, Listener, Shared};
+use klamm_broker::server::lobby::Lobby;
+use klamm_network::security::tls::ServerTls;
+use klamm_storage::FileCache;
 
 pub(super) fn bind(config: &BrokerConfig) -> Result<Sockets, StartError> {
     let network = &config.network;

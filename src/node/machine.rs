@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::base::disk::{Disk, RealDisk};
-use crate::base::time::Clock;
-use crate::storage::boot_id_of_machine;
+use klamm_base::disk::{Disk, RealDisk};
+use klamm_base::time::Clock;
+use klamm_storage::boot_id_of_machine;
 
 #[derive(Clone)]
 pub struct Machine {

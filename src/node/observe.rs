@@ -9,24 +9,24 @@ use std::sync::{Arc, OnceLock};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
-use crate::base::ids::{BrokerId, NO_LEADER, TopicPartition};
-use crate::base::logging::EventCounts;
-use crate::base::time::Clock;
-use crate::broker::Broker;
-use crate::http::{App, Check, Readiness};
-use crate::metadata::MetadataImage;
-use crate::metrics::cleaner::CleanerGauges;
-use crate::metrics::controller::{BrokerState, ClusterGauges, QuorumGauges};
-use crate::metrics::log::LogDirectoryGauges;
-use crate::metrics::partitions::PartitionGauges;
-use crate::metrics::replication::FetchSessionGauges;
-use crate::metrics::{Exporter, Metrics, Samples};
-use crate::quota::QuotaKind;
-use crate::replica::manager::OfflinePartitions;
-use crate::replica::partition::Partition;
-use crate::server::connections::Connections;
-use crate::server::limits::RequestMemory;
-use crate::storage::cleaner::CleanerStats;
+use klamm_base::ids::{BrokerId, NO_LEADER, TopicPartition};
+use klamm_base::logging::EventCounts;
+use klamm_base::metadata::MetadataImage;
+use klamm_base::metrics::cleaner::CleanerGauges;
+use klamm_base::metrics::controller::{BrokerState, ClusterGauges, QuorumGauges};
+use klamm_base::metrics::log::LogDirectoryGauges;
+use klamm_base::metrics::partitions::PartitionGauges;
+use klamm_base::metrics::replication::FetchSessionGauges;
+use klamm_base::metrics::{Exporter, Metrics, Samples};
+use klamm_base::time::Clock;
+use klamm_broker::Broker;
+use klamm_broker::server::connections::Connections;
+use klamm_broker::server::limits::RequestMemory;
+use klamm_http::{App, Check, Readiness};
+use klamm_network::quota::QuotaKind;
+use klamm_replica::manager::OfflinePartitions;
+use klamm_replica::partition::Partition;
+use klamm_storage::cleaner::CleanerStats;
 
 /// The components of a running node that are observed.
 pub(super) struct Observed {
@@ -283,8 +283,8 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::metadata::testing::{broker, claim, partition, replay_all, topic};
-    use crate::metadata::{MetadataRecord, RecordBatch};
+    use klamm_base::metadata::testing::{broker, claim, partition, replay_all, topic};
+    use klamm_base::metadata::{MetadataRecord, RecordBatch};
 
     #[test]
     fn partition_without_a_log_on_its_leader_is_offline() {

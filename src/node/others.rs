@@ -12,15 +12,16 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, info};
 
 use super::joining;
-use crate::base::concerns::{Concern, Concerns};
-use crate::broker::Broker;
-use crate::config::BrokerConfig;
-use crate::peer::handshake::OTHER_SECRET;
-use crate::peer::{Peers, Purpose};
-use crate::remote::Address;
+use klamm_base::concerns::{Concern, Concerns};
+use klamm_base::config::BrokerConfig;
+use klamm_broker::Broker;
+use klamm_network::connection::Address;
+use klamm_network::peer::Peers;
+use klamm_network::peer::handshake::OTHER_SECRET;
+use klamm_protocol::peer::Purpose;
 
 /// Pause between two connections to a missing node. An empty node at its address waits only briefly
-/// for them ([`crate::peer::recall`]).
+/// for them ([`klamm_network::peer::recall`]).
 const CALL_EVERY: Duration = Duration::from_millis(100);
 /// Pause between two searches of a starting node.
 const SEARCH_EVERY: Duration = Duration::from_millis(500);

@@ -12,17 +12,17 @@ use tracing::{info, warn};
 use uuid::Uuid;
 
 use super::{Machine, StartError, Upkeep, last_start, others};
-use crate::base::disk::Disk;
-use crate::base::kernel;
-use crate::base::tasks::spawn_vital_thread;
-use crate::broker::lifecycle::{self, Registration};
-use crate::broker::{Broker, background, publisher};
-use crate::config::protection::DOWNGRADE;
-use crate::config::{BrokerConfig, Overrides, Settings, TopicConfig};
-use crate::controller::RunningController;
-use crate::quorum::MetadataChange;
-use crate::remote::Address;
-use crate::storage::{FileCache, Log, LogManager, LogManagerConfig, LogSettings};
+use klamm_base::config::protection::DOWNGRADE;
+use klamm_base::config::{BrokerConfig, Overrides, Settings, TopicConfig};
+use klamm_base::disk::Disk;
+use klamm_base::kernel;
+use klamm_base::tasks::spawn_vital_thread;
+use klamm_broker::membership::lifecycle::{self, Registration};
+use klamm_broker::{Broker, cluster_view::publisher, upkeep::periodic};
+use klamm_controller::RunningController;
+use klamm_controller::quorum::MetadataChange;
+use klamm_network::connection::Address;
+use klamm_storage::{FileCache, Log, LogManager, LogManagerConfig, LogSettings};
 
 /// Warns about an old kernel, and about configured values that are useless or dangerous.
 pub(super) fn warn_about(settings: &Settings) {
@@ -179,7 +179,7 @@ pub(super) fn start_upkeep(broker: &Arc<Broker>) -> Result<Upkeep, StartError> {
     let runtime = tokio::runtime::Handle::current();
     let run = move || {
         let _on_runtime = runtime.enter();
-        background::run(&broker, &stopped)
+        periodic::run(&broker, &stopped)
     };
     let thread = spawn_vital_thread("log-upkeep", run).map_err(StartError::Thread)?;
     Ok(Upkeep {

@@ -12,8 +12,8 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
-use crate::broker::Broker;
-use crate::controller::CLUSTER_METADATA_TOPIC;
+use klamm_base::topic_name::CLUSTER_METADATA_TOPIC;
+use klamm_broker::Broker;
 
 /// Longest time to ask for the members.
 const PATIENCE: Duration = Duration::from_secs(2);

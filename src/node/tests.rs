@@ -11,11 +11,11 @@ use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
 use super::{Node, StartError};
-use crate::config::{Inputs, load};
-use crate::peer::Purpose;
-use crate::peer::handshake::{Introduction, greet, introduce, open};
-use crate::peer::secret::Secret;
-use crate::remote::{Address, ClientOptions, Connection};
+use klamm_base::config::{Inputs, load};
+use klamm_network::connection::{Address, ClientOptions, Connection};
+use klamm_network::peer::handshake::{Introduction, greet, introduce, open};
+use klamm_network::peer::secret::Secret;
+use klamm_protocol::peer::Purpose;
 
 /// Starts a node on a free port.
 async fn start(data: &Path, set: &[String]) -> Result<Node, StartError> {

@@ -7,8 +7,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::{METADATA_DIR, StartError};
-use crate::base::disk::Disk;
-use crate::storage::checkpoint::meta_properties;
+use klamm_base::disk::Disk;
+use klamm_storage::checkpoint::meta_properties;
 
 /// The entries that identify a node. Without the others, its directories are still valid.
 const IDENTITY: [&str; 2] = [METADATA_DIR, meta_properties::FILE_NAME];
@@ -64,7 +64,7 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::base::disk::RealDisk;
+    use klamm_base::disk::RealDisk;
 
     #[test]
     fn only_the_files_of_the_node_are_moved() {

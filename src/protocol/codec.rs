@@ -48,6 +48,6 @@ pub enum CodecError {
 }
 
 /// Converts an error of the kafka-protocol crate.
-pub(in crate::protocol) fn refused(error: impl Into<Box<dyn Error + Send + Sync>>) -> CodecError {
+pub(crate) fn refused(error: impl Into<Box<dyn Error + Send + Sync>>) -> CodecError {
     CodecError::Message(error.into())
 }

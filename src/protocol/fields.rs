@@ -24,7 +24,7 @@ use uuid::Uuid;
 
 use super::codec::CodecError;
 use super::wire::*;
-use crate::base::base64;
+use klamm_base::base64;
 
 /// A type of field.
 pub trait Field: Sized {
@@ -310,7 +310,9 @@ pub fn object(fields: Vec<(&str, Value)>) -> Value {
 }
 
 /// Declares structs; see the module.
-macro_rules! fields {
+#[macro_export]
+#[doc(hidden)]
+macro_rules! declare_fields {
     (@default) => { Default::default() };
     (@default $value:expr) => { $value };
     (@is_in $version:ident) => { true };
@@ -337,39 +339,39 @@ macro_rules! fields {
         }
 
         #[allow(unused_mut, unused_variables)] // in structs without fields or tags
-        impl $crate::protocol::fields::Field for $name {
-            fn get<B: kafka_protocol::protocol::buf::ByteBuf>(buf: &mut B, version: i16) -> Result<Self, $crate::protocol::CodecError> {
+        impl $crate::fields::Field for $name {
+            fn get<B: kafka_protocol::protocol::buf::ByteBuf>(buf: &mut B, version: i16) -> Result<Self, $crate::CodecError> {
                 let mut this = Self::default();
                 $( if fields!(@is_in version $($rule $number)?) {
-                    this.$field = $crate::protocol::fields::Field::get(buf, version)?;
+                    this.$field = $crate::fields::Field::get(buf, version)?;
                 } )*
-                let tags = $crate::protocol::fields::Tags::get(buf)?;
+                let tags = $crate::fields::Tags::get(buf)?;
                 $($( fields!(@if_tag $rule tags.read($number, &mut this.$field)?); )?)*
                 Ok(this)
             }
 
             fn put<B: kafka_protocol::protocol::buf::ByteBufMut>(&self, buf: &mut B, version: i16) {
                 $( if fields!(@is_in version $($rule $number)?) {
-                    $crate::protocol::fields::Field::put(&self.$field, buf, version);
+                    $crate::fields::Field::put(&self.$field, buf, version);
                 } )*
-                let mut tags = $crate::protocol::fields::Tags::default();
+                let mut tags = $crate::fields::Tags::default();
                 $($( fields!(@if_tag $rule tags = tags.with($number, &self.$field, &Self::default().$field)); )?)*
                 tags.put(buf);
             }
 
             #[inline] // so that it is compiled only for the few structs that are printed
             fn json(&self) -> serde_json::Value {
-                $crate::protocol::fields::object(vec![$( (stringify!($field), $crate::protocol::fields::Field::json(&self.$field)) ),*])
+                $crate::fields::object(vec![$( (stringify!($field), $crate::fields::Field::json(&self.$field)) ),*])
             }
         }
     )*};
 }
-pub(crate) use fields;
+pub use declare_fields as fields;
 
 /// Declares an API: its key, its versions, its request and its response.
 macro_rules! api {
     ($key:literal, $min:literal ..= $max:literal, $request:ident => $response:ident) => {
-        impl $crate::protocol::codec::ApiRequest for $request {
+        impl $crate::codec::ApiRequest for $request {
             const KEY: i16 = $key;
             type Response = $response;
         }
@@ -380,7 +382,7 @@ macro_rules! api {
         const _: () = {
             use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
             use kafka_protocol::protocol::{HeaderVersion, VersionRange};
-            use $crate::protocol::codec::{ApiMessage, CodecError};
+            use $crate::codec::{ApiMessage, CodecError};
 
             impl HeaderVersion for $name {
                 fn header_version(_: i16) -> i16 {
@@ -392,11 +394,11 @@ macro_rules! api {
                 const VERSIONS: VersionRange = VersionRange { min: $min, max: $max };
 
                 fn read<B: ByteBuf>(buf: &mut B, version: i16) -> Result<Self, CodecError> {
-                    $crate::protocol::fields::Field::get(buf, version)
+                    $crate::fields::Field::get(buf, version)
                 }
 
                 fn write<B: ByteBufMut>(&self, buf: &mut B, version: i16) -> Result<(), CodecError> {
-                    $crate::protocol::fields::Field::put(self, buf, version);
+                    $crate::fields::Field::put(self, buf, version);
                     Ok(())
                 }
             }

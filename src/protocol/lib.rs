@@ -1,6 +1,7 @@
 //! Kafka's wire protocol, based on the kafka-protocol crate: frames, request headers, the
-//! validation of request bodies, and the buffer for responses.
+//! validation of request bodies, the buffer for responses, and [`record`] batches.
 
+pub mod record;
 pub mod frame;
 pub mod header;
 pub mod replicas;

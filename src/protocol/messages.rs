@@ -37,7 +37,7 @@ pub fn encode_response<M: ApiMessage>(
 }
 
 /// Calls `$then!` with all requests that klamm knows, in key order, each with its response. Types
-/// marked `supplement` are read and written by [`supplement`](crate::protocol::supplement) in at
+/// marked `supplement` are read and written by [`supplement`](crate::supplement) in at
 /// least one version. Messages marked `wrapped` have a type of klamm's own.
 #[doc(hidden)]
 #[macro_export]

@@ -5,6 +5,10 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::fields::{api, fields};
 
+/// The tagged field of GetTelemetrySubscriptions in which `klamm group describe` gets the reports, as
+/// JSON. Kafka ignores it.
+pub const REPORTS_TAG: i32 = 10_000;
+
 fields! {
     DescribeNodeRequest {}
 

@@ -17,7 +17,7 @@ pub const FIRST_KEY: i16 = 10_000;
 pub const VERSION: i16 = 0;
 
 fields! {
-    /// The first message on a connection between nodes. See [`crate::peer`].
+    /// The first message on a connection between nodes. See `klamm_network::peer`.
     PeerHelloRequest {
         /// −1 while the node has no id, because it is joining the cluster.
         node_id: i32,
@@ -32,7 +32,7 @@ fields! {
         cluster_id: StrBytes,
         nonce: Uuid,
         /// The sender is a single node, and wants to know if a cluster expects a member at its
-        /// address; see [`crate::peer::recall`].
+        /// address; see `klamm_network::peer::recall`.
         [tag 0] accepts_calls: bool,
     }
 }
@@ -41,7 +41,7 @@ fields! {
     /// Proves that the sender knows the secret of the cluster.
     PeerProofRequest {
         proof: Bytes,
-        /// What the connection is for; see [`crate::peer::Purpose`].
+        /// What the connection is for; see [`Purpose`].
         purpose: i8,
         /// The address at which other nodes reach the sender; empty if it is not known.
         host: StrBytes,
@@ -103,7 +103,7 @@ fields! {
         port: i32,
         /// The nonce in the sender's responses to PeerHello, which identifies it under any address.
         [tag 0] nonce: Uuid,
-        /// The security of the sender's configuration; see [`crate::config::protection`].
+        /// The security of the sender's configuration; see [`klamm_base::config::protection`].
         [tag 1] protection: StrBytes,
         /// The sender has `security.downgrade.enable`.
         [tag 2] may_be_more_open: bool,
@@ -127,7 +127,7 @@ fields! {
 api!(10_002, 0..=0, JoinClusterRequest => JoinClusterResponse);
 
 fields! {
-    /// A message of the metadata quorum. `quorum/message.rs` defines its contents.
+    /// A message of the metadata quorum. `controller/quorum/message.rs` defines its contents.
     QuorumMessageRequest {
         message: Bytes,
     }
@@ -193,7 +193,7 @@ mod tests {
     use bytes::BytesMut;
 
     use super::*;
-    use crate::protocol::ApiMessage;
+    use crate::ApiMessage;
 
     fn round_trip<M: ApiMessage + PartialEq + std::fmt::Debug>(message: M) -> Bytes {
         let mut bytes = BytesMut::new();
@@ -243,5 +243,53 @@ mod tests {
         for length in 0..bytes.len() {
             assert!(JoinClusterResponse::read(&mut bytes.slice(..length), VERSION).is_err());
         }
+    }
+}
+
+/// What a connection to another node is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[repr(i8)]
+pub enum Purpose {
+    /// Messages of the metadata quorum.
+    Quorum = 0,
+    /// A broker's registration, heartbeats and ISR changes at the active controller.
+    Control = 1,
+    /// Forwarded requests.
+    Requests = 2,
+    /// Fetches of followers.
+    Fetch = 3,
+    /// Fetches of followers that flush what they got before the next fetch.
+    DurableFetch = 4,
+    /// Transaction markers. Their responses wait for replicas.
+    Markers = 5,
+    /// Partitions that a transaction includes. Produce requests wait for the responses.
+    Transactions = 6,
+    /// Signs of life of the leader of the metadata quorum.
+    Pulse = 7,
+    /// The state of share groups. Responses wait for replicas.
+    ShareState = 8,
+    /// Dead letters of share groups. A slow topic for them must not delay acknowledgements.
+    DeadLetters = 9,
+    /// Copies of damaged records. Needs level 1 of `klamm.version`.
+    Repair = 10,
+}
+
+impl Purpose {
+    const ALL: [Self; 11] = [
+        Self::Quorum,
+        Self::Control,
+        Self::Requests,
+        Self::Fetch,
+        Self::DurableFetch,
+        Self::Markers,
+        Self::Transactions,
+        Self::Pulse,
+        Self::ShareState,
+        Self::DeadLetters,
+        Self::Repair,
+    ];
+
+    pub fn from_code(code: i8) -> Option<Self> {
+        Self::ALL.into_iter().find(|purpose| *purpose as i8 == code)
     }
 }

@@ -10,6 +10,13 @@ api!(78, 1..=2, ShareFetchRequest => ShareFetchResponse);
 api!(79, 1..=2, ShareAcknowledgeRequest => ShareAcknowledgeResponse);
 api!(90, 0..=1, DescribeShareGroupOffsetsRequest => DescribeShareGroupOffsetsResponse);
 
+/// The types of acknowledgements. A gap is an offset without a record.
+pub const GAP: i8 = 0;
+pub const ACCEPT: i8 = 1;
+pub const RELEASE: i8 = 2;
+pub const REJECT: i8 = 3;
+pub const RENEW: i8 = 4;
+
 /// `share_acquire_mode` of `share.acquire.mode=record_limit`.
 pub const RECORD_LIMIT: i8 = 1;
 

@@ -7,49 +7,47 @@ use bytes::{Buf, Bytes};
 use kafka_protocol::protocol::StrBytes;
 use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
 
-use crate::protocol::codec::CodecError;
+use crate::codec::CodecError;
 
 /// An array reserves memory for at most this many elements before they are read. They can take much
 /// more memory than their bytes, and the count may be wrong.
 const RESERVED: usize = 1024;
 
-pub(in crate::protocol) type Tagged = BTreeMap<i32, Bytes>;
+pub(crate) type Tagged = BTreeMap<i32, Bytes>;
 
 /// An error with a text. Requests of clients were checked before, so these errors come from
 /// responses, from messages between nodes, or from strings that are not UTF-8.
-pub(in crate::protocol) fn malformed(what: &str) -> CodecError {
+pub(crate) fn malformed(what: &str) -> CodecError {
     CodecError::Message(what.into())
 }
 
-pub(in crate::protocol) fn get_i8<B: ByteBuf>(buf: &mut B) -> Result<i8, CodecError> {
+pub(crate) fn get_i8<B: ByteBuf>(buf: &mut B) -> Result<i8, CodecError> {
     buf.try_get_i8().map_err(cut_off)
 }
 
-pub(in crate::protocol) fn get_i16<B: ByteBuf>(buf: &mut B) -> Result<i16, CodecError> {
+pub(crate) fn get_i16<B: ByteBuf>(buf: &mut B) -> Result<i16, CodecError> {
     buf.try_get_i16().map_err(cut_off)
 }
 
-pub(in crate::protocol) fn get_i32<B: ByteBuf>(buf: &mut B) -> Result<i32, CodecError> {
+pub(crate) fn get_i32<B: ByteBuf>(buf: &mut B) -> Result<i32, CodecError> {
     buf.try_get_i32().map_err(cut_off)
 }
 
-pub(in crate::protocol) fn get_i64<B: ByteBuf>(buf: &mut B) -> Result<i64, CodecError> {
+pub(crate) fn get_i64<B: ByteBuf>(buf: &mut B) -> Result<i64, CodecError> {
     buf.try_get_i64().map_err(cut_off)
 }
 
-pub(in crate::protocol) fn get_uuid<B: ByteBuf>(buf: &mut B) -> Result<uuid::Uuid, CodecError> {
+pub(crate) fn get_uuid<B: ByteBuf>(buf: &mut B) -> Result<uuid::Uuid, CodecError> {
     let mut bytes = [0; 16];
     buf.try_copy_to_slice(&mut bytes).map_err(cut_off)?;
     Ok(uuid::Uuid::from_bytes(bytes))
 }
 
-pub(in crate::protocol) fn get_string<B: ByteBuf>(buf: &mut B) -> Result<StrBytes, CodecError> {
+pub(crate) fn get_string<B: ByteBuf>(buf: &mut B) -> Result<StrBytes, CodecError> {
     get_nullable_string(buf)?.ok_or_else(|| malformed("unexpected null instead of a string"))
 }
 
-pub(in crate::protocol) fn get_nullable_string<B: ByteBuf>(
-    buf: &mut B,
-) -> Result<Option<StrBytes>, CodecError> {
+pub(crate) fn get_nullable_string<B: ByteBuf>(buf: &mut B) -> Result<Option<StrBytes>, CodecError> {
     let Some(length) = get_length(buf)? else {
         return Ok(None);
     };
@@ -61,13 +59,13 @@ pub(in crate::protocol) fn get_nullable_string<B: ByteBuf>(
         .map_err(|e| CodecError::Message(e.into()))
 }
 
-pub(in crate::protocol) fn get_bytes<B: ByteBuf>(buf: &mut B) -> Result<Bytes, CodecError> {
+pub(crate) fn get_bytes<B: ByteBuf>(buf: &mut B) -> Result<Bytes, CodecError> {
     let length = get_length(buf)?.ok_or_else(|| malformed("unexpected null instead of bytes"))?;
     buf.try_get_bytes(length)
         .map_err(|_| malformed("a byte field is longer than the body"))
 }
 
-pub(in crate::protocol) fn get_array<B: ByteBuf, T>(
+pub(crate) fn get_array<B: ByteBuf, T>(
     buf: &mut B,
     element: impl FnMut(&mut B) -> Result<T, CodecError>,
 ) -> Result<Vec<T>, CodecError> {
@@ -75,7 +73,7 @@ pub(in crate::protocol) fn get_array<B: ByteBuf, T>(
         .ok_or_else(|| malformed("unexpected null instead of an array"))
 }
 
-pub(in crate::protocol) fn get_nullable_array<B: ByteBuf, T>(
+pub(crate) fn get_nullable_array<B: ByteBuf, T>(
     buf: &mut B,
     mut element: impl FnMut(&mut B) -> Result<T, CodecError>,
 ) -> Result<Option<Vec<T>>, CodecError> {
@@ -93,7 +91,7 @@ pub(in crate::protocol) fn get_nullable_array<B: ByteBuf, T>(
 }
 
 /// Reads the tagged fields of a struct that defines none.
-pub(in crate::protocol) fn get_tagged<B: ByteBuf>(buf: &mut B) -> Result<Tagged, CodecError> {
+pub(crate) fn get_tagged<B: ByteBuf>(buf: &mut B) -> Result<Tagged, CodecError> {
     let mut fields = Tagged::new();
     for _ in 0..get_varint(buf)? {
         let tag = get_varint(buf)?;
@@ -123,28 +121,28 @@ fn get_varint<B: ByteBuf>(buf: &mut B) -> Result<u32, CodecError> {
     Err(malformed("a variable-length integer does not fit 32 bits"))
 }
 
-pub(in crate::protocol) fn cut_off(_: bytes::TryGetError) -> CodecError {
+pub(crate) fn cut_off(_: bytes::TryGetError) -> CodecError {
     malformed("the body ends within a field")
 }
 
-pub(in crate::protocol) fn put_string<B: ByteBufMut>(buf: &mut B, string: &str) {
+pub(crate) fn put_string<B: ByteBufMut>(buf: &mut B, string: &str) {
     put_varint(buf, string.len() as u32 + 1);
     buf.put_slice(string.as_bytes());
 }
 
-pub(in crate::protocol) fn put_bytes<B: ByteBufMut>(buf: &mut B, bytes: &[u8]) {
+pub(crate) fn put_bytes<B: ByteBufMut>(buf: &mut B, bytes: &[u8]) {
     put_varint(buf, bytes.len() as u32 + 1);
     buf.put_slice(bytes);
 }
 
-pub(in crate::protocol) fn put_nullable_string<B: ByteBufMut>(buf: &mut B, string: Option<&str>) {
+pub(crate) fn put_nullable_string<B: ByteBufMut>(buf: &mut B, string: Option<&str>) {
     match string {
         Some(string) => put_string(buf, string),
         None => put_varint(buf, 0),
     }
 }
 
-pub(in crate::protocol) fn put_array<B: ByteBufMut, T>(
+pub(crate) fn put_array<B: ByteBufMut, T>(
     buf: &mut B,
     elements: &[T],
     mut element: impl FnMut(&mut B, &T) -> Result<(), CodecError>,
@@ -153,11 +151,11 @@ pub(in crate::protocol) fn put_array<B: ByteBufMut, T>(
     elements.iter().try_for_each(|one| element(buf, one))
 }
 
-pub(in crate::protocol) fn put_null_array<B: ByteBufMut>(buf: &mut B) {
+pub(crate) fn put_null_array<B: ByteBufMut>(buf: &mut B) {
     put_varint(buf, 0);
 }
 
-pub(in crate::protocol) fn put_tagged<B: ByteBufMut>(buf: &mut B, fields: &Tagged) {
+pub(crate) fn put_tagged<B: ByteBufMut>(buf: &mut B, fields: &Tagged) {
     put_varint(buf, fields.len() as u32);
     for (&tag, value) in fields {
         put_varint(buf, tag as u32);
@@ -166,7 +164,7 @@ pub(in crate::protocol) fn put_tagged<B: ByteBufMut>(buf: &mut B, fields: &Tagge
     }
 }
 
-pub(in crate::protocol) fn put_varint<B: ByteBufMut>(buf: &mut B, mut value: u32) {
+pub(crate) fn put_varint<B: ByteBufMut>(buf: &mut B, mut value: u32) {
     while value >= 0x80 {
         buf.put_u8(value as u8 | 0x80);
         value >>= 7;

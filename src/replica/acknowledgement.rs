@@ -10,8 +10,8 @@ use tokio::time::{Instant, timeout_at};
 
 use super::partition::{Acks, Awaited, OffsetWatch, Partition};
 use super::waiters::Signal;
-use crate::base::ErrorCode;
-use crate::base::ids::{LeaderEpoch, Offset};
+use klamm_base::ErrorCode;
+use klamm_base::ids::{LeaderEpoch, Offset};
 
 /// By default, the other nodes replace a silent leader after this time.
 const LONG_WAIT: Duration = Duration::from_secs(3);
@@ -110,7 +110,7 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
-    use crate::replica::testing::{OWN, Replicas, append, registration};
+    use crate::testing::{OWN, Replicas, append, registration};
 
     #[tokio::test]
     async fn the_timeout_counts_from_the_append_and_not_from_the_first_poll() {

@@ -16,8 +16,8 @@ use super::isolation::Isolation;
 use super::manager::ReplicaManager;
 use super::partition::{Partition, PartitionRead, ReadRequest};
 use super::waiters::{Signal, Ticket};
-use crate::base::ErrorCode;
-use crate::base::ids::Offset;
+use klamm_base::ErrorCode;
+use klamm_base::ids::Offset;
 
 /// Limits of the whole fetch.
 #[derive(Clone, Copy, Debug)]

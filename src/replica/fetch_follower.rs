@@ -26,9 +26,9 @@ use super::isr_tracker::FollowerIdentity;
 use super::manager::ReplicaManager;
 use super::partition::{FollowerFetch, Partition, ReadRequest};
 use super::waiters::Signal;
-use crate::base::ErrorCode;
-use crate::base::ids::{BrokerId, Offset, TopicId};
-use crate::peer::Purpose;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{BrokerId, Offset, TopicId};
+use klamm_protocol::peer::Purpose;
 
 /// The session epochs −1 and 0 start a new session.
 const FIRST_INCREMENTAL_EPOCH: i32 = 1;
@@ -424,8 +424,8 @@ mod tests {
     use std::task::{Context, Waker};
 
     use super::*;
-    use crate::replica::fetch_session::FetchTopic;
-    use crate::replica::testing::{OWN, Replicas, TOPIC, append, follower, registration};
+    use crate::fetch_session::FetchTopic;
+    use crate::testing::{OWN, Replicas, TOPIC, append, follower, registration};
 
     fn request(session_id: i32, epoch: i32, partitions: &[(i32, Offset)]) -> SessionRequest {
         let topic = FetchTopic {

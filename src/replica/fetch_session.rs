@@ -16,9 +16,9 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::base::ErrorCode;
-use crate::base::ids::{LeaderEpoch, Offset, TopicId};
-use crate::base::time::Mono;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{LeaderEpoch, Offset, TopicId};
+use klamm_base::time::Mono;
 
 /// "No session", in requests and responses.
 pub const INVALID_SESSION_ID: i32 = 0;

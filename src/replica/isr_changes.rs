@@ -15,10 +15,10 @@ use super::isr_tracker::ChangeOutcome;
 use super::manager::ReplicaManager;
 use super::partition::{IsrRequest, Partition};
 use super::waiters::Signal;
-use crate::base::ids::{BrokerId as Id, TopicId};
-use crate::base::time::Mono;
-use crate::base::{ErrorCode, ids};
-use crate::metadata::{MetadataDelta, MetadataImage};
+use klamm_base::ids::{BrokerId as Id, TopicId};
+use klamm_base::metadata::{MetadataDelta, MetadataImage};
+use klamm_base::time::Mono;
+use klamm_base::{ErrorCode, ids};
 
 /// Reviews of all partitions within `replica.lag.time.max.ms`. Lag is measured this exactly.
 const REVIEWS: u32 = 10;
@@ -253,9 +253,9 @@ mod tests {
     };
 
     use super::*;
-    use crate::metadata::testing::{broker, claim, replay_all};
-    use crate::metadata::{MetadataRecord, RecordBatch};
-    use crate::replica::testing::{BROKER_EPOCH, OWN, Replicas, append, fetch, registration};
+    use crate::testing::{BROKER_EPOCH, OWN, Replicas, append, fetch, registration};
+    use klamm_base::metadata::testing::{broker, claim, replay_all};
+    use klamm_base::metadata::{MetadataRecord, RecordBatch};
 
     const REQUESTER: Requester = Requester {
         id: OWN,
@@ -289,7 +289,7 @@ mod tests {
             .with_error_code(code.map_or(0, |code| code.code()))
             .with_partition_epoch(partition_epoch);
         let topic = TopicResult::default()
-            .with_topic_id(crate::replica::testing::TOPIC)
+            .with_topic_id(crate::testing::TOPIC)
             .with_partitions(vec![partition]);
         AlterPartitionResponse::default().with_topics(vec![topic])
     }
@@ -348,7 +348,7 @@ mod tests {
         assert!(!read.isr_change_is_due, "one change at a time");
         replicas.change(|partition| partition.isr = [1, 2].into_iter().collect());
         let mut delta = MetadataDelta::default();
-        let topic = delta.topics.entry(crate::replica::testing::TOPIC);
+        let topic = delta.topics.entry(crate::testing::TOPIC);
         topic.or_default().partitions.insert(0);
         changes.follow(&replicas.manager, &delta);
         assert_eq!(next(&replicas, 1), Some(vec![1, 2, 3]));

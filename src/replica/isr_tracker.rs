@@ -19,11 +19,11 @@ use std::time::Duration;
 
 use smallvec::SmallVec;
 
-use crate::base::ErrorCode;
-use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::ids::{BrokerId, Offset};
-use crate::base::time::Mono;
-use crate::metadata::MetadataImage;
+use klamm_base::ErrorCode;
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::ids::{BrokerId, Offset};
+use klamm_base::metadata::MetadataImage;
+use klamm_base::time::Mono;
 
 /// The broker epoch of a follower that has not fetched yet. AlterPartition does not check it.
 const UNKNOWN_EPOCH: i64 = -1;
@@ -577,7 +577,14 @@ mod tests {
 
     #[test]
     fn fetch_counts_only_with_the_registered_broker_epoch() {
-        let image = crate::controller::testing::image_with_brokers([(2, None, false)]);
+        use klamm_base::metadata::MetadataRecord;
+        use klamm_base::metadata::testing::{broker, claim, replay_all};
+
+        let mut batch = claim(1);
+        batch
+            .records
+            .push(MetadataRecord::RegisterBroker(Box::new(broker(2))));
+        let image = replay_all(Default::default(), &[batch]);
         let registered = image.broker(2).unwrap().epoch;
         let is_eligible = |epoch| FollowerIdentity::of(&image, 2, epoch).map(|it| it.is_eligible);
         assert_eq!(

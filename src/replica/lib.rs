@@ -12,6 +12,6 @@ pub mod isr_changes;
 pub mod isr_tracker;
 pub mod manager;
 pub mod partition;
-#[cfg(test)]
+#[cfg(debug_assertions)]
 pub mod testing;
 pub mod waiters;

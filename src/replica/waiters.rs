@@ -12,7 +12,7 @@ use std::task::{Context, Poll};
 
 use futures_util::task::AtomicWaker;
 
-use crate::base::ids::Offset;
+use klamm_base::ids::Offset;
 
 /// Wakes one task. It can be registered with any number of partitions.
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ impl Signal {
     }
 
     /// Whether the signal was raised since the last time.
-    #[cfg(test)]
+    #[cfg(debug_assertions)]
     pub fn take(&self) -> bool {
         self.raised.swap(false, Ordering::AcqRel)
     }

@@ -8,11 +8,11 @@ use super::file_error::FileError;
 use super::free_space::NoRoom;
 use super::producer_state::ProducerStateError;
 use super::segment::{LookupError, Segment};
-use crate::base::ErrorCode;
-use crate::base::ids::Offset;
-use crate::base::remedy::explained;
-use crate::record::batches::{ChecksumMismatch, MalformedBatch};
-use crate::record::control::MalformedControlRecord;
+use klamm_base::ErrorCode;
+use klamm_base::ids::Offset;
+use klamm_base::remedy::explained;
+use klamm_protocol::record::batches::{ChecksumMismatch, MalformedBatch};
+use klamm_protocol::record::control::MalformedControlRecord;
 
 /// Why a log rejected a batch. Nothing was appended, except after [`AppendError::Offline`]: then
 /// the state is unknown.

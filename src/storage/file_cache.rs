@@ -14,7 +14,7 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-use crate::base::disk::{Disk, DiskFile, DiskMap, OpenMode};
+use klamm_base::disk::{Disk, DiskFile, DiskMap, OpenMode};
 
 /// A cache of open files; see the module.
 pub struct FileCache {
@@ -306,7 +306,7 @@ fn replace_by_prefix(disk: &dyn Disk, path: &Path, len: u64) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::disk::simulated::{Operation, SimulatedDisk};
+    use klamm_base::disk::simulated::{Operation, SimulatedDisk};
 
     fn path(n: usize) -> PathBuf {
         PathBuf::from(format!("/f{n}"))

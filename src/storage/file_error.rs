@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::base::remedy::explained;
+use klamm_base::remedy::explained;
 
 /// A file in a log directory could not be used.
 #[derive(Debug, thiserror::Error)]

@@ -108,12 +108,12 @@ impl<L> FlushQueue<L> {
         }
     }
 
-    #[cfg(test)]
+    #[cfg(debug_assertions)]
     pub fn take_urgent(&self) -> Vec<Arc<L>> {
         std::mem::take(&mut self.work.lock().urgent)
     }
 
-    #[cfg(test)]
+    #[cfg(debug_assertions)]
     pub fn take_background(&self) -> Option<Background<L>> {
         self.work.lock().next_background()
     }

@@ -13,7 +13,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
-use crate::base::disk::{Disk, Space};
+use klamm_base::disk::{Disk, Space};
 
 /// The floor is at most one part in this many of the file system.
 const LARGEST_SHARE: u64 = 20;
@@ -133,8 +133,8 @@ struct Measured {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::disk::OpenMode;
-    use crate::base::disk::simulated::SimulatedDisk;
+    use klamm_base::disk::OpenMode;
+    use klamm_base::disk::simulated::SimulatedDisk;
 
     fn room(min_free: u64) -> Room {
         let room = Room::default();

@@ -12,8 +12,8 @@ use std::path::Path;
 
 use super::checkpoint::{read_lines, write_lines};
 use super::file_error::FileError;
-use crate::base::disk::Disk;
-use crate::base::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset};
+use klamm_base::disk::Disk;
+use klamm_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset};
 
 /// File name in a partition's directory: a checkpoint with lines `epoch start_offset`.
 pub const FILE_NAME: &str = "leader-epoch-checkpoint";
@@ -233,7 +233,7 @@ impl LeaderEpochCache {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::disk::RealDisk;
+    use klamm_base::disk::RealDisk;
 
     fn cache(entries: &[(LeaderEpoch, Offset)]) -> LeaderEpochCache {
         let mut cache = LeaderEpochCache::new();

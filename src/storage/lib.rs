@@ -1,5 +1,5 @@
 //! Partition logs on disk, in Kafka's file formats. Files are written with `pwrite` and read
-//! through memory maps. The module is synchronous: it reaches files through `base::disk::Disk` and
+//! through memory maps. The module is synchronous: it reaches files through `klamm_base::disk::Disk` and
 //! receives the time as an argument. Methods that may block on the disk say so.
 //!
 //! ```text

@@ -6,7 +6,7 @@
 //! directories       topic-partition.<32 hex digits>-delete, -stray, -future
 //! ```
 
-use crate::base::ids::{Offset, TopicPartition};
+use klamm_base::ids::{Offset, TopicPartition};
 
 /// Longest file name that common file systems accept, in bytes.
 const NAME_MAX: usize = 255;

@@ -11,7 +11,7 @@
 //! Invariant: both fields strictly increase. The index can be rebuilt from the log, and lookups
 //! verify the batch that an entry points to.
 
-use crate::base::ids::Offset;
+use klamm_base::ids::Offset;
 
 pub const ENTRY_LEN: usize = 8;
 

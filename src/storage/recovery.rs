@@ -21,9 +21,9 @@ use super::scan::{BadBatch, BadBatchReason, LogScan};
 use super::segment::{LookupError, Segment};
 use super::transaction_index::AbortedTxn;
 use super::transaction_marker::marker_of;
-use crate::base::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset, TimestampMs};
-use crate::config::topic::TopicConfig;
-use crate::record::batch::{BatchHeader, HEADER_LEN};
+use klamm_base::config::topic::TopicConfig;
+use klamm_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset, TimestampMs};
+use klamm_protocol::record::batch::{BatchHeader, HEADER_LEN};
 
 /// What recovery removed from a log.
 #[derive(Clone, Debug)]

@@ -3,9 +3,9 @@
 
 use std::io;
 
-use crate::base::disk::DiskFile;
-use crate::record::batch::{BatchHeader, HEADER_LEN};
-use crate::record::batches::{Batch, ChecksumMismatch, MalformedBatch};
+use klamm_base::disk::DiskFile;
+use klamm_protocol::record::batch::{BatchHeader, HEADER_LEN};
+use klamm_protocol::record::batches::{Batch, ChecksumMismatch, MalformedBatch};
 
 /// Bytes per read.
 const WINDOW: usize = 1 << 20;

@@ -20,8 +20,8 @@ use serde::{Deserialize, Serialize};
 
 use super::file_error::FileError;
 use super::names::{FileKind, FileState, SET_ASIDE, SegmentFile, log_dir_name};
-use crate::base::disk::{Disk, OpenMode, Space};
-use crate::base::ids::{Offset, TimestampMs, TopicPartition};
+use klamm_base::disk::{Disk, OpenMode, Space};
+use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
 
 const DESCRIPTION: &str = "records.json";
 const RETENTION_MS: i64 = 7 * 24 * 3_600_000;

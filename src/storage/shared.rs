@@ -19,7 +19,7 @@ use super::flush_queue::FlushQueue;
 use super::journal::Journal;
 use super::journal::format::LogKey;
 use super::segment::Segment;
-use crate::base::ids::{Offset, TimestampMs, TopicId, TopicPartition};
+use klamm_base::ids::{Offset, TimestampMs, TopicId, TopicPartition};
 
 /// Receives the new durable end after a requested sync and when confirmations no longer wait for
 /// the disk, or the error if the directory failed. Called by a flusher's thread without any storage

@@ -11,7 +11,7 @@
 //! Invariant: timestamps strictly increase, offsets do not decrease.
 
 use super::offset_index::relative_offset;
-use crate::base::ids::{Offset, TimestampMs};
+use klamm_base::ids::{Offset, TimestampMs};
 
 pub const ENTRY_LEN: usize = 12;
 

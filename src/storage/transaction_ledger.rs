@@ -9,9 +9,9 @@ use std::ops::Range;
 
 use super::transaction_index::AbortedTxn;
 use super::transaction_marker::marker_of;
-use crate::base::ids::{Offset, ProducerId};
-use crate::record::batches::Batch;
-use crate::record::control::TransactionResult;
+use klamm_base::ids::{Offset, ProducerId};
+use klamm_protocol::record::batches::Batch;
+use klamm_protocol::record::control::TransactionResult;
 
 /// Most producers whose last marker is remembered. Without it, a first offset that is too low passes.
 const MAX_PRODUCERS: usize = 100_000;

@@ -2,14 +2,14 @@
 
 use super::error::AppendError;
 use super::producer_state::TimedMarker;
-use crate::record::batch::BatchHeader;
-use crate::record::compression::Codec;
-use crate::record::control::{ControlRecordType, EndTransactionMarker};
-use crate::record::records::records;
+use klamm_protocol::record::batch::BatchHeader;
+use klamm_protocol::record::compression::Codec;
+use klamm_protocol::record::control::{ControlRecordType, EndTransactionMarker};
+use klamm_protocol::record::records::records;
 
 /// The transaction marker in a producer's control batch. `None` for data, other control records,
 /// and batches emptied by compaction.
-pub(in crate::storage) fn marker_of(
+pub(crate) fn marker_of(
     header: &BatchHeader,
     body: &[u8],
 ) -> Result<Option<TimedMarker>, AppendError> {

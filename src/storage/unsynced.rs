@@ -9,7 +9,7 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::base::disk::{DirEntry, Disk, DiskFile, LockAttempt, OpenMode, Space};
+use klamm_base::disk::{DirEntry, Disk, DiskFile, LockAttempt, OpenMode, Space};
 
 pub(super) struct Unsynced(pub Arc<dyn Disk>);
 

@@ -2,9 +2,9 @@
 
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::{DeleteAclsRequest, FetchRequest};
-use klamm::base::ErrorCode;
+use klamm_base::ErrorCode;
 
-use crate::rights::{self, ALLOW, ANY, acl, all, connect, create};
+use crate::authorization::rights::{self, ALLOW, ANY, acl, all, connect, create};
 use crate::support::TestNode;
 use crate::support::everyday::{fetch_request, text};
 

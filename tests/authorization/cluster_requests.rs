@@ -10,8 +10,8 @@ use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::*;
 
-use crate::rights::{self, ALLOW, ANY, acl};
-use crate::row::{Row, new, row, shown};
+use crate::authorization::rights::{self, ALLOW, ANY, acl};
+use crate::authorization::row::{Row, new, row, shown};
 use crate::support::everyday::{text, topic_name};
 
 pub fn rows() -> Vec<Row> {

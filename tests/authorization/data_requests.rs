@@ -18,11 +18,11 @@ use kafka_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest as Markers,
 };
 use kafka_protocol::messages::*;
-use klamm::protocol::supplement::WriteTxnMarkersRequest;
-use klamm::record::builder::{BatchBuilder, Producer};
-use klamm::record::compression::Codec;
+use klamm_protocol::record::builder::{BatchBuilder, Producer};
+use klamm_protocol::record::compression::Codec;
+use klamm_protocol::supplement::WriteTxnMarkersRequest;
 
-use crate::row::{Row, new, row, shown};
+use crate::authorization::row::{Row, new, row, shown};
 use crate::support::everyday::{batch, fetch_request, produce_request, text, topic_name};
 
 const ID: &str = "x";

@@ -4,9 +4,9 @@ use kafka_protocol::messages::alter_configs_request::{AlterConfigsResource, Alte
 use kafka_protocol::messages::{
     AlterConfigsRequest, FindCoordinatorRequest, ShareGroupHeartbeatRequest,
 };
-use klamm::base::ErrorCode::{InvalidConfig, TopicAuthorizationFailed};
+use klamm_base::ErrorCode::{InvalidConfig, TopicAuthorizationFailed};
 
-use crate::rights::{ALLOW, DENY, acl, create, log_in, secured};
+use crate::authorization::rights::{ALLOW, DENY, acl, create, log_in, secured};
 use crate::support::Client;
 use crate::support::everyday::{error, text, topic_name};
 use crate::support::process::BrokerProcess;
@@ -77,7 +77,7 @@ impl Queue {
 }
 
 /// AlterConfigs for the group.
-fn replace(client: &mut Client, settings: &[&str]) -> Option<klamm::base::ErrorCode> {
+fn replace(client: &mut Client, settings: &[&str]) -> Option<klamm_base::ErrorCode> {
     let configs = settings.iter().map(|setting| {
         let (key, value) = setting.split_once('=').unwrap();
         AlterableConfig::default()

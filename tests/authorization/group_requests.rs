@@ -11,11 +11,11 @@ use kafka_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
 use kafka_protocol::messages::*;
-use klamm::protocol::streams::{
+use klamm_protocol::streams::{
     StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest, Subtopology, Topology,
 };
 
-use crate::row::{Row, new, row, shown};
+use crate::authorization::row::{Row, new, row, shown};
 use crate::support::everyday::{text, topic_name};
 
 /// A group without members or offsets.

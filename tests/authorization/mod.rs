@@ -4,11 +4,7 @@
 //! `kafka-4.3.1.tsv` has the answers of Apache Kafka. To record them again, start Kafka with
 //! StandardAuthorizer, `super.users=User:admin`, and a listener for SASL/PLAIN that knows the users
 //! that `login_module_knows_every_user` prints, and run
-//! `KLAMM_RECORD=HOST:PORT cargo test --test authorization`.
-
-#[path = "../support/mod.rs"]
-#[allow(unused)]
-mod support;
+//! `KLAMM_RECORD=HOST:PORT cargo test --test integration authorization`.
 
 mod changes;
 mod cluster_requests;

@@ -8,13 +8,15 @@ use std::time::{Duration, Instant};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{FindCoordinatorRequest, InitProducerIdRequest, MetadataRequest};
-use klamm::api::table::for_clients;
+use klamm_broker::api::table::for_clients;
 
-use crate::rights::{self, ALLOW, DENY, acl, log_in};
-use crate::row::{Row, World};
+use crate::authorization::rights::{self, ALLOW, DENY, acl, log_in};
+use crate::authorization::row::{Row, World};
+use crate::authorization::{
+    cluster_requests, data_requests, group_requests, share_requests, topic_requests,
+};
 use crate::support::everyday::text;
 use crate::support::{Client, DEADLINE};
-use crate::{cluster_requests, data_requests, group_requests, share_requests, topic_requests};
 
 const RECORDED: &str = include_str!("kafka-4.3.1.tsv");
 /// The errors for missing rights.

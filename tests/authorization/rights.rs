@@ -4,7 +4,7 @@ use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::{
     CreateAclsRequest, DescribeAclsRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
 };
-use klamm::metadata::access::{AclOperation, AclResourceType};
+use klamm_base::metadata::access::{AclOperation, AclResourceType};
 
 use crate::support::everyday::text;
 use crate::support::{Client, TestNode};

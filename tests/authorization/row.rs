@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
-use klamm::protocol::ApiRequest;
+use klamm_protocol::ApiRequest;
 use uuid::Uuid;
 
 use crate::support::Client;

@@ -6,11 +6,11 @@ use kafka_protocol::messages::{
     AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, FindCoordinatorRequest,
     ShareGroupDescribeRequest, ShareGroupHeartbeatRequest,
 };
-use klamm::protocol::fields::ByTopic;
-use klamm::protocol::share::*;
-use klamm::protocol::share_state::*;
+use klamm_protocol::fields::ByTopic;
+use klamm_protocol::share::*;
+use klamm_protocol::share_state::*;
 
-use crate::row::{Row, World, codes, new, row};
+use crate::authorization::row::{Row, World, codes, new, row};
 use crate::support::everyday::{text, topic_name};
 
 const READ_BOTH: &str = "READ group s, READ topic t";

@@ -12,7 +12,7 @@ use kafka_protocol::messages::incremental_alter_configs_request::{
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::*;
 
-use crate::row::{Row, World, new, row, shown};
+use crate::authorization::row::{Row, World, new, row, shown};
 use crate::support::everyday::{text, topic_name};
 
 fn metadata(names: &[&str]) -> MetadataRequest {

@@ -1,9 +1,9 @@
 //! Frames with wrong lengths, incomplete frames, noise, and unknown APIs and versions.
 
-use klamm::api::table;
+use klamm_broker::api::table;
 
-use crate::attack::{Victim, header};
-use crate::protocol_support::Random;
+use crate::bad_input::attack::{Victim, header};
+use crate::protocol::support::Random;
 
 #[test]
 fn absurd_length_closes_the_connection_without_buffering() {
@@ -58,7 +58,7 @@ fn incomplete_frames_release_their_memory() {
         // The same, with a reset instead of an orderly close.
         victim.attacker().send(&frame[..cut]);
     }
-    crate::attack::wait_until("the sockets are closed", || {
+    crate::bad_input::attack::wait_until("the sockets are closed", || {
         victim.broker.open_descriptors() <= descriptors
     });
     victim.still_works();

@@ -2,12 +2,6 @@
 //! process. At the end of each test an ordinary client still works, nothing panicked, and the
 //! memory is released.
 
-#[path = "../protocol_support/mod.rs"]
-mod protocol_support;
-#[path = "../support/mod.rs"]
-#[allow(unused)]
-mod support;
-
 mod attack;
 mod frames;
 mod records;

@@ -9,10 +9,10 @@ use kafka_protocol::messages::{
     TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
-use klamm::base::ErrorCode;
-use klamm::protocol::shape::MAX_ELEMENTS;
+use klamm_base::ErrorCode;
+use klamm_protocol::shape::MAX_ELEMENTS;
 
-use crate::attack::Victim;
+use crate::bad_input::attack::Victim;
 use crate::support::Client;
 use crate::support::everyday::{error, text};
 

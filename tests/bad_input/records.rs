@@ -1,12 +1,12 @@
 //! Invalid batches: each is rejected with Kafka's error code and leaves nothing in the log.
 
 use bytes::Bytes;
-use klamm::base::ErrorCode;
-use klamm::record::batch::{BatchHeader, CRC_START, HEADER_LEN, attributes, checksum};
-use klamm::record::builder::{BatchBuilder, Producer};
-use klamm::record::compression::{Codec, Compression, compress};
+use klamm_base::ErrorCode;
+use klamm_protocol::record::batch::{BatchHeader, CRC_START, HEADER_LEN, attributes, checksum};
+use klamm_protocol::record::builder::{BatchBuilder, Producer};
+use klamm_protocol::record::compression::{Codec, Compression, compress};
 
-use crate::attack::Victim;
+use crate::bad_input::attack::Victim;
 use crate::support::Client;
 use crate::support::everyday::{batch, error, produce_request};
 

@@ -14,13 +14,13 @@ use kafka_protocol::messages::{
     DescribeGroupsRequest, DescribeProducersRequest, FetchRequest, GroupId, JoinGroupRequest,
     ListOffsetsRequest, MetadataRequest, OffsetCommitRequest, ProduceRequest, SyncGroupRequest,
 };
-use klamm::api::table;
-use klamm::base::ErrorCode;
-use klamm::protocol::ApiRequest;
-use klamm::protocol::shape::MAX_ELEMENTS;
+use klamm_base::ErrorCode;
+use klamm_broker::api::table;
+use klamm_protocol::ApiRequest;
+use klamm_protocol::shape::MAX_ELEMENTS;
 
-use crate::attack::{Victim, header, wait_until};
-use crate::protocol_support::{Random, Visit, dream, encode, versions, visit_every_request};
+use crate::bad_input::attack::{Victim, header, wait_until};
+use crate::protocol::support::{Random, Visit, dream, encode, versions, visit_every_request};
 use crate::support::everyday::{batch, error, fetch_request, produce_request, text, topic_name};
 use crate::support::{Client, request_frame};
 

@@ -11,11 +11,11 @@ use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::*;
-use klamm::base::ErrorCode::{self, *};
-use klamm::record::builder::BatchBuilder;
-use klamm::record::compression::Codec;
+use klamm_base::ErrorCode::{self, *};
+use klamm_protocol::record::builder::BatchBuilder;
+use klamm_protocol::record::compression::Codec;
 
-use crate::attack::Victim;
+use crate::bad_input::attack::Victim;
 use crate::support::everyday::{error, fetch_request, produce_request, text, topic_name};
 use crate::support::{Client, request_frame};
 

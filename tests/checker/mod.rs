@@ -5,12 +5,6 @@
 //! One seed decides what each client does and when the broker is killed. `benches/checker.rs` runs
 //! it for any length of time.
 
-#[allow(unused)]
-#[path = "../support/mod.rs"]
-mod support;
-#[path = "../support/random.rs"]
-mod random;
-
 mod analysis;
 mod classes;
 mod faults;
@@ -19,8 +13,9 @@ mod nemesis;
 mod proxy;
 mod trial;
 // As in `benches/checker.rs`, so that its modules are found beside it.
-#[path = "workload.rs"]
 mod workload;
+
+use crate::support;
 
 use nemesis::{OF_NETWORK, OF_PROCESSES};
 use support::process::network::Network;

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use crate::random::Random;
 use crate::support::process::BrokerProcess;
 use crate::support::process::network::Network;
+use crate::support::random::Random;
 
 use super::workload::Run;
 

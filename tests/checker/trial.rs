@@ -1,10 +1,10 @@
 //! One run of the checker on a new cluster.
 
-use crate::analysis::{Report, analyze};
-use crate::nemesis::{self, Fault};
+use super::analysis::{Report, analyze};
+use super::nemesis::{self, Fault};
+use super::workload::{Crowd, Run, TOPIC};
 use crate::support::cluster::Cluster;
 use crate::support::process::network::Network;
-use crate::workload::{Crowd, Run, TOPIC};
 
 const SETTINGS: [&str; 7] = [
     "group.consumer.heartbeat.interval.ms=1000",

@@ -3,8 +3,8 @@
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use crate::cli::terminal::Terminal;
 use crate::support::TestNode;
-use crate::terminal::Terminal;
 
 const BRIEFLY: &str = "--warmup 0.1 --seconds 0.3 --rounds 1 --no-sync";
 

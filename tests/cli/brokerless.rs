@@ -1,6 +1,6 @@
 //! Commands without a broker: completions, manual pages, the version, and the configuration.
 
-use crate::terminal::Terminal;
+use crate::cli::terminal::Terminal;
 
 #[test]
 fn shells_complete() {

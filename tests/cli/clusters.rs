@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use kafka_protocol::messages::ApiVersionsRequest;
 use serde_json::json;
 
+use crate::cli::terminal::Terminal;
 use crate::support::TestNode;
-use crate::terminal::Terminal;
 
 #[test]
 fn the_cluster_is_shown() {

@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
+use crate::cli::terminal::Terminal;
 use crate::support::TestNode;
-use crate::terminal::Terminal;
 
 #[test]
 fn topic_configuration_accepts_and_shows_units() {

@@ -2,8 +2,8 @@
 
 use std::process::{Command, Stdio};
 
+use crate::cli::terminal::Terminal;
 use crate::support::TestNode;
-use crate::terminal::Terminal;
 
 #[test]
 fn records_are_copied_completely_and_once() {

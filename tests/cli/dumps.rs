@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
+use crate::cli::terminal::Terminal;
 use crate::support::process::{BrokerProcess, Launch};
-use crate::terminal::Terminal;
 
 const LOG: &str = "orders-0/00000000000000000000.log";
 

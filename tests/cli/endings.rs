@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::cli::terminal::Terminal;
 use crate::support::TestNode;
 use crate::support::process::BrokerProcess;
-use crate::terminal::Terminal;
 
 /// Longest time that a command may take to end after Ctrl-C on a busy machine. Without a broker, it
 /// once took a minute (two `--timeout`s).

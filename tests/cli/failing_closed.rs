@@ -7,18 +7,18 @@ use std::path::Path;
 
 use futures_util::future::join_all;
 use kafka_protocol::messages::MetadataRequest;
-use klamm::config::def::tls::TlsConfig;
-use klamm::remote::{ClientOptions, Connection, Credentials};
-use klamm::security::tls::TlsClient;
+use klamm_base::config::def::tls::TlsConfig;
+use klamm_network::connection::{ClientOptions, Connection, Credentials};
+use klamm_network::security::tls::TlsClient;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed, TestRunner};
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType, IsCa, KeyPair,
 };
 
-use crate::served::Served;
+use crate::cli::served::Served;
+use crate::cli::terminal::Terminal;
 use crate::support::process::own_port;
-use crate::terminal::Terminal;
 
 const SECURE: &str = "--data data --listen 127.0.0.1:0";
 const PROFILE: &str = "--profile ./.config/klamm/secure.toml";

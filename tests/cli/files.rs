@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
+use crate::cli::terminal::Terminal;
 use crate::support::TestNode;
-use crate::terminal::Terminal;
 
 /// A text in the encodings and with the line ends of common programs.
 fn variants(text: &str) -> Vec<(&'static str, Vec<u8>)> {

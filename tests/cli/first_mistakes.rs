@@ -2,9 +2,9 @@
 
 use std::net::TcpListener;
 
+use crate::cli::terminal::Terminal;
 use crate::support::TestNode;
 use crate::support::process::Launch;
-use crate::terminal::Terminal;
 
 #[test]
 fn there_is_no_broker() {

@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
+use crate::cli::terminal::Terminal;
 use crate::support::TestNode;
-use crate::terminal::Terminal;
 
 /// A node with ten records in `orders`, of which group `billing` has read the first four.
 fn with_a_group() -> (TestNode, Terminal) {

@@ -20,8 +20,5 @@ mod secured_clusters;
 mod security;
 mod served;
 mod signals;
-#[allow(unused)]
-#[path = "../support/mod.rs"]
-mod support;
-mod terminal;
+pub mod terminal;
 mod topics;

@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
+use crate::cli::terminal::Terminal;
 use crate::support::cluster::Cluster;
-use crate::terminal::Terminal;
 
 /// The node ids in a JSON field of each node.
 fn nodes_with(status: &Value, field: &str, value: Value) -> Vec<i64> {

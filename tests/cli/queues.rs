@@ -3,9 +3,9 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
+use crate::cli::terminal::Terminal;
 use crate::support::TestNode;
 use crate::support::cluster::Cluster;
-use crate::terminal::Terminal;
 
 #[test]
 fn a_worker_takes_only_the_records_that_it_prints() {

@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
+use crate::cli::terminal::Terminal;
 use crate::support::TestNode;
-use crate::terminal::Terminal;
 
 fn lines(text: &str) -> Vec<Value> {
     text.lines()

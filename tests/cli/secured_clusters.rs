@@ -3,9 +3,9 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use crate::served::Served;
+use crate::cli::served::Served;
+use crate::cli::terminal::Terminal;
 use crate::support::process::own_port;
-use crate::terminal::Terminal;
 
 const MORE_OPEN: &str = "more open than the other nodes";
 const AUTHORIZER: &str =

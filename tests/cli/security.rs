@@ -2,9 +2,9 @@
 
 use std::os::unix::fs::PermissionsExt;
 
-use crate::served::Served;
+use crate::cli::served::Served;
+use crate::cli::terminal::Terminal;
 use crate::support::process::{BrokerProcess, Launch};
-use crate::terminal::Terminal;
 
 const ADMIN: &str = "[name=admin,password=admin-secret]";
 

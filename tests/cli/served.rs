@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::terminal::{Terminal, words};
+use crate::cli::terminal::{Terminal, words};
 
 /// A running node. The home of its user is the directory of the terminal.
 pub struct Served {

@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
+use crate::cli::terminal::Terminal;
 use crate::support::TestNode;
-use crate::terminal::Terminal;
 
 #[test]
 fn topic_is_created_described_altered_and_deleted() {

@@ -6,15 +6,15 @@ use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
 };
-use klamm::base::ErrorCode;
-use klamm::protocol::supplement::WriteTxnMarkersRequest;
+use klamm_base::ErrorCode;
+use klamm_protocol::supplement::WriteTxnMarkersRequest;
 
-use crate::by_hand::{Speaks, Txn, patiently, read_settled};
 use crate::support::Client;
 use crate::support::cluster::Cluster;
 use crate::support::everyday::{text, topic_name};
 use crate::support::process::Launch;
 use crate::support::share::{ACCEPT, Session, configure, create_group};
+use crate::transactions::by_hand::{Speaks, Txn, patiently, read_settled};
 
 const TOPIC_RESOURCE: i8 = 2;
 const OFTEN: &str = "log.retention.check.interval.ms=100";

@@ -12,12 +12,12 @@ use kafka_protocol::messages::{
     FindCoordinatorRequest, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse,
     OffsetCommitRequest, SyncGroupRequest,
 };
-use klamm::base::ErrorCode;
+use klamm_base::ErrorCode;
 
-use crate::by_hand::{Speaks, Txn, patiently, read_settled, stable_offset};
 use crate::support::Client;
 use crate::support::cluster::Cluster;
 use crate::support::everyday::{error, text, topic_name};
+use crate::transactions::by_hand::{Speaks, Txn, patiently, read_settled, stable_offset};
 
 const TOPIC: &str = "orders";
 const PARTITIONS: usize = 6;

@@ -4,10 +4,10 @@ use std::fs;
 use std::os::unix::fs::FileExt;
 use std::process::Command;
 
-use klamm::record::batches::batches;
-use klamm::record::builder::BatchBuilder;
-use klamm::record::compression::Codec;
-use klamm::record::records::records;
+use klamm_protocol::record::batches::batches;
+use klamm_protocol::record::builder::BatchBuilder;
+use klamm_protocol::record::compression::Codec;
+use klamm_protocol::record::records::records;
 
 use crate::support::cluster::Cluster;
 use crate::support::share::{Session, create_group};

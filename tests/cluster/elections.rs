@@ -5,7 +5,7 @@ use std::fs;
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest};
 use serde_json::{Value, json};
 
-use crate::identity::back_up;
+use crate::cluster::identity::back_up;
 use crate::support::cluster::Cluster;
 use crate::support::process::Launch;
 

@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use klamm::base::ErrorCode;
+use klamm_base::ErrorCode;
 
-use crate::load::Load;
+use crate::cluster::load::Load;
 use crate::support::cluster::Cluster;
 use crate::support::everyday::{batch, produce_request};
 

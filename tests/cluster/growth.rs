@@ -1,6 +1,6 @@
 //! A node that has data gets other nodes. Its topics, groups and clients go on.
 
-use crate::load::Load;
+use crate::cluster::load::Load;
 use crate::support::cluster::Cluster;
 
 #[test]

@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
     CreateTopicsRequest, FindCoordinatorRequest, InitProducerIdRequest, MetadataRequest,
     UnregisterBrokerRequest,
 };
-use klamm::base::ErrorCode;
+use klamm_base::ErrorCode;
 
 use crate::support::Client;
 use crate::support::cluster::Cluster;

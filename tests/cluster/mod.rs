@@ -1,13 +1,6 @@
 //! Clusters of real processes: nodes join, leaders are killed, nodes restart one after the other.
 //! Acknowledged records stay, and all replicas are equal.
 
-#[allow(unused)]
-#[path = "../support/mod.rs"]
-mod support;
-
-#[allow(unused)]
-#[path = "../transactions/by_hand.rs"]
-mod by_hand;
 mod agreement;
 mod coordinators;
 mod copies;

@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use kafka_protocol::messages::{FindCoordinatorRequest, MetadataRequest};
-use klamm::base::ErrorCode;
+use klamm_base::ErrorCode;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
 
-use crate::by_hand::read_settled;
-use crate::load::Load;
+use crate::cluster::load::Load;
 use crate::support::cluster::Cluster;
 use crate::support::everyday::{batch, error, fetch_request, text};
 use crate::support::process::network::Network;
+use crate::transactions::by_hand::read_settled;
 
 const TOPIC: &str = "orders";
 /// librdkafka may return to an isolated node several times before it tries another one.

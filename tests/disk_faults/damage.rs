@@ -8,12 +8,14 @@ use std::process::Command;
 use kafka_protocol::messages::describe_topic_partitions_request::TopicRequest;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{DescribeTopicPartitionsRequest, MetadataRequest};
-use klamm::base::ErrorCode;
+use klamm_base::ErrorCode;
 
+use crate::disk_faults::{
+    assert_not_served, assert_records, files_below, stopped_with_records, write,
+};
 use crate::support::Client;
 use crate::support::everyday::{error, topic_name};
 use crate::support::process::BrokerProcess;
-use crate::{assert_not_served, assert_records, files_below, stopped_with_records, write};
 
 /// Asserts what clients see of partition 0 of a topic: error, leader, and offline replicas.
 fn assert_seen(client: &mut Client, topic: &str, expected: (Option<ErrorCode>, i32, &[i32])) {
@@ -156,7 +158,7 @@ fn flipped_bit_damages_only_its_batch() {
     let Ok(fetched) = client.try_fetch("t", 0, 0, 1 << 20) else {
         panic!("the broker checks stored batches")
     };
-    let damaged = klamm::record::batches::batches(&fetched.records)
+    let damaged = klamm_protocol::record::batches::batches(&fetched.records)
         .next()
         .unwrap()
         .unwrap();

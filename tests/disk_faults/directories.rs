@@ -7,13 +7,13 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use klamm::base::ErrorCode;
+use klamm_base::ErrorCode;
 
-use crate::support::Client;
-use crate::support::process::{BrokerProcess, Launch};
-use crate::{
+use crate::disk_faults::{
     STORAGE, SmallDisk, assert_not_served, files_below, stopped_with_records, value, write,
 };
+use crate::support::Client;
+use crate::support::process::{BrokerProcess, Launch};
 
 /// A broker with the topic t, which has partitions in both directories. Returns those in the second
 /// one, too.

@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::{CreateTopicsRequest, FindCoordinatorRequest};
-use klamm::base::ErrorCode;
+use klamm_base::ErrorCode;
 
+use crate::disk_faults::{STORAGE, SmallDisk, assert_records, write};
 use crate::support::Client;
 use crate::support::everyday::{error, text, topic_name};
 use crate::support::process::Launch;
-use crate::{STORAGE, SmallDisk, assert_records, write};
 
 /// Writes records of 32 KiB until the broker rejects one. Returns the offset of that one.
 fn write_until_rejected(client: &mut Client, topic: &str, from: i64) -> i64 {

@@ -4,13 +4,11 @@
 //!
 //! Some tests mount a small file system. They are skipped with a message where that is not allowed.
 
-#[path = "../support/mod.rs"]
-#[allow(unused)]
-mod support;
-
 mod damage;
 mod directories;
 mod full;
+
+use crate::support;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -20,7 +18,7 @@ use std::process::{Command, Stdio};
 
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{BrokerId, ListOffsetsRequest};
-use klamm::base::ErrorCode;
+use klamm_base::ErrorCode;
 use support::Client;
 use support::everyday::{batch, error, topic_name};
 use support::process::BrokerProcess;

@@ -1,9 +1,9 @@
 //! Limits that are changed while the broker runs.
 
 use kafka_protocol::messages::ApiVersionsRequest;
-use klamm::base::ErrorCode;
+use klamm_base::ErrorCode;
 
-use crate::configs::{BROKER, DELETE, SET, TOPIC, alter, create_topic, value};
+use crate::every_api::configs::{BROKER, DELETE, SET, TOPIC, alter, create_topic, value};
 use crate::support::everyday::batch;
 use crate::support::{Client, TestNode};
 

@@ -8,11 +8,11 @@ use kafka_protocol::messages::{
     ApiVersionsRequest, BrokerId, DescribeClusterRequest, DescribeLogDirsRequest,
     DescribeQuorumRequest, UnregisterBrokerRequest, UpdateFeaturesRequest,
 };
-use klamm::base::ErrorCode;
+use klamm_base::ErrorCode;
 
+use crate::every_api::told::{code, outcome};
 use crate::support::everyday::{text, topic_name};
 use crate::support::{Client, TestNode};
-use crate::told::{code, outcome};
 
 #[test]
 fn describe_cluster_answers_in_every_version() {

@@ -14,12 +14,12 @@ use kafka_protocol::messages::{
     IncrementalAlterConfigsRequest, ListConfigResourcesRequest, ListConfigResourcesResponse,
 };
 use kafka_protocol::protocol::StrBytes;
-use klamm::base::ErrorCode;
-use klamm::metadata::ResourceType;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::ResourceType;
 
+use crate::every_api::told::outcome;
 use crate::support::everyday::{text, topic_name};
 use crate::support::{Client, TestNode};
-use crate::told::outcome;
 
 pub const TOPIC: i8 = 2;
 pub const BROKER: i8 = 4;

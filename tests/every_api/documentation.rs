@@ -1,15 +1,15 @@
 //! Generates `docs/protocol.md` from the table of APIs and compares it with the ApiVersions
 //! response of Apache Kafka 4.3.1.
 //!
-//! `KLAMM_REGENERATE=1 cargo test --test every_api documentation` writes the page. Each difference
+//! `KLAMM_REGENERATE=1 cargo test --test integration every_api::documentation` writes the page. Each difference
 //! from Kafka needs a note with the reason; a note without a difference fails the test.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::path::Path;
 
-use klamm::api::table::{APIS, for_clients};
-use klamm::metadata::features::SUPPORTED;
+use klamm_base::metadata::features::SUPPORTED;
+use klamm_broker::api::table::{APIS, for_clients};
 
 const KAFKA_APIS: &str = include_str!("kafka-4.3.1-apis.tsv");
 const KAFKA_FEATURES: &str = include_str!("kafka-4.3.1-features.tsv");
@@ -17,8 +17,8 @@ const KAFKA_FEATURES: &str = include_str!("kafka-4.3.1-features.tsv");
 const INTRODUCTION: &str = "\
 # Protocol
 
-This page is generated from the table in `src/api/table.rs`. After a change, run
-`KLAMM_REGENERATE=1 cargo test --test every_api documentation`.
+This page is generated from the table in `src/broker/api/table.rs`. After a change, run
+`KLAMM_REGENERATE=1 cargo test --test integration every_api::documentation`.
 
 klamm supports the listed versions completely, with the errors and messages of Apache Kafka 4.3.1
 unless the last column describes a difference. Clients learn the versions from ApiVersions and need
@@ -259,7 +259,7 @@ fn the_committed_page_is_up_to_date() {
     let found = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
         found == expected,
-        "docs/protocol.md is out of date: KLAMM_REGENERATE=1 cargo test --test every_api documentation"
+        "docs/protocol.md is out of date: KLAMM_REGENERATE=1 cargo test --test integration every_api::documentation"
     );
 }
 

@@ -4,10 +4,10 @@
 use std::fmt::Debug;
 
 use kafka_protocol::messages::{ApiVersionsRequest, ProduceRequest};
-use klamm::api::table;
-use klamm::protocol::{ApiRequest, shape};
+use klamm_broker::api::table;
+use klamm_protocol::{ApiRequest, shape};
 
-use crate::protocol_support::{Visit, dream, encode, versions, visit_every_request};
+use crate::protocol::support::{Visit, dream, encode, versions, visit_every_request};
 use crate::support::{Client, TestNode};
 
 /// Ids that a random request does not contain, so that it cannot unregister this node.

@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages::fetch_request::{FetchTopic, ReplicaState};
 use kafka_protocol::messages::{BrokerId, FetchRequest};
-use klamm::base::ErrorCode;
+use klamm_base::ErrorCode;
 
 use crate::support::TestNode;
 use crate::support::everyday::{batch, error, fetch_request, topic_name};

@@ -3,12 +3,6 @@
 // Tables of test cases are easier to read in place than with named types.
 #![allow(clippy::type_complexity)]
 
-#[path = "../protocol_support/mod.rs"]
-mod protocol_support;
-#[path = "../support/mod.rs"]
-#[allow(unused)]
-mod support;
-
 mod changed_limits;
 mod cluster;
 mod replicas;

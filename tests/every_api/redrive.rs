@@ -1,9 +1,9 @@
 //! `klamm share redrive` sends each record back once, and forgets none that it cannot send.
 
-use klamm::record::builder::BatchBuilder;
-use klamm::record::compression::Codec;
+use klamm_protocol::record::builder::BatchBuilder;
+use klamm_protocol::record::compression::Codec;
 
-use crate::share::{DEAD_LETTERS, dead_letters, klamm, member, queue, run};
+use crate::every_api::share::{DEAD_LETTERS, dead_letters, klamm, member, queue, run};
 use crate::support::Client;
 use crate::support::process::BrokerProcess;
 use crate::support::share::{REJECT, create_group};

@@ -10,10 +10,10 @@ use kafka_protocol::messages::{
     ListPartitionReassignmentsRequest,
 };
 
+use crate::every_api::told::{code, outcome};
+use crate::every_api::topics::{TIMEOUT_MS, assert_created, topic};
 use crate::support::TestNode;
 use crate::support::everyday::topic_name;
-use crate::told::{code, outcome};
-use crate::topics::{TIMEOUT_MS, assert_created, topic};
 
 /// Partitions by topic.
 type Partitions<'a> = &'a [(&'a str, &'a [i32])];

@@ -1,8 +1,8 @@
 //! An idempotent producer with several batches under way is not told that they are out of order.
 
-use klamm::base::ErrorCode::{self, OutOfOrderSequenceNumber, UnknownTopicOrPartition};
-use klamm::record::builder::{BatchBuilder, Producer};
-use klamm::record::compression::Codec;
+use klamm_base::ErrorCode::{self, OutOfOrderSequenceNumber, UnknownTopicOrPartition};
+use klamm_protocol::record::builder::{BatchBuilder, Producer};
+use klamm_protocol::record::compression::Codec;
 
 use crate::support::Client;
 use crate::support::process::BrokerProcess;

@@ -4,12 +4,12 @@ use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::ShareGroupHeartbeatRequest;
-use klamm::base::ErrorCode;
-use klamm::protocol::fields::ByTopic;
-use klamm::protocol::share::*;
-use klamm::record::builder::BatchBuilder;
-use klamm::record::compression::Codec;
-use klamm::record::owned::{Record, decode};
+use klamm_base::ErrorCode;
+use klamm_protocol::fields::ByTopic;
+use klamm_protocol::record::builder::BatchBuilder;
+use klamm_protocol::record::compression::Codec;
+use klamm_protocol::record::owned::{Record, decode};
+use klamm_protocol::share::*;
 
 use crate::support::Client;
 use crate::support::cluster::Cluster;

@@ -1,7 +1,7 @@
 //! Short forms of responses for tables of test cases.
 
 use kafka_protocol::protocol::StrBytes;
-use klamm::base::ErrorCode;
+use klamm_base::ErrorCode;
 
 /// An error code with its message: `Code` or `Code: message`.
 pub fn outcome(code: i16, message: &Option<StrBytes>) -> String {

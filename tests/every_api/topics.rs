@@ -16,10 +16,10 @@ use kafka_protocol::messages::{
 };
 use uuid::Uuid;
 
-use crate::replicas::elect;
+use crate::every_api::replicas::elect;
+use crate::every_api::told::{code, outcome};
 use crate::support::everyday::{text, topic_name};
 use crate::support::{Client, TestNode};
-use crate::told::{code, outcome};
 
 pub const TIMEOUT_MS: i32 = 30_000;
 

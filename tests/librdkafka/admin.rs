@@ -10,7 +10,7 @@ use rdkafka::consumer::{CommitMode, Consumer};
 use rdkafka::error::RDKafkaErrorCode as Code;
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
-use crate::client::*;
+use crate::librdkafka::client::*;
 
 /// Number of partitions of a topic; `None` if it does not exist.
 fn partitions(admin: &Admin, topic: &str) -> usize {

@@ -16,7 +16,7 @@ use rdkafka::message::{DeliveryResult, Header, Headers, Message, OwnedHeaders};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer, ProducerContext};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
-use crate::process::BrokerProcess;
+use crate::support::process::BrokerProcess;
 
 /// Limit for any operation, on a machine that runs other tests at the same time.
 pub const PATIENCE: Duration = Duration::from_secs(120);

@@ -13,8 +13,8 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::message::Message;
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
-use crate::client::*;
-use crate::process::BrokerProcess;
+use crate::librdkafka::client::*;
+use crate::support::process::BrokerProcess;
 
 /// The protocol of KIP-848.
 const CONSUMER_PROTOCOL: (&str, &str) = ("group.protocol", "consumer");

@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use klamm::record::batches::batches;
-use klamm::record::compression::Codec;
+use klamm_protocol::record::batches::batches;
+use klamm_protocol::record::compression::Codec;
 use rdkafka::consumer::Consumer;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
-use crate::client::*;
+use crate::librdkafka::client::*;
 
 const T0: i64 = 1_700_000_000_000;
 
@@ -144,7 +144,7 @@ fn only_the_oversized_record_is_rejected() {
 }
 
 /// An idempotent producer that continues while the broker goes down, by `end`, and comes back.
-fn once_and_in_order(end: fn(&mut crate::process::BrokerProcess)) {
+fn once_and_in_order(end: fn(&mut crate::support::process::BrokerProcess)) {
     let mut broker = broker(&[]);
     Admin::new(&broker).create("once", 3, &[]);
     let sender = Sender::new(
@@ -203,7 +203,7 @@ fn idempotent_producer_survives_stops_of_the_broker() {
 
 #[test]
 fn idempotent_producer_survives_crashes_of_the_broker() {
-    once_and_in_order(crate::process::BrokerProcess::kill);
+    once_and_in_order(crate::support::process::BrokerProcess::kill);
 }
 
 #[test]

@@ -1,7 +1,13 @@
 //! Malicious request bodies: decoding neither panics nor allocates more than a small multiple of
-//! the received bytes.
+//! the received bytes. A program of its own, because it replaces the allocator.
 
-mod protocol_support;
+#[path = "support.rs"]
+mod messages;
+#[path = "../support"]
+mod support {
+    #[allow(unused)]
+    pub mod random;
+}
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -11,9 +17,9 @@ use bytes::Bytes;
 use kafka_protocol::messages::{
     DescribeGroupsRequest, FetchRequest, OffsetCommitRequest, ProduceRequest,
 };
-use klamm::protocol::shape::{MAX_ELEMENTS, ShapeError};
-use klamm::protocol::{ApiRequest, CodecError, decode_request};
-use protocol_support::{Random, Visit, dream, encode, versions, visit_every_request};
+use klamm_protocol::shape::{MAX_ELEMENTS, ShapeError};
+use klamm_protocol::{ApiRequest, CodecError, decode_request};
+use messages::{Random, Visit, dream, encode, versions, visit_every_request};
 
 /// The system allocator, which also counts the bytes of each thread.
 struct Counting;

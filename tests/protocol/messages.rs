@@ -1,16 +1,14 @@
 //! Requests and responses: the table of shapes is correct, and every message encodes at every
 //! version that klamm offers.
 
-mod protocol_support;
-
 use std::fmt::Debug;
 
+use crate::protocol::support::{Visit, dream, encode, versions, visit_every_request};
 use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
-use klamm::protocol::shape::ShapeError;
-use klamm::protocol::{ApiMessage, ApiRequest, decode_request, shape};
+use klamm_protocol::shape::ShapeError;
+use klamm_protocol::{ApiMessage, ApiRequest, decode_request, shape};
 use proptest::prelude::*;
-use protocol_support::{Visit, dream, encode, versions, visit_every_request};
 
 /// Random encoded requests are walked to their exact end and decode to the same message.
 struct Walk {

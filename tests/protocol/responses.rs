@@ -3,16 +3,14 @@
 //! The encoder rejects a field that is set but does not exist in the version. Handlers therefore
 //! set fields by version, as the table [`SHAPED`] does here with one entry per response.
 
-mod protocol_support;
-
 use std::fmt::Debug;
 
+use crate::protocol::support::{Visit, dream, encode, versions, visit_every_request};
 use bytes::Bytes;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
-use klamm::protocol::{ApiMessage, ApiRequest, encode_response};
+use klamm_protocol::{ApiMessage, ApiRequest, encode_response};
 use proptest::prelude::*;
-use protocol_support::{Visit, dream, encode, versions, visit_every_request};
 
 fn can_encode<M: ApiMessage>(response: &M, version: i16) -> Result<(), String> {
     encode_response(response, version, &mut Vec::new())

@@ -4,27 +4,24 @@
 //! The result has every field that the kafka-protocol crate knows for the version, with nulls,
 //! tagged fields and nested arrays. This needs no list of fields that could be wrong.
 
-#[path = "../support/random.rs"]
-mod random;
-
 use std::fmt::Debug;
 
 use bytes::{Buf, Bytes, TryGetError};
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::VersionRange;
 use kafka_protocol::protocol::buf::ByteBuf;
-use klamm::protocol::share::{
+use klamm_protocol::share::{
     DescribeShareGroupOffsetsRequest, ShareAcknowledgeRequest, ShareFetchRequest,
 };
-use klamm::protocol::share_state::{
+use klamm_protocol::share_state::{
     DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
     ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
 };
-use klamm::protocol::streams::{StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest};
-use klamm::protocol::supplement::WriteTxnMarkersRequest;
-use klamm::protocol::{ApiMessage, ApiRequest, shape};
+use klamm_protocol::streams::{StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest};
+use klamm_protocol::supplement::WriteTxnMarkersRequest;
+use klamm_protocol::{ApiMessage, ApiRequest, shape};
 
-pub use random::Random;
+pub use crate::support::random::Random;
 
 /// Called with every type of request.
 pub trait Visit {
@@ -42,7 +39,7 @@ macro_rules! visit_each {
     };
 }
 
-klamm::each_request!(visit_each);
+klamm_protocol::each_request!(visit_each);
 
 /// The versions that the table of shapes has for a request.
 pub fn versions<R: ApiRequest>() -> std::ops::RangeInclusive<i16> {

@@ -6,9 +6,9 @@ use rdkafka::Offset;
 use rdkafka::consumer::Consumer;
 use rdkafka::topic_partition_list::TopicPartitionList;
 
-use crate::client::{Admin, PATIENCE, Record, Sender, consumer};
-use crate::process::BrokerProcess;
-use crate::{broker, quota};
+use crate::librdkafka::client::{Admin, PATIENCE, Record, Sender, consumer};
+use crate::quotas::process::BrokerProcess;
+use crate::quotas::{broker, quota};
 
 const RECORDS: usize = 5_000;
 const RECORD_BYTES: usize = 1_000;

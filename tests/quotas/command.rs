@@ -1,6 +1,6 @@
 //! `klamm quota`.
 
-use crate::{broker, quota};
+use crate::quotas::{broker, quota};
 
 #[test]
 fn quotas_are_set_listed_and_removed() {

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::ApiVersionsRequest;
 
+use crate::quotas::{broker, quota};
 use crate::support::{Client, DEADLINE};
-use crate::{broker, quota};
 
 #[test]
 fn address_that_connects_too_fast_is_disconnected() {

@@ -1,17 +1,12 @@
 //! Quotas of a broker process: what clients notice, and the commands that set them.
 
-#[path = "../librdkafka/client.rs"]
-#[allow(unused)]
-mod client;
-#[path = "../support/mod.rs"]
-#[allow(unused)]
-mod support;
-
 mod bytes;
 mod command;
 mod connections;
 mod mutations;
 mod requests;
+
+use crate::support;
 
 use std::process::Command;
 

@@ -4,11 +4,11 @@ use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest};
-use klamm::base::ErrorCode::{self, ThrottlingQuotaExceeded};
+use klamm_base::ErrorCode::{self, ThrottlingQuotaExceeded};
 
+use crate::quotas::{broker, quota};
 use crate::support::Client;
 use crate::support::everyday::{error, topic_name};
-use crate::{broker, quota};
 
 /// Creates topics with ten partitions each. Returns the errors and the throttle time.
 fn create(client: &mut Client, version: i16, names: &[&str]) -> (Vec<Option<ErrorCode>>, i32) {

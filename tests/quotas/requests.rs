@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::{ApiVersionsRequest, ListGroupsRequest};
 
+use crate::quotas::{broker, quota};
 use crate::support::Client;
 use crate::support::everyday::{batch, produce_request};
-use crate::{broker, quota};
 
 #[test]
 fn response_names_the_pause_that_the_connection_then_makes() {

@@ -3,9 +3,9 @@
 
 use serde_json::Value;
 
-use super::support::cluster::Cluster;
-use super::support::process::{BrokerProcess, Launch};
 use super::{holds, json, klamm, reads, unpack};
+use crate::support::cluster::Cluster;
+use crate::support::process::{BrokerProcess, Launch};
 
 /// Asserts that the commands print all that they printed for this fixture.
 fn prints_the_same(broker: &BrokerProcess, fixture: &str, login: &str) {

@@ -4,9 +4,8 @@
 //! [`format_2`] covers the data of the next release.
 
 mod format_2;
-#[allow(unused)]
-#[path = "../support/mod.rs"]
-mod support;
+
+use crate::support;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

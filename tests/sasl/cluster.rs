@@ -3,8 +3,8 @@
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::{CreateTopicsRequest, MetadataRequest};
 
-use crate::delegation_tokens::{create, log_in};
-use crate::login::{alice, launch, wait_for};
+use crate::sasl::delegation_tokens::{create, log_in};
+use crate::sasl::login::{alice, launch, wait_for};
 use crate::support::everyday::{batch, topic_name};
 
 #[test]

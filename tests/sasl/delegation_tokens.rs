@@ -5,9 +5,9 @@ use kafka_protocol::messages::{
     CreateDelegationTokenRequest, CreateDelegationTokenResponse, DescribeDelegationTokenRequest,
     ExpireDelegationTokenRequest, RenewDelegationTokenRequest,
 };
-use klamm::base::base64;
+use klamm_base::base64;
 
-use crate::login::{alice, assert_refused, is_served, launch, plain, scram};
+use crate::sasl::login::{alice, assert_refused, is_served, launch, plain, scram};
 use crate::support::Client;
 use crate::support::everyday::text;
 use crate::support::process::BrokerProcess;

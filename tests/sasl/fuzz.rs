@@ -1,13 +1,13 @@
 //! Changes the bytes of logins at random. The broker must answer or close the connection, serve no
 //! client without a password, and continue to work.
 //!
-//! `FUZZ_SEEDS=1000000 cargo test --test sasl fuzz` runs more seeds.
+//! `FUZZ_SEEDS=1000000 cargo test --test integration sasl::fuzz` runs more seeds.
 
 use kafka_protocol::messages::{ApiVersionsRequest, SaslAuthenticateRequest, SaslHandshakeRequest};
 
-use crate::login::{alice, is_served, launch};
-use crate::random::Random;
+use crate::sasl::login::{alice, is_served, launch};
 use crate::support::everyday::text;
+use crate::support::random::Random;
 use crate::support::{Client, request_frame};
 
 /// Mechanisms with messages that are well formed but have a wrong secret.

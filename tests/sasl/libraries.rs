@@ -10,7 +10,7 @@ use rdkafka::error::KafkaError;
 use rdkafka::message::Message;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 
-use crate::login::{launch, wait_for};
+use crate::sasl::login::{launch, wait_for};
 use crate::support::DEADLINE;
 use crate::support::process::BrokerProcess;
 

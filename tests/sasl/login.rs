@@ -6,9 +6,9 @@ use kafka_protocol::messages::{
     MetadataRequest, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
     SaslHandshakeResponse,
 };
-use klamm::base::base64;
-use klamm::metadata::access::ScramMechanism;
-use klamm::security::sasl::{hash, hmac, salt_password};
+use klamm_base::base64;
+use klamm_base::metadata::access::ScramMechanism;
+use klamm_network::security::sasl::{hash, hmac, salt_password};
 
 use crate::support::everyday::text;
 use crate::support::process::{BrokerProcess, Launch};

@@ -1,12 +1,6 @@
 //! SASL on a running broker: which logins succeed, what a client may do before, and how long a
 //! session lasts.
 
-#[path = "../support/mod.rs"]
-#[allow(unused)]
-mod support;
-#[path = "../support/random.rs"]
-mod random;
-
 mod cluster;
 mod delegation_tokens;
 mod fuzz;

@@ -13,7 +13,7 @@ use rustls::pki_types::PrivateKeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use serde_json::{Value, json};
 
-use crate::login::{assert_refused, handshake, is_served, launch, send};
+use crate::sasl::login::{assert_refused, handshake, is_served, launch, send};
 use crate::support::Client;
 use crate::support::process::BrokerProcess;
 
@@ -201,7 +201,7 @@ fn tokens_are_checked_with_keys_from_a_server() {
     let refused = log_in(&broker, &second.token(json!({})));
     assert_eq!(refused, Err(REJECTED.into()), "an unknown key");
     *document.lock().unwrap() = second.keys();
-    crate::login::wait_for("the new key", || {
+    crate::sasl::login::wait_for("the new key", || {
         log_in(&broker, &second.token(json!({}))).ok()
     });
     assert!(

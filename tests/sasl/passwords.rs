@@ -8,10 +8,10 @@ use kafka_protocol::messages::alter_user_scram_credentials_request::{
 use kafka_protocol::messages::{
     AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest,
 };
-use klamm::metadata::access::ScramMechanism;
-use klamm::security::sasl::salt_password;
+use klamm_base::metadata::access::ScramMechanism;
+use klamm_network::security::sasl::salt_password;
 
-use crate::login::{alice, assert_refused, handshake, is_served, launch, plain, scram, send};
+use crate::sasl::login::{alice, assert_refused, handshake, is_served, launch, plain, scram, send};
 use crate::support::Client;
 use crate::support::everyday::text;
 

@@ -4,7 +4,7 @@ use kafka_protocol::messages::{
     ApiVersionsRequest, MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
 };
 
-use crate::login::{alice, assert_closed, handshake, is_served, launch, send};
+use crate::sasl::login::{alice, assert_closed, handshake, is_served, launch, send};
 use crate::support::everyday::text;
 use crate::support::process::BrokerProcess;
 use crate::support::{Client, request_frame};

@@ -4,10 +4,10 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::Command;
 
-use klamm::base::base64;
+use klamm_base::base64;
 
-use crate::delegation_tokens;
-use crate::login::{alice, launch, plain};
+use crate::sasl::delegation_tokens;
+use crate::sasl::login::{alice, launch, plain};
 use crate::support::Client;
 use crate::support::process::own_port;
 

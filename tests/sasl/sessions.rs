@@ -2,7 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use crate::login::{assert_closed, assert_refused, handshake, is_served, launch, plain, send};
+use crate::sasl::login::{
+    assert_closed, assert_refused, handshake, is_served, launch, plain, send,
+};
 use crate::support::Client;
 
 const USERS: &str = r#"sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_bob="x";"#;

@@ -6,13 +6,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use klamm::base::ids::*;
-use klamm::config::topic::TopicConfig;
-use klamm::record::compression::Codec;
-use klamm::storage::{LastStop, Log, LogManager, Opened};
+use klamm_base::config::topic::TopicConfig;
+use klamm_base::ids::*;
+use klamm_protocol::record::compression::Codec;
+use klamm_storage::{LastStop, Log, LogManager, Opened};
 
-use crate::kafka::{CLUSTER, KafkaHome, jars};
-use crate::{CODECS, NOW, append, builder, clean, close, keyed, offsets_of, open, shut_down};
+use crate::storage_interop::kafka::{CLUSTER, KafkaHome, jars};
+use crate::storage_interop::{
+    CODECS, NOW, append, builder, clean, close, keyed, offsets_of, open, shut_down,
+};
 
 /// Opens the directory with klamm and compares each partition of the topic with Kafka's view.
 fn compare(dir: &Path, topic: &str, ends: &BTreeMap<i32, Offset>, stop: LastStop) -> Opened {

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use klamm::base::ids::*;
+use klamm_base::ids::*;
 
 pub const CLUSTER: &str = "AAAAAAAAAAAAAAAAAAAAAQ";
 

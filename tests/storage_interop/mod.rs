@@ -12,19 +12,19 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use klamm::base::disk::RealDisk;
-use klamm::base::ids::*;
-use klamm::base::time::Clock;
-use klamm::config::BrokerConfig;
-use klamm::config::def::cleaner::CleanerConfig;
-use klamm::config::topic::TopicConfig;
-use klamm::record::batches::batches;
-use klamm::record::builder::BatchBuilder;
-use klamm::record::compression::{Codec, decompress};
-use klamm::record::records::records;
-use klamm::storage::cleaner::{LogCleaner, LogOwner, OffsetMap};
-use klamm::storage::producer_state::AppendOrigin;
-use klamm::storage::{Log, LogManager, LogManagerConfig, LogSettings, Opened};
+use klamm_base::config::BrokerConfig;
+use klamm_base::config::def::cleaner::CleanerConfig;
+use klamm_base::config::topic::TopicConfig;
+use klamm_base::disk::RealDisk;
+use klamm_base::ids::*;
+use klamm_base::time::Clock;
+use klamm_protocol::record::batches::batches;
+use klamm_protocol::record::builder::BatchBuilder;
+use klamm_protocol::record::compression::{Codec, decompress};
+use klamm_protocol::record::records::records;
+use klamm_storage::cleaner::{LogCleaner, LogOwner, OffsetMap};
+use klamm_storage::producer_state::AppendOrigin;
+use klamm_storage::{Log, LogManager, LogManagerConfig, LogSettings, Opened};
 
 const NOW: TimestampMs = 1_700_000_000_000;
 const CODECS: [Codec; 5] = [

@@ -6,14 +6,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use klamm::base::ids::*;
-use klamm::config::topic::TopicConfig;
-use klamm::record::builder::Producer;
-use klamm::record::compression::Codec;
-use klamm::record::control::{EndTransactionMarker, TransactionResult};
+use klamm_base::config::topic::TopicConfig;
+use klamm_base::ids::*;
+use klamm_protocol::record::builder::Producer;
+use klamm_protocol::record::compression::Codec;
+use klamm_protocol::record::control::{EndTransactionMarker, TransactionResult};
 
-use crate::kafka::{dump, jars};
-use crate::{CODECS, NOW, append, builder, clean, keyed, offsets_of, open, shut_down};
+use crate::storage_interop::kafka::{dump, jars};
+use crate::storage_interop::{
+    CODECS, NOW, append, builder, clean, keyed, offsets_of, open, shut_down,
+};
 
 /// One of three transactional producers.
 fn producer(n: i64) -> Producer {

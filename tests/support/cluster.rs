@@ -17,10 +17,10 @@ use kafka_protocol::messages::{
     CreateTopicsRequest, DescribeQuorumRequest, FindCoordinatorRequest, MetadataRequest,
     describe_quorum_response,
 };
-use klamm::base::disk::RealDisk;
-use klamm::protocol::ApiRequest;
-use klamm::quorum::inspect;
-use klamm::record::batches::batches;
+use klamm_base::disk::RealDisk;
+use klamm_controller::quorum::inspect;
+use klamm_protocol::ApiRequest;
+use klamm_protocol::record::batches::batches;
 
 use super::Client;
 use super::everyday::{error, text, topic_name};

@@ -22,11 +22,11 @@ use kafka_protocol::messages::{
     ProduceRequest, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
-use klamm::base::ErrorCode;
-use klamm::record::batches::batches;
-use klamm::record::builder::BatchBuilder;
-use klamm::record::compression::Codec;
-use klamm::record::records::records;
+use klamm_base::ErrorCode;
+use klamm_protocol::record::batches::batches;
+use klamm_protocol::record::builder::BatchBuilder;
+use klamm_protocol::record::compression::Codec;
+use klamm_protocol::record::records::records;
 
 use super::{Client, DEADLINE};
 

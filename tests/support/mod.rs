@@ -5,6 +5,7 @@ pub mod cluster;
 pub mod everyday;
 pub mod node;
 pub mod process;
+pub mod random;
 pub mod share;
 
 pub use node::*;

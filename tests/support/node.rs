@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
 use kafka_protocol::protocol::HeaderVersion;
-use klamm::base::logging::Logging;
-use klamm::config::{Inputs, load};
-use klamm::node::Node;
-use klamm::protocol::{ApiMessage, ApiRequest};
+use klamm_base::config::{Inputs, load};
+use klamm_base::logging::Logging;
+use klamm_node::Node;
+use klamm_protocol::{ApiMessage, ApiRequest};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 

@@ -31,7 +31,6 @@ pub struct Launch {
     settings: Vec<String>,
     arguments: Vec<String>,
     data: Vec<PathBuf>,
-    descriptors: Option<u32>,
     in_memory: bool,
     on_older_kernel: bool,
     user: Option<u32>,
@@ -87,12 +86,6 @@ impl Launch {
     /// Runs the broker as another user, which requires root.
     pub fn user(mut self, id: u32) -> Self {
         self.user = Some(id);
-        self
-    }
-
-    /// Limits the number of open files and sockets.
-    pub fn descriptors(mut self, limit: u32) -> Self {
-        self.descriptors = Some(limit);
         self
     }
 
@@ -194,19 +187,7 @@ impl Launch {
     }
 
     fn spawn(&self, address: SocketAddr) -> Running {
-        let binary = env!("CARGO_BIN_EXE_klamm");
-        let mut command = match self.descriptors {
-            None => Command::new(binary),
-            Some(limit) => {
-                let mut shell = Command::new("sh");
-                shell.args([
-                    "-c",
-                    &format!("ulimit -n {limit} && exec \"$0\" \"$@\""),
-                    binary,
-                ]);
-                shell
-            }
-        };
+        let mut command = Command::new(env!("CARGO_BIN_EXE_klamm"));
         if let Some(host) = &self.host {
             host.runs(&mut command);
         }

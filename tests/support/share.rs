@@ -11,10 +11,10 @@ use kafka_protocol::messages::{
     FindCoordinatorRequest, IncrementalAlterConfigsRequest, MetadataRequest,
     ShareGroupHeartbeatRequest,
 };
-use klamm::base::ErrorCode;
-use klamm::protocol::ApiRequest;
-use klamm::protocol::fields::ByTopic;
-use klamm::protocol::share::{
+use klamm_base::ErrorCode;
+use klamm_protocol::ApiRequest;
+use klamm_protocol::fields::ByTopic;
+use klamm_protocol::share::{
     AcknowledgementBatch, PartitionAcknowledgements, ShareAcknowledgeRequest, ShareFetchRequest,
 };
 use uuid::Uuid;

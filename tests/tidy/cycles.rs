@@ -7,10 +7,11 @@ use super::paths::paths;
 /// The imports between the files and subfolders of one folder.
 type Imports = BTreeMap<String, BTreeSet<String>>;
 
-/// The module of a file: `a/b.rs` and `a/b/mod.rs` are both `a::b`.
+/// The module of a file: `a/b.rs` and `a/b/mod.rs` are both `a::b`, where `a` is the crate.
 fn module(file: &str) -> Vec<&str> {
     let file = file.strip_suffix(".rs").unwrap_or(file);
     let file = file.strip_suffix("/mod").unwrap_or(file);
+    let file = file.strip_suffix("/lib").unwrap_or(file);
     file.split('/').collect()
 }
 
@@ -18,7 +19,7 @@ fn module(file: &str) -> Vec<&str> {
 fn absolute<'a>(own: &[&'a str], path: &'a str) -> Option<Vec<&'a str>> {
     let mut segments = path.split("::").peekable();
     let mut base = match *segments.peek()? {
-        "crate" => Vec::new(),
+        "crate" => own[..1].to_vec(),
         "self" | "super" => own.to_vec(),
         _ => return None,
     };
@@ -54,7 +55,7 @@ pub fn circles(sources: &[(String, String)]) -> BTreeMap<String, Vec<String>> {
                 continue;
             };
             // Other names are items that the folder itself declares or exports.
-            if shared > 0 && modules.contains(&target[..=shared]) {
+            if modules.contains(&target[..=shared]) {
                 let imports = folders.entry(own[..shared].join("/")).or_default();
                 imports
                     .entry((*from).to_owned())
@@ -91,10 +92,10 @@ fn in_circles(mut imports: Imports) -> Vec<String> {
 fn circles_are_found() {
     let source = |(file, text): (&str, &str)| (file.to_owned(), text.to_owned());
     let sources = [
-        ("a/mod.rs", "pub mod b; use self::b::Name;"),
+        ("a/lib.rs", "pub mod b; use self::b::Name;"),
         ("a/b.rs", "use super::c::Name;"),
-        ("a/c/mod.rs", "fn f() { crate::a::d::f() }"),
-        ("a/d.rs", "use crate::a::b::Name;"),
+        ("a/c/mod.rs", "fn f() { crate::d::f() }"),
+        ("a/d.rs", "use crate::b::Name;"),
         ("a/e.rs", "use super::b::Name; use std::fs::File;"),
     ]
     .map(source);

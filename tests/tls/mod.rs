@@ -1,9 +1,7 @@
 //! Listeners with TLS of the real binary: clients with certificates, new certificates while clients
 //! are connected, mistakes that the log explains, and a cluster whose nodes use TLS only.
 
-#[allow(unused)]
-#[path = "../support/mod.rs"]
-mod support;
+use crate::support;
 
 use std::fs;
 use std::net::SocketAddr;
@@ -18,9 +16,9 @@ use kafka_protocol::messages::{
     ApiVersionsRequest, CreateTopicsRequest, DescribeClusterRequest, FetchResponse,
     IncrementalAlterConfigsRequest, MetadataRequest,
 };
-use klamm::config::def::tls::TlsConfig;
-use klamm::remote::{Address, ClientError, ClientOptions, Connection};
-use klamm::security::tls::TlsClient;
+use klamm_base::config::def::tls::TlsConfig;
+use klamm_network::connection::{Address, ClientError, ClientOptions, Connection};
+use klamm_network::security::tls::TlsClient;
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType, IsCa, KeyPair,
 };

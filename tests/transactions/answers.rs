@@ -5,11 +5,11 @@ use kafka_protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
 use kafka_protocol::messages::*;
-use klamm::base::ErrorCode::*;
+use klamm_base::ErrorCode::*;
 
-use crate::by_hand::*;
 use crate::support::everyday::{error, text, topic_name};
 use crate::support::{Client, TestNode};
+use crate::transactions::by_hand::*;
 
 const NODE: &[&str] = &[
     "transaction.state.log.num.partitions=1",

@@ -9,15 +9,15 @@ use kafka_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 use kafka_protocol::messages::*;
-use klamm::api::session::Session;
-use klamm::base::ErrorCode;
-use klamm::base::time::Clock;
-use klamm::protocol::ApiRequest;
-use klamm::protocol::header::{ApiVersion, RequestHeader};
-use klamm::record::batches::batches;
-use klamm::record::builder::{BatchBuilder, Producer as BatchProducer};
-use klamm::record::compression::Codec;
-use klamm::record::records::records;
+use klamm_base::ErrorCode;
+use klamm_base::time::Clock;
+use klamm_broker::api::session::Session;
+use klamm_protocol::ApiRequest;
+use klamm_protocol::header::{ApiVersion, RequestHeader};
+use klamm_protocol::record::batches::batches;
+use klamm_protocol::record::builder::{BatchBuilder, Producer as BatchProducer};
+use klamm_protocol::record::compression::Codec;
+use klamm_protocol::record::records::records;
 
 use crate::support::everyday::{error, fetch_request, produce_request, text, topic_name};
 use crate::support::{Client, TestNode};

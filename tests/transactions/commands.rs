@@ -1,11 +1,11 @@
 //! `klamm transaction` with open and hanging transactions.
 
-use klamm::base::ErrorCode;
+use klamm_base::ErrorCode;
 use serde_json::json;
 
-use crate::by_hand::*;
+use crate::cli::terminal::Terminal;
 use crate::support::TestNode;
-use crate::terminal::Terminal;
+use crate::transactions::by_hand::*;
 
 #[test]
 fn open_transaction_is_listed_described_and_ended() {

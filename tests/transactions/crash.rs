@@ -7,7 +7,7 @@
 use std::os::unix::process::ExitStatusExt;
 use std::time::Duration;
 
-use klamm::base::ErrorCode::{self, *};
+use klamm_base::ErrorCode::{self, *};
 use rdkafka::TopicPartitionList;
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
@@ -15,9 +15,9 @@ use rdkafka::message::Message;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::topic_partition_list::Offset;
 
-use crate::by_hand::*;
 use crate::support::Client;
 use crate::support::process::{BrokerProcess, Launch};
+use crate::transactions::by_hand::*;
 
 const PARTITIONS: i32 = 3;
 const WAIT: Duration = Duration::from_secs(60);

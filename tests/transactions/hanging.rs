@@ -6,14 +6,14 @@ use kafka_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
 };
 use kafka_protocol::messages::*;
-use klamm::base::ErrorCode;
-use klamm::metadata::{PartitionRegistration, Replicas, TopicImage};
-use klamm::protocol::supplement::WriteTxnMarkersRequest;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::{PartitionRegistration, Replicas, TopicImage};
+use klamm_protocol::supplement::WriteTxnMarkersRequest;
 use uuid::Uuid;
 
-use crate::by_hand::*;
 use crate::support::everyday::{error, text, topic_name};
 use crate::support::{Client, TestNode};
+use crate::transactions::by_hand::*;
 
 #[test]
 fn transaction_is_aborted_after_its_timeout() {

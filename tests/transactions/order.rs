@@ -4,15 +4,15 @@ use kafka_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 use kafka_protocol::messages::*;
-use klamm::api::reply::{Pending, Reply};
-use klamm::api::session::Context;
-use klamm::api::transaction::{end_txn, init_producer_id};
-use klamm::base::ErrorCode;
-use klamm::protocol::ApiRequest;
+use klamm_base::ErrorCode;
+use klamm_broker::api::reply::{Pending, Reply};
+use klamm_broker::api::session::Context;
+use klamm_broker::api::transaction::{end_txn, init_producer_id};
+use klamm_protocol::ApiRequest;
 
-use crate::by_hand::*;
 use crate::support::everyday::{error, text, topic_name};
 use crate::support::{Client, TestNode, decode_response, request_frame};
+use crate::transactions::by_hand::*;
 
 const NODE: &[&str] = &[
     "transaction.state.log.num.partitions=1",

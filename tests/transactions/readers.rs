@@ -2,14 +2,14 @@
 //! offset, before and after the log start moved, and after `kill -9`.
 
 use kafka_protocol::messages::fetch_response::AbortedTransaction;
-use klamm::base::ErrorCode;
-use klamm::record::batches::batches;
-use klamm::record::records::records;
+use klamm_base::ErrorCode;
+use klamm_protocol::record::batches::batches;
+use klamm_protocol::record::records::records;
 
-use crate::by_hand::*;
 use crate::support::Client;
 use crate::support::everyday::{error, fetch_request};
 use crate::support::process::{BrokerProcess, Launch};
+use crate::transactions::by_hand::*;
 
 const SETTINGS: &[&str] = &[
     "log.segment.bytes=1048576",

@@ -3,14 +3,14 @@
 
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::*;
-use klamm::api::Served;
-use klamm::api::reply::Reply;
-use klamm::api::session::Context;
-use klamm::base::ErrorCode;
+use klamm_base::ErrorCode;
+use klamm_broker::api::Served;
+use klamm_broker::api::reply::Reply;
+use klamm_broker::api::session::Context;
 
-use crate::by_hand::*;
 use crate::support::TestNode;
 use crate::support::everyday::{error, text, topic_name};
+use crate::transactions::by_hand::*;
 
 /// Otherwise the batch would be appended without verification, to a transaction whose coordinator
 /// does not know the partition, and no marker would ever end it there.

@@ -9,8 +9,8 @@ use super::def::{BROKER, TOPIC};
 use super::key::{Key, Synonym, Update};
 use super::protection;
 use super::settings::{Agreed, Overrides, Settings, Source, scaled};
-use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::ids::BrokerId;
+use crate::deliberate_bug::{Bug, has_bug};
+use crate::ids::BrokerId;
 
 /// Broker keys that must have one value, although no topic key has them as its default.
 const BROKER_KEYS: [&str; 5] = [

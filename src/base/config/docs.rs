@@ -11,12 +11,12 @@ use super::parity;
 use super::render;
 use super::units;
 use super::unsupported;
-use crate::base::generated_page::up_to_date;
+use crate::generated_page::up_to_date;
 
 const INTRODUCTION: &str = "\
 # Configuration
 
-This page is generated from the declarations in `src/config/def`. After a change, run
+This page is generated from the declarations in `src/base/config/def`. After a change, run
 `KLAMM_REGENERATE=1 cargo test config::docs`.
 
 klamm needs no configuration: `klamm serve` listens on localhost:9092 and keeps its data in

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::check::elements_of;
-use crate::base::bind::LOCALHOST;
+use crate::bind::LOCALHOST;
 
 /// One address to listen on.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,8 +1,8 @@
 //! The resources that have a configuration.
 
 use super::def::{BROKER, CLIENT_METRICS, GROUP, Scope, TOPIC};
-use crate::base::ErrorCode;
-use crate::base::ids::BrokerId;
+use crate::ErrorCode;
+use crate::ids::BrokerId;
 
 /// Types of resources; this broker and the defaults of all brokers are separate types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -17,7 +17,7 @@ use super::def::BROKER;
 use super::key::{Key, Synonym};
 use super::listener_keys::{listener_in, name_of};
 use super::problem::Place;
-use crate::base::ids::BrokerId;
+use crate::ids::BrokerId;
 
 const NODE_ID: &str = "node.id";
 

@@ -2,7 +2,7 @@
 //! unit.
 
 use super::key::{Key, Unit};
-use crate::base::units;
+use crate::units;
 
 impl Unit {
     /// The unit of a key's numbers, as a word; empty for plain numbers.

@@ -9,7 +9,7 @@ use std::path::Path;
 
 use rustix::fs::{Advice, AtFlags, CWD, StatxFlags};
 
-use crate::base::kernel;
+use crate::kernel;
 
 // File system types, as `statfs` reports them.
 const EXT4: u32 = 0xef53;

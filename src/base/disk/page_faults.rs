@@ -255,7 +255,7 @@ mod tests {
             touch(&map);
             return;
         }
-        let name = "base::disk::page_faults::tests::sigbus_outside_of_maps_ends_the_process";
+        let name = "disk::page_faults::tests::sigbus_outside_of_maps_ends_the_process";
         let run = std::process::Command::new(std::env::current_exe().unwrap())
             .args(["--exact", name])
             .env(DIE, "1")

@@ -12,7 +12,8 @@ use tracing_subscriber::fmt::{FmtContext, MakeWriter};
 use tracing_subscriber::registry::LookupSpan;
 
 use super::limit::Limiter;
-use crate::base::visible;
+use super::names;
+use crate::visible;
 
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -61,8 +62,8 @@ where
             Box::new(
                 layer
                     .fmt_fields(fields.delimited(" "))
-                    .map_event_format(|inner| ToldLeftOut {
-                        inner,
+                    .map_event_format(|inner| Finishing {
+                        inner: inner.with_ansi(colours),
                         format,
                         limiter,
                     }),
@@ -72,9 +73,10 @@ where
             let layer = layer
                 .json()
                 .flatten_event(true)
+                .with_target(false)
                 .with_current_span(false)
                 .with_span_list(false);
-            Box::new(layer.map_event_format(|inner| ToldLeftOut {
+            Box::new(layer.map_event_format(|inner| Finishing {
                 inner,
                 format,
                 limiter,
@@ -83,15 +85,15 @@ where
     }
 }
 
-/// Adds the number of similar lines that were suppressed before this one, and escapes what the JSON
-/// formatter leaves as it is.
-struct ToldLeftOut<F> {
+/// Names the logger, adds the number of similar lines that were suppressed before this one, and
+/// escapes what the JSON formatter leaves as it is.
+struct Finishing<F> {
     inner: F,
     format: LogFormat,
     limiter: Arc<Limiter>,
 }
 
-impl<S, N, F> FormatEvent<S, N> for ToldLeftOut<F>
+impl<S, N, F> FormatEvent<S, N> for Finishing<F>
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
     N: for<'a> FormatFields<'a> + 'static,
@@ -104,21 +106,28 @@ where
         event: &Event<'_>,
     ) -> fmt::Result {
         let left_out = self.limiter.take_left_out(event.metadata().callsite());
-        if left_out == 0 && self.format == LogFormat::Human {
-            return self.inner.format_event(ctx, writer, event);
-        }
+        let module = event.metadata().target();
+        let target = names::target(module);
         let mut line = String::new();
         self.inner
             .format_event(ctx, Writer::new(&mut line), event)?;
         let line = line.trim_end();
-        if self.format == LogFormat::Human {
-            return writeln!(writer, "{line} left_out={left_out}");
-        }
-        let line = visible::json(line);
-        match line.strip_suffix('}').filter(|_| left_out > 0) {
-            Some(object) => writeln!(writer, "{object},\"left_out\":{left_out}}}"),
-            None => writeln!(writer, "{line}"),
-        }
+        let line = match self.format {
+            // Only the time and the level come before the module.
+            LogFormat::Human if left_out == 0 => line.replacen(module, &target, 1),
+            LogFormat::Human => {
+                format!("{} left_out={left_out}", line.replacen(module, &target, 1))
+            }
+            LogFormat::Json => {
+                let mut object = visible::json(line.strip_suffix('}').unwrap_or(line)).to_string();
+                write!(object, ",\"target\":{}", serde_json::Value::from(target))?;
+                if left_out > 0 {
+                    write!(object, ",\"left_out\":{left_out}")?;
+                }
+                object + "}"
+            }
+        };
+        writeln!(writer, "{line}")
     }
 }
 

@@ -7,13 +7,18 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
-use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing::subscriber::Interest;
+use tracing::{Metadata, Subscriber};
+use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::layer::{Context, Layer};
+
+use super::names;
 
 /// The top logger, with Kafka's name.
 pub const ROOT: &str = "root";
 
-/// The layers of klamm, each with a logger `klamm.<layer>`.
-const LAYERS: &[&str] = &[
+/// The parts of klamm that have a logger `klamm.<part>`.
+const PARTS: &[&str] = &[
     "base",
     "metrics",
     "config",
@@ -189,11 +194,11 @@ impl Levels {
         }
     }
 
-    /// `root`, klamm's layers, the libraries, and every logger with its own level.
+    /// `root`, klamm's parts, the libraries, and every logger with its own level.
     pub fn loggers(&self) -> Vec<(String, LogLevel)> {
-        let layers = LAYERS.iter().map(|layer| format!("klamm.{layer}"));
+        let parts = PARTS.iter().map(|part| format!("klamm.{part}"));
         let libraries = LIBRARIES.iter().map(|(name, _)| (*name).to_owned());
-        let mut names: Vec<String> = layers
+        let mut names: Vec<String> = parts
             .chain(libraries)
             .chain(self.own.keys().cloned())
             .chain(["klamm".into()])
@@ -208,15 +213,28 @@ impl Levels {
         std::iter::once(root).chain(others).collect()
     }
 
-    pub(super) fn targets(&self) -> Targets {
-        let own = self
-            .own
-            .iter()
-            .map(|(name, level)| (name.replace('.', "::"), level.filter()));
-        own.fold(
-            Targets::new().with_default(self.root.filter()),
-            |targets, (target, level)| targets.with_target(target, level),
-        )
+    fn enables(&self, event: &Metadata<'_>) -> bool {
+        let logger = names::target(event.target()).replace("::", ".");
+        *event.level() <= self.level(&logger).filter()
+    }
+}
+
+/// The filter of the log. Each place that logs is judged once, and again when levels change.
+impl<S: Subscriber> Layer<S> for Levels {
+    fn register_callsite(&self, event: &'static Metadata<'static>) -> Interest {
+        match self.enables(event) {
+            true => Interest::always(),
+            false => Interest::never(),
+        }
+    }
+
+    fn enabled(&self, event: &Metadata<'_>, _: Context<'_, S>) -> bool {
+        self.enables(event)
+    }
+
+    fn max_level_hint(&self) -> Option<LevelFilter> {
+        let levels = self.own.values().chain([&self.root]);
+        levels.max().map(|level| level.filter())
     }
 }
 
@@ -248,7 +266,7 @@ fn canonical(logger: &str) -> Result<String, LevelError> {
     let first = parts.next().unwrap_or_default();
     let exists = match (first, parts.next()) {
         (ROOT | "klamm", None) => true,
-        ("klamm", Some(layer)) => LAYERS.contains(&layer),
+        ("klamm", Some(part)) => PARTS.contains(&part),
         (library, _) => LIBRARIES.iter().any(|(name, _)| *name == library),
     };
     let letters = |part: &str| {
@@ -266,13 +284,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn layers_are_those_of_the_crate() {
-        let lib = include_str!("../../lib.rs");
-        let listed: Vec<&str> = lib
-            .lines()
-            .filter_map(|line| line.strip_prefix("pub mod ")?.strip_suffix(';'))
-            .collect();
-        assert_eq!(listed, LAYERS);
+    fn every_crate_logs_below_a_known_logger() {
+        for entry in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/..")).unwrap() {
+            let folder = entry.unwrap().path();
+            let name = folder.file_name().unwrap().to_str().unwrap();
+            // `network` has only submodules, which are parts of their own.
+            if folder.is_dir() && name != "network" {
+                assert!(PARTS.contains(&name), "{name}");
+            }
+        }
     }
 
     #[test]

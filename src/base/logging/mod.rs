@@ -8,6 +8,7 @@
 mod format;
 mod levels;
 mod limit;
+mod names;
 mod stderr;
 
 use std::fmt;
@@ -17,7 +18,6 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tracing::{Subscriber, error};
 use tracing_subscriber::Registry;
-use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
@@ -33,7 +33,7 @@ use self::stderr::Lines;
 /// share.
 pub struct Logging {
     levels: Mutex<Levels>,
-    filter: Box<dyn Fn(Targets) + Send + Sync>,
+    filter: Box<dyn Fn(Levels) + Send + Sync>,
     counts: Arc<EventCounts>,
 }
 
@@ -75,13 +75,13 @@ impl Logging {
     {
         let counts = Arc::new(EventCounts::default());
         let limiter = Arc::new(Limiter::new(counts.clone()));
-        let (filter, handle) = reload::Layer::<Targets, Registry>::new(levels.targets());
+        let (filter, handle) = reload::Layer::<Levels, Registry>::new(levels.clone());
         let subscriber = tracing_subscriber::registry()
             .with(filter)
             .with(limit::LimitLayer(limiter.clone()))
             .with(format::layer(format, colours, limiter, writer).boxed());
         // Reloading fails only if the subscriber no longer exists. Then there is no log anyway.
-        let filter = Box::new(move |targets| drop(handle.reload(targets)));
+        let filter = Box::new(move |levels| drop(handle.reload(levels)));
         (
             subscriber,
             Logging {
@@ -92,7 +92,7 @@ impl Logging {
         )
     }
 
-    /// All loggers with their effective levels, by name: `root`, the layers of klamm, and loggers
+    /// All loggers with their effective levels, by name: `root`, the parts of klamm, and loggers
     /// with their own level.
     pub fn loggers(&self) -> Vec<(String, LogLevel)> {
         self.levels.lock().loggers()
@@ -117,7 +117,7 @@ impl Logging {
             }
         }
         if !validate_only && changed != *levels {
-            (self.filter)(changed.targets());
+            (self.filter)(changed.clone());
             *levels = changed;
         }
         Ok(())

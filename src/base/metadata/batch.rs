@@ -7,7 +7,7 @@
 
 use super::record::MetadataRecord;
 use super::wire::{DecodeError, Reader, Writer};
-use crate::base::ids::Offset;
+use crate::ids::Offset;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecordBatch {

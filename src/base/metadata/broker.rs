@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use crate::base::ids::{BrokerId, Offset};
+use crate::ids::{BrokerId, Offset};
 
 /// The replica is in the directory it had before directories were tracked
 /// (`DirectoryId.MIGRATING`).

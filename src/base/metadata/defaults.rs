@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use crate::base::ids::BrokerId;
+use crate::ids::BrokerId;
 
 /// What one node has published.
 #[derive(Clone, Debug, PartialEq, Eq)]

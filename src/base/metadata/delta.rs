@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::configs::ConfigResource;
 use super::image::MetadataImage;
-use crate::base::ids::{BrokerId, TopicId};
+use crate::ids::{BrokerId, TopicId};
 
 /// The partitions of one topic that were created or changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -15,7 +15,7 @@ use super::configs::{ConfigMap, ConfigResource, ConfigsImage};
 use super::defaults::{NodeDefaults, PublishedDefaults};
 use super::features::KLAMM_VERSION;
 use super::topics::{TopicImage, TopicsImage};
-use crate::base::ids::{BrokerId, Offset, ProducerId, TimestampMs, TopicId};
+use crate::ids::{BrokerId, Offset, ProducerId, TimestampMs, TopicId};
 
 /// Facts that were decided at the first start of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@
 
 use std::cmp::Ordering;
 
-use crate::base::ids::{LeaderEpoch, Offset};
+use crate::ids::{LeaderEpoch, Offset};
 
 /// Where the log of a replica ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

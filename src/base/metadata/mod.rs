@@ -23,7 +23,9 @@ mod replay;
 pub mod snapshot;
 pub mod sorted_map;
 #[cfg(test)]
-pub(crate) mod testing;
+mod strategies;
+#[cfg(debug_assertions)]
+pub mod testing;
 mod topics;
 pub mod uuid64;
 mod wire;
@@ -47,4 +49,4 @@ pub use record::MetadataRecord;
 pub use replay::ReplayError;
 pub use topics::{TopicImage, TopicsImage, unify};
 pub use wire::DecodeError;
-pub(crate) use wire::{Reader as WireReader, Writer as WireWriter};
+pub use wire::{Reader as WireReader, Writer as WireWriter};

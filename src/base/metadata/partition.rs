@@ -11,7 +11,7 @@
 use smallvec::SmallVec;
 use uuid::Uuid;
 
-use crate::base::ids::{BrokerId, LeaderEpoch, NO_LEADER, Offset, TopicId};
+use crate::ids::{BrokerId, LeaderEpoch, NO_LEADER, Offset, TopicId};
 
 /// Broker ids. Up to four need no heap allocation; few partitions have more replicas.
 pub type Replicas = SmallVec<[BrokerId; 4]>;
@@ -113,7 +113,7 @@ impl PartitionRegistration {
         self.directories.get(at).copied()
     }
 
-    pub(crate) fn set_rare(
+    pub fn set_rare(
         &mut self,
         elr: Replicas,
         last_known_elr: Replicas,

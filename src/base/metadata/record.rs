@@ -15,7 +15,7 @@ use super::broker::BrokerRegistration;
 use super::configs::ConfigResource;
 use super::defaults::NodeDefaults;
 use super::partition::{PartitionChange, PartitionRegistration};
-use crate::base::ids::{BrokerId, ProducerId, TimestampMs, TopicId};
+use crate::ids::{BrokerId, ProducerId, TimestampMs, TopicId};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MetadataRecord {

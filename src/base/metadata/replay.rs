@@ -12,7 +12,7 @@ use super::configs::{ConfigResource, ResourceType};
 use super::delta::MetadataDelta;
 use super::image::{ClusterInfo, MetadataImage};
 use super::record::MetadataRecord;
-use crate::base::ids::{BrokerId, Offset, TopicId};
+use crate::ids::{BrokerId, Offset, TopicId};
 
 /// A record that cannot be applied to the image.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

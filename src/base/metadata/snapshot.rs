@@ -232,7 +232,8 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::metadata::testing::{any_history, replay_all};
+    use crate::metadata::strategies::any_history;
+    use crate::metadata::testing::replay_all;
 
     fn through_snapshot(image: &MetadataImage) -> MetadataImage {
         let mut header = Vec::new();

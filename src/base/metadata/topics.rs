@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use super::partition::PartitionRegistration;
 use super::sorted_map::SortedMap;
-use crate::base::ids::TopicId;
+use crate::ids::TopicId;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicImage {

@@ -30,7 +30,7 @@ pub enum DecodeError {
 }
 
 /// Reads fields from the start of a slice.
-pub(crate) struct Reader<'a> {
+pub struct Reader<'a> {
     rest: &'a [u8],
 }
 
@@ -158,10 +158,10 @@ impl<'a> Reader<'a> {
 }
 
 /// Tag, whether the field is present, and how to write it.
-pub(crate) type TaggedField<'f> = (u64, bool, &'f dyn Fn(&mut Writer<'_>));
+pub type TaggedField<'f> = (u64, bool, &'f dyn Fn(&mut Writer<'_>));
 
 /// Appends fields to a buffer.
-pub(crate) struct Writer<'a> {
+pub struct Writer<'a> {
     out: &'a mut Vec<u8>,
 }
 

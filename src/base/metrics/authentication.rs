@@ -69,7 +69,7 @@ impl AuthenticationMetrics {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::time::Mono;
+    use crate::time::Mono;
 
     #[test]
     fn logins_are_counted_per_listener() {

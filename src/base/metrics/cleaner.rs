@@ -111,7 +111,7 @@ impl Samples {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::time::Mono;
+    use crate::time::Mono;
 
     #[test]
     fn uncleanable_logs_are_counted_per_directory_and_ratios_are_percentages() {

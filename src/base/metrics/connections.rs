@@ -121,7 +121,7 @@ impl Samples {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::time::Mono;
+    use crate::time::Mono;
 
     #[test]
     fn open_connections_are_accepted_minus_closed() {

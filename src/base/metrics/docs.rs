@@ -11,7 +11,7 @@ use super::def::{Kind, Metric};
 const INTRODUCTION: &str = "\
 # Metrics
 
-This page is generated from the declarations in `src/metrics`. After a change, run
+This page is generated from the declarations in `src/base/metrics`. After a change, run
 `KLAMM_REGENERATE=1 cargo test metrics::docs`. Tests compare it with what a running broker exports.
 
 `http.listener = \"127.0.0.1:8080\"` enables the path `/metrics`. It returns OpenMetrics or the
@@ -69,5 +69,5 @@ fn kind(metric: &Metric) -> &'static str {
 
 #[test]
 fn committed_page_is_up_to_date() {
-    crate::base::generated_page::up_to_date("docs/metrics.md", &metrics_md(), "metrics::docs");
+    crate::generated_page::up_to_date("docs/metrics.md", &metrics_md(), "metrics::docs");
 }

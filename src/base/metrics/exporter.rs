@@ -10,7 +10,7 @@ use super::Metrics;
 use super::process::Process;
 use super::samples::Samples;
 use super::text;
-use crate::base::time::Mono;
+use crate::time::Mono;
 
 /// A text format of Prometheus.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use super::def::metrics;
 use super::samples::{Label, Samples};
-use crate::base::lag::lag;
+use crate::lag::lag;
 
 metrics! {
     /// Groups that this broker coordinates. Lag and offsets have the names of the widespread
@@ -173,7 +173,7 @@ impl Samples {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::time::Mono;
+    use crate::time::Mono;
 
     fn text(per_partition: bool) -> String {
         let committed = |partition, offset, readable| CommittedOffset {

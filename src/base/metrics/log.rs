@@ -9,8 +9,8 @@ use super::def::metrics;
 use super::histogram::{Counts, Histogram};
 use super::recent::Recent;
 use super::samples::{Label, Samples};
-use crate::base::disk::Space;
-use crate::base::time::Mono;
+use crate::disk::Space;
+use crate::time::Mono;
 
 metrics! {
     /// Flushes and log directories. [Partitions](#partitions) describes their contents.

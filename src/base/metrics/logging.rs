@@ -2,7 +2,7 @@
 
 use super::def::metrics;
 use super::samples::Samples;
-use crate::base::logging::EventCounts;
+use crate::logging::EventCounts;
 
 metrics! {
     /// Log events of the whole process.

@@ -180,7 +180,7 @@ impl Samples {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::time::Mono;
+    use crate::time::Mono;
 
     fn text(per_partition: bool) -> String {
         let (orders, rates): (Arc<str>, Arc<str>) = ("orders".into(), "rates".into());

@@ -9,7 +9,7 @@ use tokio::runtime::RuntimeMetrics;
 
 use super::def::metrics;
 use super::samples::Samples;
-use crate::base::time::Mono;
+use crate::time::Mono;
 
 metrics! {
     /// The process and its runtime. Names with `process_` are Prometheus' standard names.

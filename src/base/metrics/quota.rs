@@ -80,7 +80,7 @@ impl Samples {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::time::Mono;
+    use crate::time::Mono;
 
     #[test]
     fn throttled_clients_are_counted_and_listed() {

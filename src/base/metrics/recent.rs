@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use super::histogram::Counts;
-use crate::base::time::Mono;
+use crate::time::Mono;
 
 /// Minimum age that the quantiles cover. With regular scrapes, they cover at most twice as much.
 const WINDOW: Duration = Duration::from_secs(150);

@@ -15,8 +15,8 @@ use super::histogram::{Counts, Histogram};
 use super::recent::Recent;
 use super::samples::{Label, Samples};
 use super::stripe::{STRIPES, Stripe};
-use crate::base::ErrorCode;
-use crate::base::time::Mono;
+use crate::ErrorCode;
+use crate::time::Mono;
 
 metrics! {
     /// One series per API that has been requested at least once. *queue* is the time from the

@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 
 use super::def::{Kind, Metric};
 use super::histogram::Counts;
-use crate::base::time::Mono;
+use crate::time::Mono;
 
 /// The value of a label. Shared names are not copied.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -159,7 +159,7 @@ impl Topics {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::time::Mono;
+    use crate::time::Mono;
 
     fn value(topics: &Topics, series: &str) -> Option<u64> {
         let mut samples = Samples::new(Mono::ZERO, false);

@@ -11,11 +11,11 @@ use arc_swap::Guard;
 
 use super::session::{Context, Session};
 use super::table;
-use crate::base::ErrorCode;
-use crate::metadata;
-use crate::metadata::access::AclOperation::{self, *};
-use crate::metadata::access::AclResourceType::{self, *};
-use crate::security::authorizer::{Authorizer, Verdict};
+use klamm_base::ErrorCode;
+use klamm_base::metadata;
+use klamm_base::metadata::access::AclOperation::{self, *};
+use klamm_base::metadata::access::AclResourceType::{self, *};
+use klamm_network::security::authorizer::{Authorizer, Verdict};
 
 /// The name of the cluster in ACLs (`Resource.CLUSTER_NAME`).
 const CLUSTER_NAME: &str = "kafka-cluster";

@@ -3,16 +3,16 @@
 
 use kafka_protocol::messages::*;
 
-use crate::protocol::agreement::{CompareNodesResponse, CompareTransactionsResponse};
-use crate::protocol::node_state::DescribeNodeResponse;
-use crate::protocol::peer::*;
-use crate::protocol::repair::ReadReplicaResponse;
-use crate::protocol::share::{
+use klamm_protocol::agreement::{CompareNodesResponse, CompareTransactionsResponse};
+use klamm_protocol::node_state::DescribeNodeResponse;
+use klamm_protocol::peer::*;
+use klamm_protocol::repair::ReadReplicaResponse;
+use klamm_protocol::share::{
     DescribeShareGroupOffsetsResponse, ShareAcknowledgeResponse, ShareFetchResponse,
 };
-use crate::protocol::share_state::StateResponse;
-use crate::protocol::streams::{StreamsGroupDescribeResponse, StreamsGroupHeartbeatResponse};
-use crate::protocol::supplement;
+use klamm_protocol::share_state::StateResponse;
+use klamm_protocol::streams::{StreamsGroupDescribeResponse, StreamsGroupHeartbeatResponse};
+use klamm_protocol::supplement;
 
 /// A response that may have an error code.
 pub trait FirstError {

@@ -1,8 +1,8 @@
 //! APIs that work only while their feature is on.
 
-use crate::base::ErrorCode;
-use crate::controller::ApiError;
-use crate::metadata::MetadataImage;
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::MetadataImage;
 
 /// In a cluster that an older version has created, new features are off.
 pub fn require_feature(image: &MetadataImage, feature: &str) -> Result<(), ApiError> {

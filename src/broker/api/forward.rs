@@ -10,8 +10,9 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::reply::Reply;
 use super::session::Context;
-use crate::base::ErrorCode;
-use crate::controller::{ApiError, ControllerHandle};
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_controller::ControllerHandle;
 
 /// Timeout for requests without a timeout of their own (`request.timeout.ms` of a forwarding
 /// broker).

@@ -6,7 +6,7 @@
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::broker::Broker;
+use crate::Broker;
 
 /// The reason for closing a connection.
 pub const ASK_ANOTHER_NODE: &str =

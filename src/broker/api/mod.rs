@@ -41,10 +41,10 @@ use self::reply::{Pending, Reply};
 use self::session::{Context, Session};
 use self::table::Access;
 use self::throttle::{Charge, ThrottleTime};
-use crate::base::disk;
-use crate::protocol::header::{self, RequestHeader};
-use crate::protocol::outbox::Outbox;
-use crate::protocol::{self, ApiRequest};
+use klamm_base::disk;
+use klamm_protocol::ApiRequest;
+use klamm_protocol::header::{self, RequestHeader};
+use klamm_protocol::outbox::Outbox;
 
 /// The result of handling a request.
 pub enum Handled {
@@ -185,7 +185,7 @@ fn run<R: Served>(
 ) -> Handled {
     let version = header.api.version;
     let mut charge = Charge::begin(session, header, body.len());
-    let request = match protocol::decode_request::<R>(version, body) {
+    let request = match klamm_protocol::decode_request::<R>(version, body) {
         Ok(request) => request,
         Err(e) => {
             return Handled::Close(format!(
@@ -256,7 +256,7 @@ pub fn encode<R: Served>(
             outbox.put_u8(0);
         }
         R::each_slice(response, &mut |slice| outbox.expect(slice));
-        protocol::encode_response(response, version, outbox).map_err(|e| {
+        klamm_protocol::encode_response(response, version, outbox).map_err(|e| {
             let what = std::any::type_name::<R::Response>();
             error!(response = what, version, error = %e, "a response could not be encoded; please report this");
             format!("{what} version {version} could not be encoded: {e}")

@@ -3,8 +3,8 @@
 
 use kafka_protocol::messages::BrokerId;
 
-use crate::base::ids;
-use crate::metadata::{MetadataImage, PartitionRegistration};
+use klamm_base::ids;
+use klamm_base::metadata::{MetadataImage, PartitionRegistration};
 
 pub struct PartitionView<'a> {
     pub image: &'a MetadataImage,
@@ -69,8 +69,8 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::metadata::testing::{broker, claim, replay_all};
-    use crate::metadata::{DIRECTORY_UNASSIGNED, MetadataRecord, PartitionRegistration};
+    use klamm_base::metadata::testing::{broker, claim, replay_all};
+    use klamm_base::metadata::{DIRECTORY_UNASSIGNED, MetadataRecord, PartitionRegistration};
 
     /// Returns the view through `listener` in a cluster with brokers 1 (alive), 2 (fenced) and 3
     /// (alive, but without the listener OUT).

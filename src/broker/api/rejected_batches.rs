@@ -7,8 +7,8 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasher, Hash};
 
-use crate::base::ErrorCode;
-use crate::record::batch::BatchHeader;
+use klamm_base::ErrorCode;
+use klamm_protocol::record::batch::BatchHeader;
 
 /// Limits the memory of a connection.
 const MOST_PARTITIONS: usize = 10_000;

@@ -12,14 +12,14 @@ use uuid::Uuid;
 use super::authentication::Login;
 use super::isolated::SentAway;
 use super::rejected_batches::RejectedBatches;
-use crate::base::ids::BrokerId;
-use crate::broker::Broker;
-use crate::broker::endpoints::reached_at;
-use crate::config::def::tls::TlsConfig;
-use crate::peer::Purpose;
-use crate::peer::secret::Greeting;
-use crate::protocol::header::RequestHeader;
-use crate::security::Principal;
+use crate::Broker;
+use crate::cluster_view::endpoints::reached_at;
+use klamm_base::config::def::tls::TlsConfig;
+use klamm_base::ids::BrokerId;
+use klamm_network::peer::secret::Greeting;
+use klamm_network::security::Principal;
+use klamm_protocol::header::RequestHeader;
+use klamm_protocol::peer::Purpose;
 
 /// A client's connection.
 pub struct Session {

@@ -15,26 +15,26 @@ use super::session::{Context, Session};
 use super::{
     Handled, Served, access, cluster, config, data, group, peer, run, share, topic, transaction,
 };
-use crate::metadata::access::AclOperation;
-use crate::protocol::ApiRequest;
-use crate::protocol::agreement::{CompareNodesRequest, CompareTransactionsRequest};
-use crate::protocol::header::RequestHeader;
-use crate::protocol::node_state::DescribeNodeRequest;
-use crate::protocol::outbox::Outbox;
-use crate::protocol::peer::{
+use klamm_base::metadata::access::AclOperation;
+use klamm_protocol::ApiRequest;
+use klamm_protocol::agreement::{CompareNodesRequest, CompareTransactionsRequest};
+use klamm_protocol::header::RequestHeader;
+use klamm_protocol::node_state::DescribeNodeRequest;
+use klamm_protocol::outbox::Outbox;
+use klamm_protocol::peer::{
     ForwardRequest, JoinClusterRequest, JoinTokenRequest, PeerHelloRequest, PeerProofRequest,
     QuorumMessageRequest,
 };
-use crate::protocol::repair::ReadReplicaRequest;
-use crate::protocol::share::{
+use klamm_protocol::repair::ReadReplicaRequest;
+use klamm_protocol::share::{
     DescribeShareGroupOffsetsRequest, ShareAcknowledgeRequest, ShareFetchRequest,
 };
-use crate::protocol::share_state::{
+use klamm_protocol::share_state::{
     DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
     ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
 };
-use crate::protocol::streams::{StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest};
-use crate::protocol::supplement::WriteTxnMarkersRequest;
+use klamm_protocol::streams::{StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest};
+use klamm_protocol::supplement::WriteTxnMarkersRequest;
 
 pub const API_VERSIONS: i16 = 18;
 

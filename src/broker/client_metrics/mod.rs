@@ -12,17 +12,13 @@ use std::time::Duration;
 use uuid::Uuid;
 
 pub use self::subscriptions::{Subscriptions, Wanted};
-use crate::base::time::{Mono, millis};
-use crate::metrics::clients::Report;
+use klamm_base::metrics::clients::Report;
+use klamm_base::time::{Mono, millis};
 
 /// Limits for the memory of all reports.
 const CLIENTS_MAX: usize = 10_000;
 const POINTS_MAX: usize = 100_000;
 const POINTS_OF_CLIENT_MAX: usize = 2000;
-
-/// The tagged field of GetTelemetrySubscriptions in which `klamm group describe` gets the reports, as
-/// JSON. Kafka ignores it.
-pub const REPORTS_TAG: i32 = 10_000;
 
 struct Pushed {
     report: Arc<Report>,
@@ -97,7 +93,7 @@ impl ClientMetrics {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metrics::clients::Point;
+    use klamm_base::metrics::clients::Point;
 
     #[test]
     fn reports_are_limited_and_expire() {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use prost::Message;
 
-use crate::metrics::clients::{Point, Report};
+use klamm_base::metrics::clients::{Point, Report};
 
 /// Points with a longer name or longer labels are left out.
 const TEXT_MAX: usize = 512;

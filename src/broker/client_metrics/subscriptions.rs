@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::base::pattern::{Alphabet, Pattern};
-use crate::config::client_metrics::{PROPERTIES, SubscriptionConfig, conditions};
-use crate::config::{Overrides, Settings};
-use crate::metadata::sorted_map::SortedMap;
+use klamm_base::config::client_metrics::{PROPERTIES, SubscriptionConfig, conditions};
+use klamm_base::config::{Overrides, Settings};
+use klamm_base::metadata::sorted_map::SortedMap;
+use klamm_base::pattern::{Alphabet, Pattern};
 
 /// How often a client without a subscription asks again.
 const DEFAULT_INTERVAL_MS: i32 = 300_000;

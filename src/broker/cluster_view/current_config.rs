@@ -10,15 +10,16 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tracing::warn;
 
-use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::ids::{BrokerId, Offset};
-use crate::config::agreed::Difference;
-use crate::config::broker::BrokerConfig;
-use crate::config::settings::{Overrides, Settings};
-use crate::config::topic::{Flush, TopicConfig};
-use crate::config::{ConsumerGroupConfig, ShareGroupConfig, StreamsGroupConfig};
-use crate::controller::{ClusterSettings, coordinator_topics};
-use crate::metadata::{ConfigMap, ConfigResource, MetadataImage, ResourceType};
+use klamm_base::config::agreed::Difference;
+use klamm_base::config::broker::BrokerConfig;
+use klamm_base::config::settings::{Overrides, Settings};
+use klamm_base::config::topic::{Flush, TopicConfig};
+use klamm_base::config::{ConsumerGroupConfig, ShareGroupConfig, StreamsGroupConfig};
+use klamm_base::coordinator_topics;
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::ids::{BrokerId, Offset};
+use klamm_base::metadata::{ConfigMap, ConfigResource, MetadataImage, ResourceType};
+use klamm_controller::ClusterSettings;
 
 const FLUSH: &str = "flush";
 const FLUSH_MESSAGES: &str = "flush.messages";
@@ -176,11 +177,9 @@ pub fn overrides(map: &ConfigMap) -> Overrides {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::coordinator_topics::{
-        CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE,
-    };
-    use crate::controller::testing::apply;
-    use crate::metadata::MetadataRecord;
+    use klamm_base::coordinator_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
+    use klamm_base::metadata::MetadataRecord;
+    use klamm_controller::testing::apply;
 
     #[test]
     fn coordinators_wait_for_the_disk_while_a_topic_does() {

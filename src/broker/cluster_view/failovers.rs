@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::base::ids::BrokerId;
-use crate::base::time::Mono;
-use crate::metadata::MetadataImage;
+use klamm_base::ids::BrokerId;
+use klamm_base::metadata::MetadataImage;
+use klamm_base::time::Mono;
 
 /// A killed broker is fenced within this time, even if a new controller must be elected first.
 const FENCED_WITHIN: Duration = Duration::from_millis(500);
@@ -60,8 +60,8 @@ impl Failovers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::testing::{broker, claim, replay_all};
-    use crate::metadata::{BrokerRegistration, MetadataRecord};
+    use klamm_base::metadata::testing::{broker, claim, replay_all};
+    use klamm_base::metadata::{BrokerRegistration, MetadataRecord};
 
     fn with_broker_2(change: impl Fn(&mut BrokerRegistration)) -> MetadataImage {
         let (mut batch, mut registration) = (claim(1), broker(2));

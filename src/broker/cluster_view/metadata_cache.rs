@@ -8,7 +8,7 @@ use std::sync::Arc;
 use arc_swap::{ArcSwap, Guard};
 use tokio::sync::watch;
 
-use crate::metadata::MetadataImage;
+use klamm_base::metadata::MetadataImage;
 
 pub struct MetadataCache {
     image: ArcSwap<MetadataImage>,

@@ -6,15 +6,13 @@ use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableT
 use kafka_protocol::messages::{CreateTopicsRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
-use super::Broker;
-use crate::base::ErrorCode;
-use crate::base::ids::{BrokerId, TopicPartition};
-use crate::metadata::MetadataImage;
-use crate::replica::partition::Partition;
+use crate::Broker;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{BrokerId, TopicPartition};
+use klamm_base::metadata::MetadataImage;
+use klamm_replica::partition::Partition;
 
-pub use crate::controller::coordinator_topics::{
-    CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE,
-};
+pub use klamm_base::coordinator_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
 
 /// Topics that only coordinators write to (`Topic.INTERNAL_TOPICS`).
 pub(super) const INTERNAL: &[&str] = &[CONSUMER_OFFSETS, TRANSACTION_STATE, SHARE_GROUP_STATE];
@@ -71,7 +69,7 @@ impl Broker {
     }
 
     /// Visits all partitions that have a replica on this broker.
-    pub(super) fn each_partition(&self, mut visit: impl FnMut(&Partition)) {
+    pub(crate) fn each_partition(&self, mut visit: impl FnMut(&Partition)) {
         for topic in self.replicas.topics() {
             let partitions = topic.partitions();
             partitions.iter().flatten().for_each(|it| visit(it));
@@ -81,7 +79,7 @@ impl Broker {
     /// The leader of a partition as far as this broker knows: [`NO_LEADER`] if it has none, `None` if
     /// there is no such partition.
     ///
-    /// [`NO_LEADER`]: crate::base::ids::NO_LEADER
+    /// [`NO_LEADER`]: klamm_base::ids::NO_LEADER
     pub fn leader_of(&self, partition: &TopicPartition) -> Option<BrokerId> {
         leader_in(&self.metadata.image(), partition)
     }

@@ -2,15 +2,8 @@
 
 use std::ops::Range;
 
-use crate::base::ids::Offset;
-use crate::protocol::share::AcknowledgementBatch;
-
-/// The types of acknowledgements. A gap is an offset without a record.
-pub const GAP: i8 = 0;
-pub const ACCEPT: i8 = 1;
-pub const RELEASE: i8 = 2;
-pub const REJECT: i8 = 3;
-pub const RENEW: i8 = 4;
+use klamm_base::ids::Offset;
+use klamm_protocol::share::{AcknowledgementBatch, GAP, REJECT, RENEW};
 
 /// The acknowledgements of a request as ranges of one type each. `None` if they are malformed.
 pub fn ranges(

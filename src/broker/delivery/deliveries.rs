@@ -23,17 +23,17 @@ use std::time::Duration;
 
 use kafka_protocol::protocol::StrBytes;
 
-use super::acknowledgements::{REJECT, RELEASE, RENEW};
 use super::demand::Demand;
-use crate::base::ErrorCode;
-use crate::base::ids::Offset;
-use crate::base::time::{Mono, millis};
-use crate::config::ShareGroupConfig;
-use crate::controller::ApiError;
-use crate::coordinator::group::refusal::refuse;
-use crate::coordinator::share::batches::combine;
-use crate::protocol::share::AcquiredRecords;
-use crate::protocol::share_state::StateBatch;
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::config::ShareGroupConfig;
+use klamm_base::ids::Offset;
+use klamm_base::time::{Mono, millis};
+use klamm_coordinator::group::refusal::refuse;
+use klamm_coordinator::share_state::batches::combine;
+use klamm_protocol::share::AcquiredRecords;
+use klamm_protocol::share::{REJECT, RELEASE, RENEW};
+use klamm_protocol::share_state::StateBatch;
 
 /// Not even a large batch makes more records incomplete, so that their state fits into one record.
 const INCOMPLETE_MAX: i64 = 20_000;

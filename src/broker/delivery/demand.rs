@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use kafka_protocol::protocol::StrBytes;
 
-use crate::base::ids::Offset;
-use crate::protocol::share::AcquiredRecords;
+use klamm_base::ids::Offset;
+use klamm_protocol::share::AcquiredRecords;
 
 /// A fetch of a member.
 pub struct Demand {

@@ -10,16 +10,16 @@ use tokio::time::{Instant, timeout_at};
 use super::demand::Demand;
 use super::partition::{Delivery, SharePartition};
 use super::sessions::Turn;
-use crate::base::ErrorCode;
-use crate::base::ids::{Offset, TopicId};
-use crate::base::time::Clock;
-use crate::broker::Broker;
-use crate::record::batches::batches;
-use crate::replica::fetch::read_one;
-use crate::replica::isolation::Isolation;
-use crate::replica::partition::PartitionRead;
-use crate::replica::waiters::{Signal, Ticket};
-use crate::storage::cleaner::LogOwner;
+use crate::Broker;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{Offset, TopicId};
+use klamm_base::time::Clock;
+use klamm_protocol::record::batches::batches;
+use klamm_replica::fetch::read_one;
+use klamm_replica::isolation::Isolation;
+use klamm_replica::partition::PartitionRead;
+use klamm_replica::waiters::{Signal, Ticket};
+use klamm_storage::cleaner::LogOwner;
 
 pub struct ShareFetch {
     pub partitions: Vec<Arc<SharePartition>>,

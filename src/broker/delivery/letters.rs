@@ -8,14 +8,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::deliveries::GivenUp;
-use crate::base::ids::{Offset, TimestampMs};
-use crate::coordinator::share::record::ShareKey;
-use crate::metadata::uuid64;
-use crate::record::batch::HEADER_LEN;
-use crate::record::batches::batches;
-use crate::record::builder::BatchBuilder;
-use crate::record::compression::Codec;
-use crate::record::owned::{Record, decode};
+use klamm_base::ids::{Offset, TimestampMs};
+use klamm_base::metadata::uuid64;
+use klamm_coordinator::share_state::record::ShareKey;
+use klamm_protocol::record::batch::HEADER_LEN;
+use klamm_protocol::record::batches::batches;
+use klamm_protocol::record::builder::BatchBuilder;
+use klamm_protocol::record::compression::Codec;
+use klamm_protocol::record::owned::{Record, decode};
 
 /// The names of the headers that klamm adds begin with this.
 pub const HEADER_PREFIX: &str = "__dlq.errors.";
@@ -197,7 +197,7 @@ mod tests {
     use std::ops::Range;
 
     use super::*;
-    use crate::base::ids::TopicId;
+    use klamm_base::ids::TopicId;
 
     fn batch(offsets: Range<Offset>) -> Vec<u8> {
         let mut batch = BatchBuilder::new(Codec::None);

@@ -39,16 +39,16 @@ use uuid::Uuid;
 use self::deliveries::Deliveries;
 use self::partition::SharePartition;
 use self::sessions::{MemberKey, Members, Sessions};
-use crate::base::ErrorCode;
-use crate::base::cluster_clock::ClusterClock;
-use crate::base::ids::TopicId;
-use crate::base::time::Mono;
-use crate::broker::Broker;
-use crate::config::{BrokerConfig, ShareGroupConfig};
-use crate::coordinator::shards::Shards;
-use crate::coordinator::share::record::ShareKey;
-use crate::coordinator::share::shard::ShareShard;
-use crate::metrics::share::SharePartitionGauges;
+use crate::Broker;
+use klamm_base::ErrorCode;
+use klamm_base::cluster_clock::ClusterClock;
+use klamm_base::config::{BrokerConfig, ShareGroupConfig};
+use klamm_base::ids::TopicId;
+use klamm_base::metrics::share::SharePartitionGauges;
+use klamm_base::time::Mono;
+use klamm_coordinator::shards::Shards;
+use klamm_coordinator::share_state::record::ShareKey;
+use klamm_coordinator::share_state::shard::ShareShard;
 
 pub struct Shares {
     /// The share coordinator of this broker.

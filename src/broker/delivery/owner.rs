@@ -4,11 +4,11 @@
 use std::fmt;
 use std::net::IpAddr;
 
-use crate::broker::Broker;
-use crate::config::ShareGroupConfig;
-use crate::metadata::access::AclOperation::{self, Create, Describe, Read, Write};
-use crate::metadata::access::AclResourceType::{self, Cluster, Topic};
-use crate::security::Principal;
+use crate::Broker;
+use klamm_base::config::ShareGroupConfig;
+use klamm_base::metadata::access::AclOperation::{self, Create, Describe, Read, Write};
+use klamm_base::metadata::access::AclResourceType::{self, Cluster, Topic};
+use klamm_network::security::Principal;
 
 pub const OWNER_KEY: &str = "errors.deadletterqueue.owner";
 pub const TOPIC_KEY: &str = "errors.deadletterqueue.topic.name";

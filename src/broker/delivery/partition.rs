@@ -11,19 +11,19 @@ use tokio::sync::{Notify, watch};
 
 use super::deliveries::{Deliveries, GivenUp};
 use super::demand::Demand;
-use crate::base::ErrorCode;
-use crate::base::ids::{LeaderEpoch, Offset, ProducerId};
-use crate::base::lag::lag;
-use crate::base::time::Mono;
-use crate::config::ShareGroupConfig;
-use crate::coordinator::share::record::ShareKey;
-use crate::metrics::share::SharePartitionGauges;
-use crate::protocol::share::AcquiredRecords;
-use crate::protocol::share_state::StateBatch;
-use crate::record::batch::BatchHeader;
-use crate::record::batches::batches;
-use crate::replica::partition::{Partition, PartitionRead};
-use crate::replica::waiters::{OffsetWaiters, Signal, Ticket};
+use klamm_base::ErrorCode;
+use klamm_base::config::ShareGroupConfig;
+use klamm_base::ids::{LeaderEpoch, Offset, ProducerId};
+use klamm_base::lag::lag;
+use klamm_base::metrics::share::SharePartitionGauges;
+use klamm_base::time::Mono;
+use klamm_coordinator::share_state::record::ShareKey;
+use klamm_protocol::record::batch::BatchHeader;
+use klamm_protocol::record::batches::batches;
+use klamm_protocol::share::AcquiredRecords;
+use klamm_protocol::share_state::StateBatch;
+use klamm_replica::partition::{Partition, PartitionRead};
+use klamm_replica::waiters::{OffsetWaiters, Signal, Ticket};
 
 /// Bounds for the bytes that a fetch looks at. Within them, it is twice what the last fetch took.
 const READ_BYTES: RangeInclusive<usize> = 64 << 10..=16 << 20;

@@ -4,10 +4,10 @@
 //! A log loses records only between two leader epochs. So each state is stored with the epoch of the
 //! log at that time, and applies only below the start of the next epoch.
 
-use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::ids::{LeaderEpoch, Offset};
-use crate::coordinator::share::batches::below;
-use crate::protocol::share_state::PartitionState;
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::ids::{LeaderEpoch, Offset};
+use klamm_coordinator::share_state::batches::below;
+use klamm_protocol::share_state::PartitionState;
 
 /// Truncates a stored state to the records that the log still has. `epochs` are the leader epochs of
 /// the log with their start offsets. Returns the offset from which a state was removed.
@@ -33,7 +33,7 @@ pub fn rewind(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::share_state::StateBatch;
+    use klamm_protocol::share_state::StateBatch;
 
     /// A state with records 120 to 129 complete. Returns the start offset and the last offset after it.
     fn rewound(log_epoch: Option<i32>, epochs: &[(i32, i64)], log_end: i64) -> (i64, Option<i64>) {

@@ -9,10 +9,10 @@ use kafka_protocol::protocol::StrBytes;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-use crate::base::ErrorCode;
-use crate::base::ids::TopicId;
-use crate::base::time::Mono;
-use crate::replica::waiters::Signal;
+use klamm_base::ErrorCode;
+use klamm_base::ids::TopicId;
+use klamm_base::time::Mono;
+use klamm_replica::waiters::Signal;
 
 pub const OPEN: i32 = 0;
 pub const CLOSE: i32 = -1;

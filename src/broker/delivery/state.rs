@@ -7,20 +7,20 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use kafka_protocol::protocol::StrBytes;
 use tokio::time::{sleep, timeout};
 
-use crate::base::ErrorCode;
-use crate::base::ids::{LeaderEpoch, TopicPartition};
-use crate::base::time::millis;
-use crate::broker::Broker;
-use crate::controller::ApiError;
-use crate::controller::coordinator_topics::SHARE_GROUP_STATE;
-use crate::coordinator::group::request::GroupRequest;
-use crate::coordinator::group::share::state_change::{OffsetChange, StateChange, TIMEOUT};
-use crate::coordinator::mailbox::client_error;
-use crate::coordinator::share::record::ShareKey;
-use crate::coordinator::share::shard::ShareRequest;
-use crate::peer::Purpose;
-use crate::protocol::fields::ByTopic;
-use crate::protocol::share_state::{DELETE, INITIALIZE, PartitionState, StateRequest};
+use crate::Broker;
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::coordinator_topics::SHARE_GROUP_STATE;
+use klamm_base::ids::{LeaderEpoch, TopicPartition};
+use klamm_base::time::millis;
+use klamm_coordinator::group::request::GroupRequest;
+use klamm_coordinator::group::share::state_change::{OffsetChange, StateChange, TIMEOUT};
+use klamm_coordinator::mailbox::client_error;
+use klamm_coordinator::share_state::record::ShareKey;
+use klamm_coordinator::share_state::shard::ShareRequest;
+use klamm_protocol::fields::ByTopic;
+use klamm_protocol::peer::Purpose;
+use klamm_protocol::share_state::{DELETE, INITIALIZE, PartitionState, StateRequest};
 
 const RETRY_AFTER: Duration = Duration::from_millis(20);
 

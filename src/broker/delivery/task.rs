@@ -12,15 +12,15 @@ use super::dead_letters;
 use super::deliveries::Deliveries;
 use super::partition::{SharePartition, Work};
 use super::rewind::rewind;
-use crate::base::ErrorCode;
-use crate::base::ids::{Offset, TimestampMs};
-use crate::broker::Broker;
-use crate::config::ShareGroupConfig;
-use crate::config::def::share::OffsetReset;
-use crate::coordinator::share::shard::NO_START;
-use crate::protocol::share_state::{PartitionState, READ, WRITE};
-use crate::replica::isolation::Isolation;
-use crate::replica::partition::{ListOffset, OffsetQuestion, Partition};
+use crate::Broker;
+use klamm_base::ErrorCode;
+use klamm_base::config::ShareGroupConfig;
+use klamm_base::config::def::share::OffsetReset;
+use klamm_base::ids::{Offset, TimestampMs};
+use klamm_coordinator::share_state::shard::NO_START;
+use klamm_protocol::share_state::{PartitionState, READ, WRITE};
+use klamm_replica::isolation::Isolation;
+use klamm_replica::partition::{ListOffset, OffsetQuestion, Partition};
 
 /// A partition without requests leaves the memory after this time.
 const IDLE: Duration = Duration::from_secs(60);

@@ -3,14 +3,14 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::acknowledgements::{ACCEPT, REJECT, RELEASE, RENEW};
 use super::deliveries::Deliveries;
 use super::demand::Demand;
-use crate::base::random::Random;
-use crate::base::time::{Mono, millis};
-use crate::config::{Overrides, Settings, ShareGroupConfig};
-use crate::coordinator::share::batches::combine;
-use crate::protocol::share_state::StateBatch;
+use klamm_base::config::{Overrides, Settings, ShareGroupConfig};
+use klamm_base::random::Random;
+use klamm_base::time::{Mono, millis};
+use klamm_coordinator::share_state::batches::combine;
+use klamm_protocol::share::{ACCEPT, REJECT, RELEASE, RENEW};
+use klamm_protocol::share_state::StateBatch;
 
 const RECORDS: usize = 60;
 const BATCH: i64 = 6;

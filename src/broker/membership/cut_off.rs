@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::Broker;
-use crate::base::ErrorCode;
+use crate::Broker;
+use klamm_base::ErrorCode;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 

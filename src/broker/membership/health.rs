@@ -1,8 +1,8 @@
 //! What this node tells `klamm cluster status` about its disks and logs.
 
-use super::Broker;
-use crate::base::concerns::Concern;
-use crate::replica::manager::PossibleLoss;
+use crate::Broker;
+use klamm_base::concerns::Concern;
+use klamm_replica::manager::PossibleLoss;
 
 /// The kind of the event that acknowledged records may be lost.
 pub const UNCLEAN_ELECTION: &str = "unclean-election";

@@ -16,16 +16,16 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 use uuid::Uuid;
 
-use super::topics::is_internal;
-use super::{Broker, directories, reports};
-use crate::base::ErrorCode;
-use crate::base::concerns::Concern;
-use crate::base::ids::Offset;
-use crate::base::time::Mono;
-use crate::controller::ApiError;
-use crate::metadata::features::SUPPORTED;
-use crate::metadata::{BrokerRegistration, MetadataImage};
-use crate::peer::COPY_ADVICE;
+use crate::cluster_view::topics::is_internal;
+use crate::{Broker, replication::directories, replication::reports};
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::concerns::Concern;
+use klamm_base::ids::Offset;
+use klamm_base::metadata::features::SUPPORTED;
+use klamm_base::metadata::{BrokerRegistration, MetadataImage};
+use klamm_base::time::Mono;
+use klamm_network::peer::COPY_ADVICE;
 
 /// Pause before the next attempt when the controller cannot decide yet.
 const RETRY_AFTER: Duration = Duration::from_millis(20);
@@ -59,7 +59,7 @@ impl Broker {
     }
 
     /// Whether clients may use this cluster. An empty single node may be a former member of another
-    /// one, so it first waits a moment for a call ([`crate::peer::recall`]).
+    /// one, so it first waits a moment for a call ([`klamm_network::peer::recall`]).
     pub async fn is_intended_cluster(&self) -> bool {
         if !self.has_topics() {
             self.peers.recall().wait_for_calls().await;

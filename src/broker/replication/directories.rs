@@ -15,9 +15,9 @@ use kafka_protocol::messages::assign_replicas_to_dirs_request::{
 use kafka_protocol::messages::{AssignReplicasToDirsRequest, BrokerId};
 use uuid::Uuid;
 
-use crate::base::ids::{self, TopicId};
-use crate::metadata::{DIRECTORY_LOST, MetadataImage};
-use crate::replica::manager::ReplicaManager;
+use klamm_base::ids::{self, TopicId};
+use klamm_base::metadata::{DIRECTORY_LOST, MetadataImage};
+use klamm_replica::manager::ReplicaManager;
 
 /// The directories of this broker that have failed since its start.
 pub fn failed(replicas: &ReplicaManager, image: &MetadataImage) -> Vec<Uuid> {
@@ -89,10 +89,10 @@ fn is_alone(image: &MetadataImage) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::disk::simulated::{Operation, SimulatedDisk};
-    use crate::metadata::testing::{broker, claim, partition, replay_all, topic};
-    use crate::metadata::{MetadataRecord, RecordBatch};
-    use crate::replica::testing::{NOW, OWN, Replicas, TOPIC, open, registration};
+    use klamm_base::disk::simulated::{Operation, SimulatedDisk};
+    use klamm_base::metadata::testing::{broker, claim, partition, replay_all, topic};
+    use klamm_base::metadata::{MetadataRecord, RecordBatch};
+    use klamm_replica::testing::{NOW, OWN, Replicas, TOPIC, open, registration};
 
     fn image(brokers: i32) -> MetadataImage {
         let RecordBatch { mut records, .. } = claim(1);

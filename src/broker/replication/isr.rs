@@ -1,5 +1,5 @@
 //! Asks the active controller to change the in-sync replicas of partitions that this broker leads.
-//! [`crate::replica::isr_changes`] decides what to request.
+//! [`klamm_replica::isr_changes`] decides what to request.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,8 +7,8 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
-use super::Broker;
-use crate::replica::isr_changes::Requester;
+use crate::Broker;
+use klamm_replica::isr_changes::Requester;
 
 /// Runs until `stop`. `epoch` is this broker's epoch.
 pub async fn run(broker: Arc<Broker>, epoch: i64, stop: CancellationToken) {

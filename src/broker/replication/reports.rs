@@ -7,9 +7,9 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::Broker;
-use crate::metadata::MetadataImage;
-use crate::protocol::replicas::ReportReplicasRequest;
+use crate::Broker;
+use klamm_base::metadata::MetadataImage;
+use klamm_protocol::replicas::ReportReplicasRequest;
 
 /// Interval for looking at the disks, and for repeating a failed report.
 const INTERVAL: Duration = Duration::from_millis(500);

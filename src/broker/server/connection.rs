@@ -33,9 +33,9 @@ use super::turn::Turn;
 use crate::api::reply::Pending;
 use crate::api::session::Session;
 use crate::api::{self, Answered, Dispatched, Handled};
-use crate::base::disk;
-use crate::metrics::Exchange;
-use crate::protocol::outbox::Outbox;
+use klamm_base::disk;
+use klamm_base::metrics::Exchange;
+use klamm_protocol::outbox::Outbox;
 
 /// Maximum pending responses of a connection. Further requests wait.
 const MAX_IN_FLIGHT: usize = 128;

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::api::session::Session;
-use crate::base::ids::BrokerId;
+use klamm_base::ids::BrokerId;
 
 /// Maximum rows of a response. Older connections come first, so repeated requests show the same
 /// ones.

@@ -20,7 +20,7 @@ use tokio::sync::futures::OwnedNotified;
 
 use super::limits::{RequestMemory, Reserved, UNCOUNTED};
 use super::stream::Stream;
-use crate::protocol::frame::{self, Front, InvalidFrame};
+use klamm_protocol::frame::{self, Front, InvalidFrame};
 
 /// First buffer of an active connection; large enough for everything except bulk produce.
 const SMALL_BUFFER: usize = UNCOUNTED;

@@ -16,8 +16,8 @@ use tokio::sync::Notify;
 use tokio::sync::futures::OwnedNotified;
 use tracing::warn;
 
-use crate::base::bind::addresses;
-use crate::config::def::network::NetworkConfig;
+use klamm_base::bind::addresses;
+use klamm_base::config::def::network::NetworkConfig;
 
 /// Frames up to this size are not counted. They fit into the buffer that every active connection
 /// has.
@@ -379,7 +379,7 @@ mod tests {
 
     #[test]
     fn limits_come_from_the_configuration() {
-        let mut network = crate::config::BrokerConfig::default().network;
+        let mut network = klamm_base::config::BrokerConfig::default().network;
         network.max_connections = 7;
         network.max_connections_per_ip_overrides = "localhost:3,10.0.0.9:0".into();
         let all = i32::MAX as usize;

@@ -25,14 +25,14 @@ use super::passage::{Passage, pass};
 use super::screening::{Screened, screen};
 use super::stream::Stream;
 use super::tls;
+use crate::Broker;
 use crate::api::session::{ProvenNode, Session};
-use crate::base::bind::{BindError, bind, listen};
-use crate::broker::Broker;
-use crate::config::def::network::NetworkConfig;
-use crate::config::listeners::Listener as ListenerAddress;
-use crate::metrics::{Ended, ListenerMetrics};
-use crate::peer::Purpose;
-use crate::security::tls::{ServerTls, binding};
+use klamm_base::bind::{BindError, bind, listen};
+use klamm_base::config::def::network::NetworkConfig;
+use klamm_base::config::listeners::Listener as ListenerAddress;
+use klamm_base::metrics::{Ended, ListenerMetrics};
+use klamm_network::security::tls::{ServerTls, binding};
+use klamm_protocol::peer::Purpose;
 
 /// Pause before accepting again when the system has no free file descriptor or memory.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -353,7 +353,7 @@ async fn open(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::BrokerConfig;
+    use klamm_base::config::BrokerConfig;
 
     /// Receive and send buffer sizes of a connection, as reported by the kernel.
     async fn buffers(change: impl FnOnce(&mut NetworkConfig)) -> (usize, usize) {

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use crate::metrics::Exchange;
+use klamm_base::metrics::Exchange;
 
 /// Measures the phases of a request for the metrics.
 pub(super) struct Measured {

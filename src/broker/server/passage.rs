@@ -8,8 +8,8 @@ use tokio::time::sleep;
 use tracing::{debug, info};
 
 use super::limits::{Admission, ConnectionLimits};
-use crate::broker::Broker;
-use crate::quota::Arrival;
+use crate::Broker;
+use klamm_network::quota::Arrival;
 
 /// What the limits say about a connection.
 pub enum Passage {

@@ -23,11 +23,11 @@ use super::stream::Stream;
 use crate::api::session::Session;
 use crate::api::table::API_VERSIONS;
 use crate::api::{self, Handled};
-use crate::peer::handshake::CLIENT_IDS;
-use crate::protocol::frame::{self, Front, LENGTH_PREFIX};
-use crate::protocol::outbox::Outbox;
-use crate::protocol::peer::{JoinClusterRequest, PeerHelloRequest, PeerProofRequest};
-use crate::protocol::{ApiRequest, header};
+use klamm_network::peer::handshake::CLIENT_IDS;
+use klamm_protocol::frame::{self, Front, LENGTH_PREFIX};
+use klamm_protocol::outbox::Outbox;
+use klamm_protocol::peer::{JoinClusterRequest, PeerHelloRequest, PeerProofRequest};
+use klamm_protocol::{ApiRequest, header};
 
 /// A node sends its first bytes within this time.
 const FIRST_BYTES: Duration = Duration::from_millis(500);

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
 use tokio_util::io::poll_read_buf;
 
-use crate::base::disk;
+use klamm_base::disk;
 
 /// Maximum bytes that are encrypted before they are written to the socket.
 pub(super) const ENCRYPTED_AT_ONCE: usize = 256 << 10;

@@ -11,9 +11,9 @@ use tracing::{info, warn};
 
 use super::closed::Closed;
 use super::stream::ENCRYPTED_AT_ONCE;
-use crate::broker::Broker;
-use crate::metrics::ListenerMetrics;
-use crate::security::tls::{Refreshed, ServerTls, reason};
+use crate::Broker;
+use klamm_base::metrics::ListenerMetrics;
+use klamm_network::security::tls::{Refreshed, ServerTls, reason};
 
 /// The first byte that a client sends with TLS.
 const TLS_HANDSHAKE: u8 = 0x16;

@@ -9,15 +9,15 @@ use futures_util::future::join_all;
 use kafka_protocol::protocol::StrBytes;
 use tokio::time::timeout;
 
-use crate::base::ids::{BrokerId, NO_PRODUCER_EPOCH, ProducerEpoch, ProducerId, TopicPartition};
-use crate::broker::Broker;
-use crate::coordinator::shard::Producer;
-use crate::coordinator::transaction::coordinator::Later;
-use crate::coordinator::transaction::request::{InitProducerId, Refused, SeenEpoch};
-use crate::peer::Purpose;
-use crate::protocol::agreement::{CompareTransactionsRequest, CompareTransactionsResponse};
-use crate::protocol::peer::VERSION;
-use crate::storage::Log;
+use crate::Broker;
+use klamm_base::ids::{BrokerId, NO_PRODUCER_EPOCH, ProducerEpoch, ProducerId, TopicPartition};
+use klamm_coordinator::shard::Producer;
+use klamm_coordinator::transaction::coordinator::Later;
+use klamm_coordinator::transaction::request::{InitProducerId, Refused, SeenEpoch};
+use klamm_protocol::agreement::{CompareTransactionsRequest, CompareTransactionsResponse};
+use klamm_protocol::peer::Purpose;
+use klamm_protocol::peer::VERSION;
+use klamm_storage::Log;
 
 /// Longest wait for the shards of this node. Later responses on the connection wait as well.
 const SHARD_PATIENCE: Duration = Duration::from_secs(1);

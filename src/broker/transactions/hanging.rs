@@ -17,14 +17,14 @@ use kafka_protocol::protocol::StrBytes;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
-use crate::base::ids::{NO_LEADER, Offset, ProducerId, TimestampMs, TopicPartition};
-use crate::base::time::millis;
-use crate::broker::Broker;
-use crate::broker::topics::TRANSACTION_STATE;
-use crate::controller::CLUSTER_METADATA_TOPIC;
-use crate::coordinator::shard::{EndOfTransaction, Producer, TransactionResult};
-use crate::protocol::agreement::{CompareTransactionsRequest, OpenTransaction};
-use crate::storage::Log;
+use crate::Broker;
+use crate::cluster_view::topics::TRANSACTION_STATE;
+use klamm_base::ids::{NO_LEADER, Offset, ProducerId, TimestampMs, TopicPartition};
+use klamm_base::time::millis;
+use klamm_base::topic_name::CLUSTER_METADATA_TOPIC;
+use klamm_coordinator::shard::{EndOfTransaction, Producer, TransactionResult};
+use klamm_protocol::agreement::{CompareTransactionsRequest, OpenTransaction};
+use klamm_storage::Log;
 
 /// Shortest pause between two searches of all partitions.
 const INTERVAL_MIN: Duration = Duration::from_millis(250);

@@ -3,6 +3,9 @@
 
 mod compare;
 pub(super) mod hanging;
+pub mod markers;
+pub mod node_requests;
+pub mod producer_ids;
 pub mod remote;
 
 use std::sync::Arc;
@@ -11,15 +14,15 @@ use futures_util::FutureExt;
 
 use self::remote::Inclusion;
 use super::Broker;
-use super::topics::TRANSACTION_STATE;
-use crate::base::ErrorCode;
-use crate::base::crash_point::crash_point;
-use crate::base::ids::{NO_LEADER, ProducerId, TopicPartition};
-use crate::config::BrokerConfig;
-use crate::coordinator::shard::Producer;
-use crate::coordinator::transaction::config::{EPOCH_BUMP_SINCE, TransactionConfig};
-use crate::coordinator::transaction::coordinator::Later;
-use crate::coordinator::transaction::request::{AddPartitions, Refused, Verified};
+use super::cluster_view::topics::TRANSACTION_STATE;
+use klamm_base::ErrorCode;
+use klamm_base::config::BrokerConfig;
+use klamm_base::crash_point::crash_point;
+use klamm_base::ids::{NO_LEADER, ProducerId, TopicPartition};
+use klamm_coordinator::shard::Producer;
+use klamm_coordinator::transaction::config::{EPOCH_BUMP_SINCE, TransactionConfig};
+use klamm_coordinator::transaction::coordinator::Later;
+use klamm_coordinator::transaction::request::{AddPartitions, Refused, Verified};
 
 /// The settings in the units of the coordinator. `transaction_version` is the finalized feature
 /// level.

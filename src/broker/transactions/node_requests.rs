@@ -16,10 +16,11 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tracing::debug;
 
-use crate::base::ErrorCode;
-use crate::base::ids::BrokerId;
-use crate::peer::{Peers, Purpose};
-use crate::remote::{ClientError, Connection};
+use klamm_base::ErrorCode;
+use klamm_base::ids::BrokerId;
+use klamm_network::connection::{ClientError, Connection};
+use klamm_network::peer::Peers;
+use klamm_protocol::peer::Purpose;
 
 /// Requests to one node that wait for their response.
 const REQUESTS_MAX: usize = 4;
@@ -142,7 +143,7 @@ async fn send<Q, A>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peer::secret::Secret;
+    use klamm_network::peer::secret::Secret;
 
     #[tokio::test]
     async fn an_unreachable_node_fails_its_questions() {

@@ -9,9 +9,9 @@ use std::ops::Range;
 use kafka_protocol::messages::{AllocateProducerIdsRequest, BrokerId};
 use tokio::sync::Mutex;
 
-use super::Broker;
-use crate::base::ErrorCode;
-use crate::base::ids::ProducerId;
+use crate::Broker;
+use klamm_base::ErrorCode;
+use klamm_base::ids::ProducerId;
 
 /// The unused rest of the current block.
 #[derive(Default)]

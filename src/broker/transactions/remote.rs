@@ -12,11 +12,11 @@ use kafka_protocol::messages::add_partitions_to_txn_response::AddPartitionsToTxn
 use kafka_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::base::ErrorCode;
-use crate::base::ids::TopicPartition;
-use crate::broker::node_requests::NodeRequests;
-use crate::coordinator::transaction::request::{AddPartitions, Verified};
-use crate::peer::Purpose;
+use crate::transactions::node_requests::NodeRequests;
+use klamm_base::ErrorCode;
+use klamm_base::ids::TopicPartition;
+use klamm_coordinator::transaction::request::{AddPartitions, Verified};
+use klamm_protocol::peer::Purpose;
 
 /// Partitions to verify, or to add, for one transaction.
 #[derive(Clone, Debug)]
@@ -142,7 +142,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::coordinator::shard::Producer;
+    use klamm_coordinator::shard::Producer;
 
     fn question(id: &'static str, partitions: &[(&str, i32)]) -> Inclusion {
         let partitions = partitions

@@ -10,8 +10,8 @@ use std::thread::{self, JoinHandle};
 
 use tracing::{error, warn};
 
-use super::Broker;
-use crate::storage::cleaner::LogOwner;
+use crate::Broker;
+use klamm_storage::cleaner::LogOwner;
 
 /// See the module.
 #[derive(Default)]

@@ -8,9 +8,9 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 use super::cleaning::CleanerThreads;
-use super::{Broker, publisher};
-use crate::base::time::{ExpiryClock, Mono};
-use crate::storage::{Log, cleaner};
+use crate::{Broker, cluster_view::publisher};
+use klamm_base::time::{ExpiryClock, Mono};
+use klamm_storage::{Log, cleaner};
 
 /// Interval for checking what is due. By default, nothing is due more often.
 const STEP: Duration = Duration::from_secs(1);

@@ -8,13 +8,13 @@ use super::mistakes::mistake;
 use super::rules::{self, Operations, Resources, acls};
 use super::wire::{Row, creation};
 use super::{explained, settings};
-use crate::base::ErrorCode;
-use crate::cli::error::{CliError, Result};
-use crate::cli::outcome::{Outcome, conclude};
-use crate::cli::output::{Format, note};
-use crate::client::Client;
-use crate::metadata::access::{Acl, AclPermission};
-use crate::remote::ClientError;
+use crate::error::{CliError, Result};
+use crate::outcome::{Outcome, conclude};
+use crate::output::{Format, note};
+use klamm_base::ErrorCode;
+use klamm_base::metadata::access::{Acl, AclPermission};
+use klamm_client::Client;
+use klamm_network::connection::ClientError;
 
 #[derive(Args)]
 #[command(

@@ -5,10 +5,10 @@ use clap::Args;
 use super::explained;
 use super::rules::{self, concerns};
 use super::wire::{self, Row};
-use crate::cli::error::Result;
-use crate::cli::output::{Format, Table};
-use crate::client::Client;
-use crate::metadata::access::{Acl, AclPermission};
+use crate::error::Result;
+use crate::output::{Format, Table};
+use klamm_base::metadata::access::{Acl, AclPermission};
+use klamm_client::Client;
 
 #[derive(Args)]
 #[command(

@@ -7,14 +7,14 @@ use std::sync::Arc;
 
 use super::rules::CLUSTER;
 use super::{settings, wire};
-use crate::base::ErrorCode;
-use crate::cli::choice::is_confirmed;
-use crate::cli::credentials;
-use crate::cli::error::{CliError, Result};
-use crate::client::Client;
-use crate::metadata::access::{Acl, AclOperation, AclResourceType};
-use crate::security::Principal;
-use crate::security::authorizer::Authorizer;
+use crate::choice::is_confirmed;
+use crate::credentials;
+use crate::error::{CliError, Result};
+use klamm_base::ErrorCode;
+use klamm_base::metadata::access::{Acl, AclOperation, AclResourceType};
+use klamm_client::Client;
+use klamm_network::security::Principal;
+use klamm_network::security::authorizer::Authorizer;
 
 /// What a command is about to do.
 #[derive(Default)]

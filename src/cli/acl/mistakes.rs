@@ -1,6 +1,6 @@
 //! Names in a rule that probably never match, because they look like patterns or lists. Pure.
 
-use crate::metadata::access::{Acl, AclResource, AclResourceType};
+use klamm_base::metadata::access::{Acl, AclResource, AclResourceType};
 
 const ONLY_PREFIXES: &str = "rules know only whole names, '*' and prefixes such as 'orders-*'";
 
@@ -57,8 +57,8 @@ fn of_resource(resource: &AclResource) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::acl::rules::{Resources, acls, principal};
-    use crate::metadata::access::{AclOperation, AclPermission};
+    use crate::acl::rules::{Resources, acls, principal};
+    use klamm_base::metadata::access::{AclOperation, AclPermission};
 
     fn is_mistake(user: &str, topic: &str, group: &str) -> bool {
         let resources = Resources {

@@ -16,8 +16,8 @@ use super::connect::Connect;
 use super::error::{CliError, Result};
 use super::output::Format;
 use super::runtime;
-use crate::base::ErrorCode;
-use crate::remote::ClientError;
+use klamm_base::ErrorCode;
+use klamm_network::connection::ClientError;
 
 #[derive(Args)]
 #[command(after_help = "Examples:

@@ -7,14 +7,14 @@ use super::explained;
 use super::lockout::{self, Change};
 use super::rules::{self, Operations, Resources};
 use super::wire::{self, Row, exactly};
-use crate::base::ErrorCode;
-use crate::cli::choice::confirm_deletion;
-use crate::cli::error::{CliError, Result};
-use crate::cli::outcome::{Outcome, conclude};
-use crate::cli::output::Format;
-use crate::client::Client;
-use crate::metadata::access::Acl;
-use crate::remote::ClientError;
+use crate::choice::confirm_deletion;
+use crate::error::{CliError, Result};
+use crate::outcome::{Outcome, conclude};
+use crate::output::Format;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::access::Acl;
+use klamm_client::Client;
+use klamm_network::connection::ClientError;
 
 #[derive(Args)]
 #[command(

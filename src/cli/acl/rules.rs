@@ -7,7 +7,7 @@ use std::sync::Arc;
 use clap::Args;
 use ipnet::IpNet;
 
-use crate::metadata::access::{
+use klamm_base::metadata::access::{
     Acl, AclOperation, AclPermission, AclResource, AclResourceType, PatternType,
 };
 

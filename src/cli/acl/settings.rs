@@ -1,11 +1,11 @@
 //! The settings with which the brokers decide where no rule does.
 
-use crate::cli::error::{CliError, Result};
-use crate::client::Client;
-use crate::client::cluster::Topics;
-use crate::client::configs::ConfigResource;
-use crate::config::def::authorizer::AuthorizerConfig;
-use crate::config::{BrokerConfig, Inputs, load};
+use crate::error::{CliError, Result};
+use klamm_base::config::def::authorizer::AuthorizerConfig;
+use klamm_base::config::{BrokerConfig, Inputs, load};
+use klamm_client::Client;
+use klamm_client::cluster::Topics;
+use klamm_client::configs::ConfigResource;
 
 const KEYS: [&str; 2] = ["super.users", "allow.everyone.if.no.acl.found"];
 

@@ -9,14 +9,14 @@ use serde::Serialize;
 use super::rules::{self, Resources, exists};
 use super::settings;
 use super::wire::{self, Row};
-use crate::base::ErrorCode;
-use crate::base::visible::escaped;
-use crate::cli::error::{CliError, Result};
-use crate::cli::output::{Format, note};
-use crate::client::Client;
-use crate::metadata::access::{Acl, AclOperation, AclResource, AclResourceType};
-use crate::security::Principal;
-use crate::security::authorizer::{Authorizer, Rule, Verdict};
+use crate::error::{CliError, Result};
+use crate::output::{Format, note};
+use klamm_base::ErrorCode;
+use klamm_base::metadata::access::{Acl, AclOperation, AclResource, AclResourceType};
+use klamm_base::visible::escaped;
+use klamm_client::Client;
+use klamm_network::security::Principal;
+use klamm_network::security::authorizer::{Authorizer, Rule, Verdict};
 
 #[derive(Args)]
 #[command(

@@ -7,12 +7,12 @@ use kafka_protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
 use kafka_protocol::protocol::StrBytes;
 use serde::Serialize;
 
-use crate::base::ErrorCode;
-use crate::client::Client;
-use crate::metadata::access::{
+use klamm_base::ErrorCode;
+use klamm_base::metadata::access::{
     Acl, AclOperation, AclPermission, AclResource, AclResourceType, PatternType,
 };
-use crate::remote::ClientError;
+use klamm_client::Client;
+use klamm_network::connection::ClientError;
 
 /// The number of a filter that everything passes (`ANY`).
 const ANY: i8 = 1;

@@ -7,12 +7,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 
-use crate::base::ErrorCode;
-use crate::cli::error::CliError;
-use crate::cli::output;
-use crate::cli::runtime::{FAREWELL, interrupted};
-use crate::load::admin::Admin;
-use crate::load::error::{BenchError, Result};
+use crate::error::CliError;
+use crate::output;
+use crate::runtime::{FAREWELL, interrupted};
+use klamm_base::ErrorCode;
+use klamm_client::load::admin::Admin;
+use klamm_client::load::error::{BenchError, Result};
 
 /// Address of the broker, and name of the topic.
 static MADE: Mutex<BTreeSet<(String, String)>> = Mutex::new(BTreeSet::new());

@@ -7,14 +7,14 @@ use super::options::Common;
 use super::produce::Producer;
 use super::run::Workload;
 use super::topic::{BenchTopic, Share, TopicOptions, deal};
-use crate::base::units;
-use crate::cli::plural::plural;
-use crate::load::admin::Admin;
-use crate::load::error::{BenchError, Result};
-use crate::load::exchange::{AtEnd, FetchExchange};
-use crate::load::figure::Figure;
-use crate::load::frame::{FetchFrame, FetchLimits};
-use crate::load::{self, Broker, DEPTH, Seat, Tempo};
+use crate::plural::plural;
+use klamm_base::units;
+use klamm_client::load::admin::Admin;
+use klamm_client::load::error::{BenchError, Result};
+use klamm_client::load::exchange::{AtEnd, FetchExchange};
+use klamm_client::load::figure::Figure;
+use klamm_client::load::frame::{FetchFrame, FetchLimits};
+use klamm_client::load::{self, Broker, DEPTH, Seat, Tempo};
 
 /// Fetch v12: the last version with topic names, so no topic ids must be looked up.
 const VERSION: i16 = 12;

@@ -6,11 +6,11 @@ use super::options::{Common, raise_descriptor_limit, rate};
 use super::produce::Producer;
 use super::run::Workload;
 use super::topic::{BenchTopic, Flush, TopicOptions, deal};
-use crate::load::admin::Admin;
-use crate::load::error::{BenchError, Result};
-use crate::load::figure::Figure;
-use crate::load::process::Usage;
-use crate::load::{self, Broker, DEPTH_AT_RATE, Seat, Tempo};
+use klamm_client::load::admin::Admin;
+use klamm_client::load::error::{BenchError, Result};
+use klamm_client::load::figure::Figure;
+use klamm_client::load::process::Usage;
+use klamm_client::load::{self, Broker, DEPTH_AT_RATE, Seat, Tempo};
 
 /// File descriptors that this process needs besides the idle connections.
 const DESCRIPTORS_SPARE: u64 = 64;

@@ -1,4 +1,4 @@
-//! `klamm bench`: runs the load generator of [`crate::load`].
+//! `klamm bench`: runs the load generator of [`klamm_client::load`].
 //!
 //! Each workload is one file (`produce`, `fetch`, …), [`run`] alternates brokers over rounds, and
 //! [`report`] prints the results.
@@ -19,11 +19,11 @@ mod transactions;
 
 use clap::{Args, Subcommand};
 
-use crate::load::error::Result;
+use klamm_client::load::error::Result;
 use options::Common;
 use run::{Workload, run as run_rounds};
 
-pub use crate::load::error::BenchError;
+pub use klamm_client::load::error::BenchError;
 
 #[derive(Args)]
 #[command(after_help = "Examples:

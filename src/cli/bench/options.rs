@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 
-use crate::cli::connect::{BOOTSTRAP_SERVER, DEFAULT_BROKER};
-use crate::cli::when;
-use crate::load::admin::Admin;
-use crate::load::error::{BenchError, Result};
-use crate::load::process::Process;
-use crate::load::{Broker, Plan};
+use crate::connect::{BOOTSTRAP_SERVER, DEFAULT_BROKER};
+use crate::when;
+use klamm_client::load::admin::Admin;
+use klamm_client::load::error::{BenchError, Result};
+use klamm_client::load::process::Process;
+use klamm_client::load::{Broker, Plan};
 
 #[derive(Args, Clone, Debug)]
 pub struct Common {

@@ -10,10 +10,10 @@ use super::options::Common;
 use super::produce::Producer;
 use super::run::Workload;
 use super::topic::{TopicOptions, deal};
-use crate::load::admin::Admin;
-use crate::load::error::Result;
-use crate::load::figure::Figure;
-use crate::load::{self, Broker, DEPTH, Seat, Tempo};
+use klamm_client::load::admin::Admin;
+use klamm_client::load::error::Result;
+use klamm_client::load::figure::Figure;
+use klamm_client::load::{self, Broker, DEPTH, Seat, Tempo};
 
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:

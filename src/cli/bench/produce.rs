@@ -7,17 +7,17 @@ use kafka_protocol::messages::ApiKey;
 use super::options::{Common, rate};
 use super::run::Workload;
 use super::topic::{BenchTopic, Flush, Share, TopicOptions, deal};
-use crate::base::ids::{ProducerEpoch, ProducerId};
-use crate::base::time::Clock;
-use crate::base::units;
-use crate::cli::plural::plural;
-use crate::load::admin::Admin;
-use crate::load::batch;
-use crate::load::error::{BenchError, Result};
-use crate::load::exchange::{ProduceExchange, SharedJourney};
-use crate::load::figure::Figure;
-use crate::load::frame::ProduceFrame;
-use crate::load::{self, Broker, DEPTH, DEPTH_AT_RATE, Seat, Tempo};
+use crate::plural::plural;
+use klamm_base::ids::{ProducerEpoch, ProducerId};
+use klamm_base::time::Clock;
+use klamm_base::units;
+use klamm_client::load::admin::Admin;
+use klamm_client::load::batch;
+use klamm_client::load::error::{BenchError, Result};
+use klamm_client::load::exchange::{ProduceExchange, SharedJourney};
+use klamm_client::load::figure::Figure;
+use klamm_client::load::frame::ProduceFrame;
+use klamm_client::load::{self, Broker, DEPTH, DEPTH_AT_RATE, Seat, Tempo};
 
 /// Produce v9–12: flexible encoding, topics by name.
 pub const VERSIONS: (i16, i16) = (9, 12);

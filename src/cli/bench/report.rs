@@ -7,15 +7,15 @@ use serde_json::{Map, Value, json};
 
 use super::options::Common;
 use super::run::Measured;
-use crate::load::figure::{Spread, ratio, spreads};
-use crate::load::series::Series;
+use klamm_client::load::figure::{Spread, ratio, spreads};
+use klamm_client::load::series::Series;
 
 const BAR_WIDTH: f64 = 40.0;
 
 pub fn text(title: &str, common: &Common, measured: &[Measured]) -> String {
     let mut out = format!(
         "{title}\n{} of {} s after {} s of warm-up; medians and [spread]\n\n{}\n",
-        crate::cli::plural::plural(common.rounds, "round"),
+        crate::plural::plural(common.rounds, "round"),
         common.seconds.as_secs_f64(),
         common.warmup.as_secs_f64(),
         table(measured),
@@ -196,7 +196,7 @@ fn broker_json(one: &Measured, base: &Measured) -> Value {
             .map(|(key, spread)| (key.clone(), json!(value(spread))))
             .collect()
     };
-    let round = |figure: &crate::load::figure::Figure| -> Map<String, Value> {
+    let round = |figure: &klamm_client::load::figure::Figure| -> Map<String, Value> {
         figure
             .metrics
             .iter()

@@ -7,9 +7,9 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use super::options::{Common, Output};
 use super::report;
-use crate::load::Broker;
-use crate::load::error::{BenchError, Result};
-use crate::load::figure::Figure;
+use klamm_client::load::Broker;
+use klamm_client::load::error::{BenchError, Result};
+use klamm_client::load::figure::Figure;
 
 /// A measurement of a broker.
 pub trait Workload {

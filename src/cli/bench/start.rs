@@ -12,12 +12,12 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::options::Common;
 use super::run::Workload;
-use crate::cli::{files, when};
-use crate::load::Broker;
-use crate::load::admin::Admin;
-use crate::load::error::{BenchError, Result};
-use crate::load::figure::Figure;
-use crate::load::process::Process;
+use crate::{files, when};
+use klamm_client::load::Broker;
+use klamm_client::load::admin::Admin;
+use klamm_client::load::error::{BenchError, Result};
+use klamm_client::load::figure::Figure;
+use klamm_client::load::process::Process;
 
 const START_TIMEOUT: Duration = Duration::from_secs(900);
 /// Interval between attempts; short compared with any start.

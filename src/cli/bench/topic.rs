@@ -8,10 +8,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use clap::{Args, ValueEnum};
 
 use super::created_topics;
-use crate::cli::settings::{Setting, topic_setting};
-use crate::load::Broker;
-use crate::load::admin::{Admin, Leader, NewTopic};
-use crate::load::error::{BenchError, Result};
+use crate::settings::{Setting, topic_setting};
+use klamm_client::load::Broker;
+use klamm_client::load::admin::{Admin, Leader, NewTopic};
+use klamm_client::load::error::{BenchError, Result};
 
 #[derive(Args, Clone, Debug)]
 pub struct TopicOptions {

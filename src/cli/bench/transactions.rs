@@ -21,18 +21,18 @@ use super::options::{Common, rate};
 use super::produce;
 use super::run::Workload;
 use super::topic::{BenchTopic, TopicOptions};
-use crate::base::ids::{ProducerEpoch, ProducerId};
-use crate::base::time::Clock;
-use crate::base::units;
-use crate::cli::plural::plural;
-use crate::load;
-use crate::load::Broker;
-use crate::load::admin::{Admin, refused};
-use crate::load::batch;
-use crate::load::error::{BenchError, Result};
-use crate::load::figure::Figure;
-use crate::load::frame::{ProduceFrame, topic_name};
-use crate::load::series::{Series, Window};
+use crate::plural::plural;
+use klamm_base::ids::{ProducerEpoch, ProducerId};
+use klamm_base::time::Clock;
+use klamm_base::units;
+use klamm_client::load;
+use klamm_client::load::Broker;
+use klamm_client::load::admin::{Admin, refused};
+use klamm_client::load::batch;
+use klamm_client::load::error::{BenchError, Result};
+use klamm_client::load::figure::Figure;
+use klamm_client::load::frame::{ProduceFrame, topic_name};
+use klamm_client::load::series::{Series, Window};
 
 /// Series of a run: from the commit request to its response, and from the first record of a
 /// transaction to that response.

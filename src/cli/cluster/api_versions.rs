@@ -4,10 +4,10 @@ use clap::Args;
 use kafka_protocol::messages::ApiKey;
 use serde::Serialize;
 
-use crate::base::ids::BrokerId;
-use crate::cli::error::Result;
-use crate::cli::output::{Format, Table};
-use crate::client::Client;
+use crate::error::Result;
+use crate::output::{Format, Table};
+use klamm_base::ids::BrokerId;
+use klamm_client::Client;
 
 #[derive(Args)]
 #[command(after_help = "Examples:

@@ -3,12 +3,12 @@
 use clap::Args;
 use serde::Serialize;
 
-use crate::base::ids::BrokerId;
-use crate::cli::error::Result;
-use crate::cli::output::{Format, Table, or_dash};
-use crate::client::Client;
-use crate::client::cluster::Topics;
-use crate::client::metadata::{Broker, ClusterMetadata};
+use crate::error::Result;
+use crate::output::{Format, Table, or_dash};
+use klamm_base::ids::BrokerId;
+use klamm_client::Client;
+use klamm_client::cluster::Topics;
+use klamm_client::metadata::{Broker, ClusterMetadata};
 
 #[derive(Args)]
 #[command(after_help = "Examples:
@@ -116,8 +116,8 @@ fn table(rows: &[Row]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::metadata::{Partition, Topic};
-    use crate::remote::Address;
+    use klamm_client::metadata::{Partition, Topic};
+    use klamm_network::connection::Address;
 
     #[test]
     fn brokers_list_led_and_hosted_partitions() {

@@ -13,15 +13,15 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use crate::base::ids::BrokerId;
-use crate::cli::connect::seconds;
-use crate::cli::error::{CliError, Result};
-use crate::cli::output::{Format, Table, note, or_dash, size};
-use crate::client::Client;
-use crate::client::cluster::Topics;
-use crate::client::configs::ConfigResource;
-use crate::remote::{Address, ClientError};
-use crate::server::connections::{OpenConnection, OpenConnections};
+use crate::connect::seconds;
+use crate::error::{CliError, Result};
+use crate::output::{Format, Table, note, or_dash, size};
+use klamm_base::ids::BrokerId;
+use klamm_broker::server::connections::{OpenConnection, OpenConnections};
+use klamm_client::Client;
+use klamm_client::cluster::Topics;
+use klamm_client::configs::ConfigResource;
+use klamm_network::connection::{Address, ClientError};
 
 const KEY: &str = "http.listener";
 /// Timeout of one response.

@@ -9,11 +9,11 @@ use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::protocol::StrBytes;
 use serde::Serialize;
 
-use crate::cli::error::Result;
-use crate::cli::output::{Format, Table, or_dash};
-use crate::client::Client;
-use crate::remote::ClientError;
-use crate::remote::versions::ServerVersions;
+use crate::error::Result;
+use crate::output::{Format, Table, or_dash};
+use klamm_client::Client;
+use klamm_network::connection::ClientError;
+use klamm_network::connection::versions::ServerVersions;
 
 #[derive(Args)]
 #[command(after_help = "Examples:
@@ -106,7 +106,7 @@ fn rows(versions: &ServerVersions) -> Vec<Row> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::remote::versions::Levels;
+    use klamm_network::connection::versions::Levels;
 
     #[test]
     fn supported_features_can_be_unfinalized() {

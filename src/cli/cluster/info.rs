@@ -3,10 +3,10 @@
 use clap::Args;
 use serde::Serialize;
 
-use crate::cli::error::Result;
-use crate::cli::output::{Format, or_dash};
-use crate::client::Client;
-use crate::client::cluster::Topics;
+use crate::error::Result;
+use crate::output::{Format, or_dash};
+use klamm_client::Client;
+use klamm_client::cluster::Topics;
 
 #[derive(Args)]
 #[command(after_help = "Examples:

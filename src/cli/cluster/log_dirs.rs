@@ -9,16 +9,16 @@ use kafka_protocol::messages::DescribeLogDirsRequest;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use serde::Serialize;
 
-use crate::base::ids::{BrokerId, TopicPartition};
-use crate::cli::connect::existing_topic;
-use crate::cli::error::Result;
-use crate::cli::outcome::Problem;
-use crate::cli::outcome::show;
-use crate::cli::output::{Format, Table, or_dash, size};
-use crate::client::Client;
-use crate::client::cluster::{Topics, topic_name};
-use crate::protocol::supplement::{DescribeLogDirsResponse, FullDisk};
-use crate::remote::ClientError;
+use crate::connect::existing_topic;
+use crate::error::Result;
+use crate::outcome::Problem;
+use crate::outcome::show;
+use crate::output::{Format, Table, or_dash, size};
+use klamm_base::ids::{BrokerId, TopicPartition};
+use klamm_client::Client;
+use klamm_client::cluster::{Topics, topic_name};
+use klamm_network::connection::ClientError;
+use klamm_protocol::supplement::{DescribeLogDirsResponse, FullDisk};
 
 #[derive(Args)]
 #[command(after_help = "Examples:

@@ -9,14 +9,14 @@ use kafka_protocol::messages::describe_quorum_response::{
 };
 use serde::Serialize;
 
-use crate::base::ids::{Offset, TimestampMs};
-use crate::base::time::Clock;
-use crate::cli::error::{CliError, Result};
-use crate::cli::output::{Format, Table, or_dash};
-use crate::cli::when;
-use crate::client::Client;
-use crate::client::cluster::topic_name;
-use crate::remote::ClientError;
+use crate::error::{CliError, Result};
+use crate::output::{Format, Table, or_dash};
+use crate::when;
+use klamm_base::ids::{Offset, TimestampMs};
+use klamm_base::time::Clock;
+use klamm_client::Client;
+use klamm_client::cluster::topic_name;
+use klamm_network::connection::ClientError;
 
 /// Name of the metadata log.
 const METADATA: &str = "__cluster_metadata";

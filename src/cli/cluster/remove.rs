@@ -15,15 +15,15 @@ use tokio::time::sleep;
 use uuid::Uuid;
 
 use super::quorum::described_quorum;
-use crate::base::ErrorCode;
-use crate::base::ids::{BrokerId, TopicPartition};
-use crate::cli::error::{CliError, Result};
-use crate::cli::moves::{self, Layout, Move};
-use crate::cli::output::{Format, note};
-use crate::cli::plural::plural;
-use crate::client::Client;
-use crate::client::configs::{ConfigChange, ConfigResource};
-use crate::remote::ClientError;
+use crate::error::{CliError, Result};
+use crate::moves::{self, Layout, Move};
+use crate::output::{Format, note};
+use crate::plural::plural;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{BrokerId, TopicPartition};
+use klamm_client::Client;
+use klamm_client::configs::{ConfigChange, ConfigResource};
+use klamm_network::connection::ClientError;
 
 /// Pause between two looks at the node.
 const INTERVAL: Duration = Duration::from_millis(300);
@@ -278,9 +278,9 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::client::ClusterMetadata;
-    use crate::client::metadata::{Partition, Topic};
-    use crate::controller::reassign_placement::Host;
+    use klamm_client::ClusterMetadata;
+    use klamm_client::metadata::{Partition, Topic};
+    use klamm_controller::reassign_placement::Host;
 
     /// Nodes 1 to `nodes`, and a partition of `t` and of the internal topic `i` with replicas.
     fn layout(nodes: i32, t: &[BrokerId], i: &[BrokerId]) -> Layout {

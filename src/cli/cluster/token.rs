@@ -8,15 +8,15 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use serde::Serialize;
 
-use crate::base::ErrorCode;
-use crate::cli::error::{CliError, Result};
-use crate::cli::files;
-use crate::cli::output::{Format, note};
-use crate::client::Client;
-use crate::peer::own_address::is_loopback;
-use crate::peer::secret::{Secret, Secrets};
-use crate::protocol::peer::{JoinTokenRequest, JoinTokenResponse, VERSION};
-use crate::remote::Address;
+use crate::error::{CliError, Result};
+use crate::files;
+use crate::output::{Format, note};
+use klamm_base::ErrorCode;
+use klamm_client::Client;
+use klamm_network::connection::Address;
+use klamm_network::peer::own_address::is_loopback;
+use klamm_network::peer::secret::{Secret, Secrets};
+use klamm_protocol::peer::{JoinTokenRequest, JoinTokenResponse, VERSION};
 
 #[derive(Args)]
 #[command(

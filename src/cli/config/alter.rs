@@ -4,15 +4,15 @@ use clap::Args;
 use serde::Serialize;
 
 use super::{Entity, scope};
-use crate::base::ErrorCode;
-use crate::base::visible::escaped;
-use crate::cli::connect::existing_topic;
-use crate::cli::error::{CliError, Result};
-use crate::cli::output::Format;
-use crate::cli::settings::{Setting, meant};
-use crate::client::Client;
-use crate::client::configs::{ConfigChange, ConfigResource};
-use crate::config::def::Scope;
+use crate::connect::existing_topic;
+use crate::error::{CliError, Result};
+use crate::output::Format;
+use crate::settings::{Setting, meant};
+use klamm_base::ErrorCode;
+use klamm_base::config::def::Scope;
+use klamm_base::visible::escaped;
+use klamm_client::Client;
+use klamm_client::configs::{ConfigChange, ConfigResource};
 
 #[derive(Args)]
 #[command(after_help = "Examples:
@@ -135,7 +135,7 @@ fn without_brackets(value: String) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::def::TOPIC;
+    use klamm_base::config::def::TOPIC;
 
     fn alter(add: &[&str]) -> Alter {
         Alter {

@@ -4,13 +4,13 @@ use clap::Args;
 use serde::Serialize;
 
 use super::{Entity, scope};
-use crate::base::visible::escaped;
-use crate::cli::connect::existing_topic;
-use crate::cli::error::{CliError, Result};
-use crate::cli::nearest::nearest;
-use crate::cli::output::{Format, Table, note};
-use crate::client::Client;
-use crate::client::configs::{ConfigEntry, ConfigResource, ConfigSource};
+use crate::connect::existing_topic;
+use crate::error::{CliError, Result};
+use crate::nearest::nearest;
+use crate::output::{Format, Table, note};
+use klamm_base::visible::escaped;
+use klamm_client::Client;
+use klamm_client::configs::{ConfigEntry, ConfigResource, ConfigSource};
 
 #[derive(Args)]
 #[command(after_help = "Examples:
@@ -134,7 +134,7 @@ impl Describe {
         } else {
             None
         };
-        let synonym = |s: crate::client::configs::Synonym| SynonymRow {
+        let synonym = |s: klamm_client::configs::Synonym| SynonymRow {
             name: s.name,
             value: s.value,
             source: s.source.name(),

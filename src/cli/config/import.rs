@@ -1,4 +1,4 @@
-//! `klamm config import`: the command around [`config_import`](crate::cli::config_import).
+//! `klamm config import`: the command around [`config_import`](crate::config_import).
 
 use std::fs::OpenOptions;
 use std::io::Write;
@@ -8,12 +8,12 @@ use std::path::PathBuf;
 use clap::Args;
 use serde::Serialize;
 
-use crate::cli::config_import::{Note, import};
-use crate::cli::error::{CliError, Result};
-use crate::cli::files::{self, read_properties};
-use crate::cli::output::{Format, note, print};
-use crate::cli::plural::plural;
-use crate::config::unsupported::NOT_IMPORTED;
+use crate::config_import::{Note, import};
+use crate::error::{CliError, Result};
+use crate::files::{self, read_properties};
+use crate::output::{Format, note, print};
+use crate::plural::plural;
+use klamm_base::config::unsupported::NOT_IMPORTED;
 
 #[derive(Args)]
 #[command(

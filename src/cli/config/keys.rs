@@ -5,12 +5,12 @@ use std::fmt::Write;
 use clap::Args;
 use serde::Serialize;
 
-use crate::cli::error::{CliError, Result};
-use crate::cli::output::Format;
-use crate::config::def::{BROKER, GROUP, Scope, TOPIC};
-use crate::config::key::{Key, Update};
-use crate::config::load::variable_of;
-use crate::config::unsupported;
+use crate::error::{CliError, Result};
+use crate::output::Format;
+use klamm_base::config::def::{BROKER, GROUP, Scope, TOPIC};
+use klamm_base::config::key::{Key, Update};
+use klamm_base::config::load::variable_of;
+use klamm_base::config::unsupported;
 
 #[derive(Args)]
 #[command(after_help = "Examples:

@@ -11,9 +11,9 @@ use super::connect::Connect;
 use super::error::Result;
 use super::output::Format;
 use super::runtime;
-use crate::base::ids::BrokerId;
-use crate::client::configs::ConfigResource;
-use crate::config::def::{BROKER, CLIENT_METRICS, GROUP, Scope, TOPIC};
+use klamm_base::config::def::{BROKER, CLIENT_METRICS, GROUP, Scope, TOPIC};
+use klamm_base::ids::BrokerId;
+use klamm_client::configs::ConfigResource;
 
 #[derive(Args)]
 #[command(after_help = "Examples:

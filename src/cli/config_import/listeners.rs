@@ -1,8 +1,8 @@
 //! Which listeners of a Kafka node klamm can have. Pure.
 
 use super::Given;
-use crate::config::listeners::{Listener, PROTOCOLS};
-use crate::config::placeholder;
+use klamm_base::config::listeners::{Listener, PROTOCOLS};
+use klamm_base::config::placeholder;
 
 pub(super) const SHARED: &str = "brokers and controllers share the listeners of a node";
 

@@ -5,7 +5,7 @@
 //! - the TOML is not more open than the input: if a restriction is left out, klamm refuses the TOML
 
 mod listeners;
-pub(in crate::cli) mod properties;
+pub(crate) mod properties;
 mod providers;
 mod restrictions;
 mod security;
@@ -16,13 +16,13 @@ use std::fmt::Write;
 
 use serde::Serialize;
 
-use crate::config::check::without_url_secrets;
-use crate::config::def::BROKER;
-use crate::config::key::{Allowed, Key, Type};
-use crate::config::listener_keys::{find, stored_name};
-use crate::config::problem::{Place, Problem};
-use crate::config::unsupported::NOT_IMPORTED;
-use crate::config::{Inputs, load, placeholder, render, unsupported};
+use klamm_base::config::check::without_url_secrets;
+use klamm_base::config::def::BROKER;
+use klamm_base::config::key::{Allowed, Key, Type};
+use klamm_base::config::listener_keys::{find, stored_name};
+use klamm_base::config::problem::{Place, Problem};
+use klamm_base::config::unsupported::NOT_IMPORTED;
+use klamm_base::config::{Inputs, load, placeholder, render, unsupported};
 
 /// The result of an import.
 #[derive(Clone, Debug, PartialEq, Eq)]

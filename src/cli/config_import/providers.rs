@@ -1,7 +1,7 @@
 //! Gives placeholders the names of klamm's configuration providers. Kafka lets users choose them. Pure.
 
 use super::Given;
-use crate::config::placeholder::{self, Placeholder};
+use klamm_base::config::placeholder::{self, Placeholder};
 
 const PROVIDERS: [(&str, &str); 3] = [
     ("FileConfigProvider", "file"),

@@ -1,11 +1,11 @@
 //! Which keys of Kafka keep clients out, so that klamm would be more open without them. Pure.
 
 use super::{Given, listeners};
-use crate::config::def::BROKER;
-use crate::config::def::authorizer::AuthorizerConfig;
-use crate::config::def::sasl::SaslConfig;
-use crate::config::def::tls::TlsConfig;
-use crate::config::unsupported;
+use klamm_base::config::def::BROKER;
+use klamm_base::config::def::authorizer::AuthorizerConfig;
+use klamm_base::config::def::sasl::SaslConfig;
+use klamm_base::config::def::tls::TlsConfig;
+use klamm_base::config::unsupported;
 
 /// Restrictions beside the keys of TLS, SASL and the authorizer.
 const KEYS: [&str; 10] = [

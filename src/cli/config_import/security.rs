@@ -4,7 +4,7 @@
 //! something that denies more.
 
 use super::{Change, Given};
-use crate::config::placeholder;
+use klamm_base::config::placeholder;
 
 const AUTHORIZER: &str = "authorizer.class.name";
 const STANDARD: &str = "StandardAuthorizer";

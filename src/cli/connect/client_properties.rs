@@ -7,11 +7,11 @@ use std::path::Path;
 use super::login::{Login, addresses};
 use super::password::from_file;
 use super::stores;
-use crate::cli::config_import::properties;
-use crate::cli::error::{CliError, Result};
-use crate::cli::files;
-use crate::config::def::sasl::{file_of_url, jaas};
-use crate::remote::Credentials;
+use crate::config_import::properties;
+use crate::error::{CliError, Result};
+use crate::files;
+use klamm_base::config::def::sasl::{file_of_url, jaas};
+use klamm_network::connection::Credentials;
 
 /// Reads the file. Keys that have nothing to do with the connection are ignored.
 pub(super) fn read(path: &Path) -> Result<Login> {

@@ -8,9 +8,9 @@ use clap::error::ErrorKind;
 use serde::Deserialize;
 
 use super::{password, stores};
-use crate::cli::error::{CliError, Result};
-use crate::remote::{Address, Credentials};
-use crate::security::tls::TlsClient;
+use crate::error::{CliError, Result};
+use klamm_network::connection::{Address, Credentials};
+use klamm_network::security::tls::TlsClient;
 
 /// The variable with the password of `--user`.
 const PASSWORD: &str = "KLAMM_PASSWORD";

@@ -21,13 +21,13 @@ use super::error::{CliError, Result};
 use super::nearest::nearest;
 use super::partitions::TopicPartitions;
 use super::when;
-use crate::base::ErrorCode;
-use crate::base::ids::TopicPartition;
-use crate::client::Client;
-use crate::client::cluster::Topics;
-use crate::client::metadata::Topic;
-use crate::config::listeners::Listener;
-use crate::remote::{Address, ClientError, ClientOptions};
+use klamm_base::ErrorCode;
+use klamm_base::config::listeners::Listener;
+use klamm_base::ids::TopicPartition;
+use klamm_client::Client;
+use klamm_client::cluster::Topics;
+use klamm_client::metadata::Topic;
+use klamm_network::connection::{Address, ClientError, ClientOptions};
 
 /// The default broker.
 pub const DEFAULT_BROKER: &str = "127.0.0.1:9092";

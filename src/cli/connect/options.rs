@@ -9,8 +9,8 @@ use clap::Args;
 
 use super::login::{Chosen, Login};
 use super::{client_properties, profile, tips};
-use crate::cli::error::{CliError, Result};
-use crate::cli::files;
+use crate::error::{CliError, Result};
+use crate::files;
 
 /// The variable that configures the data directories of a broker in a container.
 const DATA: &str = "KLAMM_LOG_DIRS";

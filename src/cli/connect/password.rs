@@ -5,8 +5,8 @@ use std::path::Path;
 
 use uuid::Uuid;
 
-use crate::cli::error::{CliError, Result};
-use crate::cli::files;
+use crate::error::{CliError, Result};
+use crate::files;
 
 /// Letters and digits without those that look alike. 32 of them, so that each is worth 5 bits.
 const ALPHABET: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";

@@ -4,8 +4,8 @@
 use std::path::{Path, PathBuf};
 
 use super::login::Chosen;
-use crate::cli::error::{CliError, Result};
-use crate::cli::files;
+use crate::error::{CliError, Result};
+use crate::files;
 
 /// The directory of the profiles, `$XDG_CONFIG_HOME/klamm` or `~/.config/klamm`. `None` if the user
 /// has no home.

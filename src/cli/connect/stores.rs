@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use crate::cli::error::{CliError, Result};
-use crate::cli::files::read_text;
-use crate::config::def::tls::TlsConfig;
-use crate::security::tls::TlsClient;
+use crate::error::{CliError, Result};
+use crate::files::read_text;
+use klamm_base::config::def::tls::TlsConfig;
+use klamm_network::security::tls::TlsClient;
 
 const AUTHORITIES: &str = "ssl.truststore.location";
 const STORE: &str = "ssl.keystore.location";

@@ -2,8 +2,8 @@
 
 use std::sync::OnceLock;
 
-use crate::base::ErrorCode;
-use crate::remote::ClientError;
+use klamm_base::ErrorCode;
+use klamm_network::connection::ClientError;
 
 /// The words of the running command, such as `topic create`, and its user. Errors do not have them.
 static COMMAND: OnceLock<String> = OnceLock::new();

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use crate::base::ids::TopicPartition;
-use crate::client::producer::partition_for_key;
-use crate::client::watch::PartitionCounts;
-use crate::record::owned::Record;
+use klamm_base::ids::TopicPartition;
+use klamm_client::producer::partition_for_key;
+use klamm_client::watch::PartitionCounts;
+use klamm_protocol::record::owned::Record;
 
 #[derive(Clone, Debug, Default)]
 pub struct Choice {

@@ -6,10 +6,10 @@
 
 use bytes::Bytes;
 
-use crate::base::visible::is_hidden;
-use crate::cli::escapes::escaped;
-use crate::cli::when;
-use crate::record::owned::Record;
+use crate::escapes::escaped;
+use crate::when;
+use klamm_base::visible::is_hidden;
+use klamm_protocol::record::owned::Record;
 
 /// A parsed format.
 #[derive(Clone, Debug, PartialEq, Eq)]

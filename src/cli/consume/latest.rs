@@ -7,9 +7,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::base::ids::{Offset, TopicPartition};
-use crate::cli::bounds::Bounds;
-use crate::record::owned::Record;
+use crate::bounds::Bounds;
+use klamm_base::ids::{Offset, TopicPartition};
+use klamm_protocol::record::owned::Record;
 
 /// Factor by which each attempt begins further back.
 const FURTHER: i64 = 8;

@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::base::ids::{Offset, TopicPartition};
-use crate::base::visible::escaped;
-use crate::cli::bounds::{Bounds, bounds};
-use crate::cli::error::{CliError, Result};
-use crate::cli::output::note;
-use crate::cli::plural::plural;
-use crate::client::Client;
-use crate::client::group::member::{Member, MemberOptions};
-use crate::client::offsets::IsolationLevel;
-use crate::client::watch::PartitionCounts;
-use crate::remote::{ClientError, kafka_name};
+use crate::bounds::{Bounds, bounds};
+use crate::error::{CliError, Result};
+use crate::output::note;
+use crate::plural::plural;
+use klamm_base::ids::{Offset, TopicPartition};
+use klamm_base::visible::escaped;
+use klamm_client::Client;
+use klamm_client::group::member::{Member, MemberOptions};
+use klamm_client::offsets::IsolationLevel;
+use klamm_client::watch::PartitionCounts;
+use klamm_network::connection::{ClientError, kafka_name};
 
 /// How often offsets are committed while reading (`auto.commit.interval.ms`).
 pub const COMMIT_INTERVAL: Duration = Duration::from_secs(5);

@@ -34,13 +34,13 @@ use super::output::{Format, note};
 use super::partitions::numbers;
 use super::runtime;
 use super::when;
-use crate::base::ids::{Offset, TimestampMs, TopicPartition};
-use crate::broker::share::acknowledgements::{ACCEPT, REJECT, RELEASE};
-use crate::client::Client;
-use crate::client::consumer::{Consumer, ConsumerOptions};
-use crate::client::name::NameOrPattern;
-use crate::client::offsets::IsolationLevel;
-use crate::client::watch::{PartitionCounts, TopicWatch};
+use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
+use klamm_client::Client;
+use klamm_client::consumer::{Consumer, ConsumerOptions};
+use klamm_client::name::NameOrPattern;
+use klamm_client::offsets::IsolationLevel;
+use klamm_client::watch::{PartitionCounts, TopicWatch};
+use klamm_protocol::share::{ACCEPT, REJECT, RELEASE};
 
 #[derive(Args)]
 #[command(

@@ -5,10 +5,10 @@ use std::io::{self, IsTerminal, StdoutLock, Write};
 use std::os::fd::AsFd;
 
 use super::format::{RecordFormat, Style};
-use crate::base::visible;
-use crate::cli::error::{CliError, Result};
-use crate::cli::record_json::OutputRecord;
-use crate::record::owned::Record;
+use crate::error::{CliError, Result};
+use crate::record_json::OutputRecord;
+use klamm_base::visible;
+use klamm_protocol::record::owned::Record;
 
 /// The output format.
 pub enum Form {

@@ -11,18 +11,18 @@ use super::choice::Choice;
 use super::latest::Latest;
 use super::membership::{Assigned, COMMIT_INTERVAL, Membership};
 use super::printer::Printer;
-use crate::base::ErrorCode;
-use crate::base::ids::{Offset, TimestampMs, TopicPartition};
-use crate::cli::bounds::{Bounds, bounds};
-use crate::cli::error::{CliError, Result};
-use crate::cli::output::{self, note};
-use crate::cli::runtime;
-use crate::client::consumer::{Fetched, Polled};
-use crate::client::name::NameOrPattern;
-use crate::client::offsets::IsolationLevel;
-use crate::client::watch::{PartitionCounts, TopicWatch};
-use crate::client::{Client, Consumer};
-use crate::remote::ClientError;
+use crate::bounds::{Bounds, bounds};
+use crate::error::{CliError, Result};
+use crate::output::{self, note};
+use crate::runtime;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
+use klamm_client::consumer::{Fetched, Polled};
+use klamm_client::name::NameOrPattern;
+use klamm_client::offsets::IsolationLevel;
+use klamm_client::watch::{PartitionCounts, TopicWatch};
+use klamm_client::{Client, Consumer};
+use klamm_network::connection::ClientError;
 
 /// See the module.
 pub struct Reading {

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use crate::base::ids::{Offset, TimestampMs, TopicPartition};
-use crate::cli::bounds::{Bounds, offsets_at};
-use crate::cli::error::{CliError, Result};
-use crate::client::Client;
-use crate::client::offsets::IsolationLevel;
+use crate::bounds::{Bounds, offsets_at};
+use crate::error::{CliError, Result};
+use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
+use klamm_client::Client;
+use klamm_client::offsets::IsolationLevel;
 
 /// Where reading begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

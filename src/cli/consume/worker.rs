@@ -8,20 +8,20 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 use super::printer::Printer;
-use crate::base::ErrorCode;
-use crate::base::ids::TopicPartition;
-use crate::base::visible::escaped;
-use crate::cli::bounds::{Bounds, bounds};
-use crate::cli::choice::chosen_topics;
-use crate::cli::error::{CliError, Result};
-use crate::cli::output::{self, note};
-use crate::cli::plural::plural;
-use crate::cli::runtime::{self, unless_interrupted};
-use crate::client::Client;
-use crate::client::name::NameOrPattern;
-use crate::client::offsets::IsolationLevel;
-use crate::client::share::{Jobs, ShareConsumer};
-use crate::remote::ClientError;
+use crate::bounds::{Bounds, bounds};
+use crate::choice::chosen_topics;
+use crate::error::{CliError, Result};
+use crate::output::{self, note};
+use crate::plural::plural;
+use crate::runtime::{self, unless_interrupted};
+use klamm_base::ErrorCode;
+use klamm_base::ids::TopicPartition;
+use klamm_base::visible::escaped;
+use klamm_client::Client;
+use klamm_client::name::NameOrPattern;
+use klamm_client::offsets::IsolationLevel;
+use klamm_client::share::{Jobs, ShareConsumer};
+use klamm_network::connection::ClientError;
 
 /// Most records of one fetch (`max.poll.records`).
 const POLL_RECORDS: u64 = 500;

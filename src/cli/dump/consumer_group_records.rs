@@ -3,9 +3,9 @@
 use kafka_protocol::protocol::StrBytes;
 use serde_json::{Value, json};
 
-use crate::coordinator::group::consumer::member::{Owned, Partition, by_topic};
-use crate::coordinator::group::consumer::record::{ConsumerRecord, Fact};
-use crate::storage::checkpoint::uuid_text;
+use klamm_coordinator::group::consumer::member::{Owned, Partition, by_topic};
+use klamm_coordinator::group::consumer::record::{ConsumerRecord, Fact};
+use klamm_storage::checkpoint::uuid_text;
 
 pub fn key(record: &ConsumerRecord) -> Value {
     let group = record.group.as_str();

@@ -5,14 +5,14 @@ use std::path::Path;
 use serde::Serialize;
 
 use super::sink::Sink;
-use crate::base::disk::RealDisk;
-use crate::base::ids::Offset;
-use crate::cli::error::{CliError, Result};
-use crate::record::batches::batches;
-use crate::storage::checkpoint::uuid_text;
-use crate::storage::file_error::FileError;
-use crate::storage::journal::format::Entry;
-use crate::storage::journal::replay::read_rounds;
+use crate::error::{CliError, Result};
+use klamm_base::disk::RealDisk;
+use klamm_base::ids::Offset;
+use klamm_protocol::record::batches::batches;
+use klamm_storage::checkpoint::uuid_text;
+use klamm_storage::file_error::FileError;
+use klamm_storage::journal::format::Entry;
+use klamm_storage::journal::replay::read_rounds;
 
 #[derive(Serialize)]
 struct Line {

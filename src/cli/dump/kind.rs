@@ -2,14 +2,12 @@
 
 use std::path::Path;
 
-use crate::base::ids::Offset;
-use crate::broker::topics::SHARE_GROUP_STATE;
-use crate::storage::checkpoint::{meta_properties, offsets, partition_metadata};
-use crate::storage::journal;
-use crate::storage::leader_epochs;
-use crate::storage::names::{
-    CLUSTER_METADATA_TOPIC, DAMAGED, FileKind, PURGED_OFFSET, SegmentFile,
-};
+use klamm_base::ids::Offset;
+use klamm_broker::cluster_view::topics::SHARE_GROUP_STATE;
+use klamm_storage::checkpoint::{meta_properties, offsets, partition_metadata};
+use klamm_storage::journal;
+use klamm_storage::leader_epochs;
+use klamm_storage::names::{CLUSTER_METADATA_TOPIC, DAMAGED, FileKind, PURGED_OFFSET, SegmentFile};
 
 /// Name of the directory of klamm's metadata within the first data directory.
 pub const METADATA_DIR: &str = "metadata";

@@ -10,16 +10,16 @@ use super::offsets_records;
 use super::share_records;
 use super::sink::Sink;
 use super::transaction_records;
-use crate::base::disk::{Disk, OpenMode, RealDisk};
-use crate::base::ids::Offset;
-use crate::base::visible::escaped;
-use crate::cli::error::{CliError, Result};
-use crate::record::batch::{BatchHeader, increment_sequence};
-use crate::record::compression::Codec;
-use crate::record::control::{ControlRecordType, EndTransactionMarker, TransactionResult};
-use crate::record::owned;
-use crate::record::records::RecordRef;
-use crate::storage::scan::LogScan;
+use crate::error::{CliError, Result};
+use klamm_base::disk::{Disk, OpenMode, RealDisk};
+use klamm_base::ids::Offset;
+use klamm_base::visible::escaped;
+use klamm_protocol::record::batch::{BatchHeader, increment_sequence};
+use klamm_protocol::record::compression::Codec;
+use klamm_protocol::record::control::{ControlRecordType, EndTransactionMarker, TransactionResult};
+use klamm_protocol::record::owned;
+use klamm_protocol::record::records::RecordRef;
+use klamm_storage::scan::LogScan;
 
 /// Larger batches (after decompression) are not printed by record.
 const DECOMPRESSED_LIMIT: usize = 1 << 30;
@@ -170,7 +170,7 @@ fn batch_line(header: &BatchHeader, bytes: &[u8], position: u64, depth: Depth) -
     } else {
         (None, None)
     };
-    let valid = crc32c::crc32c(&bytes[crate::record::batch::CRC_START..]) == header.crc;
+    let valid = crc32c::crc32c(&bytes[klamm_protocol::record::batch::CRC_START..]) == header.crc;
     BatchLine {
         base_offset: header.base_offset,
         last_offset: header.last_offset(),

@@ -22,7 +22,7 @@ use self::log::Depth;
 use self::sink::Sink;
 use super::error::{CliError, Result};
 use super::output::Format;
-use crate::storage::names::SET_ASIDE;
+use klamm_storage::names::SET_ASIDE;
 
 #[derive(Args)]
 #[command(

@@ -3,12 +3,12 @@
 use serde::Serialize;
 
 use super::consumer_group_records;
-use crate::base::ids::{NO_TIMESTAMP, Offset};
-use crate::client::group::protocol;
-use crate::coordinator::group::record::{
+use klamm_base::ids::{NO_TIMESTAMP, Offset};
+use klamm_client::group::protocol;
+use klamm_coordinator::group::record::{
     GroupMetadataValue, MemberMetadata, OffsetCommitValue, Record,
 };
-use crate::storage::checkpoint::uuid_text;
+use klamm_storage::checkpoint::uuid_text;
 
 /// Key types by number; Kafka has more than klamm writes.
 const KEYS: [&str; 17] = [
@@ -214,8 +214,8 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::coordinator::group::consumer::record::{ConsumerRecord, Fact};
-    use crate::coordinator::group::record::OffsetCommitKey;
+    use klamm_coordinator::group::consumer::record::{ConsumerRecord, Fact};
+    use klamm_coordinator::group::record::OffsetCommitKey;
 
     #[test]
     fn commits_are_printed_like_in_kafkas_tool() {
@@ -252,7 +252,7 @@ mod tests {
 
     #[test]
     fn members_show_their_subscription() {
-        let partition = crate::base::ids::TopicPartition::new("t", 1);
+        let partition = klamm_base::ids::TopicPartition::new("t", 1);
         let value = GroupMetadataValue {
             protocol_type: "consumer".into(),
             generation: 2,

@@ -7,11 +7,11 @@ use serde::Serialize;
 
 use super::sink::Sink;
 use super::verify::finding::{Finding, Findings};
-use crate::base::disk::{Disk, RealDisk};
-use crate::cli::error::{CliError, Result};
-use crate::metadata::snapshot::records;
-use crate::quorum::inspect::{self, InspectedEntry, InspectedLog, Payload};
-use crate::quorum::{QuorumError, VoterKey};
+use crate::error::{CliError, Result};
+use klamm_base::disk::{Disk, RealDisk};
+use klamm_base::metadata::snapshot::records;
+use klamm_controller::quorum::inspect::{self, InspectedEntry, InspectedLog, Payload};
+use klamm_controller::quorum::{QuorumError, VoterKey};
 
 #[derive(Serialize)]
 struct EntryLine {

@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use crate::coordinator::share::record::Record;
-use crate::protocol::fields::Field;
+use klamm_coordinator::share_state::record::Record;
+use klamm_protocol::fields::Field;
 
 pub fn decode(key: &[u8], value: Option<&[u8]>) -> (Value, Option<Value>) {
     let (kind, key, value) = match Record::decode(key, value) {

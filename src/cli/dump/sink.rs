@@ -4,9 +4,9 @@ use std::io::{self, StdoutLock, Write};
 
 use serde::Serialize;
 
-use crate::base::visible;
-use crate::cli::error::{CliError, Result};
-use crate::cli::output::Format;
+use crate::error::{CliError, Result};
+use crate::output::Format;
+use klamm_base::visible;
 
 /// The destination of a dump.
 pub struct Sink {

@@ -5,16 +5,16 @@ use std::path::Path;
 use serde::Serialize;
 
 use super::sink::Sink;
-use crate::base::disk::{Disk, RealDisk};
-use crate::base::ids::Offset;
-use crate::cli::error::{CliError, Result};
-use crate::storage::checkpoint::{meta_properties, offsets, partition_metadata, uuid_text};
-use crate::storage::file_error::FileError;
-use crate::storage::leader_epochs::LeaderEpochCache;
-use crate::storage::offset_index::OffsetEntries;
-use crate::storage::producer_state::decode_snapshot;
-use crate::storage::time_index::TimeEntries;
-use crate::storage::transaction_index::TransactionIndex;
+use crate::error::{CliError, Result};
+use klamm_base::disk::{Disk, RealDisk};
+use klamm_base::ids::Offset;
+use klamm_storage::checkpoint::{meta_properties, offsets, partition_metadata, uuid_text};
+use klamm_storage::file_error::FileError;
+use klamm_storage::leader_epochs::LeaderEpochCache;
+use klamm_storage::offset_index::OffsetEntries;
+use klamm_storage::producer_state::decode_snapshot;
+use klamm_storage::time_index::TimeEntries;
+use klamm_storage::transaction_index::TransactionIndex;
 
 fn read(path: &Path) -> Result<Vec<u8>> {
     RealDisk.read(path).map_err(CliError::file("read", path))

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::base::ids::{NO_PRODUCER_ID, ProducerEpoch, ProducerId, TimestampMs};
-use crate::coordinator::transaction::metadata::TransactionMetadata;
-use crate::coordinator::transaction::record::Record;
-use crate::coordinator::transaction::state::TransactionState;
+use klamm_base::ids::{NO_PRODUCER_ID, ProducerEpoch, ProducerId, TimestampMs};
+use klamm_coordinator::transaction::metadata::TransactionMetadata;
+use klamm_coordinator::transaction::record::Record;
+use klamm_coordinator::transaction::state::TransactionState;
 
 /// A decoded key.
 #[derive(Debug, Serialize)]
@@ -138,7 +138,7 @@ fn transaction(it: TransactionMetadata) -> ValueData {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::ids::TopicPartition;
+    use klamm_base::ids::TopicPartition;
 
     #[test]
     fn transactions_are_printed_like_in_kafkas_tool() {

@@ -6,13 +6,13 @@ use clap::Args;
 use serde::Serialize;
 
 use super::{Chosen, chosen_groups, explain};
-use crate::base::ErrorCode;
-use crate::cli::choice::confirm_deletion;
-use crate::cli::error::{CliError, Result};
-use crate::cli::outcome::{Outcome, conclude};
-use crate::cli::output::{Format, note};
-use crate::client::Client;
-use crate::client::name::NameOrPattern;
+use crate::choice::confirm_deletion;
+use crate::error::{CliError, Result};
+use crate::outcome::{Outcome, conclude};
+use crate::output::{Format, note};
+use klamm_base::ErrorCode;
+use klamm_client::Client;
+use klamm_client::name::NameOrPattern;
 
 #[derive(Args)]
 #[command(

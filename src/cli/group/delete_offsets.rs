@@ -4,15 +4,15 @@ use clap::Args;
 use serde::Serialize;
 
 use super::explain;
-use crate::base::ErrorCode;
-use crate::base::ids::TopicPartition;
-use crate::cli::error::{CliError, Result};
-use crate::cli::nearest::nearest;
-use crate::cli::outcome::{Outcome, conclude};
-use crate::cli::output::Format;
-use crate::cli::partitions::TopicPartitions;
-use crate::client::Client;
-use crate::remote::ClientError;
+use crate::error::{CliError, Result};
+use crate::nearest::nearest;
+use crate::outcome::{Outcome, conclude};
+use crate::output::Format;
+use crate::partitions::TopicPartitions;
+use klamm_base::ErrorCode;
+use klamm_base::ids::TopicPartition;
+use klamm_client::Client;
+use klamm_network::connection::ClientError;
 
 #[derive(Args)]
 #[command(after_help = "Examples:

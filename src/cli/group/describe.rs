@@ -7,17 +7,17 @@ use serde::Serialize;
 
 use super::lag::{Progress, partitions, progress, total};
 use super::{chosen_groups, explain, latencies};
-use crate::base::ids::TopicPartition;
-use crate::base::visible::escaped;
-use crate::cli::bounds::known_bounds;
-use crate::cli::error::Result;
-use crate::cli::outcome::show;
-use crate::cli::output::{Format, Table, list, note, or_dash};
-use crate::client::Client;
-use crate::client::coordinator::Coordinated;
-use crate::client::group::describe::GroupMember;
-use crate::client::name::NameOrPattern;
-use crate::metrics::clients::Report;
+use crate::bounds::known_bounds;
+use crate::error::Result;
+use crate::outcome::show;
+use crate::output::{Format, Table, list, note, or_dash};
+use klamm_base::ids::TopicPartition;
+use klamm_base::metrics::clients::Report;
+use klamm_base::visible::escaped;
+use klamm_client::Client;
+use klamm_client::coordinator::Coordinated;
+use klamm_client::group::describe::GroupMember;
+use klamm_client::name::NameOrPattern;
 
 #[derive(Args)]
 #[command(after_help = "Examples:

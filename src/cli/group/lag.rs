@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use crate::base::ids::{Offset, TopicPartition};
-use crate::base::lag::lag;
-use crate::cli::bounds::Bounds;
-use crate::client::group::describe::GroupMember;
-use crate::client::group::offsets::CommittedOffset;
+use crate::bounds::Bounds;
+use klamm_base::ids::{Offset, TopicPartition};
+use klamm_base::lag::lag;
+use klamm_client::group::describe::GroupMember;
+use klamm_client::group::offsets::CommittedOffset;
 
 /// A partition with a committed offset or an assigned member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

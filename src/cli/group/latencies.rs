@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::cli::output::Table;
-use crate::client::group::describe::GroupMember;
-use crate::metrics::clients::Report;
+use crate::output::Table;
+use klamm_base::metrics::clients::Report;
+use klamm_client::group::describe::GroupMember;
 
 /// Milliseconds by the name of the metric. Of several series of a metric, the highest counts.
 pub fn of(member: &GroupMember, reports: &[Report]) -> BTreeMap<String, f64> {

@@ -7,12 +7,12 @@ use futures_util::{StreamExt, stream};
 use serde::Serialize;
 
 use super::lag::{progress, total};
-use crate::cli::bounds::known_bounds;
-use crate::cli::error::Result;
-use crate::cli::output::{Format, Table, lines, note, or_dash};
-use crate::client::Client;
-use crate::client::group::admin::ListedGroup;
-use crate::client::name::NameOrPattern;
+use crate::bounds::known_bounds;
+use crate::error::Result;
+use crate::output::{Format, Table, lines, note, or_dash};
+use klamm_client::Client;
+use klamm_client::group::admin::ListedGroup;
+use klamm_client::name::NameOrPattern;
 
 #[derive(Args)]
 #[command(after_help = "Examples:

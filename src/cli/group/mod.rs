@@ -18,11 +18,11 @@ use super::error::{CliError, Result};
 use super::nearest::nearest;
 use super::output::Format;
 use super::runtime;
-use crate::base::ErrorCode;
-use crate::client::Client;
-use crate::client::group::admin::ListedGroup;
-use crate::client::name::NameOrPattern;
-use crate::remote::ClientError;
+use klamm_base::ErrorCode;
+use klamm_client::Client;
+use klamm_client::group::admin::ListedGroup;
+use klamm_client::name::NameOrPattern;
+use klamm_network::connection::ClientError;
 
 #[derive(Args)]
 #[command(after_help = "Examples:

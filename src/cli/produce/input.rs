@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use clap::ValueEnum;
 
-use crate::base::ids::TimestampMs;
-use crate::cli::record_json;
-use crate::client::producer::accumulator::NewRecord;
+use crate::record_json;
+use klamm_base::ids::TimestampMs;
+use klamm_client::producer::accumulator::NewRecord;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum InputForm {

@@ -28,13 +28,13 @@ use super::output::{Format, note};
 use super::plural::plural;
 use super::runtime;
 use super::when;
-use crate::base::ErrorCode;
-use crate::base::ids::{Offset, TimestampMs};
-use crate::base::units;
-use crate::client::producer::{Acks, Deliveries, Delivery, ProducerOptions};
-use crate::client::{Client, Producer};
-use crate::record::compression::{Codec, Compression};
-use crate::remote::ClientError;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{Offset, TimestampMs};
+use klamm_base::units;
+use klamm_client::producer::{Acks, Deliveries, Delivery, ProducerOptions};
+use klamm_client::{Client, Producer};
+use klamm_network::connection::ClientError;
+use klamm_protocol::record::compression::{Codec, Compression};
 
 #[derive(Args)]
 #[command(after_help = "Examples:
@@ -419,7 +419,7 @@ fn linger(text: &str) -> Result<Duration, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::producer::Delivered;
+    use klamm_client::producer::Delivered;
 
     fn delivery(partition: i32, records: usize, base_offset: Offset) -> Delivery {
         Delivery {

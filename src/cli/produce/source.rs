@@ -13,11 +13,11 @@ use indicatif::ProgressBar;
 
 use super::input::{InputForm, Template};
 use super::pieces::{Piece, Pieces};
-use crate::base::time::Clock;
-use crate::cli::error::{CliError, Result};
-use crate::cli::files::{decoded, encoding_of};
-use crate::cli::output::note;
-use crate::client::Producer;
+use crate::error::{CliError, Result};
+use crate::files::{decoded, encoding_of};
+use crate::output::note;
+use klamm_base::time::Clock;
+use klamm_client::Producer;
 
 /// Bytes read from a file at once.
 const BUFFER: usize = 256 << 10;

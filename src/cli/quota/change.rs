@@ -5,10 +5,10 @@ use clap::Args;
 use super::limit::{self, Limit, Limits};
 use super::whose::{Whose, words};
 use super::wire::{self, Row};
-use crate::cli::error::{CliError, Result};
-use crate::cli::output::Format;
-use crate::client::Client;
-use crate::quota::CONNECTION_CREATION_RATE;
+use crate::error::{CliError, Result};
+use crate::output::Format;
+use klamm_client::Client;
+use klamm_network::quota::CONNECTION_CREATION_RATE;
 
 #[derive(Args)]
 #[command(

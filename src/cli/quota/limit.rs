@@ -2,8 +2,8 @@
 
 use clap::{Args, ValueEnum};
 
-use crate::base::units;
-use crate::quota::{CONNECTION_CREATION_RATE, QuotaKind};
+use klamm_base::units;
+use klamm_network::quota::{CONNECTION_CREATION_RATE, QuotaKind};
 
 /// What is limited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

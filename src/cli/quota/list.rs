@@ -4,9 +4,9 @@ use clap::Args;
 
 use super::limit;
 use super::wire::{self, Row};
-use crate::cli::error::Result;
-use crate::cli::output::{Format, Table, note, or_dash};
-use crate::client::Client;
+use crate::error::Result;
+use crate::output::{Format, Table, note, or_dash};
+use klamm_client::Client;
 
 #[derive(Args)]
 #[command(

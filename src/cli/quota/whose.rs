@@ -4,8 +4,8 @@ use std::net::IpAddr;
 
 use clap::Args;
 
-use crate::base::visible::escaped;
-use crate::metadata::access::{QuotaEntity, QuotaName};
+use klamm_base::metadata::access::{QuotaEntity, QuotaName};
+use klamm_base::visible::escaped;
 
 /// The default for all names without a quota of their own.
 const ALL: &str = "*";

@@ -8,10 +8,10 @@ use kafka_protocol::protocol::StrBytes;
 use serde::Serialize;
 
 use super::whose::{argument, words};
-use crate::base::ErrorCode;
-use crate::client::Client;
-use crate::metadata::access::{QuotaEntity, QuotaName};
-use crate::remote::ClientError;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::access::{QuotaEntity, QuotaName};
+use klamm_client::Client;
+use klamm_network::connection::ClientError;
 
 /// The limits of an entity by Kafka's key.
 pub type Limits = BTreeMap<String, f64>;

@@ -7,12 +7,12 @@ use super::given::Given;
 use super::join::Join;
 use super::secure::{self, Options, Security};
 use super::{ServeArgs, providers};
-use crate::cli::{config_import, files};
-use crate::config::protection::Protection;
-use crate::config::{BrokerConfig, Inputs, Settings, load};
-use crate::peer::secret::Secrets;
-use crate::security::tls::ServerTls;
-use crate::storage::checkpoint::meta_properties;
+use crate::{config_import, files};
+use klamm_base::config::protection::Protection;
+use klamm_base::config::{BrokerConfig, Inputs, Settings, load};
+use klamm_network::peer::secret::Secrets;
+use klamm_network::security::tls::ServerTls;
+use klamm_storage::checkpoint::meta_properties;
 
 const LISTENERS: &str = "listeners";
 

@@ -7,12 +7,12 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use super::providers;
-use crate::base::base64;
-use crate::cli::connect::password::salt;
-use crate::config::placeholder;
-use crate::metadata::MetadataRecord;
-use crate::metadata::access::{ScramCredential, ScramMechanism};
-use crate::security::sasl::{credential_from, credential_of, salt_password};
+use crate::connect::password::salt;
+use klamm_base::base64;
+use klamm_base::config::placeholder;
+use klamm_base::metadata::MetadataRecord;
+use klamm_base::metadata::access::{ScramCredential, ScramMechanism};
+use klamm_network::security::sasl::{credential_from, credential_of, salt_password};
 
 /// As in Kafka.
 const ITERATIONS: RangeInclusive<i32> = 4096..=16384;

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use crate::config::load::variable_of;
-use crate::config::{BrokerConfig, Inputs, load};
+use klamm_base::config::load::variable_of;
+use klamm_base::config::{BrokerConfig, Inputs, load};
 
 const DATA: [&str; 2] = ["log.dirs", "log.dir"];
 const NODES: &str = "controller.quorum.bootstrap.servers";

@@ -5,9 +5,9 @@ use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use super::secure::Access;
-use crate::cli::connect;
-use crate::config::listeners::Protocol;
-use crate::node::{Node, Standing};
+use crate::connect;
+use klamm_base::config::listeners::Protocol;
+use klamm_node::{Node, Standing};
 
 /// The listeners by name, each with all its addresses.
 pub(super) fn listening(node: &Node) -> Vec<(&str, String)> {

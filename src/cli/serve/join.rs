@@ -8,10 +8,10 @@ use clap::builder::TypedValueParser;
 use clap::error::ErrorKind;
 use clap::{Arg, Command};
 
-use crate::config::listeners::Listener;
-use crate::peer::own_address::is_loopback;
-use crate::peer::secret::Secret;
-use crate::remote::Address;
+use klamm_base::config::listeners::Listener;
+use klamm_network::connection::Address;
+use klamm_network::peer::own_address::is_loopback;
+use klamm_network::peer::secret::Secret;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Join {

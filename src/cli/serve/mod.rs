@@ -29,14 +29,14 @@ use self::secure::{ADMINISTRATOR, Prepared, Security};
 use self::signals::Signals;
 use super::files;
 use super::output::note;
-use crate::base::disk::RealDisk;
-use crate::base::logging::{Levels, LogFormat, Logging};
-use crate::base::supervisor;
-use crate::config::listeners::Listener;
-use crate::config::protection::Protection;
-use crate::config::{BrokerConfig, Settings, render};
-use crate::metadata::MetadataRecord;
-use crate::node::{Failure, Launch, Machine, Node, StartError, last_start};
+use klamm_base::config::listeners::Listener;
+use klamm_base::config::protection::Protection;
+use klamm_base::config::{BrokerConfig, Settings, render};
+use klamm_base::disk::RealDisk;
+use klamm_base::logging::{Levels, LogFormat, Logging};
+use klamm_base::metadata::MetadataRecord;
+use klamm_base::supervisor;
+use klamm_node::{Failure, Launch, Machine, Node, StartError, last_start};
 
 /// Longest time for a starting node to close its logs after a signal. Docker waits 10 s.
 const GIVING_UP: Duration = Duration::from_secs(8);

@@ -12,9 +12,9 @@ use rustix::fs::Mode;
 use rustix::process::umask;
 use tracing::warn;
 
-use crate::node::METADATA_DIR;
-use crate::storage::journal;
-use crate::storage::names::{LogDirName, SET_ASIDE};
+use klamm_node::METADATA_DIR;
+use klamm_storage::journal;
+use klamm_storage::names::{LogDirName, SET_ASIDE};
 
 const OTHERS: u32 = 0o007;
 

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use crate::cli::config_import::properties;
-use crate::cli::files::{read_properties, read_text};
-use crate::config::placeholder::Placeholder;
+use crate::config_import::properties;
+use crate::files::{read_properties, read_text};
+use klamm_base::config::placeholder::Placeholder;
 
 pub(super) fn value_of(placeholder: Placeholder<'_>) -> Result<String, String> {
     let Placeholder {

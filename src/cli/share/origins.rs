@@ -4,18 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::base::ErrorCode;
-use crate::base::ids::{Offset, TopicId, TopicPartition};
-use crate::broker::share::letters::{HEADER_PREFIX, is_header_of_broker};
-use crate::cli::bounds::bounds;
-use crate::cli::error::{CliError, Result};
-use crate::client::consumer::{ConsumerOptions, Fetched, Polled};
-use crate::client::offsets::IsolationLevel;
-use crate::client::producer::partition_for_key;
-use crate::client::{Client, Consumer};
-use crate::metadata::uuid64;
-use crate::record::owned::Record;
-use crate::remote::ClientError;
+use crate::bounds::bounds;
+use crate::error::{CliError, Result};
+use klamm_base::ErrorCode;
+use klamm_base::ids::{Offset, TopicId, TopicPartition};
+use klamm_base::metadata::uuid64;
+use klamm_broker::delivery::letters::{HEADER_PREFIX, is_header_of_broker};
+use klamm_client::consumer::{ConsumerOptions, Fetched, Polled};
+use klamm_client::offsets::IsolationLevel;
+use klamm_client::producer::partition_for_key;
+use klamm_client::{Client, Consumer};
+use klamm_network::connection::ClientError;
+use klamm_protocol::record::owned::Record;
 
 /// A record to send back.
 pub struct Job {

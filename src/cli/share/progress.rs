@@ -5,8 +5,8 @@
 
 use std::ops::Range;
 
-use crate::base::ids::{Offset, TopicId};
-use crate::cli::bounds::Bounds;
+use crate::bounds::Bounds;
+use klamm_base::ids::{Offset, TopicId};
 
 /// So many ranges fit into the default of `offset.metadata.max.bytes`.
 pub const RANGES_MAX: usize = 150;

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::origins::Job;
-use crate::base::ErrorCode;
-use crate::base::time::Clock;
-use crate::client::producer::accumulator::NewRecord;
-use crate::client::producer::{Deliveries, ProducerOptions};
-use crate::client::{Client, Producer};
-use crate::remote::ClientError;
+use klamm_base::ErrorCode;
+use klamm_base::time::Clock;
+use klamm_client::producer::accumulator::NewRecord;
+use klamm_client::producer::{Deliveries, ProducerOptions};
+use klamm_client::{Client, Producer};
+use klamm_network::connection::ClientError;
 
 pub struct Sender {
     client: Arc<Client>,

@@ -7,14 +7,14 @@ use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use serde::Serialize;
 
 use super::timeout_ms;
-use crate::cli::connect::existing_topic;
-use crate::cli::error::{CliError, Result};
-use crate::cli::outcome::{Outcome, conclude};
-use crate::cli::output::Format;
-use crate::cli::plural::plural;
-use crate::client::Client;
-use crate::client::cluster::topic_name;
-use crate::remote::ClientError;
+use crate::connect::existing_topic;
+use crate::error::{CliError, Result};
+use crate::outcome::{Outcome, conclude};
+use crate::output::Format;
+use crate::plural::plural;
+use klamm_client::Client;
+use klamm_client::cluster::topic_name;
+use klamm_network::connection::ClientError;
 
 #[derive(Args)]
 #[command(

@@ -4,13 +4,13 @@ use clap::Args;
 use serde::Serialize;
 
 use super::add_partitions::grow;
-use crate::cli::connect::existing_topic;
-use crate::cli::error::{CliError, Result};
-use crate::cli::output::Format;
-use crate::cli::settings::{Setting, meant, topic_setting};
-use crate::client::Client;
-use crate::client::configs::{ConfigChange, ConfigResource};
-use crate::config::def::TOPIC;
+use crate::connect::existing_topic;
+use crate::error::{CliError, Result};
+use crate::output::Format;
+use crate::settings::{Setting, meant, topic_setting};
+use klamm_base::config::def::TOPIC;
+use klamm_client::Client;
+use klamm_client::configs::{ConfigChange, ConfigResource};
 
 #[derive(Args)]
 #[command(after_help = "Examples:

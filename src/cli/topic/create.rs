@@ -11,17 +11,17 @@ use kafka_protocol::protocol::StrBytes;
 use serde::Serialize;
 
 use super::timeout_ms;
-use crate::base::ErrorCode;
-use crate::cli::error::{CliError, Result};
-use crate::cli::outcome::{Outcome, conclude};
-use crate::cli::output::Format;
-use crate::cli::plural::plural;
-use crate::cli::settings::{Setting, meant, topic_setting};
-use crate::client::Client;
-use crate::client::cluster::topic_name;
-use crate::config::def::TOPIC;
-use crate::remote::ClientError;
-use crate::storage::checkpoint::uuid_text;
+use crate::error::{CliError, Result};
+use crate::outcome::{Outcome, conclude};
+use crate::output::Format;
+use crate::plural::plural;
+use crate::settings::{Setting, meant, topic_setting};
+use klamm_base::ErrorCode;
+use klamm_base::config::def::TOPIC;
+use klamm_client::Client;
+use klamm_client::cluster::topic_name;
+use klamm_network::connection::ClientError;
+use klamm_storage::checkpoint::uuid_text;
 
 #[derive(Args)]
 #[command(after_help = "Examples:

@@ -7,17 +7,17 @@ use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use serde::Serialize;
 
 use super::timeout_ms;
-use crate::base::ErrorCode;
-use crate::broker::topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
-use crate::cli::choice::{chosen_topics, confirm_deletion};
-use crate::cli::connect::missing_topic;
-use crate::cli::error::{CliError, Result};
-use crate::cli::outcome::{Outcome, conclude};
-use crate::cli::output::Format;
-use crate::client::Client;
-use crate::client::cluster::topic_name;
-use crate::client::name::NameOrPattern;
-use crate::remote::ClientError;
+use crate::choice::{chosen_topics, confirm_deletion};
+use crate::connect::missing_topic;
+use crate::error::{CliError, Result};
+use crate::outcome::{Outcome, conclude};
+use crate::output::Format;
+use klamm_base::ErrorCode;
+use klamm_broker::cluster_view::topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
+use klamm_client::Client;
+use klamm_client::cluster::topic_name;
+use klamm_client::name::NameOrPattern;
+use klamm_network::connection::ClientError;
 
 /// First version that can delete by id, and has the topic names in a different field.
 const BY_STATE: i16 = 6;

@@ -13,21 +13,21 @@ use kafka_protocol::messages::delete_records_request::{
 use serde::{Deserialize, Serialize};
 
 use super::timeout_ms;
-use crate::base::ErrorCode;
-use crate::base::ids::{Offset, TimestampMs, TopicPartition};
-use crate::cli::connect::meant_partitions;
-use crate::cli::error::{CliError, Result};
-use crate::cli::files::{self, read_text};
-use crate::cli::outcome::{Outcome, conclude};
-use crate::cli::output::Format;
-use crate::cli::partitions::TopicPartitions;
-use crate::cli::when;
-use crate::client::cluster::topic_name;
-use crate::client::configs::ConfigResource;
-use crate::client::offsets::{IsolationLevel, OffsetSpec, all_found};
-use crate::client::{Client, PerPartition};
-use crate::remote::error_explanation::OWN_TOPIC;
-use crate::remote::{ClientError, Connection};
+use crate::connect::meant_partitions;
+use crate::error::{CliError, Result};
+use crate::files::{self, read_text};
+use crate::outcome::{Outcome, conclude};
+use crate::output::Format;
+use crate::partitions::TopicPartitions;
+use crate::when;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
+use klamm_client::cluster::topic_name;
+use klamm_client::configs::ConfigResource;
+use klamm_client::offsets::{IsolationLevel, OffsetSpec, all_found};
+use klamm_client::{Client, PerPartition};
+use klamm_network::connection::error_explanation::OWN_TOPIC;
+use klamm_network::connection::{ClientError, Connection};
 
 #[derive(Args)]
 #[command(
@@ -111,7 +111,7 @@ impl DeleteRecords {
             .await?;
         let compacted = self.refused_as_compacted(client, &answers).await;
         let outcome =
-            |(partition, answer): (TopicPartition, Result<Offset, crate::base::ErrorCode>)| {
+            |(partition, answer): (TopicPartition, Result<Offset, klamm_base::ErrorCode>)| {
                 Outcome {
                     name: partition.to_string(),
                     result: match answer {
@@ -231,7 +231,7 @@ async fn ask(
     connection: Arc<Connection>,
     rows: Vec<(TopicPartition, Offset)>,
     timeout_ms: i32,
-) -> Result<BTreeMap<TopicPartition, Result<Offset, crate::base::ErrorCode>>, ClientError> {
+) -> Result<BTreeMap<TopicPartition, Result<Offset, klamm_base::ErrorCode>>, ClientError> {
     let mut topics = BTreeMap::<&str, Vec<DeleteRecordsPartition>>::new();
     for (partition, offset) in &rows {
         let row = DeleteRecordsPartition::default()

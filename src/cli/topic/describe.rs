@@ -4,22 +4,22 @@ use clap::Args;
 use serde::Serialize;
 
 use super::on_disk::on_disk;
-use crate::cli::choice::chosen_topics;
-use crate::cli::connect::missing_topic;
-use crate::cli::error::Result;
-use crate::cli::outcome::show;
-use crate::cli::output::{Format, Table, list, or_dash, size};
-use crate::cli::settings::with_unit;
-use crate::client::cluster::Topics;
-use crate::client::configs::ConfigResource;
-use crate::client::metadata::{Partition, Topic};
-use crate::client::name::NameOrPattern;
-use crate::client::watch::PartitionCounts;
-use crate::client::{Client, ClusterMetadata};
-use crate::config::def::TOPIC;
-use crate::protocol::supplement::CompactionLag;
-use crate::remote::{ClientError, kafka_name};
-use crate::storage::checkpoint::uuid_text;
+use crate::choice::chosen_topics;
+use crate::connect::missing_topic;
+use crate::error::Result;
+use crate::outcome::show;
+use crate::output::{Format, Table, list, or_dash, size};
+use crate::settings::with_unit;
+use klamm_base::config::def::TOPIC;
+use klamm_client::cluster::Topics;
+use klamm_client::configs::ConfigResource;
+use klamm_client::metadata::{Partition, Topic};
+use klamm_client::name::NameOrPattern;
+use klamm_client::watch::PartitionCounts;
+use klamm_client::{Client, ClusterMetadata};
+use klamm_network::connection::{ClientError, kafka_name};
+use klamm_protocol::supplement::CompactionLag;
+use klamm_storage::checkpoint::uuid_text;
 
 #[derive(Args)]
 #[command(after_help = "Examples:
@@ -116,7 +116,7 @@ impl Describe {
         let (mut described, mut errors) = (Vec::new(), Vec::new());
         for topic in metadata.topics.values() {
             match topic.error {
-                Some(crate::base::ErrorCode::UnknownTopicOrPartition) => {
+                Some(klamm_base::ErrorCode::UnknownTopicOrPartition) => {
                     errors.push(missing_topic(client, &topic.name).await?);
                     continue;
                 }
@@ -182,7 +182,7 @@ async fn configs(client: &Client, name: &str) -> Result<Vec<Config>> {
     let entries = match client.describe_configs(&resource, false).await {
         Ok(entries) => entries,
         Err(ClientError::Version { .. }) => return Ok(Vec::new()),
-        Err(error) if error.code() == Some(crate::base::ErrorCode::TopicAuthorizationFailed) => {
+        Err(error) if error.code() == Some(klamm_base::ErrorCode::TopicAuthorizationFailed) => {
             return Ok(Vec::new());
         }
         Err(error) => return Err(error.into()),

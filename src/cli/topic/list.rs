@@ -4,15 +4,15 @@ use clap::Args;
 use serde::Serialize;
 
 use super::on_disk::on_disk;
-use crate::base::ids::TopicPartition;
-use crate::cli::bounds::known_bounds;
-use crate::cli::error::Result;
-use crate::cli::output::{Format, Table, lines, note, or_dash, size};
-use crate::client::Client;
-use crate::client::cluster::Topics;
-use crate::client::metadata::Topic;
-use crate::client::name::NameOrPattern;
-use crate::storage::checkpoint::uuid_text;
+use crate::bounds::known_bounds;
+use crate::error::Result;
+use crate::output::{Format, Table, lines, note, or_dash, size};
+use klamm_base::ids::TopicPartition;
+use klamm_client::Client;
+use klamm_client::cluster::Topics;
+use klamm_client::metadata::Topic;
+use klamm_client::name::NameOrPattern;
+use klamm_storage::checkpoint::uuid_text;
 
 #[derive(Args)]
 #[command(

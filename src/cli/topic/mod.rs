@@ -18,7 +18,7 @@ use super::connect::Connect;
 use super::error::Result;
 use super::output::Format;
 use super::runtime;
-use crate::client::Client;
+use klamm_client::Client;
 
 #[derive(Args)]
 #[command(after_help = "Examples:

@@ -3,16 +3,16 @@
 use clap::Args;
 use serde::Serialize;
 
-use crate::base::ids::{Offset, TimestampMs, TopicPartition};
-use crate::cli::connect::meant_partitions;
-use crate::cli::error::{CliError, Result};
-use crate::cli::outcome::{Problem, tell_failures};
-use crate::cli::output::{Format, Table, or_dash, report};
-use crate::cli::partitions::TopicPartitions;
-use crate::cli::when;
-use crate::client::Client;
-use crate::client::offsets::{FoundOffset, IsolationLevel, OffsetSpec};
-use crate::remote::ClientError;
+use crate::connect::meant_partitions;
+use crate::error::{CliError, Result};
+use crate::outcome::{Problem, tell_failures};
+use crate::output::{Format, Table, or_dash, report};
+use crate::partitions::TopicPartitions;
+use crate::when;
+use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
+use klamm_client::Client;
+use klamm_client::offsets::{FoundOffset, IsolationLevel, OffsetSpec};
+use klamm_network::connection::ClientError;
 
 #[derive(Args)]
 #[command(after_help = "Examples:
@@ -169,7 +169,7 @@ fn sum(rows: &[Row]) -> Option<i64> {
     counts.reduce(|a, b| a + b)
 }
 
-type Answer = Result<FoundOffset, crate::base::ErrorCode>;
+type Answer = Result<FoundOffset, klamm_base::ErrorCode>;
 
 fn row(
     partition: TopicPartition,

@@ -7,11 +7,11 @@ use kafka_protocol::messages::DescribeLogDirsRequest;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsPartition;
 
-use crate::client::Client;
-use crate::client::cluster::topic_name;
-use crate::client::metadata::Topic;
-use crate::protocol::supplement::DescribeLogDirsResponse;
-use crate::remote::ClientError;
+use klamm_client::Client;
+use klamm_client::cluster::topic_name;
+use klamm_client::metadata::Topic;
+use klamm_network::connection::ClientError;
+use klamm_protocol::supplement::DescribeLogDirsResponse;
 
 /// Partitions by topic and number. A partition is omitted if it has no leader, or if the leader
 /// does not respond.

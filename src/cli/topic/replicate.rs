@@ -5,15 +5,15 @@ use std::collections::BTreeSet;
 use clap::Args;
 use serde::Serialize;
 
-use crate::base::ids::TopicPartition;
-use crate::cli::choice::chosen_topics;
-use crate::cli::error::{CliError, Result};
-use crate::cli::moves::{self, Layout, Move};
-use crate::cli::output::{Format, Table, list, note};
-use crate::cli::plural::plural;
-use crate::client::Client;
-use crate::client::configs::{ConfigChange, ConfigResource, ConfigSource};
-use crate::client::name::NameOrPattern;
+use crate::choice::chosen_topics;
+use crate::error::{CliError, Result};
+use crate::moves::{self, Layout, Move};
+use crate::output::{Format, Table, list, note};
+use crate::plural::plural;
+use klamm_base::ids::TopicPartition;
+use klamm_client::Client;
+use klamm_client::configs::{ConfigChange, ConfigResource, ConfigSource};
+use klamm_client::name::NameOrPattern;
 
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 /// From this number of replicas on, two can be required for each write, and one node may still

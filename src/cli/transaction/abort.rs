@@ -3,13 +3,13 @@
 use clap::Args;
 use serde::Serialize;
 
-use crate::base::ids::{Offset, ProducerEpoch, ProducerId};
-use crate::cli::connect::meant_partitions;
-use crate::cli::error::{CliError, Result};
-use crate::cli::output::Format;
-use crate::cli::partitions::TopicPartitions;
-use crate::client::Client;
-use crate::remote::ClientError;
+use crate::connect::meant_partitions;
+use crate::error::{CliError, Result};
+use crate::output::Format;
+use crate::partitions::TopicPartitions;
+use klamm_base::ids::{Offset, ProducerEpoch, ProducerId};
+use klamm_client::Client;
+use klamm_network::connection::ClientError;
 
 #[derive(Args)]
 #[command(

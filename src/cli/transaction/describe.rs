@@ -4,14 +4,14 @@ use clap::Args;
 use serde::Serialize;
 
 use super::explain;
-use crate::base::ids::{ProducerEpoch, ProducerId, TimestampMs};
-use crate::base::time::Clock;
-use crate::cli::error::Result;
-use crate::cli::outcome::show;
-use crate::cli::output::{Format, Table, list, or_dash};
-use crate::cli::when;
-use crate::client::Client;
-use crate::client::transactions::TransactionDescription;
+use crate::error::Result;
+use crate::outcome::show;
+use crate::output::{Format, Table, list, or_dash};
+use crate::when;
+use klamm_base::ids::{ProducerEpoch, ProducerId, TimestampMs};
+use klamm_base::time::Clock;
+use klamm_client::Client;
+use klamm_client::transactions::TransactionDescription;
 
 #[derive(Args)]
 #[command(after_help = "Examples:

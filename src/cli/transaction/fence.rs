@@ -4,12 +4,12 @@ use clap::Args;
 use serde::Serialize;
 
 use super::explain;
-use crate::base::ids::{ProducerEpoch, ProducerId};
-use crate::cli::error::{CliError, Result};
-use crate::cli::outcome::{Outcome, conclude};
-use crate::cli::output::Format;
-use crate::client::Client;
-use crate::remote::ClientError;
+use crate::error::{CliError, Result};
+use crate::outcome::{Outcome, conclude};
+use crate::output::Format;
+use klamm_base::ids::{ProducerEpoch, ProducerId};
+use klamm_client::Client;
+use klamm_network::connection::ClientError;
 
 #[derive(Args)]
 #[command(

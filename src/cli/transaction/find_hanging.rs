@@ -6,21 +6,21 @@ use std::time::Duration;
 use clap::Args;
 
 use super::producers::{Row, table};
-use crate::base::ErrorCode;
-use crate::base::ids::{ProducerId, TopicPartition};
-use crate::base::time::Clock;
-use crate::base::units;
-use crate::cli::connect::meant_partitions;
-use crate::cli::error::{CliError, Result};
-use crate::cli::outcome::show;
-use crate::cli::output::{Format, note};
-use crate::cli::partitions::TopicPartitions;
-use crate::client::Client;
-use crate::client::cluster::Topics;
-use crate::client::transactions::{
+use crate::connect::meant_partitions;
+use crate::error::{CliError, Result};
+use crate::outcome::show;
+use crate::output::{Format, note};
+use crate::partitions::TopicPartitions;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{ProducerId, TopicPartition};
+use klamm_base::time::Clock;
+use klamm_base::units;
+use klamm_client::Client;
+use klamm_client::cluster::Topics;
+use klamm_client::transactions::{
     ActiveProducer, TransactionDescription, TransactionFilter, hanging,
 };
-use crate::remote::ClientError;
+use klamm_network::connection::ClientError;
 
 /// Partitions per request.
 const AT_ONCE: usize = 500;

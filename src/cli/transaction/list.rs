@@ -5,12 +5,12 @@ use std::time::Duration;
 use clap::Args;
 use serde::Serialize;
 
-use crate::base::ids::ProducerId;
-use crate::base::units;
-use crate::cli::error::Result;
-use crate::cli::output::{Format, Table, note};
-use crate::client::Client;
-use crate::client::transactions::TransactionFilter;
+use crate::error::Result;
+use crate::output::{Format, Table, note};
+use klamm_base::ids::ProducerId;
+use klamm_base::units;
+use klamm_client::Client;
+use klamm_client::transactions::TransactionFilter;
 
 /// Kafka's names of the states a transactional id can be in.
 const STATES: [&str; 8] = [

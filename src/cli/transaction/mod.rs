@@ -14,10 +14,10 @@ use super::error::{CliError, Result};
 use super::nearest::nearest;
 use super::output::Format;
 use super::runtime;
-use crate::base::ErrorCode;
-use crate::client::Client;
-use crate::client::transactions::TransactionFilter;
-use crate::remote::ClientError;
+use klamm_base::ErrorCode;
+use klamm_client::Client;
+use klamm_client::transactions::TransactionFilter;
+use klamm_network::connection::ClientError;
 
 #[derive(Args)]
 #[command(after_help = "Examples:

@@ -3,17 +3,17 @@
 use clap::Args;
 use serde::Serialize;
 
-use crate::base::ids::{Offset, ProducerEpoch, ProducerId, TimestampMs, TopicPartition};
-use crate::base::time::Clock;
-use crate::cli::connect::meant_partitions;
-use crate::cli::error::{CliError, Result};
-use crate::cli::outcome::show;
-use crate::cli::output::{Format, Table, note, or_dash};
-use crate::cli::partitions::TopicPartitions;
-use crate::cli::when;
-use crate::client::Client;
-use crate::client::transactions::ActiveProducer;
-use crate::remote::ClientError;
+use crate::connect::meant_partitions;
+use crate::error::{CliError, Result};
+use crate::outcome::show;
+use crate::output::{Format, Table, note, or_dash};
+use crate::partitions::TopicPartitions;
+use crate::when;
+use klamm_base::ids::{Offset, ProducerEpoch, ProducerId, TimestampMs, TopicPartition};
+use klamm_base::time::Clock;
+use klamm_client::Client;
+use klamm_client::transactions::ActiveProducer;
+use klamm_network::connection::ClientError;
 
 #[derive(Args)]
 #[command(after_help = "Examples:

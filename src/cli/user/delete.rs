@@ -3,12 +3,12 @@
 use clap::Args;
 use serde::Serialize;
 
-use crate::cli::acl::lockout::{self, Change};
-use crate::cli::credentials::{self, users};
-use crate::cli::error::{CliError, Result};
-use crate::cli::outcome::{Outcome, conclude};
-use crate::cli::output::{Format, note};
-use crate::client::Client;
+use crate::acl::lockout::{self, Change};
+use crate::credentials::{self, users};
+use crate::error::{CliError, Result};
+use crate::outcome::{Outcome, conclude};
+use crate::output::{Format, note};
+use klamm_client::Client;
 
 #[derive(Args)]
 #[command(

@@ -3,10 +3,10 @@
 use clap::Args;
 use serde::Serialize;
 
-use crate::cli::credentials::{Mechanisms, users};
-use crate::cli::error::Result;
-use crate::cli::output::{Format, Table, list};
-use crate::client::Client;
+use crate::credentials::{Mechanisms, users};
+use crate::error::Result;
+use crate::output::{Format, Table, list};
+use klamm_client::Client;
 
 #[derive(Args)]
 #[command(

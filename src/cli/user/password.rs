@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use crate::cli::connect::password::{ask, from_file, random};
-use crate::cli::error::{CliError, Result};
-use crate::cli::files;
+use crate::connect::password::{ask, from_file, random};
+use crate::error::{CliError, Result};
+use crate::files;
 
 #[derive(Args)]
 pub struct NewPassword {

@@ -4,10 +4,10 @@ use clap::Args;
 use serde::Serialize;
 
 use super::password::NewPassword;
-use crate::cli::credentials::{set_password, users};
-use crate::cli::error::{CliError, Result};
-use crate::cli::output::{Format, note};
-use crate::client::Client;
+use crate::credentials::{set_password, users};
+use crate::error::{CliError, Result};
+use crate::output::{Format, note};
+use klamm_client::Client;
 
 #[derive(Args)]
 #[command(

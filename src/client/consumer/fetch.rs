@@ -9,12 +9,12 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{BrokerId as WireBrokerId, FetchRequest};
 
-use crate::base::ids::{BrokerId, NO_LEADER_EPOCH, Offset, TopicId, TopicPartition};
-use crate::client::aborted::AbortedTransactions;
-use crate::client::cluster::{Client, topic_name};
-use crate::client::offsets::IsolationLevel;
-use crate::record::owned::{self, Record};
-use crate::remote::ClientError;
+use crate::aborted::AbortedTransactions;
+use crate::cluster::{Client, topic_name};
+use crate::offsets::IsolationLevel;
+use klamm_base::ids::{BrokerId, NO_LEADER_EPOCH, Offset, TopicId, TopicPartition};
+use klamm_network::connection::ClientError;
+use klamm_protocol::record::owned::{self, Record};
 
 /// First version with topic ids instead of names.
 const TOPIC_IDS: i16 = 13;
@@ -203,8 +203,8 @@ pub(super) fn read(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::builder::BatchBuilder;
-    use crate::record::compression::Codec;
+    use klamm_protocol::record::builder::BatchBuilder;
+    use klamm_protocol::record::compression::Codec;
 
     #[test]
     fn records_before_damage_are_returned() {

@@ -20,9 +20,9 @@ pub use self::fetch::{ConsumerOptions, DECOMPRESSED_LIMIT, Fetched};
 use self::fetch::{fetch, read};
 use super::cluster::Client;
 use super::retry;
-use crate::base::ErrorCode;
-use crate::base::ids::{BrokerId, NO_LEADER, Offset, TopicId, TopicPartition};
-use crate::remote::ClientError;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{BrokerId, NO_LEADER, Offset, TopicId, TopicPartition};
+use klamm_network::connection::ClientError;
 
 /// The result of a poll for one partition.
 #[derive(Debug)]

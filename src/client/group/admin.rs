@@ -13,11 +13,11 @@ use kafka_protocol::messages::{
 };
 
 use super::group_id;
-use crate::base::ids::TopicPartition;
-use crate::client::cluster::{Client, Topics, topic_name};
-use crate::client::coordinator::Coordinated;
-use crate::client::leaders::PerPartition;
-use crate::remote::ClientError;
+use crate::cluster::{Client, Topics, topic_name};
+use crate::coordinator::Coordinated;
+use crate::leaders::PerPartition;
+use klamm_base::ids::TopicPartition;
+use klamm_network::connection::ClientError;
 
 /// A group in the coordinator's list. Old brokers send no state and type.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::base::ids::TopicPartition;
+use klamm_base::ids::TopicPartition;
 
 /// A member with the topics it subscribes to.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -10,12 +10,12 @@ use kafka_protocol::messages::{
 
 use super::admin::refused;
 use super::{group_id, protocol};
-use crate::base::ErrorCode;
-use crate::base::ids::TopicPartition;
-use crate::client::cluster::Client;
-use crate::client::coordinator::Coordinated;
-use crate::protocol::streams::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
-use crate::remote::ClientError;
+use crate::cluster::Client;
+use crate::coordinator::Coordinated;
+use klamm_base::ErrorCode;
+use klamm_base::ids::TopicPartition;
+use klamm_network::connection::ClientError;
+use klamm_protocol::streams::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
 
 /// A group with its members.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -28,12 +28,12 @@ use tokio::time::{Instant, sleep};
 use super::assignor::{self, Subscriber};
 use super::offsets::{Membership, coordinator_moved};
 use super::{group_id, protocol};
-use crate::base::ErrorCode;
-use crate::base::ids::{Offset, TopicPartition};
-use crate::client::cluster::{Client, Topics};
-use crate::client::coordinator::Coordinated;
-use crate::client::leaders::PerPartition;
-use crate::remote::ClientError;
+use crate::cluster::{Client, Topics};
+use crate::coordinator::Coordinated;
+use crate::leaders::PerPartition;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{Offset, TopicPartition};
+use klamm_network::connection::ClientError;
 
 /// The only assignor that klamm's members support.
 const ASSIGNOR: &str = "range";

@@ -11,12 +11,12 @@ use kafka_protocol::messages::{OffsetCommitRequest, OffsetFetchRequest};
 use kafka_protocol::protocol::StrBytes;
 
 use super::group_id;
-use crate::base::ErrorCode;
-use crate::base::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset, TopicPartition};
-use crate::client::cluster::{Client, topic_name};
-use crate::client::coordinator::Coordinated;
-use crate::client::leaders::PerPartition;
-use crate::remote::ClientError;
+use crate::cluster::{Client, topic_name};
+use crate::coordinator::Coordinated;
+use crate::leaders::PerPartition;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset, TopicPartition};
+use klamm_network::connection::ClientError;
 
 /// The last version with topic names; later ones have only topic ids.
 const NAMES: i16 = 9;

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
 
-use crate::base::ids::TopicPartition;
+use klamm_base::ids::TopicPartition;
 
 /// The protocol type of consumers.
 pub const PROTOCOL_TYPE: &str = "consumer";

@@ -14,15 +14,15 @@ use kafka_protocol::messages::{
 use super::admin::refused;
 use super::group_id;
 use super::offsets::CommittedOffset;
-use crate::base::ErrorCode;
-use crate::base::ids::{Offset, TopicPartition};
-use crate::client::cluster::{Client, topic_name};
-use crate::client::coordinator::Coordinated;
-use crate::client::leaders::PerPartition;
-use crate::protocol::share::{
+use crate::cluster::{Client, topic_name};
+use crate::coordinator::Coordinated;
+use crate::leaders::PerPartition;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{Offset, TopicPartition};
+use klamm_network::connection::ClientError;
+use klamm_protocol::share::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, WantedOffsets,
 };
-use crate::remote::ClientError;
 
 /// The progress of a share group in the partitions that it has begun to read.
 #[derive(Default)]

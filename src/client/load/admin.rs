@@ -21,7 +21,7 @@ use kafka_protocol::protocol::{Decodable, HeaderVersion, Request, StrBytes};
 
 use super::error::{BenchError, Result};
 use super::frame::{self, LENGTH_LEN, topic_name};
-use crate::base::ids::{ProducerEpoch, ProducerId};
+use klamm_base::ids::{ProducerEpoch, ProducerId};
 
 /// Kafka needs time to create thousands of partitions.
 const TIMEOUT: Duration = Duration::from_secs(180);

@@ -4,7 +4,7 @@
 use kafka_protocol::messages::ApiKey;
 
 use super::error::{BenchError, Result};
-use crate::base::ids::Offset;
+use klamm_base::ids::Offset;
 
 /// A big-endian reader with bounds checks.
 pub struct Reader<'a> {

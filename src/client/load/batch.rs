@@ -2,11 +2,13 @@
 //! offset and leader epoch, which the CRC does not cover, so the same bytes are valid at every
 //! offset.
 
-use crate::base::ids::{
+use klamm_base::ids::{
     NO_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, ProducerEpoch, ProducerId,
     TimestampMs,
 };
-use crate::record::batch::{self, BatchHeader, HEADER_LEN, LOG_OVERHEAD, MAGIC_V2, attributes};
+use klamm_protocol::record::batch::{
+    self, BatchHeader, HEADER_LEN, LOG_OVERHEAD, MAGIC_V2, attributes,
+};
 
 /// Positions of `base_sequence` and `crc` in the header, for patching a finished batch.
 pub const BASE_SEQUENCE_AT: usize = 53;

@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Request, StrBytes, encode_request_header_into_buffer};
 
-use crate::base::ids::Offset;
+use klamm_base::ids::Offset;
 
 /// Bytes of the length before every frame.
 pub const LENGTH_LEN: usize = 4;

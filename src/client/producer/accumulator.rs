@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::base::ids::{BrokerId, ProducerEpoch, ProducerId, TimestampMs};
-use crate::base::time::Mono;
-use crate::record::batch::increment_sequence;
-use crate::record::builder::{BatchBuilder, Producer};
-use crate::record::compression::{Codec, Compression};
-use crate::record::owned;
+use klamm_base::ids::{BrokerId, ProducerEpoch, ProducerId, TimestampMs};
+use klamm_base::time::Mono;
+use klamm_protocol::record::batch::increment_sequence;
+use klamm_protocol::record::builder::{BatchBuilder, Producer};
+use klamm_protocol::record::compression::{Codec, Compression};
+use klamm_protocol::record::owned;
 
 /// Compressions for a record that is too large, in the order in which they are tried. All consumers
 /// can read gzip.
@@ -309,7 +309,7 @@ impl Queue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::batch::BatchHeader;
+    use klamm_protocol::record::batch::BatchHeader;
 
     const LINGER: Duration = Duration::from_millis(5);
 

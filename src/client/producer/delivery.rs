@@ -1,7 +1,7 @@
 //! The result of producing a batch.
 
-use crate::base::ids::{Offset, TimestampMs};
-use crate::remote::ClientError;
+use klamm_base::ids::{Offset, TimestampMs};
+use klamm_network::connection::ClientError;
 
 /// The result of a batch.
 #[derive(Debug)]

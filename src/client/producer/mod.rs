@@ -25,7 +25,7 @@ use self::request::init_producer_id;
 use self::sender::Sender;
 use super::cluster::Client;
 use super::metadata::Topic;
-use crate::remote::ClientError;
+use klamm_network::connection::ClientError;
 
 /// Maximum number of records in the queue to the producer's task.
 const QUEUE: usize = 1024;

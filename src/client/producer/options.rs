@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::record::compression::Compression;
+use klamm_protocol::record::compression::Compression;
 
 /// What the broker must do before it responds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

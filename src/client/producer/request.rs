@@ -10,11 +10,11 @@ use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest};
 use super::accumulator::SealedBatch;
 use super::delivery::Delivered;
 use super::options::Acks;
-use crate::base::ErrorCode;
-use crate::base::ids::{BrokerId, NO_LEADER, ProducerEpoch, ProducerId, TopicId};
-use crate::client::cluster::{Client, topic_name};
-use crate::remote::ClientError;
-use crate::remote::error_explanation::OWN_TOPIC;
+use crate::cluster::{Client, topic_name};
+use klamm_base::ErrorCode;
+use klamm_base::ids::{BrokerId, NO_LEADER, ProducerEpoch, ProducerId, TopicId};
+use klamm_network::connection::ClientError;
+use klamm_network::connection::error_explanation::OWN_TOPIC;
 
 /// First version with topic ids instead of names.
 const TOPIC_IDS: i16 = 13;

@@ -21,13 +21,13 @@ use super::delivery::{Delivered, Delivery};
 use super::options::{Acks, ProducerOptions};
 use super::partitioner::{StickyPartitioner, partition_for_key};
 use super::request::produce;
-use crate::base::ErrorCode;
-use crate::base::ids::{BrokerId, NO_LEADER, ProducerEpoch, ProducerId};
-use crate::base::time::{Clock, Mono};
-use crate::client::cluster::Client;
-use crate::client::metadata::Topic;
-use crate::client::retry;
-use crate::remote::ClientError;
+use crate::cluster::Client;
+use crate::metadata::Topic;
+use crate::retry;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{BrokerId, NO_LEADER, ProducerEpoch, ProducerId};
+use klamm_base::time::{Clock, Mono};
+use klamm_network::connection::ClientError;
 
 /// Size of unsent records at which [`super::Producer::send`] starts to wait.
 const BUFFERED: usize = 32 << 20;

@@ -7,15 +7,15 @@ use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatRe
 use kafka_protocol::protocol::StrBytes;
 use tokio::time::Instant;
 
-use crate::base::ErrorCode;
-use crate::base::ids::TopicId;
-use crate::base::time::millis;
-use crate::client::cluster::{Client, topic_name};
-use crate::client::coordinator::Coordinated;
-use crate::client::group::group_id;
-use crate::client::name::NameOrPattern;
-use crate::metadata::uuid64;
-use crate::remote::ClientError;
+use crate::cluster::{Client, topic_name};
+use crate::coordinator::Coordinated;
+use crate::group::group_id;
+use crate::name::NameOrPattern;
+use klamm_base::ErrorCode;
+use klamm_base::ids::TopicId;
+use klamm_base::metadata::uuid64;
+use klamm_base::time::millis;
+use klamm_network::connection::ClientError;
 
 /// Epochs with which a member joins and leaves.
 const JOIN: i32 = 0;

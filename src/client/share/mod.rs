@@ -18,10 +18,10 @@ use self::session::{PartitionId, Session};
 use super::cluster::{Client, Topics};
 use super::name::NameOrPattern;
 use super::retry::pause;
-use crate::base::ErrorCode;
-use crate::base::ids::{BrokerId, TopicId};
-use crate::broker::share::acknowledgements::RELEASE;
-use crate::remote::ClientError;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{BrokerId, TopicId};
+use klamm_network::connection::ClientError;
+use klamm_protocol::share::RELEASE;
 
 /// The time that all leaders together may wait for records, if none had any in the last round.
 const ROUND: Duration = Duration::from_millis(300);

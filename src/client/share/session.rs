@@ -8,18 +8,18 @@ use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::protocol::StrBytes;
 use tokio::time::{Instant, sleep_until};
 
-use crate::base::ErrorCode;
-use crate::base::ids::{TopicId, TopicPartition};
-use crate::base::time::millis;
-use crate::broker::share::acknowledgements::{GAP, RELEASE, RENEW};
-use crate::client::consumer::DECOMPRESSED_LIMIT;
-use crate::protocol::fields::ByTopic;
-use crate::protocol::share::{
+use crate::consumer::DECOMPRESSED_LIMIT;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{TopicId, TopicPartition};
+use klamm_base::time::millis;
+use klamm_network::connection::{ClientError, Connection};
+use klamm_protocol::fields::ByTopic;
+use klamm_protocol::record::owned::{Record, decode};
+use klamm_protocol::share::{
     AcknowledgementBatch, AcquiredRecords, FetchedPartition, PartitionAcknowledgements,
     RECORD_LIMIT, ShareAcknowledgeRequest, ShareFetchRequest,
 };
-use crate::record::owned::{Record, decode};
-use crate::remote::{ClientError, Connection};
+use klamm_protocol::share::{GAP, RELEASE, RENEW};
 
 const MAX_BYTES: i32 = 16 << 20;
 /// The shortest lock that a broker can be configured with.
@@ -270,7 +270,7 @@ impl Jobs {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::share::acknowledgements::ACCEPT;
+    use klamm_protocol::share::ACCEPT;
 
     #[test]
     fn every_acquired_offset_is_acknowledged_once() {

@@ -15,14 +15,15 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use crate::base::ErrorCode;
-use crate::controller::decision::{MAX_RECORDS_PER_USER_OP, code_and_text};
-use crate::controller::{ApiError, Controller, Decision};
-use crate::metadata::access::{
+use crate::decision::{MAX_RECORDS_PER_USER_OP, code_and_text};
+use crate::{Controller, Decision};
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::access::{
     Acl, AclFilter, AclIndex, AclOperation, AclPermission, AclResource, AclResourceType,
     PatternType,
 };
-use crate::metadata::{MetadataImage, MetadataRecord};
+use klamm_base::metadata::{MetadataImage, MetadataRecord};
 
 /// The only name of the resource type CLUSTER (`Resource.CLUSTER_NAME`).
 const CLUSTER_NAME: &str = "kafka-cluster";
@@ -34,7 +35,7 @@ const MATCHES_MAX_BYTES: usize = 32 << 20;
 
 impl Controller {
     /// An ACL that exists already is not added again.
-    pub(in crate::controller) fn create_acls(
+    pub(crate) fn create_acls(
         &mut self,
         draft: &MetadataImage,
         request: &CreateAclsRequest,
@@ -71,7 +72,7 @@ impl Controller {
         Decision::atomic(records, response)
     }
 
-    pub(in crate::controller) fn delete_acls(
+    pub(crate) fn delete_acls(
         &self,
         draft: &MetadataImage,
         request: &DeleteAclsRequest,
@@ -204,7 +205,7 @@ fn describe(acl: &Acl) -> DeleteAclsMatchingAcl {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::testing::{World, text};
+    use crate::testing::{World, text};
 
     fn creation(kind: i8, name: &str, principal: &str, operation: i8) -> AclCreation {
         AclCreation::default()

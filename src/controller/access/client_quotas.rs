@@ -5,17 +5,18 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use kafka_protocol::messages::alter_client_quotas_request::EntryData;
 use kafka_protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 
-use crate::base::ErrorCode;
-use crate::controller::decision::{MAX_RECORDS_PER_USER_OP, code_and_text};
-use crate::controller::{ApiError, Controller, Decision};
-use crate::metadata::access::{QuotaEntity, QuotaLimit};
-use crate::metadata::{MetadataImage, MetadataRecord};
-use crate::quota::{self, entity};
+use crate::decision::{MAX_RECORDS_PER_USER_OP, code_and_text};
+use crate::{Controller, Decision};
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::access::{QuotaEntity, QuotaLimit};
+use klamm_base::metadata::{MetadataImage, MetadataRecord};
+use klamm_network::quota::{self, entity};
 
 impl Controller {
     /// Entries of one request are independent of each other. Of an entity with several entries, none
     /// is applied; Kafka applies the first one and still reports an error.
-    pub(in crate::controller) fn alter_client_quotas(
+    pub(crate) fn alter_client_quotas(
         &self,
         draft: &MetadataImage,
         request: &AlterClientQuotasRequest,
@@ -95,8 +96,8 @@ mod tests {
     use kafka_protocol::messages::alter_client_quotas_request::{EntityData, OpData};
 
     use super::*;
-    use crate::controller::testing::{World, code_and_message, text};
-    use crate::metadata::access::QuotaName;
+    use crate::testing::{World, code_and_message, text};
+    use klamm_base::metadata::access::QuotaName;
 
     fn entry(entity: &[(&str, Option<&str>)], ops: &[(&str, Option<f64>)]) -> EntryData {
         let entity = entity.iter().map(|(kind, name)| {

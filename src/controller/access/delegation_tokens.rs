@@ -10,13 +10,13 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::base::ErrorCode;
-use crate::base::ids::TimestampMs;
-use crate::controller::request::Moment;
-use crate::controller::{Controller, Decision, MAX_RECORDS_PER_USER_OP};
-use crate::metadata::access::DelegationToken;
-use crate::metadata::{MetadataRecord, uuid64};
-use crate::security::sasl::{requester, token_hmac};
+use crate::request::Moment;
+use crate::{Controller, Decision, MAX_RECORDS_PER_USER_OP};
+use klamm_base::ErrorCode;
+use klamm_base::ids::TimestampMs;
+use klamm_base::metadata::access::DelegationToken;
+use klamm_base::metadata::{MetadataRecord, uuid64};
+use klamm_network::security::sasl::{requester, token_hmac};
 
 const USER: &str = "User";
 /// Every user may create tokens, and every node keeps them in memory.
@@ -27,7 +27,7 @@ const RENEWERS_MAX_BYTES: usize = 16 << 10;
 type Change = (TimestampMs, Vec<MetadataRecord>);
 
 impl Controller {
-    pub(in crate::controller) fn create_delegation_token(
+    pub(crate) fn create_delegation_token(
         &mut self,
         at: &Moment<'_>,
         request: &CreateDelegationTokenRequest,
@@ -112,7 +112,7 @@ impl Controller {
         Decision::atomic(records, response)
     }
 
-    pub(in crate::controller) fn renew_delegation_token(
+    pub(crate) fn renew_delegation_token(
         &mut self,
         at: &Moment<'_>,
         request: &RenewDelegationTokenRequest,
@@ -134,7 +134,7 @@ impl Controller {
         }
     }
 
-    pub(in crate::controller) fn expire_delegation_token(
+    pub(crate) fn expire_delegation_token(
         &mut self,
         at: &Moment<'_>,
         request: &ExpireDelegationTokenRequest,
@@ -210,9 +210,9 @@ mod tests {
     use kafka_protocol::messages::create_delegation_token_request::CreatableRenewers;
 
     use super::*;
-    use crate::controller::testing::{World, text};
-    use crate::security::Principal;
-    use crate::security::sasl::sent_by;
+    use crate::testing::{World, text};
+    use klamm_network::security::Principal;
+    use klamm_network::security::sasl::sent_by;
 
     const SETTINGS: &str = "delegation.token.secret.key = 'k'\ndelegation.token.expiry.time.ms = 100\ndelegation.token.max.lifetime.ms = 250";
 

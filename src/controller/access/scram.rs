@@ -15,12 +15,13 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::base::ErrorCode;
-use crate::controller::decision::code_and_text;
-use crate::controller::{ApiError, Controller, Decision};
-use crate::metadata::access::{ScramCredential, ScramMechanism};
-use crate::metadata::{MetadataImage, MetadataRecord};
-use crate::security::sasl::credential_from;
+use crate::decision::code_and_text;
+use crate::{Controller, Decision};
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::access::{ScramCredential, ScramMechanism};
+use klamm_base::metadata::{MetadataImage, MetadataRecord};
+use klamm_network::security::sasl::credential_from;
 
 /// As in Kafka. With fewer iterations, passwords could be guessed from stolen metadata; with more,
 /// each login would keep a core busy.
@@ -34,7 +35,7 @@ type Outcome = Result<MetadataRecord, ApiError>;
 type Changes = Result<BTreeMap<i8, MetadataRecord>, ApiError>;
 
 impl Controller {
-    pub(in crate::controller) fn alter_user_scram_credentials(
+    pub(crate) fn alter_user_scram_credentials(
         &self,
         draft: &MetadataImage,
         request: &AlterUserScramCredentialsRequest,
@@ -137,7 +138,7 @@ fn record(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::testing::{World, text};
+    use crate::testing::{World, text};
 
     fn set(user: &str, mechanism: i8, iterations: i32) -> ScramCredentialUpsertion {
         ScramCredentialUpsertion::default()

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use sha2::{Digest, Sha256};
 
-use crate::metadata::access::{DelegationToken, TokensById};
-use crate::security::sasl::token_hmac;
+use klamm_base::metadata::access::{DelegationToken, TokensById};
+use klamm_network::security::sasl::token_hmac;
 
 #[derive(Default)]
 pub struct TokenIndex {

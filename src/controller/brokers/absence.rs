@@ -4,10 +4,10 @@
 //! have committed more records. So a new controller first waits until it has heard from every unfenced
 //! broker, or has fenced it.
 
-use crate::base::ids::BrokerId;
-use crate::base::time::Mono;
-use crate::controller::Controller;
-use crate::metadata::MetadataImage;
+use crate::Controller;
+use klamm_base::ids::BrokerId;
+use klamm_base::metadata::MetadataImage;
+use klamm_base::time::Mono;
 
 impl Controller {
     /// Notes that a broker wants to register. Returns whether it must wait for absent brokers.
@@ -19,7 +19,7 @@ impl Controller {
     }
 
     /// The next broker to fence because its session has expired.
-    pub(in crate::controller) fn next_stale(&self, now: Mono) -> Option<BrokerId> {
+    pub(crate) fn next_stale(&self, now: Mono) -> Option<BrokerId> {
         let oldest = self.heartbeats.find_one_stale(now)?;
         let mut unheard = self.unheard.iter().copied();
         let absent = unheard.find(|id| self.heartbeats.has_expired(*id, now));

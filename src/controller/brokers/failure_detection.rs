@@ -6,13 +6,13 @@
 //! does not return: the address of a stopped container does not refuse connections. Silence alone
 //! proves nothing, so it is left to the session timeout.
 
-use crate::base::ids::BrokerId;
-use crate::base::time::Mono;
-use crate::controller::Controller;
-use crate::controller::decision::Decision;
-use crate::metadata::{BrokerRegistration, MetadataImage};
-use crate::metrics::controller::FencingCause;
-use crate::peer::Probe;
+use crate::Controller;
+use crate::decision::Decision;
+use klamm_base::ids::BrokerId;
+use klamm_base::metadata::{BrokerRegistration, MetadataImage};
+use klamm_base::metrics::controller::FencingCause;
+use klamm_base::time::Mono;
+use klamm_network::peer::Probe;
 
 /// A broker that may have ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,7 +91,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::controller::testing::World;
+    use crate::testing::World;
 
     fn probed(world: &mut World, suspect: Suspect, found: Probe) -> bool {
         let decision = world.controller.on_probed(&world.image, suspect, found);

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use crate::base::ids::BrokerId;
-use crate::base::time::Mono;
+use klamm_base::ids::BrokerId;
+use klamm_base::time::Mono;
 
 /// A broker flaps if it fails this often within [`WITHIN`].
 const FAILURES: usize = 3;
@@ -15,7 +15,7 @@ const STEADY_AFTER: Duration = Duration::from_secs(300);
 
 /// When each broker was last fenced without having asked for it. Soft state.
 #[derive(Debug, Default)]
-pub(in crate::controller) struct Failures(BTreeMap<BrokerId, VecDeque<Mono>>);
+pub(crate) struct Failures(BTreeMap<BrokerId, VecDeque<Mono>>);
 
 impl Failures {
     pub fn note(&mut self, id: BrokerId, now: Mono) {

@@ -4,11 +4,11 @@
 use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 
 use super::heartbeat_manager::{BrokerControlState, Wish};
-use crate::base::time::Mono;
-use crate::controller::Controller;
-use crate::controller::decision::Decision;
-use crate::metadata::MetadataImage;
-use crate::metrics::controller::FencingCause;
+use crate::Controller;
+use crate::decision::Decision;
+use klamm_base::metadata::MetadataImage;
+use klamm_base::metrics::controller::FencingCause;
+use klamm_base::time::Mono;
 
 impl Controller {
     pub fn broker_heartbeat(

@@ -9,8 +9,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::base::ids::{BrokerId, Offset};
-use crate::base::time::Mono;
+use klamm_base::ids::{BrokerId, Offset};
+use klamm_base::time::Mono;
 
 /// The controller is late if it checks the sessions this long after it had to.
 const LATE: Duration = Duration::from_millis(100);

@@ -1,9 +1,9 @@
 //! Brokers: registration, heartbeats and blocks of producer ids.
 
 mod absence;
-pub(in crate::controller) mod failure_detection;
-pub(in crate::controller) mod flapping;
-pub(in crate::controller) mod heartbeat;
-pub(in crate::controller) mod heartbeat_manager;
-pub(in crate::controller) mod producer_ids;
-pub(in crate::controller) mod registration;
+pub(crate) mod failure_detection;
+pub(crate) mod flapping;
+pub(crate) mod heartbeat;
+pub(crate) mod heartbeat_manager;
+pub(crate) mod producer_ids;
+pub(crate) mod registration;

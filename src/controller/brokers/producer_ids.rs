@@ -5,10 +5,11 @@ use kafka_protocol::messages::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse, ProducerId,
 };
 
-use crate::base::ErrorCode;
-use crate::controller::Controller;
-use crate::controller::decision::{ApiError, Decision};
-use crate::metadata::{MetadataImage, MetadataRecord};
+use crate::Controller;
+use crate::decision::Decision;
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::{MetadataImage, MetadataRecord};
 
 /// Number of ids in a block (`ProducerIdsBlock.PRODUCER_ID_BLOCK_SIZE`).
 const BLOCK_SIZE: i32 = 1_000;
@@ -55,7 +56,7 @@ fn allocate(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::testing::World;
+    use crate::testing::World;
 
     #[test]
     fn blocks_are_consecutive_and_require_the_current_broker_epoch() {

@@ -13,15 +13,16 @@ use kafka_protocol::messages::{
     UnregisterBrokerResponse,
 };
 
-use crate::base::ErrorCode;
-use crate::base::ids::BrokerId;
-use crate::base::time::Mono;
-use crate::controller::Controller;
-use crate::controller::decision::{ApiError, Decision, code_and_text};
-use crate::metadata::{
+use crate::Controller;
+use crate::decision::{Decision, code_and_text};
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::ids::BrokerId;
+use klamm_base::metadata::{
     BrokerRegistration, Endpoint, METADATA_VERSION, MetadataImage, MetadataRecord, VersionRange,
     uuid64,
 };
+use klamm_base::time::Mono;
 
 /// Where a registration comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -18,27 +18,23 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::base::ErrorCode;
-use crate::config::alter::{self, Alteration, Change, Op};
-use crate::config::{Overrides, Refused, Resource, Settings};
-use crate::controller::decision::{ApiError, Decision, MAX_RECORDS_PER_USER_OP, code_and_text};
-use crate::controller::partitions::elr::{clear_elrs, has_isr};
-use crate::controller::topics::{coordinator_topics, topic_name};
-use crate::controller::{Controller, MIN_INSYNC_REPLICAS, overrides};
-use crate::metadata::{
+use crate::decision::{Decision, MAX_RECORDS_PER_USER_OP, code_and_text};
+use crate::partitions::elr::{clear_elrs, has_isr};
+use crate::topics::coordinator_topics;
+use crate::{Controller, MIN_INSYNC_REPLICAS, overrides};
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::config::alter::{self, Alteration, Change, Op};
+use klamm_base::config::{Overrides, Refused, Resource, Settings};
+use klamm_base::metadata::{
     ConfigResource, ELIGIBLE_LEADER_REPLICAS_VERSION, MetadataImage, MetadataRecord, ResourceType,
 };
+use klamm_base::topic_name::validate_topic_name;
 
 /// Maximum length of a value in bytes (`Short.MAX_VALUE`, the limit of Kafka's record).
 const MAX_VALUE_BYTES: usize = i16::MAX as usize;
 /// A change of a broker or of a subscription to client metrics takes much more work than others.
 const EXPENSIVE_RESOURCES_MAX: usize = 32;
-
-impl From<Refused> for ApiError {
-    fn from(refused: Refused) -> Self {
-        ApiError::new(refused.code, refused.message)
-    }
-}
 
 /// Type, name, error code and message of a changed resource.
 type Outcome<'a> = (i8, &'a StrBytes, i16, Option<StrBytes>);
@@ -244,7 +240,7 @@ impl Controller {
 
     fn resource(&self, kind: ResourceType, name: &str) -> Result<Resource, ApiError> {
         match kind {
-            ResourceType::Topic if !name.is_empty() => topic_name::validate(name)?,
+            ResourceType::Topic if !name.is_empty() => validate_topic_name(name)?,
             ResourceType::Broker if !name.is_empty() => {
                 // Any broker id is accepted here. The API layer checks whether the receiving broker
                 // may change it.

@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
-use crate::base::ErrorCode;
-use crate::base::ids::BrokerId;
-use crate::config::agreed::{Difference, NodeValues, without_replaced};
-use crate::config::problem::Problem;
-use crate::config::{Overrides, Settings};
-use crate::controller::decision::{ApiError, Decision};
-use crate::controller::{Controller, overrides};
-use crate::metadata::{MetadataImage, MetadataRecord, NodeDefaults, ResourceType};
-use crate::protocol::agreement::{PublishDefaultsRequest, PublishDefaultsResponse};
+use crate::decision::Decision;
+use crate::{Controller, overrides};
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::config::agreed::{Difference, NodeValues, without_replaced};
+use klamm_base::config::problem::Problem;
+use klamm_base::config::{Overrides, Settings};
+use klamm_base::ids::BrokerId;
+use klamm_base::metadata::{MetadataImage, MetadataRecord, NodeDefaults, ResourceType};
+use klamm_protocol::agreement::{PublishDefaultsRequest, PublishDefaultsResponse};
 
 /// The settings of a node in an image.
 pub struct ClusterSettings {
@@ -131,9 +132,9 @@ mod tests {
     use kafka_protocol::messages::UnregisterBrokerRequest;
 
     use super::*;
-    use crate::config::TopicConfig;
-    use crate::controller::testing::{World, text, topic};
-    use crate::protocol::agreement::StartupValue;
+    use crate::testing::{World, text, topic};
+    use klamm_base::config::TopicConfig;
+    use klamm_protocol::agreement::StartupValue;
 
     fn publish(world: &mut World, id: BrokerId, values: &[(&'static str, &'static str)]) {
         let value = |&(key, value): &(&'static str, &'static str)| StartupValue {

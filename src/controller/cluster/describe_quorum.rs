@@ -8,14 +8,14 @@ use kafka_protocol::messages::describe_quorum_response::{
 use kafka_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::base::ErrorCode;
-use crate::base::ids::TimestampMs;
-use crate::controller::topics::topic_name::CLUSTER_METADATA_TOPIC;
-use crate::metadata::MetadataImage;
 use crate::quorum::{QuorumDescription, VoterKey, VoterNode};
+use klamm_base::ErrorCode;
+use klamm_base::ids::TimestampMs;
+use klamm_base::metadata::MetadataImage;
+use klamm_base::topic_name::CLUSTER_METADATA_TOPIC;
 
 /// The leader's response. `quorum` is the leader's view.
-pub(in crate::controller) fn describe_quorum(
+pub(crate) fn describe_quorum(
     request: &DescribeQuorumRequest,
     image: &MetadataImage,
     quorum: &QuorumDescription,
@@ -106,9 +106,9 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::controller::testing::{World, apply, text};
-    use crate::metadata::{BrokerRegistration, Endpoint, MetadataRecord};
     use crate::quorum::MemberState;
+    use crate::testing::{World, apply, text};
+    use klamm_base::metadata::{BrokerRegistration, Endpoint, MetadataRecord};
 
     fn ask(topic: &str, partition: i32) -> DescribeQuorumResponse {
         let partitions =

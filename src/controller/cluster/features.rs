@@ -8,13 +8,14 @@ use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use super::own_level::level_records;
-use crate::base::ErrorCode;
-use crate::controller::Controller;
-use crate::controller::MIN_INSYNC_REPLICAS;
-use crate::controller::decision::{ApiError, Decision, code_and_text};
-use crate::controller::partitions::elr::clear_elrs;
-use crate::metadata::features::{KLAMM_VERSION, supported};
-use crate::metadata::{
+use crate::Controller;
+use crate::MIN_INSYNC_REPLICAS;
+use crate::decision::{Decision, code_and_text};
+use crate::partitions::elr::clear_elrs;
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::features::{KLAMM_VERSION, supported};
+use klamm_base::metadata::{
     ConfigResource, ELIGIBLE_LEADER_REPLICAS_VERSION, METADATA_VERSION, MetadataImage,
     MetadataRecord, ResourceType, VersionRange,
 };

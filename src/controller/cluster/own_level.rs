@@ -1,11 +1,11 @@
 //! Raises `klamm.version` when every node supports a higher level. An upgrade then needs no command.
 
-use crate::metadata::features::{KLAMM_VERSION, supported};
-use crate::metadata::{MetadataImage, MetadataRecord, PartitionChange, Replicas};
+use klamm_base::metadata::features::{KLAMM_VERSION, supported};
+use klamm_base::metadata::{MetadataImage, MetadataRecord, PartitionChange, Replicas};
 
 /// The records that raise the level, if all brokers support a higher one. A stopped broker counts: it
 /// may return with its old binary.
-pub(in crate::controller) fn raise_own_level(draft: &MetadataImage) -> Option<Vec<MetadataRecord>> {
+pub(crate) fn raise_own_level(draft: &MetadataImage) -> Option<Vec<MetadataRecord>> {
     let brokers = draft.brokers().values();
     let levels = brokers.map(|broker| broker.features.get(KLAMM_VERSION).map_or(0, |f| f.max));
     let level = levels.min()?.min(supported(KLAMM_VERSION).max);

@@ -17,14 +17,14 @@ use kafka_protocol::messages::alter_partition_response::{
 use kafka_protocol::messages::{AlterPartitionRequest, AlterPartitionResponse};
 
 use super::leader_and_isr::TopicScope;
-use crate::base::ErrorCode;
-use crate::base::ids::BrokerId;
-use crate::controller::Controller;
-use crate::controller::decision::Decision;
-use crate::metadata::{
+use crate::Controller;
+use crate::decision::Decision;
+use klamm_base::ErrorCode;
+use klamm_base::ids::BrokerId;
+use klamm_base::metadata::{
     MetadataImage, MetadataRecord, PartitionChange, PartitionRegistration, Replicas,
 };
-use crate::protocol::repair::{DELETED_BEFORE, tagged_offset};
+use klamm_protocol::repair::{DELETED_BEFORE, tagged_offset};
 
 /// Values of `LeaderRecoveryState` in requests and responses.
 const RECOVERED: i8 = 0;

@@ -14,10 +14,10 @@ use uuid::Uuid;
 
 use super::leader_and_isr::TopicScope;
 use super::partition_change::Election;
-use crate::base::ErrorCode;
-use crate::controller::Controller;
-use crate::controller::decision::Decision;
-use crate::metadata::{BrokerRegistration, MetadataImage, MetadataRecord};
+use crate::Controller;
+use crate::decision::Decision;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::{BrokerRegistration, MetadataImage, MetadataRecord};
 
 impl Controller {
     pub fn assign_replicas_to_dirs(
@@ -125,7 +125,7 @@ mod tests {
     use kafka_protocol::messages::assign_replicas_to_dirs_request::{PartitionData, TopicData};
 
     use super::*;
-    use crate::controller::testing::{Origin, World, registration};
+    use crate::testing::{Origin, World, registration};
 
     fn assign(world: &mut World, broker: i32, dir: u128, topic: Uuid, partition: i32) -> i16 {
         let partitions = vec![PartitionData::default().with_partition_index(partition)];

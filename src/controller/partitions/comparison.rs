@@ -16,21 +16,21 @@ use smallvec::SmallVec;
 
 use super::leader_and_isr::TopicScope;
 use super::partition_change::Elected;
-use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::ids::{BrokerId, LeaderEpoch, TopicId};
-use crate::base::time::Mono;
-use crate::controller::Controller;
-use crate::metadata::{
+use crate::Controller;
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::ids::{BrokerId, LeaderEpoch, TopicId};
+use klamm_base::metadata::{
     BrokerRegistration, DIRECTORY_LOST, LogEnd, MetadataImage, MetadataRecord,
     PartitionRegistration,
 };
-use crate::protocol::replicas::ReportedLog;
+use klamm_base::time::Mono;
+use klamm_protocol::replicas::ReportedLog;
 
 /// Longest wait for reports that are not needed, counted from the first report.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
-pub(in crate::controller) struct Comparisons {
+pub(crate) struct Comparisons {
     reports: BTreeMap<(TopicId, i32), Reports>,
     /// When an election may have become possible.
     pub due: Option<Mono>,
@@ -153,11 +153,7 @@ impl Comparisons {
 
 impl Controller {
     /// Holds the elections that the reports allow, and forgets outdated reports.
-    pub(in crate::controller) fn compare_logs(
-        &mut self,
-        draft: &MetadataImage,
-        now: Mono,
-    ) -> Vec<MetadataRecord> {
+    pub(crate) fn compare_logs(&mut self, draft: &MetadataImage, now: Mono) -> Vec<MetadataRecord> {
         let find = |(id, index): (TopicId, i32)| {
             let topic = draft.topic_by_id(id)?;
             Some((topic, topic.partition(index)?))

@@ -8,11 +8,12 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::comparison::Verdict;
 use super::partition_change::Election;
-use crate::base::ErrorCode;
-use crate::base::time::Mono;
-use crate::controller::Controller;
-use crate::controller::decision::{ApiError, Decision, MAX_RECORDS_PER_USER_OP, code_and_text};
-use crate::metadata::{MetadataImage, MetadataRecord, PartitionRegistration, TopicImage};
+use crate::Controller;
+use crate::decision::{Decision, MAX_RECORDS_PER_USER_OP, code_and_text};
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::{MetadataImage, MetadataRecord, PartitionRegistration, TopicImage};
+use klamm_base::time::Mono;
 
 /// Maximum number of leader changes in one round of periodic elections
 /// (`MAX_ELECTIONS_PER_IMBALANCE`).
@@ -150,7 +151,7 @@ impl Controller {
     /// Moves leadership back to preferred leaders, unless `auto.leader.rebalance.enable` forbids
     /// it. Runs unclean elections for partitions without a leader, if their topic allows it.
     /// Returns false if partitions remain for another round.
-    pub(in crate::controller) fn run_periodic_elections(
+    pub(crate) fn run_periodic_elections(
         &self,
         draft: &MetadataImage,
         now: Mono,

@@ -1,14 +1,14 @@
 //! Clears eligible leader replicas (ELRs), which depend on `min.insync.replicas` (KIP-966).
 
-use crate::metadata::{MetadataRecord, PartitionChange, PartitionRegistration, TopicImage};
+use klamm_base::metadata::{MetadataRecord, PartitionChange, PartitionRegistration, TopicImage};
 
 /// Whether the ELR depends on `min.insync.replicas`.
-pub(in crate::controller) fn has_isr(partition: &PartitionRegistration) -> bool {
+pub(crate) fn has_isr(partition: &PartitionRegistration) -> bool {
     !partition.isr.is_empty()
 }
 
 /// Clears the ELRs of the partitions of these topics for which `concerns` returns true.
-pub(in crate::controller) fn clear_elrs<'a>(
+pub(crate) fn clear_elrs<'a>(
     topics: impl Iterator<Item = &'a TopicImage>,
     concerns: impl Fn(&PartitionRegistration) -> bool,
     records: &mut Vec<MetadataRecord>,

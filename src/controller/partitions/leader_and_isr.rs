@@ -8,17 +8,17 @@
 use uuid::Uuid;
 
 use super::partition_change::{Election, PartitionChangeBuilder};
-use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::ids::BrokerId;
-use crate::controller::Controller;
-use crate::metadata::{
+use crate::Controller;
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::ids::BrokerId;
+use klamm_base::metadata::{
     BrokerRegistration, DIRECTORY_UNASSIGNED, ELIGIBLE_LEADER_REPLICAS_VERSION, MetadataImage,
     MetadataRecord, PartitionRegistration, TopicImage,
 };
 
 /// The brokers that change, and how. Their new state counts, not the one in the image.
 #[derive(Clone, Copy, Debug, Default)]
-pub(in crate::controller) struct Move {
+pub(crate) struct Move {
     /// Leaves every ISR and leads no partition.
     pub remove: Option<BrokerId>,
     /// May lead, although the image still has it as fenced.
@@ -28,7 +28,7 @@ pub(in crate::controller) struct Move {
 }
 
 /// The settings that apply to changes of one topic's partitions.
-pub(in crate::controller) struct TopicScope<'a> {
+pub(crate) struct TopicScope<'a> {
     pub draft: &'a MetadataImage,
     pub topic: &'a TopicImage,
     min_isr: usize,
@@ -99,14 +99,14 @@ impl<'a> TopicScope<'a> {
 }
 
 /// The directory id for a new replica on this broker.
-pub(in crate::controller) fn default_dir(draft: &MetadataImage, id: BrokerId) -> Uuid {
+pub(crate) fn default_dir(draft: &MetadataImage, id: BrokerId) -> Uuid {
     draft
         .broker(id)
         .map_or(DIRECTORY_UNASSIGNED, |broker| broker.default_dir())
 }
 
 impl Controller {
-    pub(in crate::controller) fn scope<'a>(
+    pub(crate) fn scope<'a>(
         &self,
         draft: &'a MetadataImage,
         topic: &'a TopicImage,
@@ -122,7 +122,7 @@ impl Controller {
     }
 
     /// Appends the changes of all partitions for which `concerns` returns true.
-    pub(in crate::controller) fn leader_and_isr_updates(
+    pub(crate) fn leader_and_isr_updates(
         &self,
         draft: &MetadataImage,
         moved: Move,
@@ -156,7 +156,7 @@ impl Controller {
     }
 
     /// Fences a broker that lost contact. It leaves the ISRs first.
-    pub(in crate::controller) fn fence(
+    pub(crate) fn fence(
         &self,
         draft: &MetadataImage,
         id: BrokerId,
@@ -173,7 +173,7 @@ impl Controller {
     ///
     /// If the broker was fenced during a controlled shutdown, this also ends the shutdown. Kafka
     /// has no record for that and lets the broker lead with the shutdown flag set.
-    pub(in crate::controller) fn unfence(
+    pub(crate) fn unfence(
         &self,
         draft: &MetadataImage,
         broker: &BrokerRegistration,
@@ -192,7 +192,7 @@ impl Controller {
     }
 
     /// Starts a controlled shutdown: other replicas take over the broker's partitions.
-    pub(in crate::controller) fn begin_controlled_shutdown(
+    pub(crate) fn begin_controlled_shutdown(
         &self,
         draft: &MetadataImage,
         broker: &BrokerRegistration,
@@ -206,7 +206,7 @@ impl Controller {
 
     /// Removes an ended incarnation of a broker from its partitions. `clean`: it had a clean
     /// shutdown.
-    pub(in crate::controller) fn end_incarnation(
+    pub(crate) fn end_incarnation(
         &self,
         draft: &MetadataImage,
         id: BrokerId,
@@ -231,7 +231,7 @@ impl Controller {
     }
 
     /// Marks log directories of the broker as offline and removes their replicas from the ISRs.
-    pub(in crate::controller) fn directories_offline(
+    pub(crate) fn directories_offline(
         &self,
         draft: &MetadataImage,
         broker: &BrokerRegistration,

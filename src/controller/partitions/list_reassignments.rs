@@ -10,9 +10,9 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::controller::Controller;
-use crate::controller::decision::Decision;
-use crate::metadata::{MetadataImage, PartitionRegistration, TopicImage};
+use crate::Controller;
+use crate::decision::Decision;
+use klamm_base::metadata::{MetadataImage, PartitionRegistration, TopicImage};
 
 impl Controller {
     pub fn list_partition_reassignments(
@@ -82,8 +82,8 @@ mod tests {
     use kafka_protocol::messages::list_partition_reassignments_request::ListPartitionReassignmentsTopics;
 
     use super::*;
-    use crate::controller::testing::{World, text};
-    use crate::metadata::{MetadataRecord, PartitionChange};
+    use crate::testing::{World, text};
+    use klamm_base::metadata::{MetadataRecord, PartitionChange};
 
     #[test]
     fn lists_only_ongoing_reassignments() {

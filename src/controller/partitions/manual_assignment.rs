@@ -1,13 +1,13 @@
 //! Validates replicas that a request lists itself.
 
-use crate::base::ErrorCode;
-use crate::base::ids::BrokerId;
-use crate::controller::decision::ApiError;
-use crate::metadata::{MetadataImage, Replicas};
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::ids::BrokerId;
+use klamm_base::metadata::{MetadataImage, Replicas};
 
 /// Checks that the brokers are registered and distinct, and that their number equals `factor`, the
 /// number of replicas of the previous partitions.
-pub(in crate::controller) fn check_manual_assignment(
+pub(crate) fn check_manual_assignment(
     draft: &MetadataImage,
     replicas: &[BrokerId],
     factor: Option<usize>,

@@ -13,8 +13,8 @@
 
 use uuid::Uuid;
 
-use crate::base::ids::{BrokerId, NO_LEADER, TopicId};
-use crate::metadata::{Directories, PartitionChange, PartitionRegistration, Replicas};
+use klamm_base::ids::{BrokerId, NO_LEADER, TopicId};
+use klamm_base::metadata::{Directories, PartitionChange, PartitionRegistration, Replicas};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Election {

@@ -22,12 +22,15 @@ use kafka_protocol::messages::{
 };
 
 use super::leader_and_isr::TopicScope;
-use crate::base::ErrorCode;
-use crate::base::ids::BrokerId;
-use crate::controller::Controller;
-use crate::controller::decision::{ApiError, Decision, code_and_text};
-use crate::controller::partitions::manual_assignment::check_manual_assignment;
-use crate::metadata::{MetadataImage, MetadataRecord, PartitionRegistration, Replicas, TopicImage};
+use crate::Controller;
+use crate::decision::{Decision, code_and_text};
+use crate::partitions::manual_assignment::check_manual_assignment;
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::ids::BrokerId;
+use klamm_base::metadata::{
+    MetadataImage, MetadataRecord, PartitionRegistration, Replicas, TopicImage,
+};
 
 impl Controller {
     pub fn alter_partition_reassignments(
@@ -94,7 +97,7 @@ impl Controller {
     ///
     /// # Errors
     /// Those of AlterPartitionReassignments.
-    pub(in crate::controller) fn start_reassignment(
+    pub(crate) fn start_reassignment(
         &self,
         draft: &MetadataImage,
         topic: &TopicImage,

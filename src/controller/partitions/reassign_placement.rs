@@ -9,7 +9,7 @@
 
 use std::sync::Arc;
 
-use crate::base::ids::BrokerId;
+use klamm_base::ids::BrokerId;
 
 /// A broker that may have replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]

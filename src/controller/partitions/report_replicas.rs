@@ -9,18 +9,20 @@ use std::collections::{BTreeMap, HashSet};
 use uuid::Uuid;
 
 use super::leader_and_isr::TopicScope;
-use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::ids::{BrokerId, TopicId};
-use crate::base::time::Mono;
-use crate::controller::Controller;
-use crate::controller::decision::Decision;
-use crate::metadata::{DIRECTORY_UNASSIGNED, MetadataImage, MetadataRecord, PartitionRegistration};
-use crate::protocol::fields::ByTopic;
-use crate::protocol::replicas::{ReportReplicasRequest, ReportReplicasResponse};
+use crate::Controller;
+use crate::decision::Decision;
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::ids::{BrokerId, TopicId};
+use klamm_base::metadata::{
+    DIRECTORY_UNASSIGNED, MetadataImage, MetadataRecord, PartitionRegistration,
+};
+use klamm_base::time::Mono;
+use klamm_protocol::fields::ByTopic;
+use klamm_protocol::replicas::{ReportReplicasRequest, ReportReplicasResponse};
 
 /// The log directories without room, as each broker has last reported them. Soft state.
 #[derive(Debug, Default)]
-pub(in crate::controller) struct FullDirectories(BTreeMap<BrokerId, (i64, Vec<Uuid>)>);
+pub(crate) struct FullDirectories(BTreeMap<BrokerId, (i64, Vec<Uuid>)>);
 
 impl FullDirectories {
     /// Whether the replica of this broker is in a full directory.

@@ -10,7 +10,7 @@ use super::history::{contradicts, generation};
 use super::message::{ConsentRequest, MemberNews, Pulse, PulseResponse, Request, Response};
 use super::raft::{LogId, Meta, Vote, VoterKey};
 use super::shared::Shared;
-use crate::peer::Probe;
+use klamm_network::peer::Probe;
 
 /// Time to find out whether the process of a lost leader still runs.
 pub const PROBE: Duration = Duration::from_millis(200);

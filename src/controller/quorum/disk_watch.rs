@@ -6,7 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::health::{DiskState, Trouble, Waits};
-use crate::base::time::Clock;
+use klamm_base::time::Clock;
 
 /// Measurements per `disk.timeout.ms`.
 const STEPS: u32 = 10;

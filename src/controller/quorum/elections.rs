@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use super::message::ConsentRequest;
 use super::raft::{LogId, VoterKey};
-use crate::base::ids::BrokerId;
-use crate::base::time::Mono;
+use klamm_base::ids::BrokerId;
+use klamm_base::time::Mono;
 
 /// A leader that is not heard for this time is lost.
 pub const SILENCE: Duration = Duration::from_secs(1);

@@ -8,7 +8,7 @@ use openraft::{CommittedLeaderId, EntryPayload};
 use uuid::Uuid;
 
 use super::raft::{Entry, Held, LogId, Membership, StoredMembership, VoterKey, VoterNode};
-use crate::metadata::{DecodeError, Endpoint, RecordBatch, WireReader, WireWriter};
+use klamm_base::metadata::{DecodeError, Endpoint, RecordBatch, WireReader, WireWriter};
 
 mod kind {
     pub const BLANK: u8 = 0;

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use openraft::AnyError;
 
 use super::raft::VoterKey;
-use crate::base::ids::BrokerId;
-use crate::base::remedy::explained;
-use crate::metadata::snapshot::LoadError;
-use crate::metadata::{DecodeError, ReplayError};
+use klamm_base::ids::BrokerId;
+use klamm_base::metadata::snapshot::LoadError;
+use klamm_base::metadata::{DecodeError, ReplayError};
+use klamm_base::remedy::explained;
 
 #[derive(Debug, thiserror::Error)]
 pub enum QuorumError {

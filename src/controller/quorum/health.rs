@@ -7,9 +7,9 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::raft::VoterKey;
-use crate::base::concerns::Concern;
-use crate::base::ids::BrokerId;
-use crate::base::time::Mono;
+use klamm_base::concerns::Concern;
+use klamm_base::ids::BrokerId;
+use klamm_base::time::Mono;
 
 /// How many times slower than most voters a disk may be.
 const SLOWER: u32 = 4;

@@ -12,8 +12,8 @@ use super::log::format::{a_later_append_follows, parse_frame, scan};
 use super::raft::{LogId, Membership, VoterKey};
 use super::snapshot_file::SnapshotDir;
 use super::voter_files;
-use crate::base::disk::Disk;
-use crate::metadata::{DecodeError, MetadataImage, RecordBatch};
+use klamm_base::disk::Disk;
+use klamm_base::metadata::{DecodeError, MetadataImage, RecordBatch};
 
 /// One segment of the metadata log.
 #[derive(Debug)]
@@ -145,9 +145,9 @@ mod tests {
     use openraft::CommittedLeaderId;
 
     use super::*;
-    use crate::base::disk::RealDisk;
     use crate::quorum::log::MetadataLog;
     use crate::quorum::raft::Entry;
+    use klamm_base::disk::RealDisk;
 
     #[test]
     fn log_is_read_without_truncating_it() {

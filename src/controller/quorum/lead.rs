@@ -6,8 +6,8 @@ use std::time::Duration;
 use super::elections::{SILENCE, is_majority};
 use super::health::{DiskState, usual_delay};
 use super::raft::VoterKey;
-use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::time::Mono;
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::time::Mono;
 
 /// Time between two signs of life.
 const PULSE: Duration = Duration::from_millis(100);

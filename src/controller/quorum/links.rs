@@ -6,11 +6,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::timeout;
 
-use crate::base::ErrorCode;
-use crate::base::ids::BrokerId;
-use crate::peer::{Peers, Probe, Purpose};
-use crate::protocol::peer::{QuorumMessageRequest, VERSION};
-use crate::remote::{Address, ClientError};
+use klamm_base::ErrorCode;
+use klamm_base::ids::BrokerId;
+use klamm_network::connection::{Address, ClientError};
+use klamm_network::peer::{Peers, Probe};
+use klamm_protocol::peer::Purpose;
+use klamm_protocol::peer::{QuorumMessageRequest, VERSION};
 
 /// A message that got no response, with the reason.
 #[derive(Clone, Debug, thiserror::Error)]

@@ -23,7 +23,7 @@ use super::log::MetadataLog;
 use super::log::space::{Room, is_full_disk};
 use super::raft::{Entry, LogId, Meta, StorageError, StorageIOError, Vote};
 use super::voter_files::VoterFiles;
-use crate::base::deliberate_bug::{Bug, has_bug};
+use klamm_base::deliberate_bug::{Bug, has_bug};
 
 /// Approximate size of the entries in one message to another member.
 const MESSAGE_BYTES: u64 = 1 << 20;

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::raft::VoterKey;
-use crate::base::ids::BrokerId;
+use klamm_base::ids::BrokerId;
 
 /// The number of voters of a cluster that has enough members.
 const TARGET: usize = 3;

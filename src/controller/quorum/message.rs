@@ -13,7 +13,7 @@ use super::entry::{
 use super::health::{DiskState, Trouble};
 use super::log::format::next_index;
 use super::raft::{Entry, Held, LogId, Meta, Vote, VoterKey};
-use crate::metadata::{DecodeError, WireReader, WireWriter};
+use klamm_base::metadata::{DecodeError, WireReader, WireWriter};
 
 #[derive(Debug)]
 pub struct Envelope<M> {

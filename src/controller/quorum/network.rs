@@ -24,8 +24,8 @@ use super::error::QuorumError;
 use super::links::{Links, Undelivered};
 use super::message::{Envelope, Request, Response, SnapshotPart};
 use super::raft::{LogId, Meta, Snapshot, Vote, VoterKey, VoterNode};
-use crate::base::disk::{Disk, OpenMode};
-use crate::peer::Purpose;
+use klamm_base::disk::{Disk, OpenMode};
+use klamm_protocol::peer::Purpose;
 
 /// Size of the parts in which a snapshot travels.
 pub const SNAPSHOT_PART: usize = 256 << 10;

@@ -15,9 +15,9 @@ use super::members::{self, MemberView};
 use super::message::{Envelope, Request};
 use super::raft::{VoterKey, VoterNode};
 use super::shared::Shared;
-use crate::base::ids::BrokerId;
-use crate::peer::Probe;
-use crate::remote::Address;
+use klamm_base::ids::BrokerId;
+use klamm_network::connection::Address;
+use klamm_network::peer::Probe;
 
 /// Pauses before the attempts to find out whether a process has ended.
 const PROBE_PAUSES_MS: [u64; 4] = [0, 5, 20, 100];

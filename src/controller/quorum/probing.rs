@@ -12,9 +12,9 @@ use super::disk_watch::Probed;
 use super::log::space::{RESERVE, is_full};
 use super::shared::Shared;
 use super::voter_files::{sync_hints, write_held};
-use crate::base::disk::{Disk, OpenMode};
-use crate::base::remedy::is_refusal;
-use crate::storage::checkpoint::meta_properties;
+use klamm_base::disk::{Disk, OpenMode};
+use klamm_base::remedy::is_refusal;
+use klamm_storage::checkpoint::meta_properties;
 
 /// The file that is written in the data directories without the metadata log.
 const PROBE: &str = ".klamm-probe";

@@ -20,7 +20,7 @@ use super::members::{Change, next_change};
 use super::message::{LeaderNews, Pulse, Request, Response};
 use super::raft::{Held, LogId, VoterKey};
 use super::shared::{Shared, State};
-use crate::base::time::Mono;
+use klamm_base::time::Mono;
 
 /// Nodes that start together wait this long for the other voters.
 const STARTING: Duration = Duration::from_secs(2);

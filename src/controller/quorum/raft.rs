@@ -8,9 +8,9 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::runtime::Runtime;
-use crate::base::ids::BrokerId;
-use crate::metadata::{Applied, Endpoint, RecordBatch, uuid64};
-use crate::remote::Address;
+use klamm_base::ids::BrokerId;
+use klamm_base::metadata::{Applied, Endpoint, RecordBatch, uuid64};
+use klamm_network::connection::Address;
 
 /// A voter: a node id together with a log directory. A node that returns with an empty directory is
 /// a new voter, because its votes are lost (KIP-853).

@@ -12,7 +12,7 @@ use super::error::{QuorumError, stopped};
 use super::message::SnapshotPart;
 use super::raft::{LogId, Meta, Snapshot, Vote};
 use super::snapshot_file::SnapshotDir;
-use crate::base::disk::{DiskFile, OpenMode};
+use klamm_base::disk::{DiskFile, OpenMode};
 
 #[derive(Default)]
 pub struct Receiving {

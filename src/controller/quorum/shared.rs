@@ -25,10 +25,10 @@ use super::network::Sender;
 use super::raft::{Held, LogId, Membership, Meta, Vote, VoterKey, VoterNode};
 use super::receiving::Receiving;
 use super::state_machine::StateMachine;
-use crate::base::concerns::Concern;
-use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::ids::BrokerId;
-use crate::base::time::{Clock, Mono};
+use klamm_base::concerns::Concern;
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::ids::BrokerId;
+use klamm_base::time::{Clock, Mono};
 
 /// A member is caught up if it has all but this number of entries.
 const CAUGHT_UP: u64 = 100;

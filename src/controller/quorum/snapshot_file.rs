@@ -16,9 +16,9 @@ use std::sync::Arc;
 use super::entry;
 use super::error::QuorumError;
 use super::raft::{LogId, SnapshotFile, SnapshotMeta, StoredMembership};
-use crate::base::disk::{Disk, DiskFile, OpenMode};
-use crate::metadata::snapshot::{self, SnapshotHeader, SnapshotLoader};
-use crate::metadata::{DecodeError, MetadataImage, WireReader, WireWriter};
+use klamm_base::disk::{Disk, DiskFile, OpenMode};
+use klamm_base::metadata::snapshot::{self, SnapshotHeader, SnapshotLoader};
+use klamm_base::metadata::{DecodeError, MetadataImage, WireReader, WireWriter};
 
 const VERSION: u64 = 0;
 const HEADER: u8 = 0;

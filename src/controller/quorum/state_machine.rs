@@ -22,7 +22,7 @@ use super::raft::{
     StorageIOError, StoredMembership, VoterKey,
 };
 use super::snapshot_file::{self, SnapshotDir};
-use crate::metadata::{Applied, MetadataDelta, MetadataImage};
+use klamm_base::metadata::{Applied, MetadataDelta, MetadataImage};
 
 /// One change of the metadata.
 #[derive(Clone, Debug)]

@@ -12,8 +12,8 @@ use uuid::Uuid;
 use super::links::Undelivered;
 use super::port::QuorumPort;
 use super::raft::VoterKey;
-use crate::base::ids::BrokerId;
-use crate::peer::Probe;
+use klamm_base::ids::BrokerId;
+use klamm_network::peer::Probe;
 
 /// A member with a directory of its own.
 pub fn key(id: BrokerId) -> VoterKey {

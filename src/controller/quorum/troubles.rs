@@ -14,8 +14,8 @@ use super::message::Request;
 use super::port::QuorumPort;
 use super::raft::VoterKey;
 use super::shared::Shared;
-use crate::base::concerns::Concerns;
-use crate::base::deliberate_bug::{Bug, has_bug};
+use klamm_base::concerns::Concerns;
+use klamm_base::deliberate_bug::{Bug, has_bug};
 
 /// Longest time between two checks.
 const LONGEST_STEP: Duration = Duration::from_secs(1);

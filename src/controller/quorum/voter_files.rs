@@ -12,9 +12,9 @@ use std::sync::Arc;
 use super::entry::{self, read_log_id, read_voter, write_log_id, write_voter};
 use super::error::QuorumError;
 use super::raft::{Held, LogId, Vote, VoterKey};
-use crate::base::disk::{Disk, DiskFile, OpenMode};
-use crate::base::ids::BrokerId;
-use crate::metadata::{DecodeError, WireReader, WireWriter};
+use klamm_base::disk::{Disk, DiskFile, OpenMode};
+use klamm_base::ids::BrokerId;
+use klamm_base::metadata::{DecodeError, WireReader, WireWriter};
 
 const VOTER: [u8; 4] = *b"klmV";
 const COMMITTED: [u8; 4] = *b"klmC";
@@ -248,7 +248,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::base::disk::RealDisk;
+    use klamm_base::disk::RealDisk;
 
     const KEY: VoterKey = VoterKey {
         id: 1,

@@ -1,9 +1,9 @@
 //! The first records of a new active controller (`ActivationRecordsGenerator`): its claim, and at
 //! the first start of a cluster also the cluster id and features.
 
-use crate::base::ids::{BrokerId, TimestampMs};
-use crate::metadata::features::SUPPORTED;
-use crate::metadata::{
+use klamm_base::ids::{BrokerId, TimestampMs};
+use klamm_base::metadata::features::SUPPORTED;
+use klamm_base::metadata::{
     ConfigResource, MetadataImage, MetadataRecord, RecordBatch, ResourceType, uuid64,
 };
 
@@ -14,7 +14,7 @@ fn bootstrap_features() -> impl Iterator<Item = (&'static str, i16)> {
 
 /// Builds the first batch of a new active controller. `cluster_id` and `first_records` are used only
 /// if the cluster does not exist yet.
-pub(in crate::controller) fn activation_batch(
+pub(crate) fn activation_batch(
     image: &MetadataImage,
     controller_id: BrokerId,
     cluster_id: uuid::Uuid,

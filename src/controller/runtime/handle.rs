@@ -25,16 +25,16 @@ use kafka_protocol::messages::{
 use tokio::sync::{mpsc, watch};
 
 use super::mailbox::Post;
-use crate::base::ErrorCode;
-use crate::base::ids::{BrokerId, Offset};
-use crate::controller::decision::ApiError;
-use crate::controller::request::ControllerRequest;
-use crate::metadata::MetadataImage;
-use crate::metrics::controller::ControllerMetrics;
-use crate::peer::Peers;
-use crate::protocol::agreement::{PublishDefaultsRequest, PublishDefaultsResponse};
-use crate::protocol::replicas::{ReportReplicasRequest, ReportReplicasResponse};
 use crate::quorum::QuorumPort;
+use crate::request::ControllerRequest;
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{BrokerId, Offset};
+use klamm_base::metadata::MetadataImage;
+use klamm_base::metrics::controller::ControllerMetrics;
+use klamm_network::peer::Peers;
+use klamm_protocol::agreement::{PublishDefaultsRequest, PublishDefaultsResponse};
+use klamm_protocol::replicas::{ReportReplicasRequest, ReportReplicasResponse};
 
 /// Sends requests to the active controller. Cheap to clone.
 ///
@@ -119,7 +119,7 @@ impl ControllerHandle {
         self.shared.decided.fetch_max(offset, Ordering::AcqRel);
     }
 
-    /// Reports that a node has closed its [`Control`](crate::peer::Purpose::Control) connection to
+    /// Reports that a node has closed its [`Control`](klamm_protocol::peer::Purpose::Control) connection to
     /// this one. The active controller finds out whether its process has ended.
     pub fn node_disconnected(&self, id: BrokerId) {
         if self.is_active() {

@@ -4,10 +4,11 @@
 use tokio::sync::{mpsc, oneshot};
 
 use super::round::Decided;
-use crate::base::ErrorCode;
-use crate::controller::Controller;
-use crate::controller::decision::{ApiError, Decision};
-use crate::controller::request::{Kind, Moment};
+use crate::Controller;
+use crate::decision::Decision;
+use crate::request::{Kind, Moment};
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
 
 /// Maximum number of requests in each queue. Further callers wait for a free place.
 const MAILBOX: usize = 1024;
@@ -124,8 +125,8 @@ pub fn not_controller() -> ApiError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::time::Mono;
-    use crate::controller::testing::World;
+    use crate::testing::World;
+    use klamm_base::time::Mono;
 
     #[tokio::test]
     async fn heartbeats_are_decided_first_and_dropped_requests_are_rejected() {

@@ -12,9 +12,9 @@ mod start;
 #[cfg(test)]
 mod tests;
 
-#[cfg(test)]
-pub(in crate::controller) use activation::activation_batch;
+#[cfg(debug_assertions)]
+pub(crate) use activation::activation_batch;
 pub use handle::ControllerHandle;
-#[cfg(test)]
+#[cfg(debug_assertions)]
 pub use round::{Decided, Reply, Round};
 pub use start::{ControllerOptions, RunningController, StartedController, start};

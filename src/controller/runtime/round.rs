@@ -7,12 +7,13 @@
 //! - a reply waits for the last batch whose records the decision could have seen: its own batch, or
 //!   the last one before it
 
-use crate::base::ErrorCode;
-use crate::base::time::Mono;
-use crate::controller::Controller;
-use crate::controller::MetadataImage;
-use crate::controller::decision::{ApiError, Decision, MAX_RECORDS_PER_USER_OP};
-use crate::metadata::{MetadataDelta, MetadataRecord};
+use crate::Controller;
+use crate::MetadataImage;
+use crate::decision::{Decision, MAX_RECORDS_PER_USER_OP};
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::{MetadataDelta, MetadataRecord};
+use klamm_base::time::Mono;
 
 /// Sends the response, or the error if the records were not committed.
 pub type Reply = Box<dyn FnOnce(Result<(), ApiError>) + Send>;
@@ -129,8 +130,8 @@ mod tests {
     use std::sync::{Arc, Mutex};
 
     use super::*;
-    use crate::controller::testing::{World, settings};
-    use crate::peer::Probe;
+    use crate::testing::{World, settings};
+    use klamm_network::peer::Probe;
 
     fn features(n: usize) -> Vec<MetadataRecord> {
         (0..n)

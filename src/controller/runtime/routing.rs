@@ -14,15 +14,15 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::handle::ControllerHandle;
 use super::mailbox::not_controller;
-use crate::base::ErrorCode;
-use crate::base::ids::BrokerId;
-use crate::controller::brokers::registration::Origin;
-use crate::controller::decision::ApiError;
-use crate::controller::request::{Call, ControllerRequest, Forwarded, Kind, read_forwarded};
-use crate::peer::Peers;
-use crate::protocol::ApiMessage;
-use crate::protocol::peer::{ForwardRequest, ForwardResponse, VERSION};
-use crate::remote::{ClientError, Connection};
+use crate::brokers::registration::Origin;
+use crate::request::{Call, ControllerRequest, Forwarded, Kind, read_forwarded};
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::ids::BrokerId;
+use klamm_network::connection::{ClientError, Connection};
+use klamm_network::peer::Peers;
+use klamm_protocol::ApiMessage;
+use klamm_protocol::peer::{ForwardRequest, ForwardResponse, VERSION};
 
 /// Longest time to look for an active controller. Callers with less patience stop earlier.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(30);

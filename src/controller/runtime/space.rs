@@ -5,11 +5,11 @@
 //!   space
 //! - changes that help to free space may use half of the reserve
 
-use crate::base::ErrorCode;
-use crate::controller::decision::ApiError;
-use crate::controller::runtime::round::Decided;
-use crate::metadata::{MetadataRecord, RecordBatch};
 use crate::quorum::{RESERVE, Room};
+use crate::runtime::round::Decided;
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::{MetadataRecord, RecordBatch};
 
 /// The space for the changes of one round.
 pub struct Space(Room);
@@ -71,7 +71,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::metadata::{ConfigResource, ResourceType};
+    use klamm_base::metadata::{ConfigResource, ResourceType};
 
     fn topic(name: &str) -> MetadataRecord {
         MetadataRecord::Topic {

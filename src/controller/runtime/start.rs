@@ -14,13 +14,13 @@ use uuid::Uuid;
 use super::driver::Driver;
 use super::handle::ControllerHandle;
 use super::mailbox::mailbox;
-use crate::base::disk::Disk;
-use crate::base::time::{Clock, millis};
-use crate::config::{BrokerConfig, Settings};
-use crate::metadata::MetadataRecord;
-use crate::metrics::controller::ControllerMetrics;
-use crate::peer::Peers;
 use crate::quorum::{MetadataChange, MetadataQuorum, QuorumError, QuorumOptions, Start, VoterNode};
+use klamm_base::config::{BrokerConfig, Settings};
+use klamm_base::disk::Disk;
+use klamm_base::metadata::MetadataRecord;
+use klamm_base::metrics::controller::ControllerMetrics;
+use klamm_base::time::{Clock, millis};
+use klamm_network::peer::Peers;
 
 #[derive(Clone)]
 pub struct ControllerOptions {

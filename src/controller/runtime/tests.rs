@@ -12,15 +12,15 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::{ControllerHandle, ControllerOptions, start};
-use crate::base::ErrorCode;
-use crate::base::disk::simulated::SimulatedDisk;
-use crate::base::time::Clock;
-use crate::controller::decision::Decision;
-use crate::controller::request::Kind;
-use crate::controller::testing;
-use crate::peer::Peers;
-use crate::peer::secret::Secret;
+use crate::decision::Decision;
 use crate::quorum::{Start, VoterNode};
+use crate::request::Kind;
+use crate::testing;
+use klamm_base::ErrorCode;
+use klamm_base::disk::simulated::SimulatedDisk;
+use klamm_base::time::Clock;
+use klamm_network::peer::Peers;
+use klamm_network::peer::secret::Secret;
 
 fn options() -> ControllerOptions {
     ControllerOptions {

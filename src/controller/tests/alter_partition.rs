@@ -4,10 +4,10 @@ use kafka_protocol::messages::AlterPartitionRequest;
 use kafka_protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
 use kafka_protocol::messages::alter_partition_response::PartitionData as PartitionResult;
 
-use crate::base::ErrorCode;
-use crate::controller::decision::Decision;
-use crate::controller::testing::World;
-use crate::metadata::{MetadataRecord, PartitionChange};
+use crate::decision::Decision;
+use crate::testing::World;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::{MetadataRecord, PartitionChange};
 
 /// Topic `t`: partition 0 on brokers 1, 2 and 3, led by 1. Broker 4 has no replica.
 fn world() -> (World, uuid::Uuid) {

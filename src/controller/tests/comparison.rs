@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use kafka_protocol::messages::ElectLeadersRequest;
 
-use crate::controller::testing::{Origin, World, registration, settings};
-use crate::controller::{Controller, Decision, UNCLEAN_LEADER_ELECTION};
-use crate::metadata::features::KLAMM_VERSION;
-use crate::metadata::{MetadataRecord, PartitionRegistration, ResourceType};
-use crate::protocol::fields::ByTopic;
-use crate::protocol::replicas::{ReportReplicasRequest, ReportedLog};
+use crate::testing::{Origin, World, registration, settings};
+use crate::{Controller, Decision, UNCLEAN_LEADER_ELECTION};
+use klamm_base::metadata::features::KLAMM_VERSION;
+use klamm_base::metadata::{MetadataRecord, PartitionRegistration, ResourceType};
+use klamm_protocol::fields::ByTopic;
+use klamm_protocol::replicas::{ReportReplicasRequest, ReportedLog};
 
 const COMPLETE: bool = true;
 const INCOMPLETE: bool = false;

@@ -9,8 +9,8 @@ use kafka_protocol::messages::incremental_alter_configs_request::{
 use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse as AlterResult;
 use kafka_protocol::messages::{AlterConfigsRequest, IncrementalAlterConfigsRequest};
 
-use crate::controller::testing::{World, code_and_message, text};
-use crate::metadata::ResourceType;
+use crate::testing::{World, code_and_message, text};
+use klamm_base::metadata::ResourceType;
 
 fn world() -> World {
     let mut world = World::new(&[1, 2]);

@@ -5,8 +5,8 @@ use kafka_protocol::messages::create_partitions_request::{
     CreatePartitionsAssignment, CreatePartitionsTopic,
 };
 
-use crate::controller::decision::ApiError;
-use crate::controller::testing::{World, code_and_message, text};
+use crate::testing::{World, code_and_message, text};
+use klamm_base::ApiError;
 
 fn topic(name: &str, count: i32, assignments: Option<&[&[i32]]>) -> CreatePartitionsTopic {
     let assignment = |ids: &&[i32]| {

@@ -3,10 +3,10 @@
 use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 
-use crate::base::ErrorCode;
-use crate::controller::decision::ApiError;
-use crate::controller::testing::{World, assignment, code_and_message, config, topic};
-use crate::metadata::ResourceType;
+use crate::testing::{World, assignment, code_and_message, config, topic};
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::ResourceType;
 
 /// Creates one topic in a cluster of brokers 1 to 3, where 3 is fenced and topic `there.is` exists.
 /// Returns the result in one line.

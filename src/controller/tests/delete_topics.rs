@@ -4,8 +4,8 @@ use kafka_protocol::messages::DeleteTopicsRequest;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use uuid::Uuid;
 
-use crate::base::ErrorCode;
-use crate::controller::testing::{World, code_and_message, text};
+use crate::testing::{World, code_and_message, text};
+use klamm_base::ErrorCode;
 
 /// Parses topics of a request: `name`, `#name` for its id, `##` for an unknown id, `name#` for both
 /// name and id, `-` for neither.

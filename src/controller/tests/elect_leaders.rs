@@ -3,12 +3,13 @@
 use kafka_protocol::messages::ElectLeadersRequest;
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 
-use crate::base::ErrorCode;
-use crate::base::time::Mono;
-use crate::controller::UNCLEAN_LEADER_ELECTION;
-use crate::controller::decision::{ApiError, Decision};
-use crate::controller::testing::{World, code_and_message, text};
-use crate::metadata::{MetadataRecord, ResourceType};
+use crate::UNCLEAN_LEADER_ELECTION;
+use crate::decision::Decision;
+use crate::testing::{World, code_and_message, text};
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::{MetadataRecord, ResourceType};
+use klamm_base::time::Mono;
 
 fn elect(world: &mut World, kind: i8, asked: Option<&[(&str, i32)]>) -> Vec<String> {
     let topics = asked.map(|asked| {
@@ -51,7 +52,7 @@ fn world() -> World {
     world.take(Decision::atomic(vec![off], ()));
     let id = world.create_on("t", &[&[1, 2], &[2, 1], &[3, 2]]);
     for partition in [0, 2] {
-        let change = crate::metadata::PartitionChange {
+        let change = klamm_base::metadata::PartitionChange {
             topic_id: id,
             partition,
             isr: (partition == 2).then(|| [3][..].into()),
@@ -173,7 +174,7 @@ fn broker_that_fails_again_and_again_leads_only_when_it_is_steady() {
     for expected in [1, 1, 2] {
         assert_eq!(pass(&mut world, 5, &[2]), 2);
         world.beat(1, false, false);
-        let in_sync = crate::metadata::PartitionChange {
+        let in_sync = klamm_base::metadata::PartitionChange {
             topic_id,
             isr: Some([2, 1][..].into()),
             ..Default::default()
@@ -190,7 +191,7 @@ fn unbalanced(partitions: i32) -> World {
     let mut world = World::new(&[1, 2]);
     let topic_id = world.create_on("t", &vec![&[1, 2][..]; partitions as usize]);
     let moves = (0..partitions).map(|partition| {
-        MetadataRecord::PartitionChange(Box::new(crate::metadata::PartitionChange {
+        MetadataRecord::PartitionChange(Box::new(klamm_base::metadata::PartitionChange {
             topic_id,
             partition,
             leader: Some(2),

@@ -3,10 +3,10 @@
 use kafka_protocol::messages::UpdateFeaturesRequest;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 
-use crate::controller::MIN_INSYNC_REPLICAS;
-use crate::controller::decision::Decision;
-use crate::controller::testing::{World, code_and_message, text};
-use crate::metadata::{
+use crate::MIN_INSYNC_REPLICAS;
+use crate::decision::Decision;
+use crate::testing::{World, code_and_message, text};
+use klamm_base::metadata::{
     ConfigResource, ELIGIBLE_LEADER_REPLICAS_VERSION, MetadataRecord, ResourceType,
 };
 

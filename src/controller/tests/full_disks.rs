@@ -3,10 +3,10 @@
 use kafka_protocol::messages::ElectLeadersRequest;
 use uuid::Uuid;
 
-use crate::controller::testing::World;
-use crate::metadata::ResourceType;
-use crate::protocol::fields::ByTopic;
-use crate::protocol::replicas::ReportReplicasRequest;
+use crate::testing::World;
+use klamm_base::metadata::ResourceType;
+use klamm_protocol::fields::ByTopic;
+use klamm_protocol::replicas::ReportReplicasRequest;
 
 fn world() -> World {
     let mut world = World::new(&[1, 2, 3]);

@@ -13,16 +13,16 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::base::ErrorCode;
-use crate::base::disk::RealDisk;
-use crate::base::time::Clock;
-use crate::controller::{ControllerHandle, ControllerOptions, StartedController, start, testing};
-use crate::metadata::MetadataImage;
-use crate::peer::Peers;
-use crate::peer::secret::Secret;
-use crate::protocol::peer::ForwardResponse;
-use crate::protocol::{ApiMessage, ApiRequest};
 use crate::quorum::{MetadataChange, Start, VoterNode};
+use crate::{ControllerHandle, ControllerOptions, StartedController, start, testing};
+use klamm_base::ErrorCode;
+use klamm_base::disk::RealDisk;
+use klamm_base::metadata::MetadataImage;
+use klamm_base::time::Clock;
+use klamm_network::peer::Peers;
+use klamm_network::peer::secret::Secret;
+use klamm_protocol::peer::ForwardResponse;
+use klamm_protocol::{ApiMessage, ApiRequest};
 
 async fn open(dir: &Path) -> StartedController {
     let options = ControllerOptions {

@@ -4,21 +4,18 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-use crate::base::ErrorCode;
-use crate::base::time::Mono;
-use crate::controller::Controller;
-use crate::controller::decision::Decision;
-use crate::controller::testing::{World, heartbeat};
-use crate::metadata::MetadataRecord;
+use crate::Controller;
+use crate::decision::Decision;
+use crate::testing::{World, heartbeat};
+use klamm_base::ErrorCode;
+use klamm_base::metadata::MetadataRecord;
+use klamm_base::time::Mono;
 
 #[test]
 fn broker_is_unfenced_after_it_has_read_its_registration() {
     let mut world = World::new(&[]);
-    let request = crate::controller::testing::registration(1, &world.cluster_id(), 1);
-    world.register(
-        &request,
-        crate::controller::brokers::registration::Origin::Network,
-    );
+    let request = crate::testing::registration(1, &world.cluster_id(), 1);
+    world.register(&request, crate::brokers::registration::Origin::Network);
     let registered_at = world.image.broker(1).unwrap().registered_at;
     for (offset, caught_up) in [(registered_at - 1, false), (registered_at, true)] {
         let beat = heartbeat(1, world.epoch_of(1), offset);
@@ -90,12 +87,7 @@ fn brokers_without_heartbeats_are_fenced_one_at_a_time() {
 fn new_controller_gives_every_broker_a_full_session() {
     let mut world = World::new(&[1, 2]);
     world.now = Mono::from_millis(100_000);
-    world.controller = Controller::new(
-        crate::controller::testing::settings(""),
-        2,
-        &world.image,
-        world.now,
-    );
+    world.controller = Controller::new(crate::testing::settings(""), 2, &world.image, world.now);
     assert_eq!(
         world.controller.on_time(&world.image, world.now).records,
         []
@@ -154,7 +146,7 @@ fn replicas_in_an_offline_directory_leave_the_isr() {
     let topic_id = world.create_on("t", &[&[1, 2], &[1, 2]]);
     for (partition, dir) in [(0, good), (1, bad)] {
         let directories = Some([dir, Uuid::from_u128(502)].into_iter().collect());
-        let change = crate::metadata::PartitionChange {
+        let change = klamm_base::metadata::PartitionChange {
             topic_id,
             partition,
             directories,

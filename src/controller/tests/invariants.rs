@@ -18,12 +18,12 @@ use kafka_protocol::messages::{
 };
 use proptest::prelude::*;
 
-use crate::controller::brokers::registration::Origin;
-use crate::controller::testing::{World, registration, text, topic};
-use crate::controller::*;
-use crate::metadata::snapshot::{SnapshotHeader, SnapshotLoader, encode_some, records};
-use crate::metadata::testing::replay_all;
-use crate::metadata::{ELIGIBLE_LEADER_REPLICAS_VERSION, RecordBatch, unify};
+use crate::brokers::registration::Origin;
+use crate::testing::{World, registration, text, topic};
+use crate::*;
+use klamm_base::metadata::snapshot::{SnapshotHeader, SnapshotLoader, encode_some, records};
+use klamm_base::metadata::testing::replay_all;
+use klamm_base::metadata::{ELIGIBLE_LEADER_REPLICAS_VERSION, RecordBatch, unify};
 
 #[derive(Clone, Debug)]
 enum Step {

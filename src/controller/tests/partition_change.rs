@@ -2,9 +2,9 @@
 
 use uuid::Uuid;
 
-use crate::base::ids::BrokerId;
-use crate::controller::partitions::partition_change::{Election, PartitionChangeBuilder};
-use crate::metadata::{PartitionChange, PartitionRegistration, Replicas};
+use crate::partitions::partition_change::{Election, PartitionChangeBuilder};
+use klamm_base::ids::BrokerId;
+use klamm_base::metadata::{PartitionChange, PartitionRegistration, Replicas};
 
 /// A partition; by default on brokers 2, 1 and 3.
 struct Before {

@@ -6,10 +6,10 @@ use kafka_protocol::messages::alter_partition_reassignments_request::{
 use kafka_protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
 use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionRequest};
 
-use crate::base::ErrorCode;
-use crate::controller::UNCLEAN_LEADER_ELECTION;
-use crate::controller::testing::{World, code_and_message, text};
-use crate::metadata::ResourceType;
+use crate::UNCLEAN_LEADER_ELECTION;
+use crate::testing::{World, code_and_message, text};
+use klamm_base::ErrorCode;
+use klamm_base::metadata::ResourceType;
 
 fn request(asked: &[(&str, i32, Option<&[i32]>)]) -> AlterPartitionReassignmentsRequest {
     let topics = asked.iter().map(|(name, index, target)| {

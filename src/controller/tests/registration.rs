@@ -5,11 +5,11 @@ use kafka_protocol::messages::{BrokerRegistrationRequest, UnregisterBrokerReques
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use crate::base::ErrorCode;
-use crate::base::time::Mono;
-use crate::controller::brokers::registration::Origin;
-use crate::controller::testing::{World, registration};
-use crate::metadata::METADATA_VERSION;
+use crate::brokers::registration::Origin;
+use crate::testing::{World, registration};
+use klamm_base::ErrorCode;
+use klamm_base::metadata::METADATA_VERSION;
+use klamm_base::time::Mono;
 
 /// Registers a broker over the network. Returns the error code and the epoch.
 fn register(world: &mut World, request: &BrokerRegistrationRequest) -> (i16, i64) {
@@ -150,7 +150,7 @@ fn previous_shutdown_decides_whether_replicas_stay_in_the_elr() {
         let mut world = World::new(&[1, 2]);
         world.create_on("t", &[&[1, 2]]);
         world.set(
-            crate::metadata::ResourceType::Topic,
+            klamm_base::metadata::ResourceType::Topic,
             "t",
             "min.insync.replicas",
             min_isr,

@@ -9,11 +9,11 @@
 //!   progress does not hold up the others
 //! - a replication factor is only ever raised
 
-use super::coordinator_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
-use crate::controller::partitions::elr::{clear_elrs, has_isr};
-use crate::controller::partitions::reassign_placement::{Host, place};
-use crate::controller::{Controller, MIN_INSYNC_REPLICAS};
-use crate::metadata::{
+use crate::partitions::elr::{clear_elrs, has_isr};
+use crate::partitions::reassign_placement::{Host, place};
+use crate::{Controller, MIN_INSYNC_REPLICAS};
+use klamm_base::coordinator_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
+use klamm_base::metadata::{
     ConfigResource, MetadataImage, MetadataRecord, PartitionRegistration, ResourceType, TopicImage,
 };
 
@@ -30,18 +30,12 @@ struct Lacking<'a> {
 impl Controller {
     /// Whether [`Self::raise_coordinator_topics`] may have something to do. Check this after each
     /// copy, and whenever a broker becomes active.
-    pub(in crate::controller) fn can_raise_coordinator_topics(
-        &self,
-        draft: &MetadataImage,
-    ) -> bool {
+    pub(crate) fn can_raise_coordinator_topics(&self, draft: &MetadataImage) -> bool {
         self.next_lacking(draft).is_some()
     }
 
     /// Starts to copy the next partition that has too few replicas.
-    pub(in crate::controller) fn raise_coordinator_topics(
-        &self,
-        draft: &MetadataImage,
-    ) -> Vec<MetadataRecord> {
+    pub(crate) fn raise_coordinator_topics(&self, draft: &MetadataImage) -> Vec<MetadataRecord> {
         let Some(lacking) = self.next_lacking(draft) else {
             return Vec::new();
         };
@@ -166,8 +160,8 @@ fn hosts(draft: &MetadataImage) -> Vec<Host> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::testing::World;
-    use crate::metadata::PartitionChange;
+    use crate::testing::World;
+    use klamm_base::metadata::PartitionChange;
 
     /// Runs everything that is due. Returns the partitions that are being copied.
     fn copied(world: &mut World) -> Vec<(&'static str, i32)> {
@@ -201,7 +195,7 @@ mod tests {
             ..Default::default()
         };
         let record = MetadataRecord::PartitionChange(Box::new(change));
-        world.take(crate::controller::Decision::atomic(vec![record], ()));
+        world.take(crate::Decision::atomic(vec![record], ()));
     }
 
     /// Removes all replicas of a partition but the first.
@@ -217,7 +211,7 @@ mod tests {
             ..Default::default()
         };
         let record = MetadataRecord::PartitionChange(Box::new(change));
-        world.take(crate::controller::Decision::atomic(vec![record], ()));
+        world.take(crate::Decision::atomic(vec![record], ()));
     }
 
     fn min_isr(world: &World, name: &str) -> Option<String> {

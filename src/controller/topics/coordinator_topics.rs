@@ -1,36 +1,22 @@
-//! The topics in which coordinators keep their state, and changes that would lose it. Pure.
+//! Refuses changes that would lose the state of coordinators. Pure.
 //!
 //! A coordinator finds a group or a transactional id by its hash modulo the number of partitions, and
 //! its state is the last record of every key. So the number of partitions is final, and records are
 //! compacted, never deleted by age or size. Kafka accepts such changes, and groups silently lose
 //! their committed offsets.
 
-use crate::base::ErrorCode;
-use crate::config::Overrides;
-use crate::config::alter::Change;
-use crate::config::topic::TopicConfig;
-use crate::controller::decision::ApiError;
-
-pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
-pub const TRANSACTION_STATE: &str = "__transaction_state";
-pub const SHARE_GROUP_STATE: &str = "__share_group_state";
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::config::Overrides;
+use klamm_base::config::alter::Change;
+use klamm_base::coordinator_topics::content;
 
 const CLEANUP_POLICY: &str = "cleanup.policy";
 const COMPACT: &str = "compact";
 
-/// What a coordinator keeps in this topic; `None` for all other topics.
-pub fn content(name: &str) -> Option<&'static str> {
-    match name {
-        CONSUMER_OFFSETS => Some("the committed offsets of all groups"),
-        TRANSACTION_STATE => Some("the state of all transactions"),
-        SHARE_GROUP_STATE => Some("the progress of all share groups"),
-        _ => None,
-    }
-}
-
 /// # Errors
 /// INVALID_PARTITIONS
-pub(in crate::controller) fn check_new_partitions(name: &str) -> Result<(), ApiError> {
+pub(crate) fn check_new_partitions(name: &str) -> Result<(), ApiError> {
     refuse(
         name,
         ErrorCode::InvalidPartitions,
@@ -50,7 +36,7 @@ pub fn check_deletion(name: &str) -> Result<(), ApiError> {
 
 /// # Errors
 /// INVALID_CONFIG for another `cleanup.policy` than `compact`.
-pub(in crate::controller) fn check_changes(name: &str, changes: &[Change]) -> Result<(), ApiError> {
+pub(crate) fn check_changes(name: &str, changes: &[Change]) -> Result<(), ApiError> {
     let policy = changes.iter().find(|change| change.name == CLEANUP_POLICY);
     match policy {
         Some(policy) if policy.value.as_deref() != Some(COMPACT) => refuse(
@@ -66,7 +52,7 @@ pub(in crate::controller) fn check_changes(name: &str, changes: &[Change]) -> Re
 ///
 /// # Errors
 /// INVALID_CONFIG for another `cleanup.policy` than `compact`.
-pub(in crate::controller) fn complete(name: &str, configs: &mut Overrides) -> Result<(), ApiError> {
+pub(crate) fn complete(name: &str, configs: &mut Overrides) -> Result<(), ApiError> {
     if content(name).is_none() {
         return Ok(());
     }
@@ -79,17 +65,6 @@ pub(in crate::controller) fn complete(name: &str, configs: &mut Overrides) -> Re
         ErrorCode::InvalidConfig,
         "cleanup.policy must be compact, or records would be deleted",
     )
-}
-
-/// Protects topics whose `cleanup.policy` was changed before such changes were refused. Returns
-/// whether that was necessary.
-pub fn protect(name: &str, config: &mut TopicConfig) -> bool {
-    let is_wrong = config.cleanup_delete || !config.cleanup_compact;
-    let is_protected = is_wrong && content(name).is_some();
-    if is_protected {
-        (config.cleanup_delete, config.cleanup_compact) = (false, true);
-    }
-    is_protected
 }
 
 fn refuse(name: &str, code: ErrorCode, reason: &str) -> Result<(), ApiError> {
@@ -110,9 +85,9 @@ mod tests {
     };
 
     use super::*;
-    use crate::config::Settings;
-    use crate::controller::testing::{World, code_and_message, config, text, topic};
-    use crate::metadata::ResourceType;
+    use crate::testing::{World, code_and_message, config, text, topic};
+    use klamm_base::coordinator_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
+    use klamm_base::metadata::ResourceType;
 
     const TOPIC: i8 = ResourceType::Topic as i8;
 
@@ -172,18 +147,6 @@ mod tests {
             let answer = world.take(decision.unwrap()).responses.remove(0);
             assert_eq!(answer.error_code, expected, "{key} {operation} {value:?}");
             assert_eq!(policy(&world, CONSUMER_OFFSETS).as_deref(), Some(COMPACT));
-        }
-    }
-
-    #[test]
-    fn existing_cleanup_policy_is_overridden() {
-        for wrong in ["delete", "compact,delete", ""] {
-            let own = Overrides::from([(CLEANUP_POLICY.to_owned(), wrong.to_owned())]);
-            let resolved = || TopicConfig::resolve(&Settings::default(), &own);
-            let mut config = resolved();
-            assert!(protect(TRANSACTION_STATE, &mut config));
-            assert!(config.cleanup_compact && !config.cleanup_delete);
-            assert!(!protect("orders", &mut resolved()));
         }
     }
 }

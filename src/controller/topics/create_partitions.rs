@@ -6,13 +6,15 @@ use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
+use super::coordinator_topics;
 use super::create_topics::{duplicate_names, no_active_broker, registration};
-use super::{coordinator_topics, replica_placement};
-use crate::base::ErrorCode;
-use crate::controller::Controller;
-use crate::controller::decision::{ApiError, Decision, MAX_RECORDS_PER_USER_OP, code_and_text};
-use crate::controller::partitions::manual_assignment::check_manual_assignment;
-use crate::metadata::{MetadataImage, MetadataRecord, Replicas};
+use super::replica_placement;
+use crate::Controller;
+use crate::decision::{Decision, MAX_RECORDS_PER_USER_OP, code_and_text};
+use crate::partitions::manual_assignment::check_manual_assignment;
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::{MetadataImage, MetadataRecord, Replicas};
 
 impl Controller {
     /// # Errors

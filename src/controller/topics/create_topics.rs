@@ -17,18 +17,20 @@ use kafka_protocol::messages::create_topics_response::{
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use super::topic_name::{self, CLUSTER_METADATA_TOPIC};
-use super::{coordinator_topics, replica_placement};
-use crate::base::ErrorCode;
-use crate::config::describe::describe;
-use crate::config::{Overrides, Resource, alter};
-use crate::controller::decision::{ApiError, Decision, MAX_RECORDS_PER_USER_OP};
-use crate::controller::partitions::leader_and_isr::default_dir;
-use crate::controller::partitions::manual_assignment::check_manual_assignment;
-use crate::controller::{Controller, MIN_INSYNC_REPLICAS};
-use crate::metadata::{
+use super::coordinator_topics;
+use super::replica_placement;
+use crate::decision::{Decision, MAX_RECORDS_PER_USER_OP};
+use crate::partitions::leader_and_isr::default_dir;
+use crate::partitions::manual_assignment::check_manual_assignment;
+use crate::{Controller, MIN_INSYNC_REPLICAS};
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::config::describe::describe;
+use klamm_base::config::{Overrides, Resource, alter};
+use klamm_base::metadata::{
     ConfigResource, MetadataImage, MetadataRecord, PartitionRegistration, Replicas,
 };
+use klamm_base::topic_name::{CLUSTER_METADATA_TOPIC, validate_topic_name};
 
 /// With this many replicas, a partition loses neither records nor availability with one broker.
 const SAFE_REPLICAS: usize = 3;
@@ -229,7 +231,7 @@ impl Controller {
     ///
     /// Every cluster has a dynamic default, because all nodes must use the same one (KIP-966). It
     /// is 1 from the start, so this value counts as not chosen.
-    pub(in crate::controller) fn own_min_isr(&self, replicas: usize) -> Option<&'static str> {
+    pub(crate) fn own_min_isr(&self, replicas: usize) -> Option<&'static str> {
         let is_chosen = self.topic_defaults.min_insync_replicas != 1
             || self.settings.is_set_by_all(MIN_INSYNC_REPLICAS);
         (replicas >= SAFE_REPLICAS && !is_chosen).then_some("2")
@@ -237,7 +239,7 @@ impl Controller {
 }
 
 /// Builds a new partition on these brokers. `None` if none of them is active.
-pub(in crate::controller) fn registration(
+pub(crate) fn registration(
     draft: &MetadataImage,
     replicas: Replicas,
 ) -> Option<PartitionRegistration> {
@@ -296,7 +298,7 @@ fn assign_manually(
     Ok(partitions.into_values().collect())
 }
 
-pub(in crate::controller) fn no_active_broker(partition: i32) -> ApiError {
+pub(crate) fn no_active_broker(partition: i32) -> ApiError {
     let message = format!(
         "All brokers specified in the manual partition assignment for partition {partition} are fenced or in controlled shutdown."
     );
@@ -312,7 +314,7 @@ fn check_name<'a>(
         let message = format!("Creation of internal topic {CLUSTER_METADATA_TOPIC} is prohibited.");
         return Err(ApiError::new(ErrorCode::InvalidRequest, message));
     }
-    topic_name::validate(name)?;
+    validate_topic_name(name)?;
     if draft.topic(name).is_some() {
         return Err(ApiError::new(
             ErrorCode::TopicAlreadyExists,
@@ -328,16 +330,14 @@ fn check_name<'a>(
     if let Some(other) = draft.topics().colliding_with(name) {
         return collides(other);
     }
-    match unified.insert(crate::metadata::unify(name), name) {
+    match unified.insert(klamm_base::metadata::unify(name), name) {
         Some(other) => collides(other),
         None => Ok(()),
     }
 }
 
 /// Returns the names that occur more than once.
-pub(in crate::controller) fn duplicate_names<'a>(
-    names: impl Iterator<Item = &'a str>,
-) -> BTreeSet<&'a str> {
+pub(crate) fn duplicate_names<'a>(names: impl Iterator<Item = &'a str>) -> BTreeSet<&'a str> {
     let mut seen = HashSet::new();
     names.filter(|name| !seen.insert(*name)).collect()
 }

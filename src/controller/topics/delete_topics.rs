@@ -11,11 +11,12 @@ use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicN
 use uuid::Uuid;
 
 use super::create_topics::duplicate_names;
-use crate::base::ErrorCode;
-use crate::base::ids::TopicId;
-use crate::controller::Controller;
-use crate::controller::decision::{ApiError, Decision, MAX_RECORDS_PER_USER_OP};
-use crate::metadata::{MetadataImage, MetadataRecord};
+use crate::Controller;
+use crate::decision::{Decision, MAX_RECORDS_PER_USER_OP};
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::ids::TopicId;
+use klamm_base::metadata::{MetadataImage, MetadataRecord};
 
 impl Controller {
     /// `version`, the API version of the request, decides the error code when deletion is disabled.
@@ -160,7 +161,7 @@ impl Deletion<'_> {
     }
 
     fn answer(&mut self, name: Option<&TopicName>, id: TopicId, outcome: Result<(), ApiError>) {
-        let (code, text) = crate::controller::decision::code_and_text(&outcome);
+        let (code, text) = crate::decision::code_and_text(&outcome);
         self.results.push(
             DeletableTopicResult::default()
                 .with_name(name.cloned())

@@ -9,11 +9,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::base::ErrorCode;
-use crate::base::ids::BrokerId;
-use crate::controller::decision::ApiError;
-use crate::controller::random::Random;
-use crate::metadata::{MetadataImage, Replicas};
+use crate::random::Random;
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::ids::BrokerId;
+use klamm_base::metadata::{MetadataImage, Replicas};
 
 /// A rotating list of brokers: each partition starts reading one position later.
 #[derive(Default)]
@@ -191,7 +191,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::controller::testing::image_with_brokers;
+    use crate::testing::image_with_brokers;
 
     /// Parses brokers with their racks, for example `a:0 a:1 b:2!`. `!` means fenced.
     fn image(brokers: &str) -> MetadataImage {

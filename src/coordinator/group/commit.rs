@@ -17,14 +17,14 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::streams::tasks::Role;
-use crate::base::ErrorCode;
-use crate::base::ids::{NO_TIMESTAMP, TopicId};
-use crate::coordinator::shard::{At, Effects, Producer, RequestId, Write};
+use crate::shard::{At, Effects, Producer, RequestId, Write};
+use klamm_base::ErrorCode;
+use klamm_base::ids::{NO_TIMESTAMP, TopicId};
 
 use super::classic::{ClassicGroup, State};
 use super::record::{OffsetCommitKey, OffsetCommitValue, Record, STRING_MAX, owned};
 use super::shard::{Group, GroupShard, fits};
-use crate::storage::producer_state::VerificationGuard;
+use klamm_storage::producer_state::VerificationGuard;
 
 /// From this version on, an unknown group has its own error code. Earlier versions report an
 /// illegal generation.

@@ -28,17 +28,17 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use crate::base::ErrorCode;
-use crate::base::cluster_clock::ClusterClock;
-use crate::base::ids::{LeaderEpoch, TopicId};
-use crate::controller::ApiError;
-use crate::coordinator::log::CoordinatorLog;
-use crate::coordinator::mailbox::{Mailbox, client_error};
-use crate::coordinator::shard::EndOfTransaction;
-use crate::coordinator::shards::Shards;
-use crate::metadata::MetadataImage;
-use crate::metrics::groups::GroupGauges;
-use crate::storage::producer_state::VerificationGuard;
+use crate::log::CoordinatorLog;
+use crate::mailbox::{Mailbox, client_error};
+use crate::shard::EndOfTransaction;
+use crate::shards::Shards;
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::cluster_clock::ClusterClock;
+use klamm_base::ids::{LeaderEpoch, TopicId};
+use klamm_base::metadata::MetadataImage;
+use klamm_base::metrics::groups::GroupGauges;
+use klamm_storage::producer_state::VerificationGuard;
 
 use super::classic::join::refuse_join;
 use super::commit::{refuse_commit, refuse_transactional_commit};

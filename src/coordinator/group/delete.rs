@@ -9,9 +9,9 @@ use kafka_protocol::messages::offset_delete_response::{
 use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::base::ErrorCode;
-use crate::base::ids::TopicId;
-use crate::coordinator::shard::{At, Effects, RequestId, Write};
+use crate::shard::{At, Effects, RequestId, Write};
+use klamm_base::ErrorCode;
+use klamm_base::ids::TopicId;
 
 use super::record::Record;
 use super::request::{DeletedTopic, GroupResponse};

@@ -6,8 +6,8 @@ use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::protocol::StrBytes;
 
-use crate::base::ErrorCode;
-use crate::metrics::groups::{CommittedOffset, GroupGauges, GroupState, TopicOffsets};
+use klamm_base::ErrorCode;
+use klamm_base::metrics::groups::{CommittedOffset, GroupGauges, GroupState, TopicOffsets};
 
 use super::classic::State;
 use super::shard::{Group, GroupShard};

@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use kafka_protocol::protocol::StrBytes;
 
-use crate::base::ids::{NO_TIMESTAMP, TimestampMs};
-use crate::coordinator::shard::{At, Effects, RequestId, Write};
+use crate::shard::{At, Effects, RequestId, Write};
+use klamm_base::ids::{NO_TIMESTAMP, TimestampMs};
 
 use super::classic::State;
 use super::config::GroupConfig;

@@ -11,7 +11,7 @@ use kafka_protocol::messages::offset_fetch_response::{
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use crate::base::ErrorCode;
+use klamm_base::ErrorCode;
 
 use super::offsets::Committed;
 use super::shard::{Group, GroupShard};

@@ -10,8 +10,8 @@ use super::classic::join::Join;
 use super::classic::leave::left;
 use super::request::Joining;
 use super::shard::{Group, GroupShard, decide};
-use crate::base::ErrorCode;
-use crate::coordinator::shard::{At, Effects, RequestId};
+use crate::shard::{At, Effects, RequestId};
+use klamm_base::ErrorCode;
 
 impl GroupShard {
     pub(super) fn join(&mut self, at: &At, id: RequestId, joining: Joining) -> Effects<Self> {

@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::protocol::StrBytes;
 
-use crate::base::ids::{Offset, ProducerId};
-use crate::coordinator::shard::{Position, TransactionResult};
+use crate::shard::{Position, TransactionResult};
+use klamm_base::ids::{Offset, ProducerId};
 
 use super::record::{OffsetCommitKey, OffsetCommitValue};
 

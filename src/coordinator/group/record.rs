@@ -19,16 +19,14 @@ use bytes::{BufMut, Bytes};
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use crate::base::ids::{LeaderEpoch, NO_LEADER_EPOCH, NO_TIMESTAMP, Offset, TimestampMs};
-use crate::coordinator::shard::Undecodable;
+use crate::shard::Undecodable;
+use klamm_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, NO_TIMESTAMP, Offset, TimestampMs};
 
 use super::consumer::record::ConsumerRecord;
 use super::share::group::Share;
 use super::stored::{Kind, StoredRecord};
 use super::streams::group::Streams;
-use crate::coordinator::wire::{
-    Reader, put_bytes, put_compact_string, put_nullable_string, put_string,
-};
+use crate::wire::{Reader, put_bytes, put_compact_string, put_nullable_string, put_string};
 
 const OFFSET_COMMIT: &str = "an offset commit";
 const GROUP_METADATA: &str = "group metadata";
@@ -38,7 +36,7 @@ pub fn owned(s: &str) -> StrBytes {
     StrBytes::from_string(s.to_owned())
 }
 
-pub use crate::coordinator::wire::STRING_MAX;
+pub use crate::wire::STRING_MAX;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Record {

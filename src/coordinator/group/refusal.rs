@@ -1,7 +1,7 @@
 //! Errors with a message, which the protocols after the classic one return. Pure.
 
-use crate::base::ErrorCode;
-use crate::controller::ApiError;
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
 
 pub fn refuse<T>(code: ErrorCode, message: impl Into<String>) -> Result<T, ApiError> {
     Err(ApiError::new(code, message))

@@ -20,12 +20,12 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use crate::base::ids::TopicId;
-use crate::controller::ApiError;
-use crate::coordinator::shard::EndOfTransaction;
-use crate::metadata::MetadataImage;
-use crate::metrics::groups::GroupGauges;
-use crate::storage::producer_state::VerificationGuard;
+use crate::shard::EndOfTransaction;
+use klamm_base::ApiError;
+use klamm_base::ids::TopicId;
+use klamm_base::metadata::MetadataImage;
+use klamm_base::metrics::groups::GroupGauges;
+use klamm_storage::producer_state::VerificationGuard;
 
 use super::config::GroupConfig;
 use super::consumer::describe::Description;

@@ -6,8 +6,8 @@ use super::record::owned;
 use super::shard::{Group, GroupShard, Timer};
 use super::share::group::Share;
 use super::streams::group::Streams;
-use crate::base::time::millis;
-use crate::coordinator::shard::{At, Effects, Write};
+use crate::shard::{At, Effects, Write};
+use klamm_base::time::millis;
 
 impl GroupShard {
     /// `revocation_ms`: the time that the member has to revoke partitions, if it must.

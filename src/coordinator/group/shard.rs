@@ -13,12 +13,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use kafka_protocol::protocol::StrBytes;
 
-use crate::base::ids::ProducerId;
-use crate::base::time::{ExpiryClock, Mono};
-use crate::coordinator::shard::{
+use crate::shard::{
     At, Effects, Position, RequestId, Shard, TransactionResult, Undecodable, Write,
 };
-use crate::coordinator::timers::Timers;
+use crate::timers::Timers;
+use klamm_base::ids::ProducerId;
+use klamm_base::time::{ExpiryClock, Mono};
 
 use super::classic::ClassicGroup;
 use super::config::GroupConfig;

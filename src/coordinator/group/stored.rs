@@ -20,11 +20,11 @@ use serde_json::{Value, json};
 use super::record::{Record, owned};
 use super::refusal::refuse;
 use super::shard::{Group, GroupShard};
-use crate::base::ErrorCode;
-use crate::controller::ApiError;
-use crate::coordinator::shard::{At, Undecodable};
-use crate::coordinator::wire::{Reader, STRING_MAX, decode_value, encode_value, put_string};
-use crate::protocol::fields::{Field, fields};
+use crate::shard::{At, Undecodable};
+use crate::wire::{Reader, STRING_MAX, decode_value, encode_value, put_string};
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_protocol::fields::{Field, fields};
 
 /// The value of a record.
 pub trait Stored: Field + Clone + Debug + Default + PartialEq {}

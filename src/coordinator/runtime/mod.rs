@@ -22,8 +22,8 @@ use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 
-use crate::base::ErrorCode;
-use crate::base::ids::Offset;
+use klamm_base::ErrorCode;
+use klamm_base::ids::Offset;
 
 use super::active::Active;
 pub use super::active::Place;

@@ -6,17 +6,17 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 
 use super::*;
-use crate::base::cluster_clock::ClusterClock;
-use crate::base::ids::ProducerId;
-use crate::base::time::{Clock, Mono};
-use crate::coordinator::log::Authority;
-use crate::coordinator::memory_log::MemoryLog;
-use crate::coordinator::shard::{
+use crate::log::Authority;
+use crate::memory_log::MemoryLog;
+use crate::shard::{
     At, Effects, EndOfTransaction, Position, Producer, RequestId, TransactionResult, Undecodable,
     Write,
 };
-use crate::record::builder::BatchBuilder;
-use crate::record::compression::Codec;
+use klamm_base::cluster_clock::ClusterClock;
+use klamm_base::ids::ProducerId;
+use klamm_base::time::{Clock, Mono};
+use klamm_protocol::record::builder::BatchBuilder;
+use klamm_protocol::record::compression::Codec;
 
 /// A shard that stores words durably. Its pending replies are not durable.
 #[derive(Debug, Default)]

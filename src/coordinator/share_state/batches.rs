@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::base::ids::Offset;
-use crate::protocol::share_state::StateBatch;
+use klamm_base::ids::Offset;
+use klamm_protocol::share_state::StateBatch;
 
 /// Sorted batches without overlaps that have the most advanced state of each record from `start` on.
 /// All complete records look the same, so that their batches merge.

@@ -11,12 +11,12 @@
 use bytes::{BufMut, Bytes};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::base::ids::TopicId;
-use crate::coordinator::shard::Undecodable;
-use crate::coordinator::wire::{Reader, decode_value, encode_value, put_string};
-use crate::metadata::uuid64;
-use crate::protocol::fields::fields;
-use crate::protocol::share_state::StateBatch;
+use crate::shard::Undecodable;
+use crate::wire::{Reader, decode_value, encode_value, put_string};
+use klamm_base::ids::TopicId;
+use klamm_base::metadata::uuid64;
+use klamm_protocol::fields::fields;
+use klamm_protocol::share_state::StateBatch;
 
 /// A partition as one share group reads it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -62,7 +62,7 @@ fields! {
         leader_epoch: i32,
         start_offset: i64,
         [tag 0] delivery_complete_count: i32 = -1,
-        /// See [`PartitionState::log_epoch`](crate::protocol::share_state::PartitionState::log_epoch).
+        /// See [`PartitionState::log_epoch`](klamm_protocol::share_state::PartitionState::log_epoch).
         [tag 10_000] log_epoch: Option<i32>,
         create_timestamp: i64,
         write_timestamp: i64,

@@ -9,13 +9,13 @@ use bytes::Bytes;
 
 use super::batches::{below, combine, complete_count};
 use super::record::{Record, ShareKey, Snapshot, Update};
-use crate::base::ErrorCode;
-use crate::base::ids::{Offset, ProducerId, TopicId};
-use crate::base::time::Mono;
-use crate::coordinator::shard::{
+use crate::shard::{
     At, Effects, Position, RequestId, Shard, TransactionResult, Undecodable, Write,
 };
-use crate::protocol::share_state::{
+use klamm_base::ErrorCode;
+use klamm_base::ids::{Offset, ProducerId, TopicId};
+use klamm_base::time::Mono;
+use klamm_protocol::share_state::{
     DELETE, INITIALIZE, PartitionState, READ, SUMMARIZE, StateBatch, WRITE,
 };
 

@@ -5,11 +5,11 @@ use uuid::Uuid;
 
 use super::record::{Record, ShareKey};
 use super::shard::{ShareRequest, ShareShard};
-use crate::base::ErrorCode;
-use crate::base::random::Random;
-use crate::base::time::Mono;
-use crate::coordinator::shard::{At, Position, RequestId, Shard, Write};
-use crate::protocol::share_state::{DELETE, INITIALIZE, PartitionState, READ, StateBatch, WRITE};
+use crate::shard::{At, Position, RequestId, Shard, Write};
+use klamm_base::ErrorCode;
+use klamm_base::random::Random;
+use klamm_base::time::Mono;
+use klamm_protocol::share_state::{DELETE, INITIALIZE, PartitionState, READ, StateBatch, WRITE};
 
 #[derive(Default)]
 struct World {

@@ -14,11 +14,11 @@ use super::record::Record;
 use super::request::{AddPartitions, TransactionResponse, Verified};
 use super::shard::{Timer, TransactionShard};
 use super::state::TransactionState;
-use crate::base::ErrorCode;
-use crate::base::ids::{NO_PRODUCER_ID, TopicPartition};
-use crate::base::time::{Mono, millis};
-use crate::coordinator::group::record::owned;
-use crate::coordinator::shard::{At, Effects, Producer, RequestId, Write};
+use crate::group::record::owned;
+use crate::shard::{At, Effects, Producer, RequestId, Write};
+use klamm_base::ErrorCode;
+use klamm_base::ids::{NO_PRODUCER_ID, TopicPartition};
+use klamm_base::time::{Mono, millis};
 
 /// Maximum requests that wait for the end of one transaction. A producer sends one to each broker.
 const WAITING_MAX: usize = 128;

@@ -6,8 +6,8 @@ use std::collections::HashMap;
 use super::metadata::TransactionMetadata;
 use super::request::{InitProducerId, Refused, SeenEpoch, TransactionResponse};
 use super::shard::TransactionShard;
-use crate::base::ids::{NO_PRODUCER_EPOCH, ProducerEpoch, ProducerId, TopicPartition};
-use crate::coordinator::shard::{At, Effects, RequestId, Write};
+use crate::shard::{At, Effects, RequestId, Write};
+use klamm_base::ids::{NO_PRODUCER_EPOCH, ProducerEpoch, ProducerId, TopicPartition};
 
 impl TransactionShard {
     pub(super) fn init_if_compared(

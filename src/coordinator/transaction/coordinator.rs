@@ -23,13 +23,13 @@ use super::request::{
     TransactionResponse, Verified,
 };
 use super::shard::TransactionShard;
-use crate::base::ErrorCode;
-use crate::base::cluster_clock::ClusterClock;
-use crate::base::ids::{LeaderEpoch, ProducerId, TopicPartition};
-use crate::coordinator::log::CoordinatorLog;
-use crate::coordinator::mailbox::client_error;
-use crate::coordinator::shard::Producer;
-use crate::coordinator::shards::{Shards, Started};
+use crate::log::CoordinatorLog;
+use crate::mailbox::client_error;
+use crate::shard::Producer;
+use crate::shards::{Shards, Started};
+use klamm_base::ErrorCode;
+use klamm_base::cluster_clock::ClusterClock;
+use klamm_base::ids::{LeaderEpoch, ProducerId, TopicPartition};
 
 /// Longest time that a reply waits for its commit. Kafka uses the timeout of the request.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -218,7 +218,7 @@ impl TransactionCoordinator {
         filter: TransactionFilter,
     ) -> Later<Result<Vec<list_transactions_response::TransactionState>, ErrorCode>> {
         let filter = Arc::new(filter);
-        let submit = |mailbox: &crate::coordinator::mailbox::Mailbox<_>| {
+        let submit = |mailbox: &crate::mailbox::Mailbox<_>| {
             mailbox.submit(TransactionRequest::List(filter.clone()))
         };
         let answers: Vec<_> = self.shards.mailboxes().iter().map(submit).collect();

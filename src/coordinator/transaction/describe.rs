@@ -12,10 +12,10 @@ use kafka_protocol::protocol::StrBytes;
 use super::metadata::TransactionMetadata;
 use super::shard::TransactionShard;
 use super::state::TransactionState;
-use crate::base::ErrorCode;
-use crate::base::ids::ProducerId;
-use crate::base::pattern::{Alphabet, Pattern};
-use crate::coordinator::shard::At;
+use crate::shard::At;
+use klamm_base::ErrorCode;
+use klamm_base::ids::ProducerId;
+use klamm_base::pattern::{Alphabet, Pattern};
 
 /// A filter for transactions. An empty field excludes nothing.
 #[derive(Clone, Debug, Default)]

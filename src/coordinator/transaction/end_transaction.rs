@@ -11,10 +11,10 @@ use super::metadata::{TransactionMetadata, is_exhausted};
 use super::request::{EndTransaction, Refused};
 use super::shard::TransactionShard;
 use super::state::TransactionState::*;
-use crate::base::ErrorCode;
-use crate::base::ids::{ProducerEpoch, ProducerId, TimestampMs};
-use crate::coordinator::shard::{At, Effects, Producer, RequestId, TransactionResult, Write};
+use crate::shard::{At, Effects, Producer, RequestId, TransactionResult, Write};
 use kafka_protocol::protocol::StrBytes;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{ProducerEpoch, ProducerId, TimestampMs};
 
 #[derive(Debug)]
 enum Ending {

@@ -3,8 +3,8 @@
 
 use super::record::Record;
 use super::shard::TransactionShard;
-use crate::base::time::millis;
-use crate::coordinator::shard::{At, Effects, Write};
+use crate::shard::{At, Effects, Write};
+use klamm_base::time::millis;
 
 impl TransactionShard {
     /// Writes tombstones for expired ids. If a crash loses some of them, the next check writes them

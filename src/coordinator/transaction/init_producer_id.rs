@@ -9,10 +9,10 @@ use super::metadata::{TransactionMetadata, is_exhausted};
 use super::request::{InitProducerId, Refused};
 use super::shard::TransactionShard;
 use super::state::TransactionState::*;
-use crate::base::ErrorCode;
-use crate::base::ids::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, TimestampMs};
-use crate::coordinator::group::record::owned;
-use crate::coordinator::shard::{At, Effects, Producer, RequestId, Write};
+use crate::group::record::owned;
+use crate::shard::{At, Effects, Producer, RequestId, Write};
+use klamm_base::ErrorCode;
+use klamm_base::ids::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, TimestampMs};
 
 impl TransactionShard {
     pub(super) fn init_producer_id(

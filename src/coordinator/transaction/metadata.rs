@@ -14,13 +14,13 @@ use std::time::Duration;
 
 use super::config::EPOCH_BUMP_SINCE;
 use super::state::TransactionState::{self, *};
-use crate::base::ErrorCode;
-use crate::base::ids::{
+use crate::shard::{Producer, TransactionResult};
+use klamm_base::ErrorCode;
+use klamm_base::ids::{
     NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_TIMESTAMP, ProducerEpoch, ProducerId, TimestampMs,
     TopicPartition,
 };
-use crate::base::time::Mono;
-use crate::coordinator::shard::{Producer, TransactionResult};
+use klamm_base::time::Mono;
 
 /// Whether this is the last epoch that clients can get.
 pub fn is_exhausted(epoch: ProducerEpoch) -> bool {

@@ -24,9 +24,9 @@ use kafka_protocol::protocol::StrBytes;
 use super::config::FLEXIBLE_VALUES_SINCE;
 use super::metadata::TransactionMetadata;
 use super::state::TransactionState;
-use crate::base::ids::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, TopicPartition};
-use crate::coordinator::shard::Undecodable;
-use crate::coordinator::wire::{Reader, put_compact_string, put_string, put_unsigned_varint};
+use crate::shard::Undecodable;
+use crate::wire::{Reader, put_compact_string, put_string, put_unsigned_varint};
+use klamm_base::ids::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, TopicPartition};
 
 const KEY: &str = "the key of a transactional id";
 const VALUE: &str = "the value of a transactional id";

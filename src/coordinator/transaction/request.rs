@@ -9,9 +9,9 @@ use kafka_protocol::protocol::StrBytes;
 use super::config::TransactionConfig;
 use super::describe::TransactionFilter;
 use super::work::{Finished, Work};
-use crate::base::ErrorCode;
-use crate::base::ids::{ProducerId, TopicPartition};
-use crate::coordinator::shard::{Producer, TransactionResult};
+use crate::shard::{Producer, TransactionResult};
+use klamm_base::ErrorCode;
+use klamm_base::ids::{ProducerId, TopicPartition};
 
 /// A producer takes a transactional id (InitProducerId).
 #[derive(Clone, Debug, PartialEq, Eq)]

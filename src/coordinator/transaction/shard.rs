@@ -21,13 +21,13 @@ use super::record::Record;
 use super::request::{TransactionRequest, TransactionResponse};
 use super::state::TransactionState;
 use super::work::{Finished, Markers, TimedOut, Work, WorkQueue};
-use crate::base::ErrorCode;
-use crate::base::ids::{LeaderEpoch, Offset, ProducerId};
-use crate::base::time::{ExpiryClock, Mono, millis};
-use crate::coordinator::shard::{
+use crate::shard::{
     At, Effects, Position, RequestId, Shard, TransactionResult, Undecodable, Write,
 };
-use crate::coordinator::timers::Timers;
+use crate::timers::Timers;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{LeaderEpoch, Offset, ProducerId};
+use klamm_base::time::{ExpiryClock, Mono, millis};
 
 /// The timers of a shard.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -73,7 +73,7 @@ impl TransactionShard {
 
     /// Everything that survives a restart.
     pub fn durable(&self) -> BTreeMap<StrBytes, TransactionMetadata> {
-        let forgotten = crate::base::ids::NO_PRODUCER_EPOCH;
+        let forgotten = klamm_base::ids::NO_PRODUCER_EPOCH;
         let durable = |it: &TransactionMetadata| TransactionMetadata {
             last_producer_epoch: forgotten,
             deadline: None,

@@ -14,8 +14,8 @@ use std::collections::{BTreeSet, HashSet};
 use kafka_protocol::protocol::StrBytes;
 
 use super::metadata::TransactionMetadata;
-use crate::base::ids::{Offset, TopicPartition};
-use crate::coordinator::shard::{EndOfTransaction, Producer, RequestId};
+use crate::shard::{EndOfTransaction, Producer, RequestId};
+use klamm_base::ids::{Offset, TopicPartition};
 
 /// The markers of one transaction.
 #[derive(Clone, Debug, PartialEq)]

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use super::address::Address;
 use super::error_explanation::explain;
-use crate::base::ErrorCode;
-use crate::base::ids::{BrokerId, TopicPartition};
+use klamm_base::ErrorCode;
+use klamm_base::ids::{BrokerId, TopicPartition};
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ClientError {

@@ -1,6 +1,6 @@
 //! Explains error codes to users, for brokers that send a code without a message.
 
-use crate::base::ErrorCode;
+use klamm_base::ErrorCode;
 
 /// The message for INVALID_TOPIC_EXCEPTION if the topic exists and its name is valid.
 pub const OWN_TOPIC: &str = "only brokers write to this topic, which is the cluster's own";

@@ -34,10 +34,10 @@ use super::ClientOptions;
 use super::address::Address;
 use super::error::ClientError;
 use super::versions::{ServerVersions, ours};
-use crate::base::ErrorCode;
-use crate::protocol::frame::{self, Front, LENGTH_PREFIX};
-use crate::protocol::{ApiMessage, ApiRequest};
 use crate::security::tls;
+use klamm_base::ErrorCode;
+use klamm_protocol::frame::{self, Front, LENGTH_PREFIX};
+use klamm_protocol::{ApiMessage, ApiRequest};
 
 /// Maximum number of requests that wait to be written.
 const QUEUE: usize = 64;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use kafka_protocol::messages::ApiVersionsResponse;
 use kafka_protocol::protocol::VersionRange;
 
-use crate::protocol::{ApiMessage, ApiRequest};
+use klamm_protocol::{ApiMessage, ApiRequest};
 
 /// The levels of a feature, either supported by a broker or finalized in the cluster (KIP-584).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

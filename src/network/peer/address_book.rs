@@ -7,8 +7,8 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use crate::base::ids::BrokerId;
-use crate::remote::Address;
+use crate::connection::Address;
+use klamm_base::ids::BrokerId;
 
 #[derive(Default)]
 pub struct AddressBook {

@@ -4,13 +4,14 @@
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
+use super::CONNECT_TIMEOUT;
 use super::secret::{Greeting, Secret, Secrets, Side};
-use super::{CONNECT_TIMEOUT, Purpose};
-use crate::base::ErrorCode;
-use crate::base::ids::BrokerId;
-use crate::protocol::peer::{Member, PeerHelloRequest, PeerProofRequest, VERSION};
-use crate::remote::{Address, ClientError, ClientOptions, Connection};
+use crate::connection::{Address, ClientError, ClientOptions, Connection};
 use crate::security::tls::TlsClient;
+use klamm_base::ErrorCode;
+use klamm_base::ids::BrokerId;
+use klamm_protocol::peer::Purpose;
+use klamm_protocol::peer::{Member, PeerHelloRequest, PeerProofRequest, VERSION};
 
 /// How the client ids of connections between nodes begin.
 pub const CLIENT_IDS: [&str; 2] = ["klamm-node-", "klamm-joining-node"];

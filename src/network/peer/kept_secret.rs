@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tracing::warn;
 
 use super::secret::{Secret, Secrets};
-use crate::base::replace_file::replace_file;
+use klamm_base::replace_file::replace_file;
 
 /// Name of the file, in the directory of the metadata log.
 pub const FILE_NAME: &str = "secret";

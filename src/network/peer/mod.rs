@@ -40,62 +40,15 @@ use self::own_address::OwnAddress;
 use self::recall::Recall;
 use self::recognition::WRONG_ADDRESS;
 pub use self::recognition::{COPY_ADVICE, Rejection};
-use crate::base::ErrorCode;
-use crate::base::concerns::Concerns;
-use crate::base::ids::BrokerId;
-use crate::remote::{Address, ClientError, Connection};
+use crate::connection::{Address, ClientError, Connection};
 use crate::security::tls::ServerTls;
+use klamm_base::ErrorCode;
+use klamm_base::concerns::Concerns;
+use klamm_base::ids::BrokerId;
+use klamm_protocol::peer::Purpose;
 
 /// Longest time to connect to a node, including the handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// What a connection to another node is for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-#[repr(i8)]
-pub enum Purpose {
-    /// Messages of the metadata quorum.
-    Quorum = 0,
-    /// A broker's registration, heartbeats and ISR changes at the active controller.
-    Control = 1,
-    /// Forwarded requests.
-    Requests = 2,
-    /// Fetches of followers.
-    Fetch = 3,
-    /// Fetches of followers that flush what they got before the next fetch.
-    DurableFetch = 4,
-    /// Transaction markers. Their responses wait for replicas.
-    Markers = 5,
-    /// Partitions that a transaction includes. Produce requests wait for the responses.
-    Transactions = 6,
-    /// Signs of life of the leader of the metadata quorum.
-    Pulse = 7,
-    /// The state of share groups. Responses wait for replicas.
-    ShareState = 8,
-    /// Dead letters of share groups. A slow topic for them must not delay acknowledgements.
-    DeadLetters = 9,
-    /// Copies of damaged records. Needs level 1 of `klamm.version`.
-    Repair = 10,
-}
-
-impl Purpose {
-    const ALL: [Self; 11] = [
-        Self::Quorum,
-        Self::Control,
-        Self::Requests,
-        Self::Fetch,
-        Self::DurableFetch,
-        Self::Markers,
-        Self::Transactions,
-        Self::Pulse,
-        Self::ShareState,
-        Self::DeadLetters,
-        Self::Repair,
-    ];
-
-    pub fn from_code(code: i8) -> Option<Self> {
-        Self::ALL.into_iter().find(|purpose| *purpose as i8 == code)
-    }
-}
 
 /// The result of [`Peers::probe`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

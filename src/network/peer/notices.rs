@@ -10,8 +10,8 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
 
-use crate::base::concerns::{Concern, Concerns};
-use crate::base::ids::BrokerId;
+use klamm_base::concerns::{Concern, Concerns};
+use klamm_base::ids::BrokerId;
 
 /// Longer than the pauses between the attempts of a node, and between its restarts by systemd.
 const LASTS: Duration = Duration::from_secs(5);

@@ -5,7 +5,7 @@
 
 use uuid::Uuid;
 
-use crate::base::ids::BrokerId;
+use klamm_base::ids::BrokerId;
 
 /// What answers at an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use tokio::sync::watch;
 
 use super::machine_address::main_ip;
-use crate::remote::Address;
+use crate::connection::Address;
 
 /// What is known about this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

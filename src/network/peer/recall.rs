@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-use crate::remote::Address;
+use crate::connection::Address;
 
 /// Members connect to a missing one every 100 ms, so their call arrives within this time.
 const FIRST_CALL: Duration = Duration::from_millis(300);

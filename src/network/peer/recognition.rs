@@ -6,14 +6,15 @@ use std::time::Duration;
 use tokio::time::timeout;
 use uuid::Uuid;
 
+use super::Peers;
 use super::handshake::{self, Greeted, Introduction, greet};
 use super::occupant::{Occupant, Verdict};
-use super::{Peers, Purpose};
-use crate::base::ErrorCode;
-use crate::base::concerns::Concern;
-use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::ids::BrokerId;
-use crate::remote::{Address, ClientError, Connection};
+use crate::connection::{Address, ClientError, Connection};
+use klamm_base::ErrorCode;
+use klamm_base::concerns::Concern;
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::ids::BrokerId;
+use klamm_protocol::peer::Purpose;
 
 /// Longest time for a visit. The handshake that waits for it has twice as long.
 const VISIT: Duration = Duration::from_secs(1);

@@ -12,9 +12,9 @@ use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 use uuid::Uuid;
 
-use crate::base::ids::BrokerId;
-use crate::config::def::cluster::{ClusterConfig, check_secret};
-use crate::config::def::tls::Password;
+use klamm_base::config::def::cluster::{ClusterConfig, check_secret};
+use klamm_base::config::def::tls::Password;
+use klamm_base::ids::BrokerId;
 
 /// The secret of the cluster: printable ASCII without spaces and slashes, so that it fits into an
 /// address (`host:port/secret`).

@@ -6,7 +6,7 @@ use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryDat
 use kafka_protocol::messages::alter_client_quotas_response as response;
 use kafka_protocol::protocol::StrBytes;
 
-use crate::metadata::access::{QuotaEntity, QuotaName};
+use klamm_base::metadata::access::{QuotaEntity, QuotaName};
 
 /// Reads and checks an entity.
 ///

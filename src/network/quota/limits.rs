@@ -8,8 +8,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::key::{CONNECTION_CREATION_RATE, QuotaKind};
-use crate::metadata::access::{QuotaEntity, QuotaName, QuotasByEntity};
-use crate::metadata::sorted_map::SortedMap;
+use klamm_base::metadata::access::{QuotaEntity, QuotaName, QuotasByEntity};
+use klamm_base::metadata::sorted_map::SortedMap;
 
 /// The client of a request.
 #[derive(Clone, Copy, Debug)]
@@ -180,7 +180,7 @@ impl Limits {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::access::{QuotaLimit, QuotaLimits};
+    use klamm_base::metadata::access::{QuotaLimit, QuotaLimits};
 
     fn name(text: &str) -> Option<QuotaName> {
         match text {

@@ -30,10 +30,10 @@ use self::limits::Limits;
 use self::meter::{Meter, Sharers, SharersRef};
 use self::rate::Window;
 use self::recent::Recent;
-use crate::base::time::Mono;
-use crate::config::def::quota::QuotaConfig;
-use crate::metadata::access::AccessImage;
-use crate::metrics::quota::{QuotaGauges, ThrottledClient};
+use klamm_base::config::def::quota::QuotaConfig;
+use klamm_base::metadata::access::AccessImage;
+use klamm_base::metrics::quota::{QuotaGauges, ThrottledClient};
+use klamm_base::time::Mono;
 
 /// The quotas of a cluster, and what the clients of this broker use.
 #[derive(Debug)]

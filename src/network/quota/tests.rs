@@ -1,9 +1,9 @@
 //! The quotas of clients as the request handlers use them.
 
 use super::*;
-use crate::config::BrokerConfig;
-use crate::metadata::access::{QuotaEntity, QuotaLimit, QuotaName};
-use crate::metadata::{MetadataDelta, MetadataImage, MetadataRecord};
+use klamm_base::config::BrokerConfig;
+use klamm_base::metadata::access::{QuotaEntity, QuotaLimit, QuotaName};
+use klamm_base::metadata::{MetadataDelta, MetadataImage, MetadataRecord};
 
 const ALICE: Client<'static> = Client {
     user: "alice",

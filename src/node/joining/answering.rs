@@ -15,17 +15,17 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
-use crate::api::cluster::api_versions::versions;
-use crate::api::{Served, encode};
-use crate::metadata::MetadataImage;
-use crate::protocol::frame::{self, Front};
-use crate::protocol::node_state::{DescribeNodeRequest, DescribeNodeResponse};
-use crate::protocol::outbox::Outbox;
-use crate::protocol::peer::{PeerHelloRequest, PeerHelloResponse};
-use crate::protocol::{ApiRequest, header};
-use crate::security::tls::ServerTls;
-use crate::server::listener::Listener;
-use crate::server::tls::accept as accept_tls;
+use klamm_base::metadata::MetadataImage;
+use klamm_broker::api::cluster::api_versions::versions;
+use klamm_broker::api::{Served, encode};
+use klamm_broker::server::listener::Listener;
+use klamm_broker::server::tls::accept as accept_tls;
+use klamm_network::security::tls::ServerTls;
+use klamm_protocol::frame::{self, Front};
+use klamm_protocol::node_state::{DescribeNodeRequest, DescribeNodeResponse};
+use klamm_protocol::outbox::Outbox;
+use klamm_protocol::peer::{PeerHelloRequest, PeerHelloResponse};
+use klamm_protocol::{ApiRequest, header};
 
 /// Largest request. The expected ones are much smaller.
 const LARGEST: usize = 4096;

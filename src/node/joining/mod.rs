@@ -23,20 +23,20 @@ use uuid::Uuid;
 use self::seeds::{Seed, Step, next_step};
 use super::StartError;
 use super::addresses::OwnListeners;
-use crate::base::ErrorCode;
-use crate::base::disk::Disk;
-use crate::base::ids::BrokerId;
-use crate::config::protection::Protection;
-use crate::metadata::uuid64;
-use crate::peer::Purpose;
-use crate::peer::handshake::{Greeted, Introduction, address_of, greet, introduce, open};
-use crate::peer::kept_secret::KeptSecret;
-use crate::peer::own_address::is_loopback;
-use crate::peer::secret::Secrets;
-use crate::protocol::peer::{JoinClusterRequest, VERSION};
-use crate::remote::{Address, ClientError, Connection};
-use crate::security::tls::TlsClient;
-use crate::server::listener::Listener;
+use klamm_base::ErrorCode;
+use klamm_base::config::protection::Protection;
+use klamm_base::disk::Disk;
+use klamm_base::ids::BrokerId;
+use klamm_base::metadata::uuid64;
+use klamm_broker::server::listener::Listener;
+use klamm_network::connection::{Address, ClientError, Connection};
+use klamm_network::peer::handshake::{Greeted, Introduction, address_of, greet, introduce, open};
+use klamm_network::peer::kept_secret::KeptSecret;
+use klamm_network::peer::own_address::is_loopback;
+use klamm_network::peer::secret::Secrets;
+use klamm_network::security::tls::TlsClient;
+use klamm_protocol::peer::Purpose;
+use klamm_protocol::peer::{JoinClusterRequest, VERSION};
 
 /// File with the id of the data directory, while the node joins.
 const JOINING: &str = "directory.id";
@@ -298,7 +298,7 @@ pub(super) fn seeds(configured: &[String]) -> Vec<Address> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::disk::simulated::SimulatedDisk;
+    use klamm_base::disk::simulated::SimulatedDisk;
 
     #[test]
     fn directory_keeps_its_id_until_it_is_a_member() {

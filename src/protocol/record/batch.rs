@@ -13,7 +13,7 @@
 //! - `last_offset = base_offset + last_offset_delta`
 //! - `0 ≤ record_count ≤ last_offset_delta + 1`; less than the maximum only after compaction
 
-use crate::base::ids::{
+use klamm_base::ids::{
     LeaderEpoch, NO_PRODUCER_ID, Offset, ProducerEpoch, ProducerId, TimestampMs,
 };
 

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use super::batch::{BatchHeader, CRC_START, HEADER_LEN, LOG_OVERHEAD, MAGIC_V2, attributes};
 use super::compression::{self, Codec, Compression};
 use super::varint;
-use crate::base::ids::*;
+use klamm_base::ids::*;
 
 /// The producer fields of a batch (KIP-98).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,7 +13,7 @@ use super::batch::BatchHeader;
 use super::builder::{BatchBuilder, Producer};
 use super::compression::Codec;
 use super::records::{MalformedRecord, records};
-use crate::base::ids::{NO_SEQUENCE, ProducerEpoch, ProducerId, TimestampMs};
+use klamm_base::ids::{NO_SEQUENCE, ProducerEpoch, ProducerId, TimestampMs};
 
 const KEY_LEN: usize = 4;
 const MARKER_VALUE_LEN: usize = 6;

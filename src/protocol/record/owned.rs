@@ -10,7 +10,7 @@ use super::batch::BatchHeader;
 use super::batches::{Batch, Batches, ChecksumMismatch, MalformedBatch, batches};
 use super::compression::{self, Codec, DecompressError};
 use super::records::{MalformedRecord, RecordRef, records};
-use crate::base::ids::{Offset, TimestampMs};
+use klamm_base::ids::{Offset, TimestampMs};
 
 /// A record with absolute offset and timestamp.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

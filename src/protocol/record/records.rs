@@ -10,7 +10,7 @@
 
 use super::batch::BatchHeader;
 use super::varint::{take_i32, take_i64};
-use crate::base::ids::{Offset, TimestampMs};
+use klamm_base::ids::{Offset, TimestampMs};
 
 /// Why the body of a batch does not match its header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -13,7 +13,7 @@ use super::builder::checksum_of;
 use super::compression::{self, Codec};
 use super::records::{MalformedRecord, RawRecord};
 use super::varint;
-use crate::base::ids::{NO_TIMESTAMP, TimestampMs};
+use klamm_base::ids::{NO_TIMESTAMP, TimestampMs};
 
 /// Appends the batch to `out` with a part of its records, and returns the new header.
 ///
@@ -120,10 +120,10 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::base::ids::Offset;
     use crate::record::batches::batches;
     use crate::record::builder::{BatchBuilder, Producer};
     use crate::record::owned::{self, Record};
+    use klamm_base::ids::Offset;
 
     fn records_of(bytes: &[u8]) -> (BatchHeader, Vec<Record>) {
         let bytes = bytes::Bytes::copy_from_slice(bytes);

@@ -1,4 +1,4 @@
-//! The checks, case by case. `tests/protocol_messages.rs` verifies the table of layouts against all
+//! The checks, case by case. `tests/protocol/messages.rs` verifies the table of layouts against all
 //! messages.
 
 use super::*;

@@ -9,8 +9,8 @@ use kafka_protocol::messages::describe_log_dirs_response::{
 use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, VersionRange};
 
-use crate::protocol::codec::{ApiMessage, CodecError, refused};
-use crate::protocol::wire::*;
+use crate::codec::{ApiMessage, CodecError, refused};
+use crate::wire::*;
 
 /// The version in which topics have the same encoding as in v5.
 const TOPIC_VERSION: i16 = 4;

@@ -11,8 +11,8 @@ use kafka_protocol::messages::offset_fetch_request::{
 use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
 use kafka_protocol::protocol::{Decodable, Encodable, Message, VersionRange};
 
-use crate::protocol::codec::{ApiMessage, CodecError, refused};
-use crate::protocol::wire::*;
+use crate::codec::{ApiMessage, CodecError, refused};
+use crate::wire::*;
 
 impl ApiMessage for OffsetFetchRequest {
     const VERSIONS: VersionRange = VersionRange {

@@ -6,7 +6,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
 use kafka_protocol::protocol::{Decodable, Encodable, Message, VersionRange};
 
-use crate::protocol::codec::{ApiMessage, CodecError, refused};
+use crate::codec::{ApiMessage, CodecError, refused};
 
 macro_rules! same_bytes {
     ($($message:ident: $last:literal;)*) => {

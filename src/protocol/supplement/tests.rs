@@ -8,7 +8,7 @@ use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
 
 use super::{DescribeLogDirsResponse, WriteTxnMarkersRequest};
-use crate::protocol::codec::ApiMessage;
+use crate::codec::ApiMessage;
 
 const TOPIC_ID: uuid::Uuid = uuid::Uuid::from_u128(0x0001_0203_0405_0607_0809_0a0b_0c0d_0e0f);
 

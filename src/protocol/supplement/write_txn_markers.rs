@@ -9,8 +9,8 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, VersionRange};
 
-use crate::protocol::codec::{ApiMessage, ApiRequest, CodecError, refused};
-use crate::protocol::wire::*;
+use crate::codec::{ApiMessage, ApiRequest, CodecError, refused};
+use crate::wire::*;
 
 /// The version in which topics have the same encoding as in v2.
 const TOPIC_VERSION: i16 = 1;

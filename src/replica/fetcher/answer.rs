@@ -7,12 +7,12 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use tracing::{debug, warn};
 
 use super::{Fetcher, Obstacle, PartitionId, Performed, Session, State, Step, Work};
-use crate::base::ErrorCode;
-use crate::base::time::Mono;
-use crate::protocol::repair::{PURGED_TO, tagged_offset};
-use crate::replica::fetch_session::INVALID_SESSION_ID;
-use crate::replica::partition::{FetchedRecords, FollowError};
-use crate::storage::leader_epochs::EpochEnd;
+use crate::fetch_session::INVALID_SESSION_ID;
+use crate::partition::{FetchedRecords, FollowError};
+use klamm_base::ErrorCode;
+use klamm_base::time::Mono;
+use klamm_protocol::repair::{PURGED_TO, tagged_offset};
+use klamm_storage::leader_epochs::EpochEnd;
 
 /// Pause after the first failure. Each further one doubles it.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);

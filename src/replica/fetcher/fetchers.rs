@@ -12,11 +12,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::{Fetcher, PartitionId};
-use crate::base::ids::{BrokerId, NO_LEADER, TopicId, TopicPartition};
-use crate::config::topic::{Flush, TopicConfig};
-use crate::metadata::{PartitionRegistration, TopicImage};
-use crate::peer::Purpose;
-use crate::replica::waiters::Signal;
+use crate::waiters::Signal;
+use klamm_base::config::topic::{Flush, TopicConfig};
+use klamm_base::ids::{BrokerId, NO_LEADER, TopicId, TopicPartition};
+use klamm_base::metadata::{PartitionRegistration, TopicImage};
+use klamm_protocol::peer::Purpose;
 
 /// The leader, and the purpose of the connection to it.
 pub type FetcherKey = (BrokerId, Purpose);

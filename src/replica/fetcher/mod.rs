@@ -33,9 +33,9 @@ pub use self::obstacles::Hindered;
 pub use self::perform::{Performed, Unflushed, perform};
 use super::fetch_session::INVALID_SESSION_ID;
 use super::partition::{FetchPosition, FetchedRecords};
-use crate::base::ids::{BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
-use crate::base::time::Mono;
-use crate::storage::leader_epochs::EpochEnd;
+use klamm_base::ids::{BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
+use klamm_base::time::Mono;
+use klamm_storage::leader_epochs::EpochEnd;
 
 /// Most requests without an answer.
 pub const MAX_IN_FLIGHT: u64 = 2;

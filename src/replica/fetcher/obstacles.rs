@@ -4,11 +4,11 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use super::{Fetcher, Obstacle, PartitionId, State, Trouble};
-use crate::base::ErrorCode;
-use crate::base::ids::{Offset, TopicPartition};
-use crate::base::time::Mono;
-use crate::replica::partition::FollowError;
-use crate::storage::{AppendError, LogError};
+use crate::partition::FollowError;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{Offset, TopicPartition};
+use klamm_base::time::Mono;
+use klamm_storage::{AppendError, LogError};
 
 /// A retry that has not failed within this time after its pause has succeeded. An idle partition
 /// may get no answer that says so.

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use super::{PartitionId, Step, Work};
-use crate::base::ids::{LeaderEpoch, Offset, TimestampMs};
-use crate::replica::manager::ReplicaManager;
-use crate::replica::partition::{Awaited, FollowError, OffsetWatch, Partition};
-use crate::replica::waiters::Signal;
+use crate::manager::ReplicaManager;
+use crate::partition::{Awaited, FollowError, OffsetWatch, Partition};
+use crate::waiters::Signal;
+use klamm_base::ids::{LeaderEpoch, Offset, TimestampMs};
 
 /// The result of one [`Work`].
 #[derive(Debug)]

@@ -8,10 +8,10 @@ use kafka_protocol::messages::fetch_request::{
 use kafka_protocol::messages::{BrokerId as WireBrokerId, FetchRequest};
 
 use super::{FetchOptions, Fetcher, MAX_IN_FLIGHT, Named, Obstacle, PartitionId, Session, State};
-use crate::base::ids::LeaderEpoch;
-use crate::base::time::Mono;
-use crate::replica::fetch_session::{FINAL_EPOCH, INITIAL_EPOCH, INVALID_SESSION_ID, next_epoch};
-use crate::replica::partition::FetchPosition;
+use crate::fetch_session::{FINAL_EPOCH, INITIAL_EPOCH, INVALID_SESSION_ID, next_epoch};
+use crate::partition::FetchPosition;
+use klamm_base::ids::LeaderEpoch;
+use klamm_base::time::Mono;
 
 impl Fetcher {
     /// The next request, if one is due. `position` returns where the log of a partition continues,

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use tracing::{info, warn};
 
 use super::{HostedTopic, OfflinePartitions, ReplicaManager};
-use crate::base::ids::{TimestampMs, TopicId, TopicPartition};
-use crate::config::topic::TopicConfig;
-use crate::metadata::TopicImage;
-use crate::replica::partition::Partition;
+use crate::partition::Partition;
+use klamm_base::config::topic::TopicConfig;
+use klamm_base::ids::{TimestampMs, TopicId, TopicPartition};
+use klamm_base::metadata::TopicImage;
 
 impl ReplicaManager {
     /// Stops hosting a deleted topic. Its files are deleted after `file.delete.delay.ms`, unless

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::RwLock;
 
-use crate::base::ErrorCode;
-use crate::base::ids::TopicId;
-use crate::config::topic::TopicConfig;
-use crate::metrics::TopicMetrics;
-use crate::replica::partition::Partition;
+use crate::partition::Partition;
+use klamm_base::ErrorCode;
+use klamm_base::config::topic::TopicConfig;
+use klamm_base::ids::TopicId;
+use klamm_base::metrics::TopicMetrics;
 
 /// A topic of which this broker hosts partitions.
 pub struct HostedTopic {

@@ -1,9 +1,9 @@
 //! The partitions that may have lost records since the start of this broker, for the status.
 
 use super::ReplicaManager;
-use crate::base::ids::{Offset, TimestampMs, TopicPartition};
-use crate::metadata::{BrokerRegistration, MetadataImage, PartitionRegistration};
-use crate::replica::partition::Partition;
+use crate::partition::Partition;
+use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
+use klamm_base::metadata::{BrokerRegistration, MetadataImage, PartitionRegistration};
 
 /// How long a loss is remembered.
 const REMEMBERED_MS: i64 = 24 * 3_600_000;

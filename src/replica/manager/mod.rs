@@ -27,12 +27,12 @@ pub use self::hosted_topic::HostedTopic;
 pub use self::losses::PossibleLoss;
 use self::opening::NoLog;
 use super::partition::{Partition, RoleChange};
-use crate::base::ErrorCode;
-use crate::base::ids::{BrokerId, LeaderEpoch, TimestampMs, TopicId, TopicPartition};
-use crate::config::topic::TopicConfig;
-use crate::metadata::TopicImage;
-use crate::metrics::Metrics;
-use crate::storage::{Log, LogError, LogManager};
+use klamm_base::ErrorCode;
+use klamm_base::config::topic::TopicConfig;
+use klamm_base::ids::{BrokerId, LeaderEpoch, TimestampMs, TopicId, TopicPartition};
+use klamm_base::metadata::TopicImage;
+use klamm_base::metrics::Metrics;
+use klamm_storage::{Log, LogError, LogManager};
 
 #[derive(Default)]
 struct Hosted {

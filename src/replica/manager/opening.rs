@@ -7,10 +7,10 @@ use tracing::{error, warn};
 use uuid::Uuid;
 
 use super::ReplicaManager;
-use crate::base::ids::{TimestampMs, TopicId, TopicPartition};
-use crate::config::topic::TopicConfig;
-use crate::metadata::{DIRECTORY_MIGRATING, DIRECTORY_UNASSIGNED};
-use crate::storage::{Log, LogError};
+use klamm_base::config::topic::TopicConfig;
+use klamm_base::ids::{TimestampMs, TopicId, TopicPartition};
+use klamm_base::metadata::{DIRECTORY_MIGRATING, DIRECTORY_UNASSIGNED};
+use klamm_storage::{Log, LogError};
 
 /// Why a partition has no log.
 pub(super) enum NoLog {

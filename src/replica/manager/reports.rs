@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use super::ReplicaManager;
-use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::ids::TopicId;
-use crate::metadata::{BrokerRegistration, MetadataImage, PartitionRegistration, TopicImage};
-use crate::protocol::fields::ByTopic;
-use crate::protocol::replicas::{ReportReplicasRequest, ReportedLog};
-use crate::replica::partition::{LeaderlessLog, Partition};
+use crate::partition::{LeaderlessLog, Partition};
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::ids::TopicId;
+use klamm_base::metadata::{BrokerRegistration, MetadataImage, PartitionRegistration, TopicImage};
+use klamm_protocol::fields::ByTopic;
+use klamm_protocol::replicas::{ReportReplicasRequest, ReportedLog};
 
 impl ReplicaManager {
     /// The report between the registration and the first heartbeat. `image` has been applied.

@@ -5,11 +5,11 @@ use tracing::warn;
 
 use super::Partition;
 use super::state::{Acks, raise};
-use crate::base::ErrorCode;
-use crate::base::ids::{LeaderEpoch, Offset, TimestampMs};
-use crate::record::validate::{Refusal, Validated};
-use crate::storage::AppendError;
-use crate::storage::producer_state::{AppendOrigin, FirstOfTransaction, VerificationGuard};
+use klamm_base::ErrorCode;
+use klamm_base::ids::{LeaderEpoch, Offset, TimestampMs};
+use klamm_protocol::record::validate::{Refusal, Validated};
+use klamm_storage::AppendError;
+use klamm_storage::producer_state::{AppendOrigin, FirstOfTransaction, VerificationGuard};
 
 /// The result of an append, for the response to the producer.
 #[derive(Clone, Copy, Debug)]
@@ -144,7 +144,7 @@ impl Partition {
     }
 
     /// The result of an [`OffsetWatch`](super::OffsetWatch), without waiting.
-    #[cfg(test)]
+    #[cfg(debug_assertions)]
     pub fn is_acknowledged(
         &self,
         acks: Acks,

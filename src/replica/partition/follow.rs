@@ -15,11 +15,11 @@ use tracing::{info, warn};
 use super::Partition;
 use super::role::Role;
 use super::state::State;
-use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::ids::{LeaderEpoch, NO_LEADER, NO_LEADER_EPOCH, Offset, TimestampMs};
-use crate::controller::coordinator_topics;
-use crate::storage::leader_epochs::EpochEnd;
-use crate::storage::{AppendError, Log, LogError};
+use klamm_base::coordinator_topics;
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::ids::{LeaderEpoch, NO_LEADER, NO_LEADER_EPOCH, Offset, TimestampMs};
+use klamm_storage::leader_epochs::EpochEnd;
+use klamm_storage::{AppendError, Log, LogError};
 
 /// A fetch at this offset is out of range, so the leader answers with its log start offset.
 const BEFORE_START: Offset = -1;

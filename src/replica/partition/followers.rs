@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 
-use crate::base::ids::{BrokerId, Offset};
-use crate::metadata::PartitionRegistration;
-use crate::replica::fetch_subscription::{Place, Subscription};
-use crate::replica::isr_tracker::IsrTracker;
-use crate::replica::waiters::Signals;
-use crate::storage::Log;
+use crate::fetch_subscription::{Place, Subscription};
+use crate::isr_tracker::IsrTracker;
+use crate::waiters::Signals;
+use klamm_base::ids::{BrokerId, Offset};
+use klamm_base::metadata::PartitionRegistration;
+use klamm_storage::Log;
 
 /// What a leader knows about its followers.
 #[derive(Debug, Default)]

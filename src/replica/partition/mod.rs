@@ -33,14 +33,14 @@ use self::state::{State, raise};
 use self::upkeep::NO_SUSPICION;
 pub use self::upkeep::PurgeQuestion;
 pub use self::watch::{Awaited, OffsetWatch};
-use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::ids::{BrokerId, NO_LEADER_EPOCH, TimestampMs, TopicId, TopicPartition};
-use crate::config::topic::{Flush, TopicConfig};
-use crate::metadata::PartitionRegistration;
-use crate::metrics::TopicMetrics;
-use crate::metrics::partitions::{LeaderGauges, LogGauges, PartitionGauges};
-use crate::replica::waiters::Signals;
-use crate::storage::Log;
+use crate::waiters::Signals;
+use klamm_base::config::topic::{Flush, TopicConfig};
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::ids::{BrokerId, NO_LEADER_EPOCH, TimestampMs, TopicId, TopicPartition};
+use klamm_base::metadata::PartitionRegistration;
+use klamm_base::metrics::TopicMetrics;
+use klamm_base::metrics::partitions::{LeaderGauges, LogGauges, PartitionGauges};
+use klamm_storage::Log;
 
 /// The result of [`Partition::apply`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -244,8 +244,8 @@ impl Partition {
     }
 
     /// The epoch in which this broker leads; `None` if it does not.
-    #[cfg(test)]
-    pub fn leads_in(&self) -> Option<crate::base::ids::LeaderEpoch> {
+    #[cfg(debug_assertions)]
+    pub fn leads_in(&self) -> Option<klamm_base::ids::LeaderEpoch> {
         let state = self.state.lock();
         state.role.leadership().ok().map(|l| l.leader_epoch)
     }

@@ -6,13 +6,13 @@ use tracing::error;
 
 use super::Partition;
 use super::state::raise;
-use crate::base::ErrorCode;
-use crate::base::ids::{LeaderEpoch, Offset, ProducerId, TimestampMs};
-use crate::replica::isolation::Isolation;
-pub use crate::storage::TimestampAndOffset as Found;
-use crate::storage::leader_epochs::EpochEnd;
-use crate::storage::producer_state::ProducerStateEntry;
-use crate::storage::{Log, LogDirectory};
+use crate::isolation::Isolation;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{LeaderEpoch, Offset, ProducerId, TimestampMs};
+pub use klamm_storage::TimestampAndOffset as Found;
+use klamm_storage::leader_epochs::EpochEnd;
+use klamm_storage::producer_state::ProducerStateEntry;
+use klamm_storage::{Log, LogDirectory};
 
 /// The position that ListOffsets requests.
 #[derive(Clone, Copy, Debug)]
@@ -40,7 +40,7 @@ pub enum OffsetQuestion {
 pub struct Deletion {
     /// The new log start offset (`deleteRecordsOnLeader`).
     pub log_start: Offset,
-    /// Must sync the log start offset ([`crate::storage::LogManager::sync_log_start_offsets`]).
+    /// Must sync the log start offset ([`klamm_storage::LogManager::sync_log_start_offsets`]).
     pub directory: Arc<LogDirectory>,
     /// The leader epoch and the offset to record in the metadata; `None` without other replicas.
     pub for_others: Option<(LeaderEpoch, Offset)>,

@@ -6,14 +6,14 @@ use bytes::Bytes;
 use tracing::warn;
 
 use super::Partition;
-use crate::base::ErrorCode;
-use crate::base::ids::{LeaderEpoch, Offset};
-use crate::replica::isolation::Isolation;
-use crate::replica::waiters::{Signal, Ticket};
-use crate::storage::cleaner::LogOwner;
-use crate::storage::leader_epochs::EpochEnd;
-use crate::storage::transaction_index::AbortedTxn;
-use crate::storage::{Log, ReadError, ReadPlan};
+use crate::isolation::Isolation;
+use crate::waiters::{Signal, Ticket};
+use klamm_base::ErrorCode;
+use klamm_base::ids::{LeaderEpoch, Offset};
+use klamm_storage::cleaner::LogOwner;
+use klamm_storage::leader_epochs::EpochEnd;
+use klamm_storage::transaction_index::AbortedTxn;
+use klamm_storage::{Log, ReadError, ReadPlan};
 
 /// The part of a fetch request for one partition.
 #[derive(Clone, Copy, Debug)]
@@ -56,7 +56,7 @@ impl PartitionRead {
     /// Takes the records of a plan whose bytes are in memory. If the first batch does not fit,
     /// returns no records, because a client would never get past an incomplete batch (KIP-74,
     /// `ReplicaManager.readFromLog`).
-    pub(in crate::replica) fn take(
+    pub(crate) fn take(
         &mut self,
         mut plan: ReadPlan,
         isolation: Isolation,
@@ -204,11 +204,7 @@ impl Partition {
 
     /// The error code for a failed read. Logs the error unless the client caused it. Damage
     /// after `offset` is repaired. Call it without the lock.
-    pub(in crate::replica) fn read_failed(
-        &self,
-        error: &ReadError,
-        offset: Option<Offset>,
-    ) -> ErrorCode {
+    pub(crate) fn read_failed(&self, error: &ReadError, offset: Option<Offset>) -> ErrorCode {
         if let Some(offset) = offset.filter(|_| error.is_damage()) {
             self.suspect(offset);
         }

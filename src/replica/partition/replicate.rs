@@ -14,14 +14,14 @@ use super::followers::{Followers, Offsets, Subscriber};
 use super::read::{PartitionRead, ReadRequest, divergence, plan};
 use super::role::Role;
 use super::state::{State, raise};
-use crate::base::ErrorCode;
-use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::ids::{BrokerId, LeaderEpoch, Offset};
-use crate::base::time::Mono;
-use crate::replica::fetch_subscription::{Place, Subscription};
-use crate::replica::isr_tracker::{ChangeOutcome, FollowerIdentity, LeaderOffsets, Member};
-use crate::replica::waiters::{Signal, Signals};
-use crate::storage::Log;
+use crate::fetch_subscription::{Place, Subscription};
+use crate::isr_tracker::{ChangeOutcome, FollowerIdentity, LeaderOffsets, Member};
+use crate::waiters::{Signal, Signals};
+use klamm_base::ErrorCode;
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::ids::{BrokerId, LeaderEpoch, Offset};
+use klamm_base::time::Mono;
+use klamm_storage::Log;
 
 /// A follower's fetch of one partition.
 pub struct FollowerFetch<'a> {
@@ -169,7 +169,7 @@ impl Partition {
     }
 
     /// For [`Bug::LateIsrResponse`]: klamm takes the ISR only from the metadata.
-    #[cfg(test)]
+    #[cfg(debug_assertions)]
     pub fn overwrite_isr(&self, leader: BrokerId, replicas: &[BrokerId], isr: &[BrokerId]) {
         if let Ok((_, followers, _)) = self.state.lock().following() {
             followers.tracker.committed(leader, replicas, isr, false);

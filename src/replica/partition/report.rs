@@ -2,8 +2,8 @@
 
 use super::Partition;
 use super::role::Role;
-use crate::base::ids::{LeaderEpoch, NO_LEADER, NO_LEADER_EPOCH, Offset};
-use crate::metadata::LogEnd;
+use klamm_base::ids::{LeaderEpoch, NO_LEADER, NO_LEADER_EPOCH, Offset};
+use klamm_base::metadata::LogEnd;
 
 /// The log of a partition without a leader. It does not change in this leader epoch.
 #[derive(Clone, Copy, Debug)]

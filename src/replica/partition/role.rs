@@ -7,9 +7,9 @@
 use smallvec::SmallVec;
 
 use super::followers::Followers;
-use crate::base::ErrorCode;
-use crate::base::ids::{BrokerId, LeaderEpoch, NO_LEADER, NO_LEADER_EPOCH, Offset};
-use crate::metadata::PartitionRegistration;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{BrokerId, LeaderEpoch, NO_LEADER, NO_LEADER_EPOCH, Offset};
+use klamm_base::metadata::PartitionRegistration;
 
 #[derive(Debug)]
 pub(super) enum Role {

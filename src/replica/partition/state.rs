@@ -5,12 +5,12 @@
 use parking_lot::MutexGuard;
 
 use super::role::Role;
-use crate::base::ErrorCode;
-use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::ids::{BrokerId, LeaderEpoch, Offset};
-use crate::metadata::Replicas;
-use crate::replica::waiters::{OffsetWaiters, Signals};
-use crate::storage::Log;
+use crate::waiters::{OffsetWaiters, Signals};
+use klamm_base::ErrorCode;
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::ids::{BrokerId, LeaderEpoch, Offset};
+use klamm_base::metadata::Replicas;
+use klamm_storage::Log;
 
 /// The acknowledgement that a producer requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use super::*;
-use crate::base::ErrorCode;
-use crate::base::ids::{LeaderEpoch, Offset};
-use crate::base::time::Mono;
-use crate::config::topic::Flush;
-use crate::replica::isolation::Isolation;
-use crate::replica::isr_tracker::ChangeOutcome;
-use crate::replica::testing::{
+use crate::isolation::Isolation;
+use crate::isr_tracker::ChangeOutcome;
+use crate::testing::{
     BROKER_EPOCH, OWN, Replicas, append, fetch, registration, replica_manager_without_flushers,
 };
-use crate::replica::waiters::Signal;
+use crate::waiters::Signal;
+use klamm_base::ErrorCode;
+use klamm_base::config::topic::Flush;
+use klamm_base::ids::{LeaderEpoch, Offset};
+use klamm_base::time::Mono;
 
 const LAG: Duration = Duration::from_secs(30);
 

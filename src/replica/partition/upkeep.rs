@@ -9,11 +9,11 @@ use std::sync::atomic::Ordering;
 
 use super::Partition;
 use super::state::State;
-use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::ids::{BrokerId, Offset};
-use crate::metadata::Replicas;
-use crate::storage::Log;
-use crate::storage::cleaner::LogOwner;
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::ids::{BrokerId, Offset};
+use klamm_base::metadata::Replicas;
+use klamm_storage::Log;
+use klamm_storage::cleaner::LogOwner;
 
 /// The value of [`Partition::suspicion`] while no read has met damage.
 pub(super) const NO_SUSPICION: Offset = Offset::MAX;

@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use super::Partition;
 use super::state::{Acks, State};
-use crate::base::ErrorCode;
-use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::ids::{LeaderEpoch, Offset};
-use crate::replica::waiters::{OffsetWaiters, Signal, Ticket};
+use crate::waiters::{OffsetWaiters, Signal, Ticket};
+use klamm_base::ErrorCode;
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::ids::{LeaderEpoch, Offset};
 
 /// What must happen to the records before an offset.
 #[derive(Clone, Copy, Debug)]

@@ -8,9 +8,9 @@ use std::path::Path;
 use uuid::Uuid;
 
 use super::{read_text, replace, uuid_text};
-use crate::base::disk::Disk;
-use crate::base::ids::BrokerId;
-use crate::storage::file_error::FileError;
+use crate::file_error::FileError;
+use klamm_base::disk::Disk;
+use klamm_base::ids::BrokerId;
 
 pub const FILE_NAME: &str = "meta.properties";
 
@@ -117,7 +117,7 @@ fn unescape(value: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::disk::RealDisk;
+    use klamm_base::disk::RealDisk;
 
     fn parsed(text: &str) -> Result<Option<MetaProperties>, FileError> {
         let dir = tempfile::tempdir().unwrap();

@@ -15,8 +15,8 @@ use std::fmt::Write;
 use std::io;
 use std::path::Path;
 
-use crate::base::disk::Disk;
-use crate::storage::file_error::FileError;
+use crate::file_error::FileError;
+use klamm_base::disk::Disk;
 
 const VERSION: &str = "0";
 

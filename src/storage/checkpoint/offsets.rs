@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::{read_lines, write_lines};
-use crate::base::disk::Disk;
-use crate::base::ids::{Offset, TopicPartition};
-use crate::storage::file_error::FileError;
+use crate::file_error::FileError;
+use klamm_base::disk::Disk;
+use klamm_base::ids::{Offset, TopicPartition};
 
 /// Recovery points: records below them need no recovery after an unclean shutdown.
 pub const RECOVERY_POINT: &str = "recovery-point-offset-checkpoint";
@@ -92,7 +92,7 @@ fn checksum(lines: &[String]) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::disk::RealDisk;
+    use klamm_base::disk::RealDisk;
 
     #[test]
     fn offsets_are_stored_in_kafkas_format() {

@@ -9,9 +9,9 @@
 use std::path::Path;
 
 use super::{read_text, replace, uuid_text};
-use crate::base::disk::Disk;
-use crate::base::ids::TopicId;
-use crate::storage::file_error::FileError;
+use crate::file_error::FileError;
+use klamm_base::disk::Disk;
+use klamm_base::ids::TopicId;
 
 pub const FILE_NAME: &str = "partition.metadata";
 
@@ -54,7 +54,7 @@ pub fn write(disk: &dyn Disk, dir: &Path, topic_id: TopicId) -> Result<(), FileE
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::disk::RealDisk;
+    use klamm_base::disk::RealDisk;
 
     #[test]
     fn topic_id_is_stored_in_kafkas_format() {

@@ -7,15 +7,15 @@ use std::sync::Arc;
 
 use super::cleaner::{Mapped, Stop, each_batch};
 use super::{CleanError, LogOwner, with_log};
-use crate::base::ids::Offset;
-use crate::storage::log::CleanerView;
-use crate::storage::scan::BadBatchReason;
-use crate::storage::segment::Segment;
-use crate::storage::transaction_ledger::Ledger;
+use crate::log::CleanerView;
+use crate::scan::BadBatchReason;
+use crate::segment::Segment;
+use crate::transaction_ledger::Ledger;
+use klamm_base::ids::Offset;
 
 /// Rebuilds the transaction indexes that differ from the records. Fails at damaged or missing records,
 /// and reports them to the owner. No compaction or repair of the log may run meanwhile.
-pub(in crate::storage) fn audit(
+pub(crate) fn audit(
     owner: &dyn LogOwner,
     pace: &dyn Fn(u64) -> Result<(), CleanError>,
 ) -> Result<(), CleanError> {

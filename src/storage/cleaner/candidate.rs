@@ -7,8 +7,8 @@
 //! the recovery point. The recovery point is klamm's own limit: above it, recovery treats gaps
 //! between offsets as damage, and could append removed records from the journal.
 
-use crate::base::ids::{Offset, TimestampMs};
-use crate::config::topic::TopicConfig;
+use klamm_base::config::topic::TopicConfig;
+use klamm_base::ids::{Offset, TimestampMs};
 
 /// The state of a log, without the contents of its segments.
 #[derive(Clone, Copy, Debug)]

@@ -15,15 +15,15 @@ use super::rewrite::{Output, prepare, rewrite};
 use super::stats::CleanerStats;
 use super::transactions::CleanedTransactions;
 use super::{LogOwner, with_log};
-use crate::base::ids::{Offset, TimestampMs};
-use crate::record::batches::Batch;
-use crate::record::records::records;
-use crate::storage::file_error::FileError;
-use crate::storage::log::{CleanerView, Log};
-use crate::storage::producer_state::last_record::LastRecords;
-use crate::storage::scan::LogScan;
-use crate::storage::segment::Segment;
-use crate::storage::transaction_index::AbortedTxn;
+use crate::file_error::FileError;
+use crate::log::{CleanerView, Log};
+use crate::producer_state::last_record::LastRecords;
+use crate::scan::LogScan;
+use crate::segment::Segment;
+use crate::transaction_index::AbortedTxn;
+use klamm_base::ids::{Offset, TimestampMs};
+use klamm_protocol::record::batches::Batch;
+use klamm_protocol::record::records::records;
 
 /// Called with the number of bytes read or written since the last call. Waits if necessary; an
 /// error stops the compaction.

@@ -4,12 +4,12 @@ use std::io;
 use std::path::PathBuf;
 
 use super::filter::BadBatch;
-use crate::base::ids::Offset;
-use crate::base::remedy::explained;
-use crate::storage::directory::{DirectoryOffline, LogDirectory, is_failed_read, is_refusal};
-use crate::storage::error::LogError;
-use crate::storage::file_error::FileError;
-use crate::storage::scan;
+use crate::directory::{DirectoryOffline, LogDirectory, is_failed_read, is_refusal};
+use crate::error::LogError;
+use crate::file_error::FileError;
+use crate::scan;
+use klamm_base::ids::Offset;
+use klamm_base::remedy::explained;
 
 /// Why a log was not compacted.
 #[derive(Debug, thiserror::Error)]
@@ -85,7 +85,7 @@ impl CleanError {
     }
 
     /// Classifies a write error; see [`LogDirectory::judge`].
-    pub(in crate::storage) fn of_write(error: FileError, directory: &LogDirectory) -> Self {
+    pub(crate) fn of_write(error: FileError, directory: &LogDirectory) -> Self {
         match directory.judge(error) {
             Ok((path, source)) => CleanError::Refused { path, source },
             Err(offline) => CleanError::Offline(offline),

@@ -12,20 +12,20 @@
 //!   records, or the last one of the cleaned part, whose offset it records. Then its header is
 //!   kept.
 //!
-//! Invariants: records keep their offsets and contents (see [`crate::record::retain`]); offsets
+//! Invariants: records keep their offsets and contents (see [`klamm_protocol::record::retain`]); offsets
 //! increase as before.
 
 use super::offset_map::OffsetMap;
 use super::transactions::{CleanedTransactions, Marker};
-use crate::base::ids::{Offset, TimestampMs};
-use crate::record::batch::BatchHeader;
-use crate::record::batches::{Batch, ChecksumMismatch};
-use crate::record::compression::{self, Codec, DecompressError};
-use crate::record::control::{ControlRecordType, MalformedControlRecord};
-use crate::record::records::{MalformedRecord, RecordRef, records};
-use crate::record::retain::{retain, retain_empty};
-use crate::storage::producer_state::last_record::LastRecords;
-use crate::storage::transaction_index::AbortedTxn;
+use crate::producer_state::last_record::LastRecords;
+use crate::transaction_index::AbortedTxn;
+use klamm_base::ids::{Offset, TimestampMs};
+use klamm_protocol::record::batch::BatchHeader;
+use klamm_protocol::record::batches::{Batch, ChecksumMismatch};
+use klamm_protocol::record::compression::{self, Codec, DecompressError};
+use klamm_protocol::record::control::{ControlRecordType, MalformedControlRecord};
+use klamm_protocol::record::records::{MalformedRecord, RecordRef, records};
+use klamm_protocol::record::retain::{retain, retain_empty};
 
 /// Limit on the decompressed size of a batch.
 const DECOMPRESSED_MAX: usize = 256 << 20;

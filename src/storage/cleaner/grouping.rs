@@ -4,7 +4,7 @@
 //! Invariants: every segment is in exactly one group, in order. A group of several segments stays
 //! within the limits for the segment and index sizes, and its offsets fit into one segment.
 
-use crate::base::ids::Offset;
+use klamm_base::ids::Offset;
 
 /// The sizes of a segment, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

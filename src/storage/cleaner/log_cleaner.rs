@@ -22,12 +22,12 @@ use super::schedule::{judge, roll_if_overdue, write_delete_horizon};
 use super::stats::CleanerStats;
 use super::throttle::Throttle;
 use super::{LogOwner, delete_old_segments, with_log, write_checkpoint};
-use crate::base::ids::{TimestampMs, TopicPartition};
-use crate::base::time::{Clock, Mono};
-use crate::config::def::cleaner::CleanerConfig;
-use crate::storage::checkpoint::offsets;
-use crate::storage::log::{CleanerView, Log};
-use crate::storage::shared::LogShared;
+use crate::checkpoint::offsets;
+use crate::log::{CleanerView, Log};
+use crate::shared::LogShared;
+use klamm_base::config::def::cleaner::CleanerConfig;
+use klamm_base::ids::{TimestampMs, TopicPartition};
+use klamm_base::time::{Clock, Mono};
 
 /// Bytes read or written between two checks whether to continue.
 const STRIDE: u64 = 256 << 10;
@@ -434,7 +434,7 @@ impl LogCleaner {
 
     /// Runs `repair`, which replaces segments of the log, unless the log is being compacted. After a
     /// success, compaction tries the log again.
-    pub(in crate::storage) fn repair<E: From<CleanError>>(
+    pub(crate) fn repair<E: From<CleanError>>(
         &self,
         log: &Arc<LogShared>,
         repair: impl FnOnce() -> Result<(), E>,

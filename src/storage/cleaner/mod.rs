@@ -38,7 +38,7 @@ pub use offset_map::OffsetMap;
 pub use stats::CleanerStats;
 
 use super::log::{CleanerView, Log};
-use crate::base::ids::{Offset, TimestampMs};
+use klamm_base::ids::{Offset, TimestampMs};
 
 /// The owner of a log, which guards it with a lock: a partition, or a test.
 pub trait LogOwner: Send + Sync {

@@ -11,7 +11,7 @@
 use hashbrown::HashTable;
 use twox_hash::XxHash3_128;
 
-use crate::base::ids::Offset;
+use klamm_base::ids::Offset;
 
 /// Bytes per entry: hash and offset.
 pub const ENTRY_BYTES: usize = 24;

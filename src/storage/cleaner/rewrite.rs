@@ -8,21 +8,21 @@ use std::sync::Arc;
 
 use super::error::{BadReason, CleanError};
 use super::{LogOwner, with_log, write_checkpoint};
-use crate::base::ids::{Offset, TimestampMs};
-use crate::record::batch::BatchHeader;
-use crate::storage::checkpoint::offsets;
-use crate::storage::error::LogError;
-use crate::storage::file_error::FileError;
-use crate::storage::log::{CleanerView, Log};
-use crate::storage::offset_index::relative_offset;
-use crate::storage::segment::Segment;
-use crate::storage::transaction_index::AbortedTxn;
+use crate::checkpoint::offsets;
+use crate::error::LogError;
+use crate::file_error::FileError;
+use crate::log::{CleanerView, Log};
+use crate::offset_index::relative_offset;
+use crate::segment::Segment;
+use crate::transaction_index::AbortedTxn;
+use klamm_base::ids::{Offset, TimestampMs};
+use klamm_protocol::record::batch::BatchHeader;
 
 /// Bytes per write.
 const WRITE_BYTES: usize = 1 << 20;
 
 /// Prepares a log for replacements of segments below `end`, which is not above its recovery point.
-pub(in crate::storage) fn prepare(
+pub(crate) fn prepare(
     owner: &dyn LogOwner,
     view: &CleanerView,
     end: Offset,
@@ -42,7 +42,7 @@ pub(in crate::storage) fn prepare(
 
 /// Replaces `old`, adjacent sealed segments of `view`, with one that `fill` writes. `permit` gets the
 /// result of `fill` under the log's lock, and decides whether the replacement happens.
-pub(in crate::storage) fn rewrite<T, E: From<CleanError>>(
+pub(crate) fn rewrite<T, E: From<CleanError>>(
     owner: &dyn LogOwner,
     view: &CleanerView,
     old: &[Arc<Segment>],
@@ -85,7 +85,7 @@ pub(in crate::storage) fn rewrite<T, E: From<CleanError>>(
 }
 
 /// The unwritten end of the new segment.
-pub(in crate::storage) struct Output<'a> {
+pub(crate) struct Output<'a> {
     view: &'a CleanerView,
     new: &'a Arc<Segment>,
     /// Append a batch here, then call [`Self::add`].

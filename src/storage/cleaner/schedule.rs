@@ -3,10 +3,10 @@
 use super::candidate::{LogToClean, Situation, log_to_clean};
 use super::error::CleanError;
 use super::{LogOwner, with_log, write_checkpoint};
-use crate::base::ids::{Offset, TimestampMs};
-use crate::storage::checkpoint::offsets;
-use crate::storage::file_error::FileError;
-use crate::storage::log::CleanerView;
+use crate::checkpoint::offsets;
+use crate::file_error::FileError;
+use crate::log::CleanerView;
+use klamm_base::ids::{Offset, TimestampMs};
 
 /// Rolls an active segment that is older than `segment.ms` without an append. Returns the updated
 /// view.

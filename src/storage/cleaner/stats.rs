@@ -1,7 +1,7 @@
 //! Results of a compaction (Kafka's `CleanerStats`), for log messages and metrics.
 
 use super::filter::Filtered;
-use crate::base::ids::{Offset, TimestampMs};
+use klamm_base::ids::{Offset, TimestampMs};
 
 /// Results of one compaction.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use crate::base::time::Mono;
+use klamm_base::time::Mono;
 
 /// How often the rate is checked.
 const INTERVAL: Duration = Duration::from_millis(300);

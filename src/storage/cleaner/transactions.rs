@@ -7,10 +7,10 @@
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap, HashSet};
 
-use crate::base::ids::{Offset, ProducerId};
-use crate::record::batch::BatchHeader;
-use crate::record::control::ControlRecordType;
-use crate::storage::transaction_index::AbortedTxn;
+use crate::transaction_index::AbortedTxn;
+use klamm_base::ids::{Offset, ProducerId};
+use klamm_protocol::record::batch::BatchHeader;
+use klamm_protocol::record::control::ControlRecordType;
 
 /// What to do with a transaction marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -121,8 +121,8 @@ impl CleanedTransactions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::batch::attributes;
     use ControlRecordType::{Abort, Commit, LeaderChange};
+    use klamm_protocol::record::batch::attributes;
 
     fn header(producer_id: ProducerId, offset: Offset, bits: i16) -> BatchHeader {
         let parsed = BatchHeader::parse(&[0; 61]).unwrap();

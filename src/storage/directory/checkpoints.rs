@@ -12,12 +12,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use parking_lot::Mutex;
 
 use super::LogDirectory;
-use crate::base::ids::{Offset, TopicPartition};
-use crate::storage::checkpoint::offsets;
-use crate::storage::file_error::FileError;
+use crate::checkpoint::offsets;
+use crate::file_error::FileError;
+use klamm_base::ids::{Offset, TopicPartition};
 
 /// Offsets by partition, for the logs of one directory.
-pub(in crate::storage) type Offsets = BTreeMap<TopicPartition, Offset>;
+pub(crate) type Offsets = BTreeMap<TopicPartition, Offset>;
 
 /// Checkpoints whose values must not be applied to a later log of the same name. Sizes are not
 /// listed: they are written at a clean shutdown and used only after one.
@@ -58,10 +58,7 @@ impl Checkpoints {
 impl LogDirectory {
     /// Reads a checkpoint. A damaged file counts as empty; the logs are then read from their start,
     /// as in Kafka.
-    pub(in crate::storage) fn read_checkpoint(
-        &self,
-        name: &'static str,
-    ) -> Result<Offsets, FileError> {
+    pub(crate) fn read_checkpoint(&self, name: &'static str) -> Result<Offsets, FileError> {
         let read = match offsets::read(&**self.disk(), &self.path.join(name)) {
             Err(error @ FileError::Damaged { .. }) => {
                 tracing::warn!(%error, "ignoring a damaged checkpoint");
@@ -74,7 +71,7 @@ impl LogDirectory {
     }
 
     /// Replaces a checkpoint with the result of `offsets`, unless nothing changed.
-    pub(in crate::storage) fn write_checkpoint(
+    pub(crate) fn write_checkpoint(
         &self,
         name: &'static str,
         offsets: impl FnOnce() -> Offsets,
@@ -98,7 +95,7 @@ impl LogDirectory {
 
     /// Changes a checkpoint and always writes it: after a failed write the file may differ from the
     /// contents in memory.
-    pub(in crate::storage) fn change_checkpoint(
+    pub(crate) fn change_checkpoint(
         &self,
         name: &'static str,
         change: impl FnOnce(&mut Offsets),
@@ -112,12 +109,12 @@ impl LogDirectory {
     }
 
     /// Preserves the checkpointed values of a log that could not be opened.
-    pub(in crate::storage) fn keep_checkpoints_of(&self, log: TopicPartition) {
+    pub(crate) fn keep_checkpoints_of(&self, log: TopicPartition) {
         self.checkpoints.unopened.lock().insert(log);
     }
 
     /// Removes the values of deleted logs from all checkpoints. After an error some may remain.
-    pub(in crate::storage) fn forget_checkpoints(
+    pub(crate) fn forget_checkpoints(
         &self,
         logs: &BTreeSet<TopicPartition>,
     ) -> Result<(), FileError> {
@@ -140,7 +137,7 @@ impl LogDirectory {
 
     /// Ensures that a checkpoint contains at most `offset` for a log. Writes the file only if its
     /// value is higher.
-    pub(in crate::storage) fn lower_checkpoint(
+    pub(crate) fn lower_checkpoint(
         &self,
         name: &'static str,
         log: &TopicPartition,
@@ -160,17 +157,13 @@ impl LogDirectory {
     }
 
     /// The checkpointed value of a log.
-    pub(in crate::storage) fn checkpointed(
-        &self,
-        name: &str,
-        log: &TopicPartition,
-    ) -> Option<Offset> {
+    pub(crate) fn checkpointed(&self, name: &str, log: &TopicPartition) -> Option<Offset> {
         let file = self.checkpoints.file(name).lock();
         file.as_ref()?.get(log).copied()
     }
 
     /// Sets a log's value for the next [`Self::write_noted`], and returns the previous value.
-    pub(in crate::storage) fn note_checkpoint(
+    pub(crate) fn note_checkpoint(
         &self,
         name: &'static str,
         log: &TopicPartition,
@@ -181,7 +174,7 @@ impl LogDirectory {
     }
 
     /// Reverts [`Self::note_checkpoint`], unless the value was lowered meanwhile.
-    pub(in crate::storage) fn take_back(
+    pub(crate) fn take_back(
         &self,
         name: &str,
         log: &TopicPartition,
@@ -202,7 +195,7 @@ impl LogDirectory {
     }
 
     /// Writes a checkpoint with the noted values.
-    pub(in crate::storage) fn write_noted(&self, name: &'static str) -> Result<(), FileError> {
+    pub(crate) fn write_noted(&self, name: &'static str) -> Result<(), FileError> {
         let mut file = self.checkpoints.file(name).lock();
         self.write(name, file.get_or_insert_default())
     }
@@ -220,9 +213,9 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::base::disk::Disk;
-    use crate::base::disk::simulated::SimulatedDisk;
-    use crate::storage::file_cache::FileCache;
+    use crate::file_cache::FileCache;
+    use klamm_base::disk::Disk;
+    use klamm_base::disk::simulated::SimulatedDisk;
 
     fn directory(disk: &SimulatedDisk) -> Arc<LogDirectory> {
         disk.create_dir_all(Path::new("/a")).unwrap();

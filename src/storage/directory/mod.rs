@@ -27,10 +27,10 @@ use super::file_error::FileError;
 use super::free_space::Room;
 use super::names::{FileKind, FileState, SegmentFile};
 use super::set_aside::SetAside;
-use crate::base::disk::{Disk, OpenMode};
-use crate::base::ids::{Offset, TimestampMs};
-pub(super) use crate::base::remedy::{is_out_of_descriptors, is_refusal};
-use crate::metrics::log::FlushMetrics;
+use klamm_base::disk::{Disk, OpenMode};
+use klamm_base::ids::{Offset, TimestampMs};
+use klamm_base::metrics::log::FlushMetrics;
+pub(super) use klamm_base::remedy::{is_out_of_descriptors, is_refusal};
 
 /// An empty file in a log directory: a write has failed, so the page cache may show data that is not
 /// on the disk.

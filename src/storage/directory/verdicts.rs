@@ -8,9 +8,9 @@
 use std::io::ErrorKind;
 
 use super::{LogDirectory, Offsets};
-use crate::base::ids::TopicPartition;
-use crate::storage::checkpoint::offsets;
-use crate::storage::file_error::FileError;
+use crate::checkpoint::offsets;
+use crate::file_error::FileError;
+use klamm_base::ids::TopicPartition;
 
 /// The verdicts that the controller does not know yet.
 pub(super) struct Verdicts {
@@ -20,7 +20,7 @@ pub(super) struct Verdicts {
 
 impl LogDirectory {
     /// The complete logs according to an earlier start that did not reach the controller.
-    pub(in crate::storage) fn read_verdicts(&self) -> Result<Option<Offsets>, FileError> {
+    pub(crate) fn read_verdicts(&self) -> Result<Option<Offsets>, FileError> {
         let path = self.path.join(offsets::COMPLETE);
         if !self.disk().exists(&path) {
             return Ok(None);
@@ -32,7 +32,7 @@ impl LogDirectory {
     }
 
     /// Sets the logs that are complete. `are_all`: the directory has no others and lacks none.
-    pub(in crate::storage) fn set_verdicts(
+    pub(crate) fn set_verdicts(
         &self,
         complete: impl Iterator<Item = TopicPartition>,
         are_all: bool,
@@ -44,7 +44,7 @@ impl LogDirectory {
     }
 
     /// Makes the verdicts durable, unless the next start would reach the same ones.
-    pub(in crate::storage) fn store_verdicts(&self) -> Result<(), FileError> {
+    pub(crate) fn store_verdicts(&self) -> Result<(), FileError> {
         if let Some(verdicts) = &mut *self.verdicts.lock()
             && verdicts.is_unwritten
         {
@@ -56,10 +56,7 @@ impl LogDirectory {
     }
 
     /// Records durably that a log, which is about to be created, is not complete.
-    pub(in crate::storage) fn store_verdict_of_new(
-        &self,
-        log: &TopicPartition,
-    ) -> Result<(), FileError> {
+    pub(crate) fn store_verdict_of_new(&self, log: &TopicPartition) -> Result<(), FileError> {
         if let Some(verdicts) = &mut *self.verdicts.lock() {
             let was_listed = verdicts.complete.remove(log).is_some();
             verdicts.is_unwritten |=
@@ -70,7 +67,7 @@ impl LogDirectory {
 
     /// Removes the verdicts, because the controller has stored them. If the removal does not
     /// survive a crash, the next start is only more careful than necessary.
-    pub(in crate::storage) fn forget_verdicts(&self) -> Result<(), FileError> {
+    pub(crate) fn forget_verdicts(&self) -> Result<(), FileError> {
         let mut verdicts = self.verdicts.lock();
         *verdicts = None;
         let path = self.path.join(offsets::COMPLETE);

@@ -11,10 +11,10 @@ use std::time::Instant;
 use super::gathering::Written;
 use super::segments::{start_writing, sync};
 use super::{tell, upkeep};
-use crate::base::ids::Offset;
-use crate::storage::file_error::FileError;
-use crate::storage::journal::{LARGEST_PART, NotWritten, Round};
-use crate::storage::shared::{Appended, Flusher, LogShared};
+use crate::file_error::FileError;
+use crate::journal::{LARGEST_PART, NotWritten, Round};
+use crate::shared::{Appended, Flusher, LogShared};
+use klamm_base::ids::Offset;
 
 /// A log in a round of the journal.
 struct Added {

@@ -1,13 +1,13 @@
-//! Adds and removes the [flush marks](crate::storage::flush_mark) of logs, many with one write.
+//! Adds and removes the [flush marks](crate::flush_mark) of logs, many with one write.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::segments::{start_writing, sync};
 use super::tell;
-use crate::storage::checkpoint::offsets;
-use crate::storage::file_error::FileError;
-use crate::storage::shared::{Flusher, LogShared};
+use crate::checkpoint::offsets;
+use crate::file_error::FileError;
+use crate::shared::{Flusher, LogShared};
 
 /// Logs that are synced before the next write of the marks. The first of ten thousand new logs
 /// should not wait for the last.

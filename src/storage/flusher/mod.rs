@@ -26,7 +26,7 @@ use self::gathering::Gathering;
 use super::directory::DirectoryOffline;
 use super::flush_queue::{Background, Hint};
 use super::shared::{Flusher, LogShared};
-use crate::base::ids::Offset;
+use klamm_base::ids::Offset;
 
 pub(super) use segments::{patiently, sync};
 pub(super) use upkeep::forget;
@@ -50,7 +50,7 @@ pub(super) fn run_background(flusher: &Flusher) {
 }
 
 /// Processes the queue until it is empty, for tests without threads.
-#[cfg(test)]
+#[cfg(debug_assertions)]
 pub(super) fn run_pending(flusher: &Flusher) {
     loop {
         let waiting = flusher.queue.take_urgent();

@@ -8,15 +8,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use crate::base::disk::OpenMode;
-use crate::base::ids::Offset;
-use crate::storage::checkpoint::partition_metadata;
-use crate::storage::directory::{DirectoryOffline, is_out_of_descriptors};
-use crate::storage::file_error::FileError;
-use crate::storage::flush_queue::Hint;
-use crate::storage::leader_epochs;
-use crate::storage::segment::Segment;
-use crate::storage::shared::LogShared;
+use crate::checkpoint::partition_metadata;
+use crate::directory::{DirectoryOffline, is_out_of_descriptors};
+use crate::file_error::FileError;
+use crate::flush_queue::Hint;
+use crate::leader_epochs;
+use crate::segment::Segment;
+use crate::shared::LogShared;
+use klamm_base::disk::OpenMode;
+use klamm_base::ids::Offset;
 
 const OUT_OF_DESCRIPTORS_TRIES: u32 = 1000;
 const OUT_OF_DESCRIPTORS_PAUSE: Duration = Duration::from_millis(10);
@@ -47,7 +47,7 @@ fn start_writing_one(log: &LogShared) {
 
 /// Syncs the segments of a log up to its current end and returns the new durable end; `None` if the
 /// log was truncated or deleted meanwhile, or if a file could not be opened.
-pub(in crate::storage) fn sync(log: &Arc<LogShared>) -> Result<Option<Offset>, DirectoryOffline> {
+pub(crate) fn sync(log: &Arc<LogShared>) -> Result<Option<Offset>, DirectoryOffline> {
     let directory = &log.home.directory;
     directory.check_online()?;
     let _alone = log.syncing.lock();
@@ -161,9 +161,7 @@ fn sync_files(log: &LogShared, dirty: &[Arc<Segment>]) -> Result<(), FileError> 
 
 /// Retries while no file descriptor is free: nothing was synced yet, so nothing is lost, and other
 /// threads will close files. Limited, so that a caller waiting for the flusher gets the error.
-pub(in crate::storage) fn patiently<T>(
-    attempt: impl Fn() -> Result<T, FileError>,
-) -> Result<T, FileError> {
+pub(crate) fn patiently<T>(attempt: impl Fn() -> Result<T, FileError>) -> Result<T, FileError> {
     for _ in 0..OUT_OF_DESCRIPTORS_TRIES {
         match attempt() {
             Err(FileError::Io { source, .. }) if is_out_of_descriptors(&source) => {

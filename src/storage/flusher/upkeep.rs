@@ -4,11 +4,11 @@ use std::io;
 use std::sync::Arc;
 
 use super::segments::{start_writing, sync};
-use crate::base::ids::Offset;
-use crate::storage::directory::DirectoryOffline;
-use crate::storage::journal::NotWritten;
-use crate::storage::journal::format::LogKey;
-use crate::storage::shared::{Flusher, LogShared};
+use crate::directory::DirectoryOffline;
+use crate::journal::NotWritten;
+use crate::journal::format::LogKey;
+use crate::shared::{Flusher, LogShared};
+use klamm_base::ids::Offset;
 
 const FORGET_TRIES: usize = 3;
 
@@ -84,7 +84,7 @@ fn remove(flusher: &Flusher) -> Result<(), DirectoryOffline> {
 
 /// Durably invalidates the entries of a log in the journal from `offset` on. Call it before
 /// different records can take these offsets.
-pub(in crate::storage) fn forget(
+pub(crate) fn forget(
     flusher: &Flusher,
     log: Option<LogKey>,
     offset: Offset,

@@ -19,8 +19,8 @@ use std::ops::Range;
 use bytes::Bytes;
 use uuid::Uuid;
 
-use crate::base::disk::BLOCK;
-use crate::base::ids::{Offset, TopicId};
+use klamm_base::disk::BLOCK;
+use klamm_base::ids::{Offset, TopicId};
 
 pub const VERSION: u16 = 1;
 const FILE_MAGIC: &[u8] = b"klammjnl";

@@ -42,8 +42,8 @@ use self::format::{Blocks, FileHeader, LogKey, RoundBuffer};
 use self::ring::Ring;
 pub(super) use self::round::{NotWritten, Round};
 use super::file_error::FileError;
-use crate::base::disk::{BLOCK, Disk, DiskFile, OpenMode, Space};
-use crate::base::ids::Offset;
+use klamm_base::disk::{BLOCK, Disk, DiskFile, OpenMode, Space};
+use klamm_base::ids::Offset;
 
 /// Name of the file in its log directory.
 pub const FILE_NAME: &str = "journal";

@@ -13,10 +13,10 @@ use uuid::Uuid;
 
 use super::FILE_NAME;
 use super::format::{BadHeader, Entry, FileHeader, LogKey, Round, RoundBuffer, live_rounds};
-use crate::base::disk::{BLOCK, Disk, OpenMode};
-use crate::base::ids::Offset;
-use crate::record::batches::batches;
-use crate::storage::file_error::FileError;
+use crate::file_error::FileError;
+use klamm_base::disk::{BLOCK, Disk, OpenMode};
+use klamm_base::ids::Offset;
+use klamm_protocol::record::batches::batches;
 
 /// Bytes per read. An unreadable block makes only this part unusable.
 const STEP: usize = 1 << 20;

@@ -8,7 +8,7 @@
 use std::collections::{HashMap, VecDeque};
 
 use super::format::LogKey;
-use crate::base::ids::Offset;
+use klamm_base::ids::Offset;
 
 /// The used part of a journal. `L` identifies a log to the caller.
 pub struct Ring<L> {
@@ -184,7 +184,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::base::random::Random;
+    use klamm_base::random::Random;
 
     fn key(partition: i32) -> LogKey {
         LogKey {

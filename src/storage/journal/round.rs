@@ -9,18 +9,18 @@ use parking_lot::MappedMutexGuard;
 
 use super::format::LogKey;
 use super::{FULL_ROUND, Journal, JournalFile};
-use crate::base::ids::Offset;
+use klamm_base::ids::Offset;
 
 /// Why a round was not written.
 #[derive(Debug)]
-pub(in crate::storage) enum NotWritten {
+pub(crate) enum NotWritten {
     /// Segments must be synced before there is space.
     Full,
     Failed(io::Error),
 }
 
 /// A round that is being built. Other users of the journal wait for it.
-pub(in crate::storage) struct Round<'a, L> {
+pub(crate) struct Round<'a, L> {
     journal: &'a Journal<L>,
     file: MappedMutexGuard<'a, JournalFile>,
     logs: Vec<(LogKey, Weak<L>, Offset)>,

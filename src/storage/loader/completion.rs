@@ -1,10 +1,10 @@
 //! Completes a log from the journal.
 
-use crate::base::ids::TimestampMs;
-use crate::storage::error::AppendError;
-use crate::storage::file_error::FileError;
-use crate::storage::journal::replay::Part;
-use crate::storage::log::Log;
+use crate::error::AppendError;
+use crate::file_error::FileError;
+use crate::journal::replay::Part;
+use crate::log::Log;
+use klamm_base::ids::TimestampMs;
 
 /// Appends the records that the log's segments lack.
 pub(super) fn complete(log: &mut Log, parts: &[Part], now: TimestampMs) -> Result<(), FileError> {

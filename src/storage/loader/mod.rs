@@ -28,10 +28,10 @@ use super::recovery::{Loss, complete_epochs, next_offset_of, rebuild_epochs, rep
 use super::segment::{LookupError, Segment, SegmentFiles};
 use super::shared::{Flusher, LogShared};
 use super::unsynced::Unsynced;
-use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::disk::DirEntry;
-use crate::base::ids::{Offset, TimestampMs, TopicId, TopicPartition};
-use crate::config::topic::TopicConfig;
+use klamm_base::config::topic::TopicConfig;
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::disk::DirEntry;
+use klamm_base::ids::{Offset, TimestampMs, TopicId, TopicPartition};
 
 /// How the previous process that used the log directory stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

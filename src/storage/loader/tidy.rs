@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use super::Loader;
-use crate::base::disk::{DirEntry, Disk, OpenMode};
-use crate::base::ids::Offset;
-use crate::storage::directory::LogHome;
-use crate::storage::file_error::FileError;
-use crate::storage::names::{FileKind, FileState, SegmentFile};
-use crate::storage::scan::LogScan;
+use crate::directory::LogHome;
+use crate::file_error::FileError;
+use crate::names::{FileKind, FileState, SegmentFile};
+use crate::scan::LogScan;
+use klamm_base::disk::{DirEntry, Disk, OpenMode};
+use klamm_base::ids::Offset;
 
 impl Loader<'_> {
     /// Removes deleted files, and completes or undoes interrupted segment replacements. Returns the

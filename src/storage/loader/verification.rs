@@ -4,18 +4,18 @@
 use std::sync::Arc;
 
 use super::{Checkpoints, LastStop, Loader};
-use crate::base::ids::Offset;
-use crate::config::topic::TopicConfig;
-use crate::record::batch::HEADER_LEN;
-use crate::storage::directory::LogHome;
-use crate::storage::file_error::FileError;
-use crate::storage::leader_epochs::LeaderEpochCache;
-use crate::storage::producer_state::ProducerStateManager;
-use crate::storage::recovery::{Loss, Verifier, replay_producers};
-use crate::storage::scan::{BadBatch, BadBatchReason};
-use crate::storage::segment::{LookupError, Segment};
-use crate::storage::set_aside::{Cut, Piece};
-use crate::storage::shared::LogShared;
+use crate::directory::LogHome;
+use crate::file_error::FileError;
+use crate::leader_epochs::LeaderEpochCache;
+use crate::producer_state::ProducerStateManager;
+use crate::recovery::{Loss, Verifier, replay_producers};
+use crate::scan::{BadBatch, BadBatchReason};
+use crate::segment::{LookupError, Segment};
+use crate::set_aside::{Cut, Piece};
+use crate::shared::LogShared;
+use klamm_base::config::topic::TopicConfig;
+use klamm_base::ids::Offset;
+use klamm_protocol::record::batch::HEADER_LEN;
 
 /// The verification of one log.
 pub(super) struct Verification<'a> {

@@ -8,17 +8,17 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 
 use super::Log;
-use crate::base::ids::*;
-use crate::record::batch::{BatchHeader, HEADER_LEN};
-use crate::record::validate::Validated;
-use crate::storage::error::{AppendError, LogError};
-use crate::storage::file_error::FileError;
-use crate::storage::flush_queue::Hint;
-use crate::storage::offset_index::relative_offset;
-use crate::storage::producer_state::{AppendOrigin, ProducerUpdates, VerificationGuard};
-use crate::storage::segment::Segment;
-use crate::storage::transaction_index::AbortedTxn;
-use crate::storage::transaction_marker::marker_of;
+use crate::error::{AppendError, LogError};
+use crate::file_error::FileError;
+use crate::flush_queue::Hint;
+use crate::offset_index::relative_offset;
+use crate::producer_state::{AppendOrigin, ProducerUpdates, VerificationGuard};
+use crate::segment::Segment;
+use crate::transaction_index::AbortedTxn;
+use crate::transaction_marker::marker_of;
+use klamm_base::ids::*;
+use klamm_protocol::record::batch::{BatchHeader, HEADER_LEN};
+use klamm_protocol::record::validate::Validated;
 
 /// Write-back is requested each time this many bytes have been written to a segment.
 const WRITE_BACK_STEP: u64 = 8 << 20;

@@ -17,15 +17,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::Log;
-use crate::base::ids::{Offset, TimestampMs};
-use crate::config::topic::TopicConfig;
-use crate::storage::error::LogError;
-use crate::storage::file_error::FileError;
-use crate::storage::flusher::patiently;
-use crate::storage::names::{FileState, PURGED_OFFSET};
-use crate::storage::producer_state::last_record::{LastRecord, LastRecords};
-use crate::storage::segment::Segment;
-use crate::storage::shared::LogShared;
+use crate::error::LogError;
+use crate::file_error::FileError;
+use crate::flusher::patiently;
+use crate::names::{FileState, PURGED_OFFSET};
+use crate::producer_state::last_record::{LastRecord, LastRecords};
+use crate::segment::Segment;
+use crate::shared::LogShared;
+use klamm_base::config::topic::TopicConfig;
+use klamm_base::ids::{Offset, TimestampMs};
 
 /// What compaction remembers about the tombstones and transaction markers of a log. To purge one is to
 /// remove it after its delete horizon.
@@ -48,7 +48,7 @@ impl Default for Rewrites {
 }
 
 /// A consistent snapshot of the log's state for the cleaner.
-pub(in crate::storage) struct CleanerView {
+pub(crate) struct CleanerView {
     pub shared: Arc<LogShared>,
     pub config: Arc<TopicConfig>,
     pub segments: Arc<Vec<Arc<Segment>>>,
@@ -82,7 +82,7 @@ impl CleanerView {
 }
 
 impl Log {
-    pub(in crate::storage) fn cleaner_view(&self) -> CleanerView {
+    pub(crate) fn cleaner_view(&self) -> CleanerView {
         CleanerView {
             shared: self.shared.clone(),
             config: self.config.clone(),
@@ -118,7 +118,7 @@ impl Log {
         self.rewrites.held_from.is_some_and(|held| held >= first)
     }
 
-    pub(in crate::storage) fn set_held_from(&mut self, offset: Option<Offset>) {
+    pub(crate) fn set_held_from(&mut self, offset: Option<Offset>) {
         self.rewrites.held_from = offset;
     }
 
@@ -156,7 +156,7 @@ impl Log {
 
     /// Rolls the active segment of an idle log if the log still matches `view`; returns whether it
     /// did. Without appends the segment would never roll, and its records would never be compacted.
-    pub(in crate::storage) fn roll_as_seen(
+    pub(crate) fn roll_as_seen(
         &mut self,
         view: &CleanerView,
         now: TimestampMs,
@@ -170,7 +170,7 @@ impl Log {
 
     /// The last batch of each active producer, which compaction must keep
     /// (`UnifiedLog.lastRecordsOfActiveProducers`).
-    pub(in crate::storage) fn last_records_of_active_producers(&self) -> LastRecords {
+    pub(crate) fn last_records_of_active_producers(&self) -> LastRecords {
         let last = self.producers.producers().map(|(id, entry)| {
             let last_data_offset = entry.last_batch().map(|batch| batch.last_offset);
             (
@@ -190,7 +190,7 @@ impl Log {
     ///
     /// After an error, `new` may hold the only copy of the records. The directory is then offline,
     /// and the loader decides about the files at the next start.
-    pub(in crate::storage) fn replace_segments(
+    pub(crate) fn replace_segments(
         &mut self,
         new: &Arc<Segment>,
         old: &[Arc<Segment>],

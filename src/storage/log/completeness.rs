@@ -1,15 +1,15 @@
 //! What a replica can prove about its log: the verdict of the start, and the
-//! [flush mark](crate::storage::flush_mark) that prepares the next one.
+//! [flush mark](crate::flush_mark) that prepares the next one.
 
 use super::Log;
-use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::disk::OpenMode;
-use crate::storage::directory::LogHome;
-use crate::storage::names::DAMAGED;
+use crate::directory::LogHome;
+use crate::names::DAMAGED;
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::disk::OpenMode;
 
 /// The state in which recovery found a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::storage) enum Condition {
+pub(crate) enum Condition {
     Intact,
     /// Recovery removed an invalid end or appended records from the journal.
     Repaired,
@@ -20,7 +20,7 @@ pub(in crate::storage) enum Condition {
 impl Log {
     /// Whether it was proven at start that the log has every record that this replica ever
     /// confirmed. False for a log that this process created. A false verdict survives restarts
-    /// until [`crate::storage::LogManager::set_broker_epoch`], which does not change the result for
+    /// until [`crate::LogManager::set_broker_epoch`], which does not change the result for
     /// this process.
     pub fn is_complete(&self) -> bool {
         self.is_proven
@@ -39,7 +39,7 @@ impl Log {
         self.is_start_in_doubt || (self.is_damaged() && self.log_start_offset() > 0)
     }
 
-    pub(in crate::storage) fn doubt_start(&mut self) {
+    pub(crate) fn doubt_start(&mut self) {
         self.is_start_in_doubt = true;
     }
 
@@ -59,26 +59,26 @@ impl Log {
 
     /// For a log whose flush mark was found at start. It keeps the mark until its owner decides
     /// otherwise.
-    pub(in crate::storage) fn restore_flush_mark(&mut self) {
+    pub(crate) fn restore_flush_mark(&mut self) {
         (self.flush_on_ack, self.is_replicated) = (true, true);
         self.shared.flush_mark.restore();
     }
 
-    pub(in crate::storage) fn condition(&self) -> Condition {
+    pub(crate) fn condition(&self) -> Condition {
         self.condition
     }
 
-    pub(in crate::storage) fn note_condition(&mut self, condition: Condition) {
+    pub(crate) fn note_condition(&mut self, condition: Condition) {
         self.condition = self.condition.max(condition);
     }
 
     /// Sets whether nothing that the replica confirmed can have been lost unnoticed.
-    pub(in crate::storage) fn set_proven(&mut self, is_proven: bool) {
+    pub(crate) fn set_proven(&mut self, is_proven: bool) {
         self.is_proven = is_proven;
     }
 
     /// Marks the log as damaged, also for the next start.
-    pub(in crate::storage) fn mark_damaged(&mut self) {
+    pub(crate) fn mark_damaged(&mut self) {
         self.condition = Condition::Damaged;
         store_damage(self.home());
     }
@@ -86,7 +86,7 @@ impl Log {
 
 /// Creates the file that marks a log as damaged. If that fails, the verdicts of the directory still
 /// record that the log is not complete.
-pub(in crate::storage) fn store_damage(home: &LogHome) {
+pub(crate) fn store_damage(home: &LogHome) {
     let (disk, dir) = (home.disk(), home.dir());
     let created = disk.open(&dir.join(DAMAGED), OpenMode::ReadWrite);
     if let Err(error) = created.and_then(|_| disk.sync_dir(&dir)) {

@@ -5,15 +5,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::Log;
-use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::ids::{Offset, TimestampMs, TopicId};
-use crate::storage::checkpoint::partition_metadata;
-use crate::storage::directory::is_refusal;
-use crate::storage::error::LogError;
-use crate::storage::file_error::FileError;
-use crate::storage::flusher;
-use crate::storage::segment::Segment;
-use crate::storage::unsynced::Unsynced;
+use crate::checkpoint::partition_metadata;
+use crate::directory::is_refusal;
+use crate::error::LogError;
+use crate::file_error::FileError;
+use crate::flusher;
+use crate::segment::Segment;
+use crate::unsynced::Unsynced;
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::ids::{Offset, TimestampMs, TopicId};
 
 /// A checkpoint includes a producer snapshot after this many bytes since the last one.
 const SNAPSHOT_EVERY: u64 = 8 << 20;
@@ -154,7 +154,7 @@ impl Log {
     }
 
     /// Writes everything that is still in memory, so that the log can be opened again without
-    /// reading its records. [`crate::storage::LogManager::shutdown`] then makes the files durable.
+    /// reading its records. [`crate::LogManager::shutdown`] then makes the files durable.
     /// A closed log rejects appends.
     pub fn close(&mut self) -> Result<(), LogError> {
         if self.shared.closed.load(Ordering::Relaxed) || self.shared.is_deleted() {
@@ -191,13 +191,9 @@ impl Log {
 
     /// Deletes the log: renames its directory, and schedules its files for removal after
     /// `file.delete.delay.ms`. Existing read plans still work.
-    pub(in crate::storage) fn delete(
-        &mut self,
-        unique: u128,
-        now: TimestampMs,
-    ) -> Result<PathBuf, LogError> {
+    pub(crate) fn delete(&mut self, unique: u128, now: TimestampMs) -> Result<PathBuf, LogError> {
         self.check_online()?;
-        let name = crate::storage::names::delete_dir_name(self.partition(), unique);
+        let name = crate::names::delete_dir_name(self.partition(), unique);
         let to = self.directory().path().join(name);
         self.shared.deleted.store(true, Ordering::Release);
         self.rename_directory(&to)?;
@@ -210,16 +206,13 @@ impl Log {
 
     /// Renames the directory so that the log is no longer served but keeps its data; an operator
     /// decides what happens to it. Returns the new path.
-    pub(in crate::storage) fn put_aside(&mut self, unique: u128) -> Result<PathBuf, LogError> {
+    pub(crate) fn put_aside(&mut self, unique: u128) -> Result<PathBuf, LogError> {
         // Recovery completes only logs that are in use.
         flusher::sync(&self.shared)?;
         let to = self
             .directory()
             .path()
-            .join(crate::storage::names::stray_dir_name(
-                self.partition(),
-                unique,
-            ));
+            .join(crate::names::stray_dir_name(self.partition(), unique));
         self.shared.deleted.store(true, Ordering::Release);
         self.rename_directory(&to)?;
         Ok(to)

@@ -7,16 +7,16 @@
 use std::sync::Arc;
 
 use super::Log;
-use crate::base::disk::DiskMap;
-use crate::base::ids::*;
-use crate::record::batch::BatchHeader;
-use crate::record::batches::{Batch, batches};
-use crate::record::compression::{self, Codec};
-use crate::record::records::records;
-use crate::storage::error::ReadError;
-use crate::storage::file_error::FileError;
-use crate::storage::names::FileKind;
-use crate::storage::segment::{LookupError, Segment};
+use crate::error::ReadError;
+use crate::file_error::FileError;
+use crate::names::FileKind;
+use crate::segment::{LookupError, Segment};
+use klamm_base::disk::DiskMap;
+use klamm_base::ids::*;
+use klamm_protocol::record::batch::BatchHeader;
+use klamm_protocol::record::batches::{Batch, batches};
+use klamm_protocol::record::compression::{self, Codec};
+use klamm_protocol::record::records::records;
 
 /// Bytes of the log searched at once.
 const WINDOW: u64 = 1 << 20;

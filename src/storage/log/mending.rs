@@ -1,12 +1,12 @@
 //! What a log knows about its own gaps and indexes, and the failed reads that a
-//! [repair](crate::storage::scrub) can help.
+//! [repair](crate::scrub) can help.
 
 use super::Log;
-use crate::base::ids::Offset;
-use crate::storage::checkpoint::offsets;
-use crate::storage::directory::is_failed_read;
-use crate::storage::error::ReadError;
-use crate::storage::shared::LogShared;
+use crate::checkpoint::offsets;
+use crate::directory::is_failed_read;
+use crate::error::ReadError;
+use crate::shared::LogShared;
+use klamm_base::ids::Offset;
 
 /// Not stored: a start doubts everything again.
 pub(super) struct Doubts {
@@ -49,26 +49,26 @@ impl Log {
         }
     }
 
-    pub(in crate::storage) fn note_gaps_below(&mut self, offset: Offset) {
+    pub(crate) fn note_gaps_below(&mut self, offset: Offset) {
         self.doubts.compacted_to = self.doubts.compacted_to.max(offset);
     }
 
     /// Compaction explains gaps below this offset.
-    pub(in crate::storage) fn compacted_to(&self) -> Offset {
+    pub(crate) fn compacted_to(&self) -> Offset {
         self.doubts.compacted_to
     }
 
     /// Whether old segments have lost bytes, and compaction no longer explains any gap.
-    pub(in crate::storage) fn is_shortened(&self) -> bool {
+    pub(crate) fn is_shortened(&self) -> bool {
         self.doubts.is_shortened
     }
 
-    pub(in crate::storage) fn set_shortened(&mut self, is_shortened: bool) {
+    pub(crate) fn set_shortened(&mut self, is_shortened: bool) {
         self.doubts.is_shortened = is_shortened;
     }
 
     /// Readers must not skip an offset from this one on.
-    pub(in crate::storage) fn complete_from(&self) -> Offset {
+    pub(crate) fn complete_from(&self) -> Offset {
         let known = match self.is_shortened() {
             true => 0,
             false => self.doubts.compacted_to.max(self.doubts.accepted_to),
@@ -79,11 +79,11 @@ impl Log {
         }
     }
 
-    pub(in crate::storage) fn is_audited(&self) -> bool {
+    pub(crate) fn is_audited(&self) -> bool {
         self.doubts.is_audited
     }
 
-    pub(in crate::storage) fn set_audited(&mut self, is_audited: bool) {
+    pub(crate) fn set_audited(&mut self, is_audited: bool) {
         self.doubts.is_audited = is_audited;
     }
 }

@@ -38,8 +38,8 @@ use super::leader_epochs::LeaderEpochCache;
 use super::producer_state::ProducerStateManager;
 use super::segment::{LookupError, Segment};
 use super::shared::{FlushListener, LogShared};
-use crate::base::ids::{Offset, TimestampMs, TopicId, TopicPartition};
-use crate::config::topic::TopicConfig;
+use klamm_base::config::topic::TopicConfig;
+use klamm_base::ids::{Offset, TimestampMs, TopicId, TopicPartition};
 
 pub use append::LogAppendInfo;
 pub(super) use compaction::CleanerView;

@@ -3,13 +3,13 @@
 use std::sync::atomic::Ordering;
 
 use super::Log;
-use crate::base::ids::{LeaderEpoch, Offset, TimestampMs};
-use crate::storage::error::LogError;
-use crate::storage::leader_epochs::{EpochEnd, EpochEntry};
-use crate::storage::producer_state::{
+use crate::error::LogError;
+use crate::leader_epochs::{EpochEnd, EpochEntry};
+use crate::producer_state::{
     FirstOfTransaction, ProducerStateError, ProducerStateManager, VerificationGuard,
 };
-use crate::storage::unsynced::Unsynced;
+use crate::unsynced::Unsynced;
+use klamm_base::ids::{LeaderEpoch, Offset, TimestampMs};
 
 impl Log {
     // ---- Offsets ----

@@ -20,14 +20,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::Log;
-use crate::base::disk::{self, DiskMap};
-use crate::base::ids::Offset;
-use crate::storage::directory::LogHome;
-use crate::storage::error::ReadError;
-use crate::storage::file_error::FileError;
-use crate::storage::names::FileKind;
-use crate::storage::segment::{Expected, Flaw, LookupError, Segment};
-use crate::storage::transaction_index::AbortedTxn;
+use crate::directory::LogHome;
+use crate::error::ReadError;
+use crate::file_error::FileError;
+use crate::names::FileKind;
+use crate::segment::{Expected, Flaw, LookupError, Segment};
+use crate::transaction_index::AbortedTxn;
+use klamm_base::disk::{self, DiskMap};
+use klamm_base::ids::Offset;
 
 /// Bytes this close to the end of the log are assumed to be in the page cache if this process wrote
 /// them.

@@ -7,11 +7,11 @@ use bytes::Bytes;
 
 use super::Log;
 use super::append::LogAppendInfo;
-use crate::base::ids::*;
-use crate::record::batches::{Batch, batches};
-use crate::storage::error::AppendError;
-use crate::storage::producer_state::{AppendOrigin, ProducerUpdates};
-use crate::storage::transaction_marker::marker_of;
+use crate::error::AppendError;
+use crate::producer_state::{AppendOrigin, ProducerUpdates};
+use crate::transaction_marker::marker_of;
+use klamm_base::ids::*;
+use klamm_protocol::record::batches::{Batch, batches};
 
 impl Log {
     /// Appends complete batches fetched from the leader of `leader_epoch`, whose offsets must

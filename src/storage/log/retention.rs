@@ -11,10 +11,10 @@
 use std::sync::atomic::Ordering;
 
 use super::Log;
-use crate::base::ids::{Offset, TimestampMs};
-use crate::storage::directory::is_failed_read;
-use crate::storage::error::LogError;
-use crate::storage::segment::Segment;
+use crate::directory::is_failed_read;
+use crate::error::LogError;
+use crate::segment::Segment;
+use klamm_base::ids::{Offset, TimestampMs};
 
 impl Log {
     /// Deletes the oldest segment if its base offset is below `before` and retention does not keep

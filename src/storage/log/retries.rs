@@ -4,10 +4,10 @@
 //! After a start or a truncation, the others are therefore searched in the log (decision 0014).
 
 use super::Log;
-use crate::base::ids::Offset;
-use crate::record::batch::BatchHeader;
-use crate::record::batches::batches;
-use crate::storage::producer_state::{BatchMetadata, WINDOW};
+use crate::producer_state::{BatchMetadata, WINDOW};
+use klamm_base::ids::Offset;
+use klamm_protocol::record::batch::BatchHeader;
+use klamm_protocol::record::batches::batches;
 
 /// Most bytes to search. Other appends to this log wait meanwhile.
 const SEARCHED_BYTES: usize = 16 << 20;

@@ -1,6 +1,6 @@
 //! Truncates the end of a log: for followers whose log has diverged from the leader's.
 //!
-//! The records are [set aside](crate::storage::set_aside) first. Then the log end offset and the
+//! The records are [set aside](crate::set_aside) first. Then the log end offset and the
 //! checkpoints are lowered, so that no reader sees records that are about to be removed. Then later
 //! segments are removed, the last one first, and the segment with the new end is truncated. Each
 //! step is durable before the next. After a crash at any point the log is only shorter, and
@@ -10,14 +10,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::Log;
-use crate::base::ids::{Offset, TimestampMs};
-use crate::storage::checkpoint::offsets;
-use crate::storage::error::LogError;
-use crate::storage::file_error::FileError;
-use crate::storage::flusher;
-use crate::storage::recovery;
-use crate::storage::segment::Segment;
-use crate::storage::set_aside::{Cut, Piece};
+use crate::checkpoint::offsets;
+use crate::error::LogError;
+use crate::file_error::FileError;
+use crate::flusher;
+use crate::recovery;
+use crate::segment::Segment;
+use crate::set_aside::{Cut, Piece};
+use klamm_base::ids::{Offset, TimestampMs};
 
 /// Free space for the checkpoints and other small files that a truncation writes.
 const ROOM: u64 = 128 << 10;

@@ -13,13 +13,13 @@ use std::sync::atomic::Ordering;
 use super::logs::judge;
 use super::stop_marker::LastRun;
 use super::{Known, LogManager, ManagedDir};
-use crate::base::ids::{Offset, TopicPartition};
-use crate::storage::checkpoint::offsets;
-use crate::storage::directory::{LogDirectory, Offsets};
-use crate::storage::error::LogError;
-use crate::storage::file_error::FileError;
-use crate::storage::loader::{Checkpoints, LastStop};
-use crate::storage::shared::LogShared;
+use crate::checkpoint::offsets;
+use crate::directory::{LogDirectory, Offsets};
+use crate::error::LogError;
+use crate::file_error::FileError;
+use crate::loader::{Checkpoints, LastStop};
+use crate::shared::LogShared;
+use klamm_base::ids::{Offset, TopicPartition};
 
 /// The checkpoints of a directory as the previous process left them.
 pub(super) struct DirCheckpoints {
@@ -169,8 +169,8 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-    use crate::base::disk::simulated::SimulatedDisk;
-    use crate::storage::{LogManagerConfig, Opened};
+    use crate::{LogManagerConfig, Opened};
+    use klamm_base::disk::simulated::SimulatedDisk;
 
     #[test]
     fn checkpoint_excludes_logs_deleted_after_listing() {

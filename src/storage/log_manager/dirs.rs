@@ -8,12 +8,12 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::LogManagerConfig;
-use crate::base::disk::{Disk, LockAttempt};
-use crate::base::ids::{TopicId, TopicPartition};
-use crate::storage::checkpoint::meta_properties::{self, MetaProperties};
-use crate::storage::checkpoint::{partition_metadata, uuid_text};
-use crate::storage::file_error::FileError;
-use crate::storage::names::{LogDirName, partition_of_stray};
+use crate::checkpoint::meta_properties::{self, MetaProperties};
+use crate::checkpoint::{partition_metadata, uuid_text};
+use crate::file_error::FileError;
+use crate::names::{LogDirName, partition_of_stray};
+use klamm_base::disk::{Disk, LockAttempt};
+use klamm_base::ids::{TopicId, TopicPartition};
 
 const LOCK: &str = ".lock";
 

@@ -10,18 +10,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::{Known, LogManager, ManagedDir, Undeleted};
-use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::ids::{TimestampMs, TopicId, TopicPartition};
-use crate::config::topic::TopicConfig;
-use crate::storage::directory::{LogDirectory, LogHome};
-use crate::storage::error::LogError;
-use crate::storage::file_error::FileError;
-use crate::storage::flusher;
-use crate::storage::journal::format::LogKey;
-use crate::storage::journal::replay::{self, Replay};
-use crate::storage::loader::{CreateError, LastStop, Loader};
-use crate::storage::log::Log;
-use crate::storage::names::{delete_dir_name, log_dir_name, stray_dir_name};
+use crate::directory::{LogDirectory, LogHome};
+use crate::error::LogError;
+use crate::file_error::FileError;
+use crate::flusher;
+use crate::journal::format::LogKey;
+use crate::journal::replay::{self, Replay};
+use crate::loader::{CreateError, LastStop, Loader};
+use crate::log::Log;
+use crate::names::{delete_dir_name, log_dir_name, stray_dir_name};
+use klamm_base::config::topic::TopicConfig;
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::ids::{TimestampMs, TopicId, TopicPartition};
 
 /// A log that could not be opened at start. It is not modified and keeps its name.
 pub struct UnopenedLog {

@@ -37,9 +37,9 @@ use super::log::{Log, LogSettings};
 use super::recovery::Loss;
 use super::set_aside::SetAsideRecords;
 use super::shared::{Flusher, LogShared};
-use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::disk::{DiskFile, Space};
-use crate::base::ids::{BrokerId, TimestampMs, TopicId, TopicPartition};
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::disk::{DiskFile, Space};
+use klamm_base::ids::{BrokerId, TimestampMs, TopicId, TopicPartition};
 
 pub use dirs::{OpenError, UnusableDirectory};
 pub use logs::UnopenedLog;
@@ -218,7 +218,7 @@ impl LogManager {
         previous.expect("there is at least one directory")
     }
 
-    #[cfg(test)]
+    #[cfg(debug_assertions)]
     pub fn lacks_records(&self) -> bool {
         self.lacks_records
     }
@@ -288,7 +288,7 @@ impl LogManager {
     }
 
     /// Creates the journals before they are worth it. `None` if the disk fails.
-    #[cfg(test)]
+    #[cfg(debug_assertions)]
     pub fn create_journals(&self, bytes: u64) -> Option<()> {
         self.set_journal_bytes(bytes);
         self.flushers().try_for_each(
@@ -301,7 +301,7 @@ impl LogManager {
         )
     }
 
-    #[cfg(test)]
+    #[cfg(debug_assertions)]
     pub(super) fn flushers(&self) -> impl Iterator<Item = &Flusher> {
         self.dirs.iter().map(|dir| &*dir.flusher)
     }

@@ -18,23 +18,23 @@ use super::stop_marker::{self, Epochs, LastRun};
 use super::threads::in_parallel;
 use super::verdicts::Evidence;
 use super::{Known, LogManager, LogManagerConfig, ManagedDir, Opened, OpenedLog, page_cache};
-use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::disk::Disk;
-use crate::base::ids::{TimestampMs, TopicPartition};
-use crate::base::remedy::{explained, is_refusal};
-use crate::base::tasks::spawn_vital_thread;
-use crate::config::topic::TopicConfig;
-use crate::storage::checkpoint::offsets;
-use crate::storage::directory::{LogDirectory, LogHome, WRITE_FAILED};
-use crate::storage::file_cache::FileCache;
-use crate::storage::file_error::FileError;
-use crate::storage::flusher;
-use crate::storage::journal;
-use crate::storage::journal::replay::{self, Replay};
-use crate::storage::loader::{LastStop, Loader};
-use crate::storage::log::Condition;
-use crate::storage::names::log_dir_name;
-use crate::storage::shared::Flusher;
+use crate::checkpoint::offsets;
+use crate::directory::{LogDirectory, LogHome, WRITE_FAILED};
+use crate::file_cache::FileCache;
+use crate::file_error::FileError;
+use crate::flusher;
+use crate::journal;
+use crate::journal::replay::{self, Replay};
+use crate::loader::{LastStop, Loader};
+use crate::log::Condition;
+use crate::names::log_dir_name;
+use crate::shared::Flusher;
+use klamm_base::config::topic::TopicConfig;
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::disk::Disk;
+use klamm_base::ids::{TimestampMs, TopicPartition};
+use klamm_base::remedy::{explained, is_refusal};
+use klamm_base::tasks::spawn_vital_thread;
 
 struct OpenedDir {
     dir: ManagedDir,
@@ -63,7 +63,7 @@ impl LogManager {
     }
 
     /// As [`open`](Self::open), but nothing is flushed in the background.
-    pub(crate) fn open_without_flushers(
+    pub fn open_without_flushers(
         disk: Arc<dyn Disk>,
         config: LogManagerConfig,
         topic_config: &(dyn Fn(&str) -> Arc<TopicConfig> + Sync),
@@ -140,7 +140,7 @@ impl LogManager {
     }
 
     /// Does what the flushers would do now, for tests without threads.
-    #[cfg(test)]
+    #[cfg(debug_assertions)]
     pub fn flush_pending(&self) {
         self.flushers().for_each(flusher::run_pending);
     }

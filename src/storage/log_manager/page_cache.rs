@@ -9,14 +9,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::threads::in_parallel;
-use crate::base::disk::{BLOCK, Disk, DiskFile, OpenMode};
-use crate::base::ids::TopicPartition;
-use crate::storage::checkpoint::{meta_properties, partition_metadata};
-use crate::storage::directory::LogDirectory;
-use crate::storage::file_error::FileError;
-use crate::storage::journal::format::LogKey;
-use crate::storage::journal::replay::Replay;
-use crate::storage::names::{FileKind, FileState, SegmentFile, log_dir_name};
+use crate::checkpoint::{meta_properties, partition_metadata};
+use crate::directory::LogDirectory;
+use crate::file_error::FileError;
+use crate::journal::format::LogKey;
+use crate::journal::replay::Replay;
+use crate::names::{FileKind, FileState, SegmentFile, log_dir_name};
+use klamm_base::disk::{BLOCK, Disk, DiskFile, OpenMode};
+use klamm_base::ids::TopicPartition;
 
 /// Bytes per read of a comparison.
 const STEP: u64 = 1 << 20;

@@ -8,12 +8,12 @@ use std::sync::atomic::Ordering;
 use super::stop_marker::{self, Epochs};
 use super::threads::in_parallel;
 use super::{Known, LogManager, ManagedDir, checkpoints, page_cache};
-use crate::storage::checkpoint::offsets;
-use crate::storage::error::LogError;
-use crate::storage::file_error::FileError;
-use crate::storage::journal;
-use crate::storage::names::DAMAGED;
-use crate::storage::shared::LogShared;
+use crate::checkpoint::offsets;
+use crate::error::LogError;
+use crate::file_error::FileError;
+use crate::journal;
+use crate::names::DAMAGED;
+use crate::shared::LogShared;
 
 impl LogManager {
     /// Records the broker epoch of this process, which the next start reports to the controller.

@@ -3,16 +3,16 @@
 //! A log is complete if it is not damaged, and
 //! - the stop was clean and recorded this log, or
 //! - the page cache survived and the log needed no repair, or
-//! - the log has a [flush mark](crate::storage::flush_mark) and the journal is intact.
+//! - the log has a [flush mark](crate::flush_mark) and the journal is intact.
 //!
 //! A log that an earlier start found incomplete stays so until the controller knows it.
 
 use super::checkpoints::DirCheckpoints;
 use super::stop_marker::LastRun;
-use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::storage::directory::Offsets;
-use crate::storage::loader::LastStop;
-use crate::storage::log::{Condition, Log};
+use crate::directory::Offsets;
+use crate::loader::LastStop;
+use crate::log::{Condition, Log};
+use klamm_base::deliberate_bug::{Bug, has_bug};
 
 /// What a log directory reveals about all its logs.
 pub(super) struct Evidence<'a> {

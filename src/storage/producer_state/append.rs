@@ -17,10 +17,10 @@ use smallvec::SmallVec;
 use super::entry::{BatchMetadata, ProducerStateEntry};
 use super::origin::AppendOrigin;
 use super::verification::VerificationState;
-use crate::base::ErrorCode;
-use crate::base::ids::*;
-use crate::record::batch::BatchHeader;
-use crate::record::control::{EndTransactionMarker, TransactionResult};
+use klamm_base::ErrorCode;
+use klamm_base::ids::*;
+use klamm_protocol::record::batch::BatchHeader;
+use klamm_protocol::record::control::{EndTransactionMarker, TransactionResult};
 
 /// Why a producer may not append a batch.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -7,8 +7,8 @@
 
 use smallvec::SmallVec;
 
-use crate::base::ids::*;
-use crate::record::batch::BatchHeader;
+use klamm_base::ids::*;
+use klamm_protocol::record::batch::BatchHeader;
 
 /// Number of batches kept to detect retries: the maximum number of in-flight requests of an
 /// idempotent producer.

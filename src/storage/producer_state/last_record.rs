@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use crate::base::ids::{Offset, ProducerEpoch, ProducerId};
+use klamm_base::ids::{Offset, ProducerEpoch, ProducerId};
 
 /// The last known state of a producer: the last offset of its data in the current epoch, if any
 /// (`LastRecord`).

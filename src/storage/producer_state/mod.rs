@@ -30,7 +30,7 @@ pub use snapshot::{
 pub use transactions::LATE_TRANSACTION_BUFFER_MS;
 pub use verification::{FirstOfTransaction, VerificationGuard, VerificationState};
 
-pub use crate::record::control::TimedMarker;
+pub use klamm_protocol::record::control::TimedMarker;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -38,8 +38,8 @@ use foldhash::fast::RandomState;
 use smallvec::SmallVec;
 
 use self::append::ProducerAppendInfo;
-use crate::base::ids::{Offset, ProducerId, TimestampMs};
-use crate::record::batch::BatchHeader;
+use klamm_base::ids::{Offset, ProducerId, TimestampMs};
+use klamm_protocol::record::batch::BatchHeader;
 
 /// The producer state of a partition; see the module.
 #[derive(Debug, Default)]

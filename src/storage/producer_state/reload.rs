@@ -13,9 +13,9 @@ use smallvec::SmallVec;
 use super::append::TxnMetadata;
 use super::entry::ProducerStateEntry;
 use super::{ProducerStateManager, snapshot};
-use crate::base::disk::{Disk, OpenMode};
-use crate::base::ids::{Offset, ProducerId};
-use crate::storage::file_error::FileError;
+use crate::file_error::FileError;
+use klamm_base::disk::{Disk, OpenMode};
+use klamm_base::ids::{Offset, ProducerId};
 
 impl ProducerStateManager {
     /// Offsets of the snapshots in the directory.

@@ -10,7 +10,7 @@
 //! Only the last batch of each producer is stored. `log/retries.rs` finds earlier ones in the log.
 
 use super::entry::{BatchMetadata, ProducerStateEntry};
-use crate::base::ids::{Offset, ProducerId};
+use klamm_base::ids::{Offset, ProducerId};
 
 /// Suffix of snapshot files.
 pub const SUFFIX: &str = ".snapshot";

@@ -8,9 +8,9 @@
 use super::ProducerStateManager;
 use super::append::{CompletedTxn, ProducerStateError, TxnMetadata};
 use super::verification::{FirstOfTransaction, VerificationGuard, VerificationState};
-use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::ids::{NO_TIMESTAMP, Offset, ProducerEpoch, ProducerId, TimestampMs};
-use crate::record::batch::BatchHeader;
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::ids::{NO_TIMESTAMP, Offset, ProducerEpoch, ProducerId, TimestampMs};
+use klamm_protocol::record::batch::BatchHeader;
 
 /// A transaction is late if its producer has been silent for the maximum transaction timeout plus
 /// this time.

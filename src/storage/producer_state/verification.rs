@@ -10,7 +10,7 @@ use std::num::NonZeroU64;
 
 use super::entry::ProducerStateEntry;
 use super::origin::AppendOrigin;
-use crate::base::ids::{ProducerEpoch, ProducerId, TimestampMs};
+use klamm_base::ids::{ProducerEpoch, ProducerId, TimestampMs};
 
 /// Identifies a verification; unique per partition while the process runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

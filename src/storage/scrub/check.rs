@@ -5,11 +5,11 @@ use std::sync::{Arc, Weak};
 
 use super::cursor::{Cursor, NoBatch, ReadFrom, is_within};
 use super::view::RepairView;
-use crate::base::ids::Offset;
-use crate::storage::cleaner::{LogOwner, with_log};
-use crate::storage::log::Log;
-use crate::storage::segment::Segment;
-use crate::storage::transaction_ledger::Ledger;
+use crate::cleaner::{LogOwner, with_log};
+use crate::log::Log;
+use crate::segment::Segment;
+use crate::transaction_ledger::Ledger;
+use klamm_base::ids::Offset;
 
 /// Where a check starts. After a change of its segment, only the offset counts.
 #[derive(Clone, Debug)]

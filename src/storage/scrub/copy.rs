@@ -6,12 +6,12 @@ use bytes::Bytes;
 
 use super::cursor::{Cursor, ReadFrom, is_within};
 use super::view::RepairView;
-use crate::base::ErrorCode;
-use crate::base::ids::Offset;
-use crate::record::batches::batches;
-use crate::storage::cleaner::{LogOwner, with_log};
-use crate::storage::error::ReadError;
-use crate::storage::transaction_index::AbortedTxn;
+use crate::cleaner::{LogOwner, with_log};
+use crate::error::ReadError;
+use crate::transaction_index::AbortedTxn;
+use klamm_base::ErrorCode;
+use klamm_base::ids::Offset;
+use klamm_protocol::record::batches::batches;
 
 /// Bytes per copy, unless a single batch is larger.
 const COPY_BYTES: usize = 1 << 20;
@@ -24,7 +24,7 @@ pub struct Copied {
     /// The aborted transactions that overlap them.
     pub aborted: Vec<AbortedTxn>,
     pub log_end: Offset,
-    /// See [`crate::storage::Log::purged_to`].
+    /// See [`crate::Log::purged_to`].
     pub purged_to: Offset,
 }
 

@@ -6,13 +6,13 @@
 use std::io;
 use std::ops::Range;
 
-use crate::base::disk::BLOCK;
-use crate::base::ids::Offset;
-use crate::record::batch::{BatchHeader, HEADER_LEN, MAGIC_V2};
-use crate::record::batches::Batch;
-use crate::storage::directory::is_refusal;
-use crate::storage::file_error::FileError;
-use crate::storage::segment::Segment;
+use crate::directory::is_refusal;
+use crate::file_error::FileError;
+use crate::segment::Segment;
+use klamm_base::disk::BLOCK;
+use klamm_base::ids::Offset;
+use klamm_protocol::record::batch::{BatchHeader, HEADER_LEN, MAGIC_V2};
+use klamm_protocol::record::batches::Batch;
 
 /// Bytes per read.
 const WINDOW: u64 = 512 << 10;

@@ -18,17 +18,17 @@ use super::check::Damage;
 use super::copy::Copied;
 use super::cursor::{Cursor, NoBatch, ReadFrom, is_within};
 use super::view::RepairView;
-use crate::base::ids::{Offset, TimestampMs};
-use crate::record::batch::BatchHeader;
-use crate::record::batches::{Batch, batches};
-use crate::storage::checkpoint::offsets;
-use crate::storage::cleaner::audit::audit;
-use crate::storage::cleaner::rewrite::{Output, prepare, rewrite};
-use crate::storage::cleaner::{CleanError, LogCleaner, LogOwner, with_log};
-use crate::storage::file_error::FileError;
-use crate::storage::flusher;
-use crate::storage::log::Log;
-use crate::storage::transaction_index::AbortedTxn;
+use crate::checkpoint::offsets;
+use crate::cleaner::audit::audit;
+use crate::cleaner::rewrite::{Output, prepare, rewrite};
+use crate::cleaner::{CleanError, LogCleaner, LogOwner, with_log};
+use crate::file_error::FileError;
+use crate::flusher;
+use crate::log::Log;
+use crate::transaction_index::AbortedTxn;
+use klamm_base::ids::{Offset, TimestampMs};
+use klamm_protocol::record::batch::BatchHeader;
+use klamm_protocol::record::batches::{Batch, batches};
 
 /// Another replica: returns the result of [`copy_out`](super::copy_out) there.
 pub type Source<'a> = &'a dyn Fn(Offset) -> Option<Copied>;

@@ -3,9 +3,9 @@
 
 use std::ops::Range;
 
-use crate::base::ids::{LeaderEpoch, Offset};
-use crate::storage::leader_epochs::EpochEntry;
-use crate::storage::log::{CleanerView, Log};
+use crate::leader_epochs::EpochEntry;
+use crate::log::{CleanerView, Log};
+use klamm_base::ids::{LeaderEpoch, Offset};
 
 /// A consistent snapshot of a log.
 pub(super) struct RepairView {

@@ -5,16 +5,16 @@ use std::sync::atomic::Ordering;
 
 use super::Segment;
 use super::lookup::{BatchAt, LookupError};
-use crate::base::disk::OpenMode;
-use crate::base::ids::{Offset, TimestampMs};
-use crate::config::topic::TopicConfig;
-use crate::record::batch::{BatchHeader, HEADER_LEN};
-use crate::storage::directory::is_refusal;
-use crate::storage::file_error::FileError;
-use crate::storage::names::{FileKind, FileState};
-use crate::storage::offset_index;
-use crate::storage::segment::index::NO_LARGEST;
-use crate::storage::time_index::{self, TimeEntries, TimestampOffset};
+use crate::directory::is_refusal;
+use crate::file_error::FileError;
+use crate::names::{FileKind, FileState};
+use crate::offset_index;
+use crate::segment::index::NO_LARGEST;
+use crate::time_index::{self, TimeEntries, TimestampOffset};
+use klamm_base::config::topic::TopicConfig;
+use klamm_base::disk::OpenMode;
+use klamm_base::ids::{Offset, TimestampMs};
+use klamm_protocol::record::batch::{BatchHeader, HEADER_LEN};
 
 /// Smaller segments reserve no space: thousands of small partitions would otherwise fill the disk.
 const RESERVE_ABOVE: u64 = 1 << 20;
@@ -26,7 +26,7 @@ const LEFT_ALONE_AFTER_APPEND_MS: i64 = 60_000;
 
 /// Why a segment must roll.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::storage) enum RollReason {
+pub(crate) enum RollReason {
     Size,
     Time,
     IndexFull,
@@ -37,10 +37,7 @@ impl Segment {
     /// Writes complete batches at the end of the file without making them readable, and returns
     /// their position. After an inner error the file is truncated to its previous end. If that
     /// fails too, the outer error is returned and the file's state is unknown.
-    pub(in crate::storage) fn write(
-        &self,
-        parts: &[IoSlice<'_>],
-    ) -> Result<io::Result<u64>, FileError> {
+    pub(crate) fn write(&self, parts: &[IoSlice<'_>]) -> Result<io::Result<u64>, FileError> {
         let position = self.size();
         let file = match self.file(FileKind::Log, OpenMode::ReadWrite) {
             Err(FileError::Io { source, .. }) => return Ok(Err(source)),
@@ -59,7 +56,7 @@ impl Segment {
     }
 
     /// Adds a batch written at `position` to the index.
-    pub(in crate::storage) fn index_batch(
+    pub(crate) fn index_batch(
         &self,
         header: &BatchHeader,
         position: u64,
@@ -77,12 +74,12 @@ impl Segment {
     }
 
     /// Makes everything up to `end` readable. The caller has written and indexed it.
-    pub(in crate::storage) fn publish(&self, end: u64) {
+    pub(crate) fn publish(&self, end: u64) {
         self.end.store(end, Ordering::Release);
     }
 
     /// Whether the next batches must go to a new segment (`LogSegment.shouldRoll`).
-    pub(in crate::storage) fn should_roll(
+    pub(crate) fn should_roll(
         &self,
         config: &TopicConfig,
         size: u64,
@@ -115,7 +112,7 @@ impl Segment {
     /// Whether to roll the segment although no producer writes to it. Appends compare record
     /// timestamps. Here only the clock is available, and records may have older timestamps; so
     /// recently written segments are left to the next append. May block on the disk.
-    pub(in crate::storage) fn is_overdue(
+    pub(crate) fn is_overdue(
         &self,
         config: &TopicConfig,
         jitter: i64,
@@ -140,7 +137,7 @@ impl Segment {
     }
 
     /// Largest timestamp of the first batch; −1 if there is none.
-    pub(in crate::storage) fn first_timestamp(&self) -> Result<TimestampMs, FileError> {
+    pub(crate) fn first_timestamp(&self) -> Result<TimestampMs, FileError> {
         if let Some(known) = self.index.lock().first_timestamp {
             return Ok(known);
         }
@@ -158,13 +155,13 @@ impl Segment {
     }
 
     /// Loads what an append needs: the largest timestamp so far and an undamaged index.
-    pub(in crate::storage) fn prepare_to_append(&self) -> Result<(), FileError> {
+    pub(crate) fn prepare_to_append(&self) -> Result<(), FileError> {
         self.largest().map(|_| ())
     }
 
     /// The largest timestamp of all batches, and the last offset of its batch. First read from the
     /// time index, and verified against the batch.
-    pub(in crate::storage) fn largest(&self) -> Result<TimestampOffset, FileError> {
+    pub(crate) fn largest(&self) -> Result<TimestampOffset, FileError> {
         let read = {
             let index = self.index.lock();
             if let Some(largest) = index.largest.filter(|_| !index.damaged) {
@@ -233,7 +230,7 @@ impl Segment {
 
     /// The timestamp for retention: the largest record timestamp, or the file's last write time if
     /// records have none.
-    pub(in crate::storage) fn largest_timestamp(&self) -> Result<TimestampMs, FileError> {
+    pub(crate) fn largest_timestamp(&self) -> Result<TimestampMs, FileError> {
         let largest = self.largest()?.timestamp;
         Ok(if largest >= 0 {
             largest
@@ -243,7 +240,7 @@ impl Segment {
     }
 
     /// The next range to reserve after the end of the file, if one is due. Returns each range once.
-    pub(in crate::storage) fn reservation_due(&self, preallocate: bool) -> Option<(u64, u64)> {
+    pub(crate) fn reservation_due(&self, preallocate: bool) -> Option<(u64, u64)> {
         let size = self.size();
         let reserved = self.reserved.load(Ordering::Relaxed).max(size);
         let limit = self.map_len.load(Ordering::Relaxed);
@@ -263,7 +260,7 @@ impl Segment {
     }
 
     /// Reserves disk space. Failure is no error: a write reports a full disk itself.
-    pub(in crate::storage) fn reserve(&self, from: u64, len: u64) {
+    pub(crate) fn reserve(&self, from: u64, len: u64) {
         // Under the index lock, like truncating and sealing: space reserved after the end of a
         // sealed segment would never be released.
         let _index = self.index.lock();
@@ -278,13 +275,13 @@ impl Segment {
     }
 
     /// Writes full index blocks to the index files.
-    pub(in crate::storage) fn write_index_blocks(&self) -> Result<(), FileError> {
+    pub(crate) fn write_index_blocks(&self) -> Result<(), FileError> {
         self.write_index(false)
     }
 
     /// Writes the complete index to its files, with the largest timestamp as the last entry of the
     /// time index. The segment can then be opened without reading its batches.
-    pub(in crate::storage) fn write_whole_index(&self) -> Result<(), FileError> {
+    pub(crate) fn write_whole_index(&self) -> Result<(), FileError> {
         self.largest()?;
         self.index.lock().add_time_entry(self.base_offset);
         self.write_index(true)
@@ -317,7 +314,7 @@ impl Segment {
     }
 
     /// Whether a part of the index exists only in memory.
-    pub(in crate::storage) fn has_unwritten_index(&self) -> bool {
+    pub(crate) fn has_unwritten_index(&self) -> bool {
         let index = self.index.lock();
         let largest_is_new = index
             .largest
@@ -326,7 +323,7 @@ impl Segment {
     }
 
     /// Marks the segment as active and sets its maximum size.
-    pub(in crate::storage) fn mark_active(&self, len: u64) {
+    pub(crate) fn mark_active(&self, len: u64) {
         self.sealed.store(false, Ordering::Relaxed);
         self.map_len.fetch_max(len, Ordering::Relaxed);
     }
@@ -334,7 +331,7 @@ impl Segment {
     /// Completes the segment: writes the index to its files and releases reserved space. Fails
     /// without sealing if there is no space for the index: a sealed segment's index is never
     /// completed later, and recovery trusts it.
-    pub(in crate::storage) fn seal(&self) -> Result<(), FileError> {
+    pub(crate) fn seal(&self) -> Result<(), FileError> {
         self.write_whole_index()?;
         if self.has_unwritten_index() {
             let path = self.path_of(FileKind::OffsetIndex);
@@ -348,7 +345,7 @@ impl Segment {
     }
 
     /// Releases the space reserved after the end.
-    pub(in crate::storage) fn give_back_reservation(&self) -> Result<(), FileError> {
+    pub(crate) fn give_back_reservation(&self) -> Result<(), FileError> {
         let _index = self.index.lock();
         if self.reserved.load(Ordering::Relaxed) > 0 {
             let file = self.file(FileKind::Log, OpenMode::ReadWrite)?;

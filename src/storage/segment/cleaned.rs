@@ -5,15 +5,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::Segment;
-use crate::base::ids::{Offset, TimestampMs};
-use crate::storage::directory::LogHome;
-use crate::storage::file_error::FileError;
-use crate::storage::names::{FileKind, FileState};
-use crate::storage::{offset_index, time_index};
+use crate::directory::LogHome;
+use crate::file_error::FileError;
+use crate::names::{FileKind, FileState};
+use crate::{offset_index, time_index};
+use klamm_base::ids::{Offset, TimestampMs};
 
 impl Segment {
     /// Creates an empty segment. Removes files of an earlier attempt.
-    pub(in crate::storage) fn create_cleaned(
+    pub(crate) fn create_cleaned(
         home: &Arc<LogHome>,
         base_offset: Offset,
         now: TimestampMs,
@@ -23,10 +23,7 @@ impl Segment {
 
     /// Completes the segment and makes its files and their names durable. `modified` is the last
     /// write time of the replaced segments; retention uses it for records without timestamps.
-    pub(in crate::storage) fn finish_cleaned(
-        &self,
-        modified: TimestampMs,
-    ) -> Result<(), FileError> {
+    pub(crate) fn finish_cleaned(&self, modified: TimestampMs) -> Result<(), FileError> {
         self.seal()?;
         self.map_len.store(self.size(), Ordering::Relaxed);
         self.index.lock().modified = modified;
@@ -40,13 +37,13 @@ impl Segment {
 
     /// Renames the files from `.cleaned` to `.swap`, or from `.swap` to live names
     /// (`LogSegment.changeFileSuffixes`).
-    pub(in crate::storage) fn rename_to(&self, state: FileState) -> Result<(), FileError> {
+    pub(crate) fn rename_to(&self, state: FileState) -> Result<(), FileError> {
         let _index = self.index.lock();
         self.rename_files(&FileKind::OF_SEGMENT, state).map(drop)
     }
 
     /// Removes the files of an unneeded cleaned segment.
-    pub(in crate::storage) fn discard_cleaned(&self) -> Result<(), FileError> {
+    pub(crate) fn discard_cleaned(&self) -> Result<(), FileError> {
         for slot in [&self.log, &self.offset_index, &self.time_index] {
             slot.close();
         }
@@ -54,12 +51,12 @@ impl Segment {
     }
 
     /// When the segment was last written.
-    pub(in crate::storage) fn modified(&self) -> TimestampMs {
+    pub(crate) fn modified(&self) -> TimestampMs {
         self.index.lock().modified
     }
 
     /// Size of the offset index and the time index, in bytes.
-    pub(in crate::storage) fn index_sizes(&self) -> (u64, u64) {
+    pub(crate) fn index_sizes(&self) -> (u64, u64) {
         let index = self.index.lock();
         (
             (index.offset.entries() * offset_index::ENTRY_LEN) as u64,

@@ -4,11 +4,11 @@
 //! Invariants: `largest.timestamp` is at least that of every time index entry. As in Kafka, the
 //! first batch that follows more than `index.interval.bytes` after the last entry gets one.
 
-use crate::base::ids::{NO_TIMESTAMP, Offset, TimestampMs};
-use crate::record::batch::{BatchHeader, HEADER_LEN};
-use crate::storage::index_tail::IndexTail;
-use crate::storage::offset_index::{self, OffsetPosition};
-use crate::storage::time_index::{self, TimestampOffset};
+use crate::index_tail::IndexTail;
+use crate::offset_index::{self, OffsetPosition};
+use crate::time_index::{self, TimestampOffset};
+use klamm_base::ids::{NO_TIMESTAMP, Offset, TimestampMs};
+use klamm_protocol::record::batch::{BatchHeader, HEADER_LEN};
 
 use super::SegmentFiles;
 

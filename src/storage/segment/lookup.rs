@@ -10,14 +10,14 @@ use std::sync::atomic::Ordering;
 
 use super::Segment;
 use super::index::SegmentIndex;
-use crate::base::disk::DiskMap;
-use crate::base::ids::{Offset, TimestampMs};
-use crate::record::batch::{BatchHeader, HEADER_LEN, MAGIC_V2};
-use crate::storage::directory::is_failed_read;
-use crate::storage::file_error::FileError;
-use crate::storage::names::FileKind;
-use crate::storage::offset_index::{OffsetEntries, OffsetPosition};
-use crate::storage::time_index::{TimeEntries, TimestampOffset};
+use crate::directory::is_failed_read;
+use crate::file_error::FileError;
+use crate::names::FileKind;
+use crate::offset_index::{OffsetEntries, OffsetPosition};
+use crate::time_index::{TimeEntries, TimestampOffset};
+use klamm_base::disk::DiskMap;
+use klamm_base::ids::{Offset, TimestampMs};
+use klamm_protocol::record::batch::{BatchHeader, HEADER_LEN, MAGIC_V2};
 
 /// Growing index files of an active segment are mapped in steps of this size.
 const INDEX_MAP_STEP: u64 = 1 << 20;
@@ -27,13 +27,13 @@ type IndexFile = (Arc<dyn DiskMap>, u64);
 
 /// A batch in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::storage) struct BatchAt {
+pub(crate) struct BatchAt {
     pub position: u64,
     pub header: BatchHeader,
 }
 
 #[derive(Debug, thiserror::Error)]
-pub(in crate::storage) enum LookupError {
+pub(crate) enum LookupError {
     #[error(transparent)]
     File(#[from] FileError),
     /// The index does not point to the expected batches. Call [`Segment::rebuild_index`] and retry.
@@ -52,7 +52,7 @@ pub(in crate::storage) enum LookupError {
 
 impl Segment {
     /// The first batch before position `end` whose last offset is at least `target`.
-    pub(in crate::storage) fn find(
+    pub(crate) fn find(
         &self,
         target: Offset,
         end: u64,
@@ -125,7 +125,7 @@ impl Segment {
 
     /// An upper bound for the offsets before `position`, from the index; `None` if no index entry
     /// follows.
-    pub(in crate::storage) fn upper_bound(
+    pub(crate) fn upper_bound(
         &self,
         position: u64,
         generation: u32,
@@ -149,7 +149,7 @@ impl Segment {
     }
 
     /// The last entry of the time index with a timestamp up to `target`. Blocks on the disk.
-    pub(in crate::storage) fn time_lookup(
+    pub(crate) fn time_lookup(
         &self,
         target: TimestampMs,
         generation: u32,
@@ -195,7 +195,7 @@ impl Segment {
 
     /// A map of at least the first `needed` bytes. Fails if the segment was truncated since
     /// `generation`.
-    pub(in crate::storage) fn map(
+    pub(crate) fn map(
         &self,
         kind: FileKind,
         needed: u64,
@@ -226,12 +226,12 @@ impl Segment {
     }
 
     /// The map of the log, if it is open and at least `needed` bytes long.
-    pub(in crate::storage) fn open_map(&self, needed: u64) -> Option<Arc<dyn DiskMap>> {
+    pub(crate) fn open_map(&self, needed: u64) -> Option<Arc<dyn DiskMap>> {
         self.log.mapped(needed)
     }
 
     /// Whether the offset index is completely in memory.
-    pub(in crate::storage) fn is_index_resident(&self) -> bool {
+    pub(crate) fn is_index_resident(&self) -> bool {
         let file_len = {
             let index = self.index.lock();
             if index.damaged {
@@ -247,13 +247,13 @@ impl Segment {
     }
 
     /// Whether an index lookup needs no system call.
-    pub(in crate::storage) fn is_index_open(&self) -> bool {
+    pub(crate) fn is_index_open(&self) -> bool {
         let file_len = self.index.lock().offset.file_len();
         file_len == 0 || self.offset_index.mapped(file_len).is_some()
     }
 
     /// Whether a range of the log is mapped and in the page cache.
-    pub(in crate::storage) fn is_log_resident(&self, from: u64, to: u64) -> bool {
+    pub(crate) fn is_log_resident(&self, from: u64, to: u64) -> bool {
         to <= from
             || self
                 .log
@@ -262,11 +262,7 @@ impl Segment {
     }
 
     /// The position from which a lookup of `target` scans the log. Accesses only the index.
-    pub(in crate::storage) fn scan_start(
-        &self,
-        target: Offset,
-        generation: u32,
-    ) -> Result<u64, LookupError> {
+    pub(crate) fn scan_start(&self, target: Offset, generation: u32) -> Result<u64, LookupError> {
         Ok(self
             .hint(target, generation)?
             .map_or(0, |hint| u64::from(hint.position)))
@@ -274,7 +270,7 @@ impl Segment {
 
     /// Loads the whole offset index into the page cache, and rebuilds it if it is damaged or
     /// unreadable. Blocks on the disk.
-    pub(in crate::storage) fn load_index(&self, generation: u32) -> Result<(), LookupError> {
+    pub(crate) fn load_index(&self, generation: u32) -> Result<(), LookupError> {
         let index = self.index.lock();
         if index.damaged {
             drop(index);
@@ -296,12 +292,7 @@ impl Segment {
     }
 
     /// Loads a range of the log into the page cache. Blocks on the disk.
-    pub(in crate::storage) fn load(
-        &self,
-        from: u64,
-        to: u64,
-        generation: u32,
-    ) -> Result<(), LookupError> {
+    pub(crate) fn load(&self, from: u64, to: u64, generation: u32) -> Result<(), LookupError> {
         if from < to {
             let map = self.map(FileKind::Log, to, generation)?;
             self.load_range(FileKind::Log, &*map, from, to)?;

@@ -31,9 +31,9 @@ use super::file_cache::Slot;
 use super::file_error::FileError;
 use super::names::{FileKind, FileState, SegmentFile};
 use super::transaction_index::{AbortedTxn, TransactionIndex};
-use crate::base::crash_point::crash_point;
-use crate::base::disk::{DiskFile, OpenMode};
-use crate::base::ids::{Offset, TimestampMs};
+use klamm_base::crash_point::crash_point;
+use klamm_base::disk::{DiskFile, OpenMode};
+use klamm_base::ids::{Offset, TimestampMs};
 
 pub(super) use lookup::LookupError;
 pub(super) use order::{Expected, Flaw};

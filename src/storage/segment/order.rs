@@ -6,13 +6,13 @@
 use std::ops::Range;
 
 use super::{LookupError, Segment};
-use crate::base::ids::Offset;
-use crate::record::batch::{BatchHeader, HEADER_LEN, MAGIC_V2};
-use crate::storage::names::FileKind;
+use crate::names::FileKind;
+use klamm_base::ids::Offset;
+use klamm_protocol::record::batch::{BatchHeader, HEADER_LEN, MAGIC_V2};
 
 /// What a read expects of the batches.
 #[derive(Clone, Debug)]
-pub(in crate::storage) struct Expected {
+pub(crate) struct Expected {
     /// All offsets of the segment are in this range.
     pub offsets: Range<Offset>,
     /// No offset is missing from this one on.
@@ -21,7 +21,7 @@ pub(in crate::storage) struct Expected {
 
 /// Why a batch must not be returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::storage) enum Flaw {
+pub(crate) enum Flaw {
     /// Its header is invalid, or its offsets overlap with those of another batch.
     Disorder,
     /// Offsets are missing before it.
@@ -31,7 +31,7 @@ pub(in crate::storage) enum Flaw {
 impl Segment {
     /// The position of the first flawed batch among those that start in `positions`. The first `size`
     /// bytes of the segment are readable.
-    pub(in crate::storage) fn first_flaw(
+    pub(crate) fn first_flaw(
         &self,
         positions: Range<u64>,
         size: u64,

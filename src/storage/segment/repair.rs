@@ -1,15 +1,15 @@
 //! Rebuilds the indexes of a segment from its log if they are missing, do not match, or point to
 //! wrong positions.
 
-use crate::base::disk::OpenMode;
-use crate::storage::file_error::FileError;
-use crate::storage::index_tail::IndexTail;
-use crate::storage::names::FileKind;
-use crate::storage::offset_index;
-use crate::storage::scan::LogScan;
-use crate::storage::segment::Segment;
-use crate::storage::segment::index::NO_LARGEST;
-use crate::storage::time_index;
+use crate::file_error::FileError;
+use crate::index_tail::IndexTail;
+use crate::names::FileKind;
+use crate::offset_index;
+use crate::scan::LogScan;
+use crate::segment::Segment;
+use crate::segment::index::NO_LARGEST;
+use crate::time_index;
+use klamm_base::disk::OpenMode;
 
 /// Distance of the entries in a rebuilt index, in bytes (Kafka's default for
 /// `index.interval.bytes`).
@@ -17,20 +17,20 @@ const INTERVAL: u64 = 4096;
 
 impl Segment {
     /// Marks the index as damaged; the next operation that needs it rebuilds it.
-    pub(in crate::storage) fn distrust_index(&self) {
+    pub(crate) fn distrust_index(&self) {
         self.index.lock().damaged = true;
     }
 
     /// For a segment of a cleanly closed log: it must have a time index entry, otherwise marks the
     /// index as damaged.
-    pub(in crate::storage) fn expect_whole_index(&self) {
+    pub(crate) fn expect_whole_index(&self) {
         let mut index = self.index.lock();
         index.damaged |= index.time.file_len() == 0 && self.size() > 0;
     }
 
     /// Rebuilds both indexes from the log's batches if they are marked as damaged. Blocks on the
     /// disk, and blocks all other users of this index. Concurrent callers find it already rebuilt.
-    pub(in crate::storage) fn rebuild_index(&self) -> Result<(), FileError> {
+    pub(crate) fn rebuild_index(&self) -> Result<(), FileError> {
         let mut index = self.index.lock();
         if !index.damaged {
             return Ok(());

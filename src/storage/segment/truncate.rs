@@ -8,18 +8,18 @@ use std::sync::atomic::Ordering;
 use super::index::{NO_LARGEST, SegmentIndex};
 use super::lookup::{BatchAt, LookupError};
 use super::{Segment, SegmentFiles};
-use crate::base::disk::OpenMode;
-use crate::base::ids::{Offset, TimestampMs};
-use crate::storage::file_error::FileError;
-use crate::storage::names::FileKind;
-use crate::storage::offset_index::{self, OffsetEntries};
-use crate::storage::scan::LogScan;
-use crate::storage::time_index::{self, TimeEntries, TimestampOffset};
+use crate::file_error::FileError;
+use crate::names::FileKind;
+use crate::offset_index::{self, OffsetEntries};
+use crate::scan::LogScan;
+use crate::time_index::{self, TimeEntries, TimestampOffset};
+use klamm_base::disk::OpenMode;
+use klamm_base::ids::{Offset, TimestampMs};
 
 impl Segment {
     /// Removes the batch that contains `offset` and all later ones. Returns the first removed
     /// batch, if any.
-    pub(in crate::storage) fn truncate_to(
+    pub(crate) fn truncate_to(
         &self,
         offset: Offset,
         now: TimestampMs,
@@ -41,7 +41,7 @@ impl Segment {
     /// Truncates the log at `position`, a batch border, and removes index entries and aborted
     /// transactions from `offset` on. The truncation is durable on return. Otherwise, after a power
     /// failure, truncated batches could reappear after newer ones.
-    pub(in crate::storage) fn cut_at(
+    pub(crate) fn cut_at(
         &self,
         position: u64,
         offset: Offset,
@@ -67,10 +67,7 @@ impl Segment {
     }
 
     /// Durably removes aborted transactions that end at or after `offset`.
-    pub(in crate::storage) fn truncate_transactions(
-        &self,
-        offset: Offset,
-    ) -> Result<(), FileError> {
+    pub(crate) fn truncate_transactions(&self, offset: Offset) -> Result<(), FileError> {
         let mut transactions = self.transactions();
         if transactions.is_empty() {
             return Ok(());
@@ -87,7 +84,7 @@ impl Segment {
 
     /// Removes index entries for batches at and after `position`, whose first offset is `offset`.
     /// Keeps earlier entries.
-    pub(in crate::storage) fn forget_index_from(
+    pub(crate) fn forget_index_from(
         &self,
         position: u64,
         offset: Offset,
@@ -151,7 +148,7 @@ impl Segment {
     }
 
     /// Empties the index and its files.
-    pub(in crate::storage) fn forget_index(&self, now: TimestampMs) -> Result<(), FileError> {
+    pub(crate) fn forget_index(&self, now: TimestampMs) -> Result<(), FileError> {
         let mut index = self.index.lock();
         self.empty_index_files()?;
         let files = SegmentFiles {
@@ -215,7 +212,7 @@ impl Segment {
 
     /// Checks all entries of both index files, for use after a possible power failure. False if
     /// they have to be rebuilt. Lookups check whether an entry points to the right batch.
-    pub(in crate::storage) fn verify_index(&self) -> Result<bool, FileError> {
+    pub(crate) fn verify_index(&self) -> Result<bool, FileError> {
         let index = self.index.lock();
         if index.damaged {
             return Ok(false);

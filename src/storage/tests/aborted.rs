@@ -3,9 +3,9 @@
 
 use super::following::fetched;
 use super::*;
-use crate::base::deliberate_bug::{Bug, switch_on};
-use crate::base::random::Random;
-use crate::record::control::{EndTransactionMarker, TransactionResult};
+use klamm_base::deliberate_bug::{Bug, switch_on};
+use klamm_base::random::Random;
+use klamm_protocol::record::control::{EndTransactionMarker, TransactionResult};
 
 /// A log with interleaved transactions of three producers, and the first and last offset of each
 /// aborted one.

@@ -1,7 +1,7 @@
 //! Appends, reads, rolls, and opening a log.
 
 use super::*;
-use crate::storage::ReadError;
+use crate::ReadError;
 
 #[test]
 fn records_are_read_as_they_were_appended() {
@@ -101,7 +101,7 @@ fn cleanly_closed_log_opens_without_reading_records() {
     let checkpoints = checkpoints_of(&log);
     drop(log);
     bench.disk.fail_when(|operation, path| {
-        use crate::base::disk::simulated::Operation::*;
+        use klamm_base::disk::simulated::Operation::*;
         let contents = matches!(operation, Read | Map | Write)
             && path.extension().is_some_and(|e| e != "snapshot");
         contents.then_some(std::io::ErrorKind::Other)
@@ -133,7 +133,7 @@ fn killed_process_loses_no_written_record() {
     let expected = read_all(&log, 0, 50, 1000);
     bench
         .disk
-        .crash(crate::base::disk::simulated::Crash::Process);
+        .crash(klamm_base::disk::simulated::Crash::Process);
     let (log, loss) = bench.open(LastStop::Killed, Checkpoints::default());
     assert!(loss.is_none(), "{loss:?}");
     assert_eq!(log.log_end_offset(), 50);

@@ -4,10 +4,10 @@
 use parking_lot::Mutex;
 
 use super::*;
-use crate::base::time::Clock;
-use crate::config::def::cleaner::CleanerConfig;
-use crate::record::control::{EndTransactionMarker, TransactionResult};
-use crate::storage::cleaner::{LogCleaner, LogOwner, OffsetMap};
+use crate::cleaner::{LogCleaner, LogOwner, OffsetMap};
+use klamm_base::config::def::cleaner::CleanerConfig;
+use klamm_base::time::Clock;
+use klamm_protocol::record::control::{EndTransactionMarker, TransactionResult};
 
 /// A log with a lock, like a partition's.
 pub(super) struct Owner(pub Mutex<Option<Log>>);
@@ -24,7 +24,7 @@ pub(super) struct Compacted {
     pub(super) owner: Arc<Owner>,
     pub(super) cleaner: LogCleaner,
     pub(super) map: OffsetMap,
-    pub(super) time: Arc<crate::base::time::ManualClock>,
+    pub(super) time: Arc<klamm_base::time::ManualClock>,
 }
 
 pub(super) fn compacted_config() -> TopicConfig {
@@ -40,7 +40,7 @@ pub(super) fn compacted_config() -> TopicConfig {
 }
 
 pub(super) fn cleaner_config() -> CleanerConfig {
-    crate::config::BrokerConfig::default().cleaner
+    klamm_base::config::BrokerConfig::default().cleaner
 }
 
 impl Compacted {
@@ -389,8 +389,7 @@ fn aborted_records_are_removed_before_their_markers() {
     );
     let aborted = |log: &Compacted| -> Vec<Offset> {
         let disk = log.bench.disk.clone();
-        let of =
-            |segment: &Arc<crate::storage::Segment>| segment.transactions().all(&disk).unwrap();
+        let of = |segment: &Arc<crate::Segment>| segment.transactions().all(&disk).unwrap();
         log.log(|log| {
             log.segments()
                 .iter()

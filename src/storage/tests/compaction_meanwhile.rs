@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 use super::compaction::{Compacted, Owner, compacted_config, left, owned};
 use super::*;
-use crate::storage::cleaner::{LogOwner, OffsetMap};
+use crate::cleaner::{LogOwner, OffsetMap};
 
 /// An owner that appends an expired record each time the cleaner accesses its log.
 struct Backfilled {

@@ -20,10 +20,10 @@ use proptest::prelude::*;
 
 use super::compaction::{Owner, cleaner_config, compacted_config, left, overlap};
 use super::*;
-use crate::base::disk::simulated::Crash;
-use crate::base::time::{Clock, ManualClock};
-use crate::record::control::{EndTransactionMarker, TransactionResult};
-use crate::storage::cleaner::{LogCleaner, LogOwner, OffsetMap};
+use crate::cleaner::{LogCleaner, LogOwner, OffsetMap};
+use klamm_base::disk::simulated::Crash;
+use klamm_base::time::{Clock, ManualClock};
+use klamm_protocol::record::control::{EndTransactionMarker, TransactionResult};
 
 const TRANSACTIONAL: ProducerId = 9;
 const DELETE_RETENTION_MS: i64 = 1000;

@@ -1,11 +1,11 @@
 //! The scrub finds damage, and repairs it from other replicas, whether these are compacted or not.
 
 use super::*;
-use crate::base::disk::simulated::Crash;
-use crate::storage::scrub::{
+use crate::scrub::{
     Damage, MendError, Place, ReadFrom, Source, check, check_with, copy_out, mend, mend_indexes,
 };
-use crate::storage::transaction_ledger::Ledger;
+use crate::transaction_ledger::Ledger;
+use klamm_base::disk::simulated::Crash;
 
 /// A replica with 30 batches of the same length in three segments, the last one active.
 fn replica() -> Compacted {

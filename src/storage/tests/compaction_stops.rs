@@ -5,8 +5,8 @@ use parking_lot::Mutex;
 
 use super::compaction::{Compacted, compacted_config, left, overlap};
 use super::*;
-use crate::base::disk::simulated::{Crash, Operation};
-use crate::record::control::TransactionResult;
+use klamm_base::disk::simulated::{Crash, Operation};
+use klamm_protocol::record::control::TransactionResult;
 
 #[test]
 fn failed_rename_takes_the_directory_offline() {
@@ -181,7 +181,7 @@ fn readers_keep_their_segments_after_two_compactions() {
     fill(&log, 12);
     let mut second = log.log(|log| log.read(0, 600, true, 24).unwrap());
     log.roll_and_clean();
-    let begins = |plan: &mut crate::storage::ReadPlan| {
+    let begins = |plan: &mut crate::ReadPlan| {
         plan.load().unwrap();
         let records = plan.finish().unwrap().records;
         let batch = batches(&records).next().unwrap().unwrap();

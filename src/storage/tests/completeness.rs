@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::manager::{config, create, shutdown, topic};
 use super::*;
-use crate::base::disk::simulated::{Crash, Operation};
-use crate::storage::{LogManager, LogManagerConfig, Opened};
+use crate::{LogManager, LogManagerConfig, Opened};
+use klamm_base::disk::simulated::{Crash, Operation};
 
 const SEGMENT: &str = "/a/t-0/00000000000000000000.log";
 const MARKER: &str = "/a/.klamm-running";

@@ -4,9 +4,9 @@
 use parking_lot::Mutex;
 
 use super::*;
-use crate::base::disk::simulated::{Crash, Operation};
-use crate::storage::ReadError;
-use crate::storage::scan::BadBatchReason;
+use crate::ReadError;
+use crate::scan::BadBatchReason;
+use klamm_base::disk::simulated::{Crash, Operation};
 
 const RECORDS: Offset = 60;
 

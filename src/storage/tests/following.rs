@@ -2,7 +2,7 @@
 //! replicated batches.
 
 use super::*;
-use crate::base::disk::simulated::{Crash, Operation};
+use klamm_base::disk::simulated::{Crash, Operation};
 
 /// The epoch that the follower follows; no batch is newer.
 const EPOCH: LeaderEpoch = 10;
@@ -217,7 +217,7 @@ fn follower_keeps_the_gaps_of_a_compacted_log() {
     }
     bench
         .disk
-        .crash(crate::base::disk::simulated::Crash::Process);
+        .crash(klamm_base::disk::simulated::Crash::Process);
     let (log, loss) = bench.open(LastStop::Lost, Checkpoints::default());
     assert!(
         loss.is_none(),

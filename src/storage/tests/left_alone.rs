@@ -3,8 +3,8 @@
 
 use super::manager::{config, create, open, shutdown, topic};
 use super::*;
-use crate::base::disk::simulated::{Crash, Operation};
-use crate::storage::{LogError, LogManager, LogManagerConfig, Opened};
+use crate::{LogError, LogManager, LogManagerConfig, Opened};
+use klamm_base::disk::simulated::{Crash, Operation};
 
 fn in_boot(boot_id: &str) -> LogManagerConfig {
     LogManagerConfig {

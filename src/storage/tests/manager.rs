@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::*;
-use crate::base::disk::RealDisk;
-use crate::base::disk::simulated::{Crash, Operation};
-use crate::storage::{LogManager, LogManagerConfig, OpenError, Opened};
+use crate::{LogManager, LogManagerConfig, OpenError, Opened};
+use klamm_base::disk::RealDisk;
+use klamm_base::disk::simulated::{Crash, Operation};
 
 pub(super) fn config(dirs: &[&str]) -> LogManagerConfig {
     LogManagerConfig {

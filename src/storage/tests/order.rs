@@ -1,7 +1,7 @@
 //! A read never skips records because the offsets in a segment are damaged.
 
 use super::*;
-use crate::storage::ReadError;
+use crate::ReadError;
 
 const RECORDS: Offset = 40;
 

@@ -2,7 +2,7 @@
 //! deletion, and many more segments than open files.
 
 use super::*;
-use crate::storage::ReadError;
+use crate::ReadError;
 
 fn filled(bench: &Bench, records: Offset) -> Log {
     let mut log = bench.create();
@@ -106,7 +106,7 @@ fn more_segments_than_open_files_are_readable() {
 fn concurrent_reads_and_appends_are_consistent() {
     use std::sync::atomic::{AtomicBool, Ordering};
     let dir = tempfile::tempdir().unwrap();
-    let cache = FileCache::new(Arc::new(crate::base::disk::RealDisk), 8);
+    let cache = FileCache::new(Arc::new(klamm_base::disk::RealDisk), 8);
     let directory = LogDirectory::new(dir.path().to_owned(), Uuid::nil(), cache);
     let settings = Arc::default();
     let loader = Loader {
@@ -181,7 +181,7 @@ fn concurrent_reads_and_appends_are_consistent() {
                 delete_old_segments(&mut log, NOW).unwrap();
                 directory
                     .deletions
-                    .run(&crate::base::disk::RealDisk, i64::MAX)
+                    .run(&klamm_base::disk::RealDisk, i64::MAX)
                     .unwrap();
             }
         }

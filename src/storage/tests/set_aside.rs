@@ -2,9 +2,9 @@
 
 use super::manager::{config, open, topic};
 use super::*;
-use crate::base::disk::RealDisk;
-use crate::base::disk::simulated::{Crash, Operation};
-use crate::storage::{LogManager, LogManagerConfig, Opened, SetAsideRecords};
+use crate::{LogManager, LogManagerConfig, Opened, SetAsideRecords};
+use klamm_base::disk::RealDisk;
+use klamm_base::disk::simulated::{Crash, Operation};
 
 const WEEK_MS: i64 = 7 * 24 * 3_600_000;
 

@@ -1,8 +1,8 @@
 //! Full and failing disks.
 
 use super::*;
-use crate::base::disk::simulated::{Crash, Operation};
-use crate::record::control::{EndTransactionMarker, TransactionResult};
+use klamm_base::disk::simulated::{Crash, Operation};
+use klamm_protocol::record::control::{EndTransactionMarker, TransactionResult};
 
 #[test]
 fn full_disk_rejects_appends_and_serves_reads_until_space_is_freed() {
@@ -507,7 +507,7 @@ fn other_write_errors_take_the_directory_offline_permanently() {
         (operation == Operation::Write).then_some(std::io::ErrorKind::Other)
     });
     let error = append(&mut log, &["x"]).unwrap_err();
-    assert_eq!(error.code(), crate::base::ErrorCode::KafkaStorageError);
+    assert_eq!(error.code(), klamm_base::ErrorCode::KafkaStorageError);
     bench.disk.fail_no_more();
     assert!(matches!(
         append(&mut log, &["x"]),

@@ -2,9 +2,9 @@
 //! delayed deletion.
 
 use super::*;
-use crate::base::disk::simulated::Crash;
-use crate::config::topic::CompressionType;
-use crate::storage::TimestampAndOffset;
+use crate::TimestampAndOffset;
+use klamm_base::config::topic::CompressionType;
+use klamm_base::disk::simulated::Crash;
 
 fn find(
     log: &Log,
@@ -479,7 +479,8 @@ fn batches_are_recompressed_to_the_topics_codec() {
     let bench = Bench::new(config.clone());
     let mut log = bench.create();
     let batch = batch(&[("value", NOW)], Codec::None, Producer::NONE);
-    let validated = crate::record::validate::validate(Some(&batch), &config, 9, NOW).unwrap();
+    let validated =
+        klamm_protocol::record::validate::validate(Some(&batch), &config, 9, NOW).unwrap();
     log.append_as_leader(&validated, 0, AppendOrigin::Client, None, NOW)
         .unwrap();
     let records = log

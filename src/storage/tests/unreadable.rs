@@ -1,9 +1,9 @@
 //! Blocks that the disk cannot read: only the reads that need them fail.
 
 use super::*;
-use crate::base::ErrorCode;
-use crate::base::disk::simulated::Operation;
-use crate::storage::ReadError;
+use crate::ReadError;
+use klamm_base::ErrorCode;
+use klamm_base::disk::simulated::Operation;
 use rustix::io::Errno;
 
 /// A log with at least ten segments, closed and opened again so that nothing is cached.

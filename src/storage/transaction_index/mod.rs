@@ -15,9 +15,9 @@ use std::sync::Arc;
 
 use super::file_error::FileError;
 use super::producer_state::CompletedTxn;
-use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::disk::{Disk, DiskFile, OpenMode};
-use crate::base::ids::{Offset, ProducerId};
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::disk::{Disk, DiskFile, OpenMode};
+use klamm_base::ids::{Offset, ProducerId};
 
 /// Bytes per entry.
 pub const ENTRY_LEN: usize = 34;

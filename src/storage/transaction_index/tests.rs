@@ -1,7 +1,7 @@
 //! The cases of Kafka's TransactionIndexTest, and the effects of restarts and incomplete writes.
 
 use super::*;
-use crate::base::disk::RealDisk;
+use klamm_base::disk::RealDisk;
 
 const DISK: &dyn Disk = &RealDisk;
 

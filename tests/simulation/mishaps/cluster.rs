@@ -17,8 +17,8 @@ use super::patience::Patience;
 use super::plan::Plan;
 use super::process::{Conditions, State};
 use super::wire::View;
-use crate::base::ids::BrokerId;
-use crate::quorum::recovery::{Recovery, Wish};
+use klamm_base::ids::BrokerId;
+use klamm_controller::quorum::recovery::{Recovery, Wish};
 
 /// The operator asks for the status if the cluster has not healed by itself in this time.
 const SELF_HEALING: Duration = Duration::from_secs(3);

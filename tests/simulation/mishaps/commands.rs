@@ -31,7 +31,10 @@ pub async fn klamm(line: String) -> String {
 #[ignore = "the child process of `klamm`"]
 fn child_runs_a_command() {
     if let Ok(line) = std::env::var(COMMAND_LINE) {
-        crate::cli::run_words(line.split(' ').map(OsString::from).collect());
+        klamm_cli::run(
+            line.split(' ').map(OsString::from).collect(),
+            Default::default(),
+        );
         std::process::exit(0);
     }
 }

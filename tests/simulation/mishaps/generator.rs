@@ -3,7 +3,7 @@
 use serde::Deserialize;
 
 use super::plan::{Flush, Hang, Nth, Plan, Step, Target, Topic, Workload};
-use crate::base::random::Random;
+use klamm_base::random::Random;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 pub enum Mishap {

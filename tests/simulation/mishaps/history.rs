@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::plan::Partition;
-use crate::base::ids::{BrokerId, Offset};
+use klamm_base::ids::{BrokerId, Offset};
 
 /// Since the start of the run.
 pub type Time = Duration;

@@ -9,7 +9,7 @@ use super::history::{Reading, RecordId, Register};
 use super::patience::Patience;
 use super::plan::{Partition, Plan, Topic, Workload};
 use super::wire::{Attempt, Failure, partition_in};
-use crate::base::ids::{BrokerId, Offset};
+use klamm_base::ids::{BrokerId, Offset};
 
 /// Small fetches begin and end inside transactions, which tests the transaction index. A batch has
 /// about 200 bytes.

@@ -2,7 +2,7 @@
 
 use super::plan::Step::*;
 use super::plan::{Flush, Hang, Plan, Step, Target, Topic, Workload};
-use crate::base::deliberate_bug::Bug;
+use klamm_base::deliberate_bug::Bug;
 
 const ALL_OFF: [Step; 3] = [PowerOff(0), PowerOff(1), PowerOff(2)];
 

@@ -13,13 +13,13 @@ use tokio::task::{JoinHandle, spawn_local};
 use super::network::{Network, Place, Presence};
 use super::plan::{Partition, Topic};
 use super::process::{Conditions, Process, Signal, State};
-use crate::base::disk::Disk;
-use crate::base::disk::simulated::{Crash, SimulatedDisk};
-use crate::base::ids::BrokerId;
-use crate::base::random::Random;
-use crate::base::time::Clock;
-use crate::config::{Inputs, load};
-use crate::peer::kept_secret;
+use klamm_base::config::{Inputs, load};
+use klamm_base::disk::Disk;
+use klamm_base::disk::simulated::{Crash, SimulatedDisk};
+use klamm_base::ids::BrokerId;
+use klamm_base::random::Random;
+use klamm_base::time::Clock;
+use klamm_network::peer::kept_secret;
 
 const SECRET: &str = "the-secret-of-the-mishaps";
 

@@ -40,7 +40,7 @@ use parking_lot::Mutex;
 use self::generator::Mishap;
 use self::plan::Plan;
 use self::trial::{Trial, in_parallel, variants};
-use crate::base::deliberate_bug::Bug;
+use klamm_base::deliberate_bug::Bug;
 
 /// Without a range of seeds, no run begins after this time.
 const DEFAULT_TIME: Duration = Duration::from_secs(50);

@@ -14,7 +14,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_local};
 
-use crate::base::ids::BrokerId;
+use klamm_base::ids::BrokerId;
 
 /// Below the ports that Linux gives to outgoing connections.
 const FIRST_PORT: u16 = 26_000;

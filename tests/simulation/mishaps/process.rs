@@ -15,10 +15,10 @@ use parking_lot::{Condvar, Mutex};
 use tokio::sync::{oneshot, watch};
 
 use super::plan::Hang;
-use crate::base::disk::simulated::{Operation, SimulatedDisk};
-use crate::base::time::Clock;
-use crate::config::Settings;
-use crate::node::{Failure, Launch, Machine, Node};
+use klamm_base::config::Settings;
+use klamm_base::disk::simulated::{Operation, SimulatedDisk};
+use klamm_base::time::Clock;
+use klamm_node::{Failure, Launch, Machine, Node};
 
 /// Syncs take time, so that other events can happen meanwhile.
 const SYNC_TIME: Duration = Duration::from_millis(1);

@@ -17,9 +17,9 @@ use super::machine::Machine;
 use super::patience::Patience;
 use super::plan::{Nth, Partition, Plan, Step, Target};
 use super::wire::{Failure, partition_in};
-use crate::base::disk::simulated::{Crash, SimulatedDisk};
-use crate::base::ids::BrokerId;
-use crate::base::random::Random;
+use klamm_base::disk::simulated::{Crash, SimulatedDisk};
+use klamm_base::ids::BrokerId;
+use klamm_base::random::Random;
 
 const DAY_MS: i64 = 86_400_000;
 

@@ -7,14 +7,15 @@ use std::time::{Duration, Instant};
 
 use serde::de::DeserializeOwned;
 use tokio::task::LocalSet;
-use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
+use tracing_subscriber::prelude::*;
 
 use super::commands::{test_process, text_of};
 use super::plan::Plan;
 use super::{machine, process, run};
-use crate::base::deliberate_bug::{Bug, switch_on_everywhere};
+use klamm_base::deliberate_bug::{Bug, switch_on_everywhere};
 
 /// The time that a cluster has to heal, or to serve its clients.
 const PATIENCE: Duration = Duration::from_secs(40);
@@ -121,10 +122,13 @@ fn child_runs_a_plan() {
     };
     let (plan, start) = (serde_json::from_str(&plan).unwrap(), Instant::now());
     let levels = std::env::var("MISHAPS_LOG").unwrap_or("info,openraft=off".into());
-    tracing_subscriber::fmt()
-        .with_env_filter(EnvFilter::new(levels + ",klamm::mishaps::run=info"))
+    let levels: Targets = (levels + ",simulation::mishaps::run=info").parse().unwrap();
+    let lines = tracing_subscriber::fmt::layer()
         .with_timer(Stamp(start))
-        .with_ansi(false)
+        .with_ansi(false);
+    tracing_subscriber::registry()
+        .with(levels)
+        .with(lines)
         .init();
     // Tokio would hide the panic of a task.
     std::panic::set_hook(Box::new(|panic| {

@@ -1,6 +1,6 @@
 //! The connections of one client, and the metadata that all clients share.
 //!
-//! Unlike [`crate::client::Client`], it sends each request once. The history must show which requests
+//! Unlike [`klamm_client::Client`], it sends each request once. The history must show which requests
 //! got no response.
 
 use std::cell::{Cell, RefCell};
@@ -18,11 +18,11 @@ use kafka_protocol::protocol::StrBytes;
 use tokio::time::timeout;
 
 use super::plan::{Partition, Topic};
-use crate::base::ErrorCode;
-use crate::base::ids::LeaderEpoch;
-use crate::base::random::Random;
-use crate::protocol::ApiRequest;
-use crate::remote::{Address, ClientOptions, Connection};
+use klamm_base::ErrorCode;
+use klamm_base::ids::LeaderEpoch;
+use klamm_base::random::Random;
+use klamm_network::connection::{Address, ClientOptions, Connection};
+use klamm_protocol::ApiRequest;
 
 /// The time for a response adapts between these limits, so that a slow machine makes progress, too.
 const SHORTEST_TIMEOUT: Duration = Duration::from_millis(700);

@@ -11,12 +11,12 @@ use parking_lot::Mutex;
 
 use super::broker::CallId;
 use super::messages::{Request, Response};
-use crate::base::ids::BrokerId;
-use crate::base::time::Mono;
-use crate::config::Settings;
-use crate::controller::testing::{Decided, Origin, Reply, Round};
-use crate::controller::{Controller, Decision};
-use crate::metadata::{Applied, MetadataDelta, MetadataImage, RecordBatch};
+use klamm_base::config::Settings;
+use klamm_base::ids::BrokerId;
+use klamm_base::metadata::{Applied, MetadataDelta, MetadataImage, RecordBatch};
+use klamm_base::time::Mono;
+use klamm_controller::testing::{Decided, Origin, Reply, Round};
+use klamm_controller::{Controller, Decision};
 
 /// The replicated log of metadata.
 #[derive(Default)]
@@ -232,7 +232,7 @@ impl ActiveController {
 fn split<T>(
     decision: Decision<T>,
     response: impl FnOnce(T) -> Response,
-) -> (Vec<crate::metadata::MetadataRecord>, bool, Response) {
+) -> (Vec<klamm_base::metadata::MetadataRecord>, bool, Response) {
     (
         decision.records,
         decision.atomic,

@@ -13,14 +13,14 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use super::broker::{Broker, Stage, TOPIC};
-use crate::base::ids::{BrokerId, LeaderEpoch, Offset};
-use crate::coordinator::group::record::Record;
-use crate::metadata::{MetadataImage, PartitionRegistration};
-use crate::record::batches::batches;
-use crate::record::records::records;
-use crate::replica::isolation::Isolation;
-use crate::replica::partition::{ListOffset, OffsetQuestion, Partition};
-use crate::storage::Log;
+use klamm_base::ids::{BrokerId, LeaderEpoch, Offset};
+use klamm_base::metadata::{MetadataImage, PartitionRegistration};
+use klamm_coordinator::group::record::Record;
+use klamm_protocol::record::batches::batches;
+use klamm_protocol::record::records::records;
+use klamm_replica::isolation::Isolation;
+use klamm_replica::partition::{ListOffset, OffsetQuestion, Partition};
+use klamm_storage::Log;
 
 /// A broken promise, in words.
 pub type Violation = String;
@@ -313,7 +313,7 @@ impl Committed {
     }
 }
 
-fn header_of(batch: &Bytes) -> crate::record::batch::BatchHeader {
+fn header_of(batch: &Bytes) -> klamm_protocol::record::batch::BatchHeader {
     let first = batches(batch).next().expect("a batch");
     first.expect("a whole batch").header
 }

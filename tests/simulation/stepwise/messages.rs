@@ -8,12 +8,12 @@ use kafka_protocol::messages::{
     BrokerRegistrationRequest, BrokerRegistrationResponse, FetchRequest, FetchResponse,
 };
 
-use crate::base::ErrorCode;
-use crate::base::ids::TopicId;
-use crate::protocol::replicas::{ReportReplicasRequest, ReportReplicasResponse};
-use crate::replica::fetch::PartitionFetch;
-use crate::replica::fetch_session::{FetchPartition, FetchTopic, SessionRequest};
-use crate::replica::isolation::Isolation;
+use klamm_base::ErrorCode;
+use klamm_base::ids::TopicId;
+use klamm_protocol::replicas::{ReportReplicasRequest, ReportReplicasResponse};
+use klamm_replica::fetch::PartitionFetch;
+use klamm_replica::fetch_session::{FetchPartition, FetchTopic, SessionRequest};
+use klamm_replica::isolation::Isolation;
 
 /// A request between nodes.
 #[derive(Clone, Debug)]

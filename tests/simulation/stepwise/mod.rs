@@ -7,7 +7,7 @@
 //! epoch has one leader, and that high watermarks never go back. After the last fault, the cluster
 //! must get in sync again within a limited time.
 //!
-//! `SIMULATION=from..to cargo test --lib sim::seeds` runs other seeds, and `benches/simulation` runs
+//! `SIMULATION=from..to cargo test --test simulation stepwise::seeds` runs other seeds, and `benches/simulation` runs
 //! many of them with an optimized build.
 
 mod broker;
@@ -24,7 +24,7 @@ use std::thread;
 
 use cluster::{Cluster, Summary};
 
-use crate::base::deliberate_bug::{Bug, switch_on};
+use klamm_base::deliberate_bug::{Bug, switch_on};
 
 /// Runs one seed. The error says what went wrong.
 fn run(seed: u64) -> Result<Summary, String> {
@@ -152,7 +152,7 @@ macro_rules! deliberate_bugs {
     };
 }
 
-// The other two are found by `storage/tests/model/` and `quorum/tests/lease.rs`.
+// The other two are found by `storage/tests/model/` and `controller/quorum/tests/lease.rs`.
 deliberate_bugs! {
     finds_early_acknowledgement EarlyAcknowledgement 1,
     finds_ignored_proposal IgnoredProposal 432,

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::base::random::Random;
-use crate::config::Settings;
-use crate::config::topic::{Flush, TopicConfig};
-use crate::controller::testing::settings;
+use klamm_base::config::Settings;
+use klamm_base::config::topic::{Flush, TopicConfig};
+use klamm_base::random::Random;
+use klamm_controller::testing::settings;
 
 #[derive(Clone, Debug)]
 pub struct Plan {

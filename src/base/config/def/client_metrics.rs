@@ -1,8 +1,8 @@
 //! Subscriptions to the metrics of clients (KIP-714).
 
 use super::keys;
-use crate::base::pattern::{Alphabet, Pattern};
 use crate::config::check::elements_of;
+use crate::pattern::{Alphabet, Pattern};
 
 keys! {
     /// A subscription asks clients to send their own metrics. Change it with `kafka-client-metrics`

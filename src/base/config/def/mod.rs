@@ -194,7 +194,7 @@ macro_rules! keys {
         }
 
         impl $name {
-            pub(crate) const AREA: $crate::config::def::Area = $crate::config::def::Area {
+            pub const AREA: $crate::config::def::Area = $crate::config::def::Area {
                 title: $title,
                 doc: concat!($($area_doc),+),
                 keys: &[$(

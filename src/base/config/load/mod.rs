@@ -14,7 +14,7 @@ use super::listener_keys::{find, listener_in, name_of_variable, stored_name};
 use super::placeholder::Providers;
 use super::problem::{Place, Problem, Problems, SourceFile};
 use super::settings::{Fixed, Settings};
-use crate::base::home;
+use crate::home;
 
 /// The texts that configure a node.
 #[derive(Clone, Debug, Default)]

@@ -15,7 +15,7 @@ use rustix::fs::{AtFlags, StatxFlags};
 
 use super::page_faults::Guarded;
 use super::{BLOCK, DirEntry, Disk, DiskFile, DiskMap, LockAttempt, OpenMode, Space, page_cache};
-use crate::base::kernel;
+use crate::kernel;
 
 fn may_write(path: &Path) -> bool {
     rustix::fs::access(path, rustix::fs::Access::WRITE_OK).is_ok()

@@ -10,14 +10,14 @@ use parking_lot::MutexGuard;
 
 use super::state::{FileChange, Held, State, put};
 use super::{Operation, SimulatedDisk};
-use crate::base::disk::{BLOCK, DiskFile, DiskMap};
+use crate::disk::{BLOCK, DiskFile, DiskMap};
 
 pub(super) struct SimulatedFile {
     pub disk: SimulatedDisk,
     pub ino: u64,
     pub generation: u64,
     pub path: PathBuf,
-    /// Opened as [`OpenMode::Durable`](crate::base::disk::OpenMode::Durable).
+    /// Opened as [`OpenMode::Durable`](crate::disk::OpenMode::Durable).
     pub is_durable: bool,
 }
 

@@ -22,8 +22,8 @@ use std::sync::Arc;
 use parking_lot::{Mutex, MutexGuard};
 
 use self::state::{Inode, ROOT, State, names};
-use crate::base::ids::TimestampMs;
-use crate::base::random::Random;
+use crate::ids::TimestampMs;
+use crate::random::Random;
 
 /// What a crash destroys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -244,7 +244,7 @@ mod tests {
     use std::io::IoSlice;
 
     use super::*;
-    use crate::base::disk::{Disk, DiskFile, OpenMode, Space};
+    use crate::disk::{Disk, DiskFile, OpenMode, Space};
 
     fn write(disk: &SimulatedDisk, path: &str, bytes: &[u8], at: u64) -> Arc<dyn DiskFile> {
         let file = disk.open(Path::new(path), OpenMode::ReadWrite).unwrap();

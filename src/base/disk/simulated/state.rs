@@ -7,8 +7,8 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::Weak;
 
 use super::{FaultRule, Operation};
-use crate::base::ids::TimestampMs;
-use crate::base::random::Random;
+use crate::ids::TimestampMs;
+use crate::random::Random;
 
 pub(super) const ROOT: u64 = 0;
 

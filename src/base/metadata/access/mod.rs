@@ -20,7 +20,7 @@ pub use quota::{QuotaEntity, QuotaLimit, QuotaLimits, QuotaName};
 pub use token::DelegationToken;
 
 use super::sorted_map::SortedMap;
-use crate::base::ids::TimestampMs;
+use crate::ids::TimestampMs;
 
 pub type QuotasByEntity = SortedMap<QuotaEntity, Arc<QuotaLimits>>;
 pub type TokensById = SortedMap<Arc<str>, Arc<DelegationToken>>;

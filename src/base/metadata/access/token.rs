@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::base::ids::TimestampMs;
+use crate::ids::TimestampMs;
 
 /// A token without its secret, which is computed from the id and `delegation.token.secret.key`.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -191,7 +191,7 @@ impl MetadataRecord {
     }
 
     /// Reads one record from the start of `input`.
-    pub(crate) fn decode(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
+    pub fn decode(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let kind = input.uvarint()?;
         let version = input.uvarint()?;
         let len = input.len(1)?;
@@ -304,7 +304,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::metadata::testing::any_record;
+    use crate::metadata::strategies::any_record;
 
     proptest! {
         #[test]

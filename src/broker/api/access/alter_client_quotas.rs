@@ -7,7 +7,7 @@ use kafka_protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasRespon
 use crate::api::forward::{FORWARD_TIMEOUT_MS, mutate};
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::quota::entity;
+use klamm_network::quota::entity;
 
 pub fn handle(cx: &Context, request: AlterClientQuotasRequest) -> Reply<AlterClientQuotasResponse> {
     let entries = request.entries.clone();

@@ -11,7 +11,8 @@ use kafka_protocol::protocol::StrBytes;
 use crate::api::forward::{FORWARD_TIMEOUT_MS, mutate};
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::controller::{ApiError, MAX_RECORDS_PER_USER_OP};
+use klamm_base::ApiError;
+use klamm_controller::MAX_RECORDS_PER_USER_OP;
 
 pub fn handle(
     cx: &Context,

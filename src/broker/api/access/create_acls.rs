@@ -11,7 +11,7 @@ use super::describe_acls::without_authorizer;
 use crate::api::forward::{FORWARD_TIMEOUT_MS, mutate};
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::controller::ApiError;
+use klamm_base::ApiError;
 
 pub fn handle(cx: &Context, request: CreateAclsRequest) -> Reply<CreateAclsResponse> {
     let count = request.creations.len();

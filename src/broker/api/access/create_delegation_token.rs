@@ -9,9 +9,9 @@ use kafka_protocol::protocol::StrBytes;
 use crate::api::forward::{FORWARD_TIMEOUT_MS, mutate};
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::base::ErrorCode;
-use crate::metadata::access::{AclOperation, AclResourceType};
-use crate::security::sasl::sent_by;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::access::{AclOperation, AclResourceType};
+use klamm_network::security::sasl::sent_by;
 
 pub fn handle(
     cx: &Context,

@@ -14,9 +14,9 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::base::ErrorCode;
-use crate::controller::ApiError;
-use crate::metadata::access::{Acl, AclFilter, AclResource};
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::access::{Acl, AclFilter, AclResource};
 
 pub fn handle(cx: &Context, request: DescribeAclsRequest) -> Reply<DescribeAclsResponse> {
     let denied = || cx.check_api().err().map(ApiError::from);

@@ -11,9 +11,9 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::base::ErrorCode;
-use crate::controller::ApiError;
-use crate::metadata::access::{AccessImage, QuotaEntity, QuotaLimits, QuotaName};
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::access::{AccessImage, QuotaEntity, QuotaLimits, QuotaName};
 
 pub fn handle(
     cx: &Context,
@@ -124,8 +124,8 @@ fn entry(entity: &QuotaEntity, limits: &QuotaLimits) -> EntryData {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::access::QuotaLimit;
-    use crate::metadata::{MetadataDelta, MetadataImage, MetadataRecord};
+    use klamm_base::metadata::access::QuotaLimit;
+    use klamm_base::metadata::{MetadataDelta, MetadataImage, MetadataRecord};
 
     fn image() -> MetadataImage {
         let name = |name: &str| match name {

@@ -13,10 +13,10 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::base::ErrorCode;
-use crate::metadata::access::AclOperation::{Describe, DescribeTokens};
-use crate::metadata::access::{AclResourceType, DelegationToken};
-use crate::security::sasl::token_hmac;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::access::AclOperation::{Describe, DescribeTokens};
+use klamm_base::metadata::access::{AclResourceType, DelegationToken};
+use klamm_network::security::sasl::token_hmac;
 
 pub fn handle(
     cx: &Context,

@@ -13,8 +13,8 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::base::ErrorCode;
-use crate::metadata::access::{AccessImage, ScramMechanism};
+use klamm_base::ErrorCode;
+use klamm_base::metadata::access::{AccessImage, ScramMechanism};
 
 pub fn handle(
     cx: &Context,
@@ -84,8 +84,8 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::metadata::{MetadataDelta, MetadataImage, MetadataRecord};
-    use crate::security::sasl::credential_of;
+    use klamm_base::metadata::{MetadataDelta, MetadataImage, MetadataRecord};
+    use klamm_network::security::sasl::credential_of;
 
     #[test]
     fn users_are_described_without_their_keys() {

@@ -7,8 +7,8 @@ use kafka_protocol::messages::{RenewDelegationTokenRequest, RenewDelegationToken
 use crate::api::forward::{FORWARD_TIMEOUT_MS, mutate};
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::base::ErrorCode;
-use crate::security::sasl::sent_by;
+use klamm_base::ErrorCode;
+use klamm_network::security::sasl::sent_by;
 
 pub fn handle(
     cx: &Context,

@@ -9,7 +9,7 @@ use kafka_protocol::protocol::StrBytes;
 use crate::api::authentication::{advance, refuse};
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::base::ErrorCode;
+use klamm_base::ErrorCode;
 
 pub fn handle(cx: &Context, request: SaslAuthenticateRequest) -> Reply<SaslAuthenticateResponse> {
     let session = cx.session.clone();

@@ -10,7 +10,7 @@ use kafka_protocol::protocol::StrBytes;
 use crate::api::authentication::{enabled, mechanisms, refuse};
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::base::ErrorCode;
+use klamm_base::ErrorCode;
 
 pub fn handle(cx: &Context, request: SaslHandshakeRequest) -> Reply<SaslHandshakeResponse> {
     let (session, now) = (cx.session, Instant::now());

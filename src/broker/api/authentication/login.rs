@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use crate::security::sasl::{Exchange, Mechanism};
+use klamm_network::security::sasl::{Exchange, Mechanism};
 
 /// Maximum number of requests before the authentication is complete.
 const REQUESTS: u32 = 16;

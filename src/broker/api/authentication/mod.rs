@@ -17,11 +17,11 @@ pub use self::login::{Attempt, Login};
 use super::session::Session;
 use super::table::{self, Access};
 use super::{Answered, Dispatched, Handled};
-use crate::base::ids::TimestampMs;
-use crate::metrics::authentication::Outcome;
-use crate::protocol::header;
-use crate::protocol::outbox::Outbox;
-use crate::security::sasl::{Exchange, Failure, Identity, Mechanism, Step, Surroundings};
+use klamm_base::ids::TimestampMs;
+use klamm_base::metrics::authentication::Outcome;
+use klamm_network::security::sasl::{Exchange, Failure, Identity, Mechanism, Step, Surroundings};
+use klamm_protocol::header;
+use klamm_protocol::outbox::Outbox;
 
 const SASL_AUTHENTICATE: i16 = 36;
 /// The requests with which a node proves that it knows the cluster secret. One that does not know it

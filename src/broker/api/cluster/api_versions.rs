@@ -18,11 +18,11 @@ use crate::api::reply::Reply;
 use crate::api::session::{ClientSoftware, Context, Session};
 use crate::api::table;
 use crate::api::{Answered, Handled, encode};
-use crate::base::ErrorCode;
-use crate::metadata::MetadataImage;
-use crate::metadata::features::SUPPORTED;
-use crate::protocol::header::RequestHeader;
-use crate::protocol::outbox::Outbox;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::MetadataImage;
+use klamm_base::metadata::features::SUPPORTED;
+use klamm_protocol::header::RequestHeader;
+use klamm_protocol::outbox::Outbox;
 
 pub fn handle(cx: &Context, request: ApiVersionsRequest) -> Reply<ApiVersionsResponse> {
     if cx.version() >= 3 {

@@ -10,8 +10,8 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::base::ErrorCode;
-use crate::base::ids::NO_LEADER;
+use klamm_base::ErrorCode;
+use klamm_base::ids::NO_LEADER;
 
 /// Value of `EndpointType` for brokers.
 const BROKERS: i8 = 1;

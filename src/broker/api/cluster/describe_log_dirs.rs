@@ -16,14 +16,14 @@ use kafka_protocol::messages::describe_log_dirs_response::{
 use kafka_protocol::messages::{DescribeLogDirsRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
+use crate::Broker;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::base::ErrorCode;
-use crate::base::ids::TopicPartition;
-use crate::broker::Broker;
-use crate::protocol::supplement::{CompactionLag, DescribeLogDirsResponse, FullDisk};
-use crate::storage::LogShared;
-use crate::storage::cleaner::CleanerLag;
+use klamm_base::ErrorCode;
+use klamm_base::ids::TopicPartition;
+use klamm_protocol::supplement::{CompactionLag, DescribeLogDirsResponse, FullDisk};
+use klamm_storage::LogShared;
+use klamm_storage::cleaner::CleanerLag;
 
 pub fn handle(cx: &Context, request: DescribeLogDirsRequest) -> Reply<DescribeLogDirsResponse> {
     let (broker, version) = (cx.broker().clone(), cx.version());

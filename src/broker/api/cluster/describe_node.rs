@@ -5,10 +5,10 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::base::ErrorCode;
-use crate::broker::{Broker, health};
-use crate::metadata::access::{AclOperation, AclResourceType};
-use crate::protocol::node_state::{
+use crate::{Broker, membership::health};
+use klamm_base::ErrorCode;
+use klamm_base::metadata::access::{AclOperation, AclResourceType};
+use klamm_protocol::node_state::{
     DescribeNodeRequest, DescribeNodeResponse, DescribedLog, NodeConcern,
 };
 

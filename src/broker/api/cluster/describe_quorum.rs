@@ -12,8 +12,8 @@ use uuid::Uuid;
 use crate::api::forward::ask;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::base::ErrorCode;
-use crate::controller::CLUSTER_METADATA_TOPIC;
+use klamm_base::ErrorCode;
+use klamm_base::topic_name::CLUSTER_METADATA_TOPIC;
 
 pub fn handle(cx: &Context, request: DescribeQuorumRequest) -> Reply<DescribeQuorumResponse> {
     let version = cx.version();

@@ -7,9 +7,10 @@ use uuid::Uuid;
 
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::broker::client_metrics::{REPORTS_TAG, Wanted};
-use crate::metadata::access::AclOperation::Describe;
-use crate::metadata::uuid64;
+use crate::client_metrics::Wanted;
+use klamm_base::metadata::access::AclOperation::Describe;
+use klamm_base::metadata::uuid64;
+use klamm_protocol::node_state::REPORTS_TAG;
 
 /// The ids of zstd, lz4, gzip and snappy, the best first.
 const CODECS: [i8; 4] = [4, 3, 1, 2];

@@ -30,20 +30,20 @@ use kafka_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, Topi
 use kafka_protocol::protocol::StrBytes;
 use tokio::time::timeout;
 
+use crate::Broker;
 use crate::api::deduplicate::deduplicate;
 use crate::api::isolated::{ASK_ANOTHER_NODE, Steering};
 use crate::api::partition_view::{PartitionView, ids};
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
-use crate::base::ErrorCode;
-use crate::base::ids::{NO_LEADER, TopicId};
-use crate::broker::Broker;
-use crate::broker::topics::is_internal;
-use crate::controller::validate_topic_name;
-use crate::metadata::access::AclOperation::{Create, Describe};
-use crate::metadata::access::AclResourceType::Topic;
-use crate::metadata::{MetadataImage, TopicImage};
-use crate::replica::manager::OfflinePartitions;
+use crate::cluster_view::topics::is_internal;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{NO_LEADER, TopicId};
+use klamm_base::metadata::access::AclOperation::{Create, Describe};
+use klamm_base::metadata::access::AclResourceType::Topic;
+use klamm_base::metadata::{MetadataImage, TopicImage};
+use klamm_base::topic_name::validate_topic_name;
+use klamm_replica::manager::OfflinePartitions;
 
 pub fn handle(cx: &Context, request: MetadataRequest) -> Reply<MetadataResponse> {
     let steering = cx.session.sent_away.steer_metadata(cx.broker());

@@ -5,11 +5,11 @@ use kafka_protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
 use super::get_telemetry_subscriptions::wanted;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::base::ErrorCode;
-use crate::broker::client_metrics::otlp;
-use crate::metadata::uuid64;
-use crate::metrics::clients::Report;
-use crate::record::compression::{Codec, decompress};
+use crate::client_metrics::otlp;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::uuid64;
+use klamm_base::metrics::clients::Report;
+use klamm_protocol::record::compression::{Codec, decompress};
 
 pub fn handle(cx: &Context, request: PushTelemetryRequest) -> Reply<PushTelemetryResponse> {
     let code = push(cx, &request).err().map_or(0, |error| error.code());

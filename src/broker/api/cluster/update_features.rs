@@ -11,7 +11,7 @@ use crate::api::deduplicate::deduplicate;
 use crate::api::forward::{FORWARD_TIMEOUT_MS, mutate};
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::controller::ApiError;
+use klamm_base::ApiError;
 
 /// Far more than exist. Unknown features can be set to level 0, and each takes a record.
 const FEATURES_MAX: usize = 100;

@@ -11,7 +11,7 @@ use super::dead_letters;
 use crate::api::forward::{FORWARD_TIMEOUT_MS, mutate};
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::metadata::access::AclOperation::AlterConfigs;
+use klamm_base::metadata::access::AclOperation::AlterConfigs;
 
 pub fn handle(cx: &Context, mut request: AlterConfigsRequest) -> Reply<AlterConfigsResponse> {
     let mut preprocessed = Preprocessed::new(

@@ -6,10 +6,10 @@ use std::collections::{HashMap, HashSet};
 
 use kafka_protocol::protocol::StrBytes;
 
-use crate::base::ErrorCode;
-use crate::base::ids::BrokerId;
-use crate::controller::ApiError;
-use crate::metadata::ResourceType;
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::ids::BrokerId;
+use klamm_base::metadata::ResourceType;
 
 /// The type and name of a resource.
 pub type Key = (i8, StrBytes);

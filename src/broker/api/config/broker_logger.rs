@@ -7,12 +7,12 @@ use kafka_protocol::messages::describe_configs_response::DescribeConfigsResource
 use kafka_protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
 use kafka_protocol::protocol::StrBytes;
 
-use crate::base::ErrorCode;
-use crate::base::ids::BrokerId;
-use crate::base::logging::LevelError;
-use crate::broker::Broker;
-use crate::config::alter::Op;
-use crate::controller::ApiError;
+use crate::Broker;
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::config::alter::Op;
+use klamm_base::ids::BrokerId;
+use klamm_base::logging::LevelError;
 
 /// `ConfigSource.DYNAMIC_BROKER_LOGGER_CONFIG`.
 const SOURCE: i8 = 6;

@@ -5,14 +5,14 @@ use kafka_protocol::messages::{alter_configs_request, incremental_alter_configs_
 use kafka_protocol::protocol::StrBytes;
 
 use crate::api::session::Session;
-use crate::base::ErrorCode;
-use crate::broker::share::owner::{OWNER_KEY, Owner, TOPIC_KEY};
-use crate::config::alter::Op;
-use crate::controller::ApiError;
-use crate::metadata::ResourceType;
-use crate::metadata::access::AclOperation::Write;
-use crate::metadata::access::AclResourceType::Topic;
-use crate::security::authorizer::Rule;
+use crate::delivery::owner::{OWNER_KEY, Owner, TOPIC_KEY};
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::config::alter::Op;
+use klamm_base::metadata::ResourceType;
+use klamm_base::metadata::access::AclOperation::Write;
+use klamm_base::metadata::access::AclResourceType::Topic;
+use klamm_network::security::authorizer::Rule;
 
 const COPY_KEY: &str = "errors.deadletterqueue.copy.record.enable";
 

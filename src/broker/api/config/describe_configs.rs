@@ -18,18 +18,19 @@ use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use super::broker_logger;
+use crate::Broker;
 use crate::api::deduplicate::deduplicate;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::base::ErrorCode;
-use crate::broker::Broker;
-use crate::broker::current_config::overrides;
-use crate::config::describe::{Described, describe};
-use crate::config::key::Type;
-use crate::config::{Overrides, Refused, Resource};
-use crate::controller::{ApiError, validate_topic_name};
-use crate::metadata::access::AclOperation::DescribeConfigs;
-use crate::metadata::{ConfigResource, ResourceType};
+use crate::cluster_view::current_config::overrides;
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::config::describe::{Described, describe};
+use klamm_base::config::key::Type;
+use klamm_base::config::{Overrides, Refused, Resource};
+use klamm_base::metadata::access::AclOperation::DescribeConfigs;
+use klamm_base::metadata::{ConfigResource, ResourceType};
+use klamm_base::topic_name::validate_topic_name;
 
 /// `Errors.INVALID_REQUEST.message()`.
 const MALFORMED: &str = "This most likely occurs because of a request being malformed by the client library or the message was sent to an \

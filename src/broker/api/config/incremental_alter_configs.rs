@@ -12,9 +12,9 @@ use super::dead_letters;
 use crate::api::forward::{FORWARD_TIMEOUT_MS, mutate};
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::config::alter::Op;
-use crate::metadata::ResourceType;
-use crate::metadata::access::AclOperation::AlterConfigs;
+use klamm_base::config::alter::Op;
+use klamm_base::metadata::ResourceType;
+use klamm_base::metadata::access::AclOperation::AlterConfigs;
 
 pub fn handle(
     cx: &Context,

@@ -9,8 +9,8 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::base::ErrorCode;
-use crate::metadata::{MetadataImage, ResourceType};
+use klamm_base::ErrorCode;
+use klamm_base::metadata::{MetadataImage, ResourceType};
 
 /// The types listed if the request has no filter, in this order.
 const ALL: [ResourceType; 5] = [

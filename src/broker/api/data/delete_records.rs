@@ -26,19 +26,19 @@ use kafka_protocol::messages::{
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
+use crate::Broker;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::base::ErrorCode;
-use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::ids::{LeaderEpoch, Offset};
-use crate::broker::Broker;
-use crate::broker::topics::is_internal;
-use crate::metadata::access::AclOperation::Delete;
-use crate::metadata::access::AclResourceType::Topic;
-use crate::protocol::repair::{DELETED_BEFORE, tag_offset};
-use crate::replica::partition::Partition;
-use crate::replica::waiters::Signal;
-use crate::storage::{LogDirectory, LogManager};
+use crate::cluster_view::topics::is_internal;
+use klamm_base::ErrorCode;
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::ids::{LeaderEpoch, Offset};
+use klamm_base::metadata::access::AclOperation::Delete;
+use klamm_base::metadata::access::AclResourceType::Topic;
+use klamm_protocol::repair::{DELETED_BEFORE, tag_offset};
+use klamm_replica::partition::Partition;
+use klamm_replica::waiters::Signal;
+use klamm_storage::{LogDirectory, LogManager};
 
 /// Interval at which a waiting request notices that a follower no longer counts.
 const RECHECK: Duration = Duration::from_millis(500);

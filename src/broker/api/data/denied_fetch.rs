@@ -4,11 +4,11 @@
 //! response. The rights are checked in every request, so a fetch session does not keep them.
 
 use crate::api::session::Session;
-use crate::base::ErrorCode;
-use crate::metadata::access::AclOperation::Read;
-use crate::metadata::access::AclResourceType::Topic;
-use crate::replica::fetch::PartitionFetch;
-use crate::replica::fetch_session::{FetchPartition, FetchPlan, FetchTopic};
+use klamm_base::ErrorCode;
+use klamm_base::metadata::access::AclOperation::Read;
+use klamm_base::metadata::access::AclResourceType::Topic;
+use klamm_replica::fetch::PartitionFetch;
+use klamm_replica::fetch_session::{FetchPartition, FetchPlan, FetchTopic};
 
 /// The denied partitions, with their places in the plan.
 #[derive(Default)]
@@ -80,8 +80,8 @@ impl DeniedFetch {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::time::Mono;
-    use crate::replica::fetch_session::{FetchSessionCache, SessionRequest};
+    use klamm_base::time::Mono;
+    use klamm_replica::fetch_session::{FetchSessionCache, SessionRequest};
 
     fn partition(topic: &str, partition: i32) -> FetchPartition {
         FetchPartition {

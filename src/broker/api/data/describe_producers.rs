@@ -11,10 +11,10 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::controller::validate_topic_name;
-use crate::metadata::access::AclOperation::Read;
-use crate::metadata::access::AclResourceType::Topic;
-use crate::storage::producer_state::ProducerStateEntry;
+use klamm_base::metadata::access::AclOperation::Read;
+use klamm_base::metadata::access::AclResourceType::Topic;
+use klamm_base::topic_name::validate_topic_name;
+use klamm_storage::producer_state::ProducerStateEntry;
 
 pub fn handle(cx: &Context, request: DescribeProducersRequest) -> Reply<DescribeProducersResponse> {
     let mut told = HashSet::new();

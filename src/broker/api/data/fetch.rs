@@ -39,15 +39,15 @@ use crate::api::deduplicate::deduplicate;
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
 use crate::api::throttle::fetch::FetchQuota;
-use crate::base::ErrorCode;
-use crate::base::ids::TopicId;
-use crate::config::topic::CompressionType;
-use crate::protocol::repair::{PURGED_TO, tag_offset};
-use crate::replica::fetch::{self, FetchLimits, PartitionFetch};
-use crate::replica::fetch_session::{
+use klamm_base::ErrorCode;
+use klamm_base::config::topic::CompressionType;
+use klamm_base::ids::TopicId;
+use klamm_protocol::repair::{PURGED_TO, tag_offset};
+use klamm_replica::fetch::{self, FetchLimits, PartitionFetch};
+use klamm_replica::fetch_session::{
     FetchPartition, FetchPlan, FetchTopic, PartitionResult, SessionRequest,
 };
-use crate::replica::isolation::Isolation;
+use klamm_replica::isolation::Isolation;
 
 /// First version that may return zstd (KIP-110).
 const ZSTD_SINCE: i16 = 10;

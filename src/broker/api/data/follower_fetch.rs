@@ -12,15 +12,15 @@ use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use tokio::time::{Instant, timeout_at};
 
 use super::fetch::{session_request, topic_responses};
+use crate::Broker;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::base::ErrorCode;
-use crate::broker::Broker;
-use crate::peer::Purpose;
-use crate::replica::fetch;
-use crate::replica::fetch_follower::{FetchWait, FollowerResponse, SessionFetch};
-use crate::replica::isolation::Isolation;
-use crate::replica::isr_tracker::FollowerIdentity;
+use klamm_base::ErrorCode;
+use klamm_protocol::peer::Purpose;
+use klamm_replica::fetch;
+use klamm_replica::fetch_follower::{FetchWait, FollowerResponse, SessionFetch};
+use klamm_replica::isolation::Isolation;
+use klamm_replica::isr_tracker::FollowerIdentity;
 
 /// First version that followers use.
 const SINCE: i16 = 17;

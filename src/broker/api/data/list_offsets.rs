@@ -25,13 +25,13 @@ use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::base::ErrorCode;
-use crate::base::ids::TimestampMs;
-use crate::metadata::access::AclOperation::Describe;
-use crate::metadata::access::AclResourceType::Topic;
-use crate::replica::isolation::Isolation;
-use crate::replica::manager::ReplicaManager;
-use crate::replica::partition::{Found, ListOffset, OffsetQuestion};
+use klamm_base::ErrorCode;
+use klamm_base::ids::TimestampMs;
+use klamm_base::metadata::access::AclOperation::Describe;
+use klamm_base::metadata::access::AclResourceType::Topic;
+use klamm_replica::isolation::Isolation;
+use klamm_replica::manager::ReplicaManager;
+use klamm_replica::partition::{Found, ListOffset, OffsetQuestion};
 
 const LATEST: TimestampMs = -1;
 const EARLIEST: TimestampMs = -2;

@@ -11,9 +11,9 @@ pub mod produce;
 mod verification;
 
 use super::session::Session;
-use crate::base::ids::{BrokerId, NO_LEADER};
-use crate::broker::endpoints::Reachable;
-use crate::metadata::MetadataImage;
+use crate::cluster_view::endpoints::Reachable;
+use klamm_base::ids::{BrokerId, NO_LEADER};
+use klamm_base::metadata::MetadataImage;
 
 /// The endpoints of these leaders for the client's listener, without duplicates (KIP-951).
 pub(super) fn leaders(

@@ -15,10 +15,10 @@ use kafka_protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpoch
 
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::base::ErrorCode;
-use crate::metadata::access::AclOperation::{ClusterAction, Describe};
-use crate::metadata::access::AclResourceType::Topic;
-use crate::replica::manager::ReplicaManager;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::access::AclOperation::{ClusterAction, Describe};
+use klamm_base::metadata::access::AclResourceType::Topic;
+use klamm_replica::manager::ReplicaManager;
 
 pub fn handle(
     cx: &Context,

@@ -32,16 +32,16 @@ use kafka_protocol::protocol::StrBytes;
 use super::verification::{self, Place, Proofs};
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
-use crate::base::ErrorCode;
-use crate::base::ids::{TimestampMs, TopicId};
-use crate::metadata::access::AclOperation::Write;
-use crate::metadata::access::AclResourceType::{Topic, TransactionalId};
-use crate::record::batches::batches;
-use crate::record::validate::{self, Refusal};
-use crate::replica::acknowledgement::{AcknowledgementWait, Unacknowledged};
-use crate::replica::manager::HostedTopic;
-use crate::replica::partition::{Acks, PartitionAppend};
-use crate::storage::producer_state::VerificationGuard;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{TimestampMs, TopicId};
+use klamm_base::metadata::access::AclOperation::Write;
+use klamm_base::metadata::access::AclResourceType::{Topic, TransactionalId};
+use klamm_protocol::record::batches::batches;
+use klamm_protocol::record::validate::{self, Refusal};
+use klamm_replica::acknowledgement::{AcknowledgementWait, Unacknowledged};
+use klamm_replica::manager::HostedTopic;
+use klamm_replica::partition::{Acks, PartitionAppend};
+use klamm_storage::producer_state::VerificationGuard;
 
 /// Kafka's own admin client may write to internal topics (`AdminUtils.ADMIN_CLIENT_ID`).
 const ADMIN_CLIENT_ID: &str = "__admin_client";

@@ -11,17 +11,17 @@ use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::protocol::StrBytes;
 
+use crate::Broker;
 use crate::api::session::Context;
-use crate::base::ErrorCode;
-use crate::base::ids::TopicPartition;
-use crate::broker::Broker;
-use crate::broker::transactions::Membership;
-use crate::coordinator::shard::Producer;
-use crate::coordinator::transaction::request::AddPartitions;
-use crate::metadata::access::AclOperation::Write;
-use crate::metadata::access::AclResourceType::Topic;
-use crate::record::batch::{BatchHeader, MAGIC_V2};
-use crate::storage::producer_state::{FirstOfTransaction, VerificationGuard};
+use crate::transactions::Membership;
+use klamm_base::ErrorCode;
+use klamm_base::ids::TopicPartition;
+use klamm_base::metadata::access::AclOperation::Write;
+use klamm_base::metadata::access::AclResourceType::Topic;
+use klamm_coordinator::shard::Producer;
+use klamm_coordinator::transaction::request::AddPartitions;
+use klamm_protocol::record::batch::{BatchHeader, MAGIC_V2};
+use klamm_storage::producer_state::{FirstOfTransaction, VerificationGuard};
 
 /// The position of a partition in the request: indexes of the topic and the partition.
 pub type Place = (usize, usize);

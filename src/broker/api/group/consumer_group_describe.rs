@@ -15,9 +15,9 @@ use kafka_protocol::protocol::StrBytes;
 use crate::api::deduplicate::deduplicate;
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
-use crate::base::ErrorCode;
-use crate::metadata::access::AclOperation::Describe;
-use crate::metadata::access::AclResourceType::{Group, Topic};
+use klamm_base::ErrorCode;
+use klamm_base::metadata::access::AclOperation::Describe;
+use klamm_base::metadata::access::AclResourceType::{Group, Topic};
 
 pub fn handle(
     cx: &Context,

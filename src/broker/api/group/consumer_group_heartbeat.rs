@@ -11,12 +11,12 @@ use uuid::Uuid;
 use crate::api::feature::require_feature;
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
-use crate::coordinator::group::consumer::heartbeat::{Heartbeat, check, refused};
-use crate::coordinator::group::consumer::subscriptions::Visible;
-use crate::coordinator::group::request::Client;
-use crate::metadata::GROUP_VERSION;
-use crate::metadata::access::AclOperation::{Describe, Read};
-use crate::metadata::access::AclResourceType::{Group, Topic};
+use klamm_base::metadata::GROUP_VERSION;
+use klamm_base::metadata::access::AclOperation::{Describe, Read};
+use klamm_base::metadata::access::AclResourceType::{Group, Topic};
+use klamm_coordinator::group::consumer::heartbeat::{Heartbeat, check, refused};
+use klamm_coordinator::group::consumer::subscriptions::Visible;
+use klamm_coordinator::group::request::Client;
 
 pub fn handle(
     cx: &Context,

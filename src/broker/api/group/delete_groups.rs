@@ -8,10 +8,10 @@ use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 use crate::api::deduplicate::deduplicate;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::base::ErrorCode;
-use crate::coordinator::group::share::state_change::OffsetChange;
-use crate::metadata::access::AclOperation::Delete;
-use crate::metadata::access::AclResourceType::Group;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::access::AclOperation::Delete;
+use klamm_base::metadata::access::AclResourceType::Group;
+use klamm_coordinator::group::share::state_change::OffsetChange;
 
 pub fn handle(cx: &Context, request: DeleteGroupsRequest) -> Reply<DeleteGroupsResponse> {
     let groups = deduplicate(request.groups_names, Clone::clone);

@@ -12,9 +12,9 @@ use kafka_protocol::protocol::StrBytes;
 use crate::api::deduplicate::deduplicate;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::base::ErrorCode;
-use crate::metadata::access::AclOperation::Describe;
-use crate::metadata::access::AclResourceType::Group;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::access::AclOperation::Describe;
+use klamm_base::metadata::access::AclResourceType::Group;
 
 pub fn handle(cx: &Context, request: DescribeGroupsRequest) -> Reply<DescribeGroupsResponse> {
     let version = cx.version();

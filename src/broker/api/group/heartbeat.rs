@@ -8,8 +8,8 @@ use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::metadata::access::AclOperation::Read;
-use crate::metadata::access::AclResourceType::Group;
+use klamm_base::metadata::access::AclOperation::Read;
+use klamm_base::metadata::access::AclResourceType::Group;
 
 pub fn handle(cx: &Context, request: HeartbeatRequest) -> Reply<HeartbeatResponse> {
     if let Err(code) = cx.session.check(Read, Group, &request.group_id) {

@@ -13,9 +13,9 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::coordinator::group::request::Client;
-use crate::metadata::access::AclOperation::Read;
-use crate::metadata::access::AclResourceType::Group;
+use klamm_base::metadata::access::AclOperation::Read;
+use klamm_base::metadata::access::AclResourceType::Group;
+use klamm_coordinator::group::request::Client;
 
 pub fn handle(cx: &Context, request: JoinGroupRequest) -> Reply<JoinGroupResponse> {
     let version = cx.version();

@@ -10,9 +10,9 @@ use kafka_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 use crate::api::deduplicate::deduplicate;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::base::ErrorCode;
-use crate::metadata::access::AclOperation::Read;
-use crate::metadata::access::AclResourceType::Group;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::access::AclOperation::Read;
+use klamm_base::metadata::access::AclResourceType::Group;
 
 pub fn handle(cx: &Context, mut request: LeaveGroupRequest) -> Reply<LeaveGroupResponse> {
     if let Err(code) = cx.session.check(Read, Group, &request.group_id) {

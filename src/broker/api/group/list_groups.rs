@@ -8,8 +8,8 @@ use kafka_protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::metadata::access::AclOperation::Describe;
-use crate::metadata::access::AclResourceType::Group;
+use klamm_base::metadata::access::AclOperation::Describe;
+use klamm_base::metadata::access::AclResourceType::Group;
 
 pub fn handle(cx: &Context, request: ListGroupsRequest) -> Reply<ListGroupsResponse> {
     let version = cx.version();

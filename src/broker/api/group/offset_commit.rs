@@ -19,12 +19,12 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
-use crate::base::ErrorCode;
-use crate::base::ids::TopicId;
-use crate::coordinator::group::commit::refuse_commit;
-use crate::metadata::MetadataImage;
-use crate::metadata::access::AclOperation::Read;
-use crate::metadata::access::AclResourceType::{Group, Topic};
+use klamm_base::ErrorCode;
+use klamm_base::ids::TopicId;
+use klamm_base::metadata::MetadataImage;
+use klamm_base::metadata::access::AclOperation::Read;
+use klamm_base::metadata::access::AclResourceType::{Group, Topic};
+use klamm_coordinator::group::commit::refuse_commit;
 
 const TOPIC_IDS_SINCE: i16 = 10;
 

@@ -9,10 +9,10 @@ use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
-use crate::base::ErrorCode;
-use crate::metadata::MetadataImage;
-use crate::metadata::access::AclOperation::{Delete, Read};
-use crate::metadata::access::AclResourceType::{Group, Topic};
+use klamm_base::ErrorCode;
+use klamm_base::metadata::MetadataImage;
+use klamm_base::metadata::access::AclOperation::{Delete, Read};
+use klamm_base::metadata::access::AclResourceType::{Group, Topic};
 
 pub fn handle(cx: &Context, mut request: OffsetDeleteRequest) -> Reply<OffsetDeleteResponse> {
     if let Err(code) = cx.session.check(Delete, Group, &request.group_id) {

@@ -27,13 +27,13 @@ use kafka_protocol::protocol::StrBytes;
 use crate::api::deduplicate::deduplicate;
 use crate::api::reply::{Pending, Reply};
 use crate::api::session::{Context, Session};
-use crate::base::ErrorCode;
-use crate::base::ids::TopicId;
-use crate::base::tasks::join_many;
-use crate::coordinator::group::fetch::group_error;
-use crate::metadata::MetadataImage;
-use crate::metadata::access::AclOperation::Describe;
-use crate::metadata::access::AclResourceType::{Group, Topic};
+use klamm_base::ErrorCode;
+use klamm_base::ids::TopicId;
+use klamm_base::metadata::MetadataImage;
+use klamm_base::metadata::access::AclOperation::Describe;
+use klamm_base::metadata::access::AclResourceType::{Group, Topic};
+use klamm_base::tasks::join_many;
+use klamm_coordinator::group::fetch::group_error;
 
 const GROUPS_SINCE: i16 = 8;
 const TOPIC_IDS_SINCE: i16 = 10;
@@ -250,8 +250,8 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::metadata::RecordBatch;
-    use crate::metadata::testing::{claim, replay_all, topic};
+    use klamm_base::metadata::RecordBatch;
+    use klamm_base::metadata::testing::{claim, replay_all, topic};
 
     #[test]
     fn topics_are_identified_for_versions_without_ids() {

@@ -6,15 +6,15 @@ use crate::api::deduplicate::deduplicate;
 use crate::api::feature::require_feature;
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
-use crate::controller::ApiError;
-use crate::coordinator::group::request::GroupRequest;
-use crate::coordinator::group::streams::describe::describe;
-use crate::coordinator::group::streams::group::StreamsGroup;
-use crate::coordinator::group::streams::topology::topics;
-use crate::metadata::STREAMS_VERSION;
-use crate::metadata::access::AclOperation::Describe;
-use crate::metadata::access::AclResourceType::{Group, Topic};
-use crate::protocol::streams::{
+use klamm_base::ApiError;
+use klamm_base::metadata::STREAMS_VERSION;
+use klamm_base::metadata::access::AclOperation::Describe;
+use klamm_base::metadata::access::AclResourceType::{Group, Topic};
+use klamm_coordinator::group::request::GroupRequest;
+use klamm_coordinator::group::streams::describe::describe;
+use klamm_coordinator::group::streams::group::StreamsGroup;
+use klamm_coordinator::group::streams::topology::topics;
+use klamm_protocol::streams::{
     DescribedGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
 };
 

@@ -12,21 +12,21 @@ use crate::api::feature::require_feature;
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
 use crate::api::topic::create_topics;
-use crate::base::ErrorCode;
-use crate::controller::ApiError;
-use crate::coordinator::group::coordinator::Later;
-use crate::coordinator::group::request::{Client, GroupRequest};
-use crate::coordinator::group::streams::check::check;
-use crate::coordinator::group::streams::heartbeat::{StreamsBeat, StreamsHeartbeat};
-use crate::coordinator::group::streams::topology::topics;
-use crate::metadata::STREAMS_VERSION;
-use crate::metadata::access::AclOperation::{Describe, Read};
-use crate::metadata::access::AclResourceType::{Group, Topic};
-use crate::protocol::header::RequestHeader;
-use crate::protocol::streams::{
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::STREAMS_VERSION;
+use klamm_base::metadata::access::AclOperation::{Describe, Read};
+use klamm_base::metadata::access::AclResourceType::{Group, Topic};
+use klamm_coordinator::group::coordinator::Later;
+use klamm_coordinator::group::request::{Client, GroupRequest};
+use klamm_coordinator::group::streams::check::check;
+use klamm_coordinator::group::streams::heartbeat::{StreamsBeat, StreamsHeartbeat};
+use klamm_coordinator::group::streams::topology::topics;
+use klamm_protocol::header::RequestHeader;
+use klamm_protocol::streams::{
     StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TopicInfo,
 };
-use crate::protocol::{ApiMessage, ApiRequest};
+use klamm_protocol::{ApiMessage, ApiRequest};
 
 const CREATION_TIMEOUT_MS: i32 = 5000;
 

@@ -8,9 +8,9 @@ use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::base::ErrorCode;
-use crate::metadata::access::AclOperation::Read;
-use crate::metadata::access::AclResourceType::Group;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::access::AclOperation::Read;
+use klamm_base::metadata::access::AclResourceType::Group;
 
 const PROTOCOL_SINCE: i16 = 5;
 

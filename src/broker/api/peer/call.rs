@@ -1,15 +1,15 @@
 //! A node of another cluster says that it expects one of its members at the address of this node; see
-//! [`crate::peer::recall`].
+//! [`klamm_network::peer::recall`].
 
 use super::join::is_same_machine;
+use crate::Broker;
 use crate::api::session::Session;
-use crate::base::concerns::Concern;
-use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::ids::BrokerId;
-use crate::broker::Broker;
-use crate::peer::own_address::is_loopback;
-use crate::peer::recall::{Caller, Reaction};
-use crate::remote::Address;
+use klamm_base::concerns::Concern;
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::ids::BrokerId;
+use klamm_network::connection::Address;
+use klamm_network::peer::own_address::is_loopback;
+use klamm_network::peer::recall::{Caller, Reaction};
 
 /// Whether this node may have created its cluster by mistake.
 pub(super) fn accepts_calls(broker: &Broker) -> bool {

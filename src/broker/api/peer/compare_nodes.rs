@@ -2,7 +2,7 @@
 
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::protocol::agreement::{CompareNodesRequest, CompareNodesResponse};
+use klamm_protocol::agreement::{CompareNodesRequest, CompareNodesResponse};
 
 pub fn handle(cx: &Context, _: CompareNodesRequest) -> Reply<CompareNodesResponse> {
     Reply::Now(CompareNodesResponse {

@@ -3,7 +3,7 @@
 use super::membership::is_still_member;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::protocol::peer::{ForwardRequest, ForwardResponse};
+use klamm_protocol::peer::{ForwardRequest, ForwardResponse};
 
 pub fn handle(cx: &Context, request: ForwardRequest) -> Reply<ForwardResponse> {
     let Some(node) = cx.session.node() else {

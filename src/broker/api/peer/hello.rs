@@ -6,8 +6,8 @@ use uuid::Uuid;
 use super::call::accepts_calls;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::peer::secret::Greeting;
-use crate::protocol::peer::{PeerHelloRequest, PeerHelloResponse};
+use klamm_network::peer::secret::Greeting;
+use klamm_protocol::peer::{PeerHelloRequest, PeerHelloResponse};
 
 pub fn handle(cx: &Context, request: PeerHelloRequest) -> Reply<PeerHelloResponse> {
     let (broker, nonce) = (cx.broker(), Uuid::new_v4());

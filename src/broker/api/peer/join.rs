@@ -15,19 +15,19 @@ use kafka_protocol::protocol::StrBytes;
 use tracing::{info, warn};
 
 use super::membership::{Refusal, is_unfenced, may_still_run, member};
+use crate::Broker;
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
-use crate::base::ErrorCode;
-use crate::base::ids::BrokerId;
-use crate::broker::Broker;
-use crate::config::protection::Protection;
-use crate::peer::Purpose;
-use crate::peer::occupant::Occupant;
-use crate::peer::own_address::is_loopback;
-use crate::peer::secret::Secrets;
-use crate::protocol::peer::{JoinClusterRequest, JoinClusterResponse, Member, VERSION};
-use crate::quorum::QuorumError;
-use crate::remote::Address;
+use klamm_base::ErrorCode;
+use klamm_base::config::protection::Protection;
+use klamm_base::ids::BrokerId;
+use klamm_controller::quorum::QuorumError;
+use klamm_network::connection::Address;
+use klamm_network::peer::occupant::Occupant;
+use klamm_network::peer::own_address::is_loopback;
+use klamm_network::peer::secret::Secrets;
+use klamm_protocol::peer::Purpose;
+use klamm_protocol::peer::{JoinClusterRequest, JoinClusterResponse, Member, VERSION};
 
 /// Where a request comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

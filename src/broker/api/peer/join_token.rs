@@ -6,13 +6,13 @@ use std::path::Path;
 use kafka_protocol::protocol::StrBytes;
 
 use super::join::{create_secret, is_same_machine};
+use crate::Broker;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::base::ErrorCode;
-use crate::broker::Broker;
-use crate::metadata::access::AclOperation;
-use crate::peer::secret::Secret;
-use crate::protocol::peer::{JoinTokenRequest, JoinTokenResponse};
+use klamm_base::ErrorCode;
+use klamm_base::metadata::access::AclOperation;
+use klamm_network::peer::secret::Secret;
+use klamm_protocol::peer::{JoinTokenRequest, JoinTokenResponse};
 
 pub fn handle(cx: &Context, _: JoinTokenRequest) -> Reply<JoinTokenResponse> {
     let refused = |code: ErrorCode, message: &str| JoinTokenResponse {

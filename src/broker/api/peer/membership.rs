@@ -11,17 +11,17 @@ use std::net::IpAddr;
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
+use crate::Broker;
 use crate::api::session::ProvenNode;
-use crate::base::ErrorCode;
-use crate::base::concerns::Concern;
-use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::ids::BrokerId;
-use crate::broker::Broker;
-use crate::metadata::BrokerRegistration;
-use crate::peer::COPY_ADVICE;
-use crate::peer::occupant::Verdict;
-use crate::protocol::peer::Member;
-use crate::remote::Address;
+use klamm_base::ErrorCode;
+use klamm_base::concerns::Concern;
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::ids::BrokerId;
+use klamm_base::metadata::BrokerRegistration;
+use klamm_network::connection::Address;
+use klamm_network::peer::COPY_ADVICE;
+use klamm_network::peer::occupant::Verdict;
+use klamm_protocol::peer::Member;
 
 /// The error code and the message for the user of the other node.
 pub(super) type Refusal = (ErrorCode, String);
@@ -34,9 +34,9 @@ pub(super) struct Claim {
     pub directory_id: Uuid,
     pub process_id: Uuid,
     pub address: Option<Address>,
-    /// See [`crate::peer::Directory`].
+    /// See [`klamm_network::peer::Directory`].
     pub epoch_before_move: Option<i64>,
-    /// See [`crate::peer::Directory`].
+    /// See [`klamm_network::peer::Directory`].
     pub generation: i64,
     /// Where its connection comes from.
     pub from: IpAddr,

@@ -1,4 +1,4 @@
-//! APIs between the nodes of a cluster ([`crate::protocol::peer`]). Clients do not see them.
+//! APIs between the nodes of a cluster ([`klamm_protocol::peer`]). Clients do not see them.
 
 mod call;
 pub mod forward;

@@ -8,12 +8,12 @@ use super::call;
 use super::membership::{self, Claim};
 use crate::api::reply::Reply;
 use crate::api::session::{Context, ProvenNode, Session};
-use crate::base::ErrorCode;
-use crate::peer::Purpose;
-use crate::peer::own_address::is_loopback;
-use crate::peer::secret::Side;
-use crate::protocol::peer::{PeerProofRequest, PeerProofResponse};
-use crate::remote::Address;
+use klamm_base::ErrorCode;
+use klamm_network::connection::Address;
+use klamm_network::peer::own_address::is_loopback;
+use klamm_network::peer::secret::Side;
+use klamm_protocol::peer::Purpose;
+use klamm_protocol::peer::{PeerProofRequest, PeerProofResponse};
 
 pub fn handle(cx: &Context, request: PeerProofRequest) -> Reply<PeerProofResponse> {
     let peers = &cx.broker().peers;

@@ -4,8 +4,8 @@ use tracing::debug;
 
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::base::ErrorCode;
-use crate::protocol::peer::{QuorumMessageRequest, QuorumMessageResponse};
+use klamm_base::ErrorCode;
+use klamm_protocol::peer::{QuorumMessageRequest, QuorumMessageResponse};
 
 pub fn handle(cx: &Context, request: QuorumMessageRequest) -> Reply<QuorumMessageResponse> {
     let Some(node) = cx.session.node() else {

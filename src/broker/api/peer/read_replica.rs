@@ -3,16 +3,16 @@
 
 use std::sync::Arc;
 
+use crate::Broker;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::base::ErrorCode;
-use crate::broker::Broker;
-use crate::protocol::repair::{
+use klamm_base::ErrorCode;
+use klamm_protocol::repair::{
     AbortedTransaction, ReadReplicaRequest, ReadReplicaResponse, ReplicaOffset,
 };
-use crate::replica::partition::Partition;
-use crate::storage::cleaner::LogOwner;
-use crate::storage::scrub::copy_out;
+use klamm_replica::partition::Partition;
+use klamm_storage::cleaner::LogOwner;
+use klamm_storage::scrub::copy_out;
 
 pub fn handle(cx: &Context, request: ReadReplicaRequest) -> Reply<ReadReplicaResponse> {
     let broker = cx.broker();

@@ -6,11 +6,11 @@ use super::answer::Answer;
 use super::limits::check_partitions;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::base::ErrorCode;
-use crate::broker::share::sessions::OPEN;
-use crate::controller::ApiError;
-use crate::protocol::fields::ByTopic;
-use crate::protocol::share::{
+use crate::delivery::sessions::OPEN;
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_protocol::fields::ByTopic;
+use klamm_protocol::share::{
     AcknowledgedPartition, ShareAcknowledgeRequest, ShareAcknowledgeResponse,
 };
 

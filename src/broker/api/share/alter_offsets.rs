@@ -12,11 +12,11 @@ use uuid::Uuid;
 use super::{admit, code_of};
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
-use crate::base::ErrorCode;
-use crate::controller::ApiError;
-use crate::coordinator::group::share::state_change::OffsetChange;
-use crate::metadata::access::AclOperation::Read;
-use crate::metadata::access::AclResourceType::Topic;
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::access::AclOperation::Read;
+use klamm_base::metadata::access::AclResourceType::Topic;
+use klamm_coordinator::group::share::state_change::OffsetChange;
 
 pub fn handle(
     cx: &Context,

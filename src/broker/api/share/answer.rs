@@ -9,25 +9,25 @@ use kafka_protocol::protocol::StrBytes;
 use super::admit;
 use crate::api::data::leaders;
 use crate::api::session::{Context, Session};
-use crate::base::ErrorCode;
-use crate::base::ids::TopicId;
-use crate::broker::share::acknowledgements::ranges;
-use crate::broker::share::deliveries::not_held;
-use crate::broker::share::partition::SharePartition;
-use crate::broker::share::sessions::{CLOSE, MemberKey, ShareSession};
-use crate::config::ShareGroupConfig;
-use crate::controller::ApiError;
-use crate::coordinator::group::record::owned;
-use crate::coordinator::group::refusal::require;
-use crate::coordinator::share::record::ShareKey;
-use crate::metadata::access::AclOperation::{Read, Write};
-use crate::metadata::access::AclResourceType::Topic;
-use crate::protocol::fields::ByTopic;
-use crate::protocol::share::{
+use crate::delivery::acknowledgements::ranges;
+use crate::delivery::deliveries::not_held;
+use crate::delivery::partition::SharePartition;
+use crate::delivery::sessions::{CLOSE, MemberKey, ShareSession};
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::config::ShareGroupConfig;
+use klamm_base::ids::TopicId;
+use klamm_base::metadata::access::AclOperation::{Read, Write};
+use klamm_base::metadata::access::AclResourceType::Topic;
+use klamm_coordinator::group::record::owned;
+use klamm_coordinator::group::refusal::require;
+use klamm_coordinator::share_state::record::ShareKey;
+use klamm_network::security::authorizer::Rule;
+use klamm_protocol::fields::ByTopic;
+use klamm_protocol::share::{
     AcknowledgementBatch, CurrentLeader, FetchedPartition, NodeEndpoint, PartitionAcknowledgements,
     ShareFetchResponse,
 };
-use crate::security::authorizer::Rule;
 
 /// As in Kafka: the length of a UUID.
 const MEMBER_ID_MAX: usize = 36;

@@ -10,10 +10,10 @@ use super::find;
 use crate::api::deduplicate::deduplicate;
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
-use crate::controller::ApiError;
-use crate::coordinator::group::record::owned;
-use crate::metadata::access::AclOperation::Describe;
-use crate::metadata::access::AclResourceType::{Group, Topic};
+use klamm_base::ApiError;
+use klamm_base::metadata::access::AclOperation::Describe;
+use klamm_base::metadata::access::AclResourceType::{Group, Topic};
+use klamm_coordinator::group::record::owned;
 
 pub fn handle(
     cx: &Context,

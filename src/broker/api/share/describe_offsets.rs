@@ -11,26 +11,26 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use super::{code_of, find};
+use crate::Broker;
 use crate::api::deduplicate::deduplicate;
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
-use crate::base::ErrorCode;
-use crate::base::ids::{Offset, TopicPartition};
-use crate::broker::Broker;
-use crate::broker::share::state::AT_ONCE;
-use crate::controller::ApiError;
-use crate::coordinator::group::record::owned;
-use crate::coordinator::group::share::group::TopicsWithState;
-use crate::coordinator::group::share::topics::BegunTopic;
-use crate::coordinator::share::record::ShareKey;
-use crate::metadata::access::AclOperation::Describe;
-use crate::metadata::access::AclResourceType::Topic;
-use crate::peer::Purpose;
-use crate::protocol::share::{
+use crate::delivery::state::AT_ONCE;
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{Offset, TopicPartition};
+use klamm_base::metadata::access::AclOperation::Describe;
+use klamm_base::metadata::access::AclResourceType::Topic;
+use klamm_coordinator::group::record::owned;
+use klamm_coordinator::group::share::group::TopicsWithState;
+use klamm_coordinator::group::share::topics::BegunTopic;
+use klamm_coordinator::share_state::record::ShareKey;
+use klamm_protocol::peer::Purpose;
+use klamm_protocol::share::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, GroupOffsets,
     PartitionOffset, TopicOffsets, WantedOffsets, WantedTopic,
 };
-use crate::protocol::share_state::{PartitionState, SUMMARIZE};
+use klamm_protocol::share_state::{PartitionState, SUMMARIZE};
 
 pub fn handle(
     cx: &Context,

@@ -18,17 +18,17 @@ use crate::api::reply::Reply;
 use crate::api::session::Context;
 use crate::api::throttle::fetch::FetchQuota;
 use crate::api::throttle::in_millis;
-use crate::base::ErrorCode;
-use crate::base::time::millis;
-use crate::broker::share::demand::Demand;
-use crate::broker::share::fetch::ShareFetch;
-use crate::broker::share::sessions::OPEN;
-use crate::config::def::share::IsolationLevel;
-use crate::controller::ApiError;
-use crate::coordinator::group::refusal::require;
-use crate::protocol::fields::ByTopic;
-use crate::protocol::share::{RECORD_LIMIT, ShareFetchRequest, ShareFetchResponse};
-use crate::replica::isolation::Isolation;
+use crate::delivery::demand::Demand;
+use crate::delivery::fetch::ShareFetch;
+use crate::delivery::sessions::OPEN;
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::config::def::share::IsolationLevel;
+use klamm_base::time::millis;
+use klamm_coordinator::group::refusal::require;
+use klamm_protocol::fields::ByTopic;
+use klamm_protocol::share::{RECORD_LIMIT, ShareFetchRequest, ShareFetchResponse};
+use klamm_replica::isolation::Isolation;
 
 pub fn handle(cx: &Context, request: ShareFetchRequest) -> Reply<ShareFetchResponse> {
     let refused = |error: ApiError| ShareFetchResponse {

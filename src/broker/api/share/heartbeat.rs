@@ -6,11 +6,11 @@ use super::admit;
 use super::limits::check_subscription;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::controller::ApiError;
-use crate::coordinator::group::request::{Client, GroupRequest};
-use crate::coordinator::group::share::heartbeat::{ShareBeat, ShareHeartbeat, check};
-use crate::metadata::access::AclOperation::{Describe, Read};
-use crate::metadata::access::AclResourceType::Topic;
+use klamm_base::ApiError;
+use klamm_base::metadata::access::AclOperation::{Describe, Read};
+use klamm_base::metadata::access::AclResourceType::Topic;
+use klamm_coordinator::group::request::{Client, GroupRequest};
+use klamm_coordinator::group::share::heartbeat::{ShareBeat, ShareHeartbeat, check};
 
 /// The interval after new partitions have got their state. The next heartbeat assigns them.
 const SOON_MS: i32 = 10;

@@ -2,12 +2,12 @@
 
 use std::collections::HashSet;
 
-use crate::base::ErrorCode;
-use crate::controller::ApiError;
-use crate::coordinator::group::refusal::refuse;
-use crate::metadata::MetadataImage;
-use crate::protocol::fields::ByTopic;
-use crate::protocol::share::PartitionAcknowledgements;
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::MetadataImage;
+use klamm_coordinator::group::refusal::refuse;
+use klamm_protocol::fields::ByTopic;
+use klamm_protocol::share::PartitionAcknowledgements;
 
 /// Partitions that a request may name in addition to all existing ones. They may have been deleted.
 const UNKNOWN_PARTITIONS_MAX: usize = 20_000;

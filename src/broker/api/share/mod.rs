@@ -15,12 +15,12 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::api::feature::require_feature;
 use crate::api::session::Session;
-use crate::base::ErrorCode;
-use crate::controller::ApiError;
-use crate::coordinator::group::request::GroupRequest;
-use crate::coordinator::group::share::group::ShareGroup;
-use crate::metadata::SHARE_VERSION;
-use crate::metadata::access::{AclOperation, AclResourceType};
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::SHARE_VERSION;
+use klamm_base::metadata::access::{AclOperation, AclResourceType};
+use klamm_coordinator::group::request::GroupRequest;
+use klamm_coordinator::group::share::group::ShareGroup;
 
 /// Checks that share groups are on, and that the client may do this with a group.
 fn admit(session: &Session, operation: AclOperation, group: &str) -> Result<(), ApiError> {

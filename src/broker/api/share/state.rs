@@ -11,12 +11,12 @@ use kafka_protocol::protocol::StrBytes;
 use super::code_of;
 use crate::api::reply::{Pending, Reply};
 use crate::api::session::Context;
-use crate::base::ErrorCode;
-use crate::base::tasks::join_many;
-use crate::coordinator::group::record::owned;
-use crate::coordinator::share::record::ShareKey;
-use crate::protocol::fields::ByTopic;
-use crate::protocol::share_state::{PartitionState, StateRequest, StateResponse};
+use klamm_base::ErrorCode;
+use klamm_base::tasks::join_many;
+use klamm_coordinator::group::record::owned;
+use klamm_coordinator::share_state::record::ShareKey;
+use klamm_protocol::fields::ByTopic;
+use klamm_protocol::share_state::{PartitionState, StateRequest, StateResponse};
 
 pub fn handle<const API: i16>(
     cx: &Context,

@@ -7,8 +7,8 @@ use kafka_protocol::messages::{FetchRequest, FetchResponse};
 
 use super::{Limited, in_millis};
 use crate::api::session::Context;
-use crate::quota::FetchVerdict;
-use crate::replica::fetch_session::INVALID_SESSION_ID;
+use klamm_network::quota::FetchVerdict;
+use klamm_replica::fetch_session::INVALID_SESSION_ID;
 
 /// The fetch quota for one request.
 pub struct FetchQuota {

@@ -20,10 +20,10 @@ pub use response::ThrottleTime;
 
 use super::Served;
 use super::session::{Context, Session};
-use crate::base::time::Mono;
-use crate::protocol::ApiRequest;
-use crate::protocol::header::RequestHeader;
-use crate::quota::Client;
+use klamm_base::time::Mono;
+use klamm_network::quota::Client;
+use klamm_protocol::ApiRequest;
+use klamm_protocol::header::RequestHeader;
 
 /// The client of a request. Exists only while a quota is set.
 #[derive(Clone)]

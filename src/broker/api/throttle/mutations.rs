@@ -21,9 +21,9 @@ use uuid::Uuid;
 use super::{Limited, in_millis};
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::base::ErrorCode;
-use crate::base::ids::TopicId;
-use crate::metadata::{MetadataImage, TopicImage};
+use klamm_base::ErrorCode;
+use klamm_base::ids::TopicId;
+use klamm_base::metadata::{MetadataImage, TopicImage};
 
 const MESSAGE: StrBytes = StrBytes::from_static_str("The throttling quota has been exceeded.");
 

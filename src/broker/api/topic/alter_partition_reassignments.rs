@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
 use crate::api::forward::mutate;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::controller::ApiError;
+use klamm_base::ApiError;
 
 pub fn handle(
     cx: &Context,

@@ -10,10 +10,10 @@ use crate::api::forward::mutate;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
 use crate::api::throttle::mutations;
-use crate::base::ErrorCode;
-use crate::controller::ApiError;
-use crate::metadata::access::AclOperation::Alter;
-use crate::metadata::access::AclResourceType::Topic;
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::access::AclOperation::Alter;
+use klamm_base::metadata::access::AclResourceType::Topic;
 
 pub fn handle(
     cx: &Context,

@@ -12,10 +12,10 @@ use crate::api::forward::mutate;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
 use crate::api::throttle::mutations;
-use crate::base::ErrorCode;
-use crate::controller::ApiError;
-use crate::metadata::access::AclOperation::{Create, DescribeConfigs};
-use crate::metadata::access::AclResourceType::Topic;
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::access::AclOperation::{Create, DescribeConfigs};
+use klamm_base::metadata::access::AclResourceType::Topic;
 
 pub fn handle(cx: &Context, mut request: CreateTopicsRequest) -> Reply<CreateTopicsResponse> {
     let mut denied = Vec::new();

@@ -13,12 +13,12 @@ use crate::api::forward::mutate;
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
 use crate::api::throttle::mutations;
-use crate::base::ErrorCode;
-use crate::base::ids::TopicId;
-use crate::controller::{ApiError, coordinator_topics};
-use crate::metadata::MetadataImage;
-use crate::metadata::access::AclOperation::{Delete, Describe};
-use crate::metadata::access::AclResourceType::Topic;
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::ids::TopicId;
+use klamm_base::metadata::MetadataImage;
+use klamm_base::metadata::access::AclOperation::{Delete, Describe};
+use klamm_base::metadata::access::AclResourceType::Topic;
 
 /// klamm's command line. It asks for `--force` itself before it deletes a topic of a coordinator.
 const CONFIRMING_CLIENT_ID: &str = "klamm-cli";
@@ -101,7 +101,7 @@ fn take_protected(
     request: &mut DeleteTopicsRequest,
 ) -> Vec<DeletableTopicResult> {
     let refuse = |name: &str, result: DeletableTopicResult| {
-        let error = coordinator_topics::check_deletion(name).err()?;
+        let error = klamm_controller::check_coordinator_topic_deletion(name).err()?;
         let result = result
             .with_error_code(error.code.code())
             .with_error_message(error.text());

@@ -21,14 +21,14 @@ use kafka_protocol::protocol::StrBytes;
 use crate::api::partition_view::{PartitionView, ids as ids_of};
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
-use crate::base::ErrorCode;
-use crate::base::ids::{self, NO_LEADER};
-use crate::broker::topics::is_internal;
-use crate::controller::validate_topic_name;
-use crate::metadata::access::AclOperation::Describe;
-use crate::metadata::access::AclResourceType::Topic;
-use crate::metadata::{MetadataImage, PartitionRegistration, TopicImage};
-use crate::replica::manager::OfflinePartitions;
+use crate::cluster_view::topics::is_internal;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{self, NO_LEADER};
+use klamm_base::metadata::access::AclOperation::Describe;
+use klamm_base::metadata::access::AclResourceType::Topic;
+use klamm_base::metadata::{MetadataImage, PartitionRegistration, TopicImage};
+use klamm_base::topic_name::validate_topic_name;
+use klamm_replica::manager::OfflinePartitions;
 
 /// `max.request.partition.size.limit`.
 const MOST_PARTITIONS: i32 = 2000;

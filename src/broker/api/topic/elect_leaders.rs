@@ -11,7 +11,7 @@ use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 use crate::api::forward::mutate;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::controller::ApiError;
+use klamm_base::ApiError;
 
 pub fn handle(cx: &Context, request: ElectLeadersRequest) -> Reply<ElectLeadersResponse> {
     let version = cx.version();

@@ -12,13 +12,13 @@ use kafka_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use super::fenced_since;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::base::ErrorCode;
-use crate::base::ids::TopicPartition;
-use crate::broker::topics::CONSUMER_OFFSETS;
-use crate::coordinator::shard::Producer;
-use crate::coordinator::transaction::request::AddPartitions;
-use crate::metadata::access::AclOperation::{Read, Write};
-use crate::metadata::access::AclResourceType::{Group, TransactionalId};
+use crate::cluster_view::topics::CONSUMER_OFFSETS;
+use klamm_base::ErrorCode;
+use klamm_base::ids::TopicPartition;
+use klamm_base::metadata::access::AclOperation::{Read, Write};
+use klamm_base::metadata::access::AclResourceType::{Group, TransactionalId};
+use klamm_coordinator::shard::Producer;
+use klamm_coordinator::transaction::request::AddPartitions;
 
 pub fn handle(cx: &Context, request: AddOffsetsToTxnRequest) -> Reply<AddOffsetsToTxnResponse> {
     let version = cx.version();

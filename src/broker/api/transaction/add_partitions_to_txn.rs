@@ -23,16 +23,16 @@ use super::fenced_since;
 use crate::api::deduplicate::deduplicate;
 use crate::api::reply::{Pending, Reply};
 use crate::api::session::{Context, Session};
-use crate::base::ErrorCode;
-use crate::base::crash_point::crash_point;
-use crate::base::ids::TopicPartition;
-use crate::base::tasks::join_many;
-use crate::broker::topics::is_internal;
-use crate::coordinator::shard::Producer;
-use crate::coordinator::transaction::config::EPOCH_BUMP_SINCE;
-use crate::coordinator::transaction::request::{AddPartitions, Verified};
-use crate::metadata::access::AclOperation::{ClusterAction, Write};
-use crate::metadata::access::AclResourceType::{Topic, TransactionalId};
+use crate::cluster_view::topics::is_internal;
+use klamm_base::ErrorCode;
+use klamm_base::crash_point::crash_point;
+use klamm_base::ids::TopicPartition;
+use klamm_base::metadata::access::AclOperation::{ClusterAction, Write};
+use klamm_base::metadata::access::AclResourceType::{Topic, TransactionalId};
+use klamm_base::tasks::join_many;
+use klamm_coordinator::shard::Producer;
+use klamm_coordinator::transaction::config::EPOCH_BUMP_SINCE;
+use klamm_coordinator::transaction::request::{AddPartitions, Verified};
 
 const BATCHES_SINCE: i16 = 4;
 

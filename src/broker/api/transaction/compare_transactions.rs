@@ -2,7 +2,7 @@
 
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::protocol::agreement::{CompareTransactionsRequest, CompareTransactionsResponse};
+use klamm_protocol::agreement::{CompareTransactionsRequest, CompareTransactionsResponse};
 
 pub fn handle(
     cx: &Context,

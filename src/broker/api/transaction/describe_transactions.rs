@@ -5,10 +5,10 @@ use kafka_protocol::messages::{DescribeTransactionsRequest, DescribeTransactions
 use crate::api::deduplicate::deduplicate;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::base::ErrorCode;
-use crate::coordinator::transaction::describe::describe_error;
-use crate::metadata::access::AclOperation::Describe;
-use crate::metadata::access::AclResourceType::{Topic, TransactionalId};
+use klamm_base::ErrorCode;
+use klamm_base::metadata::access::AclOperation::Describe;
+use klamm_base::metadata::access::AclResourceType::{Topic, TransactionalId};
+use klamm_coordinator::transaction::describe::describe_error;
 
 pub fn handle(
     cx: &Context,

@@ -13,13 +13,13 @@ use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse, ProducerId};
 use super::fenced_since;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::base::ErrorCode;
-use crate::base::crash_point::crash_point;
-use crate::coordinator::shard::{Producer, TransactionResult};
-use crate::coordinator::transaction::config::EPOCH_BUMP_SINCE;
-use crate::coordinator::transaction::request::EndTransaction;
-use crate::metadata::access::AclOperation::Write;
-use crate::metadata::access::AclResourceType::TransactionalId;
+use klamm_base::ErrorCode;
+use klamm_base::crash_point::crash_point;
+use klamm_base::metadata::access::AclOperation::Write;
+use klamm_base::metadata::access::AclResourceType::TransactionalId;
+use klamm_coordinator::shard::{Producer, TransactionResult};
+use klamm_coordinator::transaction::config::EPOCH_BUMP_SINCE;
+use klamm_coordinator::transaction::request::EndTransaction;
 
 const EPOCH_BUMP: i16 = 5;
 

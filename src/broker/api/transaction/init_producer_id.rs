@@ -14,13 +14,13 @@ use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, Pr
 use super::fenced_since;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::base::ErrorCode;
-use crate::base::crash_point::crash_point;
-use crate::base::ids::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID};
-use crate::coordinator::shard::Producer;
-use crate::coordinator::transaction::request::InitProducerId;
-use crate::metadata::access::AclOperation::{IdempotentWrite, Write};
-use crate::metadata::access::AclResourceType::{Topic, TransactionalId};
+use klamm_base::ErrorCode;
+use klamm_base::crash_point::crash_point;
+use klamm_base::ids::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID};
+use klamm_base::metadata::access::AclOperation::{IdempotentWrite, Write};
+use klamm_base::metadata::access::AclResourceType::{Topic, TransactionalId};
+use klamm_coordinator::shard::Producer;
+use klamm_coordinator::transaction::request::InitProducerId;
 
 pub fn handle(cx: &Context, request: InitProducerIdRequest) -> Reply<InitProducerIdResponse> {
     let version = cx.version();

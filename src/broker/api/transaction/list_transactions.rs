@@ -7,9 +7,9 @@ use kafka_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse
 
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::coordinator::transaction::describe::TransactionFilter;
-use crate::metadata::access::AclOperation::Describe;
-use crate::metadata::access::AclResourceType::TransactionalId;
+use klamm_base::metadata::access::AclOperation::Describe;
+use klamm_base::metadata::access::AclResourceType::TransactionalId;
+use klamm_coordinator::transaction::describe::TransactionFilter;
 
 pub fn handle(cx: &Context, request: ListTransactionsRequest) -> Reply<ListTransactionsResponse> {
     let response = ListTransactionsResponse::default();

@@ -20,7 +20,7 @@ pub mod list_transactions;
 pub mod txn_offset_commit;
 pub mod write_txn_markers;
 
-use crate::base::ErrorCode;
+use klamm_base::ErrorCode;
 
 /// The error code for a client whose API has PRODUCER_FENCED since version `since`.
 fn fenced_since(since: i16, version: i16, code: ErrorCode) -> ErrorCode {

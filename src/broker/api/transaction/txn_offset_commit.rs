@@ -14,22 +14,22 @@ use kafka_protocol::messages::txn_offset_commit_response::{
 };
 use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
+use crate::Broker;
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
-use crate::base::ErrorCode;
-use crate::base::crash_point::crash_point;
-use crate::base::ids::{NO_SEQUENCE, TopicPartition};
-use crate::broker::Broker;
-use crate::broker::topics::CONSUMER_OFFSETS;
-use crate::broker::transactions::Membership;
-use crate::coordinator::group::commit::refuse_transactional_commit;
-use crate::coordinator::mailbox::client_error;
-use crate::coordinator::shard::Producer;
-use crate::coordinator::transaction::request::AddPartitions;
-use crate::metadata::MetadataImage;
-use crate::metadata::access::AclOperation::{Read, Write};
-use crate::metadata::access::AclResourceType::{Group, Topic, TransactionalId};
-use crate::storage::producer_state::{FirstOfTransaction, VerificationGuard};
+use crate::cluster_view::topics::CONSUMER_OFFSETS;
+use crate::transactions::Membership;
+use klamm_base::ErrorCode;
+use klamm_base::crash_point::crash_point;
+use klamm_base::ids::{NO_SEQUENCE, TopicPartition};
+use klamm_base::metadata::MetadataImage;
+use klamm_base::metadata::access::AclOperation::{Read, Write};
+use klamm_base::metadata::access::AclResourceType::{Group, Topic, TransactionalId};
+use klamm_coordinator::group::commit::refuse_transactional_commit;
+use klamm_coordinator::mailbox::client_error;
+use klamm_coordinator::shard::Producer;
+use klamm_coordinator::transaction::request::AddPartitions;
+use klamm_storage::producer_state::{FirstOfTransaction, VerificationGuard};
 
 /// Older clients cannot handle COORDINATOR_LOAD_IN_PROGRESS (KAFKA-7296).
 const LOAD_IN_PROGRESS_SINCE: i16 = 2;

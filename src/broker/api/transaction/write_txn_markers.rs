@@ -17,15 +17,15 @@ use kafka_protocol::messages::write_txn_markers_response::{
 };
 use tokio::time::timeout;
 
+use crate::Broker;
 use crate::api::deduplicate::deduplicate;
 use crate::api::reply::{Pending, Reply};
 use crate::api::session::Context;
-use crate::base::ErrorCode;
-use crate::base::ids::TopicPartition;
-use crate::base::tasks::join_many;
-use crate::broker::Broker;
-use crate::coordinator::shard::{EndOfTransaction, Producer, TransactionResult};
-use crate::protocol::supplement::WriteTxnMarkersRequest;
+use klamm_base::ErrorCode;
+use klamm_base::ids::TopicPartition;
+use klamm_base::tasks::join_many;
+use klamm_coordinator::shard::{EndOfTransaction, Producer, TransactionResult};
+use klamm_protocol::supplement::WriteTxnMarkersRequest;
 
 /// Longest time that a marker of another node waits for its commit. Responses are sent in order, so a
 /// partition that commits nothing would delay all other transactions of that node.

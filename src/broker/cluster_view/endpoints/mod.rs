@@ -14,11 +14,11 @@ use kafka_protocol::protocol::StrBytes;
 
 pub use container::reached_at;
 
-use super::Broker;
-use crate::base::ids::BrokerId;
-use crate::config::listeners::{AdvertisedHost, AdvertisedListener};
-use crate::metadata::{Endpoint, MetadataImage};
-use crate::remote::Address;
+use crate::Broker;
+use klamm_base::config::listeners::{AdvertisedHost, AdvertisedListener};
+use klamm_base::ids::BrokerId;
+use klamm_base::metadata::{Endpoint, MetadataImage};
+use klamm_network::connection::Address;
 
 /// A broker with an address that the client can reach.
 #[derive(Clone, Debug, PartialEq, Eq)]

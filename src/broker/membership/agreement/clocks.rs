@@ -6,13 +6,13 @@ use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
-use crate::base::cluster_clock::Verdict;
-use crate::base::concerns::Concern;
-use crate::base::ids::BrokerId;
-use crate::broker::Broker;
-use crate::peer::Purpose;
-use crate::protocol::agreement::CompareNodesRequest;
-use crate::protocol::peer::VERSION;
+use crate::Broker;
+use klamm_base::cluster_clock::Verdict;
+use klamm_base::concerns::Concern;
+use klamm_base::ids::BrokerId;
+use klamm_protocol::agreement::CompareNodesRequest;
+use klamm_protocol::peer::Purpose;
+use klamm_protocol::peer::VERSION;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 /// The interval after a start or a new node, until enough clocks are known.

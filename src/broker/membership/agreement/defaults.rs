@@ -5,13 +5,13 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
 
-use crate::base::concerns::Concern;
-use crate::base::ids::BrokerId;
-use crate::broker::Broker;
-use crate::config::agreed::Difference;
-use crate::config::protection::PUBLISHED_AS;
-use crate::metadata::MetadataImage;
-use crate::protocol::agreement::{PublishDefaultsRequest, StartupValue};
+use crate::Broker;
+use klamm_base::concerns::Concern;
+use klamm_base::config::agreed::Difference;
+use klamm_base::config::protection::PUBLISHED_AS;
+use klamm_base::ids::BrokerId;
+use klamm_base::metadata::MetadataImage;
+use klamm_protocol::agreement::{PublishDefaultsRequest, StartupValue};
 
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// A running node publishes its defaults within this time.

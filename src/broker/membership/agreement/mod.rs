@@ -10,12 +10,12 @@ use std::sync::Arc;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use super::Broker;
-use super::transactions::hanging;
-use crate::base::cluster_clock::ClusterClock;
-use crate::base::ids::TimestampMs;
-use crate::config::protection::Protection;
-use crate::metadata::MetadataImage;
+use crate::Broker;
+use crate::transactions::hanging;
+use klamm_base::cluster_clock::ClusterClock;
+use klamm_base::config::protection::Protection;
+use klamm_base::ids::TimestampMs;
+use klamm_base::metadata::MetadataImage;
 
 pub struct Agreement {
     clock: ClusterClock,
@@ -52,7 +52,7 @@ impl Broker {
     }
 
     /// Stops deletion if the image has new nodes. Call this before the image is applied.
-    pub(super) fn prepare_agreement(&self, image: &MetadataImage) {
+    pub(crate) fn prepare_agreement(&self, image: &MetadataImage) {
         let clock = &self.agreement.clock;
         let ids = image.brokers().keys().copied();
         let others = ids.filter(|id| *id != self.id && image.klamm_version() >= 1);
@@ -66,7 +66,7 @@ impl Broker {
     }
 
     /// Allows deletion if all defaults are known. Call this after the image is applied.
-    pub(super) fn complete_agreement(&self, image: &MetadataImage) {
+    pub(crate) fn complete_agreement(&self, image: &MetadataImage) {
         let is_known = defaults::unpublished(image, self.id).is_empty();
         self.agreement.clock.hold(!is_known);
         defaults::report_differences(self, image);

@@ -5,11 +5,11 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tracing::warn;
 
-use crate::base::concerns::Concern;
-use crate::base::ids::BrokerId;
-use crate::broker::Broker;
-use crate::config::protection::{DOWNGRADE, PUBLISHED_AS, Protection, Standard, listed};
-use crate::metadata::MetadataImage;
+use crate::Broker;
+use klamm_base::concerns::Concern;
+use klamm_base::config::protection::{DOWNGRADE, PUBLISHED_AS, Protection, Standard, listed};
+use klamm_base::ids::BrokerId;
+use klamm_base::metadata::MetadataImage;
 
 const LESS_SECURE: &str = "less-secure-node";
 /// Longest wait of a start. A controller with a full disk must not stop it.
@@ -50,7 +50,7 @@ impl Broker {
     }
 
     /// Fails if this node is more open than at its last start, or than all other nodes.
-    pub(in crate::broker) fn check_own_protection(&self) -> Result<(), String> {
+    pub(crate) fn check_own_protection(&self) -> Result<(), String> {
         if self.config().cluster.security_downgrade_enable {
             return Ok(());
         }

@@ -7,12 +7,12 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 use super::replicas::ask;
-use crate::base::concerns::Concern;
-use crate::base::ids::BrokerId;
-use crate::base::time::Mono;
-use crate::broker::Broker;
-use crate::protocol::repair::{ReadReplicaRequest, ReplicaOffset};
-use crate::replica::fetcher::{Hindered, Obstacle};
+use crate::Broker;
+use klamm_base::concerns::Concern;
+use klamm_base::ids::BrokerId;
+use klamm_base::time::Mono;
+use klamm_protocol::repair::{ReadReplicaRequest, ReplicaOffset};
+use klamm_replica::fetcher::{Hindered, Obstacle};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// A partition is stuck after this time without progress: longer than a change of the leader takes.
@@ -98,7 +98,7 @@ fn advice(own: BrokerId, leader: BrokerId, obstacle: Obstacle) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::ids::{TopicId, TopicPartition};
+    use klamm_base::ids::{TopicId, TopicPartition};
 
     #[test]
     fn partitions_are_stuck_after_a_while_and_share_a_concern() {

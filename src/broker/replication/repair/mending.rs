@@ -12,18 +12,18 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
 
 use super::replicas::{ask, blocking, offset_in};
-use crate::base::concerns::Concern;
-use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::ids::{BrokerId, Offset};
-use crate::base::time::Mono;
-use crate::broker::Broker;
-use crate::protocol::repair::ReadReplicaRequest;
-use crate::replica::fetcher::PartitionId;
-use crate::replica::partition::Partition;
-use crate::storage::cleaner::CleanError;
-use crate::storage::scrub::{Copied, Damage, MendError, Place, ReadFrom, Source, check, mend};
-use crate::storage::transaction_index::AbortedTxn;
-use crate::storage::{Log, ReadError};
+use crate::Broker;
+use klamm_base::concerns::Concern;
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::ids::{BrokerId, Offset};
+use klamm_base::time::Mono;
+use klamm_protocol::repair::ReadReplicaRequest;
+use klamm_replica::fetcher::PartitionId;
+use klamm_replica::partition::Partition;
+use klamm_storage::cleaner::CleanError;
+use klamm_storage::scrub::{Copied, Damage, MendError, Place, ReadFrom, Source, check, mend};
+use klamm_storage::transaction_index::AbortedTxn;
+use klamm_storage::{Log, ReadError};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Bytes to verify after an offset at which a read has met damage: more than a fetch returns.

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
 pub use self::mending::Repair;
-use super::Broker;
+use crate::Broker;
 
 /// Runs until `stop`.
 pub async fn run(broker: Arc<Broker>, stop: CancellationToken) {

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use tracing::debug;
 
-use crate::base::ids::{BrokerId, Offset};
-use crate::broker::Broker;
-use crate::peer::Purpose;
-use crate::protocol::repair::{ReadReplicaRequest, ReadReplicaResponse, ReplicaOffset};
-use crate::replica::partition::Partition;
+use crate::Broker;
+use klamm_base::ids::{BrokerId, Offset};
+use klamm_protocol::peer::Purpose;
+use klamm_protocol::repair::{ReadReplicaRequest, ReadReplicaResponse, ReplicaOffset};
+use klamm_replica::partition::Partition;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 

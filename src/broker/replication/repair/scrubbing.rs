@@ -9,10 +9,10 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::replicas::blocking;
-use crate::broker::Broker;
-use crate::replica::partition::Partition;
-use crate::storage::scrub::{Place, ReadFrom, check_with, mend_indexes};
-use crate::storage::transaction_ledger::Ledger;
+use crate::Broker;
+use klamm_replica::partition::Partition;
+use klamm_storage::scrub::{Place, ReadFrom, check_with, mend_indexes};
+use klamm_storage::transaction_ledger::Ledger;
 
 /// Bytes between two pauses.
 const STEP_BYTES: u64 = 1 << 20;

@@ -11,11 +11,11 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 use super::replicas::{ask, offset_in};
-use crate::base::concerns::Concern;
-use crate::base::ids::{BrokerId, Offset};
-use crate::broker::Broker;
-use crate::protocol::repair::ReadReplicaRequest;
-use crate::replica::partition::{Partition, PurgeQuestion};
+use crate::Broker;
+use klamm_base::concerns::Concern;
+use klamm_base::ids::{BrokerId, Offset};
+use klamm_protocol::repair::ReadReplicaRequest;
+use klamm_replica::partition::{Partition, PurgeQuestion};
 
 /// Bounds for the interval, which is `log.cleaner.backoff.ms` otherwise.
 const SHORTEST_INTERVAL: Duration = Duration::from_millis(100);

@@ -21,21 +21,21 @@ use futures_util::stream::FuturesUnordered;
 use tracing::{debug, warn};
 
 use self::remote::Marker;
-use super::Broker;
-use super::topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
-use crate::base::ErrorCode;
-use crate::base::crash_point::crash_point;
-use crate::base::ids::{BrokerId, NO_LEADER, TopicPartition};
-use crate::coordinator::mailbox::Mailbox;
-use crate::coordinator::shard::EndOfTransaction;
-use crate::coordinator::shards::Started;
-use crate::coordinator::transaction::coordinator::Later;
-use crate::coordinator::transaction::request::{TransactionRequest, TransactionResponse};
-use crate::coordinator::transaction::shard::TransactionShard;
-use crate::coordinator::transaction::work::{Ends, Finished, Markers, TimedOut, Work};
-use crate::record::control::EndTransactionMarker;
-use crate::replica::acknowledgement::{AcknowledgementWait, Unacknowledged};
-use crate::replica::partition::Acks;
+use crate::Broker;
+use crate::cluster_view::topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
+use klamm_base::ErrorCode;
+use klamm_base::crash_point::crash_point;
+use klamm_base::ids::{BrokerId, NO_LEADER, TopicPartition};
+use klamm_coordinator::mailbox::Mailbox;
+use klamm_coordinator::shard::EndOfTransaction;
+use klamm_coordinator::shards::Started;
+use klamm_coordinator::transaction::coordinator::Later;
+use klamm_coordinator::transaction::request::{TransactionRequest, TransactionResponse};
+use klamm_coordinator::transaction::shard::TransactionShard;
+use klamm_coordinator::transaction::work::{Ends, Finished, Markers, TimedOut, Work};
+use klamm_protocol::record::control::EndTransactionMarker;
+use klamm_replica::acknowledgement::{AcknowledgementWait, Unacknowledged};
+use klamm_replica::partition::Acks;
 
 /// Longest time that a marker waits for its commit before it is written again.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);

@@ -7,12 +7,12 @@ use kafka_protocol::messages::write_txn_markers_request::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::base::ErrorCode;
-use crate::base::ids::TopicPartition;
-use crate::broker::node_requests::NodeRequests;
-use crate::coordinator::shard::{EndOfTransaction, TransactionResult};
-use crate::peer::Purpose;
-use crate::protocol::supplement::WriteTxnMarkersRequest;
+use crate::transactions::node_requests::NodeRequests;
+use klamm_base::ErrorCode;
+use klamm_base::ids::TopicPartition;
+use klamm_coordinator::shard::{EndOfTransaction, TransactionResult};
+use klamm_protocol::peer::Purpose;
+use klamm_protocol::supplement::WriteTxnMarkersRequest;
 
 /// The end marker of a transaction for one partition.
 #[derive(Clone, Debug, PartialEq)]
@@ -104,7 +104,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::coordinator::shard::Producer;
+    use klamm_coordinator::shard::Producer;
 
     fn marker(producer: i64, topic: &str, partition: i32) -> Marker {
         Marker {

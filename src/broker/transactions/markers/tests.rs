@@ -12,15 +12,15 @@ use tokio::task::block_in_place;
 use tokio::time::timeout;
 
 use super::*;
-use crate::base::cluster_clock::ClusterClock;
-use crate::base::ids::ProducerId;
-use crate::base::time::Clock;
-use crate::coordinator::memory_log::MemoryLog;
-use crate::coordinator::shard::{Producer, TransactionResult};
-use crate::coordinator::transaction::config::TransactionConfig;
-use crate::coordinator::transaction::coordinator::TransactionCoordinator;
-use crate::coordinator::transaction::describe::TransactionFilter;
-use crate::coordinator::transaction::request::{AddPartitions, EndTransaction, InitProducerId};
+use klamm_base::cluster_clock::ClusterClock;
+use klamm_base::ids::ProducerId;
+use klamm_base::time::Clock;
+use klamm_coordinator::memory_log::MemoryLog;
+use klamm_coordinator::shard::{Producer, TransactionResult};
+use klamm_coordinator::transaction::config::TransactionConfig;
+use klamm_coordinator::transaction::coordinator::TransactionCoordinator;
+use klamm_coordinator::transaction::describe::TransactionFilter;
+use klamm_coordinator::transaction::request::{AddPartitions, EndTransaction, InitProducerId};
 
 /// Longest time a test waits for anything.
 const DEADLINE: Duration = Duration::from_secs(30);

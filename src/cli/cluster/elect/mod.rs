@@ -12,17 +12,17 @@ use kafka_protocol::messages::ElectLeadersRequest;
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 
 use self::plan::{Election, Logs};
-use crate::base::ErrorCode;
-use crate::base::ids::BrokerId;
-use crate::cli::choice::{chosen_topics, is_confirmed};
-use crate::cli::error::{CliError, Result};
-use crate::cli::outcome::{Problem, tell_failures};
-use crate::cli::output::{self, Format, Table, list, or_dash};
-use crate::cli::plural::plural;
-use crate::client::Client;
-use crate::client::cluster::{Topics, topic_name};
-use crate::client::name::NameOrPattern;
-use crate::remote::ClientError;
+use crate::choice::{chosen_topics, is_confirmed};
+use crate::error::{CliError, Result};
+use crate::outcome::{Problem, tell_failures};
+use crate::output::{self, Format, Table, list, or_dash};
+use crate::plural::plural;
+use klamm_base::ErrorCode;
+use klamm_base::ids::BrokerId;
+use klamm_client::Client;
+use klamm_client::cluster::{Topics, topic_name};
+use klamm_client::name::NameOrPattern;
+use klamm_network::connection::ClientError;
 
 /// Most partitions in one request.
 const AT_ONCE: usize = 1_000;

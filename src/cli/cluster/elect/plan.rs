@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::base::ids::{BrokerId, LeaderEpoch, Offset};
-use crate::cli::outcome::Problem;
-use crate::client::metadata::Partition;
-use crate::metadata::LogEnd;
-use crate::protocol::node_state::DescribedLog;
+use crate::outcome::Problem;
+use klamm_base::ids::{BrokerId, LeaderEpoch, Offset};
+use klamm_base::metadata::LogEnd;
+use klamm_client::metadata::Partition;
+use klamm_protocol::node_state::DescribedLog;
 
 /// The logs of one partition on the nodes that run. `None` if a node does not describe its log.
 pub type Logs<'a> = BTreeMap<BrokerId, Option<&'a DescribedLog>>;

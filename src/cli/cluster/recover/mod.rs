@@ -1,5 +1,5 @@
 //! `klamm cluster recover`: continues a cluster from the data directories of stopped nodes.
-//! [`crate::quorum::recovery`] decides; this file checks that no other node runs, and asks the user.
+//! [`klamm_controller::quorum::recovery`] decides; this file checks that no other node runs, and asks the user.
 
 mod text;
 
@@ -16,14 +16,14 @@ use serde::Serialize;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::base::disk::RealDisk;
-use crate::base::ids::BrokerId;
-use crate::cli::choice::is_confirmed;
-use crate::cli::error::{CliError, Result};
-use crate::cli::output::{Format, note, print};
-use crate::peer::handshake::{greet, open};
-use crate::quorum::recovery::{Recovery, RecoveryError, Report, Wish};
-use crate::remote::Address;
+use crate::choice::is_confirmed;
+use crate::error::{CliError, Result};
+use crate::output::{Format, note, print};
+use klamm_base::disk::RealDisk;
+use klamm_base::ids::BrokerId;
+use klamm_controller::quorum::recovery::{Recovery, RecoveryError, Report, Wish};
+use klamm_network::connection::Address;
+use klamm_network::peer::handshake::{greet, open};
 
 /// Longest time for a machine to accept a connection, and for a node to say who it is.
 const PATIENCE: Duration = Duration::from_secs(3);

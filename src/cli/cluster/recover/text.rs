@@ -1,8 +1,8 @@
 //! The report of a recovery, for people.
 
-use crate::cli::output::{Table, list};
-use crate::cli::plural::plural;
-use crate::quorum::recovery::{NodeReport, Outcome, PartitionReport, Report};
+use crate::output::{Table, list};
+use crate::plural::plural;
+use klamm_controller::quorum::recovery::{NodeReport, Outcome, PartitionReport, Report};
 
 /// What the nodes have, and what would be lost.
 pub fn findings(report: &Report) -> String {

@@ -9,19 +9,19 @@ use futures_util::stream::FuturesUnordered;
 use kafka_protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
 use tokio::time::timeout;
 
-use crate::base::ErrorCode;
-use crate::base::ids::{BrokerId, TimestampMs, TopicPartition};
-use crate::cli::cluster::log_dirs::{Dir, dirs_of};
-use crate::cli::cluster::quorum::described_quorum;
-use crate::cli::error::Result;
-use crate::client::cluster::Topics;
-use crate::client::configs::ConfigEntry;
-use crate::client::metadata::Broker;
-use crate::client::nodes::Answer;
-use crate::client::registered::Registered;
-use crate::client::{Client, ClusterMetadata};
-use crate::protocol::node_state::{DescribeNodeResponse, NodeConcern};
-use crate::remote::ClientError;
+use crate::cluster::log_dirs::{Dir, dirs_of};
+use crate::cluster::quorum::described_quorum;
+use crate::error::Result;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{BrokerId, TimestampMs, TopicPartition};
+use klamm_client::cluster::Topics;
+use klamm_client::configs::ConfigEntry;
+use klamm_client::metadata::Broker;
+use klamm_client::nodes::Answer;
+use klamm_client::registered::Registered;
+use klamm_client::{Client, ClusterMetadata};
+use klamm_network::connection::ClientError;
+use klamm_protocol::node_state::{DescribeNodeResponse, NodeConcern};
 
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 

@@ -9,10 +9,10 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 
 use super::facts::{Facts, Replicated};
-use crate::base::ids::BrokerId;
-use crate::broker::health::{END_SET_ASIDE, UNCLEAN_ELECTION};
-use crate::cli::output::{list, size};
-use crate::cli::plural::plural;
+use crate::output::{list, size};
+use crate::plural::plural;
+use klamm_base::ids::BrokerId;
+use klamm_broker::membership::health::{END_SET_ASIDE, UNCLEAN_ELECTION};
 
 /// Number of partitions that a sentence names.
 const NAMED: usize = 3;

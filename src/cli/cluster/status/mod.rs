@@ -12,12 +12,12 @@ use tokio::time::{Instant, sleep};
 
 use self::facts::{Facts, waiting_nodes};
 use self::judgement::{NodeStatus, RECOVER, Status, judge};
-use crate::base::ids::BrokerId;
-use crate::base::visible::escaped;
-use crate::cli::error::{CliError, Result};
-use crate::cli::output::{Format, Table, list, or_dash, size};
-use crate::client::Client;
-use crate::remote::ClientError;
+use crate::error::{CliError, Result};
+use crate::output::{Format, Table, list, or_dash, size};
+use klamm_base::ids::BrokerId;
+use klamm_base::visible::escaped;
+use klamm_client::Client;
+use klamm_network::connection::ClientError;
 
 /// Time for nodes that are just starting.
 const STARTING: Duration = Duration::from_secs(5);

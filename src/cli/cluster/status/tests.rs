@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use super::facts::{Facts, Node, Quorum, Replicated, Stranger};
 use super::judgement::*;
-use crate::base::ids::BrokerId;
-use crate::base::ids::TopicPartition;
-use crate::client::metadata::Broker;
-use crate::protocol::node_state::NodeConcern;
-use crate::remote::Address;
+use klamm_base::ids::BrokerId;
+use klamm_base::ids::TopicPartition;
+use klamm_client::metadata::Broker;
+use klamm_network::connection::Address;
+use klamm_protocol::node_state::NodeConcern;
 
 /// Nodes, `!` for stopped ones, and partitions as `replicas/isr/min.insync.replicas`. The first
 /// ISR member that runs leads. All nodes are voters.

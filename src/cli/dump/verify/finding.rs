@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-use crate::base::ids::Offset;
+use klamm_base::ids::Offset;
 
 /// Findings beyond this number per file are only counted.
 const TOLD: usize = 20;

@@ -15,17 +15,16 @@ use self::finding::{Finding, Findings, Severity};
 use self::promised::Promised;
 use self::segment::{Scrubbed, Segment};
 use super::{journal, quorum};
-use crate::base::disk::RealDisk;
-use crate::base::ids::{Offset, TopicPartition};
-use crate::cli::dump::kind::METADATA_DIR;
-use crate::cli::error::{CliError, Result};
-use crate::cli::output::{Format, size};
-use crate::cli::plural::plural;
-use crate::storage;
-use crate::storage::checkpoint::{meta_properties, offsets, partition_metadata};
-use crate::storage::file_error::FileError;
-use crate::storage::leader_epochs::LeaderEpochCache;
-use crate::storage::names::{CLUSTER_METADATA_TOPIC, FileKind, FileState, SET_ASIDE, SegmentFile};
+use crate::dump::kind::METADATA_DIR;
+use crate::error::{CliError, Result};
+use crate::output::{Format, size};
+use crate::plural::plural;
+use klamm_base::disk::RealDisk;
+use klamm_base::ids::{Offset, TopicPartition};
+use klamm_storage::checkpoint::{meta_properties, offsets, partition_metadata};
+use klamm_storage::file_error::FileError;
+use klamm_storage::leader_epochs::LeaderEpochCache;
+use klamm_storage::names::{CLUSTER_METADATA_TOPIC, FileKind, FileState, SET_ASIDE, SegmentFile};
 
 /// What was checked, and what was found.
 #[derive(Debug, Default, Serialize)]
@@ -196,7 +195,7 @@ fn top_level(dir: &Path, report: &mut Report) {
         dir.join(meta_properties::FILE_NAME),
         meta_properties::read(&RealDisk, dir).map(drop),
     );
-    let path = dir.join(storage::journal::FILE_NAME);
+    let path = dir.join(klamm_storage::journal::FILE_NAME);
     let checked = journal::verify(&path);
     note(path, checked);
 }
@@ -221,7 +220,7 @@ fn scrub(
     let epochs = match LeaderEpochCache::load(&RealDisk, dir) {
         Ok(epochs) => Some(epochs),
         Err(error) => {
-            let mut findings = Findings::of(&dir.join(crate::storage::leader_epochs::FILE_NAME));
+            let mut findings = Findings::of(&dir.join(klamm_storage::leader_epochs::FILE_NAME));
             findings.damage(None, None, reason(error));
             report.findings.extend(findings.into_vec());
             None

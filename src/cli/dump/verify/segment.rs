@@ -8,17 +8,17 @@ use indicatif::ProgressBar;
 
 use super::checks::{OffsetIndexCheck, TimeIndexCheck, TransactionIndexCheck};
 use super::finding::{Finding, Findings};
-use crate::base::disk::{Disk, DiskFile, OpenMode, RealDisk};
-use crate::base::ids::{LeaderEpoch, Offset, ProducerId};
-use crate::cli::error::{CliError, Result};
-use crate::record::batches::Batch;
-use crate::record::control::{EndTransactionMarker, TransactionResult};
-use crate::record::owned;
-use crate::storage::leader_epochs::LeaderEpochCache;
-use crate::storage::names::{FileKind, FileState, SegmentFile};
-use crate::storage::producer_state::decode_snapshot;
-use crate::storage::scan::{BadBatch, BadBatchReason, LogScan};
-use crate::storage::transaction_index::TransactionIndex;
+use crate::error::{CliError, Result};
+use klamm_base::disk::{Disk, DiskFile, OpenMode, RealDisk};
+use klamm_base::ids::{LeaderEpoch, Offset, ProducerId};
+use klamm_protocol::record::batches::Batch;
+use klamm_protocol::record::control::{EndTransactionMarker, TransactionResult};
+use klamm_protocol::record::owned;
+use klamm_storage::leader_epochs::LeaderEpochCache;
+use klamm_storage::names::{FileKind, FileState, SegmentFile};
+use klamm_storage::producer_state::decode_snapshot;
+use klamm_storage::scan::{BadBatch, BadBatchReason, LogScan};
+use klamm_storage::transaction_index::TransactionIndex;
 
 /// Largest size of a decompressed batch.
 const DECOMPRESSED_LIMIT: usize = 1 << 30;

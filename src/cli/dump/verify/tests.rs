@@ -4,10 +4,10 @@ use std::fs;
 use std::path::Path;
 
 use super::*;
-use crate::base::disk::Disk;
-use crate::record::builder::BatchBuilder;
-use crate::record::compression::Codec;
-use crate::storage::offset_index::{self, OffsetPosition};
+use klamm_base::disk::Disk;
+use klamm_protocol::record::builder::BatchBuilder;
+use klamm_protocol::record::compression::Codec;
+use klamm_storage::offset_index::{self, OffsetPosition};
 
 /// A data directory with the partition `orders-0`: segments at 0 (three batches of two records) and
 /// 6 (one batch).
@@ -236,7 +236,7 @@ fn deep_verification_reads_records() {
         bytes.extend_from_slice(b"not lz4 at all");
         let length = (bytes.len() - 12) as i32;
         bytes[8..12].copy_from_slice(&length.to_be_bytes());
-        let crc = crate::record::batch::checksum(bytes);
+        let crc = klamm_protocol::record::batch::checksum(bytes);
         bytes[17..21].copy_from_slice(&crc.to_be_bytes());
     });
     assert_eq!(found(root.path(), false), []);

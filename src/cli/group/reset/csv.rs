@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 
 use csv::{ReaderBuilder, StringRecord};
 
-use crate::base::ids::{Offset, TopicPartition};
-use crate::base::visible::{escaped, is_hidden};
+use klamm_base::ids::{Offset, TopicPartition};
+use klamm_base::visible::{escaped, is_hidden};
 
 /// Offsets by group.
 pub type Plan = BTreeMap<String, BTreeMap<TopicPartition, Offset>>;

@@ -12,22 +12,22 @@ use serde::Serialize;
 use self::csv::Plan;
 use self::target::{Facts, Target};
 use super::{chosen_groups, explain};
-use crate::base::ErrorCode;
-use crate::base::ids::{Offset, TimestampMs, TopicPartition};
-use crate::base::time::Clock;
-use crate::base::units;
-use crate::cli::bounds::{bounds, offsets_at};
-use crate::cli::connect::meant_partitions;
-use crate::cli::error::{CliError, Result};
-use crate::cli::files::{self, read_text};
-use crate::cli::output::{Format, Table, note, or_dash, print, report};
-use crate::cli::partitions::TopicPartitions;
-use crate::cli::when;
-use crate::client::group::offsets::{CommittedOffset, Membership};
-use crate::client::name::NameOrPattern;
-use crate::client::offsets::IsolationLevel;
-use crate::client::{Client, PerPartition};
-use crate::remote::ClientError;
+use crate::bounds::{bounds, offsets_at};
+use crate::connect::meant_partitions;
+use crate::error::{CliError, Result};
+use crate::files::{self, read_text};
+use crate::output::{Format, Table, note, or_dash, print, report};
+use crate::partitions::TopicPartitions;
+use crate::when;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
+use klamm_base::time::Clock;
+use klamm_base::units;
+use klamm_client::group::offsets::{CommittedOffset, Membership};
+use klamm_client::name::NameOrPattern;
+use klamm_client::offsets::IsolationLevel;
+use klamm_client::{Client, PerPartition};
+use klamm_network::connection::ClientError;
 
 #[derive(Args)]
 #[command(group = ArgGroup::new("what").args(["topic", "all_topics", "from_file"]).required(true).multiple(true))]

@@ -87,8 +87,8 @@ fn escaped(value: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::config_import::properties;
-    use crate::config::def::sasl::jaas;
+    use crate::config_import::properties;
+    use klamm_base::config::def::sasl::jaas;
 
     #[test]
     fn every_password_can_be_read_again() {

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use crate::config::BrokerConfig;
-use crate::config::listeners::AdvertisedHost;
+use klamm_base::config::BrokerConfig;
+use klamm_base::config::listeners::AdvertisedHost;
 
 /// All names under which clients may reach this node: the configured ones, the host name, and the
 /// addresses of all interfaces.

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::resume::Copied;
-use crate::base::ids::{Offset, TopicPartition};
-use crate::cli::error::{CliError, Result};
-use crate::client::consumer::{ConsumerOptions, Polled};
-use crate::client::offsets::IsolationLevel;
-use crate::client::{Client, Consumer};
+use crate::error::{CliError, Result};
+use klamm_base::ids::{Offset, TopicPartition};
+use klamm_client::consumer::{ConsumerOptions, Polled};
+use klamm_client::offsets::IsolationLevel;
+use klamm_client::{Client, Consumer};
 
 /// Reads the records of the target between these offsets.
 pub async fn copied(

@@ -9,8 +9,8 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use twox_hash::XxHash3_128;
 
-use crate::base::ids::Offset;
-use crate::record::owned::Record;
+use klamm_base::ids::Offset;
+use klamm_protocol::record::owned::Record;
 
 /// Every record of the source before `source` is in the target, before `target`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

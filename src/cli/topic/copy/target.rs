@@ -8,17 +8,17 @@ use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableT
 use kafka_protocol::protocol::StrBytes;
 
 use super::resume::Checkpoint;
-use crate::base::ErrorCode;
-use crate::base::ids::{TopicId, TopicPartition};
-use crate::cli::error::{CliError, Result};
-use crate::cli::output::note;
-use crate::cli::plural::plural;
-use crate::cli::topic::timeout_ms;
-use crate::client::Client;
-use crate::client::cluster::{Topics, topic_name};
-use crate::client::configs::ConfigResource;
-use crate::client::metadata::Topic;
-use crate::remote::kafka_name;
+use crate::error::{CliError, Result};
+use crate::output::note;
+use crate::plural::plural;
+use crate::topic::timeout_ms;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{TopicId, TopicPartition};
+use klamm_client::Client;
+use klamm_client::cluster::{Topics, topic_name};
+use klamm_client::configs::ConfigResource;
+use klamm_client::metadata::Topic;
+use klamm_network::connection::kafka_name;
 
 const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 
@@ -108,7 +108,7 @@ impl Target {
             .into_iter()
             .filter(|(partition, _)| *partition.topic == self.source);
         let checkpoint = |(partition, committed): (TopicPartition, _)| {
-            let committed: crate::client::group::offsets::CommittedOffset = committed;
+            let committed: klamm_client::group::offsets::CommittedOffset = committed;
             let (target, ids) = committed.metadata.split_once(' ')?;
             let checkpoint = Checkpoint {
                 source: committed.offset,

@@ -12,8 +12,8 @@ use super::answer;
 use super::batch;
 use super::error::{BenchError, Result};
 use super::frame::{FetchFrame, ProduceFrame};
-use crate::base::ids::Offset;
-use crate::record::batch::{self as record_batch, BatchHeader};
+use klamm_base::ids::Offset;
+use klamm_protocol::record::batch::{self as record_batch, BatchHeader};
 
 /// The result of one response.
 #[derive(Default)]

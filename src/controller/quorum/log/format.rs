@@ -10,9 +10,9 @@
 //! a torn tail, unless a frame of a later append follows. In that case, acknowledged entries are
 //! damaged.
 
-use crate::metadata::{DecodeError, WireReader, WireWriter};
 use crate::quorum::entry;
 use crate::quorum::raft::{Entry, LogId};
+use klamm_base::metadata::{DecodeError, WireReader, WireWriter};
 
 pub const HEADER_LEN: usize = 64;
 const HEADER_MAGIC: [u8; 4] = *b"klmL";

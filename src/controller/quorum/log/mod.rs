@@ -21,9 +21,9 @@ use openraft::entry::RaftPayload;
 
 use self::format::{HEADER_LEN, a_later_append_follows, header, next_index, scan, write_frame};
 use self::space::{RESERVE, Room, is_full, is_full_disk, reserve};
-use crate::base::disk::{Disk, DiskFile, OpenMode};
 use crate::quorum::error::QuorumError;
 use crate::quorum::raft::{Entry, LogId};
+use klamm_base::disk::{Disk, DiskFile, OpenMode};
 
 pub(in crate::quorum) mod format;
 mod reading;

@@ -3,8 +3,8 @@
 
 use std::io;
 
-use crate::base::disk::DiskFile;
 use crate::quorum::error::QuorumError;
+use klamm_base::disk::DiskFile;
 
 /// Space that is kept for entries that the cluster needs, for example elections. Enough for new
 /// leaders of ten thousand partitions.

@@ -7,9 +7,9 @@ use openraft::{CommittedLeaderId, EntryPayload};
 use uuid::Uuid;
 
 use super::*;
-use crate::base::disk::simulated::{Crash, Operation, SimulatedDisk};
-use crate::metadata::{MetadataRecord, RecordBatch};
 use crate::quorum::raft::VoterKey;
+use klamm_base::disk::simulated::{Crash, Operation, SimulatedDisk};
+use klamm_base::metadata::{MetadataRecord, RecordBatch};
 
 fn dir() -> PathBuf {
     PathBuf::from("/metadata")
@@ -334,7 +334,7 @@ fn missing_segment_is_reported() {
 
 #[test]
 fn nothing_is_written_after_a_failed_write() {
-    use crate::base::disk::simulated::Operation;
+    use klamm_base::disk::simulated::Operation;
     let disk = SimulatedDisk::default();
     let mut log = open(&disk).unwrap();
     log.append(vec![entry(0, 10)]).unwrap();
@@ -446,7 +446,7 @@ fn entries_survive_a_crash_while_the_disk_is_full() {
 
 #[test]
 fn refused_entries_leave_no_trace_after_a_crash() {
-    use crate::base::disk::simulated::Operation;
+    use klamm_base::disk::simulated::Operation;
     let disk = SimulatedDisk::default();
     let mut log = open(&disk).unwrap();
     log.append(vec![entry(0, 10)]).unwrap();

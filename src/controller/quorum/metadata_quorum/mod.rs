@@ -15,11 +15,6 @@ use tokio::sync::{Notify, mpsc, watch};
 use uuid::Uuid;
 
 use self::opening::{introduce, newest_membership};
-use crate::base::disk::Disk;
-use crate::base::ids::{BrokerId, Offset};
-use crate::base::time::{Clock, Mono};
-use crate::metadata::{Applied, MetadataImage, RecordBatch, uuid64};
-use crate::peer::Peers;
 use crate::quorum::disk_watch::DiskWatch;
 use crate::quorum::error::{QuorumError, stopped};
 use crate::quorum::links::Links;
@@ -37,6 +32,11 @@ use crate::quorum::snapshot_file::SnapshotDir;
 use crate::quorum::state_machine::{MetadataChange, StateMachine};
 use crate::quorum::voter_files::{RECOVERING, VoterFiles, read_held};
 use crate::quorum::{pulse, troubles};
+use klamm_base::disk::Disk;
+use klamm_base::ids::{BrokerId, Offset};
+use klamm_base::metadata::{Applied, MetadataImage, RecordBatch, uuid64};
+use klamm_base::time::{Clock, Mono};
+use klamm_network::peer::Peers;
 
 mod opening;
 

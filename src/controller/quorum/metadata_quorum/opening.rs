@@ -5,14 +5,14 @@
 
 use openraft::EntryPayload;
 
-use crate::metadata::MetadataRecord;
 use crate::quorum::error::QuorumError;
 use crate::quorum::links::Links;
 use crate::quorum::log::MetadataLog;
 use crate::quorum::log::format::next_index;
 use crate::quorum::raft::Membership;
 use crate::quorum::state_machine::StateMachine;
-use crate::remote::Address;
+use klamm_base::metadata::MetadataRecord;
+use klamm_network::connection::Address;
 
 /// Approximate size of the entries that are read at once.
 const READ_BYTES: u64 = 1 << 20;

@@ -4,10 +4,10 @@
 use uuid::Uuid;
 
 use super::*;
-use crate::base::disk::OpenMode;
-use crate::base::disk::simulated::{Crash, Operation, SimulatedDisk};
-use crate::metadata::{MetadataDelta, MetadataRecord};
-use crate::peer::secret::Secret;
+use klamm_base::disk::OpenMode;
+use klamm_base::disk::simulated::{Crash, Operation, SimulatedDisk};
+use klamm_base::metadata::{MetadataDelta, MetadataRecord};
+use klamm_network::peer::secret::Secret;
 
 fn options(max_bytes_between_snapshots: u64) -> QuorumOptions {
     QuorumOptions {

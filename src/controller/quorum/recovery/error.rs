@@ -1,8 +1,8 @@
 //! Why a recovery is not possible.
 
-use crate::metadata::snapshot::LoadError;
 use crate::quorum::error::QuorumError;
-use crate::storage::file_error::FileError;
+use klamm_base::metadata::snapshot::LoadError;
+use klamm_storage::file_error::FileError;
 
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryError {

@@ -30,12 +30,12 @@ pub use self::report::{LogReport, NodeReport, Outcome, PartitionReport, Report};
 use super::error::QuorumError;
 use super::snapshot_file::SnapshotDir;
 use super::voter_files::{RECOVERING, VoterFiles};
-use crate::base::disk::{Disk, OpenMode};
-use crate::base::ids::BrokerId;
-use crate::peer::kept_secret;
-use crate::peer::secret::Secret;
-use crate::remote::Address;
-use crate::storage::checkpoint::meta_properties::{self, MetaProperties};
+use klamm_base::disk::{Disk, OpenMode};
+use klamm_base::ids::BrokerId;
+use klamm_network::connection::Address;
+use klamm_network::peer::kept_secret;
+use klamm_network::peer::secret::Secret;
+use klamm_storage::checkpoint::meta_properties::{self, MetaProperties};
 
 /// The secret of a node that was started with `--secure`, in its first data directory.
 const SECURED_SECRET: &str = "security/secret";

@@ -8,16 +8,16 @@ use openraft::EntryPayload;
 
 use super::error::{RecoveryError, refused};
 use super::replicas::{self, FoundLog};
-use crate::base::disk::{Disk, LockAttempt};
-use crate::base::ids::TopicPartition;
-use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::quorum::entry;
 use crate::quorum::error::QuorumError;
 use crate::quorum::log::format::{a_later_append_follows, next_index, parse_frame, scan};
 use crate::quorum::raft::{Entry, LogId, Membership, VoterKey};
 use crate::quorum::snapshot_file::SnapshotDir;
 use crate::quorum::voter_files::{RECOVERING, read_held, read_voter_file};
-use crate::storage::checkpoint::meta_properties::{self, MetaProperties};
+use klamm_base::disk::{Disk, LockAttempt};
+use klamm_base::ids::TopicPartition;
+use klamm_base::metadata::{MetadataDelta, MetadataImage};
+use klamm_storage::checkpoint::meta_properties::{self, MetaProperties};
 
 const METADATA_DIR: &str = "metadata";
 const LOCK: &str = ".lock";

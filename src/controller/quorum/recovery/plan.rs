@@ -11,17 +11,17 @@ use super::error::{RecoveryError, refused};
 use super::node::StoppedNode;
 use super::replicas::FoundLog;
 use super::report::{LogReport, NodeReport, Outcome, PartitionReport, Report};
-use crate::base::ids::{BrokerId, LeaderEpoch, NO_LEADER, TopicPartition};
-use crate::metadata::features::KLAMM_VERSION;
-use crate::metadata::snapshot::{self, LoadError, SnapshotHeader, SnapshotLoader};
-use crate::metadata::{
-    BrokerRegistration, DIRECTORY_LOST, DIRECTORY_UNASSIGNED, ELIGIBLE_LEADER_REPLICAS_VERSION,
-    MetadataImage, MetadataRecord, PartitionRegistration, Replicas, TopicImage, uuid64,
-};
 use crate::quorum::elections::is_majority;
 use crate::quorum::history::next_generation;
 use crate::quorum::log::format::next_index;
 use crate::quorum::raft::{LogId, Membership, StoredMembership, Vote, VoterKey, VoterNode};
+use klamm_base::ids::{BrokerId, LeaderEpoch, NO_LEADER, TopicPartition};
+use klamm_base::metadata::features::KLAMM_VERSION;
+use klamm_base::metadata::snapshot::{self, LoadError, SnapshotHeader, SnapshotLoader};
+use klamm_base::metadata::{
+    BrokerRegistration, DIRECTORY_LOST, DIRECTORY_UNASSIGNED, ELIGIBLE_LEADER_REPLICAS_VERSION,
+    MetadataImage, MetadataRecord, PartitionRegistration, Replicas, TopicImage, uuid64,
+};
 
 // The cluster may have continued without the given nodes. Numbers that it may have used are skipped.
 const SKIPPED_OFFSETS: u64 = 1_000_000;

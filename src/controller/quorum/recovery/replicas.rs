@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use crate::base::disk::{Disk, OpenMode};
-use crate::base::ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
 use crate::quorum::error::QuorumError;
-use crate::storage::checkpoint::{offsets, partition_metadata};
-use crate::storage::names::{FileKind, FileState, LogDirName, SegmentFile};
-use crate::storage::offset_index::ENTRY_LEN;
-use crate::storage::scan::LogScan;
+use klamm_base::disk::{Disk, OpenMode};
+use klamm_base::ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
+use klamm_storage::checkpoint::{offsets, partition_metadata};
+use klamm_storage::names::{FileKind, FileState, LogDirName, SegmentFile};
+use klamm_storage::offset_index::ENTRY_LEN;
+use klamm_storage::scan::LogScan;
 
 #[derive(Clone, Copy, Debug)]
 pub struct FoundLog {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
-use crate::base::ids::{BrokerId, Offset};
+use klamm_base::ids::{BrokerId, Offset};
 
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {

@@ -7,17 +7,17 @@ use openraft::{CommittedLeaderId, EntryPayload};
 use uuid::Uuid;
 
 use super::*;
-use crate::base::disk::simulated::{Crash, SimulatedDisk};
-use crate::base::time::Mono;
-use crate::metadata::testing::{broker, claim, topic};
-use crate::metadata::{
-    DIRECTORY_LOST, MetadataImage, MetadataRecord, PartitionRegistration, Replicas,
-};
-use crate::peer::Peers;
 use crate::quorum::log::MetadataLog;
 use crate::quorum::raft::{Entry, LogId, Membership, Vote};
 use crate::quorum::testing::key;
 use crate::quorum::{MetadataQuorum, QuorumOptions, Start, VoterNode};
+use klamm_base::disk::simulated::{Crash, SimulatedDisk};
+use klamm_base::metadata::testing::{broker, claim, topic};
+use klamm_base::metadata::{
+    DIRECTORY_LOST, MetadataImage, MetadataRecord, PartitionRegistration, Replicas,
+};
+use klamm_base::time::Mono;
+use klamm_network::peer::Peers;
 
 const CLUSTER: &str = "the-original-cluster-id";
 const SECRET: &str = "the-secret-of-the-original-cluster-which-is-longer-than-a-random-one\n";

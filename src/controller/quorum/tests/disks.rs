@@ -5,8 +5,8 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use super::*;
-use crate::base::disk::simulated::Operation;
-use crate::storage::checkpoint::meta_properties;
+use klamm_base::disk::simulated::Operation;
+use klamm_storage::checkpoint::meta_properties;
 
 /// Long enough for a machine that runs other tests at the same time.
 const TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,7 +1,7 @@
 //! Which node leads.
 
 use super::*;
-use crate::base::disk::simulated::Operation;
+use klamm_base::disk::simulated::Operation;
 
 #[tokio::test]
 async fn another_voter_leads_after_the_leader_has_ended() {

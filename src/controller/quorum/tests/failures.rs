@@ -1,8 +1,8 @@
 //! Random failures of disks, links and leaders.
 
 use super::*;
-use crate::base::disk::simulated::Crash;
-use crate::base::random::Random;
+use klamm_base::disk::simulated::Crash;
+use klamm_base::random::Random;
 
 /// Disks stop in the middle of a change, nodes lose power, links are cut, and the lead is handed over.
 /// In the end, all nodes must have every acknowledged topic. `SIMULATION=5..90` runs these seeds.

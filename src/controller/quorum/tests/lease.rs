@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::base::deliberate_bug::{Bug, switch_on};
-use crate::base::random::Random;
-use crate::base::time::Mono;
 use crate::quorum::elections::Elections;
 use crate::quorum::lead::Lead;
 use crate::quorum::raft::VoterKey;
 use crate::quorum::testing::key;
+use klamm_base::deliberate_bug::{Bug, switch_on};
+use klamm_base::random::Random;
+use klamm_base::time::Mono;
 
 struct Voter {
     elections: Elections,

@@ -5,11 +5,11 @@ use std::time::Duration;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 use openraft::{CommittedLeaderId, EntryPayload};
 
-use crate::metadata::DecodeError;
 use crate::quorum::health::{DiskState, Trouble};
 use crate::quorum::message::*;
 use crate::quorum::raft::{Entry, Held, LogId, Vote};
 use crate::quorum::testing::key;
+use klamm_base::metadata::DecodeError;
 
 fn id(index: u64) -> LogId {
     LogId::new(CommittedLeaderId::new(3, key(1)), index)

@@ -3,12 +3,12 @@
 use std::path::Path;
 
 use super::*;
-use crate::metadata::Endpoint;
-use crate::metadata::testing::broker;
 use crate::quorum::log::format::next_index;
 use crate::quorum::recovery::{Recovery, Wish};
 use crate::quorum::voter_files::read_held;
-use crate::storage::checkpoint::meta_properties::{self, MetaProperties};
+use klamm_base::metadata::Endpoint;
+use klamm_base::metadata::testing::broker;
+use klamm_storage::checkpoint::meta_properties::{self, MetaProperties};
 
 impl Cluster {
     /// A snapshot of the disk of a node.

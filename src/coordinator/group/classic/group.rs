@@ -19,11 +19,11 @@ use kafka_protocol::messages::join_group_response::{JoinGroupResponse, JoinGroup
 use kafka_protocol::messages::{SyncGroupResponse, list_groups_response::ListedGroup};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::base::ErrorCode;
-use crate::base::ids::{NO_TIMESTAMP, TimestampMs};
-use crate::coordinator::group::record::{GroupMetadataValue, Record};
-use crate::coordinator::group::shard::Step;
-use crate::coordinator::shard::RequestId;
+use crate::group::record::{GroupMetadataValue, Record};
+use crate::group::shard::Step;
+use crate::shard::RequestId;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{NO_TIMESTAMP, TimestampMs};
 
 use super::member::{Member, Protocol};
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kafka_protocol::protocol::StrBytes;
 
-use crate::coordinator::group::record::Record;
+use crate::group::record::Record;
 
 use super::group::{ClassicGroup, State};
 

@@ -7,12 +7,12 @@ use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use crate::base::ErrorCode;
-use crate::coordinator::group::config::{GroupConfig, NEW_MEMBER_JOIN_TIMEOUT_MS};
-use crate::coordinator::group::record::{STRING_MAX, owned};
-use crate::coordinator::group::request::Client;
-use crate::coordinator::group::shard::{Step, Timer};
-use crate::coordinator::shard::RequestId;
+use crate::group::config::{GroupConfig, NEW_MEMBER_JOIN_TIMEOUT_MS};
+use crate::group::record::{STRING_MAX, owned};
+use crate::group::request::Client;
+use crate::group::shard::{Step, Timer};
+use crate::shard::RequestId;
+use klamm_base::ErrorCode;
 
 use super::group::{ClassicGroup, State, join_error};
 use super::member::{Member, Protocol, protocols, size_max};

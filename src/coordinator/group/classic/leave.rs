@@ -5,8 +5,8 @@ use kafka_protocol::messages::leave_group_response::MemberResponse;
 use kafka_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::base::ErrorCode;
-use crate::coordinator::group::shard::{Step, Timer};
+use crate::group::shard::{Step, Timer};
+use klamm_base::ErrorCode;
 
 use super::group::{ClassicGroup, State};
 

@@ -7,8 +7,8 @@ use kafka_protocol::messages::describe_groups_response::DescribedGroupMember;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::protocol::StrBytes;
 
-use crate::coordinator::group::record::{MemberMetadata, owned};
-use crate::coordinator::shard::RequestId;
+use crate::group::record::{MemberMetadata, owned};
+use crate::shard::RequestId;
 
 /// An assignment protocol that a member supports, with its metadata, which is opaque to the broker.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::protocol::StrBytes;
 
-use crate::coordinator::wire::Reader;
+use crate::wire::Reader;
 
 use super::group::{ClassicGroup, State};
 use super::member::Protocol;

@@ -6,9 +6,9 @@ use bytes::Bytes;
 
 use kafka_protocol::protocol::StrBytes;
 
-use crate::base::ErrorCode;
-use crate::base::time::millis;
-use crate::coordinator::group::shard::{Step, Timer};
+use crate::group::shard::{Step, Timer};
+use klamm_base::ErrorCode;
+use klamm_base::time::millis;
 
 use super::group::{ClassicGroup, InitialDelay, State, sync_error};
 

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse, SyncGroupRequest};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::base::ErrorCode;
-use crate::coordinator::group::shard::{Step, Timer};
-use crate::coordinator::shard::RequestId;
+use crate::group::shard::{Step, Timer};
+use crate::shard::RequestId;
+use klamm_base::ErrorCode;
 
 use super::group::{ClassicGroup, State, sync_error};
 

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use kafka_protocol::protocol::StrBytes;
 
 use super::member::Partition;
-use crate::base::ids::TopicId;
+use klamm_base::ids::TopicId;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Assignor {

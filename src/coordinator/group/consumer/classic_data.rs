@@ -12,9 +12,9 @@ use bytes::{BufMut, Bytes};
 use kafka_protocol::protocol::StrBytes;
 
 use super::member::Partition;
-use crate::base::ids::TopicId;
-use crate::coordinator::wire::{Reader, put_string};
-use crate::metadata::MetadataImage;
+use crate::wire::{Reader, put_string};
+use klamm_base::ids::TopicId;
+use klamm_base::metadata::MetadataImage;
 
 #[derive(Default)]
 pub struct ClassicSubscription {

@@ -17,14 +17,14 @@ use super::heartbeat::Heartbeat;
 use super::member::{Member, MemberState, by_topic};
 use super::migration::classic_member;
 use super::subscriptions::Visible;
-use crate::base::ErrorCode;
-use crate::config::ConsumerGroupConfig;
-use crate::coordinator::group::classic::member::protocols;
-use crate::coordinator::group::record::{Record, owned};
-use crate::coordinator::group::request::Joining;
-use crate::coordinator::group::shard::{Group, GroupShard};
-use crate::coordinator::shard::At;
-use crate::metadata::uuid64;
+use crate::group::classic::member::protocols;
+use crate::group::record::{Record, owned};
+use crate::group::request::Joining;
+use crate::group::shard::{Group, GroupShard};
+use crate::shard::At;
+use klamm_base::ErrorCode;
+use klamm_base::config::ConsumerGroupConfig;
+use klamm_base::metadata::uuid64;
 
 /// From this version on, a new member gets its id before it joins (KIP-394).
 const MEMBER_ID_REQUIRED_SINCE: i16 = 4;
@@ -51,7 +51,7 @@ impl GroupShard {
         }
     }
 
-    pub(in crate::coordinator::group) fn join_consumer_group(
+    pub(in crate::group) fn join_consumer_group(
         &mut self,
         at: &At,
         records: &mut Vec<Record>,
@@ -124,7 +124,7 @@ impl GroupShard {
             .with_protocol_name(Some(first.name.clone())))
     }
 
-    pub(in crate::coordinator::group) fn sync_consumer_group(
+    pub(in crate::group) fn sync_consumer_group(
         &mut self,
         at: &At,
         request: &SyncGroupRequest,
@@ -149,7 +149,7 @@ impl GroupShard {
     }
 
     /// Renews the session of a classic member. Returns whether it must join again.
-    pub(in crate::coordinator::group) fn hear_classic(
+    pub(in crate::group) fn hear_classic(
         &mut self,
         at: &At,
         group_id: &StrBytes,
@@ -185,7 +185,7 @@ impl GroupShard {
     }
 
     /// Operators also remove members of the new protocol in this way, by their instance id.
-    pub(in crate::coordinator::group) fn leave_classic(
+    pub(in crate::group) fn leave_classic(
         &mut self,
         at: &At,
         records: &mut Vec<Record>,

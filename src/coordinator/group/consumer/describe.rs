@@ -11,10 +11,10 @@ use kafka_protocol::protocol::StrBytes;
 use super::assignor::Assignor;
 use super::group::ConsumerGroup;
 use super::member::{Member, Partition, by_topic};
-use crate::base::ErrorCode;
-use crate::coordinator::group::record::owned;
-use crate::coordinator::group::shard::{Group, GroupShard};
-use crate::metadata::MetadataImage;
+use crate::group::record::owned;
+use crate::group::shard::{Group, GroupShard};
+use klamm_base::ErrorCode;
+use klamm_base::metadata::MetadataImage;
 
 /// The groups to describe, with the metadata that has the names of their topics.
 #[derive(Clone, Debug)]
@@ -31,7 +31,7 @@ pub fn describe_error(group: &StrBytes, error: ErrorCode) -> DescribedGroup {
 }
 
 impl GroupShard {
-    pub(in crate::coordinator::group) fn describe_consumer_groups(
+    pub(in crate::group) fn describe_consumer_groups(
         &self,
         asked: &Description,
     ) -> Vec<DescribedGroup> {

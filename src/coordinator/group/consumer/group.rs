@@ -10,8 +10,8 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::member::{AWAY, Current, Member, Partition};
 use super::record::{ConsumerRecord, Fact, GroupEpoch, ResolvedRegex};
-use crate::base::ids::{Offset, TimestampMs};
-use crate::coordinator::group::record::Record;
+use crate::group::record::Record;
+use klamm_base::ids::{Offset, TimestampMs};
 
 /// The type of these groups, and their protocol type.
 pub const CONSUMER: &str = "consumer";
@@ -167,7 +167,7 @@ impl ConsumerGroup {
     }
 
     /// Applies a record, except for the tombstone of the group itself.
-    pub(in crate::coordinator::group) fn replay(&mut self, fact: Fact) {
+    pub(in crate::group) fn replay(&mut self, fact: Fact) {
         match fact {
             Fact::Group(epoch) => self.epoch = epoch.unwrap_or_default(),
             Fact::TargetEpoch(epoch) => {

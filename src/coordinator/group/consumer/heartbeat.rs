@@ -24,18 +24,18 @@ use super::migration::upgrade;
 use super::reconcile::{Target, check_epoch, reconcile};
 use super::record::{Fact, ResolvedRegex, TargetEpoch};
 use super::subscriptions::{Topics, Visible, matching, names};
-use crate::base::ErrorCode;
-use crate::base::ids::TimestampMs;
-use crate::config::ConsumerGroupConfig;
-use crate::controller::ApiError;
-use crate::coordinator::group::config::GroupConfig;
-use crate::coordinator::group::pace::interval_ms;
-use crate::coordinator::group::record::{Record, owned};
-use crate::coordinator::group::refusal::{refuse, too_large};
-use crate::coordinator::group::request::Client;
-use crate::coordinator::group::shard::{Group, GroupShard, fits};
-use crate::coordinator::shard::{At, Effects, RequestId, Write};
-use crate::metadata::{MetadataImage, uuid64};
+use crate::group::config::GroupConfig;
+use crate::group::pace::interval_ms;
+use crate::group::record::{Record, owned};
+use crate::group::refusal::{refuse, too_large};
+use crate::group::request::Client;
+use crate::group::shard::{Group, GroupShard, fits};
+use crate::shard::{At, Effects, RequestId, Write};
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::config::ConsumerGroupConfig;
+use klamm_base::ids::TimestampMs;
+use klamm_base::metadata::{MetadataImage, uuid64};
 
 /// The epoch with which a member leaves.
 pub const LEAVE: i32 = -1;
@@ -128,7 +128,7 @@ struct Beat {
 }
 
 impl GroupShard {
-    pub(in crate::coordinator::group) fn consumer_heartbeat(
+    pub(in crate::group) fn consumer_heartbeat(
         &mut self,
         at: &At,
         id: RequestId,

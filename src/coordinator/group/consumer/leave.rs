@@ -6,12 +6,12 @@ use kafka_protocol::protocol::StrBytes;
 use super::group::ConsumerGroup;
 use super::member::{AWAY, Current, MemberState, Owned};
 use super::record::{Fact, GroupEpoch};
-use crate::base::ErrorCode;
-use crate::controller::ApiError;
-use crate::coordinator::group::record::{Record, owned};
-use crate::coordinator::group::refusal::refuse;
-use crate::coordinator::group::shard::{Group, GroupShard};
-use crate::coordinator::shard::At;
+use crate::group::record::{Record, owned};
+use crate::group::refusal::refuse;
+use crate::group::shard::{Group, GroupShard};
+use crate::shard::At;
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
 
 impl GroupShard {
     pub(super) fn leave_consumer_group(
@@ -64,7 +64,7 @@ impl GroupShard {
     }
 
     /// Does nothing for an unknown member.
-    pub(in crate::coordinator::group) fn remove_consumer(
+    pub(in crate::group) fn remove_consumer(
         &mut self,
         at: &At,
         records: &mut Vec<Record>,

@@ -8,8 +8,8 @@ use kafka_protocol::messages::consumer_group_heartbeat_response::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::base::ids::TopicId;
-use crate::protocol::fields::fields;
+use klamm_base::ids::TopicId;
+use klamm_protocol::fields::fields;
 
 /// A partition of a topic.
 pub type Partition = (TopicId, i32);

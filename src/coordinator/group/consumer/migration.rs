@@ -16,16 +16,16 @@ use super::member::{
     ClassicMember, ClassicProtocol, Current, MemberState, Owned, Subscription, by_topic,
 };
 use super::record::{Fact, GroupEpoch, TargetEpoch};
-use crate::base::ErrorCode;
-use crate::controller::ApiError;
-use crate::coordinator::group::classic::member::Protocol;
-use crate::coordinator::group::classic::{ClassicGroup, State};
-use crate::coordinator::group::config::GroupConfig;
-use crate::coordinator::group::record::{GroupMetadataValue, MemberMetadata, Record, owned};
-use crate::coordinator::group::refusal::refuse;
-use crate::coordinator::group::shard::{Group, GroupShard, fits};
-use crate::coordinator::shard::At;
-use crate::metadata::MetadataImage;
+use crate::group::classic::member::Protocol;
+use crate::group::classic::{ClassicGroup, State};
+use crate::group::config::GroupConfig;
+use crate::group::record::{GroupMetadataValue, MemberMetadata, Record, owned};
+use crate::group::refusal::refuse;
+use crate::group::shard::{Group, GroupShard, fits};
+use crate::shard::At;
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::MetadataImage;
 
 /// Writes the records that replace a classic group, and returns the result.
 pub fn upgrade(
@@ -207,7 +207,7 @@ impl ConsumerGroup {
 impl GroupShard {
     /// Makes a consumer group a classic one if it has only classic members, and one of them joins
     /// again. Returns the records of that change.
-    pub(in crate::coordinator::group) fn downgrade(
+    pub(in crate::group) fn downgrade(
         &mut self,
         at: &At,
         request: &JoinGroupRequest,

@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 
 use super::member::{Current, MemberState, Owned};
-use crate::base::ErrorCode;
-use crate::controller::ApiError;
-use crate::coordinator::group::refusal::refuse;
+use crate::group::refusal::refuse;
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
 
 /// The target assignment of a member.
 #[derive(Clone, Copy)]
@@ -116,7 +116,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::coordinator::group::consumer::member::Partition;
+    use crate::group::consumer::member::Partition;
 
     fn partitions(numbers: &[i32]) -> BTreeSet<Partition> {
         numbers.iter().map(|n| (Uuid::from_u128(1), *n)).collect()

@@ -13,12 +13,12 @@ use bytes::{BufMut, Bytes};
 use kafka_protocol::protocol::StrBytes;
 
 use super::member::{Current, MemberState, Owned, Partition, Subscription, by_topic};
-use crate::base::ids::{Offset, TimestampMs};
-use crate::coordinator::shard::Undecodable;
-use crate::coordinator::wire::{
+use crate::shard::Undecodable;
+use crate::wire::{
     Reader, put_compact_nullable_string, put_compact_string, put_string, put_unsigned_varint,
 };
-use crate::protocol::fields::Field;
+use klamm_base::ids::{Offset, TimestampMs};
+use klamm_protocol::fields::Field;
 
 const GROUP: i16 = 3;
 const MEMBER: i16 = 5;
@@ -382,7 +382,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::coordinator::group::record::Record;
+    use crate::group::record::Record;
 
     fn text(text: &'static str) -> StrBytes {
         StrBytes::from_static_str(text)

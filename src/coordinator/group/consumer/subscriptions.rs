@@ -10,10 +10,10 @@ use twox_hash::XxHash3_128;
 use super::group::ConsumerGroup;
 use super::member::{Partition, Subscription};
 use super::record::ResolvedRegex;
-use crate::base::ids::TopicId;
-use crate::base::pattern::{Alphabet, Pattern};
-use crate::coordinator::group::record::owned;
-use crate::metadata::MetadataImage;
+use crate::group::record::owned;
+use klamm_base::ids::TopicId;
+use klamm_base::metadata::MetadataImage;
+use klamm_base::pattern::{Alphabet, Pattern};
 
 /// Whether a client may see a topic. A regular expression must not reveal others.
 #[derive(Clone)]

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::group::{ShareGroup, TargetAssignment};
-use crate::protocol::fields::ByTopic;
+use klamm_protocol::fields::ByTopic;
 
 /// The targets of all members, in the order of their ids.
 pub fn assign(group: &ShareGroup) -> Vec<TargetAssignment> {

@@ -3,12 +3,12 @@
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use crate::base::ids::Offset;
-use crate::base::time::Mono;
-use crate::coordinator::group::record::Record;
-use crate::coordinator::group::shard::Group;
-use crate::coordinator::group::stored::{Kind, StoredGroup, StoredRecord};
-use crate::protocol::fields::{ByTopic, fields};
+use crate::group::record::Record;
+use crate::group::shard::Group;
+use crate::group::stored::{Kind, StoredGroup, StoredRecord};
+use klamm_base::ids::Offset;
+use klamm_base::time::Mono;
+use klamm_protocol::fields::{ByTopic, fields};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Share;

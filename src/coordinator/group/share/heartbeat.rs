@@ -10,19 +10,19 @@ use kafka_protocol::protocol::StrBytes;
 use super::assignor::assign;
 use super::group::{CurrentAssignment, MemberMetadata, Share, ShareGroup};
 use super::state_change::StateChange;
-use crate::base::ErrorCode;
-use crate::config::ShareGroupConfig;
-use crate::controller::ApiError;
-use crate::coordinator::group::consumer::heartbeat::LEAVE;
-use crate::coordinator::group::pace::interval_ms;
-use crate::coordinator::group::record::{Record, owned};
-use crate::coordinator::group::refusal::{refuse, require, require_ids, too_large};
-use crate::coordinator::group::request::Client;
-use crate::coordinator::group::shard::GroupShard;
-use crate::coordinator::group::stored::{Fact, fits};
-use crate::coordinator::shard::At;
-use crate::metadata::MetadataImage;
-use crate::protocol::fields::ByTopic;
+use crate::group::consumer::heartbeat::LEAVE;
+use crate::group::pace::interval_ms;
+use crate::group::record::{Record, owned};
+use crate::group::refusal::{refuse, require, require_ids, too_large};
+use crate::group::request::Client;
+use crate::group::shard::GroupShard;
+use crate::group::stored::{Fact, fits};
+use crate::shard::At;
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::config::ShareGroupConfig;
+use klamm_base::metadata::MetadataImage;
+use klamm_protocol::fields::ByTopic;
 
 /// A heartbeat with everything that its answer depends on.
 #[derive(Clone, Debug)]
@@ -55,7 +55,7 @@ pub fn check(request: &ShareGroupHeartbeatRequest) -> Result<(), ApiError> {
 }
 
 impl GroupShard {
-    pub(in crate::coordinator::group) fn share_heartbeat(
+    pub(in crate::group) fn share_heartbeat(
         &mut self,
         at: &At,
         records: &mut Vec<Record>,

@@ -2,7 +2,7 @@
 //! one partition, so nothing has to be revoked.
 //!
 //! What a group has done with each record is stored by the [share
-//! coordinator](crate::coordinator::share). A partition is assigned only after it has a state there.
+//! coordinator](crate::share_state). A partition is assigned only after it has a state there.
 
 pub mod group;
 mod assignor;

@@ -11,19 +11,19 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::group::{Live, NamedPartitions, NamedTopic, Share, ShareGroup, TopicsWithState};
 use super::topics::start_offset;
-use crate::base::ErrorCode;
-use crate::base::ids::{Offset, TopicId};
-use crate::base::time::Mono;
-use crate::controller::ApiError;
-use crate::coordinator::group::consumer::member::{Partition, by_topic};
-use crate::coordinator::group::record::{Record, owned};
-use crate::coordinator::group::refusal::{refuse, too_large};
-use crate::coordinator::group::shard::GroupShard;
-use crate::coordinator::group::stored::{Fact, fits};
-use crate::coordinator::shard::At;
-use crate::coordinator::share::shard::NO_START;
-use crate::metadata::MetadataImage;
-use crate::protocol::fields::Field;
+use crate::group::consumer::member::{Partition, by_topic};
+use crate::group::record::{Record, owned};
+use crate::group::refusal::{refuse, too_large};
+use crate::group::shard::GroupShard;
+use crate::group::stored::{Fact, fits};
+use crate::shard::At;
+use crate::share_state::shard::NO_START;
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{Offset, TopicId};
+use klamm_base::metadata::MetadataImage;
+use klamm_base::time::Mono;
+use klamm_protocol::fields::Field;
 
 /// Longest time for a change. The group waits twice as long for its result.
 pub const TIMEOUT: Duration = Duration::from_secs(10);
@@ -167,7 +167,7 @@ impl ShareGroup {
 }
 
 impl GroupShard {
-    pub(in crate::coordinator::group) fn change_share_offsets(
+    pub(in crate::group) fn change_share_offsets(
         &mut self,
         at: &At,
         records: &mut Vec<Record>,
@@ -217,7 +217,7 @@ impl GroupShard {
         group.begin(at, records, metadata, topics, offsets)
     }
 
-    pub(in crate::coordinator::group) fn end_state_change(
+    pub(in crate::group) fn end_state_change(
         &mut self,
         records: &mut Vec<Record>,
         change: &StateChange,

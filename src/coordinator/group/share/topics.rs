@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use kafka_protocol::protocol::StrBytes;
 
 use super::group::{NamedPartitions, TopicsWithState};
-use crate::base::ids::Offset;
-use crate::coordinator::share::shard::NO_START;
-use crate::metadata::{MetadataImage, TopicImage};
+use crate::share_state::shard::NO_START;
+use klamm_base::ids::Offset;
+use klamm_base::metadata::{MetadataImage, TopicImage};
 
 /// Most missing topics that a group remembers, and the longest name of a topic. They keep the group's
 /// record small.

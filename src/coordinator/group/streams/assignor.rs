@@ -10,9 +10,9 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::group::StreamsGroup;
 use super::tasks::{Role, Task, TaskId, assignment, tasks};
-use crate::base::time::Mono;
-use crate::config::StreamsGroupConfig;
-use crate::protocol::streams::Assignment;
+use klamm_base::config::StreamsGroupConfig;
+use klamm_base::time::Mono;
+use klamm_protocol::streams::Assignment;
 
 /// The targets of all members, in the order of their ids.
 pub fn assign(group: &StreamsGroup, config: &StreamsGroupConfig, now: Mono) -> Vec<Assignment> {

@@ -6,11 +6,12 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::progress::REPORTED_SINCE;
 use super::topology::{inputs, topics, with_repartition_topics};
-use crate::base::ErrorCode;
-use crate::controller::{ApiError, coordinator_topics, validate_topic_name};
-use crate::coordinator::group::consumer::heartbeat::LEAVE;
-use crate::coordinator::group::refusal::{refuse, require, require_ids};
-use crate::protocol::streams::{StreamsGroupHeartbeatRequest, Topology};
+use crate::group::consumer::heartbeat::LEAVE;
+use crate::group::refusal::{refuse, require, require_ids};
+use klamm_base::ErrorCode;
+use klamm_base::topic_name::validate_topic_name;
+use klamm_base::{ApiError, coordinator_topics};
+use klamm_protocol::streams::{StreamsGroupHeartbeatRequest, Topology};
 
 /// Limits for the work that a topology causes.
 const SUBTOPOLOGIES_MAX: usize = 1000;

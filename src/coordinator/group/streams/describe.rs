@@ -4,8 +4,8 @@ use super::group::StreamsGroup;
 use super::progress::Progress;
 use super::tasks::assignment;
 use super::topology::Configured;
-use crate::metadata::MetadataImage;
-use crate::protocol::streams::{
+use klamm_base::metadata::MetadataImage;
+use klamm_protocol::streams::{
     DescribedGroup, DescribedMember, DescribedSubtopology, DescribedTopology, TopicInfo,
 };
 

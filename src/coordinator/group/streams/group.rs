@@ -7,13 +7,13 @@ use kafka_protocol::protocol::StrBytes;
 use super::progress::Progress;
 use super::tasks::CurrentAssignment;
 use super::topology::{Configured, inputs};
-use crate::base::ids::Offset;
-use crate::base::time::Mono;
-use crate::coordinator::group::record::Record;
-use crate::coordinator::group::shard::Group;
-use crate::coordinator::group::stored::{Kind, StoredGroup, StoredRecord};
-use crate::protocol::fields::fields;
-use crate::protocol::streams::{Assignment, Endpoint, KeyValue, Topology};
+use crate::group::record::Record;
+use crate::group::shard::Group;
+use crate::group::stored::{Kind, StoredGroup, StoredRecord};
+use klamm_base::ids::Offset;
+use klamm_base::time::Mono;
+use klamm_protocol::fields::fields;
+use klamm_protocol::streams::{Assignment, Endpoint, KeyValue, Topology};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Streams;

@@ -11,22 +11,22 @@ use super::progress::REPORTED_SINCE;
 use super::reconcile::{next_step, reported};
 use super::tasks::{CurrentAssignment, OwnedTasks, Task, assignment, ids};
 use super::topology::{Configured, MISSING_SOURCE_TOPICS, inputs, status};
-use crate::base::time::millis;
-use crate::config::StreamsGroupConfig;
-use crate::controller::ApiError;
-use crate::coordinator::group::consumer::heartbeat::LEAVE;
-use crate::coordinator::group::consumer::member::{Current, MemberState};
-use crate::coordinator::group::consumer::reconcile::check_epoch;
-use crate::coordinator::group::pace::interval_ms;
-use crate::coordinator::group::record::{Record, owned};
-use crate::coordinator::group::refusal::{require, too_large};
-use crate::coordinator::group::request::Client;
-use crate::coordinator::group::shard::{Group, GroupShard};
-use crate::coordinator::group::stored::{Fact, fits};
-use crate::coordinator::shard::At;
-use crate::metadata::MetadataImage;
-use crate::protocol::fields::Field;
-use crate::protocol::streams::{
+use crate::group::consumer::heartbeat::LEAVE;
+use crate::group::consumer::member::{Current, MemberState};
+use crate::group::consumer::reconcile::check_epoch;
+use crate::group::pace::interval_ms;
+use crate::group::record::{Record, owned};
+use crate::group::refusal::{require, too_large};
+use crate::group::request::Client;
+use crate::group::shard::{Group, GroupShard};
+use crate::group::stored::{Fact, fits};
+use crate::shard::At;
+use klamm_base::ApiError;
+use klamm_base::config::StreamsGroupConfig;
+use klamm_base::metadata::MetadataImage;
+use klamm_base::time::millis;
+use klamm_protocol::fields::Field;
+use klamm_protocol::streams::{
     EndpointPartitions, KeyValue, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
     TopicInfo, TopicPartitions, Topology,
 };
@@ -49,7 +49,7 @@ pub struct StreamsHeartbeat {
 pub type StreamsBeat = (StreamsGroupHeartbeatResponse, Vec<TopicInfo>);
 
 impl GroupShard {
-    pub(in crate::coordinator::group) fn streams_heartbeat(
+    pub(in crate::group) fn streams_heartbeat(
         &mut self,
         at: &At,
         records: &mut Vec<Record>,

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use kafka_protocol::protocol::StrBytes;
 
 use super::tasks::{Role, Task, TaskId};
-use crate::base::time::{Mono, millis};
-use crate::config::StreamsGroupConfig;
-use crate::protocol::streams::{StreamsGroupHeartbeatRequest, TaskOffset};
+use klamm_base::config::StreamsGroupConfig;
+use klamm_base::time::{Mono, millis};
+use klamm_protocol::streams::{StreamsGroupHeartbeatRequest, TaskOffset};
 
 /// Members report their progress from this version of the heartbeat on.
 pub const REPORTED_SINCE: i16 = 1;

@@ -10,11 +10,11 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::group::StreamsGroup;
 use super::tasks::{Role, Task, tasks};
-use crate::base::ErrorCode;
-use crate::controller::ApiError;
-use crate::coordinator::group::consumer::member::Current;
-use crate::coordinator::group::consumer::reconcile::{Target, reconcile};
-use crate::protocol::streams::{Assignment, StreamsGroupHeartbeatRequest};
+use crate::group::consumer::member::Current;
+use crate::group::consumer::reconcile::{Target, reconcile};
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_protocol::streams::{Assignment, StreamsGroupHeartbeatRequest};
 
 /// The tasks that a member says it has, if it says so. A task whose role has changed counts in its new
 /// role, also if the member has not learned of the change yet.

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use kafka_protocol::protocol::StrBytes;
 
-use crate::coordinator::group::consumer::member::{Current, MemberState, Owned};
-use crate::protocol::fields::fields;
-use crate::protocol::streams::{Assignment, TaskIds};
+use crate::group::consumer::member::{Current, MemberState, Owned};
+use klamm_protocol::fields::fields;
+use klamm_protocol::streams::{Assignment, TaskIds};
 
 /// A subtopology and a partition number.
 pub type TaskId = (StrBytes, i32);

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::protocol::StrBytes;
 
-use crate::metadata::MetadataImage;
-use crate::protocol::streams::{CopartitionGroup, Status, Subtopology, TopicInfo, Topology};
+use klamm_base::metadata::MetadataImage;
+use klamm_protocol::streams::{CopartitionGroup, Status, Subtopology, TopicInfo, Topology};
 
 pub const MISSING_SOURCE_TOPICS: i8 = 1;
 pub const INCORRECTLY_PARTITIONED_TOPICS: i8 = 2;

@@ -1,7 +1,7 @@
 //! The classic protocol. See `mod.rs` for the format of the stories.
 
 use super::{check, check_with};
-use crate::coordinator::group::config::GroupConfig;
+use crate::group::config::GroupConfig;
 
 /// `a` and `b` are stable in generation 1, `a` leads.
 const TWO: &str = "join a; join a; join b; join b; wait 3s; wait 3s; sync b; sync a a=1 b=2;";

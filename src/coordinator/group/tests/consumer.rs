@@ -17,18 +17,18 @@ use uuid::Uuid;
 
 use super::text;
 use super::world::World;
-use crate::base::ErrorCode;
-use crate::config::{ConsumerGroupConfig, Overrides, Settings};
-use crate::coordinator::group::config::GroupConfig;
-use crate::coordinator::group::consumer::ConsumerGroup;
-use crate::coordinator::group::consumer::classic_data::{read_assignment, write_assignment};
-use crate::coordinator::group::consumer::heartbeat::{Heartbeat, LEAVE};
-use crate::coordinator::group::consumer::member::{AWAY, Partition, by_topic};
-use crate::coordinator::group::consumer::record::{ConsumerRecord, Fact, ResolvedRegex};
-use crate::coordinator::group::consumer::subscriptions::Visible;
-use crate::coordinator::group::record::Record;
-use crate::coordinator::group::request::{Client, GroupRequest};
-use crate::coordinator::group::shard::Group;
+use crate::group::config::GroupConfig;
+use crate::group::consumer::ConsumerGroup;
+use crate::group::consumer::classic_data::{read_assignment, write_assignment};
+use crate::group::consumer::heartbeat::{Heartbeat, LEAVE};
+use crate::group::consumer::member::{AWAY, Partition, by_topic};
+use crate::group::consumer::record::{ConsumerRecord, Fact, ResolvedRegex};
+use crate::group::consumer::subscriptions::Visible;
+use crate::group::record::Record;
+use crate::group::request::{Client, GroupRequest};
+use crate::group::shard::Group;
+use klamm_base::ErrorCode;
+use klamm_base::config::{ConsumerGroupConfig, Overrides, Settings};
 
 /// A client with the partitions that it works on.
 #[derive(Clone, Debug, Default)]

@@ -2,7 +2,7 @@
 
 use super::world::World;
 use super::{check, check_with};
-use crate::coordinator::group::config::GroupConfig;
+use crate::group::config::GroupConfig;
 
 /// A consumer of topic `t`, stable in generation 1.
 const ONE: &str = "join a v3; wait 3s; sync a a=1;";

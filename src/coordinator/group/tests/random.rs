@@ -7,10 +7,10 @@ use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::world::World;
-use crate::coordinator::group::config::GroupConfig;
-use crate::coordinator::group::shard::Group;
-use crate::coordinator::group::tests::text;
-use crate::coordinator::shard::Shard;
+use crate::group::config::GroupConfig;
+use crate::group::shard::Group;
+use crate::group::tests::text;
+use crate::shard::Shard;
 
 fn member() -> impl Strategy<Value = &'static str> {
     select(vec!["a", "b", "c", "A", "B"])

@@ -13,21 +13,21 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::text;
-use crate::base::time::Mono;
-use crate::coordinator::group::config::GroupConfig;
-use crate::coordinator::group::consumer::member::{Current, MemberState, Subscription};
-use crate::coordinator::group::consumer::record::{
+use crate::group::config::GroupConfig;
+use crate::group::consumer::member::{Current, MemberState, Subscription};
+use crate::group::consumer::record::{
     ConsumerRecord, Fact, GroupEpoch, ResolvedRegex, TargetEpoch,
 };
-use crate::coordinator::group::record::{
+use crate::group::record::{
     GroupMetadataValue, MemberMetadata, OffsetCommitKey, OffsetCommitValue, Record,
 };
-use crate::coordinator::group::shard::{Group, GroupShard};
-use crate::coordinator::loader::load;
-use crate::coordinator::memory_log::MemoryLog;
-use crate::coordinator::shard::{At, Position, Shard, Undecodable};
-use crate::record::batches::batches;
-use crate::record::records::records;
+use crate::group::shard::{Group, GroupShard};
+use crate::loader::load;
+use crate::memory_log::MemoryLog;
+use crate::shard::{At, Position, Shard, Undecodable};
+use klamm_base::time::Mono;
+use klamm_protocol::record::batches::batches;
+use klamm_protocol::record::records::records;
 
 const KAFKA: &[u8] = include_bytes!("../testdata/kafka-4.3.1-consumer-offsets.log");
 

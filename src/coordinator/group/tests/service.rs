@@ -19,14 +19,14 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use super::{subscription, text};
-use crate::base::ErrorCode;
-use crate::base::cluster_clock::ClusterClock;
-use crate::base::time::Clock;
-use crate::coordinator::group::config::GroupConfig;
-use crate::coordinator::group::coordinator::GroupCoordinator;
-use crate::coordinator::group::request::{Client, DeletedTopic};
-use crate::coordinator::memory_log::MemoryLog;
-use crate::coordinator::shard::{EndOfTransaction, Producer, TransactionResult};
+use crate::group::config::GroupConfig;
+use crate::group::coordinator::GroupCoordinator;
+use crate::group::request::{Client, DeletedTopic};
+use crate::memory_log::MemoryLog;
+use crate::shard::{EndOfTransaction, Producer, TransactionResult};
+use klamm_base::ErrorCode;
+use klamm_base::cluster_clock::ClusterClock;
+use klamm_base::time::Clock;
 
 fn coordinator() -> GroupCoordinator {
     let config = GroupConfig {

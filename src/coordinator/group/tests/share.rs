@@ -8,14 +8,14 @@ use kafka_protocol::messages::ShareGroupHeartbeatRequest;
 
 use super::text;
 use super::world::World;
-use crate::base::random::Random;
-use crate::config::{Overrides, Settings, ShareGroupConfig};
-use crate::controller::ApiError;
-use crate::coordinator::group::config::GroupConfig;
-use crate::coordinator::group::consumer::member::Partition;
-use crate::coordinator::group::request::{Client, GroupRequest};
-use crate::coordinator::group::share::heartbeat::{ShareBeat, ShareHeartbeat};
-use crate::coordinator::group::share::state_change::{OffsetChange, StateChange};
+use crate::group::config::GroupConfig;
+use crate::group::consumer::member::Partition;
+use crate::group::request::{Client, GroupRequest};
+use crate::group::share::heartbeat::{ShareBeat, ShareHeartbeat};
+use crate::group::share::state_change::{OffsetChange, StateChange};
+use klamm_base::ApiError;
+use klamm_base::config::{Overrides, Settings, ShareGroupConfig};
+use klamm_base::random::Random;
 
 #[derive(Default)]
 struct Member {

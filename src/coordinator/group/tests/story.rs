@@ -25,9 +25,9 @@ use uuid::Uuid;
 
 use super::world::World;
 use super::{subscription, text};
-use crate::coordinator::group::describe::GroupFilter;
-use crate::coordinator::group::request::{Client, DeletedTopic, GroupRequest, Joining};
-use crate::coordinator::shard::{EndOfTransaction, Producer, TransactionResult};
+use crate::group::describe::GroupFilter;
+use crate::group::request::{Client, DeletedTopic, GroupRequest, Joining};
+use crate::shard::{EndOfTransaction, Producer, TransactionResult};
 
 impl World {
     pub fn tell(&mut self, line: &str) {

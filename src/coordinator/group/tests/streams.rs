@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use super::text;
 use super::world::World;
-use crate::base::ErrorCode;
-use crate::base::random::Random;
-use crate::config::{Overrides, Settings, StreamsGroupConfig};
-use crate::controller::ApiError;
-use crate::coordinator::group::config::GroupConfig;
-use crate::coordinator::group::request::{Client, GroupRequest};
-use crate::coordinator::group::shard::Group;
-use crate::coordinator::group::streams::heartbeat::{StreamsBeat, StreamsHeartbeat};
-use crate::coordinator::group::streams::tasks::{Role, Task, TaskId, assignment, tasks};
-use crate::coordinator::group::streams::topology::Configured;
-use crate::protocol::streams::{
+use crate::group::config::GroupConfig;
+use crate::group::request::{Client, GroupRequest};
+use crate::group::shard::Group;
+use crate::group::streams::heartbeat::{StreamsBeat, StreamsHeartbeat};
+use crate::group::streams::tasks::{Role, Task, TaskId, assignment, tasks};
+use crate::group::streams::topology::Configured;
+use klamm_base::ApiError;
+use klamm_base::ErrorCode;
+use klamm_base::config::{Overrides, Settings, StreamsGroupConfig};
+use klamm_base::random::Random;
+use klamm_protocol::streams::{
     Assignment, CopartitionGroup, StreamsGroupHeartbeatRequest, Subtopology, TaskOffset, TopicInfo,
     Topology,
 };

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::world::World;
-use crate::metadata::testing::{partition, replay_all, topic};
-use crate::metadata::{MetadataImage, MetadataRecord, RecordBatch};
+use klamm_base::metadata::testing::{partition, replay_all, topic};
+use klamm_base::metadata::{MetadataImage, MetadataRecord, RecordBatch};
 
 impl World {
     /// Adds partitions to a topic, which is created if necessary.

@@ -9,19 +9,19 @@ use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponsePartitio
 use kafka_protocol::protocol::StrBytes;
 
 use super::text;
-use crate::base::ErrorCode;
-use crate::base::ids::{Offset, ProducerId};
-use crate::base::time::Mono;
-use crate::coordinator::group::classic::State;
-use crate::coordinator::group::config::GroupConfig;
-use crate::coordinator::group::record::Record;
-use crate::coordinator::group::request::{GroupRequest, GroupResponse};
-use crate::coordinator::group::shard::{Group, GroupShard};
-use crate::coordinator::shard::{
+use crate::group::classic::State;
+use crate::group::config::GroupConfig;
+use crate::group::record::Record;
+use crate::group::request::{GroupRequest, GroupResponse};
+use crate::group::shard::{Group, GroupShard};
+use crate::shard::{
     At, Effects, EndOfTransaction, Position, RequestId, Shard, TransactionResult, Write,
 };
-use crate::metadata::MetadataImage;
-use crate::metadata::testing::{claim, replay_all};
+use klamm_base::ErrorCode;
+use klamm_base::ids::{Offset, ProducerId};
+use klamm_base::metadata::MetadataImage;
+use klamm_base::metadata::testing::{claim, replay_all};
+use klamm_base::time::Mono;
 
 /// One entry of the log.
 #[derive(Clone, Debug)]

@@ -22,12 +22,10 @@ use super::request::*;
 use super::shard::TransactionShard;
 use super::state::TransactionState;
 use super::work::{Markers, Work};
-use crate::base::ErrorCode;
-use crate::base::ids::{NO_PRODUCER_EPOCH, Offset, ProducerEpoch, ProducerId, TopicPartition};
-use crate::base::time::Mono;
-use crate::coordinator::shard::{
-    At, Effects, Position, Producer, RequestId, Shard, TransactionResult, Write,
-};
+use crate::shard::{At, Effects, Position, Producer, RequestId, Shard, TransactionResult, Write};
+use klamm_base::ErrorCode;
+use klamm_base::ids::{NO_PRODUCER_EPOCH, Offset, ProducerEpoch, ProducerId, TopicPartition};
+use klamm_base::time::Mono;
 
 const COORDINATOR_EPOCH: i32 = 9;
 const TIMEOUT_MS: i32 = 60_000;

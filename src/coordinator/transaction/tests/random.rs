@@ -5,7 +5,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::coordinator::transaction::work::{Ends, Finished, TimedOut};
+use crate::transaction::work::{Ends, Finished, TimedOut};
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -71,7 +71,7 @@ struct Client {
     last_end: Option<(Producer, TransactionResult)>,
 }
 
-/// The task of the broker (`broker/markers/mod.rs`).
+/// The task of the broker (`broker/transactions/markers/mod.rs`).
 #[derive(Default)]
 struct Task {
     taking: Option<RequestId>,

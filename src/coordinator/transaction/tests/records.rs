@@ -4,9 +4,9 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::base::ids::{NO_PRODUCER_ID, NO_TIMESTAMP};
-use crate::coordinator::shard::Undecodable;
-use crate::coordinator::transaction::record::Record;
+use crate::shard::Undecodable;
+use crate::transaction::record::Record;
+use klamm_base::ids::{NO_PRODUCER_ID, NO_TIMESTAMP};
 
 const KEY: &str = "0000000762696c6c696e67";
 const ONGOING_0: &str = "00000000000000000fa000070000ea60010000000200066f726465727300000002000000000000000300087061796d656e7473000000010000\

@@ -1,13 +1,13 @@
 //! The coordinator from its callers' view, with its only shard on a log in memory.
 
 use super::*;
-use crate::base::cluster_clock::ClusterClock;
-use crate::base::time::Clock;
-use crate::coordinator::mailbox::Mailbox;
-use crate::coordinator::memory_log::MemoryLog;
-use crate::coordinator::transaction::coordinator::TransactionCoordinator;
-use crate::coordinator::transaction::describe::TransactionFilter;
+use crate::mailbox::Mailbox;
+use crate::memory_log::MemoryLog;
+use crate::transaction::coordinator::TransactionCoordinator;
+use crate::transaction::describe::TransactionFilter;
 use TransactionResult::*;
+use klamm_base::cluster_clock::ClusterClock;
+use klamm_base::time::Clock;
 
 /// The coordinator leads its only partition and has loaded it.
 async fn leading(

@@ -1,7 +1,7 @@
 //! The work after a decision: markers, timeouts and expiry.
 
 use super::*;
-use crate::coordinator::transaction::work::{Ends, Finished};
+use crate::transaction::work::{Ends, Finished};
 use TransactionResult::*;
 
 #[test]
@@ -328,7 +328,7 @@ fn unused_ids_expire_unless_a_transaction_is_open() {
 fn transactions_are_filtered() {
     use kafka_protocol::messages::{ListTransactionsRequest, ProducerId};
 
-    use crate::coordinator::transaction::describe::TransactionFilter;
+    use crate::transaction::describe::TransactionFilter;
 
     let mut world = World::new();
     let p = world.init("orders-1", None).unwrap();

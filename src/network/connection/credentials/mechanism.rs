@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use crate::metadata::access::ScramMechanism;
+use klamm_base::metadata::access::ScramMechanism;
 
 /// A mechanism, with Kafka's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

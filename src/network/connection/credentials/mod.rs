@@ -18,9 +18,9 @@ use uuid::Uuid;
 
 use self::mechanism::Mechanism;
 use self::scram::{Account, Scram};
-use super::connection::Connection;
 use super::error::ClientError;
-use crate::base::ErrorCode;
+use super::exchange::Connection;
+use klamm_base::ErrorCode;
 
 /// The version of SaslHandshake after which the messages of the mechanism are in SaslAuthenticate.
 const HANDSHAKE: i16 = 1;

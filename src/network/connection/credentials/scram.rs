@@ -4,9 +4,9 @@
 
 use std::ops::RangeInclusive;
 
-use crate::base::base64;
-use crate::metadata::access::ScramMechanism;
 use crate::security::sasl::{hash, hmac, salt_password};
+use klamm_base::base64;
+use klamm_base::metadata::access::ScramMechanism;
 
 /// With fewer iterations, an impostor could find the password by trying many; Kafka's clients have
 /// the same limit. With more, it could keep the client busy.

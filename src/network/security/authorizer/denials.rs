@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
-use crate::base::time::Mono;
+use klamm_base::time::Mono;
 
 /// The same denial is logged once in this time.
 const PERIOD: Duration = Duration::from_secs(60);

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use crate::metadata::access::{Acl, AclOperation, AclPermission};
+use klamm_base::metadata::access::{Acl, AclOperation, AclPermission};
 
 /// Whether an ACL is about an operation from an address in canonical form.
 pub(super) fn applies(acl: &Acl, host: IpAddr, operation: AclOperation) -> bool {

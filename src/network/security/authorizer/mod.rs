@@ -16,8 +16,8 @@ use uuid::Uuid;
 
 use self::entry::applies;
 use super::Principal;
-use crate::config::def::authorizer::AuthorizerConfig;
-use crate::metadata::access::{
+use klamm_base::config::def::authorizer::AuthorizerConfig;
+use klamm_base::metadata::access::{
     Acl, AclIndex, AclOperation, AclPermission, AclResourceType, PatternType,
 };
 

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use proptest::prelude::*;
 
 use super::*;
-use crate::metadata::access::{AclResource, PatternType};
+use klamm_base::metadata::access::{AclResource, PatternType};
 
 const HERE: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 1, 2, 3));
 

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use super::credential::{hash, hmac, is_password, is_same};
-use crate::metadata::access::{AccessImage, ScramCredential, ScramMechanism};
+use klamm_base::metadata::access::{AccessImage, ScramCredential, ScramMechanism};
 
 /// Iterations of unknown users while there are no users at all.
 const ITERATIONS: i32 = 4096;
@@ -94,8 +94,8 @@ impl PasswordCheck {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::{MetadataDelta, MetadataImage, MetadataRecord};
     use crate::security::sasl::credential::{credential_from, salt_password};
+    use klamm_base::metadata::{MetadataDelta, MetadataImage, MetadataRecord};
 
     const SHA_256: ScramMechanism = ScramMechanism::Sha256;
 

@@ -22,12 +22,12 @@ use super::mechanism::Mechanism;
 use super::plain::PlainMessage;
 use super::scram::{Challenge, ClientFirst};
 use super::{delegation, jwt};
-use crate::base::time::{Clock, Mono};
-use crate::config::BrokerConfig;
-use crate::config::def::sasl::{SaslConfig, jaas};
-use crate::metadata::MetadataImage;
-use crate::metadata::access::ScramMechanism;
 use crate::security::Principal;
+use klamm_base::config::BrokerConfig;
+use klamm_base::config::def::sasl::{SaslConfig, jaas};
+use klamm_base::metadata::MetadataImage;
+use klamm_base::metadata::access::ScramMechanism;
+use klamm_base::time::{Clock, Mono};
 
 pub struct Authentication {
     failures: Mutex<Failures>,

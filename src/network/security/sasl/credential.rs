@@ -6,7 +6,7 @@ use hmac::{Hmac, KeyInit, Mac};
 use sha2::{Digest, Sha256, Sha512};
 use uuid::Uuid;
 
-use crate::metadata::access::{ScramCredential, ScramMechanism};
+use klamm_base::metadata::access::{ScramCredential, ScramMechanism};
 
 /// Iterations of new credentials. Kafka's default is 4096.
 const ITERATIONS: i32 = 8192;

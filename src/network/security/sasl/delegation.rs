@@ -10,10 +10,10 @@ use bytes::Bytes;
 
 use super::credential::{credential_from, hmac, salt_password};
 use super::exchange::{Failure, Identity};
-use crate::base::base64;
-use crate::base::ids::TimestampMs;
-use crate::metadata::access::{AccessImage, ScramCredential, ScramMechanism};
 use crate::security::Principal;
+use klamm_base::base64;
+use klamm_base::ids::TimestampMs;
+use klamm_base::metadata::access::{AccessImage, ScramCredential, ScramMechanism};
 
 /// The tagged field in which a broker tells the controller who sends a request about tokens.
 /// Kafka's tags are far below.
@@ -71,9 +71,9 @@ pub fn owner(access: &AccessImage, id: &str, now_ms: TimestampMs) -> Result<Iden
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::access::DelegationToken;
-    use crate::metadata::{MetadataDelta, MetadataImage, MetadataRecord};
     use crate::security::sasl::credential::is_password;
+    use klamm_base::metadata::access::DelegationToken;
+    use klamm_base::metadata::{MetadataDelta, MetadataImage, MetadataRecord};
 
     #[test]
     fn password_of_a_token_is_its_hmac() {

@@ -14,9 +14,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::task::spawn_blocking;
 
-use crate::config::def::sasl::{SaslConfig, file_of_url, jaas};
-use crate::config::def::tls::TlsConfig;
 use crate::security::tls::TlsClient;
+use klamm_base::config::def::sasl::{SaslConfig, file_of_url, jaas};
+use klamm_base::config::def::tls::TlsConfig;
 
 const SIZE: usize = 1 << 20;
 const PATIENCE: Duration = Duration::from_secs(10);

@@ -2,8 +2,8 @@
 
 use super::mechanism::Mechanism;
 use super::scram::Challenge;
-use crate::base::ids::TimestampMs;
 use crate::security::Principal;
+use klamm_base::ids::TimestampMs;
 
 /// A login between two messages of the client.
 pub enum Exchange {

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::Duration;
 
-use crate::base::time::Mono;
+use klamm_base::time::Mono;
 
 /// Failures are forgotten this long after the last one.
 const MEMORY: Duration = Duration::from_secs(60);

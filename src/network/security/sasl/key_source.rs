@@ -11,8 +11,8 @@ use tracing::{info, warn};
 
 use super::download::Origin;
 use super::jwt::KeySet;
-use crate::base::time::{Clock, Mono};
-use crate::config::def::sasl::SaslConfig;
+use klamm_base::config::def::sasl::SaslConfig;
+use klamm_base::time::{Clock, Mono};
 
 /// Shortest pause between two regular requests.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(100);

@@ -1,6 +1,6 @@
 //! The supported SASL mechanisms.
 
-use crate::metadata::access::ScramMechanism;
+use klamm_base::metadata::access::ScramMechanism;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mechanism {

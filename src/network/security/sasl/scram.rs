@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use super::credential::{hash, hmac, is_same};
 use super::exchange::{Failure, OTHER_USER};
-use crate::base::base64;
-use crate::metadata::access::{ScramCredential, ScramMechanism};
+use klamm_base::base64;
+use klamm_base::metadata::access::{ScramCredential, ScramMechanism};
 
 /// The first message of the client.
 #[derive(Debug, PartialEq, Eq)]

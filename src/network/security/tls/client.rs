@@ -14,7 +14,7 @@ use super::identity::Identity;
 use super::trust::Trusted;
 use super::verifiers::{Check, OfServer};
 use super::{provider, reason, store, versions};
-use crate::config::def::tls::TlsConfig;
+use klamm_base::config::def::tls::TlsConfig;
 
 /// The TLS of all connections of a client. Cheap to clone.
 #[derive(Clone)]

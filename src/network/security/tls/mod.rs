@@ -25,7 +25,7 @@ use rustls::{ConnectionCommon, SupportedProtocolVersion, version};
 pub use client::TlsClient;
 pub use server::{Refreshed, ServerTls};
 
-use crate::config::def::tls::TlsConfig;
+use klamm_base::config::def::tls::TlsConfig;
 
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(aws_lc_rs::default_provider())

@@ -3,7 +3,7 @@
 
 use encoding_rs::{Encoding, UTF_16BE, UTF_16LE, mem};
 
-use crate::base::base64;
+use klamm_base::base64;
 
 /// A section: its label, for example `CERTIFICATE`, and its contents.
 #[derive(Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use x509_parser::asn1_rs::{FromDer, Oid, Sequence};
 use super::aws_lc;
 use super::certificate::USABLE_KEYS;
 use super::pem::Section;
-use crate::config::def::tls::Password;
+use klamm_base::config::def::tls::Password;
 
 const PBES2: &str = "1.2.840.113549.1.5.13";
 /// SHA-1 with RC4, 3DES and RC2, the schemes of PKCS#12 that AWS-LC has.

@@ -17,8 +17,8 @@ use super::mapping::Rules;
 use super::trust::Trusted;
 use super::verifiers::OfClient;
 use super::{name, provider, store, versions};
-use crate::config::def::tls::{ClientAuth, TlsConfig};
 use crate::security::Principal;
+use klamm_base::config::def::tls::{ClientAuth, TlsConfig};
 
 /// The TLS of one listener.
 pub struct ServerTls {

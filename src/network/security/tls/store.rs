@@ -12,7 +12,7 @@ use x509_parser::asn1_rs::{Any, Class, FromDer, Sequence};
 use super::identity::Identity;
 use super::pem::{self, Section};
 use super::{certificate, private_key};
-use crate::config::def::tls::{Password, TlsConfig};
+use klamm_base::config::def::tls::{Password, TlsConfig};
 
 /// Largest file. The authorities of a whole system have about 200 KiB.
 const LARGEST: u64 = 16 << 20;

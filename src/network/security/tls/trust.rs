@@ -18,7 +18,7 @@ use super::aws_lc::{self, PathError};
 use super::certificate::{self, Role, comparable};
 use super::reason::rejected;
 use super::{name, store};
-use crate::config::def::tls::TlsConfig;
+use klamm_base::config::def::tls::TlsConfig;
 
 /// Most certificates that the other side may send, as in Java.
 const LONGEST_CHAIN: usize = 10;

@@ -12,7 +12,7 @@ mod zstd;
 
 use std::cell::RefCell;
 
-use crate::config::topic::CompressionType;
+use klamm_base::config::topic::CompressionType;
 
 /// A thread's buffer is freed if it has grown beyond this size, so that one large batch does not
 /// occupy memory forever.

@@ -20,14 +20,14 @@
 
 use bytes::Bytes;
 
-use crate::base::ids::TimestampMs;
-use crate::config::topic::TopicConfig;
 use crate::record::batches::batches;
 use crate::record::builder::{BatchBuilder, Producer};
 use crate::record::compression::Codec;
 use crate::record::control::{EndTransactionMarker, TimedMarker, TransactionResult};
 use crate::record::owned::{Record, decode};
 use crate::record::validate::validate;
+use klamm_base::config::topic::TopicConfig;
+use klamm_base::ids::TimestampMs;
 
 const NONE: &str = "000000000000000000000203000000090209c182040010000000020000018bcfe568000000018bcfe569f40000000000001092000300000007000000\
      03d0030000000a6669727374a40361626361626361626361626361626361626361626361626361626361626361626361626361626361626361626361\

@@ -6,14 +6,14 @@ use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::Index;
 
-use crate::base::ids::TimestampMs;
-use crate::config::topic::{CompressionType, TimestampType, TopicConfig};
 use crate::record::batch::{BatchHeader, CRC_START, HEADER_LEN, attributes};
 use crate::record::batches::batches;
 use crate::record::builder::{BatchBuilder, Producer};
 use crate::record::compression::{Codec, decompress};
 use crate::record::owned::{Record, decode};
 use crate::record::validate::validate;
+use klamm_base::config::topic::{CompressionType, TimestampType, TopicConfig};
+use klamm_base::ids::TimestampMs;
 
 const NOW: TimestampMs = 1_700_000_000_000;
 const LIMIT: usize = 1 << 20;

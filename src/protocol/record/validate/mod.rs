@@ -35,9 +35,9 @@ use super::batches::{Batch, MalformedBatch, batches};
 use super::builder::{self, BatchBuilder, Producer};
 use super::compression::{self, Codec, Compression};
 use super::records::RawRecord;
-use crate::base::ErrorCode;
-use crate::base::ids::{LeaderEpoch, NO_TIMESTAMP, Offset, TimestampMs};
-use crate::config::topic::{TimestampType, TopicConfig};
+use klamm_base::ErrorCode;
+use klamm_base::config::topic::{TimestampType, TopicConfig};
+use klamm_base::ids::{LeaderEpoch, NO_TIMESTAMP, Offset, TimestampMs};
 
 /// Minimum limit for the decompressed size of a batch, in bytes.
 const DECOMPRESSED_MIN: usize = 64 << 20;

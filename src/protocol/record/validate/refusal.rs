@@ -2,9 +2,9 @@
 
 use std::borrow::Cow;
 
-use crate::base::ErrorCode;
 use crate::record::compression::DecompressError;
 use crate::record::records::MalformedRecord;
+use klamm_base::ErrorCode;
 
 /// A record that caused its batch to be rejected (KIP-467).
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,11 +6,11 @@
 use std::borrow::Cow;
 
 use super::refusal::{RecordError, Refusal};
-use crate::base::ErrorCode;
-use crate::base::ids::{NO_TIMESTAMP, TimestampMs};
-use crate::config::topic::{TimestampType, TopicConfig};
 use crate::record::batch::BatchHeader;
 use crate::record::records::{MalformedRecord, RawRecord};
+use klamm_base::ErrorCode;
+use klamm_base::config::topic::{TimestampType, TopicConfig};
+use klamm_base::ids::{NO_TIMESTAMP, TimestampMs};
 
 /// Maximum number of records listed in a rejection. Otherwise, a response could be many times
 /// larger than its request.

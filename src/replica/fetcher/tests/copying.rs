@@ -10,16 +10,16 @@ use kafka_protocol::messages::fetch_response::{EpochEndOffset, FetchableTopicRes
 use smallvec::smallvec;
 
 use super::*;
-use crate::base::ids::NO_LEADER;
-use crate::config::topic::{Flush, TopicConfig};
-use crate::metadata::{DIRECTORY_UNASSIGNED, PartitionRegistration, TopicImage};
-use crate::peer::Purpose;
-use crate::record::builder::BatchBuilder;
-use crate::record::compression::Codec;
-use crate::replica::manager::ReplicaManager;
-use crate::replica::testing::{NOW, replica_manager, replica_manager_without_flushers};
-use crate::storage::Log;
-use crate::storage::producer_state::AppendOrigin;
+use crate::manager::ReplicaManager;
+use crate::testing::{NOW, replica_manager, replica_manager_without_flushers};
+use klamm_base::config::topic::{Flush, TopicConfig};
+use klamm_base::ids::NO_LEADER;
+use klamm_base::metadata::{DIRECTORY_UNASSIGNED, PartitionRegistration, TopicImage};
+use klamm_protocol::peer::Purpose;
+use klamm_protocol::record::builder::BatchBuilder;
+use klamm_protocol::record::compression::Codec;
+use klamm_storage::Log;
+use klamm_storage::producer_state::AppendOrigin;
 
 const LEADER: BrokerId = 1;
 const FOLLOWER: BrokerId = 2;
@@ -87,7 +87,7 @@ fn bytes(log: &Log, mut from: Offset) -> Vec<u8> {
             plan.load().unwrap();
         }
         let records = plan.finish().unwrap().records;
-        let batches = crate::record::batches::batches(&records);
+        let batches = klamm_protocol::record::batches::batches(&records);
         from = batches.last().unwrap().unwrap().header.next_offset();
         all.extend_from_slice(&records);
     }

@@ -7,9 +7,9 @@ use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use uuid::Uuid;
 
 use super::*;
-use crate::base::ErrorCode;
-use crate::replica::partition::FollowError;
-use crate::storage::{AppendError, LogError};
+use crate::partition::FollowError;
+use klamm_base::ErrorCode;
+use klamm_storage::{AppendError, LogError};
 
 const OPTIONS: FetchOptions = FetchOptions {
     replica_id: 2,

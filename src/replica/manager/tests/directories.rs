@@ -1,8 +1,8 @@
 //! Log directories that are missing, full, closed, or have logs of other topics.
 
 use super::*;
-use crate::base::disk::simulated::Operation;
-use crate::storage::LastStop;
+use klamm_base::disk::simulated::Operation;
+use klamm_storage::LastStop;
 
 #[test]
 fn log_in_a_missing_directory_is_not_created_elsewhere() {

@@ -10,19 +10,17 @@ use smallvec::smallvec;
 use uuid::Uuid;
 
 use super::*;
-use crate::base::ErrorCode;
-use crate::base::disk::Disk;
-use crate::base::disk::simulated::SimulatedDisk;
-use crate::base::ids::Offset;
-use crate::metadata::{DIRECTORY_UNASSIGNED, PartitionRegistration};
-use crate::record::builder::{BatchBuilder, Producer};
-use crate::record::compression::Codec;
-use crate::replica::isolation::Isolation;
-use crate::replica::partition::{ListOffset, OffsetQuestion, ReadRequest};
-use crate::replica::testing::{NOW, open};
-use crate::storage::producer_state::{
-    AppendOrigin, FirstOfTransaction, LATE_TRANSACTION_BUFFER_MS,
-};
+use crate::isolation::Isolation;
+use crate::partition::{ListOffset, OffsetQuestion, ReadRequest};
+use crate::testing::{NOW, open};
+use klamm_base::ErrorCode;
+use klamm_base::disk::Disk;
+use klamm_base::disk::simulated::SimulatedDisk;
+use klamm_base::ids::Offset;
+use klamm_base::metadata::{DIRECTORY_UNASSIGNED, PartitionRegistration};
+use klamm_protocol::record::builder::{BatchBuilder, Producer};
+use klamm_protocol::record::compression::Codec;
+use klamm_storage::producer_state::{AppendOrigin, FirstOfTransaction, LATE_TRANSACTION_BUFFER_MS};
 
 const STORAGE: Option<ErrorCode> = Some(ErrorCode::KafkaStorageError);
 

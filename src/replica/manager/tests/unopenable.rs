@@ -1,8 +1,8 @@
 //! Logs that cannot be opened, or have lost their topic id.
 
 use super::*;
-use crate::base::disk::simulated::{Crash, Operation};
-use crate::storage::LastStop;
+use klamm_base::disk::simulated::{Crash, Operation};
+use klamm_storage::LastStop;
 
 #[test]
 fn unopenable_log_is_not_served_and_stays_unchanged() {

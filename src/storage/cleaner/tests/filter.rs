@@ -4,13 +4,13 @@
 use bytes::Bytes;
 
 use super::*;
-use crate::base::ids::{NO_TIMESTAMP, ProducerId};
-use crate::record::batch::attributes;
-use crate::record::batches::batches;
-use crate::record::builder::{BatchBuilder, Producer};
-use crate::record::control::{EndTransactionMarker, TransactionResult};
-use crate::record::owned;
-use crate::storage::producer_state::last_record::LastRecord;
+use crate::producer_state::last_record::LastRecord;
+use klamm_base::ids::{NO_TIMESTAMP, ProducerId};
+use klamm_protocol::record::batch::attributes;
+use klamm_protocol::record::batches::batches;
+use klamm_protocol::record::builder::{BatchBuilder, Producer};
+use klamm_protocol::record::control::{EndTransactionMarker, TransactionResult};
+use klamm_protocol::record::owned;
 
 const NOW: TimestampMs = 1_000_000;
 const RETENTION: i64 = 500;

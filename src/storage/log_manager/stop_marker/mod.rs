@@ -15,12 +15,12 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::disk::Disk;
-use crate::storage::checkpoint::meta_properties;
-use crate::storage::directory::WRITE_FAILED;
-use crate::storage::file_error::FileError;
-use crate::storage::loader::LastStop;
+use crate::checkpoint::meta_properties;
+use crate::directory::WRITE_FAILED;
+use crate::file_error::FileError;
+use crate::loader::LastStop;
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::disk::Disk;
 
 pub const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 pub const RUNNING: &str = ".klamm-running";

@@ -1,7 +1,7 @@
 //! The markers after each kind of stop.
 
 use super::*;
-use crate::base::disk::simulated::{Crash, SimulatedDisk};
+use klamm_base::disk::simulated::{Crash, SimulatedDisk};
 
 fn epochs(epoch: i64) -> Epochs {
     Epochs {

@@ -4,8 +4,8 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::*;
-use crate::base::disk::RealDisk;
 use TransactionResult::{Abort, Commit};
+use klamm_base::disk::RealDisk;
 
 #[derive(Clone, Debug)]
 enum Step {

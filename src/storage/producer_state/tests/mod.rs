@@ -7,10 +7,10 @@ mod transactions;
 mod verification;
 
 use super::*;
-use crate::base::ErrorCode;
-use crate::base::ids::{Offset, ProducerEpoch, ProducerId, TimestampMs};
-use crate::record::batch::{MAGIC_V2, attributes};
-use crate::record::control::{EndTransactionMarker, TransactionResult};
+use klamm_base::ErrorCode;
+use klamm_base::ids::{Offset, ProducerEpoch, ProducerId, TimestampMs};
+use klamm_protocol::record::batch::{MAGIC_V2, attributes};
+use klamm_protocol::record::control::{EndTransactionMarker, TransactionResult};
 
 const PID: ProducerId = 1;
 const EXPIRATION_MS: i64 = 60_000;

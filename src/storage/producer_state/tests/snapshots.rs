@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::base::disk::RealDisk;
 use ErrorCode::TransactionCoordinatorFenced;
 use TransactionResult::{Abort, Commit};
+use klamm_base::disk::RealDisk;
 use tempfile::TempDir;
 
 use super::*;

@@ -4,7 +4,7 @@
 //! Checked after every crash: all acknowledged records exist; there is no record that was truncated
 //! or belonged to a deleted log; logs have no gaps.
 //!
-//! `SIMULATION=from..to cargo test --lib storage::tests::journal` runs other seeds.
+//! `SIMULATION=from..to cargo test -p klamm-storage tests::journal` runs other seeds.
 
 mod world;
 
@@ -12,8 +12,8 @@ use std::ops::Range;
 
 use self::world::{LOGS, Step, World};
 use super::*;
-use crate::base::disk::simulated::Operation;
-use crate::base::random::Random;
+use klamm_base::disk::simulated::Operation;
+use klamm_base::random::Random;
 
 fn seeds() -> Range<u64> {
     let range = std::env::var("SIMULATION").ok().and_then(|text| {

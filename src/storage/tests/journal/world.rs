@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use super::super::manager::config;
 use super::super::*;
-use crate::base::disk::simulated::Crash;
-use crate::storage::{LogManager, LogManagerConfig, Opened};
+use crate::{LogManager, LogManagerConfig, Opened};
+use klamm_base::disk::simulated::Crash;
 
 pub const LOGS: i32 = 4;
 const JOURNAL_BYTES: u64 = 64 << 10;

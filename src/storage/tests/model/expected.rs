@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::base::ids::{LeaderEpoch, Offset};
+use klamm_base::ids::{LeaderEpoch, Offset};
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Kind {

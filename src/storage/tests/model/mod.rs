@@ -12,8 +12,8 @@ mod run;
 use proptest::prelude::*;
 
 use self::run::{Run, Step};
-use crate::base::deliberate_bug::{Bug, switch_on};
-use crate::base::disk::simulated::Crash;
+use klamm_base::deliberate_bug::{Bug, switch_on};
+use klamm_base::disk::simulated::Crash;
 
 fn step() -> impl Strategy<Value = Step> {
     prop_oneof![

@@ -1,11 +1,11 @@
 //! Applies each step to the log and to its model, and compares them.
 
 use super::expected::{Kind, Model, Written};
-use crate::base::disk::simulated::Crash;
-use crate::record::control::{EndTransactionMarker, TransactionResult};
-use crate::record::validate::validate;
-use crate::storage::tests::*;
-use crate::storage::transaction_index::AbortedTxn;
+use crate::tests::*;
+use crate::transaction_index::AbortedTxn;
+use klamm_base::disk::simulated::Crash;
+use klamm_protocol::record::control::{EndTransactionMarker, TransactionResult};
+use klamm_protocol::record::validate::validate;
 
 const IDEMPOTENT: ProducerId = 7;
 const TRANSACTIONAL: ProducerId = 9;

@@ -18,13 +18,13 @@ use kafka_protocol::messages::{
 
 use super::client::Client;
 use super::groups::SHARE_GROUP;
-use crate::base::ErrorCode;
-use crate::base::ids::BrokerId;
-use crate::client::cluster::topic_name;
-use crate::controller::CLUSTER_METADATA_TOPIC;
 use crate::mishaps::history::Register;
 use crate::mishaps::plan::{Flush, Plan, Topic};
 use crate::mishaps::wire::{Attempt, Failure, check, text};
+use klamm_base::ErrorCode;
+use klamm_base::ids::BrokerId;
+use klamm_base::topic_name::CLUSTER_METADATA_TOPIC;
+use klamm_client::cluster::topic_name;
 
 const TIMEOUT_MS: i32 = 10_000;
 /// Resource types.

@@ -13,19 +13,19 @@ use kafka_protocol::messages::{
     FetchRequest, InitProducerIdRequest, ListOffsetsRequest, OffsetFetchRequest, ProduceRequest,
 };
 
-use crate::base::ids::{Offset, ProducerEpoch, ProducerId};
-use crate::base::random::Random;
-use crate::base::time::Clock;
-use crate::client::aborted::AbortedTransactions;
-use crate::client::cluster::topic_name;
 use crate::mishaps::history::{
     History, Key, Lookup, RecordId, Register, Span, Time, Update, Write,
 };
 use crate::mishaps::plan::{Partition, Topic};
 use crate::mishaps::wire::{Attempt, Coordinator, Failure, View, Wire, check, text};
-use crate::record::builder::{BatchBuilder, Producer};
-use crate::record::compression::Codec;
-use crate::record::owned::{DecodedBatch, decode};
+use klamm_base::ids::{Offset, ProducerEpoch, ProducerId};
+use klamm_base::random::Random;
+use klamm_base::time::Clock;
+use klamm_client::aborted::AbortedTransactions;
+use klamm_client::cluster::topic_name;
+use klamm_protocol::record::builder::{BatchBuilder, Producer};
+use klamm_protocol::record::compression::Codec;
+use klamm_protocol::record::owned::{DecodedBatch, decode};
 
 /// Groups commit their offsets for this partition.
 pub const COMMITTED: Partition = Partition(Topic::Plain, 0);

@@ -11,12 +11,12 @@ use kafka_protocol::messages::{
 use uuid::Uuid;
 
 use super::client::{COMMITTED, Client, batches, records_of};
-use crate::client::cluster::topic_name;
 use crate::mishaps::history::Register;
 use crate::mishaps::plan::{Partition, Topic};
 use crate::mishaps::wire::{Attempt, Coordinator, Failure, check, text, topic_in};
-use crate::protocol::fields::ByTopic;
-use crate::protocol::share::{AcknowledgementBatch, PartitionAcknowledgements, ShareFetchRequest};
+use klamm_client::cluster::topic_name;
+use klamm_protocol::fields::ByTopic;
+use klamm_protocol::share::{AcknowledgementBatch, PartitionAcknowledgements, ShareFetchRequest};
 
 pub const GROUP: &str = "readers";
 pub const SHARE_GROUP: &str = "workers";

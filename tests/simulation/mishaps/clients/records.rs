@@ -6,13 +6,13 @@ use kafka_protocol::messages::delete_records_request::{
 };
 
 use super::client::{Batch, Client, EARLIEST, Isolation, LATEST};
-use crate::base::ErrorCode;
-use crate::base::ids::{LeaderEpoch, Offset};
-use crate::client::cluster::topic_name;
 use crate::mishaps::history::{Key, Register};
 use crate::mishaps::plan::{Partition, Topic};
 use crate::mishaps::wire::{Attempt, Failure, check};
-use crate::record::builder::Producer;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{LeaderEpoch, Offset};
+use klamm_client::cluster::topic_name;
+use klamm_protocol::record::builder::Producer;
 
 /// A key is deleted this many batches after it was first written, so that a node can miss only the
 /// tombstone.

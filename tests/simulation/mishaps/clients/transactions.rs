@@ -15,13 +15,13 @@ use kafka_protocol::messages::{
 use tokio::time::sleep;
 
 use super::client::{COMMITTED, Client};
-use crate::base::ErrorCode;
-use crate::base::ids::{ProducerEpoch, ProducerId};
-use crate::client::cluster::topic_name;
 use crate::mishaps::history::{Outcome, Register, Span, Transaction};
 use crate::mishaps::plan::Partition;
 use crate::mishaps::wire::{Attempt, Coordinator, Failure, check, text};
-use crate::record::builder::Producer;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{ProducerEpoch, ProducerId};
+use klamm_client::cluster::topic_name;
+use klamm_protocol::record::builder::Producer;
 
 pub const VERSIONS: [u8; 2] = [1, 2];
 

@@ -13,7 +13,7 @@ use self::table::Row;
 use super::history::{History, Key, Lookup, Outcome, Reading, RecordId, Register, Span, Time};
 use super::history::{Update, Write};
 use super::plan::{Flush, Plan, Topic};
-use crate::base::ids::Offset;
+use klamm_base::ids::Offset;
 
 /// Returns a sentence for each broken promise.
 pub fn judge(plan: &Plan, history: &History) -> Vec<String> {

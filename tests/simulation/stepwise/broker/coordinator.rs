@@ -14,16 +14,16 @@ use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use crate::base::ErrorCode;
-use crate::base::cluster_clock::ClusterClock;
-use crate::base::ids::{LeaderEpoch, Offset};
-use crate::base::time::Clock;
-use crate::coordinator::active::{Active, Place};
-use crate::coordinator::group::request::{GroupRequest, GroupResponse};
-use crate::coordinator::group::shard::GroupShard;
-use crate::coordinator::loader::load;
-use crate::coordinator::partition_log::PartitionLog;
-use crate::replica::partition::Partition;
+use klamm_base::ErrorCode;
+use klamm_base::cluster_clock::ClusterClock;
+use klamm_base::ids::{LeaderEpoch, Offset};
+use klamm_base::time::Clock;
+use klamm_coordinator::active::{Active, Place};
+use klamm_coordinator::group::request::{GroupRequest, GroupResponse};
+use klamm_coordinator::group::shard::GroupShard;
+use klamm_coordinator::loader::load;
+use klamm_coordinator::partition_log::PartitionLog;
+use klamm_replica::partition::Partition;
 
 /// The partition that only the coordinator writes to.
 pub const PARTITION: i32 = 1;

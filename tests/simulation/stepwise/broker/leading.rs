@@ -8,20 +8,20 @@ use kafka_protocol::messages::{AlterPartitionResponse, FetchRequest, FetchRespon
 
 use super::coordinator::{self, Coordinator};
 use super::{Broker, CallId, Moment, Outbox, TOPIC};
-use crate::base::ErrorCode;
-use crate::base::deliberate_bug::{Bug, has_bug};
-use crate::base::ids::{BrokerId, Offset};
-use crate::base::time::Mono;
-use crate::peer::Purpose;
-use crate::record::builder::BatchBuilder;
-use crate::record::compression::Codec;
-use crate::record::validate::validate;
-use crate::replica::fetch_follower::{FetchWait, SessionFetch};
-use crate::replica::isr_changes::Requester;
-use crate::replica::isr_tracker::FollowerIdentity;
-use crate::replica::partition::{Acks, Awaited, OffsetWatch};
-use crate::replica::waiters::Signal;
-use crate::sim::messages::{self, Request, Response};
+use crate::stepwise::messages::{self, Request, Response};
+use klamm_base::ErrorCode;
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::ids::{BrokerId, Offset};
+use klamm_base::time::Mono;
+use klamm_protocol::peer::Purpose;
+use klamm_protocol::record::builder::BatchBuilder;
+use klamm_protocol::record::compression::Codec;
+use klamm_protocol::record::validate::validate;
+use klamm_replica::fetch_follower::{FetchWait, SessionFetch};
+use klamm_replica::isr_changes::Requester;
+use klamm_replica::isr_tracker::FollowerIdentity;
+use klamm_replica::partition::{Acks, Awaited, OffsetWatch};
+use klamm_replica::waiters::Signal;
 
 /// `replica.lag.time.max.ms`
 const MAX_LAG: Duration = Duration::from_millis(1500);

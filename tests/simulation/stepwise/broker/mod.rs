@@ -21,23 +21,23 @@ use self::coordinator::Coordinator;
 use self::leading::{WaitingFetch, WaitingProduce};
 use super::messages::{Request, Response};
 use super::plan::Plan;
-use crate::base::ErrorCode;
-use crate::base::disk::Disk;
-use crate::base::disk::simulated::SimulatedDisk;
-use crate::base::ids::{BrokerId, Offset, TimestampMs};
-use crate::base::time::Mono;
-use crate::controller::testing::{heartbeat, registration};
-use crate::metadata::{MetadataDelta, MetadataImage, RecordBatch};
-use crate::metrics::Metrics;
-use crate::peer::Purpose;
-use crate::replica::fetch_follower::FollowerSessions;
-use crate::replica::fetcher::{
+use klamm_base::ErrorCode;
+use klamm_base::disk::Disk;
+use klamm_base::disk::simulated::SimulatedDisk;
+use klamm_base::ids::{BrokerId, Offset, TimestampMs};
+use klamm_base::metadata::{MetadataDelta, MetadataImage, RecordBatch};
+use klamm_base::metrics::Metrics;
+use klamm_base::time::Mono;
+use klamm_controller::testing::{heartbeat, registration};
+use klamm_protocol::peer::Purpose;
+use klamm_replica::fetch_follower::FollowerSessions;
+use klamm_replica::fetcher::{
     FetchOptions, FetcherKey, Fetchers, Performed, Unflushed, Work, perform,
 };
-use crate::replica::isr_changes::{IsrChange, IsrChanges};
-use crate::replica::manager::ReplicaManager;
-use crate::replica::partition::Partition;
-use crate::storage::{LogManager, LogManagerConfig};
+use klamm_replica::isr_changes::{IsrChange, IsrChanges};
+use klamm_replica::manager::ReplicaManager;
+use klamm_replica::partition::Partition;
+use klamm_storage::{LogManager, LogManagerConfig};
 
 pub const TOPIC: &str = "t";
 pub const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAAAAQ";

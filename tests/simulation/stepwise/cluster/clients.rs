@@ -3,10 +3,10 @@
 use bytes::Bytes;
 
 use super::{Cluster, ConnectionId, Event, MS, Node, PRODUCES_UNTIL, Time};
-use crate::base::ids::{BrokerId, Offset};
-use crate::sim::broker::{Broker, Stage, TOPIC};
-use crate::sim::history::{Violation, describe, read};
-use crate::storage::Log;
+use crate::stepwise::broker::{Broker, Stage, TOPIC};
+use crate::stepwise::history::{Violation, describe, read};
+use klamm_base::ids::{BrokerId, Offset};
+use klamm_storage::Log;
 
 impl Cluster {
     pub(super) fn produce(&mut self) -> Result<(), Violation> {

@@ -7,12 +7,12 @@ use std::collections::VecDeque;
 use kafka_protocol::messages::BrokerRegistrationRequest;
 
 use super::{Cluster, Connection, ConnectionId, Event, MS, Node, REQUEST_TIMEOUT, Time};
-use crate::base::ids::BrokerId;
-use crate::controller::testing::Origin;
-use crate::peer::Purpose;
-use crate::sim::broker::CallId;
-use crate::sim::history::Violation;
-use crate::sim::messages::{Request, Response};
+use crate::stepwise::broker::CallId;
+use crate::stepwise::history::Violation;
+use crate::stepwise::messages::{Request, Response};
+use klamm_base::ids::BrokerId;
+use klamm_controller::testing::Origin;
+use klamm_protocol::peer::Purpose;
 
 impl Cluster {
     pub(super) fn arrival(&mut self, from: BrokerId, to: BrokerId, after: Time) -> Time {

@@ -4,14 +4,14 @@ use kafka_protocol::messages::CreateTopicsRequest;
 use uuid::Uuid;
 
 use super::{Cluster, Event, MS};
-use crate::base::ids::BrokerId;
-use crate::controller::Decision;
-use crate::controller::testing::{Suspect, activation, assignment, topic};
-use crate::metadata::{ELIGIBLE_LEADER_REPLICAS_VERSION, MetadataRecord, uuid64};
-use crate::peer::Probe;
-use crate::sim::broker::{CLUSTER_ID, TOPIC};
-use crate::sim::controller::ActiveController;
-use crate::sim::history::Violation;
+use crate::stepwise::broker::{CLUSTER_ID, TOPIC};
+use crate::stepwise::controller::ActiveController;
+use crate::stepwise::history::Violation;
+use klamm_base::ids::BrokerId;
+use klamm_base::metadata::{ELIGIBLE_LEADER_REPLICAS_VERSION, MetadataRecord, uuid64};
+use klamm_controller::Decision;
+use klamm_controller::testing::{Suspect, activation, assignment, topic};
+use klamm_network::peer::Probe;
 
 impl Cluster {
     /// Lets the active controller of a node decide, and proposes its records.
@@ -33,7 +33,7 @@ impl Cluster {
         }
     }
 
-    pub(super) fn propose(&mut self, batch: crate::metadata::RecordBatch) {
+    pub(super) fn propose(&mut self, batch: klamm_base::metadata::RecordBatch) {
         self.note(|| format!("proposes {batch:?}"));
         self.log.proposals.push_back(batch);
         let (term, delay) = (self.log.term, 200 + self.random.below(3 * MS));
@@ -134,7 +134,7 @@ impl Cluster {
                 .with_num_partitions(-1)
                 .with_replication_factor(-1)
                 .with_assignments(assignments.collect())
-                .with_configs(vec![crate::controller::testing::config(
+                .with_configs(vec![klamm_controller::testing::config(
                     "min.insync.replicas",
                     Some(&min_isr),
                 )]);

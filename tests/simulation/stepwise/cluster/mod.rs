@@ -11,17 +11,18 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use crate::base::disk::simulated::SimulatedDisk;
-use crate::base::ids::{BrokerId, Offset};
-use crate::base::random::Random;
-use crate::base::time::Mono;
-use crate::controller::testing::Suspect;
-use crate::peer::{Probe, Purpose};
-use crate::sim::broker::{Broker, CallId, Moment};
-use crate::sim::controller::{ActiveController, MetadataLog};
-use crate::sim::history::{History, Violation};
-use crate::sim::messages::{Request, Response};
-use crate::sim::plan::Plan;
+use crate::stepwise::broker::{Broker, CallId, Moment};
+use crate::stepwise::controller::{ActiveController, MetadataLog};
+use crate::stepwise::history::{History, Violation};
+use crate::stepwise::messages::{Request, Response};
+use crate::stepwise::plan::Plan;
+use klamm_base::disk::simulated::SimulatedDisk;
+use klamm_base::ids::{BrokerId, Offset};
+use klamm_base::random::Random;
+use klamm_base::time::Mono;
+use klamm_controller::testing::Suspect;
+use klamm_network::peer::Probe;
+use klamm_protocol::peer::Purpose;
 
 /// Microseconds since the start of the run.
 type Time = u64;

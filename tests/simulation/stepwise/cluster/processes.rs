@@ -3,11 +3,11 @@
 use uuid::Uuid;
 
 use super::{Cluster, ConnectionId, Event, MS};
-use crate::base::disk::simulated::Crash;
-use crate::base::ids::BrokerId;
-use crate::peer::Probe;
-use crate::sim::broker::{Broker, Moment, Outbox, Stage};
-use crate::sim::history::Violation;
+use crate::stepwise::broker::{Broker, Moment, Outbox, Stage};
+use crate::stepwise::history::Violation;
+use klamm_base::disk::simulated::Crash;
+use klamm_base::ids::BrokerId;
+use klamm_network::peer::Probe;
 
 impl Cluster {
     pub(super) fn start(&mut self, id: BrokerId) -> Result<(), Violation> {

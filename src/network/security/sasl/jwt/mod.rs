@@ -12,8 +12,8 @@ use jsonwebtoken::{Algorithm, Validation, decode, decode_header};
 use serde_json::{Map, Value};
 
 use self::public_key::PublicKey;
-use crate::base::ids::TimestampMs;
-use crate::config::def::sasl::SaslConfig;
+use klamm_base::config::def::sasl::SaslConfig;
+use klamm_base::ids::TimestampMs;
 
 /// Accepted signatures.
 const ALGORITHMS: [Algorithm; 9] = [

@@ -3,7 +3,7 @@
 use jsonwebtoken::DecodingKey;
 use serde_json::Value;
 
-use crate::base::base64;
+use klamm_base::base64;
 
 #[derive(Debug)]
 pub(super) struct PublicKey {

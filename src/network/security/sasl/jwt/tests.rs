@@ -7,8 +7,8 @@ use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_RSA_SHA256};
 use serde_json::json;
 
 use super::*;
-use crate::base::base64;
-use crate::config::BrokerConfig;
+use klamm_base::base64;
+use klamm_base::config::BrokerConfig;
 
 const NOW_MS: TimestampMs = 1_000_000_000;
 const NOW: i64 = NOW_MS / 1000;

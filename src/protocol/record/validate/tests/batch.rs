@@ -1,7 +1,7 @@
 //! Invalid batches.
 
 use super::*;
-use crate::base::ids::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE};
+use klamm_base::ids::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE};
 
 #[test]
 fn exactly_one_batch_is_accepted() {

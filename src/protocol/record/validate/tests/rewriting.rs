@@ -1,7 +1,7 @@
 //! What the broker changes in a batch.
 
 use super::*;
-use crate::config::topic::CompressionType;
+use klamm_base::config::topic::CompressionType;
 
 #[test]
 fn valid_batches_are_not_changed() {

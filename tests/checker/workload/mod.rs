@@ -29,8 +29,8 @@ use self::consumers::{Detached, ask_committed, assign, read, record};
 use self::producers::produce;
 use self::transactions::{transact, transactional_producer};
 use super::history::{Key, Offset, Outcome, Recorder, Step};
-use crate::random::Random;
 use crate::support::process::BrokerProcess;
+use crate::support::random::Random;
 
 pub const PARTITIONS: Key = 3;
 

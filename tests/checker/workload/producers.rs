@@ -6,8 +6,8 @@ use rdkafka::ClientContext;
 use rdkafka::message::{DeliveryResult, Message};
 use rdkafka::producer::{BaseRecord, Producer, ProducerContext, ThreadedProducer};
 
+use super::super::history::{Key, Outcome, Recorder, Step, Value};
 use super::{PARTITIONS, PATIENCE, Run, TOPIC};
-use crate::history::{Key, Outcome, Recorder, Step, Value};
 
 /// Most records in flight of an idempotent producer.
 const IN_FLIGHT: i32 = 40;

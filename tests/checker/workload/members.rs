@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use rdkafka::consumer::{BaseConsumer, Consumer};
 
+use super::super::history::{Key, Offset};
 use super::consumers::{Detached, poll, positions};
 use super::{Run, TOPIC};
-use crate::history::{Key, Offset};
 
 fn join(run: &Run) -> Detached {
     let mut config = run.config();

@@ -10,11 +10,11 @@ use rdkafka::error::KafkaError;
 use rdkafka::message::{DeliveryResult, Message};
 use rdkafka::producer::{BaseRecord, Producer, ProducerContext, ThreadedProducer};
 
+use super::super::history::{Key, Offset, Outcome, Step, Value};
 use super::consumers::{poll, positions, start_over};
 use super::producers::values;
 use super::{PARTITIONS, PATIENCE, Run, TOPIC};
-use crate::history::{Key, Offset, Outcome, Step, Value};
-use crate::random::Random;
+use crate::support::random::Random;
 
 /// Offsets of the records in the open transaction.
 #[derive(Clone, Default)]

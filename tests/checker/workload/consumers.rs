@@ -10,8 +10,8 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::message::Message;
 use rdkafka::topic_partition_list::{Offset as Place, TopicPartitionList};
 
+use super::super::history::{Key, Offset, Outcome, Step, Value};
 use super::{PARTITIONS, PATIENCE, Run, TOPIC};
-use crate::history::{Key, Offset, Outcome, Step, Value};
 
 /// A consumer that is closed on another thread. librdkafka can block there forever after a network failure.
 pub struct Detached(Option<BaseConsumer>);

@@ -6,11 +6,11 @@ use std::ops::Range;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use klamm::base::ErrorCode;
+use klamm_base::ErrorCode;
 
+use super::super::history::{Key, Offset};
 use super::{PARTITIONS, Run, TOPIC};
-use crate::history::{Key, Offset};
-use crate::random::Random;
+use crate::support::random::Random;
 use crate::support::share::{ACCEPT, RELEASE, Session, create_group};
 
 #[derive(Debug)]

@@ -1,0 +1,9 @@
+//! What this node knows of its cluster and tells clients: metadata, configuration and addresses.
+//! [`publisher`] applies each change to the other parts of the broker.
+
+pub mod current_config;
+pub mod endpoints;
+pub mod failovers;
+pub mod metadata_cache;
+pub mod publisher;
+pub mod topics;

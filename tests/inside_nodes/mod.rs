@@ -1,0 +1,4 @@
+//! Nodes in the process of the test, which looks at their parts.
+
+mod metadata_changes;
+mod replication;

@@ -1,0 +1,28 @@
+//! The tests of the whole product. They are one program, because cargo would compile `support` and link
+//! klamm once for each, and run them one after the other.
+
+mod support;
+
+mod authorization;
+mod bad_input;
+mod build_script;
+mod checker;
+mod cli;
+mod cluster;
+mod compaction;
+mod crash;
+mod disk_faults;
+mod documents;
+mod every_api;
+mod inside_nodes;
+mod librdkafka;
+mod metrics;
+mod protocol;
+mod quotas;
+mod reading;
+mod released;
+mod sasl;
+mod storage_interop;
+mod tidy;
+mod tls;
+mod transactions;

@@ -1,0 +1,5 @@
+//! Encoding and decoding of every message, without a broker.
+
+mod messages;
+mod responses;
+pub mod support;

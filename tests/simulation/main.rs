@@ -1,0 +1,4 @@
+//! Clusters on simulated disks and clocks, under seeded faults.
+
+mod mishaps;
+mod stepwise;

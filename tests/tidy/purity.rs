@@ -1,0 +1,178 @@
+//! Files that decide take time and input as arguments: they use no clock, socket or file.
+
+use super::paths::paths;
+use super::sources;
+
+/// Files that decide, by the beginning of their path below `src/`.
+const PURE: &[&str] = &[
+    "base/coordinator_topics.rs",
+    "base/metadata",
+    "base/pattern",
+    "base/topic_name.rs",
+    "broker/api/authentication/login.rs",
+    "broker/client_metrics",
+    "broker/delivery/acknowledgements.rs",
+    "broker/delivery/deliveries.rs",
+    "broker/delivery/demand.rs",
+    "broker/delivery/letters.rs",
+    "broker/delivery/rewind.rs",
+    "broker/delivery/sessions.rs",
+    "cli/acl/mistakes.rs",
+    "cli/acl/rules.rs",
+    "cli/cluster/elect/plan.rs",
+    "cli/cluster/status/judgement.rs",
+    "cli/config_import",
+    "cli/serve/given.rs",
+    "cli/share/progress.rs",
+    "controller/access",
+    "controller/brokers",
+    "controller/cluster",
+    "controller/decision.rs",
+    "controller/lib.rs",
+    "controller/partitions",
+    "controller/quorum/elections.rs",
+    "controller/quorum/health.rs",
+    "controller/quorum/history.rs",
+    "controller/quorum/lead.rs",
+    "controller/quorum/members.rs",
+    "controller/quorum/message.rs",
+    "controller/quorum/recovery/plan.rs",
+    "controller/quorum/recovery/report.rs",
+    "controller/random.rs",
+    "controller/request.rs",
+    "controller/runtime",
+    "controller/topics",
+    "coordinator/group/classic",
+    "coordinator/group/commit.rs",
+    "coordinator/group/consumer",
+    "coordinator/group/delete.rs",
+    "coordinator/group/describe.rs",
+    "coordinator/group/expiry.rs",
+    "coordinator/group/fetch.rs",
+    "coordinator/group/membership.rs",
+    "coordinator/group/offsets.rs",
+    "coordinator/group/record.rs",
+    "coordinator/group/sessions.rs",
+    "coordinator/group/shard.rs",
+    "coordinator/group/share",
+    "coordinator/group/stored.rs",
+    "coordinator/group/streams",
+    "coordinator/parked.rs",
+    "coordinator/shard.rs",
+    "coordinator/share_state",
+    "coordinator/timers.rs",
+    "coordinator/transaction/add_partitions.rs",
+    "coordinator/transaction/compare.rs",
+    "coordinator/transaction/config.rs",
+    "coordinator/transaction/describe.rs",
+    "coordinator/transaction/end_transaction.rs",
+    "coordinator/transaction/expiry.rs",
+    "coordinator/transaction/init_producer_id.rs",
+    "coordinator/transaction/metadata.rs",
+    "coordinator/transaction/record.rs",
+    "coordinator/transaction/request.rs",
+    "coordinator/transaction/shard.rs",
+    "coordinator/transaction/state.rs",
+    "coordinator/transaction/work.rs",
+    "coordinator/wire.rs",
+    "network/connection/credentials/mechanism.rs",
+    "network/connection/credentials/scram.rs",
+    "network/peer/occupant.rs",
+    "network/quota",
+    "network/security/authorizer",
+    "network/security/sasl/accounts.rs",
+    "network/security/sasl/bearer.rs",
+    "network/security/sasl/credential.rs",
+    "network/security/sasl/delegation.rs",
+    "network/security/sasl/exchange.rs",
+    "network/security/sasl/failures.rs",
+    "network/security/sasl/jwt",
+    "network/security/sasl/plain.rs",
+    "network/security/sasl/scram.rs",
+    "network/security/tls/certificate.rs",
+    "network/security/tls/identity.rs",
+    "network/security/tls/mapping.rs",
+    "network/security/tls/name.rs",
+    "network/security/tls/pem.rs",
+    "protocol",
+    "replica/fetch_follower.rs",
+    "replica/fetch_session.rs",
+    "replica/fetch_subscription.rs",
+    "replica/fetcher",
+    "replica/isr_changes.rs",
+    "replica/isr_tracker.rs",
+    "replica/partition",
+    "replica/waiters.rs",
+    "storage/cleaner/candidate.rs",
+    "storage/cleaner/filter.rs",
+    "storage/cleaner/grouping.rs",
+    "storage/cleaner/offset_map.rs",
+    "storage/cleaner/throttle.rs",
+    "storage/cleaner/transactions.rs",
+    "storage/journal/format.rs",
+    "storage/journal/ring.rs",
+];
+
+/// Files below `PURE` that run what the others decide.
+const IMPURE_FILES: &[&str] = &[
+    "controller/runtime/driver.rs",
+    "controller/runtime/handle.rs",
+    "controller/runtime/mailbox.rs",
+    "controller/runtime/routing.rs",
+    "controller/runtime/start.rs",
+];
+
+/// What a deciding file must not use.
+const IMPURE: &[&str] = &[
+    "tokio",
+    "std::fs",
+    "std::net::TcpListener",
+    "std::net::TcpStream",
+    "std::net::UdpSocket",
+    "std::thread",
+    "std::time::Instant::now",
+    "std::time::SystemTime::now",
+    "Instant::now",
+    "SystemTime::now",
+];
+
+/// Whether `path` is `prefix` or lies below it.
+fn is_below(path: &str, prefix: &str) -> bool {
+    path.strip_prefix(prefix)
+        .is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
+}
+
+#[test]
+fn deciding_files_use_no_clock_socket_or_file() {
+    let is_pure = |file: &str| PURE.iter().any(|prefix| file.starts_with(prefix));
+    let mut wrong = Vec::new();
+    for (relative, text) in sources() {
+        // The files of tests are free to run what they test.
+        let is_test = relative.contains("/tests/") || relative.ends_with("/tests.rs");
+        if is_test || !is_pure(&relative) || IMPURE_FILES.contains(&relative.as_str()) {
+            continue;
+        }
+        let found = paths(&text);
+        let impure = found
+            .iter()
+            .filter(|path| IMPURE.iter().any(|impure| is_below(path, impure)));
+        wrong.extend(impure.map(|path| format!("{relative} uses {path}")));
+    }
+    assert!(
+        wrong.is_empty(),
+        "deciding files that do I/O or read the clock:\n{}",
+        wrong.join("\n")
+    );
+}
+
+#[test]
+fn the_lists_of_deciding_files_name_existing_files() {
+    let files: Vec<String> = sources().into_iter().map(|(file, _)| file).collect();
+    for listed in PURE.iter().chain(IMPURE_FILES) {
+        let exists = files.iter().any(|file| file.starts_with(listed));
+        assert!(
+            exists,
+            "{listed} is listed in tests/tidy/purity.rs and does not exist"
+        );
+    }
+}
