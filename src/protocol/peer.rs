@@ -264,8 +264,8 @@ pub enum Purpose {
     Markers = 5,
     /// Partitions that a transaction includes. Produce requests wait for the responses.
     Transactions = 6,
-    /// Signs of life of the leader of the metadata quorum.
-    Pulse = 7,
+    /// Heartbeats of the leader of the metadata quorum.
+    QuorumHeartbeat = 7,
     /// The state of share groups. Responses wait for replicas.
     ShareState = 8,
     /// Dead letters of share groups. A slow topic for them must not delay acknowledgements.
@@ -283,7 +283,7 @@ impl Purpose {
         Self::DurableFetch,
         Self::Markers,
         Self::Transactions,
-        Self::Pulse,
+        Self::QuorumHeartbeat,
         Self::ShareState,
         Self::DeadLetters,
         Self::Repair,

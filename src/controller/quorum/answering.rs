@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
 
-use super::elections::Consent;
+use super::elections::PreVote;
 use super::error::{QuorumError, stopped};
 use super::history::{contradicts, generation};
-use super::message::{ConsentRequest, MemberNews, Pulse, PulseResponse, Request, Response};
+use super::message::{Heartbeat, HeartbeatResponse, MemberNews, PreVoteRequest, Request, Response};
 use super::raft::{LogId, Meta, Vote, VoterKey};
 use super::shared::Shared;
 use klamm_network::peer::Probe;
@@ -42,11 +42,11 @@ impl Shared {
                     .await?;
                 Ok(Response::SnapshotStored { vote })
             }
-            Request::Consent(consent) => Ok(Response::Consent {
-                is_given: self.consent(from, consent).await,
+            Request::PreVote(pre_vote) => Ok(Response::PreVote {
+                is_granted: self.pre_vote(from, pre_vote).await,
                 witness: Some(self.witness()),
             }),
-            Request::Pulse(pulse) => Ok(Response::Pulse(self.hear(from, pulse))),
+            Request::Heartbeat(heartbeat) => Ok(Response::Heartbeat(self.hear(from, heartbeat))),
             Request::TakeLead => {
                 let action = {
                     let mut state = self.state.lock();
@@ -56,7 +56,7 @@ impl Shared {
                     }
                 };
                 if action.is_some() {
-                    self.stand(true).await;
+                    self.campaign(true).await;
                 }
                 Ok(Response::Done)
             }
@@ -130,7 +130,7 @@ impl Shared {
         QuorumError::Conflict
     }
 
-    fn hear(&self, leader: VoterKey, Pulse { term, news }: Pulse) -> PulseResponse {
+    fn hear(&self, leader: VoterKey, Heartbeat { term, news }: Heartbeat) -> HeartbeatResponse {
         let now = self.clock.mono();
         let vote = self.store.vote().leader_id;
         let mut state = self.state.lock();
@@ -154,7 +154,7 @@ impl Shared {
         if follows && was_lost {
             self.changed.notify_one();
         }
-        PulseResponse {
+        HeartbeatResponse {
             term: vote.term,
             applied_end: self.machine.applied_end(),
             news: Some(MemberNews {
@@ -182,25 +182,25 @@ impl Shared {
         self.raft.vote(request).await.map_err(stopped)
     }
 
-    async fn consent(&self, from: VoterKey, request: ConsentRequest) -> bool {
+    async fn pre_vote(&self, from: VoterKey, request: PreVoteRequest) -> bool {
         let decide = || {
             let state = self.state.lock();
             state
                 .elections
-                .consent(from, &request, self.last(), self.clock.mono())
+                .pre_vote(from, &request, self.last(), self.clock.mono())
         };
         let leader = match decide() {
-            Consent::Given => return true,
-            Consent::Refused => return false,
-            Consent::IfGone(leader) => leader,
+            PreVote::Granted => return true,
+            PreVote::Refused => return false,
+            PreVote::IfGone(leader) => leader,
         };
         // A removed node does not know that it is no member, and asks for ever.
         let is_member = self.membership().get_node(&from).is_some();
         if is_member && self.sender.links.probe(leader.id, PROBE).await == Probe::Gone {
             let now = self.clock.mono();
-            self.state.lock().elections.is_gone(leader.id, now);
+            self.state.lock().elections.on_process_ended(leader.id, now);
             self.changed.notify_one();
         }
-        decide() == Consent::Given
+        decide() == PreVote::Granted
     }
 }

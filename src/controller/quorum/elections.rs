@@ -1,14 +1,13 @@
-//! Decides when this node stands for election, and whether it agrees that another node does.
+//! Decides when this node becomes a candidate, and whether it grants a pre-vote to another node.
 //!
-//! Raft is safe without these rules. They avoid unnecessary elections: a node stands only after a
-//! majority has agreed that there is no leader, so a node that returns from an interruption does not
-//! disturb a working leader. The voters stand one after the other, so that they do not split the
-//! votes.
+//! Raft is safe without these rules. They avoid unnecessary elections: a node campaigns only after a
+//! majority has granted pre-votes, so a node that returns from an interruption does not disturb a
+//! working leader. The voters campaign one after the other, so that they do not split the votes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::message::ConsentRequest;
+use super::message::PreVoteRequest;
 use super::raft::{LogId, VoterKey};
 use klamm_base::ids::BrokerId;
 use klamm_base::time::Mono;
@@ -17,20 +16,20 @@ use klamm_base::time::Mono;
 pub const SILENCE: Duration = Duration::from_secs(1);
 /// The same for this node's own lead, after a majority has been silent for [`SILENCE`].
 const OWN_SILENCE: Duration = Duration::from_millis(300);
-/// Time between the voters that may stand.
+/// Time between the voters that may campaign.
 const TURN: Duration = Duration::from_millis(15);
-/// Time for the other voters to agree.
-const ASKING: Duration = Duration::from_millis(400);
+/// Time for the pre-votes of the other voters.
+const PRE_VOTE_TIMEOUT: Duration = Duration::from_millis(400);
 /// Time for the votes, which wait for the disks of the voters. Doubled after each failure, up to
-/// [`LONGEST_STANDING`].
-const STANDING: Duration = Duration::from_millis(500);
-const LONGEST_STANDING: Duration = Duration::from_secs(4);
+/// [`VOTE_TIMEOUT_MAX`].
+const VOTE_TIMEOUT: Duration = Duration::from_millis(500);
+const VOTE_TIMEOUT_MAX: Duration = Duration::from_secs(4);
 /// Most syncs that an election needs, one after the other.
 const SYNCS: u32 = 10;
 /// The last messages of a process may arrive after its end was noticed.
 const LAST_WORDS: Duration = Duration::from_millis(150);
 /// Time for another node that is a candidate already.
-const OTHERS_STAND: Duration = Duration::from_millis(300);
+const OTHER_CANDIDATE: Duration = Duration::from_millis(300);
 /// Time between two attempts.
 const PAUSE: Duration = Duration::from_millis(50);
 /// A timer that fires later than this shows that this process was stopped or very busy.
@@ -38,28 +37,26 @@ const LATE: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Ask the other voters whether they agree.
-    Ask,
-    /// Request their votes.
-    Stand,
+    RequestPreVotes,
+    RequestVotes,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Consent {
-    Given,
+pub enum PreVote {
+    Granted,
     Refused,
-    /// This node has heard the leader recently. It agrees if the leader's process has ended.
+    /// This node has heard the leader recently. It grants the pre-vote if the leader's process has ended.
     IfGone(VoterKey),
 }
 
 #[derive(Debug)]
 enum Attempt {
     None,
-    Asking {
+    PreCandidate {
         until: Mono,
-        agreed: BTreeSet<VoterKey>,
+        granted: BTreeSet<VoterKey>,
     },
-    Standing {
+    Candidate {
         until: Mono,
     },
     Pausing {
@@ -74,7 +71,7 @@ pub struct Elections {
     voters: Vec<BTreeSet<VoterKey>>,
     term: u64,
     leader: Option<VoterKey>,
-    /// The last term and leader of raft. Pulses may be newer.
+    /// The last term and leader of raft. Heartbeats may be newer.
     observed: (u64, Option<VoterKey>),
     /// How long a sync takes on this node.
     sync_time: Duration,
@@ -175,7 +172,7 @@ impl Elections {
     }
 
     /// The process of a node has ended.
-    pub fn is_gone(&mut self, id: BrokerId, now: Mono) {
+    pub fn on_process_ended(&mut self, id: BrokerId, now: Mono) {
         if self.leader.is_some_and(|leader| leader.id == id) && self.gone.is_none() {
             self.gone = Some(now);
         }
@@ -216,22 +213,22 @@ impl Elections {
             return (is_followed && !self.is_noticed).then(|| self.heard + SILENCE);
         }
         match self.attempt {
-            Attempt::Asking { until, .. }
-            | Attempt::Standing { until }
+            Attempt::PreCandidate { until, .. }
+            | Attempt::Candidate { until }
             | Attempt::Pausing { until } => Some(until),
             Attempt::None => {
                 let lost = match (self.gone, self.silent_at()) {
                     (Some(gone), _) => gone,
                     (None, Some(silent)) => silent,
                     (None, None) if self.is_sole() => self.heard,
-                    (None, None) => self.heard + OTHERS_STAND,
+                    (None, None) => self.heard + OTHER_CANDIDATE,
                 };
                 (lost != Mono::MAX).then(|| lost + TURN * self.turn())
             }
         }
     }
 
-    /// The number of voters that may stand before this one.
+    /// The number of voters that may campaign before this one.
     fn turn(&self) -> u32 {
         let others: BTreeSet<&VoterKey> = self.voters.iter().flatten().collect();
         others
@@ -247,12 +244,12 @@ impl Elections {
             return None;
         }
         match self.attempt {
-            Attempt::Asking { .. } | Attempt::Standing { .. } => {
+            Attempt::PreCandidate { .. } | Attempt::Candidate { .. } => {
                 let until = now + PAUSE + TURN * 2 * self.turn();
                 self.attempt = Attempt::Pausing { until };
                 return None;
             }
-            // This process was stopped or very busy. Signs of life may wait to be read.
+            // This process was stopped or very busy. Heartbeats may wait to be read.
             Attempt::None if self.gone.is_none() && now.since(deadline) > LATE && !self.is_late => {
                 self.is_late = true;
                 self.attempt = Attempt::Pausing { until: now + LATE };
@@ -261,78 +258,77 @@ impl Elections {
             Attempt::None | Attempt::Pausing { .. } => {}
         }
         if self.is_sole() {
-            return Some(self.stand(now));
+            return Some(self.campaign(now));
         }
-        let (until, agreed) = (now + ASKING, BTreeSet::from([self.own]));
-        self.attempt = Attempt::Asking { until, agreed };
-        Some(Action::Ask)
+        let (until, granted) = (now + PRE_VOTE_TIMEOUT, BTreeSet::from([self.own]));
+        self.attempt = Attempt::PreCandidate { until, granted };
+        Some(Action::RequestPreVotes)
     }
 
-    fn stand(&mut self, now: Mono) -> Action {
-        let patience = (STANDING * 2u32.pow(self.failures.min(8))).min(LONGEST_STANDING);
+    fn campaign(&mut self, now: Mono) -> Action {
+        let patience = (VOTE_TIMEOUT * 2u32.pow(self.failures.min(8))).min(VOTE_TIMEOUT_MAX);
         let until = now + patience + self.sync_time * SYNCS;
-        self.attempt = Attempt::Standing { until };
+        self.attempt = Attempt::Candidate { until };
         self.failures += 1;
-        Action::Stand
+        Action::RequestVotes
     }
 
-    /// The question for the other voters.
-    pub fn question(&self, last: Option<LogId>) -> ConsentRequest {
-        ConsentRequest {
+    pub fn pre_vote_request(&self, last: Option<LogId>) -> PreVoteRequest {
+        PreVoteRequest {
             last,
             lost: self.leader,
         }
     }
 
-    /// Another voter agrees.
-    pub fn agreed(&mut self, voter: VoterKey, now: Mono) -> Option<Action> {
-        let Attempt::Asking { agreed, .. } = &mut self.attempt else {
+    /// Another voter has granted its pre-vote.
+    pub fn on_pre_vote(&mut self, voter: VoterKey, now: Mono) -> Option<Action> {
+        let Attempt::PreCandidate { granted, .. } = &mut self.attempt else {
             return None;
         };
-        agreed.insert(voter);
-        is_majority(&self.voters, agreed).then(|| self.stand(now))
+        granted.insert(voter);
+        is_majority(&self.voters, granted).then(|| self.campaign(now))
     }
 
     /// The leader has asked this node to take the lead.
     pub fn take_lead(&mut self, now: Mono) -> Option<Action> {
-        self.is_voter().then(|| self.stand(now))
+        self.is_voter().then(|| self.campaign(now))
     }
 
-    /// Whether this node may vote for a node that the leader has not asked to stand.
+    /// Whether this node may vote for a node that the leader has not asked to campaign.
     pub fn may_vote(&self, now: Mono) -> bool {
         self.is_lost(now)
     }
 
-    /// Whether this node agrees that `from` stands. `last` is the last entry of this node.
-    pub fn consent(
+    /// Whether this node grants `from` a pre-vote. `last` is the last entry of this node.
+    pub fn pre_vote(
         &self,
         from: VoterKey,
-        request: &ConsentRequest,
+        request: &PreVoteRequest,
         last: Option<LogId>,
         now: Mono,
-    ) -> Consent {
-        if matches!(self.attempt, Attempt::Standing { .. }) {
-            return Consent::Refused;
+    ) -> PreVote {
+        if matches!(self.attempt, Attempt::Candidate { .. }) {
+            return PreVote::Refused;
         }
         if self.leader == Some(from) && request.lost == Some(from) {
             // The leader has missed the answers of its followers for a while. This is no sign of
             // life: if it still misses them, another node must lead.
-            return Consent::Given;
+            return PreVote::Granted;
         }
         if request.last < last {
-            return Consent::Refused;
+            return PreVote::Refused;
         }
         match self.leader {
             // The leader has started again.
-            Some(leader) if leader == from => Consent::Given,
+            Some(leader) if leader == from => PreVote::Granted,
             Some(leader) if !self.is_lost(now) => {
                 if request.lost == Some(leader) && leader != self.own {
-                    Consent::IfGone(leader)
+                    PreVote::IfGone(leader)
                 } else {
-                    Consent::Refused
+                    PreVote::Refused
                 }
             }
-            _ => Consent::Given,
+            _ => PreVote::Granted,
         }
     }
 }
@@ -381,11 +377,14 @@ mod tests {
         assert_eq!(first.leader(ms(1999)), Some(key(3)));
         assert_eq!(first.leader(ms(2000)), None);
         assert_eq!(first.on_time(ms(1999)), None);
-        assert_eq!(next(&mut first), (2000, Some(Action::Ask)));
-        assert_eq!(next(&mut second), (2015, Some(Action::Ask)));
-        assert_eq!(first.agreed(key(2), ms(2001)), Some(Action::Stand));
+        assert_eq!(next(&mut first), (2000, Some(Action::RequestPreVotes)));
+        assert_eq!(next(&mut second), (2015, Some(Action::RequestPreVotes)));
         assert_eq!(
-            first.agreed(key(3), ms(2002)),
+            first.on_pre_vote(key(2), ms(2001)),
+            Some(Action::RequestVotes)
+        );
+        assert_eq!(
+            first.on_pre_vote(key(3), ms(2002)),
             None,
             "this node is already a candidate"
         );
@@ -403,16 +402,16 @@ mod tests {
     #[test]
     fn ended_leader_is_replaced_at_once() {
         let mut node = node(2);
-        node.is_gone(1, ms(1010));
+        node.on_process_ended(1, ms(1010));
         assert_eq!(
             node.leader(ms(1010)),
             Some(key(3)),
             "another process has ended"
         );
-        node.is_gone(3, ms(1010));
+        node.on_process_ended(3, ms(1010));
         node.heard(key(3), 1, ms(1020));
         assert_eq!(node.leader(ms(1020)), None, "an old message arrives late");
-        assert_eq!(next(&mut node), (1025, Some(Action::Ask)));
+        assert_eq!(next(&mut node), (1025, Some(Action::RequestPreVotes)));
         node.heard(key(3), 1, ms(1300));
         assert_eq!(
             node.leader(ms(1300)),
@@ -425,13 +424,13 @@ mod tests {
     #[test]
     fn failed_attempts_are_repeated_with_more_patience() {
         let mut node = node(1);
-        assert_eq!(next(&mut node), (2000, Some(Action::Ask)));
+        assert_eq!(next(&mut node), (2000, Some(Action::RequestPreVotes)));
         assert_eq!(next(&mut node), (2400, None), "no answers");
-        assert_eq!(next(&mut node), (2450, Some(Action::Ask)));
-        node.agreed(key(2), ms(2450));
+        assert_eq!(next(&mut node), (2450, Some(Action::RequestPreVotes)));
+        node.on_pre_vote(key(2), ms(2450));
         assert_eq!(next(&mut node), (2950, None), "no votes");
-        assert_eq!(next(&mut node), (3000, Some(Action::Ask)));
-        node.agreed(key(2), ms(3000));
+        assert_eq!(next(&mut node), (3000, Some(Action::RequestPreVotes)));
+        node.on_pre_vote(key(2), ms(3000));
         assert_eq!(next(&mut node), (4000, None));
     }
 
@@ -439,8 +438,8 @@ mod tests {
     fn candidate_waits_for_slow_disks() {
         let mut node = node(1);
         node.set_sync_time(Duration::from_secs(5));
-        assert_eq!(next(&mut node), (2000, Some(Action::Ask)));
-        node.agreed(key(2), ms(2000));
+        assert_eq!(next(&mut node), (2000, Some(Action::RequestPreVotes)));
+        node.on_pre_vote(key(2), ms(2000));
         assert_eq!(next(&mut node), (52_500, None));
     }
 
@@ -459,15 +458,15 @@ mod tests {
     fn process_that_was_stopped_waits_once_for_the_leader() {
         let mut node = node(1);
         assert_eq!(node.on_time(ms(60_000)), None);
-        assert_eq!(node.on_time(ms(60_200)), Some(Action::Ask));
+        assert_eq!(node.on_time(ms(60_200)), Some(Action::RequestPreVotes));
     }
 
     #[test]
-    fn sole_voter_stands_at_once_and_others_never() {
+    fn sole_voter_campaigns_at_once_and_others_never() {
         let mut sole = Elections::new(key(1), ms(5));
         assert_eq!(sole.deadline(), None, "the voters are still unknown");
         sole.observe(1, None, &[BTreeSet::from([key(1)])], ms(5));
-        assert_eq!(next(&mut sole), (5, Some(Action::Stand)));
+        assert_eq!(next(&mut sole), (5, Some(Action::RequestVotes)));
         let mut follower = Elections::new(key(2), ms(0));
         follower.observe(1, Some(key(1)), &[BTreeSet::from([key(1)])], ms(0));
         assert_eq!(next(&mut follower), (1000, None));
@@ -480,25 +479,25 @@ mod tests {
     #[test]
     fn node_agrees_only_if_it_misses_the_leader_itself() {
         let mut node = node(1);
-        let consent = |request: &ConsentRequest, last, now| {
-            node.consent(key(2), request, entry(last), ms(now))
+        let pre_vote = |request: &PreVoteRequest, last, now| {
+            node.pre_vote(key(2), request, entry(last), ms(now))
         };
-        let request = |last, lost| ConsentRequest { last, lost };
+        let request = |last, lost| PreVoteRequest { last, lost };
         let dead = request(entry(5), Some(key(3)));
-        assert_eq!(consent(&dead, 5, 1100), Consent::IfGone(key(3)));
-        assert_eq!(consent(&dead, 6, 3000), Consent::Refused, "an old log");
-        assert_eq!(consent(&dead, 5, 3000), Consent::Given);
+        assert_eq!(pre_vote(&dead, 5, 1100), PreVote::IfGone(key(3)));
+        assert_eq!(pre_vote(&dead, 6, 3000), PreVote::Refused, "an old log");
+        assert_eq!(pre_vote(&dead, 5, 3000), PreVote::Granted);
         let other = request(entry(5), Some(key(2)));
-        assert_eq!(consent(&other, 5, 1100), Consent::Refused);
+        assert_eq!(pre_vote(&other, 5, 1100), PreVote::Refused);
         assert!(!node.may_vote(ms(1100)));
-        node.is_gone(3, ms(1100));
+        node.on_process_ended(3, ms(1100));
         assert_eq!(
-            node.consent(key(2), &dead, entry(5), ms(1100)),
-            Consent::Given
+            node.pre_vote(key(2), &dead, entry(5), ms(1100)),
+            PreVote::Granted
         );
         assert!(node.may_vote(ms(1100)));
-        let again = node.consent(key(3), &dead, entry(9), ms(1200));
-        assert_eq!(again, Consent::Given, "the leader itself asks");
+        let again = node.pre_vote(key(3), &dead, entry(9), ms(1200));
+        assert_eq!(again, PreVote::Granted, "the leader itself asks");
     }
 
     #[test]

@@ -129,7 +129,7 @@ impl Trouble {
 /// The kind of the concern of [`doubt`].
 pub const WENT_BACK: &str = "metadata-went-back";
 
-/// The concern of the node `own`, which does not stand for election while some voters are missing.
+/// The concern of the node `own`, which does not campaign while some voters are missing.
 pub fn doubt(own: BrokerId, went_back: &[VoterKey], missing: &[VoterKey]) -> Concern {
     let nodes = |voters: &[VoterKey]| match voters {
         [] => "a voter".to_owned(),

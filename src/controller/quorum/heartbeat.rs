@@ -1,5 +1,5 @@
-//! The task that keeps the quorum alive: it shows the other members that this node leads, stands for
-//! election when there is no leader, and changes the voters. It decides nothing itself. On a node
+//! The task that keeps the quorum alive: it shows the other members that this node leads, campaigns
+//! when there is no leader, and changes the voters. It decides nothing itself. On a node
 //! that is alone, it sleeps.
 
 use std::collections::BTreeSet;
@@ -17,7 +17,7 @@ use super::history::{Poll, Verdict};
 use super::lead::Lead;
 use super::log::format::next_index;
 use super::members::{Change, next_change};
-use super::message::{LeaderNews, Pulse, Request, Response};
+use super::message::{Heartbeat, LeaderNews, Request, Response};
 use super::raft::{Held, LogId, VoterKey};
 use super::shared::{Shared, State};
 use klamm_base::time::Mono;
@@ -34,9 +34,9 @@ pub async fn run(shared: Arc<Shared>) {
         let (action, members) = due(&shared, now);
         if !members.is_empty() {
             maintain_members(&shared);
-            let message = next_pulse(&shared, now);
+            let message = next_heartbeat(&shared, now);
             for member in members {
-                tokio::spawn(pulse(shared.clone(), member, message.clone(), now));
+                tokio::spawn(heartbeat(shared.clone(), member, message.clone(), now));
             }
         }
         if let Some(action) = action {
@@ -59,7 +59,7 @@ pub async fn run(shared: Arc<Shared>) {
     }
 }
 
-/// The next step of the elections, and the members that get a pulse now.
+/// The next step of the elections, and the members that get a heartbeat now.
 fn due(shared: &Shared, now: Mono) -> (Option<Action>, Vec<VoterKey>) {
     let mut state = shared.state.lock();
     if state.is_out() {
@@ -128,7 +128,7 @@ fn observe(shared: &Shared, now: Mono) {
 }
 
 /// Collects what the leader knows about the voters.
-fn next_pulse(shared: &Shared, now: Mono) -> Pulse {
+fn next_heartbeat(shared: &Shared, now: Mono) -> Heartbeat {
     let (committed_end, log_end) = (shared.machine.applied_end(), next_index(&shared.last()));
     let term = shared.raft.server_metrics().borrow().vote.leader_id.term;
     let matched = shared.raft.metrics().borrow().replication.clone();
@@ -152,14 +152,18 @@ fn next_pulse(shared: &Shared, now: Mono) -> Pulse {
         held: state.held.clone(),
         usual_delay,
     });
-    Pulse { term, news }
+    Heartbeat { term, news }
 }
 
 /// Shows a member that this node leads.
-async fn pulse(shared: Arc<Shared>, member: VoterKey, message: Pulse, sent: Mono) {
+async fn heartbeat(shared: Arc<Shared>, member: VoterKey, message: Heartbeat, sent: Mono) {
     let (term, end) = (message.term, shared.machine.applied_end());
-    let answer = match shared.sender.send(member, Request::Pulse(message)).await {
-        Ok(Response::Pulse(answer)) => Some(answer),
+    let answer = match shared
+        .sender
+        .send(member, Request::Heartbeat(message))
+        .await
+    {
+        Ok(Response::Heartbeat(answer)) => Some(answer),
         Ok(_) => None,
         Err(error) => {
             tracing::debug!(%member, %error, "a member of the metadata quorum does not answer");
@@ -181,18 +185,18 @@ async fn pulse(shared: Arc<Shared>, member: VoterKey, message: Pulse, sent: Mono
 
 async fn act(shared: Arc<Shared>, action: Action) {
     match action {
-        Action::Stand => shared.stand(false).await,
-        Action::Ask => ask(&shared).await,
+        Action::RequestVotes => shared.campaign(false).await,
+        Action::RequestPreVotes => request_pre_votes(&shared).await,
     }
 }
 
-/// Asks the other voters, and stands for election if their answers allow it.
-async fn ask(shared: &Shared) {
+/// Requests the pre-votes of the other voters, and campaigns if their answers allow it.
+async fn request_pre_votes(shared: &Shared) {
     let own = shared.witness();
     let (question, voters, is_starting, leads) = {
         let state = shared.state.lock();
         (
-            state.elections.question(own.last),
+            state.elections.pre_vote_request(own.last),
             state.elections.voters().to_vec(),
             shared.clock.mono().since(state.started) < STARTING,
             state.lead.is_some(),
@@ -201,30 +205,34 @@ async fn ask(shared: &Shared) {
     let others: BTreeSet<VoterKey> = voters.iter().flatten().copied().collect();
     let others = others.into_iter().filter(|voter| *voter != shared.key);
     let asking = others.map(|voter| async move {
-        let answer = shared.sender.send(voter, Request::Consent(question)).await;
+        let answer = shared.sender.send(voter, Request::PreVote(question)).await;
         (voter, answer)
     });
     let mut answers: FuturesUnordered<_> = asking.collect();
     let (mut poll, mut verdict) = (Poll::new(shared.key, own), Verdict::Wait);
     while let Some((voter, answer)) = answers.next().await {
-        let Ok(Response::Consent { is_given, witness }) = answer else {
+        let Ok(Response::PreVote {
+            is_granted,
+            witness,
+        }) = answer
+        else {
             continue;
         };
         // A leader that has run all the time can give a voter its lost entries again.
-        poll.add(voter, is_given, witness.filter(|_| !leads));
+        poll.add(voter, is_granted, witness.filter(|_| !leads));
         verdict = poll.verdict(&voters, is_starting);
-        let may_stand = verdict == Verdict::Stand && {
+        let may_campaign = verdict == Verdict::Campaign && {
             let (mut state, now) = (shared.state.lock(), shared.clock.mono());
-            let mut agreed = poll.agreed().iter();
-            agreed.any(|voter| state.elections.agreed(*voter, now).is_some())
+            let mut granted = poll.granted().iter();
+            granted.any(|voter| state.elections.on_pre_vote(*voter, now).is_some())
         };
-        if may_stand {
-            shared.stand(false).await;
+        if may_campaign {
+            shared.campaign(false).await;
         }
     }
     let concern = match verdict {
         Verdict::Doubt { went_back, missing } => Some(doubt(shared.key.id, &went_back, &missing)),
-        Verdict::Stand | Verdict::Wait => None,
+        Verdict::Campaign | Verdict::Wait => None,
     };
     let before = std::mem::replace(&mut shared.state.lock().doubt, concern.clone());
     if let Some(concern) = concern.filter(|concern| before.as_ref() != Some(concern)) {

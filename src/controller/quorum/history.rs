@@ -45,7 +45,7 @@ impl Held {
 #[derive(Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// The candidate has every committed entry, as far as the voters know.
-    Stand,
+    Campaign,
     /// More answers are needed.
     Wait,
     /// A majority agrees, but committed entries may exist only on the `missing` voters.
@@ -55,12 +55,12 @@ pub enum Verdict {
     },
 }
 
-/// The answers of the voters to a node that wants to stand for election.
+/// The answers of the voters to a node that wants to campaign.
 #[derive(Debug)]
 pub struct Poll {
     last: Option<LogId>,
     answered: BTreeSet<VoterKey>,
-    agreed: BTreeSet<VoterKey>,
+    granted: BTreeSet<VoterKey>,
     /// Voters of older versions are no witnesses.
     witnesses: BTreeMap<VoterKey, Witness>,
 }
@@ -70,7 +70,7 @@ impl Poll {
         Self {
             last: witness.last,
             answered: BTreeSet::from([own]),
-            agreed: BTreeSet::from([own]),
+            granted: BTreeSet::from([own]),
             witnesses: BTreeMap::from([(own, witness)]),
         }
     }
@@ -78,7 +78,7 @@ impl Poll {
     pub fn add(&mut self, voter: VoterKey, agrees: bool, witness: Option<Witness>) {
         self.answered.insert(voter);
         if agrees {
-            self.agreed.insert(voter);
+            self.granted.insert(voter);
         }
         // A voter that can neither agree nor be elected itself must not prevent all elections.
         if let Some(witness) = witness.filter(|it| agrees || it.last > self.last) {
@@ -86,19 +86,19 @@ impl Poll {
         }
     }
 
-    pub fn agreed(&self) -> &BTreeSet<VoterKey> {
-        &self.agreed
+    pub fn granted(&self) -> &BTreeSet<VoterKey> {
+        &self.granted
     }
 
     /// `is_starting`: the candidate has started a moment ago.
     pub fn verdict(&self, voters: &[BTreeSet<VoterKey>], is_starting: bool) -> Verdict {
-        if !is_majority(voters, &self.agreed) {
+        if !is_majority(voters, &self.granted) {
             return Verdict::Wait;
         }
         let all: BTreeSet<VoterKey> = voters.iter().flatten().copied().collect();
-        if all.is_subset(&self.agreed) {
+        if all.is_subset(&self.granted) {
             // No voter has a better log, whatever has happened.
-            return Verdict::Stand;
+            return Verdict::Campaign;
         }
         let missing: Vec<VoterKey> = all.difference(&self.answered).copied().collect();
         let held = || self.witnesses.values().flat_map(|it| &it.held.0);
@@ -107,11 +107,11 @@ impl Poll {
             end.is_some_and(|end| held().any(|(of, held)| of == voter && *held > end))
         };
         let (went_back, trusted): (BTreeSet<VoterKey>, BTreeSet<VoterKey>) =
-            self.agreed.iter().copied().partition(has_less);
+            self.granted.iter().copied().partition(has_less);
         let lacks_entries = held().any(|(_, held)| *held > next_index(&self.last));
         if lacks_entries || !is_majority(voters, &trusted) {
             return match missing.is_empty() {
-                // A voter with a better log runs, and will stand itself.
+                // A voter with a better log runs, and will campaign itself.
                 true => Verdict::Wait,
                 false => Verdict::Doubt {
                     went_back: went_back.into_iter().collect(),
@@ -121,9 +121,9 @@ impl Poll {
         }
         // All nodes may have been restored from snapshots, and the newest one may start last.
         let is_fresh = |voter| self.witnesses.get(voter).is_some_and(|it| it.is_fresh);
-        match is_starting && !missing.is_empty() && self.agreed.iter().all(is_fresh) {
+        match is_starting && !missing.is_empty() && self.granted.iter().all(is_fresh) {
             true => Verdict::Wait,
-            false => Verdict::Stand,
+            false => Verdict::Campaign,
         }
     }
 }
@@ -186,14 +186,14 @@ mod tests {
         };
         assert_eq!(verdict(&poll, false), doubt);
         poll.add(key(3), true, Some(witness(15, [15, 15, 15])));
-        assert_eq!(verdict(&poll, false), Verdict::Stand);
+        assert_eq!(verdict(&poll, false), Verdict::Campaign);
     }
 
     #[test]
     fn voter_that_only_lags_counts() {
         let mut poll = Poll::new(key(2), witness(20, [10, 20, 20]));
         poll.add(key(1), true, Some(witness(10, [10, 10, 10])));
-        assert_eq!(verdict(&poll, false), Verdict::Stand);
+        assert_eq!(verdict(&poll, false), Verdict::Campaign);
     }
 
     #[test]
@@ -201,7 +201,7 @@ mod tests {
         let mut poll = Poll::new(key(2), witness(10, [10, 10, 10]));
         poll.add(key(1), true, Some(witness(10, [10, 10, 10])));
         assert_eq!(verdict(&poll, true), Verdict::Wait);
-        assert_eq!(verdict(&poll, false), Verdict::Stand);
+        assert_eq!(verdict(&poll, false), Verdict::Campaign);
         poll.add(key(3), false, Some(witness(20, [20, 10, 20])));
         assert_eq!(verdict(&poll, false), Verdict::Wait);
     }
@@ -210,6 +210,6 @@ mod tests {
     fn voters_of_older_versions_count() {
         let mut poll = Poll::new(key(2), witness(20, [20, 20, 20]));
         poll.add(key(1), true, None);
-        assert_eq!(verdict(&poll, true), Verdict::Stand);
+        assert_eq!(verdict(&poll, true), Verdict::Campaign);
     }
 }

@@ -9,15 +9,15 @@ use super::raft::VoterKey;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::time::Mono;
 
-/// Time between two signs of life.
-const PULSE: Duration = Duration::from_millis(100);
+/// Time between two heartbeats.
+const HEARTBEAT: Duration = Duration::from_millis(100);
 /// How long an answer proves that a voter follows. Voters agree to another leader only after
 /// [`SILENCE`], so this leaves time for clocks that run at different speeds.
 const LEASE: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Answers {
-    /// When the last answered pulse was sent.
+    /// When the last answered heartbeat was sent.
     pub confirmed: Option<Mono>,
     /// What the last answer said.
     pub disk: DiskState,
@@ -35,7 +35,7 @@ pub struct Lead {
     elected: Option<Mono>,
     begun: Mono,
     others: BTreeMap<VoterKey, Answers>,
-    next_pulse: Mono,
+    next_heartbeat: Mono,
     /// This node gives the lead away.
     pub is_leaving: bool,
 }
@@ -47,7 +47,7 @@ impl Lead {
             elected,
             begun: now,
             others: BTreeMap::new(),
-            next_pulse: now,
+            next_heartbeat: now,
             is_leaving: false,
         }
     }
@@ -65,19 +65,19 @@ impl Lead {
             .collect();
     }
 
-    /// When the next pulse is due. A node alone needs none.
+    /// When the next heartbeat is due. A node alone needs none.
     pub fn deadline(&self) -> Option<Mono> {
-        (!self.others.is_empty()).then_some(self.next_pulse)
+        (!self.others.is_empty()).then_some(self.next_heartbeat)
     }
 
-    /// The members that get a pulse now. A leader without a majority sends none, so that the others
+    /// The members that get a heartbeat now. A leader without a majority sends none, so that the others
     /// can elect another one.
     pub fn on_time(&mut self, voters: &[BTreeSet<VoterKey>], now: Mono) -> Vec<VoterKey> {
-        if self.others.is_empty() || now < self.next_pulse {
+        if self.others.is_empty() || now < self.next_heartbeat {
             return Vec::new();
         }
         let may_be_followed = self.was_late(now) || now.since(self.begun) < SILENCE;
-        self.next_pulse = now + PULSE;
+        self.next_heartbeat = now + HEARTBEAT;
         if !may_be_followed && !self.is_confirmed(voters, now) {
             return Vec::new();
         }
@@ -90,7 +90,7 @@ impl Lead {
             .collect()
     }
 
-    /// A pulse sent at `sent` was answered, or was given up.
+    /// A heartbeat sent at `sent` was answered, or was given up.
     pub fn answered(&mut self, member: VoterKey, sent: Mono, is_answered: bool) {
         if let Some(state) = self.others.get_mut(&member) {
             state.is_asked = false;
@@ -144,12 +144,12 @@ impl Lead {
 
     /// Whether this process was stopped or very busy. Answers may wait to be read then.
     fn was_late(&self, now: Mono) -> bool {
-        now.since(self.next_pulse) >= SILENCE / 2
+        now.since(self.next_heartbeat) >= SILENCE / 2
     }
 
     /// A majority has agreed that this node continues to lead.
     pub fn resume(&mut self, now: Mono) {
-        (self.elected, self.next_pulse) = (Some(now), now);
+        (self.elected, self.next_heartbeat) = (Some(now), now);
     }
 
     pub fn answers(&self, member: &VoterKey) -> Answers {

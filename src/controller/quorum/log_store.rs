@@ -2,7 +2,7 @@
 //! disk has everything.
 //!
 //! A node with other members waits for its disk on a thread beside the quorum's, so that a slow disk
-//! delays no signs of life. A node that is alone has nothing else to do, and saves the switch.
+//! delays no heartbeats. A node that is alone has nothing else to do, and saves the switch.
 //!
 //! raft does not survive a failed write. On a full disk, the log and the vote use reserved space
 //! ([`space`](super::log::space)). Without any, writes wait until there is space again.

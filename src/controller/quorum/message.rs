@@ -34,9 +34,9 @@ pub enum Request {
     /// A part of a snapshot file.
     Snapshot(SnapshotPart),
     /// Asks whether the receiver would vote for the sender.
-    Consent(ConsentRequest),
+    PreVote(PreVoteRequest),
     /// The sender leads and is alive.
-    Pulse(Pulse),
+    Heartbeat(Heartbeat),
     /// The sender leads and asks the receiver to take the lead.
     TakeLead,
     /// The sender cannot do its work. Needs level 1 of `klamm.version`.
@@ -44,20 +44,20 @@ pub enum Request {
 }
 
 impl Request {
-    /// The term in which the sender leads or stands.
+    /// The term in which the sender leads or campaigns.
     pub fn term(&self) -> Option<u64> {
         match self {
             Self::Append(append) => Some(append.vote.leader_id.term),
             Self::Vote { request, .. } => Some(request.vote.leader_id.term),
             Self::Snapshot(part) => Some(part.vote.leader_id.term),
-            Self::Pulse(pulse) => Some(pulse.term),
-            Self::Consent(_) | Self::TakeLead | Self::Report(_) => None,
+            Self::Heartbeat(heartbeat) => Some(heartbeat.term),
+            Self::PreVote(_) | Self::TakeLead | Self::Report(_) => None,
         }
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Pulse {
+pub struct Heartbeat {
     pub term: u64,
     /// `None` from older versions.
     pub news: Option<LeaderNews>,
@@ -83,7 +83,7 @@ pub struct SnapshotPart {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ConsentRequest {
+pub struct PreVoteRequest {
     /// The last entry of the sender.
     pub last: Option<LogId>,
     /// The leader that the sender has lost.
@@ -98,17 +98,17 @@ pub enum Response {
     SnapshotStored {
         vote: Vote,
     },
-    Consent {
-        is_given: bool,
+    PreVote {
+        is_granted: bool,
         /// `None` from older versions.
         witness: Option<Witness>,
     },
-    Pulse(PulseResponse),
+    Heartbeat(HeartbeatResponse),
     Done,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PulseResponse {
+pub struct HeartbeatResponse {
     pub term: u64,
     /// First offset that the member has not applied.
     pub applied_end: u64,
@@ -116,8 +116,8 @@ pub struct PulseResponse {
     pub news: Option<MemberNews>,
 }
 
-impl PulseResponse {
-    /// Whether the member follows the sender of a pulse of this term.
+impl HeartbeatResponse {
+    /// Whether the member follows the sender of a heartbeat of this term.
     pub fn follows(&self, term: u64) -> bool {
         self.news.map_or(self.term <= term, |news| news.follows)
     }
@@ -125,7 +125,7 @@ impl PulseResponse {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemberNews {
-    /// The member takes the sender of the pulse for the leader.
+    /// The member takes the sender of the heartbeat for the leader.
     pub follows: bool,
     pub disk: DiskState,
 }
@@ -144,8 +144,8 @@ mod kind {
     pub const APPEND: u8 = 0;
     pub const VOTE: u8 = 1;
     pub const SNAPSHOT: u8 = 2;
-    pub const CONSENT: u8 = 3;
-    pub const PULSE: u8 = 4;
+    pub const PRE_VOTE: u8 = 3;
+    pub const HEARTBEAT: u8 = 4;
     pub const TAKE_LEAD: u8 = 5;
     pub const REPORT: u8 = 6;
 }
@@ -229,16 +229,16 @@ impl Envelope<Request> {
                 w.uvarint(part.bytes.len() as u64);
                 w.bytes(&part.bytes);
             }
-            Request::Consent(consent) => {
-                out.push(kind::CONSENT);
-                write_optional_id(&mut out, consent.last.as_ref());
+            Request::PreVote(pre_vote) => {
+                out.push(kind::PRE_VOTE);
+                write_optional_id(&mut out, pre_vote.last.as_ref());
                 WireWriter::new(&mut out)
-                    .option(consent.lost.as_ref(), |w, leader| write_voter(w, leader));
+                    .option(pre_vote.lost.as_ref(), |w, leader| write_voter(w, leader));
             }
-            Request::Pulse(pulse) => {
-                out.push(kind::PULSE);
-                WireWriter::new(&mut out).uvarint(pulse.term);
-                if let Some(news) = &pulse.news {
+            Request::Heartbeat(heartbeat) => {
+                out.push(kind::HEARTBEAT);
+                WireWriter::new(&mut out).uvarint(heartbeat.term);
+                if let Some(news) = &heartbeat.news {
                     return with_news(out, &|w| {
                         w.uvarint(news.log_end);
                         write_held(w, &news.held);
@@ -283,11 +283,11 @@ impl Envelope<Request> {
                         r.bytes(len)?.to_vec()
                     },
                 }),
-                kind::CONSENT => Request::Consent(ConsentRequest {
+                kind::PRE_VOTE => Request::PreVote(PreVoteRequest {
                     last: r.option(read_log_id)?,
                     lost: r.option(read_voter)?,
                 }),
-                kind::PULSE => Request::Pulse(Pulse {
+                kind::HEARTBEAT => Request::Heartbeat(Heartbeat {
                     term: r.uvarint()?,
                     news: None,
                 }),
@@ -301,8 +301,8 @@ impl Envelope<Request> {
             })
         };
         Self::decode_with(bytes, message, |message, r| {
-            if let Request::Pulse(pulse) = message {
-                pulse.news = Some(LeaderNews {
+            if let Request::Heartbeat(heartbeat) = message {
+                heartbeat.news = Some(LeaderNews {
                     log_end: r.uvarint()?,
                     held: read_held(r)?,
                     usual_delay: r.option(read_delay)?,
@@ -342,9 +342,12 @@ impl Envelope<Response> {
                 out.push(kind::SNAPSHOT);
                 write_vote(&mut out, vote);
             }
-            Response::Consent { is_given, witness } => {
-                out.push(kind::CONSENT);
-                WireWriter::new(&mut out).bool(*is_given);
+            Response::PreVote {
+                is_granted,
+                witness,
+            } => {
+                out.push(kind::PRE_VOTE);
+                WireWriter::new(&mut out).bool(*is_granted);
                 if let Some(witness) = witness {
                     let mut last = Vec::new();
                     write_optional_id(&mut last, witness.last.as_ref());
@@ -355,12 +358,12 @@ impl Envelope<Response> {
                     });
                 }
             }
-            Response::Pulse(pulse) => {
-                out.push(kind::PULSE);
+            Response::Heartbeat(heartbeat) => {
+                out.push(kind::HEARTBEAT);
                 let mut w = WireWriter::new(&mut out);
-                w.uvarint(pulse.term);
-                w.uvarint(pulse.applied_end);
-                if let Some(news) = pulse.news {
+                w.uvarint(heartbeat.term);
+                w.uvarint(heartbeat.applied_end);
+                if let Some(news) = heartbeat.news {
                     return with_news(out, &|w| {
                         w.bool(news.follows);
                         write_delay(w, news.disk.delay);
@@ -394,11 +397,11 @@ impl Envelope<Response> {
                 kind::SNAPSHOT => Response::SnapshotStored {
                     vote: read_vote(r)?,
                 },
-                kind::CONSENT => Response::Consent {
-                    is_given: r.bool()?,
+                kind::PRE_VOTE => Response::PreVote {
+                    is_granted: r.bool()?,
                     witness: None,
                 },
-                kind::PULSE => Response::Pulse(PulseResponse {
+                kind::HEARTBEAT => Response::Heartbeat(HeartbeatResponse {
                     term: r.uvarint()?,
                     applied_end: r.uvarint()?,
                     news: None,
@@ -409,15 +412,15 @@ impl Envelope<Response> {
         };
         Self::decode_with(bytes, message, |message, r| {
             match message {
-                Response::Consent { witness, .. } => {
+                Response::PreVote { witness, .. } => {
                     *witness = Some(Witness {
                         last: r.option(read_log_id)?,
                         held: read_held(r)?,
                         is_fresh: r.bool()?,
                     });
                 }
-                Response::Pulse(pulse) => {
-                    pulse.news = Some(MemberNews {
+                Response::Heartbeat(heartbeat) => {
+                    heartbeat.news = Some(MemberNews {
                         follows: r.bool()?,
                         disk: DiskState {
                             delay: read_delay(r)?,

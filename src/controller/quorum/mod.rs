@@ -8,7 +8,7 @@
 //! - purged ≤ snapshot ≤ applied ≤ committed ≤ last entry
 //!
 //! Every node is a member: up to three vote (`members.rs`), the others only follow. openraft decides
-//! what is committed, klamm when to hold an election (`elections.rs`, `lead.rs`). `pulse.rs` is the
+//! what is committed, klamm when to hold an election (`elections.rs`, `lead.rs`). `heartbeat.rs` is the
 //! task that runs both. `answering.rs` answers the messages of other members, on their threads.
 //!
 //! Raft assumes that a disk keeps what it has synced, and answers in time. `history.rs` and
@@ -36,7 +36,7 @@ mod metadata_quorum;
 mod network;
 mod port;
 mod probing;
-mod pulse;
+mod heartbeat;
 mod raft;
 mod receiving;
 pub mod recovery;

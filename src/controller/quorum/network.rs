@@ -41,7 +41,7 @@ fn patience(request: &Request) -> Duration {
         Request::Append(_) => Duration::from_millis(1500),
         Request::Vote { .. } => Duration::from_secs(5),
         Request::Snapshot(_) => Duration::from_secs(30),
-        Request::Consent(_) | Request::Pulse(_) | Request::TakeLead | Request::Report(_) => {
+        Request::PreVote(_) | Request::Heartbeat(_) | Request::TakeLead | Request::Report(_) => {
             Duration::from_secs(1)
         }
     }
@@ -66,9 +66,11 @@ impl Sender {
         message: Request,
         patience: Duration,
     ) -> Result<Response, Undelivered> {
-        // An append may wait for the disk of the receiver. Signs of life must not wait behind it.
+        // An append may wait for the disk of the receiver. Heartbeats must not wait behind it.
         let purpose = match message {
-            Request::Pulse(_) | Request::Consent(_) | Request::Report(_) => Purpose::Pulse,
+            Request::Heartbeat(_) | Request::PreVote(_) | Request::Report(_) => {
+                Purpose::QuorumHeartbeat
+            }
             _ => Purpose::Quorum,
         };
         let from = self.own;
@@ -137,7 +139,7 @@ impl RaftNetworkFactory<Meta> for Network {
 impl Member {
     /// A limit that stayed the same would repeat a large message on a slow link for ever. A limit that
     /// was always long would keep a broken connection for too long.
-    async fn ask(&mut self, message: Request) -> Result<Response, Unreachable> {
+    async fn request_pre_votes(&mut self, message: Request) -> Result<Response, Unreachable> {
         // The disk of the receiver is probably as slow as this one. A vote needs two syncs.
         let least = patience(&message) + self.disks.sync_time() * 3;
         let patience = least.max(self.needed).min(LONGEST_PATIENCE);
@@ -173,7 +175,7 @@ impl Member {
                 bytes,
                 is_last: next == len,
             };
-            match self.ask(Request::Snapshot(part)).await? {
+            match self.request_pre_votes(Request::Snapshot(part)).await? {
                 Response::SnapshotStored { vote: theirs } if next == len || theirs > vote => {
                     return Ok(theirs);
                 }
@@ -190,7 +192,7 @@ impl RaftNetwork<Meta> for Member {
         rpc: AppendEntriesRequest<Meta>,
         _option: RPCOption,
     ) -> Result<AppendEntriesResponse<VoterKey>, RpcError> {
-        match self.ask(Request::Append(rpc)).await? {
+        match self.request_pre_votes(Request::Append(rpc)).await? {
             Response::Appended(response) => Ok(response),
             _ => Err(unexpected(self.to).into()),
         }
@@ -206,7 +208,7 @@ impl RaftNetwork<Meta> for Member {
             is_handed_over: request.vote.leader_id.term == handed_over,
             request,
         };
-        match self.ask(message).await? {
+        match self.request_pre_votes(message).await? {
             Response::Voted(response) => Ok(response),
             _ => Err(unexpected(self.to).into()),
         }

@@ -49,7 +49,7 @@ impl QuorumPort {
         Ok(answer.encode().into())
     }
 
-    /// Adds a node as a member without a vote. Asking again for the same directory gives the same
+    /// Adds a node as a member without a vote. PreCandidate again for the same directory gives the same
     /// id.
     ///
     /// # Errors
@@ -148,18 +148,18 @@ impl QuorumPort {
             // An ending process may still accept connections for a moment.
             tokio::time::sleep(Duration::from_millis(pause)).await;
             match shared.sender.links.probe(id, PROBE).await {
-                Probe::Gone => return self.is_gone(id),
+                Probe::Gone => return self.on_process_ended(id),
                 Probe::Alive => return,
                 Probe::Silent => {}
             }
         }
     }
 
-    /// Tells that the process of a node has ended. If it was the leader, this node stands for
-    /// election soon.
-    pub fn is_gone(&self, id: BrokerId) {
+    /// Tells that the process of a node has ended. If it was the leader, this node
+    /// campaigns soon.
+    pub fn on_process_ended(&self, id: BrokerId) {
         let now = self.shared.clock.mono();
-        self.shared.state.lock().elections.is_gone(id, now);
+        self.shared.state.lock().elections.on_process_ended(id, now);
         self.shared.changed.notify_one();
     }
 

@@ -84,8 +84,8 @@ pub type StorageIOError = openraft::StorageIOError<VoterKey>;
 
 /// openraft's timing and log policy.
 ///
-/// openraft's own timers are as good as off, so that an idle node sleeps: `pulse.rs` sends
-/// signs of life and starts elections. It also decides when a voter may vote, so openraft's lease is
+/// openraft's own timers are as good as off, so that an idle node sleeps: `heartbeat.rs` sends
+/// heartbeats and starts elections. It also decides when a voter may vote, so openraft's lease is
 /// as short as possible. Snapshots and purges are triggered by size and age, not by number of
 /// entries.
 pub fn config(cluster: &str) -> openraft::Config {
@@ -96,7 +96,7 @@ pub fn config(cluster: &str) -> openraft::Config {
         election_timeout_max: 2,
         enable_elect: false,
         snapshot_policy: openraft::SnapshotPolicy::Never,
-        // `pulse.rs` purges the log.
+        // `heartbeat.rs` purges the log.
         max_in_snapshot_log_to_keep: u64::MAX,
         ..Default::default()
     }

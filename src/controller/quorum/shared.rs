@@ -74,7 +74,7 @@ pub(super) struct State {
     /// No leader has been confirmed or heard since the start.
     pub is_fresh: bool,
     pub held: Held,
-    /// Why this node does not stand for election, although a majority agrees.
+    /// Why this node does not campaign, although a majority agrees.
     pub doubt: Option<Concern>,
     /// The delay that the disks of most voters do not exceed, and when that was last known.
     pub usual_delay: Option<(Duration, Mono)>,
@@ -102,7 +102,7 @@ impl State {
         }
     }
 
-    /// Whether this node is out of service: it neither leads nor stands, and it names no leader. Its
+    /// Whether this node is out of service: it neither leads nor campaigns, and it names no leader. Its
     /// broker then sends no heartbeats, is fenced, and sends clients to other nodes.
     pub fn is_out(&self) -> bool {
         self.is_hung || self.contradicted_by.is_some()
@@ -113,8 +113,8 @@ impl State {
         if self.is_out() {
             return None;
         }
-        let pulse = self.lead.as_ref().and_then(Lead::deadline);
-        self.elections.deadline().into_iter().chain(pulse).min()
+        let heartbeat = self.lead.as_ref().and_then(Lead::deadline);
+        self.elections.deadline().into_iter().chain(heartbeat).min()
     }
 
     /// The leader that others should use.
@@ -144,8 +144,8 @@ impl Shared {
         let _ = has_others.await;
     }
 
-    /// Stands for election, or continues to lead. `is_handed_over`: the leader has asked for it.
-    pub async fn stand(&self, is_handed_over: bool) {
+    /// Campaigns, or continues to lead. `is_handed_over`: the leader has asked for it.
+    pub async fn campaign(&self, is_handed_over: bool) {
         let now = self.clock.mono();
         if let Some(lead) = &mut self.state.lock().lead {
             lead.resume(now);

@@ -114,7 +114,7 @@ impl ControllerHandle {
             Err(error) => {
                 tracing::debug!(leader, %error, "cannot connect to the active controller");
                 if is_refused(&error) {
-                    self.shared.quorum.is_gone(leader);
+                    self.shared.quorum.on_process_ended(leader);
                 }
                 return Err(not_controller());
             }

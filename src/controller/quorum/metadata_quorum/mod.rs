@@ -31,7 +31,7 @@ use crate::quorum::shared::{Shared, State};
 use crate::quorum::snapshot_file::SnapshotDir;
 use crate::quorum::state_machine::{MetadataChange, StateMachine};
 use crate::quorum::voter_files::{RECOVERING, VoterFiles, read_held};
-use crate::quorum::{pulse, troubles};
+use crate::quorum::{heartbeat, troubles};
 use klamm_base::disk::Disk;
 use klamm_base::ids::{BrokerId, Offset};
 use klamm_base::metadata::{Applied, MetadataImage, RecordBatch, uuid64};
@@ -200,7 +200,7 @@ impl MetadataQuorum {
             changing: tokio::sync::Mutex::new(()),
             has_skipped: tokio::sync::Mutex::new(false),
         });
-        tokio::spawn(pulse::run(shared.clone()));
+        tokio::spawn(heartbeat::run(shared.clone()));
         tokio::spawn(watch_disks(shared.clone(), disk, options.clone()));
         Ok(Self {
             shared,

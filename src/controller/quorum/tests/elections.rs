@@ -12,7 +12,7 @@ async fn another_voter_leads_after_the_leader_has_ended() {
         cluster.kill(leader).await;
         // What the broker does when its connection to the controller ends.
         for node in cluster.nodes.values() {
-            node.port().is_gone(leader);
+            node.port().on_process_ended(leader);
         }
         cluster.create(&format!("after-{round}")).await;
         cluster.restart(leader).await;

@@ -1,4 +1,4 @@
-//! A leader and four other voters, step by step, with late and lost pulses and clocks of different speeds.
+//! A leader and four other voters, step by step, with late and lost heartbeats and clocks of different speeds.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +23,7 @@ impl Voter {
     }
 }
 
-struct Pulse {
+struct Heartbeat {
     to: VoterKey,
     sent: Mono,
     is_lost: bool,
@@ -49,7 +49,7 @@ fn lease_overlaps_election(seed: u64) -> bool {
             },
         )
     }));
-    let mut pulses = Vec::new();
+    let mut heartbeats = Vec::new();
     (0..5000).step_by(10).any(|ms| {
         let now = Mono::from_millis(ms);
         for voter in voters.values_mut() {
@@ -59,7 +59,7 @@ fn lease_overlaps_election(seed: u64) -> bool {
         }
         for to in lead.on_time(&all, now) {
             let arrives = ms + random.pick(&[0, 10, 300]);
-            pulses.push(Pulse {
+            heartbeats.push(Heartbeat {
                 to,
                 sent: now,
                 is_lost: ms < voters[&to].cut_until,
@@ -67,12 +67,15 @@ fn lease_overlaps_election(seed: u64) -> bool {
                 returns: arrives + random.pick(&[0, 10, 10, 900]),
             });
         }
-        for pulse in pulses.iter().filter(|it| it.arrives == ms && !it.is_lost) {
-            let voter = voters.get_mut(&pulse.to).unwrap();
+        for heartbeat in heartbeats
+            .iter()
+            .filter(|it| it.arrives == ms && !it.is_lost)
+        {
+            let voter = voters.get_mut(&heartbeat.to).unwrap();
             voter.elections.heard(leader, 1, voter.clock(ms));
         }
-        for pulse in pulses.extract_if(.., |it| it.returns == ms) {
-            lead.answered(pulse.to, pulse.sent, !pulse.is_lost);
+        for heartbeat in heartbeats.extract_if(.., |it| it.returns == ms) {
+            lead.answered(heartbeat.to, heartbeat.sent, !heartbeat.is_lost);
         }
         let free = voters
             .values()

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::quorum::VoterKey;
-use crate::quorum::message::{Envelope, Pulse, Request};
+use crate::quorum::message::{Envelope, Heartbeat, Request};
 
 #[tokio::test]
 async fn second_member_follows_and_the_third_makes_three_voters() {
@@ -172,7 +172,7 @@ async fn messages_for_another_member_are_rejected() {
     let request = Envelope {
         from: member(2),
         to: member(1),
-        message: Request::Pulse(Pulse {
+        message: Request::Heartbeat(Heartbeat {
             term: 9,
             news: None,
         }),

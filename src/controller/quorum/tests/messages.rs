@@ -38,15 +38,15 @@ fn requests() -> Vec<Request> {
             bytes: vec![1, 2, 3],
             is_last: false,
         }),
-        Request::Consent(ConsentRequest {
+        Request::PreVote(PreVoteRequest {
             last: Some(id(1)),
             lost: Some(key(3)),
         }),
-        Request::Pulse(Pulse {
+        Request::Heartbeat(Heartbeat {
             term: 9,
             news: None,
         }),
-        Request::Pulse(Pulse {
+        Request::Heartbeat(Heartbeat {
             term: 9,
             news: Some(LeaderNews {
                 log_end: 12,
@@ -69,24 +69,24 @@ fn responses() -> Vec<Response> {
         Response::SnapshotStored {
             vote: Vote::new(4, key(2)),
         },
-        Response::Consent {
-            is_given: true,
+        Response::PreVote {
+            is_granted: true,
             witness: None,
         },
-        Response::Consent {
-            is_given: false,
+        Response::PreVote {
+            is_granted: false,
             witness: Some(Witness {
                 last: Some(id(4)),
                 held: Held([(key(3), 5)].into()),
                 is_fresh: true,
             }),
         },
-        Response::Pulse(PulseResponse {
+        Response::Heartbeat(HeartbeatResponse {
             term: 4,
             applied_end: 77,
             news: None,
         }),
-        Response::Pulse(PulseResponse {
+        Response::Heartbeat(HeartbeatResponse {
             term: 4,
             applied_end: 77,
             news: Some(MemberNews {
@@ -150,7 +150,7 @@ fn entries_with_a_gap_are_rejected() {
 
 #[test]
 fn answer_of_a_higher_term_does_not_confirm_the_leader() {
-    let answer = |term, follows: Option<bool>| PulseResponse {
+    let answer = |term, follows: Option<bool>| HeartbeatResponse {
         term,
         applied_end: 0,
         news: follows.map(|follows| MemberNews {

@@ -215,7 +215,7 @@ async fn recovered_cluster_takes_its_other_members_back_and_ignores_lost_voters(
     })
     .await;
     cluster.net.lock().cut.clear();
-    let pulses = Instant::now();
+    let heartbeats = Instant::now();
     until("the old leader has sent its messages", || {
         assert_eq!(
             cluster.nodes[&other]
@@ -227,7 +227,7 @@ async fn recovered_cluster_takes_its_other_members_back_and_ignores_lost_voters(
                 .term,
             recovered
         );
-        (pulses.elapsed() > Duration::from_millis(2000)).then_some(())
+        (heartbeats.elapsed() > Duration::from_millis(2000)).then_some(())
     })
     .await;
     for id in lost {
