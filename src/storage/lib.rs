@@ -46,6 +46,7 @@ pub mod file_error;
 mod flush_mark;
 mod flush_queue;
 mod flusher;
+pub mod index_entries;
 mod index_tail;
 pub mod journal;
 mod loader;

@@ -11,6 +11,7 @@
 //! Invariant: both fields strictly increase. The index can be rebuilt from the log, and lookups
 //! verify the batch that an entry points to.
 
+use super::index_entries::{Entries, Entry, field};
 use klamm_base::ids::Offset;
 
 pub const ENTRY_LEN: usize = 8;
@@ -23,12 +24,7 @@ pub struct OffsetPosition {
     pub position: u32,
 }
 
-/// Encoded entries, as in the index file.
-#[derive(Clone, Copy)]
-pub struct OffsetEntries<'a> {
-    bytes: &'a [u8],
-    base_offset: Offset,
-}
+pub type OffsetEntries<'a> = Entries<'a, OffsetPosition>;
 
 /// Encodes an entry. `offset` is at most 2³¹−1 above `base_offset`.
 pub fn encode(entry: OffsetPosition, base_offset: Offset) -> [u8; ENTRY_LEN] {
@@ -48,53 +44,25 @@ pub fn relative_offset(offset: Offset, base_offset: Offset) -> Option<u32> {
         .then_some(relative as u32)
 }
 
-impl<'a> OffsetEntries<'a> {
-    /// Ignores an incomplete last entry.
-    pub fn new(bytes: &'a [u8], base_offset: Offset) -> Self {
-        Self { bytes, base_offset }
-    }
+impl Entry for OffsetPosition {
+    const LEN: usize = ENTRY_LEN;
 
-    pub fn count(&self) -> usize {
-        self.bytes.len() / ENTRY_LEN
-    }
-
-    pub fn get(&self, n: usize) -> OffsetPosition {
-        let entry = &self.bytes[n * ENTRY_LEN..];
-        let relative = u32::from_be_bytes(
-            *entry
-                .first_chunk()
-                .expect("the slice has the length of an entry"),
-        );
-        let position = u32::from_be_bytes(
-            *entry[4..]
-                .first_chunk()
-                .expect("the slice has the length of an entry"),
-        );
-        OffsetPosition {
-            offset: self.base_offset + i64::from(relative),
-            position,
+    fn decode(bytes: &[u8], base_offset: Offset) -> Self {
+        Self {
+            offset: base_offset + i64::from(u32::from_be_bytes(field(bytes, 0))),
+            position: u32::from_be_bytes(field(bytes, 4)),
         }
     }
 
-    /// The number of entries that satisfy `before`, which must be true for a prefix only.
-    fn partition(&self, before: impl Fn(OffsetPosition) -> bool) -> usize {
-        let (mut low, mut high) = (0, self.count());
-        while low < high {
-            let middle = (low + high) / 2;
-            if before(self.get(middle)) {
-                low = middle + 1;
-            } else {
-                high = middle;
-            }
-        }
-        low
+    fn offset(&self) -> Offset {
+        self.offset
     }
+}
 
+impl OffsetEntries<'_> {
     /// The last entry with `offset ≤ target`.
     pub fn lookup(&self, target: Offset) -> Option<OffsetPosition> {
-        self.partition(|entry| entry.offset <= target)
-            .checked_sub(1)
-            .map(|n| self.get(n))
+        self.last_with(|entry| entry.offset <= target)
     }
 
     /// The first entry with `position ≥ at`: an upper bound for the offsets before `at`
@@ -104,27 +72,13 @@ impl<'a> OffsetEntries<'a> {
         (n < self.count()).then(|| self.get(n))
     }
 
-    /// How many entries remain if the segment is truncated to offsets below `end`.
-    pub fn count_below(&self, end: Offset) -> usize {
-        self.partition(|entry| entry.offset < end)
-    }
-
     /// How many entries from the first on are possible for a log file of `size` bytes: strictly
     /// increasing and within the file.
     pub fn plausible_prefix(&self, size: u64) -> usize {
-        let mut last: Option<OffsetPosition> = None;
-        for n in 0..self.count() {
-            let entry = self.get(n);
-            let follows = last
-                .is_none_or(|last| last.offset < entry.offset && last.position < entry.position);
-            let fits = u64::from(entry.position) < size
-                && entry.offset - self.base_offset <= i64::from(i32::MAX);
-            if !follows || !fits {
-                return n;
-            }
-            last = Some(entry);
-        }
-        self.count()
+        self.valid_prefix(|last, entry| {
+            u64::from(entry.position) < size
+                && last.is_none_or(|it| it.offset < entry.offset && it.position < entry.position)
+        })
     }
 }
 

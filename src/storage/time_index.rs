@@ -10,6 +10,7 @@
 //!
 //! Invariant: timestamps strictly increase, offsets do not decrease.
 
+use super::index_entries::{Entries, Entry, field};
 use super::offset_index::relative_offset;
 use klamm_base::ids::{Offset, TimestampMs};
 
@@ -22,12 +23,7 @@ pub struct TimestampOffset {
     pub offset: Offset,
 }
 
-/// Encoded entries, as in the index file.
-#[derive(Clone, Copy)]
-pub struct TimeEntries<'a> {
-    bytes: &'a [u8],
-    base_offset: Offset,
-}
+pub type TimeEntries<'a> = Entries<'a, TimestampOffset>;
 
 /// Encodes an entry. `offset` is at most 2³¹−1 above `base_offset`.
 pub fn encode(entry: TimestampOffset, base_offset: Offset) -> [u8; ENTRY_LEN] {
@@ -39,80 +35,34 @@ pub fn encode(entry: TimestampOffset, base_offset: Offset) -> [u8; ENTRY_LEN] {
     bytes
 }
 
-impl<'a> TimeEntries<'a> {
-    /// Ignores an incomplete last entry.
-    pub fn new(bytes: &'a [u8], base_offset: Offset) -> Self {
-        Self { bytes, base_offset }
-    }
+impl Entry for TimestampOffset {
+    const LEN: usize = ENTRY_LEN;
 
-    pub fn count(&self) -> usize {
-        self.bytes.len() / ENTRY_LEN
-    }
-
-    pub fn get(&self, n: usize) -> TimestampOffset {
-        let entry = &self.bytes[n * ENTRY_LEN..];
-        let timestamp = i64::from_be_bytes(
-            *entry
-                .first_chunk()
-                .expect("the slice has the length of an entry"),
-        );
-        let relative = u32::from_be_bytes(
-            *entry[8..]
-                .first_chunk()
-                .expect("the slice has the length of an entry"),
-        );
-        TimestampOffset {
-            timestamp,
-            offset: self.base_offset + i64::from(relative),
+    fn decode(bytes: &[u8], base_offset: Offset) -> Self {
+        Self {
+            timestamp: i64::from_be_bytes(field(bytes, 0)),
+            offset: base_offset + i64::from(u32::from_be_bytes(field(bytes, 8))),
         }
     }
 
-    pub fn last(&self) -> Option<TimestampOffset> {
-        self.count().checked_sub(1).map(|n| self.get(n))
+    fn offset(&self) -> Offset {
+        self.offset
     }
+}
 
-    fn partition(&self, before: impl Fn(TimestampOffset) -> bool) -> usize {
-        let (mut low, mut high) = (0, self.count());
-        while low < high {
-            let middle = (low + high) / 2;
-            if before(self.get(middle)) {
-                low = middle + 1;
-            } else {
-                high = middle;
-            }
-        }
-        low
-    }
-
+impl TimeEntries<'_> {
     /// The last entry with `timestamp ≤ target`. A search for the first record at or after `target`
     /// can start at its offset.
     pub fn lookup(&self, target: TimestampMs) -> Option<TimestampOffset> {
-        self.partition(|entry| entry.timestamp <= target)
-            .checked_sub(1)
-            .map(|n| self.get(n))
-    }
-
-    /// How many entries remain if the segment is truncated to offsets below `end`.
-    pub fn count_below(&self, end: Offset) -> usize {
-        self.partition(|entry| entry.offset < end)
+        self.last_with(|entry| entry.timestamp <= target)
     }
 
     /// How many entries from the first on are valid.
     pub fn plausible_prefix(&self) -> usize {
-        let mut last: Option<TimestampOffset> = None;
-        for n in 0..self.count() {
-            let entry = self.get(n);
-            let follows = last
-                .is_none_or(|last| last.timestamp < entry.timestamp && last.offset <= entry.offset);
-            if !follows
-                || entry.timestamp < 0
-                || entry.offset - self.base_offset > i64::from(i32::MAX)
-            {
-                return n;
-            }
-            last = Some(entry);
-        }
-        self.count()
+        self.valid_prefix(|last, entry| {
+            entry.timestamp >= 0
+                && last.is_none_or(|it| it.timestamp < entry.timestamp && it.offset <= entry.offset)
+        })
     }
 }
 
