@@ -1,42 +1,24 @@
 //! Base64 (RFC 4648, with padding), for SCRAM and for binary data in JSON.
 
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+use base64::Engine;
+use base64::alphabet::STANDARD;
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+
+/// Reads what other programs write, as leniently as Java does.
+const ENGINE: GeneralPurpose = GeneralPurpose::new(
+    &STANDARD,
+    GeneralPurposeConfig::new()
+        .with_decode_allow_trailing_bits(true)
+        .with_decode_padding_mode(DecodePaddingMode::Indifferent),
+);
 
 pub fn encode(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let bits = chunk.iter().enumerate().fold(0u32, |bits, (at, byte)| {
-            bits | u32::from(*byte) << (16 - 8 * at)
-        });
-        for at in 0..4 {
-            let sextet = bits >> (18 - 6 * at) & 0x3f;
-            text.push(if at <= chunk.len() {
-                char::from(ALPHABET[sextet as usize])
-            } else {
-                '='
-            });
-        }
-    }
-    text
+    ENGINE.encode(bytes)
 }
 
 /// `None` if the text is not valid. Padding is optional.
 pub fn decode(text: &str) -> Option<Vec<u8>> {
-    let text = text.trim_end_matches('=').as_bytes();
-    if text.len() % 4 == 1 {
-        return None;
-    }
-    let mut bytes = Vec::with_capacity(text.len() / 4 * 3 + 2);
-    for chunk in text.chunks(4) {
-        let mut bits = 0u32;
-        for (at, char) in chunk.iter().enumerate() {
-            let sextet = ALPHABET.iter().position(|c| c == char)? as u32;
-            bits |= sextet << (18 - 6 * at);
-        }
-        let [_, decoded @ ..] = bits.to_be_bytes();
-        bytes.extend_from_slice(&decoded[..chunk.len() - 1]);
-    }
-    Some(bytes)
+    ENGINE.decode(text.trim_end_matches('=')).ok()
 }
 
 #[cfg(test)]

@@ -1,44 +1,18 @@
 //! Ids as Kafka prints them: a UUID in URL-safe base64 without padding, 22 characters
 //! (`org.apache.kafka.common.Uuid`).
 
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use uuid::Uuid;
-
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-/// Length of a printed id.
-const PRINTED_LEN: usize = 22;
 
 /// Formats an id like Kafka's tools and log lines.
 pub fn to_string(id: Uuid) -> String {
-    let bits = id.as_u128();
-    // 22 digits have 132 bits, 4 more than an id. The last digit has 2 bits and 4 zeros.
-    (0..PRINTED_LEN)
-        .map(|digit| {
-            let shift = 122 - 6 * digit as i32;
-            let six = if shift >= 0 {
-                bits >> shift
-            } else {
-                bits << -shift
-            };
-            ALPHABET[six as usize & 63] as char
-        })
-        .collect()
+    URL_SAFE_NO_PAD.encode(id)
 }
 
 /// Parses an id in the format of [`to_string`]; `None` if invalid.
 pub fn parse(text: &str) -> Option<Uuid> {
-    if text.len() != PRINTED_LEN {
-        return None;
-    }
-    let mut bits = 0u128;
-    let mut last = 0;
-    for (digit, c) in text.bytes().enumerate() {
-        let six = ALPHABET.iter().position(|a| *a == c)? as u128;
-        if digit < PRINTED_LEN - 1 {
-            bits = bits << 6 | six;
-        }
-        last = six;
-    }
-    (last & 0b1111 == 0).then(|| Uuid::from_u128(bits << 2 | last >> 4))
+    Uuid::from_slice(&URL_SAFE_NO_PAD.decode(text).ok()?).ok()
 }
 
 /// Creates a random id that Kafka would also assign.

@@ -80,7 +80,7 @@ mod tests {
         let mut samples = Samples::new(Mono::ZERO, false);
         metrics.collect("SASL_SSL", &mut samples);
         metrics.collect("PLAINTEXT", &mut samples);
-        let text = samples.into_open_metrics();
+        let text = samples.render(crate::metrics::Format::OpenMetrics);
         for line in [
             r#"failed_authentication_total{listener="SASL_SSL"} 2"#,
             r#"successful_authentication_total{listener="SASL_SSL"} 0"#,

@@ -127,7 +127,7 @@ mod tests {
             uncleanable: vec![(Path::new("/b"), 5), (Path::new("/b"), 6)],
             ..CleanerGauges::default()
         });
-        let text = out.into_open_metrics();
+        let text = out.render(crate::metrics::Format::OpenMetrics);
         for line in [
             "kafka_log_logcleanermanager_max_dirty_percent 75\n",
             "kafka_log_logcleanermanager_uncleanable_partitions_count{logDirectory=\"/a\"} 0\n",

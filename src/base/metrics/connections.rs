@@ -134,7 +134,7 @@ mod tests {
         let mut samples = Samples::new(Mono::ZERO, false);
         listener.collect(&mut samples);
         samples.request_memory(100, -20);
-        let text = samples.into_open_metrics();
+        let text = samples.render(crate::metrics::Format::OpenMetrics);
         for line in [
             r#"kafka_server_socket_server_metrics_connection_count{listener="PLAINTEXT"} 3"#,
             r#"kafka_server_socket_server_metrics_connection_creation_total{listener="PLAINTEXT"} 5"#,

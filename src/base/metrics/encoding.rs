@@ -1,19 +1,10 @@
-//! Renders the samples of a scrape as OpenMetrics text. The format requires each metric to occur
-//! once; the order is that of the declarations.
+//! Renders the samples of a scrape as text. Each metric occurs once, in the order of the declarations.
 
-use std::fmt;
-
-use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{
-    DescriptorEncoder, EncodeLabel, EncodeLabelSet, LabelSetEncoder, MetricEncoder, NoLabelSet,
-    text,
-};
-use prometheus_client::metrics::MetricType;
-use prometheus_client::registry::Registry;
+use std::fmt::{self, Display, Write};
 
 use super::areas;
-use super::def::Kind;
-use super::samples::{Label, Samples, Value};
+use super::def::{Kind, Metric};
+use super::samples::{Label, Labels, Samples, Value};
 
 /// The exported quantiles of a [`Kind::Quantiles`] metric: those of Kafka's histograms.
 const QUANTILES: [(f64, &str); 6] = [
@@ -25,133 +16,212 @@ const QUANTILES: [(f64, &str); 6] = [
     (0.999, "0.999"),
 ];
 
-impl Samples {
-    /// Renders the samples as OpenMetrics text.
-    pub fn into_open_metrics(self) -> String {
-        let mut registry = Registry::default();
-        registry.register_collector(Box::new(self));
-        let mut text = String::new();
-        text::encode(&mut text, &registry).expect("writing to a string does not fail");
-        text
+/// A text format of Prometheus.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Format {
+    /// OpenMetrics 1.0.
+    OpenMetrics,
+    /// The older text format, version 0.0.4.
+    Prometheus,
+}
+
+impl Format {
+    /// Selects the format from the `Accept` header. The default is the older format, which all
+    /// tools can read.
+    pub fn of_accept(accept: &str) -> Format {
+        if accept.contains("application/openmetrics-text") {
+            Format::OpenMetrics
+        } else {
+            Format::Prometheus
+        }
+    }
+
+    pub fn content_type(self) -> &'static str {
+        match self {
+            Format::OpenMetrics => "application/openmetrics-text; version=1.0.0; charset=utf-8",
+            Format::Prometheus => "text/plain; version=0.0.4; charset=utf-8",
+        }
     }
 }
 
-impl Collector for Samples {
-    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
+impl Samples {
+    pub fn render(&self, format: Format) -> String {
+        let mut text = Text {
+            format,
+            out: String::new(),
+        };
         for metric in areas::all() {
-            let Some(samples) = self.families.get(metric.name) else {
-                continue;
-            };
-            let mut family = encoder.encode_descriptor(
-                metric.name,
-                metric.help(),
-                None,
-                metric_type(metric.kind),
-            )?;
-            for (labels, value) in samples {
-                let labels = LabelSet {
-                    names: metric.labels,
-                    values: labels,
-                    quantile: None,
-                };
-                encode_sample(&mut family, labels, metric.kind, value)?;
+            if let Some(samples) = self.families.get(metric.name) {
+                text.family(metric, samples)
+                    .expect("writing to a string does not fail");
             }
-            if metric.kind == Kind::Quantiles {
-                let name = format!("{}_count", metric.name);
-                let help = format!("Number of values of {} since the start.", metric.name);
-                let mut family =
-                    encoder.encode_descriptor(&name, &help, None, MetricType::Unknown)?;
-                for (labels, value) in samples {
-                    let Value::Quantiles(_, count) = value else {
-                        continue;
-                    };
-                    let labels = LabelSet {
-                        names: metric.labels,
-                        values: labels,
-                        quantile: None,
-                    };
-                    labels.encode_on(&mut family, |e| e.encode_gauge(count))?;
+        }
+        if format == Format::OpenMetrics {
+            text.out += "# EOF\n";
+        }
+        text.out
+    }
+}
+
+struct Text {
+    format: Format,
+    out: String,
+}
+
+impl Text {
+    fn family(&mut self, metric: &Metric, samples: &[(Labels, Value)]) -> fmt::Result {
+        let (name, is_older) = (metric.name, self.format == Format::Prometheus);
+        let (suffix, kind) = match metric.kind {
+            Kind::Counter if is_older => ("_total", "counter"),
+            Kind::Counter => ("", "counter"),
+            Kind::Gauge | Kind::Quantiles => ("", "gauge"),
+            Kind::Histogram => ("", "histogram"),
+        };
+        writeln!(self.out, "# HELP {name}{suffix} {}", metric.help())?;
+        writeln!(self.out, "# TYPE {name}{suffix} {kind}")?;
+        for (labels, value) in samples {
+            self.sample(metric, labels, value)?;
+        }
+        if metric.kind == Kind::Quantiles {
+            let kind = if is_older { "untyped" } else { "unknown" };
+            writeln!(
+                self.out,
+                "# HELP {name}_count Number of values of {name} since the start."
+            )?;
+            writeln!(self.out, "# TYPE {name}_count {kind}")?;
+            for (labels, value) in samples {
+                if let Value::Quantiles(_, count) = value {
+                    self.line(metric, "_count", labels, None, count)?;
                 }
             }
         }
         Ok(())
     }
-}
 
-fn metric_type(kind: Kind) -> MetricType {
-    match kind {
-        Kind::Counter => MetricType::Counter,
-        Kind::Gauge | Kind::Quantiles => MetricType::Gauge,
-        Kind::Histogram => MetricType::Histogram,
-    }
-}
-
-fn encode_sample(
-    family: &mut MetricEncoder<'_>,
-    labels: LabelSet<'_>,
-    kind: Kind,
-    value: &Value,
-) -> fmt::Result {
-    match value {
-        Value::Whole(n) if kind == Kind::Counter => {
-            let n = (*n).max(0).cast_unsigned();
-            labels.encode_on(family, |e| {
-                e.encode_counter::<NoLabelSet, u64, f64>(&n, None)
-            })
+    fn sample(&mut self, metric: &Metric, labels: &[Label], value: &Value) -> fmt::Result {
+        let is_counter = metric.kind == Kind::Counter;
+        let suffix = if is_counter { "_total" } else { "" };
+        match value {
+            Value::Whole(n) if is_counter => self.line(metric, suffix, labels, None, n.max(&0)),
+            Value::Whole(n) => self.line(metric, suffix, labels, None, n),
+            Value::Real(x) => self.line(metric, suffix, labels, None, &Real(*x)),
+            Value::Histogram(counts) => {
+                self.line(metric, "_sum", labels, None, &Real(counts.sum_seconds()))?;
+                self.line(metric, "_count", labels, None, &counts.count())?;
+                let mut below = 0;
+                counts
+                    .exported_buckets()
+                    .into_iter()
+                    .try_for_each(|(bound, count)| {
+                        below += count;
+                        self.line(
+                            metric,
+                            "_bucket",
+                            labels,
+                            Some(("le", &Real(bound))),
+                            &below,
+                        )
+                    })
+            }
+            Value::Quantiles(recent, _) => QUANTILES.into_iter().try_for_each(|(share, name)| {
+                let value = Real(recent.quantile_ms(share));
+                self.line(metric, "", labels, Some(("quantile", &name)), &value)
+            }),
         }
-        Value::Real(x) if kind == Kind::Counter => labels.encode_on(family, |e| {
-            e.encode_counter::<NoLabelSet, f64, f64>(x, None)
-        }),
-        Value::Whole(n) => labels.encode_on(family, |e| e.encode_gauge(n)),
-        Value::Real(x) => labels.encode_on(family, |e| e.encode_gauge(x)),
-        Value::Histogram(counts) => labels.encode_on(family, |e| {
-            e.encode_histogram::<NoLabelSet>(
-                counts.sum_seconds(),
-                counts.count(),
-                &counts.exported_buckets(),
-                None,
-            )
-        }),
-        Value::Quantiles(recent, _) => QUANTILES.into_iter().try_for_each(|(share, name)| {
-            let labels = LabelSet {
-                quantile: Some(name),
-                ..labels
-            };
-            labels.encode_on(family, |e| e.encode_gauge(&recent.quantile_ms(share)))
-        }),
     }
-}
 
-#[derive(Clone, Copy)]
-struct LabelSet<'a> {
-    names: &'static [&'static str],
-    values: &'a [Label],
-    quantile: Option<&'static str>,
-}
-
-impl LabelSet<'_> {
-    /// Encodes a sample with these labels, or without braces if there are none.
-    fn encode_on(
-        &self,
-        family: &mut MetricEncoder<'_>,
-        sample: impl FnOnce(&mut MetricEncoder<'_>) -> fmt::Result,
+    /// `extra` is a last label whose value needs no escapes.
+    fn line(
+        &mut self,
+        metric: &Metric,
+        suffix: &str,
+        labels: &[Label],
+        extra: Option<(&str, &dyn Display)>,
+        value: &dyn Display,
     ) -> fmt::Result {
-        if self.values.is_empty() && self.quantile.is_none() {
-            sample(family)
-        } else {
-            sample(&mut family.encode_family(self)?)
+        let out = &mut self.out;
+        out.extend([metric.name, suffix]);
+        let mut separator = '{';
+        for (name, label) in metric.labels.iter().zip(labels) {
+            write!(out, "{separator}{name}=\"")?;
+            for char in label.text().chars() {
+                match char {
+                    '\\' | '"' => out.extend(['\\', char]),
+                    '\n' => out.push_str("\\n"),
+                    other => out.push(other),
+                }
+            }
+            out.push('"');
+            separator = ',';
+        }
+        if let Some((name, label)) = extra {
+            write!(out, "{separator}{name}=\"{label}\"")?;
+            separator = ',';
+        }
+        let end = if separator == ',' { "}" } else { "" };
+        writeln!(out, "{end} {value}")
+    }
+}
+
+/// A number with a decimal point and without an exponent. The bounds of buckets name series, so their
+/// spelling must not change.
+struct Real(f64);
+
+impl Display for Real {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 {
+            f64::INFINITY => f.write_str("+Inf"),
+            f64::NEG_INFINITY => f.write_str("-Inf"),
+            whole if whole.fract() == 0.0 => write!(f, "{whole}.0"),
+            other => write!(f, "{other}"),
         }
     }
 }
 
-impl EncodeLabelSet for LabelSet<'_> {
-    fn encode(&self, encoder: &mut LabelSetEncoder<'_>) -> fmt::Result {
-        for (name, value) in self.names.iter().zip(self.values) {
-            (*name, value.text()).encode(encoder.encode_label())?;
-        }
-        match self.quantile {
-            Some(quantile) => ("quantile", quantile).encode(encoder.encode_label()),
-            None => Ok(()),
-        }
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn first_of(kind: Kind) -> &'static Metric {
+        areas::all()
+            .find(|it| it.kind == kind && !it.labels.is_empty())
+            .unwrap()
+    }
+
+    #[test]
+    fn formats_differ_in_their_comments() {
+        let counter = first_of(Kind::Counter);
+        let mut samples = Samples::default();
+        samples.add(counter, &[], 5);
+        let (name, help) = (counter.name, counter.help());
+        assert_eq!(
+            samples.render(Format::OpenMetrics),
+            format!("# HELP {name} {help}\n# TYPE {name} counter\n{name}_total 5\n# EOF\n")
+        );
+        assert_eq!(
+            samples.render(Format::Prometheus),
+            format!("# HELP {name}_total {help}\n# TYPE {name}_total counter\n{name}_total 5\n")
+        );
+    }
+
+    #[test]
+    fn label_values_cannot_end_their_line() {
+        let gauge = first_of(Kind::Gauge);
+        let mut samples = Samples::default();
+        samples.add_real(gauge, &["a\"} 1\nforged \\ü".into()], 2.0);
+        let line = format!(
+            r#"{}{{{}="a\"}} 1\nforged \\ü"}} 2.0"#,
+            gauge.name, gauge.labels[0]
+        );
+        assert_eq!(
+            samples.render(Format::Prometheus).lines().last(),
+            Some(&*line)
+        );
+    }
+
+    #[test]
+    fn bounds_of_buckets_keep_their_spelling() {
+        let spelled = [16e-6, 0.001024, 67.108864, f64::INFINITY].map(|it| Real(it).to_string());
+        assert_eq!(spelled, ["0.000016", "0.001024", "67.108864", "+Inf"]);
     }
 }

@@ -7,38 +7,10 @@ use std::sync::Arc;
 use tokio::runtime::RuntimeMetrics;
 
 use super::Metrics;
+use super::encoding::Format;
 use super::process::Process;
 use super::samples::Samples;
-use super::text;
 use crate::time::Mono;
-
-/// A text format of Prometheus.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Format {
-    /// OpenMetrics 1.0.
-    OpenMetrics,
-    /// The older text format, version 0.0.4.
-    Prometheus,
-}
-
-impl Format {
-    /// Selects the format from the `Accept` header. The default is the older format, which all
-    /// tools can read.
-    pub fn of_accept(accept: &str) -> Format {
-        if accept.contains("application/openmetrics-text") {
-            Format::OpenMetrics
-        } else {
-            Format::Prometheus
-        }
-    }
-
-    pub fn content_type(self) -> &'static str {
-        match self {
-            Format::OpenMetrics => "application/openmetrics-text; version=1.0.0; charset=utf-8",
-            Format::Prometheus => "text/plain; version=0.0.4; charset=utf-8",
-        }
-    }
-}
 
 type Source = Box<dyn Fn(&mut Samples) + Send + Sync>;
 
@@ -75,11 +47,7 @@ impl Exporter {
         for source in &self.sources {
             source(&mut samples);
         }
-        let text = samples.into_open_metrics();
-        match format {
-            Format::OpenMetrics => text,
-            Format::Prometheus => text::prometheus(&text),
-        }
+        samples.render(format)
     }
 }
 

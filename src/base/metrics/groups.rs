@@ -204,7 +204,7 @@ mod tests {
                 vec![committed(0, 20, Some((0, 15)))],
             ),
         ]);
-        out.into_open_metrics()
+        out.render(crate::metrics::Format::OpenMetrics)
     }
 
     #[test]

@@ -162,7 +162,7 @@ mod tests {
         };
         out.log_directories([good, bad], [Path::new("/data/3")]);
         out.journals([(Path::new("/data/1"), Space { total: 8, free: 5 })]);
-        let text = out.into_open_metrics();
+        let text = out.render(crate::metrics::Format::OpenMetrics);
         for line in [
             "kafka_log_logmanager_offlinelogdirectorycount 2\n",
             "kafka_log_logmanager_logdirectoryoffline{logDirectory=\"/data/1\"} 0\n",

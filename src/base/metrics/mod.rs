@@ -33,7 +33,6 @@ pub mod replication;
 pub mod requests;
 mod samples;
 mod stripe;
-mod text;
 pub mod topics;
 
 use std::sync::Arc;
@@ -41,7 +40,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 pub use connections::{Ended, ListenerMetrics};
-pub use exporter::{Exporter, Format};
+pub use encoding::Format;
+pub use exporter::Exporter;
 pub use requests::{ApiMetrics, Exchange};
 pub use samples::{Label, Samples};
 pub use topics::{TopicMetrics, Topics};

@@ -214,7 +214,7 @@ mod tests {
             partition(&rates, 7, None),
             partition(&rates, 8, None),
         ]);
-        out.into_open_metrics()
+        out.render(crate::metrics::Format::OpenMetrics)
     }
 
     #[test]

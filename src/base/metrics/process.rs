@@ -234,7 +234,7 @@ mod tests {
         let process = Process::new(tokio::runtime::Handle::current().metrics());
         let mut out = Samples::new(Mono::from_millis(5000), false);
         process.collect(&mut out);
-        let text = out.into_open_metrics();
+        let text = out.render(crate::metrics::Format::OpenMetrics);
         let value = |name: &str| {
             let start = format!("{name} ");
             let found = text

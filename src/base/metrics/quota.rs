@@ -100,7 +100,7 @@ mod tests {
             Default::default(),
             Default::default(),
         ]);
-        let text = samples.into_open_metrics();
+        let text = samples.render(crate::metrics::Format::OpenMetrics);
         for line in [
             "kafka_server_produce_queue_size 1",
             "kafka_server_produce_throttle_time 200",

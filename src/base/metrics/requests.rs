@@ -289,7 +289,7 @@ mod tests {
     fn text(api: &ApiMetrics) -> String {
         let mut samples = Samples::new(Mono::from_millis(1000), false);
         api.collect(&mut samples);
-        samples.into_open_metrics()
+        samples.render(crate::metrics::Format::OpenMetrics)
     }
 
     #[test]

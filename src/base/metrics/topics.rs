@@ -164,7 +164,7 @@ mod tests {
     fn value(topics: &Topics, series: &str) -> Option<u64> {
         let mut samples = Samples::new(Mono::ZERO, false);
         topics.collect(&mut samples);
-        let text = samples.into_open_metrics();
+        let text = samples.render(crate::metrics::Format::OpenMetrics);
         let start = format!("kafka_server_brokertopicmetrics_{series} ");
         text.lines()
             .find_map(|line| line.strip_prefix(&start))
