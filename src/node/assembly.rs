@@ -4,21 +4,20 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use super::Launch;
 use klamm_base::cluster_clock::ClusterClock;
 use klamm_base::config::protection::Protection;
 use klamm_base::config::{BrokerConfig, Settings};
-use klamm_base::logging::Logging;
 use klamm_base::metrics::Metrics;
-use klamm_base::time::Clock;
 use klamm_broker::Broker;
 use klamm_broker::access::Access;
 use klamm_broker::cluster_view::current_config::Effective;
 use klamm_broker::cluster_view::endpoints::Endpoints;
 use klamm_broker::delivery::Shares;
 use klamm_broker::groups::group_config;
+use klamm_broker::membership::Membership;
 use klamm_broker::membership::agreement::Agreement;
-use klamm_broker::transactions::markers::remote::remote_markers;
-use klamm_broker::transactions::remote::remote_coordinators;
+use klamm_broker::transactions::Transactions;
 use klamm_broker::transactions::transaction_config;
 use klamm_controller::ControllerHandle;
 use klamm_coordinator::group::coordinator::GroupCoordinator;
@@ -29,25 +28,23 @@ use klamm_replica::fetch_session::FetchSessionCache;
 use klamm_replica::manager::ReplicaManager;
 use klamm_storage::cleaner::LogCleaner;
 
-#[allow(clippy::too_many_arguments)]
 pub(super) fn assemble(
+    launch: &Launch,
     config: &BrokerConfig,
     settings: Settings,
-    clock: Clock,
     metrics: Arc<Metrics>,
-    logging: Option<Arc<Logging>>,
     peers: Arc<Peers>,
     controller: ControllerHandle,
     replicas: ReplicaManager,
 ) -> Arc<Broker> {
-    let id = config.node.node_id;
+    let (id, clock) = (config.node.node_id, launch.machine.clock.clone());
     let session_slots = config.network.max_incremental_fetch_session_cache_slots;
     let cluster_clock = ClusterClock::new(clock.clone());
     let protection = Protection::of(&settings);
     Arc::new(Broker {
         id,
         metrics,
-        logging,
+        logging: launch.logging.clone(),
         effective: Arc::new(Effective::new(id, settings)),
         endpoints: Endpoints::new(
             id,
@@ -62,24 +59,18 @@ pub(super) fn assemble(
         controller,
         replicas,
         replication: Default::default(),
-        repair: Default::default(),
-        agreement: Agreement::new(cluster_clock.clone(), protection),
+        membership: Membership::new(Agreement::new(cluster_clock.clone(), protection)),
         cleaner: LogCleaner::new(clock.clone(), config.cleaner.clone()),
         fetch_sessions: Mutex::new(FetchSessionCache::new(session_slots.max(0) as usize)),
-        follower_sessions: Default::default(),
-        isr_changes: Default::default(),
-        producer_ids: Default::default(),
         groups: GroupCoordinator::new(group_config(config), cluster_clock.clone()),
-        remote_coordinators: remote_coordinators(),
-        remote_markers: remote_markers(),
         shares: Shares::new(config, cluster_clock.clone()),
         client_metrics: Mutex::default(),
-        transactions: TransactionCoordinator::new(transaction_config(config, 0), cluster_clock),
-        following: Mutex::default(),
-        joined: Default::default(),
+        transactions: Transactions::new(TransactionCoordinator::new(
+            transaction_config(config, 0),
+            cluster_clock,
+        )),
+        publishing: Mutex::default(),
         failovers: Default::default(),
-        session_until: Default::default(),
-        leaving: Default::default(),
         clock,
     })
 }

@@ -95,7 +95,7 @@ impl Observed {
         out.request_memory(memory.limit(), memory.free());
         out.fetch_sessions({
             let sessions = broker.fetch_sessions.lock();
-            let (followers, followed) = broker.follower_sessions.size();
+            let (followers, followed) = broker.replication.follower_sessions.size();
             FetchSessionGauges {
                 sessions: sessions.len() + followers,
                 partitions: sessions.partitions() + followed,
@@ -104,7 +104,7 @@ impl Observed {
         });
         let now = broker.clock.mono();
         out.quotas(QuotaKind::ALL.map(|kind| broker.quotas.gauges(kind, now)));
-        out.replication_lag(broker.replication.max_lag());
+        out.replication_lag(broker.replication.following.max_lag());
         self.collect_partitions(out);
         self.collect_cleaner(out);
         let mut groups = runtime.block_on(broker.groups.gauges());

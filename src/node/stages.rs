@@ -1,5 +1,4 @@
-//! The stages of a node's start, in the order in which [`Node::launch`](super::Node) runs
-//! them.
+//! The stages of a node's start, in the order in which `start.rs` runs them.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
@@ -160,7 +159,7 @@ pub(super) async fn close(
             let _ = thread.join();
         }
         broker.groups.shutdown();
-        broker.transactions.shutdown();
+        broker.transactions.coordinator.shutdown();
         broker.shares.shutdown();
         broker.replicas.close(epoch)
     });

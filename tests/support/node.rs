@@ -12,7 +12,7 @@ use bytes::{Buf, BufMut, Bytes};
 use kafka_protocol::protocol::HeaderVersion;
 use klamm_base::config::{Inputs, load};
 use klamm_base::logging::Logging;
-use klamm_node::Node;
+use klamm_node::{Launch, Machine, Node};
 use klamm_protocol::{ApiMessage, ApiRequest};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
@@ -51,7 +51,10 @@ impl TestNode {
         })
         .unwrap_or_else(|problems| panic!("{problems}"));
         let runtime = Runtime::new().expect("a runtime");
-        let started = runtime.block_on(Node::start_logged(settings, logging));
+        let started = runtime.block_on(Node::launch(Launch {
+            logging,
+            ..Launch::new(Machine::real(), settings)
+        }));
         let node = started.unwrap_or_else(|error| panic!("the node does not start: {error}"));
         Self {
             runtime,

@@ -48,7 +48,12 @@ pub fn circles(sources: &[(String, String)]) -> BTreeMap<String, Vec<String>> {
     let mut folders: BTreeMap<String, Imports> = BTreeMap::new();
     for (file, text) in product {
         let own = module(file);
-        let found = paths(text);
+        // Tests may use what lies above the file that they test.
+        let found = paths(
+            text.split("#[cfg(test)]\nmod tests {")
+                .next()
+                .unwrap_or(text),
+        );
         for target in found.iter().filter_map(|path| absolute(&own, path)) {
             let shared = own.iter().zip(&target).take_while(|(a, b)| a == b).count();
             let (Some(from), Some(to)) = (own.get(shared), target.get(shared)) else {

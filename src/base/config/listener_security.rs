@@ -52,6 +52,12 @@ impl ListenerSecurity {
         }
     }
 
+    /// Whether clients must prove who they are, with SASL or a certificate.
+    pub fn needs_login(&self) -> bool {
+        let needs_certificate = self.tls.ssl_client_auth == ClientAuth::Required;
+        self.protocol.has_sasl() || (self.protocol.has_tls() && needs_certificate)
+    }
+
     /// The keys of SASL for one mechanism, for example `SCRAM-SHA-256`.
     pub fn sasl_of(&self, mechanism: &str) -> &SaslConfig {
         let own = self.of_mechanisms.get(&*mechanism.to_ascii_lowercase());

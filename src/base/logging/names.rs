@@ -7,12 +7,17 @@ const RENAMED: &[(&str, &str)] = &[
     ("klamm_base::metadata", "klamm::metadata"),
     ("klamm_base::metrics", "klamm::metrics"),
     ("klamm_protocol::record", "klamm::record"),
+    ("klamm_storage::loader::opening", "klamm::storage::loader"),
     (
         "klamm_network::connection::exchange",
         "klamm::remote::connection",
     ),
     ("klamm_network::connection", "klamm::remote"),
     ("klamm_network", "klamm"),
+    (
+        "klamm_controller::quorum::heartbeat",
+        "klamm::quorum::pulse",
+    ),
     ("klamm_controller::quorum", "klamm::quorum"),
     (
         "klamm_coordinator::share_state",

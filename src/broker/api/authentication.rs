@@ -4,29 +4,15 @@
 //! SaslAuthenticate. After version 0 of SaslHandshake, the messages are frames without a header.
 //! Before all this, nothing else is decoded. After a failure, the connection is closed.
 
-mod login;
-
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::{BufMut, Bytes};
 use tracing::info;
 
-use self::login::{Admission, Closing};
-pub use self::login::{Attempt, Login};
+use super::login::Attempt;
 use super::session::Session;
-use super::table::{self, Access};
-use super::{Answered, Dispatched, Handled};
 use klamm_base::ids::TimestampMs;
 use klamm_base::metrics::authentication::Outcome;
 use klamm_network::security::sasl::{Exchange, Failure, Identity, Mechanism, Step, Surroundings};
-use klamm_protocol::header;
-use klamm_protocol::outbox::Outbox;
-
-const SASL_AUTHENTICATE: i16 = 36;
-/// The requests with which a node proves that it knows the cluster secret. One that does not know it
-/// learns from the response to JoinCluster what is missing.
-const NODE_HANDSHAKE: [&str; 3] = ["PeerHello", "PeerProof", "JoinCluster"];
 
 /// The broker's answer to a message of SASL.
 pub struct Answer {
@@ -34,48 +20,6 @@ pub struct Answer {
     /// Time until the client must authenticate itself again; 0 if it need not, or is not
     /// authenticated yet.
     pub lifetime_ms: i64,
-}
-
-/// Decides whether a frame may be handled as a request. Returns its result if it is a message of
-/// SASL without a header. An error closes the connection.
-pub(super) fn admit(session: &Arc<Session>, frame: &Bytes) -> Result<Option<Dispatched>, String> {
-    let key = header::peek(frame).map(|api| api.key);
-    let api = key.and_then(table::find);
-    let is_handshake = api
-        .is_some_and(|api| api.access == Access::Strangers && NODE_HANDSHAKE.contains(&api.name));
-    match session.login.admit(key, is_handshake, Instant::now()) {
-        Ok(Admission::Request) => Ok(None),
-        Ok(Admission::RawMessage) => Ok(Some(Dispatched {
-            row: table::place(SASL_AUTHENTICATE).unwrap_or_default(),
-            version: 0,
-            handled: raw_message(session.clone(), frame.clone()),
-        })),
-        Err(Closing::Because(reason)) => Err(reason.into()),
-        Err(Closing::Expired) => {
-            count(session, Outcome::Expired);
-            Err("the client did not authenticate itself again in time (connections.max.reauth.ms, or its token has expired)".into())
-        }
-    }
-}
-
-fn raw_message(session: Arc<Session>, message: Bytes) -> Handled {
-    let future = Box::pin(async move {
-        let attempt = session
-            .login
-            .take()
-            .ok_or("no authentication in progress")?;
-        let answer = advance(&session, attempt, &message).await?;
-        let mut outbox = Outbox::default();
-        outbox.frame(|outbox| {
-            outbox.put_slice(&answer.message);
-            Ok::<_, String>(())
-        })?;
-        Ok((outbox, Answered::default()))
-    });
-    Handled::Waiting {
-        future,
-        alone: true,
-    }
 }
 
 /// The mechanisms that clients of the session's listener may use, as configured.
@@ -192,14 +136,14 @@ pub async fn refuse(session: &Session, reason: &str) {
     tokio::time::sleep(delay).await;
 }
 
-fn count(session: &Session, outcome: Outcome) {
+pub(super) fn count(session: &Session, outcome: Outcome) {
     let metrics = &session.broker.metrics.authentication;
     metrics.count(&session.listener, outcome);
 }
 
 impl Session {
     /// Stores who the client is. A later authentication must lead to the same principal.
-    fn authenticate(&self, identity: Identity) -> Result<(), Failure> {
+    pub(super) fn authenticate(&self, identity: Identity) -> Result<(), Failure> {
         if self.is_authenticated() && *self.principal() != identity.principal {
             return Err(Failure::Told(format!(
                 "Cannot change principals during re-authentication from User.{}: User.{}",

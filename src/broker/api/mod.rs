@@ -1,4 +1,7 @@
-//! The request APIs: finds the API of a frame, runs its handler and encodes the response.
+//! The request APIs. [`table`] lists them, [`dispatch`] finds the API of a frame, and this file runs its
+//! handler and encodes the response. Each handler has a file in the folder of its subject.
+//!
+//! Frames come from connections, or from a [`call::Caller`] in this process.
 //!
 //! Invariants:
 //! - every frame leads to exactly one response, no response (acks=0), or a closed connection
@@ -8,14 +11,17 @@
 pub mod access;
 mod authentication;
 mod authorization;
+pub mod call;
 pub mod cluster;
 pub mod config;
 pub mod data;
 mod deduplicate;
+pub mod dispatch;
 mod error_code;
 mod feature;
 pub mod group;
 mod forward;
+mod login;
 mod partition_view;
 pub mod peer;
 mod isolated;
@@ -33,17 +39,15 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
 use kafka_protocol::protocol::HeaderVersion;
-use tokio::time::timeout;
 use tracing::error;
 
 use self::error_code::FirstError;
 use self::reply::{Pending, Reply};
 use self::session::{Context, Session};
-use self::table::Access;
 use self::throttle::{Charge, ThrottleTime};
 use klamm_base::disk;
 use klamm_protocol::ApiRequest;
-use klamm_protocol::header::{self, RequestHeader};
+use klamm_protocol::header::RequestHeader;
 use klamm_protocol::outbox::Outbox;
 
 /// The result of handling a request.
@@ -70,101 +74,7 @@ pub struct Answered {
     pub mute: Duration,
 }
 
-/// A request whose API is known.
-pub struct Dispatched {
-    /// Index of the API in the table.
-    pub row: usize,
-    pub version: i16,
-    pub handled: Handled,
-}
-
-/// How long a request waits until this broker has joined its cluster.
-const JOIN_PATIENCE: Duration = Duration::from_secs(5);
-
-/// Handles a request frame up to the end of the ordered phase. A response that is ready immediately
-/// is written to `outbox`. Returns an error if the frame has no known API or version; the
-/// connection must then be closed.
-pub fn dispatch(
-    session: &Arc<Session>,
-    mut frame: Bytes,
-    outbox: &mut Outbox,
-) -> Result<Dispatched, String> {
-    if !session.login.is_free()
-        && let Some(dispatched) = authentication::admit(session, &frame)?
-    {
-        return Ok(dispatched);
-    }
-    let Some(requested) = header::peek(&frame) else {
-        return Err("a request of fewer than four bytes".into());
-    };
-    // A node that is joining has no id yet, and nothing to say to members.
-    let is_member = session.node().is_some_and(|node| node.id >= 0);
-    let is_allowed = |row: &usize| table::APIS[*row].access != Access::Nodes || is_member;
-    let Some(row) = table::place(requested.key).filter(is_allowed) else {
-        return Err(format!("unknown api key {}", requested.key));
-    };
-    let api = &table::APIS[row];
-    let has_joined = session.broker.joined.is_set();
-    if has_joined && !is_member && session.has_outdated_tls() {
-        return Err("the TLS settings have changed since the handshake".into());
-    }
-    if !has_joined && api.access == Access::Clients && api.key != table::API_VERSIONS && !is_member
-    {
-        return Ok(Dispatched {
-            row,
-            version: requested.version,
-            handled: hold(session.clone(), frame),
-        });
-    }
-    let supported = (api.min..=api.max).contains(&requested.version);
-    if !supported && api.key != table::API_VERSIONS {
-        return Err(format!(
-            "{} version {} is not supported",
-            api.name, requested.version
-        ));
-    }
-    // A client newer than this broker learns the supported versions from a response in version 0
-    // (KIP-511). The body of its request is ignored.
-    let flexible = (api.header_version)(if supported { requested.version } else { 0 }) >= 2;
-    let handled = match header::take(&mut frame, flexible && supported) {
-        Ok(header) if supported => {
-            session.set_client_id(header.client_id.as_deref());
-            (api.handle)(session, &header, frame, outbox)
-        }
-        Ok(header) => cluster::api_versions::unsupported_version(session, &header, outbox),
-        Err(e) => Handled::Close(format!("{}: {e}", api.name)),
-    };
-    Ok(Dispatched {
-        row,
-        version: requested.version,
-        handled,
-    })
-}
-
-/// Holds a client's request until this broker has joined its cluster, which takes a moment after a
-/// restart. If it takes longer, the connection is closed, so that the client tries another broker.
-/// Closing it at once would make some clients believe that they must authenticate.
-fn hold(session: Arc<Session>, frame: Bytes) -> Handled {
-    let future = Box::pin(async move {
-        let joined = session.broker.joined.wait();
-        if timeout(JOIN_PATIENCE, joined).await.is_err() {
-            return Err("this broker has not joined its cluster yet".into());
-        }
-        let mut outbox = Outbox::default();
-        match dispatch(&session, frame, &mut outbox)?.handled {
-            Handled::Done(answered) => Ok((outbox, answered)),
-            Handled::Waiting { future, .. } => future.await,
-            Handled::Close(reason) => Err(reason),
-        }
-    });
-    Handled::Waiting {
-        future,
-        alone: true,
-    }
-}
-
-/// A request that klamm serves. The table implements it for each row, so that requests from other
-/// places than frames reach the same handler.
+/// A request that klamm serves. Each row of the table implements it.
 pub trait Served:
     ApiRequest<Response: HeaderVersion + FirstError + ThrottleTime + Send + 'static>
 {

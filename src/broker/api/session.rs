@@ -9,8 +9,8 @@ use kafka_protocol::protocol::StrBytes;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-use super::authentication::Login;
 use super::isolated::SentAway;
+use super::login::Login;
 use super::rejected_batches::RejectedBatches;
 use crate::Broker;
 use crate::cluster_view::endpoints::reached_at;

@@ -4,37 +4,33 @@
 //! An API or version is listed only if all of its features work. Rows are in the order of Kafka's
 //! api keys.
 
-use std::sync::Arc;
-
-use bytes::Bytes;
-use kafka_protocol::messages::*;
 use kafka_protocol::protocol::HeaderVersion;
 
-use super::reply::Reply;
-use super::session::{Context, Session};
-use super::{
-    Handled, Served, access, cluster, config, data, group, peer, run, share, topic, transaction,
-};
+use self::requests::*;
 use klamm_base::metadata::access::AclOperation;
 use klamm_protocol::ApiRequest;
-use klamm_protocol::agreement::{CompareNodesRequest, CompareTransactionsRequest};
-use klamm_protocol::header::RequestHeader;
-use klamm_protocol::node_state::DescribeNodeRequest;
-use klamm_protocol::outbox::Outbox;
-use klamm_protocol::peer::{
-    ForwardRequest, JoinClusterRequest, JoinTokenRequest, PeerHelloRequest, PeerProofRequest,
-    QuorumMessageRequest,
-};
-use klamm_protocol::repair::ReadReplicaRequest;
-use klamm_protocol::share::{
-    DescribeShareGroupOffsetsRequest, ShareAcknowledgeRequest, ShareFetchRequest,
-};
-use klamm_protocol::share_state::{
-    DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
-    ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
-};
-use klamm_protocol::streams::{StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest};
-use klamm_protocol::supplement::WriteTxnMarkersRequest;
+
+/// The types that the rows name.
+pub(super) mod requests {
+    pub use kafka_protocol::messages::*;
+
+    pub use klamm_protocol::agreement::{CompareNodesRequest, CompareTransactionsRequest};
+    pub use klamm_protocol::node_state::DescribeNodeRequest;
+    pub use klamm_protocol::peer::{
+        ForwardRequest, JoinClusterRequest, JoinTokenRequest, PeerHelloRequest, PeerProofRequest,
+        QuorumMessageRequest,
+    };
+    pub use klamm_protocol::repair::ReadReplicaRequest;
+    pub use klamm_protocol::share::{
+        DescribeShareGroupOffsetsRequest, ShareAcknowledgeRequest, ShareFetchRequest,
+    };
+    pub use klamm_protocol::share_state::{
+        DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
+        ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
+    };
+    pub use klamm_protocol::streams::{StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest};
+    pub use klamm_protocol::supplement::WriteTxnMarkersRequest;
+}
 
 pub const API_VERSIONS: i16 = 18;
 
@@ -51,8 +47,6 @@ pub enum Access {
     Nodes,
 }
 
-type Handle = fn(&Arc<Session>, &RequestHeader, Bytes, &mut Outbox) -> Handled;
-
 pub struct Api {
     pub key: i16,
     pub name: &'static str,
@@ -63,11 +57,109 @@ pub struct Api {
     pub advertised_min: i16,
     pub access: Access,
     /// Clients need one of these rights on the cluster. Empty if the API needs none, or only for some
-    /// requests. [`Context::check_api`] checks it.
+    /// requests. `Context::check_api` checks it.
     pub needs: &'static [AclOperation],
     pub header_version: fn(i16) -> i16,
-    pub handle: Handle,
 }
+
+/// Calls `$then!` with all rows. [`dispatch`](super::dispatch) takes the handlers from them, so that
+/// handlers can read this table without a circle of imports.
+macro_rules! each_api {
+    ($then:ident) => { $then! {
+        Produce(ProduceRequest) 3..=13 => data::produce [advertised from 0];
+        Fetch(FetchRequest) 4..=18 => data::fetch [slices: data::fetch::each_slice];
+        ListOffsets(ListOffsetsRequest) 1..=11 => data::list_offsets;
+        Metadata(MetadataRequest) 0..=13 => cluster::metadata;
+        OffsetCommit(OffsetCommitRequest) 2..=10 => group::offset_commit;
+        OffsetFetch(OffsetFetchRequest) 1..=10 => group::offset_fetch;
+        FindCoordinator(FindCoordinatorRequest) 0..=6 => group::find_coordinator;
+        JoinGroup(JoinGroupRequest) 0..=9 => group::join_group;
+        Heartbeat(HeartbeatRequest) 0..=4 => group::heartbeat;
+        LeaveGroup(LeaveGroupRequest) 0..=5 => group::leave_group;
+        SyncGroup(SyncGroupRequest) 0..=5 => group::sync_group;
+        DescribeGroups(DescribeGroupsRequest) 0..=6 => group::describe_groups;
+        ListGroups(ListGroupsRequest) 0..=5 => group::list_groups;
+        SaslHandshake(SaslHandshakeRequest) 0..=1 => access::sasl_handshake;
+        ApiVersions(ApiVersionsRequest) 0..=4 => cluster::api_versions;
+        CreateTopics(CreateTopicsRequest) 2..=7 => topic::create_topics;
+        DeleteTopics(DeleteTopicsRequest) 1..=6 => topic::delete_topics;
+        DeleteRecords(DeleteRecordsRequest) 0..=2 => data::delete_records;
+        InitProducerId(InitProducerIdRequest) 0..=5 => transaction::init_producer_id;
+        OffsetForLeaderEpoch(OffsetForLeaderEpochRequest) 2..=4 => data::offset_for_leader_epoch;
+        AddPartitionsToTxn(AddPartitionsToTxnRequest) 0..=5 => transaction::add_partitions_to_txn;
+        AddOffsetsToTxn(AddOffsetsToTxnRequest) 0..=4 => transaction::add_offsets_to_txn;
+        EndTxn(EndTxnRequest) 0..=5 => transaction::end_txn;
+        WriteTxnMarkers(WriteTxnMarkersRequest) 1..=2 => transaction::write_txn_markers [needs Alter | ClusterAction];
+        TxnOffsetCommit(TxnOffsetCommitRequest) 0..=5 => transaction::txn_offset_commit;
+        DescribeAcls(DescribeAclsRequest) 1..=3 => access::describe_acls [needs Describe];
+        CreateAcls(CreateAclsRequest) 1..=3 => access::create_acls [needs Alter];
+        DeleteAcls(DeleteAclsRequest) 1..=3 => access::delete_acls [needs Alter];
+        DescribeConfigs(DescribeConfigsRequest) 1..=4 => config::describe_configs;
+        AlterConfigs(AlterConfigsRequest) 0..=2 => config::alter_configs;
+        DescribeLogDirs(DescribeLogDirsRequest) 1..=5 => cluster::describe_log_dirs [needs Describe];
+        SaslAuthenticate(SaslAuthenticateRequest) 0..=2 => access::sasl_authenticate;
+        CreatePartitions(CreatePartitionsRequest) 0..=3 => topic::create_partitions;
+        CreateDelegationToken(CreateDelegationTokenRequest) 1..=3 => access::create_delegation_token;
+        RenewDelegationToken(RenewDelegationTokenRequest) 1..=2 => access::renew_delegation_token;
+        ExpireDelegationToken(ExpireDelegationTokenRequest) 1..=2 => access::expire_delegation_token;
+        DescribeDelegationToken(DescribeDelegationTokenRequest) 1..=3 => access::describe_delegation_token;
+        DeleteGroups(DeleteGroupsRequest) 0..=2 => group::delete_groups;
+        ElectLeaders(ElectLeadersRequest) 0..=2 => topic::elect_leaders [needs Alter];
+        IncrementalAlterConfigs(IncrementalAlterConfigsRequest) 0..=1 => config::incremental_alter_configs;
+        AlterPartitionReassignments(AlterPartitionReassignmentsRequest) 0..=1 => topic::alter_partition_reassignments [needs Alter];
+        ListPartitionReassignments(ListPartitionReassignmentsRequest) 0..=0 => topic::list_partition_reassignments [needs Describe];
+        OffsetDelete(OffsetDeleteRequest) 0..=0 => group::offset_delete;
+        DescribeClientQuotas(DescribeClientQuotasRequest) 0..=1 => access::describe_client_quotas [needs DescribeConfigs];
+        AlterClientQuotas(AlterClientQuotasRequest) 0..=1 => access::alter_client_quotas [needs AlterConfigs];
+        DescribeUserScramCredentials(DescribeUserScramCredentialsRequest) 0..=0 => access::describe_user_scram_credentials [needs Describe];
+        AlterUserScramCredentials(AlterUserScramCredentialsRequest) 0..=0 => access::alter_user_scram_credentials [needs Alter];
+        DescribeQuorum(DescribeQuorumRequest) 0..=2 => cluster::describe_quorum [needs Describe];
+        UpdateFeatures(UpdateFeaturesRequest) 0..=2 => cluster::update_features [needs Alter];
+        DescribeCluster(DescribeClusterRequest) 0..=2 => cluster::describe_cluster;
+        DescribeProducers(DescribeProducersRequest) 0..=0 => data::describe_producers;
+        UnregisterBroker(UnregisterBrokerRequest) 0..=0 => cluster::unregister_broker [needs Alter];
+        DescribeTransactions(DescribeTransactionsRequest) 0..=0 => transaction::describe_transactions;
+        ListTransactions(ListTransactionsRequest) 0..=2 => transaction::list_transactions;
+        ConsumerGroupHeartbeat(ConsumerGroupHeartbeatRequest) 0..=1 => group::consumer_group_heartbeat;
+        ConsumerGroupDescribe(ConsumerGroupDescribeRequest) 0..=1 => group::consumer_group_describe;
+        GetTelemetrySubscriptions(GetTelemetrySubscriptionsRequest) 0..=0 => cluster::get_telemetry_subscriptions;
+        PushTelemetry(PushTelemetryRequest) 0..=0 => cluster::push_telemetry;
+        ListConfigResources(ListConfigResourcesRequest) 0..=1 => config::list_config_resources [needs DescribeConfigs];
+        DescribeTopicPartitions(DescribeTopicPartitionsRequest) 0..=0 => topic::describe_topic_partitions;
+        ShareGroupHeartbeat(ShareGroupHeartbeatRequest) 1..=1 => share::heartbeat;
+        ShareGroupDescribe(ShareGroupDescribeRequest) 1..=1 => share::describe;
+        ShareFetch(ShareFetchRequest) 1..=2 => share::fetch [slices: share::fetch::each_slice];
+        ShareAcknowledge(ShareAcknowledgeRequest) 1..=2 => share::acknowledge;
+        InitializeShareGroupState(InitializeShareGroupStateRequest) 0..=0 => share::state [needs ClusterAction];
+        ReadShareGroupState(ReadShareGroupStateRequest) 0..=0 => share::state [needs ClusterAction];
+        WriteShareGroupState(WriteShareGroupStateRequest) 0..=1 => share::state [needs ClusterAction];
+        DeleteShareGroupState(DeleteShareGroupStateRequest) 0..=0 => share::state [needs ClusterAction];
+        ReadShareGroupStateSummary(ReadShareGroupStateSummaryRequest) 0..=1 => share::state [needs ClusterAction];
+        StreamsGroupHeartbeat(StreamsGroupHeartbeatRequest) 0..=1 => group::streams_group_heartbeat;
+        StreamsGroupDescribe(StreamsGroupDescribeRequest) 0..=0 => group::streams_group_describe;
+        DescribeShareGroupOffsets(DescribeShareGroupOffsetsRequest) 0..=1 => share::describe_offsets;
+        AlterShareGroupOffsets(AlterShareGroupOffsetsRequest) 0..=0 => share::alter_offsets;
+        DeleteShareGroupOffsets(DeleteShareGroupOffsetsRequest) 0..=0 => share::delete_offsets;
+        PeerHello(PeerHelloRequest) 0..=0 => peer::hello [access: Strangers];
+        PeerProof(PeerProofRequest) 0..=0 => peer::proof [access: Strangers];
+        JoinCluster(JoinClusterRequest) 0..=0 => peer::join [access: Strangers];
+        QuorumMessage(QuorumMessageRequest) 0..=0 => peer::quorum_message [access: Nodes];
+        Forward(ForwardRequest) 0..=0 => peer::forward [access: Nodes];
+        JoinToken(JoinTokenRequest) 0..=0 => peer::join_token [access: Strangers];
+        CompareNodes(CompareNodesRequest) 0..=0 => peer::compare_nodes [access: Nodes];
+        ReadReplica(ReadReplicaRequest) 0..=0 => peer::read_replica [access: Nodes];
+        DescribeNode(DescribeNodeRequest) 0..=0 => cluster::describe_node [access: Commands] [needs Describe];
+        CompareTransactions(CompareTransactionsRequest) 0..=0 => transaction::compare_transactions [access: Nodes];
+    } };
+}
+pub(super) use each_api;
+
+macro_rules! first {
+    ($first:expr $(, $rest:expr)*) => {
+        $first
+    };
+}
+pub(super) use first;
 
 macro_rules! apis {
     ($( $name:ident($request:ident) $min:literal ..= $max:literal => $($module:ident)::+ $([advertised from $from:literal])? $([access: $access:ident])? $([needs $($needs:ident)|+])? $([slices: $each_slice:path])? ; )*) => {
@@ -81,113 +173,11 @@ macro_rules! apis {
             access: first!($(Access::$access,)? Access::Clients),
             needs: &[$($(AclOperation::$needs),+)?],
             header_version: <$request as HeaderVersion>::header_version,
-            handle: run::<$request>,
         } ),*];
-
-        $( impl Served for $request {
-            fn handle(self, context: &Context) -> Reply<Self::Response> {
-                $($module)::+::handle(context, self)
-            }
-
-            fn each_slice(response: &Self::Response, visit: &mut dyn FnMut(&Bytes)) {
-                first!($($each_slice,)? |_: &Self::Response, _: &mut dyn FnMut(&Bytes)| {})(response, visit)
-            }
-        } )*
     };
 }
 
-macro_rules! first {
-    ($first:expr $(, $rest:expr)*) => {
-        $first
-    };
-}
-
-apis! {
-    Produce(ProduceRequest) 3..=13 => data::produce [advertised from 0];
-    Fetch(FetchRequest) 4..=18 => data::fetch [slices: data::fetch::each_slice];
-    ListOffsets(ListOffsetsRequest) 1..=11 => data::list_offsets;
-    Metadata(MetadataRequest) 0..=13 => cluster::metadata;
-    OffsetCommit(OffsetCommitRequest) 2..=10 => group::offset_commit;
-    OffsetFetch(OffsetFetchRequest) 1..=10 => group::offset_fetch;
-    FindCoordinator(FindCoordinatorRequest) 0..=6 => group::find_coordinator;
-    JoinGroup(JoinGroupRequest) 0..=9 => group::join_group;
-    Heartbeat(HeartbeatRequest) 0..=4 => group::heartbeat;
-    LeaveGroup(LeaveGroupRequest) 0..=5 => group::leave_group;
-    SyncGroup(SyncGroupRequest) 0..=5 => group::sync_group;
-    DescribeGroups(DescribeGroupsRequest) 0..=6 => group::describe_groups;
-    ListGroups(ListGroupsRequest) 0..=5 => group::list_groups;
-    SaslHandshake(SaslHandshakeRequest) 0..=1 => access::sasl_handshake;
-    ApiVersions(ApiVersionsRequest) 0..=4 => cluster::api_versions;
-    CreateTopics(CreateTopicsRequest) 2..=7 => topic::create_topics;
-    DeleteTopics(DeleteTopicsRequest) 1..=6 => topic::delete_topics;
-    DeleteRecords(DeleteRecordsRequest) 0..=2 => data::delete_records;
-    InitProducerId(InitProducerIdRequest) 0..=5 => transaction::init_producer_id;
-    OffsetForLeaderEpoch(OffsetForLeaderEpochRequest) 2..=4 => data::offset_for_leader_epoch;
-    AddPartitionsToTxn(AddPartitionsToTxnRequest) 0..=5 => transaction::add_partitions_to_txn;
-    AddOffsetsToTxn(AddOffsetsToTxnRequest) 0..=4 => transaction::add_offsets_to_txn;
-    EndTxn(EndTxnRequest) 0..=5 => transaction::end_txn;
-    WriteTxnMarkers(WriteTxnMarkersRequest) 1..=2 => transaction::write_txn_markers [needs Alter | ClusterAction];
-    TxnOffsetCommit(TxnOffsetCommitRequest) 0..=5 => transaction::txn_offset_commit;
-    DescribeAcls(DescribeAclsRequest) 1..=3 => access::describe_acls [needs Describe];
-    CreateAcls(CreateAclsRequest) 1..=3 => access::create_acls [needs Alter];
-    DeleteAcls(DeleteAclsRequest) 1..=3 => access::delete_acls [needs Alter];
-    DescribeConfigs(DescribeConfigsRequest) 1..=4 => config::describe_configs;
-    AlterConfigs(AlterConfigsRequest) 0..=2 => config::alter_configs;
-    DescribeLogDirs(DescribeLogDirsRequest) 1..=5 => cluster::describe_log_dirs [needs Describe];
-    SaslAuthenticate(SaslAuthenticateRequest) 0..=2 => access::sasl_authenticate;
-    CreatePartitions(CreatePartitionsRequest) 0..=3 => topic::create_partitions;
-    CreateDelegationToken(CreateDelegationTokenRequest) 1..=3 => access::create_delegation_token;
-    RenewDelegationToken(RenewDelegationTokenRequest) 1..=2 => access::renew_delegation_token;
-    ExpireDelegationToken(ExpireDelegationTokenRequest) 1..=2 => access::expire_delegation_token;
-    DescribeDelegationToken(DescribeDelegationTokenRequest) 1..=3 => access::describe_delegation_token;
-    DeleteGroups(DeleteGroupsRequest) 0..=2 => group::delete_groups;
-    ElectLeaders(ElectLeadersRequest) 0..=2 => topic::elect_leaders [needs Alter];
-    IncrementalAlterConfigs(IncrementalAlterConfigsRequest) 0..=1 => config::incremental_alter_configs;
-    AlterPartitionReassignments(AlterPartitionReassignmentsRequest) 0..=1 => topic::alter_partition_reassignments [needs Alter];
-    ListPartitionReassignments(ListPartitionReassignmentsRequest) 0..=0 => topic::list_partition_reassignments [needs Describe];
-    OffsetDelete(OffsetDeleteRequest) 0..=0 => group::offset_delete;
-    DescribeClientQuotas(DescribeClientQuotasRequest) 0..=1 => access::describe_client_quotas [needs DescribeConfigs];
-    AlterClientQuotas(AlterClientQuotasRequest) 0..=1 => access::alter_client_quotas [needs AlterConfigs];
-    DescribeUserScramCredentials(DescribeUserScramCredentialsRequest) 0..=0 => access::describe_user_scram_credentials [needs Describe];
-    AlterUserScramCredentials(AlterUserScramCredentialsRequest) 0..=0 => access::alter_user_scram_credentials [needs Alter];
-    DescribeQuorum(DescribeQuorumRequest) 0..=2 => cluster::describe_quorum [needs Describe];
-    UpdateFeatures(UpdateFeaturesRequest) 0..=2 => cluster::update_features [needs Alter];
-    DescribeCluster(DescribeClusterRequest) 0..=2 => cluster::describe_cluster;
-    DescribeProducers(DescribeProducersRequest) 0..=0 => data::describe_producers;
-    UnregisterBroker(UnregisterBrokerRequest) 0..=0 => cluster::unregister_broker [needs Alter];
-    DescribeTransactions(DescribeTransactionsRequest) 0..=0 => transaction::describe_transactions;
-    ListTransactions(ListTransactionsRequest) 0..=2 => transaction::list_transactions;
-    ConsumerGroupHeartbeat(ConsumerGroupHeartbeatRequest) 0..=1 => group::consumer_group_heartbeat;
-    ConsumerGroupDescribe(ConsumerGroupDescribeRequest) 0..=1 => group::consumer_group_describe;
-    GetTelemetrySubscriptions(GetTelemetrySubscriptionsRequest) 0..=0 => cluster::get_telemetry_subscriptions;
-    PushTelemetry(PushTelemetryRequest) 0..=0 => cluster::push_telemetry;
-    ListConfigResources(ListConfigResourcesRequest) 0..=1 => config::list_config_resources [needs DescribeConfigs];
-    DescribeTopicPartitions(DescribeTopicPartitionsRequest) 0..=0 => topic::describe_topic_partitions;
-    ShareGroupHeartbeat(ShareGroupHeartbeatRequest) 1..=1 => share::heartbeat;
-    ShareGroupDescribe(ShareGroupDescribeRequest) 1..=1 => share::describe;
-    ShareFetch(ShareFetchRequest) 1..=2 => share::fetch [slices: share::fetch::each_slice];
-    ShareAcknowledge(ShareAcknowledgeRequest) 1..=2 => share::acknowledge;
-    InitializeShareGroupState(InitializeShareGroupStateRequest) 0..=0 => share::state [needs ClusterAction];
-    ReadShareGroupState(ReadShareGroupStateRequest) 0..=0 => share::state [needs ClusterAction];
-    WriteShareGroupState(WriteShareGroupStateRequest) 0..=1 => share::state [needs ClusterAction];
-    DeleteShareGroupState(DeleteShareGroupStateRequest) 0..=0 => share::state [needs ClusterAction];
-    ReadShareGroupStateSummary(ReadShareGroupStateSummaryRequest) 0..=1 => share::state [needs ClusterAction];
-    StreamsGroupHeartbeat(StreamsGroupHeartbeatRequest) 0..=1 => group::streams_group_heartbeat;
-    StreamsGroupDescribe(StreamsGroupDescribeRequest) 0..=0 => group::streams_group_describe;
-    DescribeShareGroupOffsets(DescribeShareGroupOffsetsRequest) 0..=1 => share::describe_offsets;
-    AlterShareGroupOffsets(AlterShareGroupOffsetsRequest) 0..=0 => share::alter_offsets;
-    DeleteShareGroupOffsets(DeleteShareGroupOffsetsRequest) 0..=0 => share::delete_offsets;
-    PeerHello(PeerHelloRequest) 0..=0 => peer::hello [access: Strangers];
-    PeerProof(PeerProofRequest) 0..=0 => peer::proof [access: Strangers];
-    JoinCluster(JoinClusterRequest) 0..=0 => peer::join [access: Strangers];
-    QuorumMessage(QuorumMessageRequest) 0..=0 => peer::quorum_message [access: Nodes];
-    Forward(ForwardRequest) 0..=0 => peer::forward [access: Nodes];
-    JoinToken(JoinTokenRequest) 0..=0 => peer::join_token [access: Strangers];
-    CompareNodes(CompareNodesRequest) 0..=0 => peer::compare_nodes [access: Nodes];
-    ReadReplica(ReadReplicaRequest) 0..=0 => peer::read_replica [access: Nodes];
-    DescribeNode(DescribeNodeRequest) 0..=0 => cluster::describe_node [access: Commands] [needs Describe];
-    CompareTransactions(CompareTransactionsRequest) 0..=0 => transaction::compare_transactions [access: Nodes];
-}
+each_api!(apis);
 
 /// The APIs for clients, which ApiVersions lists.
 pub fn for_clients() -> impl Iterator<Item = &'static Api> {

@@ -19,13 +19,12 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use uuid::Uuid;
 
 use super::current_config::overrides;
-use super::topics::{
-    CONSUMER_OFFSETS, INTERNAL, SHARE_GROUP_STATE, TRANSACTION_STATE, is_internal,
-};
+use super::topics::{INTERNAL, is_internal};
 use crate::Broker;
 use crate::groups::group_config;
 use crate::transactions::markers;
 use crate::transactions::transaction_config;
+use klamm_base::coordinator_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
 use klamm_base::ids::TopicId;
 use klamm_base::metadata::{
     MetadataDelta, MetadataImage, ResourceType, TRANSACTION_VERSION, TopicImage,
@@ -86,7 +85,7 @@ pub fn retry(broker: &Arc<Broker>) {
     if broker.replicas.unhosted().is_empty() {
         return;
     }
-    let _alone = broker.following.lock();
+    let _alone = broker.publishing.lock();
     let image = broker.metadata.image();
     for id in broker.replicas.unhosted() {
         // Excludes partitions that may have had a log before the start; they are hosted without
@@ -98,7 +97,7 @@ pub fn retry(broker: &Arc<Broker>) {
 /// Applies a change; `is_new` means that everything it creates is newer than the start of this
 /// broker.
 pub fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
-    let _alone = broker.following.lock();
+    let _alone = broker.publishing.lock();
     let MetadataChange { old, new, delta } = change;
     broker
         .failovers
@@ -166,6 +165,7 @@ pub fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
     if configured || transaction_version != old.feature_level(TRANSACTION_VERSION) {
         broker
             .transactions
+            .coordinator
             .reconfigure(transaction_config(&broker.config(), transaction_version));
     }
     let mut touched: Vec<TopicId> = delta.topics.keys().copied().collect();
@@ -205,7 +205,10 @@ pub fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
         broker.complete_agreement(new);
     }
     broker.metadata.show(new.clone());
-    broker.isr_changes.follow(&broker.replicas, delta);
+    broker
+        .replication
+        .isr_changes
+        .follow(&broker.replicas, delta);
     // From here on, OffsetCommit rejects the topics. Commits that still arrive, for example from an
     // open transaction, carry the topic id and do not apply to a new topic of that name.
     if !deleted.is_empty() {
@@ -237,6 +240,7 @@ fn follow_topic(
         if let Some(hosted) = broker.replicas.topic_by_id(id) {
             broker
                 .replication
+                .following
                 .follow(broker.id, topic, &hosted.config());
         }
         match &*topic.name {
@@ -251,12 +255,12 @@ fn follow_topic(
         return None;
     }
     let gone = old.topic_by_id(id)?;
-    broker.replication.forget(id);
+    broker.replication.following.forget(id);
     broker.replicas.delete(id, now);
     for partition in 0..gone.partitions.len() as i32 {
         match &*gone.name {
             CONSUMER_OFFSETS => broker.groups.on_resigned(partition, None),
-            TRANSACTION_STATE => broker.transactions.on_resigned(partition, None),
+            TRANSACTION_STATE => broker.transactions.coordinator.on_resigned(partition, None),
             SHARE_GROUP_STATE => broker.shares.coordinator.on_resigned(partition, None),
             _ => break,
         }
@@ -324,9 +328,10 @@ fn follow_share_topic(broker: &Broker, topic: &TopicImage, applied: Applied) {
 fn follow_transaction_topic(broker: &Arc<Broker>, topic: &TopicImage, applied: Applied) {
     broker
         .transactions
+        .coordinator
         .set_partitions(topic.partitions.len() as i32);
     for partition in applied.resigned {
-        broker.transactions.on_resigned(
+        broker.transactions.coordinator.on_resigned(
             partition,
             topic.partition(partition).map(|p| p.leader_epoch),
         );
@@ -335,11 +340,11 @@ fn follow_transaction_topic(broker: &Arc<Broker>, topic: &TopicImage, applied: A
         let Some(partition) = broker.replicas.partition(&topic.name, number) else {
             continue;
         };
-        if let Some(shard) =
-            broker
-                .transactions
-                .on_elected(number, leader_epoch, Arc::new(PartitionLog(partition)))
-        {
+        if let Some(shard) = broker.transactions.coordinator.on_elected(
+            number,
+            leader_epoch,
+            Arc::new(PartitionLog(partition)),
+        ) {
             tokio::spawn(markers::run(broker.clone(), shard));
         }
     }

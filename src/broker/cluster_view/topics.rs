@@ -12,7 +12,7 @@ use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_base::metadata::MetadataImage;
 use klamm_replica::partition::Partition;
 
-pub use klamm_base::coordinator_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
+use klamm_base::coordinator_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
 
 /// Topics that only coordinators write to (`Topic.INTERNAL_TOPICS`).
 pub(super) const INTERNAL: &[&str] = &[CONSUMER_OFFSETS, TRANSACTION_STATE, SHARE_GROUP_STATE];

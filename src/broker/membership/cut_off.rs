@@ -26,7 +26,7 @@ impl Broker {
     }
 
     fn has_session_expired(&self) -> bool {
-        self.clock.mono() >= *self.session_until.lock()
+        self.clock.mono() >= *self.membership.session_until.lock()
     }
 
     /// Waits for the answer of a transaction coordinator. Fails with NOT_COORDINATOR when this node is

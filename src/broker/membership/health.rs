@@ -101,7 +101,7 @@ pub fn events(broker: &Broker) -> Vec<(&'static str, Concern)> {
         );
     }
     let strays = broker.replicas.strays();
-    if broker.joined.is_set() && !strays.is_empty() {
+    if broker.membership.joined.is_set() && !strays.is_empty() {
         let paths = named(strays.iter().map(|path| path.display().to_string()));
         add(
             "stray-log",

@@ -89,7 +89,7 @@ pub async fn join(broker: &Broker, registration: &Registration) -> Result<i64, A
         if is_registered && become_unfenced(broker, epoch).await {
             broker.catch_up().await;
             check_protection()?;
-            broker.joined.set();
+            broker.membership.joined.set();
             return Ok(epoch);
         }
         // A request of the previous process can arrive after that of this one.
@@ -172,7 +172,7 @@ pub async fn keep_alive(broker: Arc<Broker>, epoch: i64, stop: CancellationToken
             () = sleep(interval(&broker)) => {}
             _ = broker.metadata.wait_until(is_due) => {}
         }
-        let is_leaving = broker.leaving.lock().await;
+        let is_leaving = broker.membership.leaving.lock().await;
         if *is_leaving {
             return;
         }
@@ -256,7 +256,7 @@ async fn assign_directories(broker: &Broker, epoch: i64, assigned: &mut Option<A
 /// Returns shortly after the controller lets this broker go, or after half of `shutdown.timeout.ms`.
 /// Clients must be served until then: they learn the new leaders from this broker, too.
 pub async fn leave(broker: &Broker, epoch: i64) {
-    *broker.leaving.lock().await = true;
+    *broker.membership.leaving.lock().await = true;
     broker.controller.quorum().hand_over().await;
     let is_other = |b: &BrokerRegistration| b.id != broker.id && b.is_active();
     if !broker
@@ -360,9 +360,9 @@ struct Beat {
 /// Notes that the controller has accepted a heartbeat. After a gap, the broker may have been fenced and
 /// unfenced, so it must first learn what it still leads.
 async fn renew_session(broker: &Broker, sent: Mono) {
-    let has_gap = broker.clock.mono() >= *broker.session_until.lock();
+    let has_gap = broker.clock.mono() >= *broker.membership.session_until.lock();
     if !has_gap || timeout(interval(broker), broker.catch_up()).await.is_ok() {
-        *broker.session_until.lock() = sent + session_timeout(broker);
+        *broker.membership.session_until.lock() = sent + session_timeout(broker);
     }
 }
 

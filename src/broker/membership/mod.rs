@@ -6,3 +6,32 @@ pub mod cut_off;
 pub mod health;
 pub mod joined;
 pub mod lifecycle;
+
+use parking_lot::Mutex;
+
+use self::agreement::Agreement;
+use self::joined::Joined;
+use klamm_base::time::Mono;
+
+pub struct Membership {
+    pub agreement: Agreement,
+    /// Whether this broker has applied everything that was decided before it joined. Until then,
+    /// something it does not know may exist.
+    pub joined: Joined,
+    /// The controller does not fence this broker for its silence before this time.
+    session_until: Mutex<Mono>,
+    /// Whether this broker has begun its controlled shutdown. Locked during a heartbeat, so that none
+    /// overtakes another.
+    leaving: tokio::sync::Mutex<bool>,
+}
+
+impl Membership {
+    pub fn new(agreement: Agreement) -> Self {
+        Self {
+            agreement,
+            joined: Joined::default(),
+            session_until: Mutex::default(),
+            leaving: Default::default(),
+        }
+    }
+}

@@ -48,13 +48,13 @@ const LEAST_WAIT: Duration = Duration::from_millis(10);
 
 /// What this broker copies, from which leader.
 #[derive(Default)]
-pub struct Replication {
+pub struct Following {
     fetchers: Mutex<Fetchers>,
     /// A fetcher may need a task.
     changed: Notify,
 }
 
-impl Replication {
+impl Following {
     /// Follows the partitions of a topic that other brokers lead, and no others. Call it after the
     /// partitions have their new roles.
     pub fn follow(&self, broker_id: BrokerId, topic: &TopicImage, config: &TopicConfig) {
@@ -103,7 +103,7 @@ impl Replication {
 pub async fn run(broker: Arc<Broker>, epoch: i64, stop: CancellationToken) {
     let tasks = TaskTracker::new();
     while !stop.is_cancelled() {
-        let new = broker.replication.fetchers.lock().without_task();
+        let new = broker.replication.following.fetchers.lock().without_task();
         for (key, fetcher) in new {
             let task = Task {
                 broker: broker.clone(),
@@ -116,7 +116,7 @@ pub async fn run(broker: Arc<Broker>, epoch: i64, stop: CancellationToken) {
             let running = task.run(stop.clone());
             spawn_vital("replica-fetcher", tasks.track_future(running));
         }
-        let changed = broker.replication.changed.notified();
+        let changed = broker.replication.following.changed.notified();
         stop.run_until_cancelled(changed).await;
     }
     tasks.close();
@@ -181,7 +181,14 @@ impl Task {
     /// Whether no partitions are left. Later ones get another task.
     fn is_over(&self) -> bool {
         let is_empty = self.fetcher.lock().is_empty();
-        is_empty && self.broker.replication.fetchers.lock().retire(self.key)
+        is_empty
+            && self
+                .broker
+                .replication
+                .following
+                .fetchers
+                .lock()
+                .retire(self.key)
     }
 
     async fn send(&self, request: &FetchRequest) -> Result<Started<FetchRequest>, ClientError> {

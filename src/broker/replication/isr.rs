@@ -12,7 +12,7 @@ use klamm_replica::isr_changes::Requester;
 
 /// Runs until `stop`. `epoch` is this broker's epoch.
 pub async fn run(broker: Arc<Broker>, epoch: i64, stop: CancellationToken) {
-    let changes = &broker.isr_changes;
+    let changes = &broker.replication.isr_changes;
     let run = async {
         loop {
             let max_lag = broker.config().replication.replica_lag_time_max_ms.max(1) as u64;

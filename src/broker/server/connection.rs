@@ -30,9 +30,10 @@ use super::limits::{RequestMemory, Reserved};
 use super::measured::Measured;
 use super::stream::Stream;
 use super::turn::Turn;
+use crate::api::dispatch::{Dispatched, dispatch};
 use crate::api::reply::Pending;
 use crate::api::session::Session;
-use crate::api::{self, Answered, Dispatched, Handled};
+use crate::api::{Answered, Handled};
 use klamm_base::disk;
 use klamm_base::metrics::Exchange;
 use klamm_protocol::outbox::Outbox;
@@ -324,7 +325,7 @@ impl Connection {
                 row,
                 version,
                 handled: outcome,
-            } = api::dispatch(&self.session, frame, outbox).map_err(Closed::Refused)?;
+            } = dispatch(&self.session, frame, outbox).map_err(Closed::Refused)?;
             let response_bytes = outbox.len() - before;
             let exchange = Exchange {
                 version,

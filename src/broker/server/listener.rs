@@ -293,7 +293,7 @@ impl Listener {
             {
                 match purpose {
                     Purpose::Control => broker.controller.node_disconnected(id),
-                    Purpose::Pulse => broker.controller.quorum().disconnected(id).await,
+                    Purpose::QuorumHeartbeat => broker.controller.quorum().disconnected(id).await,
                     _ => {}
                 }
             }

@@ -20,9 +20,10 @@ use super::limits::Admission;
 use super::lobby::Waiting;
 use super::passage::Passage;
 use super::stream::Stream;
+use crate::api::Handled;
+use crate::api::dispatch::dispatch;
 use crate::api::session::Session;
 use crate::api::table::API_VERSIONS;
-use crate::api::{self, Handled};
 use klamm_network::peer::handshake::CLIENT_IDS;
 use klamm_protocol::frame::{self, Front, LENGTH_PREFIX};
 use klamm_protocol::outbox::Outbox;
@@ -153,7 +154,7 @@ async fn handshake(
             return Err(Closed::TooMany);
         }
         let mut outbox = Outbox::default();
-        let dispatched = api::dispatch(session, request, &mut outbox).map_err(Closed::Refused)?;
+        let dispatched = dispatch(session, request, &mut outbox).map_err(Closed::Refused)?;
         match dispatched.handled {
             Handled::Done(_) => {}
             Handled::Waiting { future, .. } => outbox = future.await.map_err(Closed::Refused)?.0,

@@ -31,13 +31,20 @@ impl Broker {
         self: &Arc<Self>,
         request: InitProducerId,
     ) -> Later<Result<Producer, Refused>> {
-        let answer = self.transactions.init_if_compared(request.clone());
+        let answer = self
+            .transactions
+            .coordinator
+            .init_if_compared(request.clone());
         let broker = self.clone();
         Box::pin(async move {
             match answer.await {
                 Err(Refused::NeedsComparison(producer_id)) => {
                     broker.compare_epoch(&request.id, producer_id).await;
-                    broker.transactions.init_producer_id(request).await
+                    broker
+                        .transactions
+                        .coordinator
+                        .init_producer_id(request)
+                        .await
                 }
                 answer => answer,
             }
@@ -64,7 +71,7 @@ impl Broker {
             },
             is_complete: epochs.len() == image.brokers().len(),
         };
-        self.transactions.compare(seen).await;
+        self.transactions.coordinator.compare(seen).await;
     }
 
     /// `None` if the node does not answer in time, or may not know the request.
@@ -92,7 +99,7 @@ impl Broker {
     ) -> CompareTransactionsResponse {
         let mut response = CompareTransactionsResponse::default();
         // Before the broker has joined, it may not have opened its partitions.
-        if !request.producer_ids.is_empty() && self.joined.is_set() {
+        if !request.producer_ids.is_empty() && self.membership.joined.is_set() {
             let (broker, ids) = (self.clone(), request.producer_ids.clone());
             let search = tokio::task::spawn_blocking(move || broker.highest_epochs(&ids));
             response.epochs = search.await.unwrap_or_default();
@@ -116,7 +123,7 @@ impl Broker {
             let partition = TopicPartition::new(open.topic.as_str(), open.partition);
             (open.producer_id, partition)
         });
-        let answers = self.transactions.will_end(open.collect());
+        let answers = self.transactions.coordinator.will_end(open.collect());
         answers.await
     }
 

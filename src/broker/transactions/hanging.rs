@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 use crate::Broker;
-use crate::cluster_view::topics::TRANSACTION_STATE;
+use klamm_base::coordinator_topics::TRANSACTION_STATE;
 use klamm_base::ids::{NO_LEADER, Offset, ProducerId, TimestampMs, TopicPartition};
 use klamm_base::time::millis;
 use klamm_base::topic_name::CLUSTER_METADATA_TOPIC;

@@ -14,14 +14,14 @@ use futures_util::FutureExt;
 
 use self::remote::Inclusion;
 use super::Broker;
-use super::cluster_view::topics::TRANSACTION_STATE;
 use klamm_base::ErrorCode;
 use klamm_base::config::BrokerConfig;
+use klamm_base::coordinator_topics::TRANSACTION_STATE;
 use klamm_base::crash_point::crash_point;
 use klamm_base::ids::{NO_LEADER, ProducerId, TopicPartition};
 use klamm_coordinator::shard::Producer;
 use klamm_coordinator::transaction::config::{EPOCH_BUMP_SINCE, TransactionConfig};
-use klamm_coordinator::transaction::coordinator::Later;
+use klamm_coordinator::transaction::coordinator::{Later, TransactionCoordinator};
 use klamm_coordinator::transaction::request::{AddPartitions, Refused, Verified};
 
 /// The settings in the units of the coordinator. `transaction_version` is the finalized feature
@@ -69,7 +69,7 @@ impl Broker {
         let producer = request.producer;
         let log = TopicPartition::new(
             TRANSACTION_STATE,
-            self.transactions.partition_for(&request.id),
+            self.transactions.coordinator.partition_for(&request.id),
         );
         let mut answer = match self.leader_of(&log) {
             Some(NO_LEADER) => Err(ErrorCode::CoordinatorNotAvailable),
@@ -79,7 +79,7 @@ impl Broker {
                     verify_only: !membership.adds(),
                 };
                 tokio::select! {
-                    answer = self.remote_coordinators.ask(&self.peers, coordinator, inclusion) => {
+                    answer = self.transactions.remote_coordinators.ask(&self.peers, coordinator, inclusion) => {
                         answer.flatten()
                     }
                     () = self.leader_changes(&log, Some(coordinator)) => {
@@ -122,7 +122,11 @@ impl Broker {
         membership: Membership,
     ) -> Result<Verified, ErrorCode> {
         if !membership.adds() {
-            return self.transactions.verify_partitions(request).await;
+            return self
+                .transactions
+                .coordinator
+                .verify_partitions(request)
+                .await;
         }
         let added = request.partitions.iter().cloned().map(|it| (it, None));
         let added = added.collect();
@@ -130,7 +134,7 @@ impl Broker {
             transaction_version: EPOCH_BUMP_SINCE,
             ..request
         };
-        let result = self.transactions.add_partitions(request).await;
+        let result = self.transactions.coordinator.add_partitions(request).await;
         crash_point("transaction-partitions-added");
         result.map(|()| added)
     }
@@ -158,5 +162,24 @@ impl Broker {
                 }
             }
         })
+    }
+}
+
+/// The parts of a broker that transactions use.
+pub struct Transactions {
+    pub coordinator: TransactionCoordinator,
+    producer_ids: producer_ids::ProducerIds,
+    remote_coordinators: remote::RemoteCoordinators,
+    remote_markers: markers::remote::RemoteMarkers,
+}
+
+impl Transactions {
+    pub fn new(coordinator: TransactionCoordinator) -> Self {
+        Self {
+            coordinator,
+            producer_ids: Default::default(),
+            remote_coordinators: remote::remote_coordinators(),
+            remote_markers: markers::remote::remote_markers(),
+        }
     }
 }

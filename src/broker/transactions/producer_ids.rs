@@ -24,7 +24,7 @@ impl Broker {
     /// A new producer id. Fails with the retriable COORDINATOR_NOT_AVAILABLE if no block is
     /// available.
     pub async fn next_producer_id(&self) -> Result<ProducerId, ErrorCode> {
-        let mut rest = self.producer_ids.rest.lock().await;
+        let mut rest = self.transactions.producer_ids.rest.lock().await;
         if rest.is_empty() {
             // A producer would keep this id in the cluster that this node may be about to join.
             if !self.is_intended_cluster().await {

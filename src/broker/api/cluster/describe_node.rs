@@ -17,7 +17,7 @@ pub fn handle(cx: &Context, _: DescribeNodeRequest) -> Reply<DescribeNodeRespons
     let mut identity = DescribeNodeResponse {
         node_id: broker.id,
         cluster_id: text(broker.replicas.logs.cluster_id()),
-        has_joined: broker.joined.is_set(),
+        has_joined: broker.membership.joined.is_set(),
         ..DescribeNodeResponse::default()
     };
     // The ACLs are not known before the node has joined.

@@ -11,7 +11,7 @@ use std::time::Duration;
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use tokio::time::{Instant, timeout_at};
 
-use super::fetch::{session_request, topic_responses};
+use super::fetch_messages::{session_request, topic_responses};
 use crate::Broker;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
@@ -38,9 +38,11 @@ pub fn handle(cx: &Context, request: FetchRequest) -> Reply<FetchResponse> {
         .clamp(0, broker.config().network.fetch_max_bytes) as usize;
     let max_wait = Duration::from_millis(request.max_wait_ms.max(0) as u64);
     let request = session_request(cx, request);
-    let started = broker
-        .follower_sessions
-        .start_fetch(from.id, purpose, request, || broker.random_i32());
+    let started =
+        broker
+            .replication
+            .follower_sessions
+            .start_fetch(from.id, purpose, request, || broker.random_i32());
     let fetch = match started {
         Ok(fetch) => Fetch {
             broker,
@@ -104,6 +106,7 @@ impl Fetch {
             .fetch
             .read(replicas, self.from, self.max_bytes, all_offsets);
         self.broker
+            .replication
             .isr_changes
             .add(std::mem::take(&mut read.joinable));
         read

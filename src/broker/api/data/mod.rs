@@ -4,6 +4,7 @@ pub mod delete_records;
 mod denied_fetch;
 pub mod describe_producers;
 pub mod fetch;
+mod fetch_messages;
 mod follower_fetch;
 pub mod list_offsets;
 pub mod offset_for_leader_epoch;

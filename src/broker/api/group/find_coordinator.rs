@@ -16,8 +16,8 @@ use crate::api::isolated::ASK_ANOTHER_NODE;
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
 use crate::cluster_view::endpoints::Reachable;
-use crate::cluster_view::topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
 use klamm_base::ErrorCode;
+use klamm_base::coordinator_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
 use klamm_base::ids::NO_LEADER;
 use klamm_base::metadata::access::AclOperation::{ClusterAction, Describe};
 use klamm_base::metadata::access::AclResourceType::{Group, TransactionalId};
@@ -143,7 +143,7 @@ fn coordinator(session: &Session, topic: &str, key: &str) -> Option<Reachable> {
     let broker = &session.broker;
     let image = broker.metadata.image();
     let number = match topic {
-        TRANSACTION_STATE => broker.transactions.partition_for(key),
+        TRANSACTION_STATE => broker.transactions.coordinator.partition_for(key),
         SHARE_GROUP_STATE => broker.shares.coordinator.partition_for(key),
         _ => broker.groups.partition_for(key),
     };

@@ -12,8 +12,8 @@ use kafka_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use super::fenced_since;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::cluster_view::topics::CONSUMER_OFFSETS;
 use klamm_base::ErrorCode;
+use klamm_base::coordinator_topics::CONSUMER_OFFSETS;
 use klamm_base::ids::TopicPartition;
 use klamm_base::metadata::access::AclOperation::{Read, Write};
 use klamm_base::metadata::access::AclResourceType::{Group, TransactionalId};
@@ -41,15 +41,18 @@ pub fn handle(cx: &Context, request: AddOffsetsToTxnRequest) -> Reply<AddOffsets
         CONSUMER_OFFSETS,
         broker.groups.partition_for(&request.group_id),
     );
-    let added = broker.transactions.add_partitions(AddPartitions {
-        id: request.transactional_id.0,
-        producer: Producer {
-            id: request.producer_id.0,
-            epoch: request.producer_epoch,
-        },
-        partitions: BTreeSet::from([partition]),
-        transaction_version: 0,
-    });
+    let added = broker
+        .transactions
+        .coordinator
+        .add_partitions(AddPartitions {
+            id: request.transactional_id.0,
+            producer: Producer {
+                id: request.producer_id.0,
+                epoch: request.producer_epoch,
+            },
+            partitions: BTreeSet::from([partition]),
+            transaction_version: 0,
+        });
     let broker = broker.clone();
     Reply::later(async move { respond(broker.unless_isolated(added).await) })
 }

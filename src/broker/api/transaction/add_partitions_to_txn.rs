@@ -155,10 +155,10 @@ fn answer(
             .collect::<Verified>()
     };
     if transaction.verify_only {
-        let verified = broker.transactions.verify_partitions(request);
+        let verified = broker.transactions.coordinator.verify_partitions(request);
         return Box::pin(async move { told(verified.await.unwrap_or_else(spread)) });
     }
-    let added = broker.transactions.add_partitions(request);
+    let added = broker.transactions.coordinator.add_partitions(request);
     let (broker, done) = (broker.clone(), all(None));
     Box::pin(async move {
         let added = broker.unless_isolated(added).await;

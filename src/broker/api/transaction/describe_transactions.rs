@@ -18,7 +18,7 @@ pub fn handle(
     let (ids, denied) = cx.session.split(Describe, TransactionalId, ids, |id| id);
     let ids = ids.into_iter().map(|id| id.0);
     let (empty, ids): (Vec<_>, Vec<_>) = ids.partition(|id| id.is_empty());
-    let described = cx.broker().transactions.describe(ids);
+    let described = cx.broker().transactions.coordinator.describe(ids);
     let refused = empty
         .into_iter()
         .map(|id| describe_error(&id, ErrorCode::InvalidRequest));

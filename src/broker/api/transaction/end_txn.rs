@@ -53,10 +53,13 @@ pub fn handle(cx: &Context, request: EndTxnRequest) -> Reply<EndTxnResponse> {
     };
     crash_point("transaction-ending");
     let ask = move |fresh| {
-        broker.transactions.end_transaction(EndTransaction {
-            fresh,
-            ..asked.clone()
-        })
+        broker
+            .transactions
+            .coordinator
+            .end_transaction(EndTransaction {
+                fresh,
+                ..asked.clone()
+            })
     };
     let ended = cx.broker().with_producer_id(ask);
     Reply::later(async move { respond(ended.await, version) })

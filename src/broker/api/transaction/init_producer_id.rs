@@ -59,7 +59,7 @@ pub fn handle(cx: &Context, request: InitProducerIdRequest) -> Reply<InitProduce
     if id.is_empty() {
         return Reply::Now(respond(Err(ErrorCode::InvalidRequest)));
     }
-    if !broker.transactions.is_valid_timeout(timeout_ms) {
+    if !broker.transactions.coordinator.is_valid_timeout(timeout_ms) {
         return Reply::Now(respond(Err(ErrorCode::InvalidTransactionTimeout)));
     }
     let ask = move |fresh| {

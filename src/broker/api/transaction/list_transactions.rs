@@ -17,7 +17,7 @@ pub fn handle(cx: &Context, request: ListTransactionsRequest) -> Reply<ListTrans
         Ok(filter) => filter,
         Err(code) => return Reply::Now(response.with_error_code(code.code())),
     };
-    let listed = cx.broker().transactions.list(filter);
+    let listed = cx.broker().transactions.coordinator.list(filter);
     let response = response.with_unknown_state_filters(unknown);
     let session = cx.session.clone();
     Reply::later(async move {

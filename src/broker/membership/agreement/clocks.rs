@@ -25,7 +25,7 @@ const KIND: &str = "wrong-clock";
 
 /// Never returns.
 pub(super) async fn compare(broker: &Broker) {
-    let clock = &broker.agreement.clock;
+    let clock = &broker.membership.agreement.clock;
     let mut known_at = clock.mono();
     loop {
         let others = clock.others();
@@ -41,7 +41,7 @@ pub(super) async fn compare(broker: &Broker) {
         let pause = if is_early { HURRIED_INTERVAL } else { INTERVAL };
         tokio::select! {
             () = sleep(pause), if !others.is_empty() => {}
-            () = broker.agreement.nodes_changed.notified() => known_at = clock.mono(),
+            () = broker.membership.agreement.nodes_changed.notified() => known_at = clock.mono(),
         }
     }
 }
@@ -59,7 +59,11 @@ async fn read(broker: &Broker, node: BrokerId) {
         && response.error_code == 0
         && broker.clock.mono().since(sent) <= PATIENCE
     {
-        broker.agreement.clock.read(node, response.wall_ms);
+        broker
+            .membership
+            .agreement
+            .clock
+            .read(node, response.wall_ms);
     }
 }
 

@@ -37,28 +37,28 @@ impl Agreement {
 impl Broker {
     /// The time for timestamps of records: the wall clock, or that of the other nodes if it is wrong.
     pub fn record_time(&self) -> TimestampMs {
-        self.agreement.clock.record_time()
+        self.membership.agreement.clock.record_time()
     }
 
     /// The time to compare with retention limits. `None` while this node must not delete by time,
     /// because its clock may be wrong or it does not [know the defaults](Self::knows_defaults).
     pub fn deletion_time(&self) -> Option<TimestampMs> {
-        self.agreement.clock.deletion_time()
+        self.membership.agreement.clock.deletion_time()
     }
 
     /// Whether all other nodes have published their defaults.
     pub fn knows_defaults(&self) -> bool {
-        !self.agreement.clock.is_held()
+        !self.membership.agreement.clock.is_held()
     }
 
     /// Stops deletion if the image has new nodes. Call this before the image is applied.
     pub(crate) fn prepare_agreement(&self, image: &MetadataImage) {
-        let clock = &self.agreement.clock;
+        let clock = &self.membership.agreement.clock;
         let ids = image.brokers().keys().copied();
         let others = ids.filter(|id| *id != self.id && image.klamm_version() >= 1);
         if !others.clone().eq(clock.others()) {
             clock.compare_with(others);
-            self.agreement.nodes_changed.notify_one();
+            self.membership.agreement.nodes_changed.notify_one();
         }
         if !defaults::unpublished(image, self.id).is_empty() {
             clock.hold(true);
@@ -68,7 +68,7 @@ impl Broker {
     /// Allows deletion if all defaults are known. Call this after the image is applied.
     pub(crate) fn complete_agreement(&self, image: &MetadataImage) {
         let is_known = defaults::unpublished(image, self.id).is_empty();
-        self.agreement.clock.hold(!is_known);
+        self.membership.agreement.clock.hold(!is_known);
         defaults::report_differences(self, image);
         protection::report(self, image);
     }

@@ -46,7 +46,7 @@ fn objection(node: &Protection, others: &[Protection]) -> Result<(), String> {
 impl Broker {
     /// The protection of this node's startup configuration.
     pub fn protection(&self) -> &Protection {
-        &self.agreement.protection
+        &self.membership.agreement.protection
     }
 
     /// Fails if this node is more open than at its last start, or than all other nodes.

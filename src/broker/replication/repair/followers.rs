@@ -22,7 +22,7 @@ pub(super) async fn run(broker: &Broker) {
     loop {
         tokio::time::sleep(INTERVAL).await;
         let now = broker.clock.mono();
-        let hindered = broker.replication.hindered(now);
+        let hindered = broker.replication.following.hindered(now);
         let stuck = concerns(broker.id, &hindered, now);
         broker.concerns().replace("stuck-replica", stuck);
         let mut requests: BTreeMap<BrokerId, ReadReplicaRequest> = BTreeMap::new();

@@ -101,7 +101,7 @@ pub(super) async fn run(broker: &Arc<Broker>, stop: &CancellationToken) {
             }
         }
         let due: Vec<_> = {
-            let damaged = broker.repair.damaged.lock();
+            let damaged = broker.replication.repair.damaged.lock();
             let due = damaged.iter().filter(|(_, it)| it.retry_at <= now);
             due.map(|(key, it)| (*key, it.clone())).collect()
         };
@@ -111,7 +111,7 @@ pub(super) async fn run(broker: &Arc<Broker>, stop: &CancellationToken) {
             }
             let (own, stop) = (broker.clone(), stop.clone());
             let left = blocking(move || attempt(&own, damaged, &stop)).await;
-            let mut all = broker.repair.damaged.lock();
+            let mut all = broker.replication.repair.damaged.lock();
             match left.flatten() {
                 Some(left) => drop(all.insert(key, left)),
                 None => drop(all.remove(&key)),
@@ -134,7 +134,7 @@ fn find_holes(broker: &Broker) {
         for next in segments.flatten().unwrap_or_default().iter().skip(1) {
             let place = Place::at(next.base_offset() - 1);
             if let Some(damage) = check(&*partition, &place, 1, ReadFrom::Disk).damage {
-                broker.repair.add(&partition, damage);
+                broker.replication.repair.add(&partition, damage);
             }
         }
     }
@@ -154,7 +154,10 @@ fn verify(broker: &Broker, partition: &Arc<Partition>, offset: Offset) {
     while let Some(place) = next.filter(|_| left > 0) {
         let checked = check(&**partition, &place, left, ReadFrom::Cache);
         if let Some(damage) = checked.damage {
-            broker.repair.add_from(partition, damage, ReadFrom::Cache);
+            broker
+                .replication
+                .repair
+                .add_from(partition, damage, ReadFrom::Cache);
             is_intact = false;
         }
         (next, left) = (checked.next, left.saturating_sub(checked.bytes));

@@ -46,7 +46,7 @@ pub(super) async fn run(broker: &Arc<Broker>, stop: &CancellationToken) {
                 (checked, ledger) = blocking(step).await.unwrap_or_default();
                 doubts_index |= checked.doubts_index;
                 if let Some(damage) = checked.damage {
-                    broker.repair.add(&partition, damage);
+                    broker.replication.repair.add(&partition, damage);
                 }
                 next = checked.next;
                 bytes += checked.bytes.max(LEAST_BYTES);

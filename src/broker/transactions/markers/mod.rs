@@ -22,8 +22,8 @@ use tracing::{debug, warn};
 
 use self::remote::Marker;
 use crate::Broker;
-use crate::cluster_view::topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use klamm_base::ErrorCode;
+use klamm_base::coordinator_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use klamm_base::crash_point::crash_point;
 use klamm_base::ids::{BrokerId, NO_LEADER, TopicPartition};
 use klamm_coordinator::mailbox::Mailbox;
@@ -196,7 +196,7 @@ async fn write_at_last(
                 crash_point("transaction-marker-written");
                 return;
             }
-            Err(ErrorCode::UnknownTopicOrPartition) if broker.joined.is_set() => {
+            Err(ErrorCode::UnknownTopicOrPartition) if broker.membership.joined.is_set() => {
                 debug!(%partition, transactional_id = id, "the partition no longer exists, so it needs no marker");
                 return;
             }
@@ -252,7 +252,7 @@ impl Broker {
             end,
         };
         let written = tokio::select! {
-            written = self.remote_markers.ask(&self.peers, leader, marker) => written.flatten(),
+            written = self.transactions.remote_markers.ask(&self.peers, leader, marker) => written.flatten(),
             // The former leader cannot commit the marker any more, and may never answer.
             () = self.leader_changes(partition, Some(leader)) => Err(ErrorCode::NotLeaderOrFollower),
         };

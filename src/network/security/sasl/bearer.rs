@@ -1,6 +1,6 @@
 //! The message of OAUTHBEARER (RFC 7628), and the answer to an invalid token. Pure.
 
-use super::exchange::Failure;
+use super::failure::Failure;
 
 /// Separates the fields of a message, and is the message with which a client acknowledges an error.
 const SEPARATOR: char = '\x01';

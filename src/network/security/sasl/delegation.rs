@@ -9,7 +9,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::credential::{credential_from, hmac, salt_password};
-use super::exchange::{Failure, Identity};
+use super::exchange::Identity;
+use super::failure::Failure;
 use crate::security::Principal;
 use klamm_base::base64;
 use klamm_base::ids::TimestampMs;

@@ -1,6 +1,6 @@
 //! The message of PLAIN (RFC 4616): user and password, readable.
 
-use super::exchange::{Failure, OTHER_USER};
+use super::failure::{Failure, OTHER_USER};
 
 pub struct PlainMessage<'a> {
     pub user: &'a str,

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use super::credential::{hash, hmac, is_same};
-use super::exchange::{Failure, OTHER_USER};
+use super::failure::{Failure, OTHER_USER};
 use klamm_base::base64;
 use klamm_base::metadata::access::{ScramCredential, ScramMechanism};
 

@@ -1,0 +1,182 @@
+//! Finds the API of a frame, and decides whether this connection may use it now.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::{BufMut, Bytes};
+use tokio::time::timeout;
+
+use super::authentication::{advance, count};
+use super::login::{Admission, Closing};
+use super::reply::Reply;
+use super::session::{Context, Session};
+use super::table::requests::*;
+use super::table::{self, Access, each_api, first};
+use super::{
+    Answered, Handled, Served, access, cluster, config, data, group, peer, run, share, topic,
+    transaction,
+};
+use klamm_base::metrics::authentication::Outcome;
+use klamm_protocol::header::{self, RequestHeader};
+use klamm_protocol::outbox::Outbox;
+
+const SASL_AUTHENTICATE: i16 = 36;
+/// The requests with which a node proves that it knows the cluster secret. One that does not know it
+/// learns from the response to JoinCluster what is missing.
+const NODE_HANDSHAKE: [&str; 3] = ["PeerHello", "PeerProof", "JoinCluster"];
+
+type Handle = fn(&Arc<Session>, &RequestHeader, Bytes, &mut Outbox) -> Handled;
+
+macro_rules! handlers {
+    ($( $name:ident($request:ident) $min:literal ..= $max:literal => $($module:ident)::+ $([advertised from $from:literal])? $([access: $access:ident])? $([needs $($needs:ident)|+])? $([slices: $each_slice:path])? ; )*) => {
+        /// By the row of the table.
+        static HANDLERS: &[Handle] = &[$( run::<$request> ),*];
+
+        $( impl Served for $request {
+            fn handle(self, context: &Context) -> Reply<Self::Response> {
+                $($module)::+::handle(context, self)
+            }
+
+            fn each_slice(response: &Self::Response, visit: &mut dyn FnMut(&Bytes)) {
+                first!($($each_slice,)? |_: &Self::Response, _: &mut dyn FnMut(&Bytes)| {})(response, visit)
+            }
+        } )*
+    };
+}
+
+each_api!(handlers);
+
+/// A request whose API is known.
+pub struct Dispatched {
+    /// Index of the API in the table.
+    pub row: usize,
+    pub version: i16,
+    pub handled: Handled,
+}
+
+/// How long a request waits until this broker has joined its cluster.
+const JOIN_PATIENCE: Duration = Duration::from_secs(5);
+
+/// Handles a request frame up to the end of the ordered phase. A response that is ready immediately
+/// is written to `outbox`. Returns an error if the frame has no known API or version; the
+/// connection must then be closed.
+pub fn dispatch(
+    session: &Arc<Session>,
+    mut frame: Bytes,
+    outbox: &mut Outbox,
+) -> Result<Dispatched, String> {
+    if !session.login.is_free()
+        && let Some(dispatched) = admit(session, &frame)?
+    {
+        return Ok(dispatched);
+    }
+    let Some(requested) = header::peek(&frame) else {
+        return Err("a request of fewer than four bytes".into());
+    };
+    // A node that is joining has no id yet, and nothing to say to members.
+    let is_member = session.node().is_some_and(|node| node.id >= 0);
+    let is_allowed = |row: &usize| table::APIS[*row].access != Access::Nodes || is_member;
+    let Some(row) = table::place(requested.key).filter(is_allowed) else {
+        return Err(format!("unknown api key {}", requested.key));
+    };
+    let api = &table::APIS[row];
+    let has_joined = session.broker.membership.joined.is_set();
+    if has_joined && !is_member && session.has_outdated_tls() {
+        return Err("the TLS settings have changed since the handshake".into());
+    }
+    if !has_joined && api.access == Access::Clients && api.key != table::API_VERSIONS && !is_member
+    {
+        return Ok(Dispatched {
+            row,
+            version: requested.version,
+            handled: hold(session.clone(), frame),
+        });
+    }
+    let supported = (api.min..=api.max).contains(&requested.version);
+    if !supported && api.key != table::API_VERSIONS {
+        return Err(format!(
+            "{} version {} is not supported",
+            api.name, requested.version
+        ));
+    }
+    // A client newer than this broker learns the supported versions from a response in version 0
+    // (KIP-511). The body of its request is ignored.
+    let flexible = (api.header_version)(if supported { requested.version } else { 0 }) >= 2;
+    let handled = match header::take(&mut frame, flexible && supported) {
+        Ok(header) if supported => {
+            session.set_client_id(header.client_id.as_deref());
+            HANDLERS[row](session, &header, frame, outbox)
+        }
+        Ok(header) => cluster::api_versions::unsupported_version(session, &header, outbox),
+        Err(e) => Handled::Close(format!("{}: {e}", api.name)),
+    };
+    Ok(Dispatched {
+        row,
+        version: requested.version,
+        handled,
+    })
+}
+
+/// Holds a client's request until this broker has joined its cluster, which takes a moment after a
+/// restart. If it takes longer, the connection is closed, so that the client tries another broker.
+/// Closing it at once would make some clients believe that they must authenticate.
+fn hold(session: Arc<Session>, frame: Bytes) -> Handled {
+    let future = Box::pin(async move {
+        let joined = session.broker.membership.joined.wait();
+        if timeout(JOIN_PATIENCE, joined).await.is_err() {
+            return Err("this broker has not joined its cluster yet".into());
+        }
+        let mut outbox = Outbox::default();
+        match dispatch(&session, frame, &mut outbox)?.handled {
+            Handled::Done(answered) => Ok((outbox, answered)),
+            Handled::Waiting { future, .. } => future.await,
+            Handled::Close(reason) => Err(reason),
+        }
+    });
+    Handled::Waiting {
+        future,
+        alone: true,
+    }
+}
+
+/// Decides whether a frame may be handled as a request. Returns its result if it is a message of
+/// SASL without a header. An error closes the connection.
+fn admit(session: &Arc<Session>, frame: &Bytes) -> Result<Option<Dispatched>, String> {
+    let key = header::peek(frame).map(|api| api.key);
+    let api = key.and_then(table::find);
+    let is_handshake = api
+        .is_some_and(|api| api.access == Access::Strangers && NODE_HANDSHAKE.contains(&api.name));
+    match session.login.admit(key, is_handshake, Instant::now()) {
+        Ok(Admission::Request) => Ok(None),
+        Ok(Admission::RawMessage) => Ok(Some(Dispatched {
+            row: table::place(SASL_AUTHENTICATE).unwrap_or_default(),
+            version: 0,
+            handled: raw_message(session.clone(), frame.clone()),
+        })),
+        Err(Closing::Because(reason)) => Err(reason.into()),
+        Err(Closing::Expired) => {
+            count(session, Outcome::Expired);
+            Err("the client did not authenticate itself again in time (connections.max.reauth.ms, or its token has expired)".into())
+        }
+    }
+}
+
+fn raw_message(session: Arc<Session>, message: Bytes) -> Handled {
+    let future = Box::pin(async move {
+        let attempt = session
+            .login
+            .take()
+            .ok_or("no authentication in progress")?;
+        let answer = advance(&session, attempt, &message).await?;
+        let mut outbox = Outbox::default();
+        outbox.frame(|outbox| {
+            outbox.put_slice(&answer.message);
+            Ok::<_, String>(())
+        })?;
+        Ok((outbox, Answered::default()))
+    });
+    Handled::Waiting {
+        future,
+        alone: true,
+    }
+}

@@ -1,0 +1,380 @@
+//! The order of a node's start, and what is undone if it fails. [`stages`] has the single steps.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use tokio::sync::mpsc::UnboundedReceiver;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use uuid::Uuid;
+
+use super::addresses::{self, OwnListeners};
+use super::identity::{self, Identity};
+use super::listening::{Sockets, bind, serve};
+use super::memory::request_memory;
+use super::unused::Existing;
+use super::{
+    Launch, METADATA_DIR, Node, StartError, assembly, copies, data_dirs, error, joining,
+    last_start, observe, others, stages, standing,
+};
+use klamm_base::config::{BrokerConfig, Settings};
+use klamm_base::metadata::uuid64;
+use klamm_base::metrics::Metrics;
+use klamm_broker::Broker;
+use klamm_broker::api::table::APIS;
+use klamm_broker::membership::agreement;
+use klamm_broker::membership::lifecycle::{self, Registration};
+use klamm_broker::replication::{following, isr, repair, reports};
+use klamm_broker::server::connections::Connections;
+use klamm_broker::server::limits::RequestMemory;
+use klamm_broker::server::listener::Listener;
+use klamm_controller::quorum::{MetadataChange, VoterNode};
+use klamm_controller::{ControllerOptions, RunningController};
+use klamm_http::HttpListener;
+use klamm_network::connection::Address;
+use klamm_network::peer::recall::Begun;
+use klamm_network::peer::{Directory, Peers};
+use klamm_replica::manager::ReplicaManager;
+
+/// Write a metadata snapshot after this many bytes of log, or after this time (Kafka's defaults).
+const SNAPSHOT_BYTES: u64 = 20 << 20;
+const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(3600);
+
+/// Longest time for the connections of other nodes to end when a start fails.
+const ABORTING: Duration = Duration::from_secs(1);
+
+/// What all steps of a start share.
+struct Start {
+    launch: Launch,
+    data_dirs: Vec<PathBuf>,
+    /// Whether the data directories were empty.
+    is_new: bool,
+    metrics: Arc<Metrics>,
+    observed: observe::Place,
+    stop: CancellationToken,
+    tasks: TaskTracker,
+}
+
+/// A broker with open logs and a running controller, which has not joined its cluster yet.
+struct Assembled {
+    broker: Arc<Broker>,
+    config: BrokerConfig,
+    bound: Vec<Listener>,
+    own: OwnListeners,
+    controller: RunningController,
+    changes: UnboundedReceiver<MetadataChange>,
+    log_dirs: Vec<Uuid>,
+    previous_epoch: i64,
+    last_epoch: Option<i64>,
+}
+
+/// Starts a node. `caller` is a member of the cluster that the node must join if it is empty.
+///
+/// Not an `async fn`: its body, with all tasks of a broker, would be compiled in the crate that awaits
+/// it, and the commands are not optimized.
+pub(super) fn start(
+    launch: Launch,
+    caller: Option<Address>,
+) -> BoxFuture<'static, Result<Node, StartError>> {
+    Box::pin(async move {
+        let config = BrokerConfig::of(&launch.settings);
+        stages::warn_about(&launch.settings);
+        let disk = launch.machine.disk.clone();
+        let data_dirs: Vec<PathBuf> = config.node.data_dirs().iter().map(PathBuf::from).collect();
+        let is_new = data_dirs::check(&*disk, &data_dirs)?;
+        let settings = last_start::check(&*disk, launch.settings.clone())?;
+        let first_start =
+            is_new.then(|| Box::new((launch.clone(), Existing::list(&*disk, &data_dirs))));
+        let start = Start {
+            launch,
+            data_dirs,
+            is_new,
+            metrics: Metrics::new(APIS.iter().map(|api| api.name)),
+            observed: Arc::new(OnceLock::new()),
+            stop: CancellationToken::new(),
+            tasks: TaskTracker::new(),
+        };
+        let stop_on_error = start.stop.clone().drop_guard();
+        let http = start.serve_http(&config)?;
+        let (identity, sockets) = start.identify(settings, bind(&config)?, caller).await?;
+        let assembled = start.assemble(identity, sockets).await?;
+        let mut node = start.join(assembled).await?;
+        (node.http, node.first_start) = (http, first_start);
+        stop_on_error.disarm();
+        Ok(node)
+    })
+}
+
+impl Start {
+    fn metadata_dir(&self) -> PathBuf {
+        self.data_dirs[0].join(METADATA_DIR)
+    }
+
+    /// Answers health checks during the whole start. Returns the bound address.
+    fn serve_http(&self, config: &BrokerConfig) -> Result<Option<SocketAddr>, StartError> {
+        let Some((host, port)) = config.node.http_address() else {
+            return Ok(None);
+        };
+        let listener = HttpListener::bind(host.as_deref(), port)
+            .map_err(|error| StartError::bind(error::HTTP, error))?;
+        let bound = listener.local_addr().ok();
+        let app = observe::app(
+            &self.observed,
+            self.metrics.clone(),
+            self.launch.logging.as_ref().map(|it| it.counts().clone()),
+            self.launch.machine.clock.clone(),
+            config.node.http_metrics_per_partition,
+        );
+        self.tasks.spawn(listener.serve(app, self.stop.clone()));
+        Ok(bound)
+    }
+
+    /// Finds out who this node is. A new node may have to ask a cluster.
+    async fn identify(
+        &self,
+        settings: Settings,
+        sockets: Sockets,
+        caller: Option<Address>,
+    ) -> Result<(Identity, Sockets), StartError> {
+        let (disk, dir) = (&self.launch.machine.disk, self.metadata_dir());
+        if self.is_new {
+            // This comes first: the directory distinguishes an interrupted first start from a node
+            // that lost its metadata. If this fails, opening the logs reports the reason.
+            let _ = disk.create_durable_dir(&dir);
+        }
+        let finding = identity::find(settings, disk, &dir, sockets, caller);
+        let found = self.launch.give_up.run_until_cancelled(finding).await;
+        found.ok_or(StartError::Stopped)?
+    }
+
+    /// Opens the logs and the listeners, and starts the controller.
+    async fn assemble(
+        &self,
+        identity: Identity,
+        sockets: Sockets,
+    ) -> Result<Assembled, StartError> {
+        let (machine, settings) = (&self.launch.machine, identity.settings);
+        let config = BrokerConfig::of(&settings);
+        let id = config.node.node_id;
+        let (logs, found) = stages::open_logs(
+            machine,
+            &config,
+            &settings,
+            &self.data_dirs,
+            identity.cluster_id,
+        )?;
+        let peers = Peers::new(id, identity.secret);
+        peers.hold();
+        peers.belong_to(logs.cluster_id());
+        for (member, address) in identity.members {
+            peers.suggest(member, address);
+        }
+        let options = ControllerOptions {
+            settings: Arc::new(settings.clone()),
+            cluster_id: uuid64::parse(logs.cluster_id()).unwrap_or_else(Uuid::new_v4),
+            first_records: self.launch.first_records.clone(),
+            dir: self.metadata_dir(),
+            node: VoterNode::default(),
+            peers: peers.clone(),
+            start: identity.start,
+            max_bytes_between_snapshots: SNAPSHOT_BYTES,
+            max_snapshot_interval: SNAPSHOT_INTERVAL,
+        };
+        let (previous_epoch, last_epoch) = (logs.previous_epoch(), logs.last_epoch());
+        let log_dirs = logs.directories().map(|directory| directory.id()).collect();
+        let replicas = ReplicaManager::new(id, logs, found, self.metrics.clone());
+        let opened = async {
+            let bound = sockets.listen()?;
+            let own = OwnListeners::of(&config, &bound)?;
+            peers.own().set(own.for_nodes(None), own.adapts());
+            if let Some(tls) = bound[config.node_listener()].tls() {
+                peers.use_tls(tls.clone());
+            }
+            let starting =
+                klamm_controller::start(options, machine.disk.clone(), machine.clock.clone());
+            Ok::<_, StartError>((bound, own, starting.await?))
+        };
+        let (bound, own, started) = match opened.await {
+            Ok(opened) => opened,
+            Err(error) => {
+                // Nothing was written to the logs, so they keep their clean state.
+                replicas.close(previous_epoch);
+                return Err(error);
+            }
+        };
+        joining::done(&*machine.disk, &self.metadata_dir());
+        let metrics = self.metrics.clone();
+        let broker = assembly::assemble(
+            &self.launch,
+            &config,
+            settings,
+            metrics,
+            peers,
+            started.handle,
+            replicas,
+        );
+        self.tasks
+            .spawn(others::expire_concerns(broker.clone(), self.stop.clone()));
+        // Nodes may need the dynamic values of TLS to reach each other.
+        broker.effective.follow(&broker.controller.image());
+        Ok(Assembled {
+            broker,
+            config,
+            bound,
+            own,
+            controller: started.running,
+            changes: started.changes,
+            log_dirs,
+            previous_epoch,
+            last_epoch,
+        })
+    }
+
+    /// Registers the broker, waits until it is unfenced, and serves clients.
+    async fn join(self, assembled: Assembled) -> Result<Node, StartError> {
+        let Assembled {
+            broker,
+            config,
+            mut bound,
+            own,
+            mut controller,
+            changes,
+            log_dirs,
+            previous_epoch,
+            last_epoch,
+        } = assembled;
+        let learned = addresses::learn(&broker, &own).await;
+        // After a power failure, a member may know no address, or have no log at all.
+        let quorum = broker.controller.quorum();
+        let is_member = !broker.peers.is_alone() || quorum.member_keys() != [quorum.key()];
+        let previous = addresses::previous(&broker, &own).filter(|_| is_member);
+        let places = others::places(&broker, &config, previous.clone());
+        let memory = RequestMemory::new(request_memory(config.network.queued_max_request_bytes));
+        let connections = Arc::new(Connections::default());
+        let (tasks, stop) = (&self.tasks, &self.stop);
+        let mut serve = || {
+            let bound = std::mem::take(&mut bound);
+            serve(bound, &broker, &config, &memory, &connections, tasks, stop)
+        };
+        // Clients of a single node wait until it has started. Those of a cluster are better served
+        // by another node.
+        let early = (is_member && learned.is_ok()).then(&mut serve);
+        let registration = Registration {
+            incarnation_id: broker.peers.process_id(),
+            listeners: own.registered(broker.peers.own().changes().borrow().ip),
+            rack: config.node.broker_rack.clone(),
+            log_dirs,
+            previous_epoch,
+        };
+        let publisher = stages::follow_metadata(&broker, registration.incarnation_id, changes)?;
+        let joining = async {
+            learned?;
+            claim_directory(&broker, previous, last_epoch).await?;
+            let places = is_member.then_some(&places[..]);
+            stages::join(&broker, &config, &registration, places).await
+        };
+        let (joined, is_running) = tokio::select! {
+            joined = joining => (joined, true),
+            () = self.launch.give_up.cancelled() => (Err(StartError::Stopped), true),
+            error = controller.failed() => (Err(StartError::Controller(error)), false),
+        };
+        let epoch = match joined {
+            Ok(epoch) => epoch,
+            Err(error) => {
+                stop.cancel();
+                tasks.close();
+                let _ = tokio::time::timeout(ABORTING, tasks.wait()).await;
+                let epoch = stages::epoch_after_failed_start(&broker, previous_epoch);
+                let controller = is_running.then_some(controller);
+                stages::close(broker, controller, [Some(publisher), None], epoch).await;
+                return Err(error);
+            }
+        };
+        stages::keep_security(&broker, &*self.launch.machine.disk, &self.data_dirs[0]);
+        self.listen_for_recall(&broker, &config);
+        self.spawn_tasks(&broker, epoch, own, registration, places);
+        let upkeep = stages::start_upkeep(&broker)?;
+        broker.wait_for_published_protection().await;
+        let listening = early.unwrap_or_else(serve);
+        let _ = self.observed.set(observe::Observed {
+            broker: broker.clone(),
+            memory,
+            connections,
+            stop: stop.clone(),
+        });
+        Ok(Node {
+            broker,
+            epoch,
+            listening,
+            http: None,
+            data_dirs: self.data_dirs,
+            stop: self.stop,
+            tasks: self.tasks,
+            controller: Some(controller),
+            upkeep,
+            publisher: Some(publisher),
+            first_start: None,
+        })
+    }
+
+    /// A node that is alone may belong to a cluster that has not called yet.
+    fn listen_for_recall(&self, broker: &Broker, config: &BrokerConfig) {
+        // No cluster can expect a member at a port that the system has chosen.
+        let has_fixed_port = config.network.listeners()[config.node_listener()].port != 0;
+        if has_fixed_port && broker.controller.quorum().member_keys().len() == 1 {
+            broker.peers.recall().listen(Begun {
+                is_new: self.is_new,
+                needs_proof: self.launch.has_chosen_secret,
+            });
+        }
+    }
+
+    /// The background work of a broker that has joined.
+    fn spawn_tasks(
+        &self,
+        broker: &Arc<Broker>,
+        epoch: i64,
+        own: OwnListeners,
+        registration: Registration,
+        places: Vec<Address>,
+    ) {
+        let (tasks, broker, stop) = (&self.tasks, || broker.clone(), || self.stop.clone());
+        tasks.spawn(lifecycle::keep_alive(broker(), epoch, stop()));
+        tasks.spawn(isr::run(broker(), epoch, stop()));
+        tasks.spawn(following::run(broker(), epoch, stop()));
+        tasks.spawn(addresses::keep_registered(
+            broker(),
+            own,
+            registration,
+            stop(),
+        ));
+        tasks.spawn(reports::run(broker(), epoch, stop()));
+        tasks.spawn(repair::run(broker(), stop()));
+        tasks.spawn(agreement::run(broker(), stop()));
+        tasks.spawn(standing::report(broker(), stop()));
+        tasks.spawn(others::return_to(broker(), places, stop()));
+    }
+}
+
+/// Lets other nodes know this process, unless its data directory is a copy of a node that still runs at
+/// the `previous` address.
+async fn claim_directory(
+    broker: &Broker,
+    previous: Option<Address>,
+    last_epoch: Option<i64>,
+) -> Result<(), StartError> {
+    let left = previous.filter(|left| Some(left) != broker.peers.own().get().as_ref());
+    if let Some(left) = &left {
+        copies::check(&broker.peers, left).await?;
+    }
+    let quorum = broker.controller.quorum();
+    broker.peers.release(Directory {
+        id: quorum.key().dir,
+        epoch_before_move: left.and(last_epoch),
+        generation: quorum.generation(),
+    });
+    Ok(())
+}
