@@ -24,9 +24,9 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 
+use klamm_base::random::Random;
 use nemesis::{OF_NETWORK, OF_PROCESSES};
 use support::process::network::Network;
-use support::random::Random;
 
 #[derive(Parser)]
 struct Options {

@@ -5,6 +5,8 @@ use std::process::{Command, Output};
 
 use tempfile::TempDir;
 
+use crate::support::skip::skip;
+
 const SOURCE: &str = env!("CARGO_MANIFEST_DIR");
 
 fn run(command: &mut Command) -> Output {
@@ -39,7 +41,7 @@ fn other_systems_are_refused_in_one_sentence() {
 #[test]
 fn the_commit_is_known_in_a_repository_and_in_a_source_archive() {
     if !Path::new(SOURCE).join(".git").exists() {
-        return;
+        return skip("the sources are no git repository");
     }
     let git = || {
         let mut git = Command::new("git");

@@ -32,10 +32,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 fn eventually(what: &str, mut done: impl FnMut() -> bool) {
     let deadline = Instant::now() + PATIENCE;
     while !done() {
-        assert!(
-            Instant::now() < deadline,
-            "it did not come to pass that {what}"
-        );
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
         thread::sleep(Duration::from_millis(50));
     }
 }

@@ -138,7 +138,7 @@ fn wait_for<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
     loop {
         match condition() {
             Some(found) => return found,
-            None if start.elapsed() > DEADLINE => panic!("waited in vain for {what}"),
+            None if start.elapsed() > DEADLINE => panic!("timed out waiting for {what}"),
             None => std::thread::sleep(Duration::from_millis(20)),
         }
     }

@@ -115,7 +115,7 @@ fn noise_never_stops_the_broker() {
     let mut random = Random(0x5eed);
     for round in 0..300 {
         let length = random.below(4096) as usize;
-        let mut noise: Vec<u8> = (0..length).map(|_| random.next() as u8).collect();
+        let mut noise: Vec<u8> = (0..length).map(|_| random.number() as u8).collect();
         if round % 3 > 0 && length > 4 {
             // Begins as a valid request, so that the noise reaches its body.
             let api = &table::APIS[random.below(table::APIS.len() as u64) as usize];

@@ -60,7 +60,7 @@ impl Visit for Bombs<'_> {
                 self.victim
                     .attacker()
                     .send_frame(&[header(), lie.repeat(8)].concat());
-                let body = encode::<R>(&dream(self.random.next(), version), version);
+                let body = encode::<R>(&dream(self.random.number(), version), version);
                 let at = self.random.below(body.len() as u64 + 1) as usize;
                 self.victim
                     .attacker()

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::support::process::BrokerProcess;
 use crate::support::process::network::Network;
-use crate::support::random::Random;
+use klamm_base::random::Random;
 
 use super::workload::Run;
 

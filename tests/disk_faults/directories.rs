@@ -14,6 +14,7 @@ use crate::disk_faults::{
 };
 use crate::support::Client;
 use crate::support::process::{BrokerProcess, Launch};
+use crate::support::skip::skip;
 
 /// A broker with the topic t, which has partitions in both directories. Returns those in the second
 /// one, too.
@@ -344,7 +345,7 @@ fn files_of_another_user_reject_writes_until_their_owner_is_changed() {
     let mut binary = Command::new(env!("CARGO_BIN_EXE_klamm"));
     binary.arg("version").stdout(Stdio::null()).uid(NOBODY);
     if fs::metadata(data.path()).unwrap().uid() != 0 || binary.status().is_err() {
-        eprintln!("skipped: running klamm as another user is not allowed here");
+        skip("running klamm as another user is not allowed here");
         return;
     }
     chown(data.path(), Some(NOBODY), Some(NOBODY)).unwrap();

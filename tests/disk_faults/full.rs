@@ -155,7 +155,7 @@ fn partitions_without_disk_space_are_created_later() {
     // __consumer_offsets is created on the same disks.
     let find = |n| FindCoordinatorRequest::default().with_key(text(&format!("group {n}")));
     (0..8).for_each(|n| drop(client.call(3, &find(n))));
-    std::thread::sleep(Duration::from_millis(2500));
+    broker.wait_until_it_says("cannot host a partition partition=__consumer_offsets-");
     fs::remove_file(ballast).unwrap();
     let deadline = Instant::now() + Duration::from_secs(30);
     for partition in absent {

@@ -24,6 +24,8 @@ use support::everyday::{batch, error, topic_name};
 use support::process::BrokerProcess;
 use tempfile::TempDir;
 
+use crate::support::skip::skip;
+
 /// A small file system in memory.
 struct SmallDisk {
     dir: TempDir,
@@ -39,7 +41,7 @@ impl SmallDisk {
             .arg(dir.path())
             .stderr(Stdio::null());
         if !mount.status().is_ok_and(|status| status.success()) {
-            eprintln!("skipped: mounting a small file system is not allowed here");
+            skip("mounting a small file system is not allowed here");
             return None;
         }
         Some(Self { dir })

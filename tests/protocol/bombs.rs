@@ -3,11 +3,6 @@
 
 #[path = "support.rs"]
 mod messages;
-#[path = "../support"]
-mod support {
-    #[allow(unused)]
-    pub mod random;
-}
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -107,7 +102,7 @@ impl Visit for Bombs {
     {
         for version in versions::<R>() {
             for _ in 0..4 {
-                let body = encode::<R>(&dream(self.random.next(), version), version);
+                let body = encode::<R>(&dream(self.random.number(), version), version);
                 let body = &body[..body.len().min(600)];
                 for at in 0..body.len() {
                     self.attack::<R>(version, &body[..at]);
@@ -120,7 +115,7 @@ impl Visit for Bombs {
                 }
             }
             for length in 0..200 {
-                let noise: Vec<u8> = (0..length).map(|_| self.random.next() as u8).collect();
+                let noise: Vec<u8> = (0..length).map(|_| self.random.number() as u8).collect();
                 self.attack::<R>(version, &noise);
                 let calm: Vec<u8> = (0..length).map(|_| self.random.below(4) as u8).collect();
                 self.attack::<R>(version, &calm);

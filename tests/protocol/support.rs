@@ -21,7 +21,7 @@ use klamm_protocol::streams::{StreamsGroupDescribeRequest, StreamsGroupHeartbeat
 use klamm_protocol::supplement::WriteTxnMarkersRequest;
 use klamm_protocol::{ApiMessage, ApiRequest, shape};
 
-pub use crate::support::random::Random;
+pub use klamm_base::random::Random;
 
 /// Called with every type of request.
 pub trait Visit {
@@ -59,7 +59,7 @@ pub fn dream<M: ApiMessage>(seed: u64, version: i16) -> M {
         };
         let long = if random.below(10) == 0 { 3 } else { 0 };
         let mut dream = Dream {
-            random: Random(random.next()),
+            random: Random(random.number()),
             nulls,
             long,
             inventions: 0,
@@ -121,7 +121,7 @@ impl Buf for Dream {
     }
 
     fn try_copy_to_slice(&mut self, into: &mut [u8]) -> Result<(), TryGetError> {
-        into.fill_with(|| self.random.next() as u8);
+        into.fill_with(|| self.random.number() as u8);
         Ok(())
     }
 
@@ -148,7 +148,7 @@ impl Buf for Dream {
     }
 
     fn try_get_u16(&mut self) -> Result<u16, TryGetError> {
-        Ok(self.random.next() as u16)
+        Ok(self.random.number() as u16)
     }
 
     fn try_get_i32(&mut self) -> Result<i32, TryGetError> {
@@ -156,11 +156,11 @@ impl Buf for Dream {
     }
 
     fn try_get_u32(&mut self) -> Result<u32, TryGetError> {
-        Ok(self.random.next() as u32)
+        Ok(self.random.number() as u32)
     }
 
     fn try_get_i64(&mut self) -> Result<i64, TryGetError> {
-        Ok(self.random.next() as i64)
+        Ok(self.random.number() as i64)
     }
 
     fn try_get_f64(&mut self) -> Result<f64, TryGetError> {

@@ -7,8 +7,8 @@ use rdkafka::consumer::Consumer;
 use rdkafka::topic_partition_list::TopicPartitionList;
 
 use crate::librdkafka::client::{Admin, PATIENCE, Record, Sender, consumer};
-use crate::quotas::process::BrokerProcess;
 use crate::quotas::{broker, quota};
+use crate::support::process::BrokerProcess;
 
 const RECORDS: usize = 5_000;
 const RECORD_BYTES: usize = 1_000;

@@ -6,12 +6,9 @@ mod connections;
 mod mutations;
 mod requests;
 
-use crate::support;
-
 use std::process::Command;
 
-use support::process;
-use support::process::BrokerProcess;
+use crate::support::process::BrokerProcess;
 
 /// A broker that measures over two seconds, so that clients can use the quota of one second at once.
 fn broker() -> BrokerProcess {

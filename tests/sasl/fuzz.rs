@@ -7,8 +7,8 @@ use kafka_protocol::messages::{ApiVersionsRequest, SaslAuthenticateRequest, Sasl
 
 use crate::sasl::login::{alice, is_served, launch};
 use crate::support::everyday::text;
-use crate::support::random::Random;
 use crate::support::{Client, request_frame};
+use klamm_base::random::Random;
 
 /// Mechanisms with messages that are well formed but have a wrong secret.
 const LOGINS: [(&str, &[&str]); 4] = [
@@ -39,7 +39,7 @@ fn mutate(bytes: &mut Vec<u8>, random: &mut Random) {
         let new = match random.below(4) {
             0 => Vec::new(),
             1 => vec![SPECIAL[random.below(SPECIAL.len() as u64) as usize]],
-            2 => vec![random.next() as u8; to - from],
+            2 => vec![random.number() as u8; to - from],
             _ => bytes[from..to].repeat(random.below(200) as usize),
         };
         bytes.splice(from..to, new);

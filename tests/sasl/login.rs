@@ -123,7 +123,7 @@ pub fn wait_for<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
         if let Some(found) = condition() {
             return found;
         }
-        assert!(begin.elapsed() < DEADLINE, "waited in vain: {what}");
+        assert!(begin.elapsed() < DEADLINE, "timed out: {what}");
         std::thread::sleep(Duration::from_millis(10));
     }
 }

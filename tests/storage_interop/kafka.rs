@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use crate::support::skip::skip;
 use klamm_base::ids::*;
 
 pub const CLUSTER: &str = "AAAAAAAAAAAAAAAAAAAAAQ";
@@ -25,9 +26,7 @@ pub fn jars() -> Option<String> {
     match (dir, java) {
         (Some(dir), Ok(status)) if status.success() => Some(format!("{}/*", dir.display())),
         _ => {
-            eprintln!(
-                "skipped: set KAFKA_JARS to the libs of Apache Kafka 4.3.1, and have java in the path"
-            );
+            skip("it needs java, and KAFKA_JARS must name the libs of Apache Kafka 4.3.1");
             None
         }
     }

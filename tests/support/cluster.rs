@@ -99,7 +99,7 @@ impl Cluster {
             }
             assert!(
                 Instant::now() < deadline,
-                "waited {PATIENCE:?} in vain: {what}\n{:#?}",
+                "timed out after {PATIENCE:?}: {what}\n{:#?}",
                 self.metadata(None)
             );
             std::thread::sleep(PAUSE);

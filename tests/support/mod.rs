@@ -5,7 +5,7 @@ pub mod cluster;
 pub mod everyday;
 pub mod node;
 pub mod process;
-pub mod random;
 pub mod share;
+pub mod skip;
 
 pub use node::*;

@@ -5,7 +5,7 @@
 //! machine's network, and disappear with the test.
 
 use std::fs::File;
-use std::io::{self, Write};
+use std::io::{self};
 use std::net::Ipv4Addr;
 use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::process::CommandExt;
@@ -13,6 +13,8 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 
 use rustix::thread::move_into_link_name_space;
+
+use crate::support::skip::skip;
 
 /// The namespace and address of one node.
 #[derive(Clone)]
@@ -42,11 +44,9 @@ impl Network {
     pub fn enter(hosts: usize) -> Option<Self> {
         Self::create(hosts)
             .inspect_err(|error| {
-                // Not `eprintln`, whose output is hidden for tests that pass.
-                let _ = writeln!(
-                    io::stderr(),
-                    "skipping network faults: they need root and the command `ip`: {error}"
-                );
+                skip(&format!(
+                    "network faults need root and the command `ip`: {error}"
+                ))
             })
             .ok()
     }

@@ -5,6 +5,8 @@ use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
+use crate::support::skip::skip;
+
 #[cfg(target_arch = "x86_64")]
 const LAST_CALL: u32 = libc::SYS_rseq as u32;
 #[cfg(not(target_arch = "x86_64"))]
@@ -26,7 +28,7 @@ pub fn is_possible() -> bool {
     pretend(&mut command);
     let possible = command.status().is_ok_and(|status| status.success());
     if !possible {
-        eprintln!("skipped: system calls cannot be filtered here");
+        skip("system calls cannot be filtered here");
     }
     possible
 }

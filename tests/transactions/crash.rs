@@ -193,9 +193,6 @@ fn abort_of_version_2_survives_every_crash() {
 /// the broker recognises the retry.
 #[test]
 fn repeated_end_of_version_2_is_accepted() {
-    if !cfg!(debug_assertions) {
-        return;
-    }
     for point in ["transaction-ending"].iter().chain(DECIDED) {
         for commits in [true, false] {
             let mut broker = crashing_at(point);
@@ -249,9 +246,6 @@ fn settings(broker: &BrokerProcess) -> ClientConfig {
 /// One librdkafka transaction over all partitions and the offsets of a group. The broker dies at
 /// `point`; the producer only notices a delay.
 fn librdkafka_goes_on(point: &str, commits: bool) {
-    if !cfg!(debug_assertions) {
-        return;
-    }
     let mut broker = crashing_at(point);
     Client::connect(broker.address()).make_topic("out");
     let producer: BaseProducer = settings(&broker)

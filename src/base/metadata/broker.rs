@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
+use crate::deliberate_bug::{Bug, has_bug};
 use crate::ids::{BrokerId, Offset};
 
 /// The replica is in the directory it had before directories were tracked
@@ -75,7 +76,10 @@ impl BrokerRegistration {
     /// A log directory that has stored one of these epochs has all records that this broker wrote.
     /// An incarnation may end before it stores its epoch, but it writes none before it is unfenced.
     pub fn complete_epochs(&self) -> RangeInclusive<i64> {
-        self.last_served_epoch.unwrap_or(self.epoch)..=self.epoch
+        let served = self
+            .last_served_epoch
+            .filter(|_| !has_bug(Bug::UnstoredEpochIsUnclean));
+        served.unwrap_or(self.epoch)..=self.epoch
     }
 
     /// Whether the broker may lead partitions and be in an ISR.

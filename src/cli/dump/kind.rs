@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
+use klamm_base::coordinator_topics::SHARE_GROUP_STATE;
 use klamm_base::ids::Offset;
-use klamm_broker::cluster_view::topics::SHARE_GROUP_STATE;
 use klamm_storage::checkpoint::{meta_properties, offsets, partition_metadata};
 use klamm_storage::journal;
 use klamm_storage::leader_epochs;

@@ -13,7 +13,7 @@ use crate::error::{CliError, Result};
 use crate::outcome::{Outcome, conclude};
 use crate::output::Format;
 use klamm_base::ErrorCode;
-use klamm_broker::cluster_view::topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
+use klamm_base::coordinator_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
 use klamm_client::Client;
 use klamm_client::cluster::topic_name;
 use klamm_client::name::NameOrPattern;

@@ -30,7 +30,7 @@ use self::producers::produce;
 use self::transactions::{transact, transactional_producer};
 use super::history::{Key, Offset, Outcome, Recorder, Step};
 use crate::support::process::BrokerProcess;
-use crate::support::random::Random;
+use klamm_base::random::Random;
 
 pub const PARTITIONS: Key = 3;
 

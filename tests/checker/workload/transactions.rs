@@ -14,7 +14,7 @@ use super::super::history::{Key, Offset, Outcome, Step, Value};
 use super::consumers::{poll, positions, start_over};
 use super::producers::values;
 use super::{PARTITIONS, PATIENCE, Run, TOPIC};
-use crate::support::random::Random;
+use klamm_base::random::Random;
 
 /// Offsets of the records in the open transaction.
 #[derive(Clone, Default)]

@@ -10,8 +10,8 @@ use klamm_base::ErrorCode;
 
 use super::super::history::{Key, Offset};
 use super::{PARTITIONS, Run, TOPIC};
-use crate::support::random::Random;
 use crate::support::share::{ACCEPT, RELEASE, Session, create_group};
+use klamm_base::random::Random;
 
 #[derive(Debug)]
 struct Delivery {

@@ -108,34 +108,8 @@ fn seeds() {
     );
 }
 
-#[test]
-fn a_checkpoint_from_before_a_loss_commits_no_new_records() {
-    run(325).unwrap();
-}
-
-#[test]
-fn a_broker_registers_again_after_a_late_registration_of_its_previous_process() {
-    run(1054).unwrap();
-    run(29341).unwrap();
-}
-
-#[test]
-fn a_registration_without_a_response_does_not_make_a_complete_replica_unclean() {
-    run(12457).unwrap();
-    run(15557).unwrap();
-}
-
-#[test]
-fn rare_orders_of_events_do_not_confuse_the_simulation() {
-    // A process ends while its logs are checked.
-    run(23407).unwrap();
-    // A request gets a response after it was given up.
-    run(65741).unwrap();
-    // A pause is extended while messages wait.
-    run(95122).unwrap();
-}
-
-/// Runs seeds until one of them finds the bug, from one that is known to do so.
+/// Runs seeds until one of them finds the bug. `from` only saves time: a change of the simulation gives
+/// each seed another meaning.
 fn finds(bug: Bug, from: u64) {
     let found = (from..from + 3000).find_map(|seed| Some((seed, run_with(Some(bug), seed).err()?)));
     let (seed, why) = found.unwrap_or_else(|| panic!("{bug:?} is not found"));
@@ -152,7 +126,8 @@ macro_rules! deliberate_bugs {
     };
 }
 
-// The other two are found by `storage/tests/model/` and `controller/quorum/tests/lease.rs`.
+// A fault that a seed has found becomes a row here. The other bugs are found by `mishaps`, by
+// `storage/tests/model/` and by `controller/quorum/tests/lease.rs`.
 deliberate_bugs! {
     finds_early_acknowledgement EarlyAcknowledgement 1,
     finds_ignored_proposal IgnoredProposal 432,
@@ -164,4 +139,6 @@ deliberate_bugs! {
     finds_damaged_leader DamagedReplicaLeads 45,
     finds_unchecked_follower_epoch UncheckedFollowerEpoch 179,
     finds_late_isr_response LateIsrResponse 181,
+    finds_checkpoint_from_before_a_loss CheckpointSurvivesLoss 0,
+    finds_unstored_epoch_counted_as_loss UnstoredEpochIsUnclean 0,
 }
