@@ -1,4 +1,4 @@
-"""The servers under measurement: how each is configured, formatted, started, killed, and what it uses.
+"""Configures, formats, starts and kills the measured servers, and reads their resource usage.
 
 All run on this machine with the same data disk. Kafka gets the options of its own start script: KRaft combined, 1 GiB heap,
 G1. klamm gets no options but its ports and its directory.
@@ -27,13 +27,15 @@ KAFKA_JVM = [
 ]
 STOP_SECONDS = 120
 
-# What a figure has written is gone before the next one: several gigabytes a second fill a disk.
+# Delete each measurement's data before the next starts. Several GB/s would fill the disk.
 DELETE_DELAY_MS = 1000
 
 
 class Broker:
-    """A server with a name, a port, a directory of its own and a process that may run. `label` names its files, if there are
-    several of one kind."""
+    """A server process with its own port and data directory.
+
+    `label` keeps the files of several servers of one kind apart.
+    """
 
     def __init__(self, name, port, work, label=None):
         self.name, self.port, self.work = name, port, work
@@ -51,7 +53,7 @@ class Broker:
         raise NotImplementedError
 
     def format(self):
-        """Makes its directory as new."""
+        """Creates an empty data directory, deleting any existing one."""
         shutil.rmtree(self.data, ignore_errors=True)
         self.data.mkdir(parents=True)
 
@@ -80,7 +82,7 @@ class Broker:
         )
 
     def adopt(self, pid):
-        """Takes over a process that somebody else started."""
+        """Takes over a process that was started elsewhere."""
         self.pid = pid
 
     def send(self, how):
@@ -92,7 +94,7 @@ class Broker:
             pass
 
     def kill(self, how=signal.SIGTERM):
-        """Ends its process and waits until it is gone."""
+        """Signals the process and waits until it has exited."""
         if self.pid is None:
             return
         self.send(how)
@@ -177,7 +179,8 @@ class Klamm(Broker):
             "listeners": f"PLAINTEXT://127.0.0.1:{self.port}",
             "log.dirs": [str(self.data)],
             "log.segment.delete.delay.ms": DELETE_DELAY_MS,
-            # What topics of the load do not say themselves, the log of transactions above all, is as durable as Kafka's.
+            # Match Kafka's durability in topics without their own policy, mainly the transaction
+            # log.
             "log.flush.policy": "background",
         } | self.own_settings
         lines = [f"{key} = {json.dumps(value)}\n" for key, value in settings.items()]
@@ -269,13 +272,13 @@ def fetch_kafka(here, cache):
 
 
 def built(root):
-    """Where release builds of the broker and the floor lie."""
+    """The paths of the release builds of klamm and the floor."""
     target = Path(os.environ.get("CARGO_TARGET_DIR", root / "target")) / "dist"
     return target / "klamm", target / "examples" / "floor"
 
 
 def build(root):
-    """Builds both."""
+    """Builds klamm and the floor, and returns their paths."""
     subprocess.run(
         ["cargo", "build", "--profile", "dist", "--bin", "klamm", "--example", "floor"],
         cwd=root,
@@ -285,7 +288,7 @@ def build(root):
 
 
 def listens(pid, port):
-    """Whether a socket of this machine listens on the port. Ends the wait if the process has ended."""
+    """Whether a local socket listens on the port. Exits if the process has died."""
     if is_gone(pid):
         raise SystemExit(f"process {pid} ended before it listened on port {port}")
     suffix = f":{port:04X}"
@@ -299,7 +302,7 @@ def listens(pid, port):
 
 
 def is_gone(pid):
-    """Whether a process is over; its own children are reaped on the way."""
+    """Whether the process has exited. Reaps it if it is our child."""
     try:
         os.waitpid(pid, os.WNOHANG)
     except ChildProcessError:
@@ -323,5 +326,5 @@ def wait_for(condition, what):
     deadline = time.monotonic() + STOP_SECONDS
     while not condition():
         if time.monotonic() > deadline:
-            raise SystemExit(f"waited {STOP_SECONDS} s in vain for {what}")
+            raise SystemExit(f"timed out after {STOP_SECONDS} s waiting for {what}")
         time.sleep(0.02)

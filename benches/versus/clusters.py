@@ -1,4 +1,4 @@
-"""Clusters of three nodes, measured like a single broker: one name, one address, one start and one end."""
+"""Three-node clusters with the same interface as a single broker."""
 
 import signal
 

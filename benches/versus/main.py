@@ -1,4 +1,4 @@
-"""The run as a whole: arguments, brokers, rows, page."""
+"""Entry point: parses the arguments, starts the brokers, runs the rows and writes the page."""
 
 import argparse
 import importlib.util
@@ -33,7 +33,7 @@ from .rows import (
 )
 
 HERE = Path(__file__).resolve().parent
-# What may lie on the disk at a time: five seconds and a warm-up of the fastest row, of a broker and of the one before.
+# Peak disk usage: warm-up plus five seconds of the fastest row, for two consecutive brokers.
 FREE_GIB = 24
 
 
@@ -49,28 +49,26 @@ def arguments(doc):
     parser.add_argument("--rounds", type=int, help="rounds of each row (default: 5)")
     parser.add_argument(
         "--rows",
-        help="only these, by id, with commas between; other results are kept as they are",
+        help="run only these rows (comma-separated ids); keep the other results",
     )
     parser.add_argument(
         "--brokers",
         default="kafka,klamm,floor",
-        help="only these (default: %(default)s)",
+        help="measure only these brokers (default: %(default)s)",
     )
     parser.add_argument(
         "--report",
         action="store_true",
-        help="measure nothing, write the page from the results that are there",
+        help="write the page from the stored results without measuring",
     )
-    parser.add_argument(
-        "--no-build", action="store_true", help="take the release builds as they are"
-    )
+    parser.add_argument("--no-build", action="store_true", help="use the existing release builds")
     parser.add_argument(
         "--klamm", type=Path, help="a klamm binary to measure instead of this tree's"
     )
     parser.add_argument(
         "--klamm-arguments",
         default="serve --config {config}",
-        help="how it is started; {config}, {port} and {data} are filled in (default: %(default)s)",
+        help="arguments for starting klamm; {config}, {port} and {data} are filled in (default: %(default)s)",
     )
     parser.add_argument(
         "--kafka-lib",
@@ -84,7 +82,7 @@ def arguments(doc):
         help="first of forty ports on 127.0.0.1 (default: %(default)s)",
     )
     parser.add_argument(
-        "--docs", type=Path, help="where the page and its folder go (default: docs)"
+        "--docs", type=Path, help="output directory for the page and its plots (default: docs)"
     )
     return parser.parse_args()
 
@@ -107,7 +105,7 @@ def with_requirements(work):
 
 
 def machine():
-    """What a reader must know of the machine."""
+    """Describes the machine for the results page."""
 
     def first(path, key):
         with open(path, encoding="utf-8") as lines:
@@ -141,7 +139,7 @@ def chosen_rows(names):
 
 
 def measure_all(rows, brokers, generator, results, keep):
-    """All rows; `keep` is called after each, so that a run that ends early leaves what it has."""
+    """Runs the single-broker rows. `keep` saves each result, in case the run is aborted."""
     from . import tls  # pylint: disable=import-outside-toplevel  (it needs confluent-kafka)
 
     loads = [row for row in rows if row in ROWS]
@@ -198,7 +196,10 @@ def measure_clusters(rows, both, lib, generator, results, keep):
 
 
 def as_json(state):
-    """The results with a line for each row, so that a new run of one row changes one line. Five digits are more than they deserve."""
+    """Formats the results with one line per row, so that rerunning a row changes one line.
+
+    Floats are rounded to five digits, which is finer than the measurement noise.
+    """
 
     def rounded(value):
         if isinstance(value, dict):

@@ -1,4 +1,4 @@
-"""Runs rows with `klamm bench` and keeps what it says."""
+"""Runs rows with `klamm bench` and collects the results."""
 
 import json
 import os
@@ -13,7 +13,7 @@ PREFIX = "bench-partitions"
 
 
 class Generator:
-    """`klamm bench` as a function from a command line to its JSON."""
+    """Runs `klamm bench` and returns its parsed JSON output."""
 
     def __init__(self, binary, settings):
         self.binary, self.settings = binary, settings
@@ -40,14 +40,14 @@ class Generator:
             how = (
                 f"ended with {done.returncode}"
                 if done.returncode > 0
-                else f"was ended by signal {-done.returncode}"
+                else f"was killed by signal {-done.returncode}"
             )
             raise SystemExit(f"{shlex.join(command)} {how}\n{done.stderr}")
         return json.loads(done.stdout)
 
 
 def warm_up(generator, brokers, options=""):
-    """A JVM compiles what is used often: give it that before the first figure."""
+    """Lets Kafka's JIT compiler warm up before the first measurement."""
     for broker in (broker for broker in brokers if broker.name == "kafka"):
         for workload in (
             "produce --partitions 4",
@@ -75,7 +75,7 @@ def workload_of(row, settings):
 
 
 def compare(generator, row, brokers, results):
-    """One row over all brokers in alternation; gives each broker's result by name."""
+    """Runs one row on all brokers in alternation. Returns the results by broker name."""
     workload = workload_of(row, generator.settings)
     if row.half_of:
         medians = results[row.half_of]["kafka"]["median"]
@@ -93,7 +93,7 @@ def compare(generator, row, brokers, results):
 
 
 def start_once(generator, broker, *options):
-    """`bench start` of one broker, once."""
+    """Runs one round of `bench start` for one broker."""
     answer = generator(
         "start",
         "--bootstrap-server",
@@ -108,7 +108,7 @@ def start_once(generator, broker, *options):
 
 
 def summary(rounds):
-    """Median and spread of every figure over rounds, in the generator's own form."""
+    """Median, minimum and maximum of each figure, in the format of `klamm bench`."""
     keys = sorted({key for figures in rounds for key in figures})
     values = {key: sorted(figures[key] for figures in rounds if key in figures) for key in keys}
     middle = {key: (v[len(v) // 2] + v[(len(v) - 1) // 2]) / 2 for key, v in values.items()}
@@ -121,7 +121,7 @@ def summary(rounds):
 
 
 def starts(generator, brokers):
-    """Starts of empty brokers, in turn. Their directories are made anew each time."""
+    """Measures the startup of each broker in turn, with a new data directory each time."""
     rounds = {broker.name: [] for broker in brokers}
     for _ in range(generator.settings.rounds):
         for broker in brokers:
@@ -134,7 +134,7 @@ def starts(generator, brokers):
 
 
 def idle(generator, brokers):
-    """Idle connections on a broker that has just started: in one that has worked, memory that it took earlier would hide them."""
+    """Measures idle connections on a new broker: a used one would reuse old memory for them."""
     rounds = {broker.name: [] for broker in brokers}
     for _ in range(generator.settings.slow_rounds):
         for broker in brokers:
@@ -232,7 +232,11 @@ def cold(generator, brokers):
 
 
 def many_partitions(generator, broker):
-    """One round of one broker: memory as partitions grow, then kill −9, then a clean stop, each with the time until all answer."""
+    """Runs one round on one broker.
+
+    Measures memory as partitions are added, then the time until all partitions are available
+    after a kill -9 and after a clean stop.
+    """
     broker.format()
     broker.adopt(int(start_once(generator, broker, "--end", "leave")["pid"]))
     memory, have = [], 0

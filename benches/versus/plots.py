@@ -37,7 +37,7 @@ def save(figure, folder, name):
 
 
 def short(value):
-    """1.2 M, 34 k, 5.6: as much as a bar has room for."""
+    """Formats a number for a short label: 1.2 M, 34 k, 5.6."""
     for limit, unit in ((1e6, " M"), (1e3, " k")):
         if value >= limit:
             return f"{value / limit:.3g}{unit}"
@@ -45,8 +45,10 @@ def short(value):
 
 
 def dots(axes, state, key, unit):
-    """One line for each row that has the figure, one dot a broker with whiskers over the spread of rounds. The scale is logarithmic:
-    the loads differ by orders of magnitude, and equal distances are equal ratios."""
+    """Draws a line per row with this figure: a dot per broker, with whiskers for the spread.
+
+    The scale is logarithmic because the loads differ by orders of magnitude.
+    """
     rows = [
         row
         for row in ROWS
@@ -135,7 +137,7 @@ def draw_dots(state, folder, name, panels):
 
 
 def draw_latency(state, folder):
-    """Percentiles on an axis that gives each further nine the same width, latency on a logarithmic one."""
+    """Plots latency on a log scale against percentiles, with 90, 99, 99.9 % evenly spaced."""
     wanted = (
         ("latency-small", ""),
         ("latency-16k", ""),

@@ -1,4 +1,4 @@
-"""The table: what is measured, in which unit, and what is asked of klamm.
+"""The benchmark table: the loads, their units and klamm's targets.
 
 A row is one load. It gives one or more figures; each may have a target, relative to Kafka in the same run or absolute.
 """
@@ -18,13 +18,13 @@ class Target:
 
 @dataclass(frozen=True)
 class Figure:
-    """One number of a row: the generator's key for it, its unit, which way is better, and the target."""
+    """One number of a row: its key, its unit, the better direction and the target."""
 
     key: str
     unit: str
     better: str
     target: Target | None = None
-    # What stands in the table if it is not the unit alone.
+    # The label in the table, if it differs from the unit.
     label: str = ""
 
 
@@ -501,7 +501,7 @@ CLUSTER_IDLE = Row(
     brokers=BROKERS,
 )
 
-# Rows that need a broker's process to start and stop; `measure.py` knows how.
+# Rows that start and stop the broker themselves; see `measure.py`.
 START = Row(
     "start",
     "Start of an empty broker",
@@ -589,7 +589,7 @@ EVERY_ROW = (
 
 @dataclass(frozen=True)
 class Derived:
-    """A figure made of two rows of the same broker: `numerator ÷ denominator`."""
+    """The ratio of one figure in two rows of the same broker: `numerator ÷ denominator`."""
 
     title: str
     key: str
@@ -625,7 +625,7 @@ DERIVED = (
 
 @dataclass
 class Settings:
-    """How much of everything."""
+    """The size of a run: rounds, durations and partition counts."""
 
     rounds: int = 5
     seconds: float = 5.0

@@ -1,5 +1,5 @@
 """A producer with librdkafka's defaults that sends a record every two milliseconds, and writes the time of every
-acknowledgement to standard output. Ends with its standard input.
+acknowledgement to standard output. Exits when standard input is closed.
 
     python steady.py BOOTSTRAP-SERVERS TOPIC [KEY=VALUE ...]
 """
@@ -19,7 +19,7 @@ def main(servers, topic, *settings):
 
     def acknowledged(error, _message):
         if error:
-            sys.exit(f"a record was given up: {error}")
+            sys.exit(f"a record was not delivered: {error}")
         print(time.time_ns() // 1000, flush=True)
 
     while not ended.is_set():

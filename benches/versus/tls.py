@@ -16,7 +16,7 @@ RECORD = os.urandom(64 << 10)
 
 
 def certificate(work):
-    """A PEM file with a key and a certificate for 127.0.0.1 that is its own authority."""
+    """Writes a PEM file with a key and a self-signed certificate for 127.0.0.1."""
     path = work / "tls.pem"
     name = ["-subj", "/CN=localhost", "-addext", "subjectAltName=IP:127.0.0.1,DNS:localhost"]
     new = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "30", *name]
@@ -97,13 +97,13 @@ def measure(broker, pem, mib):
         "bootstrap.servers": broker.address,
         "security.protocol": "ssl",
         "ssl.ca.location": str(pem),
-        # No lines about connections that end with the broker.
+        # Hide the disconnect messages when the broker stops.
         "log_level": 2,
     }
-    # Ends when it is no longer referenced.
+    # Keep a reference: the client closes when it is garbage-collected.
     admin = AdminClient(client)
     admin.create_topics([NewTopic(TOPIC, PARTITIONS, 1)])[TOPIC].result(60)
-    # A JVM compiles what is used often.
+    # Warm up Kafka's JIT compiler.
     produce(client, 4 * mib)
     fetch(client, 4 * mib)
     count = (mib << 20) // len(RECORD)

@@ -39,7 +39,7 @@ def with_defaults(broker):
 
 
 def disk_limit(work):
-    """What the disk allows if each sync acknowledges all requests in flight, and nothing else takes time."""
+    """The disk's limit if each sync acknowledges all requests in flight, at no other cost."""
     path, block, times = work / "syncs", mmap.mmap(-1, 4096), []
     path.write_bytes(bytes(1000 * len(block)))
     os.sync()
@@ -111,7 +111,7 @@ def in_turn(generator, row, brokers, run):
 
 
 def compare(generator, rows, brokers, lib, keep):
-    """Measures those of `rows` that belong here."""
+    """Measures those of `rows` that use default settings."""
     rows = [row for row in rows if row in (*DEFAULT_ROWS, *PERF_TEST_ROWS, *CLIENT_ROWS)]
     if not rows:
         return
@@ -124,10 +124,10 @@ def compare(generator, rows, brokers, lib, keep):
             broker.format()
             broker.start()
         measure.warm_up(generator, brokers)
-        # Kafka has not compiled the code of share groups yet.
+        # Warm up Kafka's JIT compiler for share groups.
         for row in (row for row in rows if row.id.startswith("queue")):
             real_clients(generator, row, brokers[0])
-        # The first run also creates topics, whose memory is not that of the members.
+        # The first run also creates topics. Their memory must not count as that of the members.
         for row in (row for row in rows if row.id == "settle"):
             for broker in brokers:
                 real_clients(generator, row, broker)

@@ -1,7 +1,7 @@
-"""Kafka Connect: file source -> topic -> file sink, in a worker alone and in two that share the tasks.
+"""Kafka Connect: file source -> topic -> file sink, standalone and with two distributed workers.
 
-Workers that are stopped in order carry each line once. Killed, they may carry some lines again but lose none; a source under
-exactly-once support writes each line once, whatever is killed.
+After a clean stop, each line is delivered once. After a kill, lines may be duplicated but not lost.
+A source with exactly-once support writes each line once, whichever process is killed.
 """
 
 from collections import Counter
@@ -28,7 +28,7 @@ LINES = 2_000 if QUICK else 20_000
 
 
 class Alone:
-    """A worker alone, with one source and one sink."""
+    """A standalone worker with one source and one sink."""
 
     def __init__(self, name: str):
         self.name, self.file, self.out = name, File(f"{name}.in"), WORK / f"{name}.out"
@@ -55,10 +55,10 @@ class Alone:
         eventually(f"{lines} lines in the sink", so)
 
     def quiet(self) -> None:
-        """Both connectors have written down how far they are, which is the end."""
+        """Waits until both connectors have committed their final offsets."""
         position = b'"position":%d}' % self.file.path.stat().st_size
         eventually(
-            "the source's offset is kept",
+            "the source's offset is stored",
             lambda: self.offsets.exists() and position in self.offsets.read_bytes(),
         )
         end = topics.offsets(self.name)[0]
@@ -165,7 +165,10 @@ def distributed_worker_kill9() -> None:
 
 
 def distributed_restart() -> None:
-    """All stop in order, the broker too: connectors, tasks and offsets are what they were. Then the offsets are reset."""
+    """Connectors, tasks and offsets survive a clean restart of the workers and the broker.
+
+    Afterwards, resetting a source's offsets makes it read its file again.
+    """
     shared = Shared("all-restart")
     shared.grow(LINES)
     shared.delivers()
@@ -185,10 +188,10 @@ def distributed_restart() -> None:
     equal(
         {},
         {line: n for line, n in shared.counts().items() if n > 1},
-        "lines read again after stops in order",
+        "lines read again after a clean restart",
     )
     size = shared.files[0].path.stat().st_size
-    eventually("the offset is told", lambda: _position(shared, first) == size)
+    eventually("the REST API reports the offset", lambda: _position(shared, first) == size)
     shared.workers.persist("PUT", f"/connectors/{first}/stop")
     eventually(
         "stopped",
@@ -262,7 +265,7 @@ def exactly_once_source() -> None:
     workers.stop()
     topics.settled("exactly-once", "exactly-once-offsets", "exactly-once-configs")
     once(file.lines, carried(reader), "the topic")
-    # Markers have offsets too: without any, it was no transaction that made it so.
+    # Transaction markers take up offsets, so the end offset must exceed the number of records.
     assert topics.offsets("exactly-once")[0] > len(file.lines), (
         "the topic was not written in transactions"
     )

@@ -1,4 +1,4 @@
-"""The promises of one suite, named by the first argument; each leaves no process of its own behind."""
+"""Runs the suite named by the first argument. Kills each test's processes when the test ends."""
 
 import faulthandler
 import importlib
@@ -22,13 +22,13 @@ def kept(check) -> None:
 
 
 def main() -> None:
-    faulthandler.register(signal.SIGQUIT)  # a promise that hangs tells where it stands
+    faulthandler.register(signal.SIGQUIT)  # dump the stacks of a hanging test
     module = importlib.import_module(sys.argv[1])
     suite = Suite(sys.argv[1])
     for name, check in module.PROMISES.items():
         suite.promise(name, partial(kept, check), needs=module.NEEDS.get(name))
     sys.stdout.flush()
-    os._exit(0)  # threads of a client that hangs must not hold the end up
+    os._exit(0)  # do not wait for hanging client threads
 
 
 main()

@@ -1,6 +1,6 @@
-"""Members of a group on the wire itself, in the versions that a client chooses which is older than the broker.
+"""A minimal group member that speaks the wire protocol directly, like an old client.
 
-Versions 0 to 5 of JoinGroup and 0 to 3 of SyncGroup; everything a member tells or is told is bytes.
+Supports JoinGroup versions 0 to 5 and SyncGroup 0 to 3. Metadata and assignments are opaque bytes.
 """
 
 import socket
@@ -36,7 +36,7 @@ class Answer:
 
     def take(self, size: int) -> bytes:
         self.at += size
-        assert self.at <= len(self.octets), "the answer is too short"
+        assert self.at <= len(self.octets), "the response is too short"
         return self.octets[self.at - size : self.at]
 
     def int16(self) -> int:
@@ -54,7 +54,7 @@ class Answer:
 
     def ended(self) -> None:
         assert self.at == len(self.octets), (
-            f"{len(self.octets) - self.at} bytes more than the answer's version has"
+            f"{len(self.octets) - self.at} unexpected bytes at the end of the response"
         )
 
 
@@ -69,7 +69,7 @@ class Joined:
 
 
 class Member:
-    """One connection and what it knows of its membership."""
+    """One connection to the coordinator, with its member id and generation."""
 
     def __init__(self, bootstrap: str, group: str, join: int, sync: int):
         host, port = bootstrap.split(":")
@@ -153,7 +153,7 @@ class Member:
 
     def described(self) -> dict:
         answer = self._ask(DESCRIBE_GROUPS, 0, array([text(self.group)]))
-        assert answer.int32() == 1 and answer.int16() == 0, "the group is not described"
+        assert answer.int32() == 1 and answer.int16() == 0, "DescribeGroups failed"
         answer.text()
         found = {
             "state": answer.text(),
@@ -182,7 +182,7 @@ class Member:
     def _receive(self) -> Answer:
         size = struct.unpack(">i", self._exactly(4))[0]
         answer = Answer(self._exactly(size))
-        assert answer.int32() == 7, "the answer to another request"
+        assert answer.int32() == 7, "the response has the wrong correlation id"
         return answer
 
     def _exactly(self, size: int) -> bytes:

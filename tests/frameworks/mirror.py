@@ -1,6 +1,7 @@
-"""MirrorMaker 2 as the program it comes as, between two brokers, west and east.
+"""Runs unmodified MirrorMaker 2 between two brokers, west and east.
 
-Each promise has topics, aliases and so inner topics of its own: the alias of the source stands before the name of each copy.
+Each test has its own topics and cluster aliases, and therefore its own internal topics. The name of
+a copy starts with the alias of its source.
 """
 
 import os
@@ -17,9 +18,8 @@ from workers import PORT, properties
 
 RECORDS = 3_000 if QUICK else 30_000
 PARTITIONS = 3
-BEGIN = (
-    int(time.time() * 1000) - 3_600_000
-)  # the time of the first record: recent, or retention takes them
+# The timestamp of the first record. It must be recent, or retention would delete the records.
+BEGIN = int(time.time() * 1000) - 3_600_000
 WEST, EAST = topics.BOOTSTRAP, os.environ["TARGET_BOOTSTRAP"]
 SOURCE_CONTROL, TARGET_CONTROL = "BROKER_CONTROL", "TARGET_CONTROL"
 ONE = (
@@ -38,7 +38,7 @@ EVERY_SECOND = (
     "sync.group.offsets",
     "emit.heartbeats",
 )
-# Of the workers, each of which belongs to the cluster it writes to.
+# Worker settings. Each worker belongs to the cluster that it writes to.
 WORKER = {
     "offset.flush.interval.ms": 1000,
     "scheduled.rebalance.max.delay.ms": 1000,
@@ -81,9 +81,9 @@ class Mirror:
         return f"{self.alias}.{topic}"
 
     def appears(self, topic: str) -> topics.Reader:
-        """A reader of the copy, once there is one."""
+        """Waits until the copy exists and returns a reader for it."""
         copy = self.copy(topic)
-        self.eventually(f"{copy} is made", lambda: copy in topics.names(EAST))
+        self.eventually(f"{copy} is created", lambda: copy in topics.names(EAST))
         return topics.Reader(copy, EAST)
 
     def eventually(self, what: str, condition) -> None:
@@ -102,7 +102,10 @@ def filled(
     at: str = WEST,
     table: bool = False,
 ) -> None:
-    """Numbered records, spread over the partitions; some without key (not in a table) or value, some with headers."""
+    """Writes numbered records across the partitions.
+
+    Some have headers, no value, or no key. With `table`, all have a key.
+    """
     topics.write(topic, [_made(n, n % partitions, table) for n in range(first, first + count)], at)
 
 
@@ -114,7 +117,7 @@ def _made(n: int, partition: int, table: bool) -> tuple:
 
 
 def carried(records) -> dict:
-    """By partition, in the order of the log, what a copy must have of each record."""
+    """The fields that a copy must preserve, by partition and in log order."""
     found = defaultdict(list)
     for record in records:
         found[record.partition].append((record.key, record.value, record.time, record.headers))
@@ -122,7 +125,7 @@ def carried(records) -> dict:
 
 
 def copied() -> None:
-    """Records, configurations, partitions that come later; in both directions, without going round in circles."""
+    """Mirrors records, configs and added partitions in both directions, without cycles."""
     orders, prices = "both.orders", "both.prices"
     topics.create(orders, PARTITIONS, retention_ms="86400000", max_message_bytes="2000000")
     topics.create(prices, 1, cleanup_policy="compact", segment_bytes="2097152")
@@ -147,7 +150,7 @@ def copied() -> None:
         (configs["cleanup.policy"], configs["segment.bytes"]),
         "configuration of the copied table",
     )
-    # What the source changes follows; what only the copy has and the source leaves at its default goes.
+    # A change on the source is copied. A config that is set only on the copy is removed.
     topics.configure(mirror.copy(orders), EAST, flush_messages="77")
     topics.configure(orders, retention_ms="172800000")
 
@@ -158,7 +161,7 @@ def copied() -> None:
     mirror.eventually("the configuration follows", follows)
     topics.widen(orders, PARTITIONS + 2)
     mirror.eventually(
-        "the copy is widened",
+        "the copy has the new partitions",
         lambda: len(topics.partitions(mirror.copy(orders), EAST)) == PARTITIONS + 2,
     )
     filled(orders, RECORDS, RECORDS // 10, PARTITIONS + 2)
@@ -191,7 +194,7 @@ def copied() -> None:
 
 
 def groups() -> None:
-    """What a group has committed in the west is translated, and committed in the east: an application goes on there."""
+    """A group's offsets are translated and committed in the east, so that it can continue there."""
     topic, group = "move.orders", "move-readers"
     topics.create(topic, PARTITIONS)
     filled(topic, 0, RECORDS)
@@ -211,11 +214,11 @@ def groups() -> None:
     mirror.eventually("offsets are committed for the group", lambda: synced().keys() == west.keys())
     ahead = {part: offset for part, offset in synced().items() if offset > west[part]}
     equal({}, ahead, "offsets in the east that would skip records")
-    # To the end in the west: then the east is told the end, exactly.
+    # Once the group has read everything in the west, the translated offsets are exact.
     all_ = half | consumed(group, topic, WEST, RECORDS - len(half))
     equal(RECORDS, len(all_), "records read in the west")
     ends = topics.offsets(copy, EAST)
-    mirror.eventually("the group's end is its end", lambda: synced() == ends)
+    mirror.eventually("the group's offsets reach the end of the copy", lambda: synced() == ends)
     told = Program.answer("klamm.frameworks.Failover", EAST, mirror.alias, group)
     expected = {f"offset {copy} {part} {end}" for part, end in ends.items()}
     equal(
@@ -239,12 +242,12 @@ def groups() -> None:
     equal(
         {f"{n:07d}" for n in range(RECORDS, RECORDS + 100)},
         rest,
-        "records that the group reads on in the east",
+        "records that the group reads after moving to the east",
     )
 
 
 def consumed(group: str, topic: str, bootstrap: str, count: int) -> set:
-    """The numbers of the records that a member of the group reads and commits, at least so many."""
+    """Reads and commits at least `count` records as a group member. Returns their numbers."""
     settings = {
         "enable.auto.commit": False,
         "auto.offset.reset": "earliest",
@@ -267,7 +270,7 @@ def consumed(group: str, topic: str, bootstrap: str, count: int) -> set:
 
 
 def heartbeats() -> None:
-    """They are written in the west and copied to the east, and tell from where to where."""
+    """Heartbeats are written in the west and copied to the east. Their key names both clusters."""
     mirror = Mirror("pulse")
     copy = mirror.copy("heartbeats")
     mirror.eventually("heartbeats are copied", lambda: copy in topics.names(EAST))
@@ -281,12 +284,15 @@ def heartbeats() -> None:
 
     mirror.eventually("five heartbeats", lambda: len(beats()) >= 5)
     times = [when for version, when in beats() if version == 0]
-    assert times == sorted(set(times)), f"heartbeats do not come one after the other: {times}"
+    assert times == sorted(set(times)), f"heartbeat timestamps do not increase: {times}"
     mirror.program.stop()
 
 
 def killed() -> None:
-    """MirrorMaker, the west and the east are killed in the middle: nothing is lost, and what is copied again keeps its order."""
+    """Kills MirrorMaker and both brokers while copying.
+
+    Records may be duplicated, but must not be lost or reordered.
+    """
     topic = "kill.orders"
     topics.create(topic, PARTITIONS)
     filled(topic, 0, RECORDS)
@@ -324,14 +330,14 @@ def exactly_once() -> None:
     mirror.program.stop()
     topics.settled(reader.topic, bootstrap=EAST)
     equal(carried(topics.Reader(topic).read()), carried(reader.read()), "records of the copy")
-    # Markers have offsets too: without any, it was no transaction that made it so.
+    # Transaction markers take up offsets, so the end offsets must exceed the number of records.
     assert sum(topics.offsets(reader.topic, EAST).values()) > len(reader.read()), (
         "the copy was not written in transactions"
     )
 
 
 def _through_kills(mirror: Mirror, topic: str, reader: topics.Reader) -> int:
-    """Kills one after the other while records go through; how many were written."""
+    """Kills MirrorMaker, the source and the target in turn under load. Returns the record count."""
 
     def reaches(count: int) -> None:
         mirror.eventually(f"{count} records copied", lambda: len(reader.read()) >= count)

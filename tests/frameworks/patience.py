@@ -1,8 +1,9 @@
-"""Waiting for what comes about in programs that share the machine with whoever waits."""
+"""Long timeouts and slow polling, because the tested programs share the machine with the test."""
 
 import suite
 
-# Seconds: a transaction left open by a kill is ended after 10 to 60, and Kafka's admin client waits for 60.
+# In seconds. A transaction left open by a kill times out after 10 to 60 s, and Kafka's admin client
+# waits for 60 s.
 PATIENCE = 180
 PAUSE = 0.1
 

@@ -1,4 +1,4 @@
-"""A program of the frameworks as a process of its own: started, stopped, killed, and started again with the same words."""
+"""Runs a Java program as a process that can be stopped, killed and restarted."""
 
 import ctypes
 import os
@@ -26,7 +26,7 @@ def _end_with_parent() -> None:
 
 
 class Program:
-    """`name` names its log; whoever starts it a second time goes on with what it left."""
+    """`name` is the name of the log file. A restart appends to the same file."""
 
     programs = []
 
@@ -49,7 +49,7 @@ class Program:
             )
 
     def stop(self) -> None:
-        """As a service manager would: SIGTERM, and the program must end by itself."""
+        """Sends SIGTERM, like a service manager, and waits for the program to exit."""
         self.check()
         self.process.terminate()
         self.process.wait(STOP_SECONDS)
@@ -61,7 +61,7 @@ class Program:
 
     def check(self) -> None:
         assert self.process.poll() is None, (
-            f"ended by itself with status {self.process.returncode}, see {self.log}"
+            f"exited unexpectedly with status {self.process.returncode}, see {self.log}"
         )
 
     def said(self) -> str:
@@ -69,14 +69,14 @@ class Program:
 
     @staticmethod
     def answer(main: str, *words, jars: str = FRAMEWORKS) -> list:
-        """The lines that a program prints which ends by itself."""
+        """Runs a program to completion and returns the lines that it printed."""
         quiet = "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"
         command = [*JAVA, quiet, "-cp", jars, main, *map(str, words)]
         done = subprocess.run(
             command, capture_output=True, text=True, timeout=ANSWER_SECONDS, cwd=WORK
         )
         assert done.returncode == 0, (
-            f"{main} ended with status {done.returncode}: {done.stderr[-600:]}"
+            f"{main} exited with status {done.returncode}: {done.stderr[-600:]}"
         )
         return done.stdout.splitlines()
 

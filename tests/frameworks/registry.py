@@ -1,7 +1,7 @@
-"""What schema registries need of a broker: a compacted log of one partition, read to its end, and a group of their own type.
+"""Tests what schema registries need: a compacted single-partition log and a custom group protocol.
 
-The registries here are java/…/Registry.java, which goes about it as Confluent's does, and, for the versions of the group protocol
-that Karapace speaks, members written by hand.
+java/…/Registry.java imitates Confluent's registry. members.py covers the versions of the group
+protocol that Karapace uses.
 """
 
 import urllib.request
@@ -25,7 +25,7 @@ SCHEMA = (
 
 
 class Registries:
-    """Two registries on one log, and what they have acknowledged."""
+    """Two registries that share one log, and the writes that they have acknowledged."""
 
     def __init__(self, name: str):
         self.topic = f"{name}._schemas"
@@ -39,7 +39,7 @@ class Registries:
         self.written = 0
 
     def ask(self, at: str, method: str, path: str, body: str | None = None) -> str | None:
-        """None where the registry cannot: it is not there, not primary, or its broker is gone."""
+        """Returns None if the registry is down, is not the primary, or cannot reach its broker."""
         data = None if body is None else body.encode()
         request = urllib.request.Request(f"http://127.0.0.1:{at}/{path}", data, method=method)
         try:
@@ -48,7 +48,7 @@ class Registries:
             return None
 
     def agree(self, running: list | None = None) -> str:
-        """The primary, once all that run name the same one of them."""
+        """Waits until all running registries name the same running primary, and returns it."""
         running = running or self.identities
         named = []
 
@@ -57,7 +57,7 @@ class Registries:
             named[:] = {self.ask(at, "GET", "primary") for at in running}
             return len(named) == 1 and named[0] in running
 
-        eventually("the registries agree on who writes", same)
+        eventually("the registries agree on the primary", same)
         return named[0]
 
     def write(self, count: int, among: list | None = None) -> None:
@@ -73,7 +73,7 @@ class Registries:
             self.known[subject] = None if gone else SCHEMA % n
 
     def check(self, running: list | None = None) -> None:
-        """Every registry reads the same to the end of the log: what was acknowledged."""
+        """Checks that every registry returns exactly the acknowledged schemas."""
         expected = {f"{subject}={schema}" for subject, schema in self.known.items() if schema}
         for at in running or self.identities:
             answers = []
@@ -91,9 +91,12 @@ class Registries:
 
 
 def log() -> None:
-    """Two start at once, on a log that is not there; each reads what the other wrote. It is compacted, and then read the same."""
+    """Two registries start at once, create the log and read each other's writes.
+
+    The schemas stay the same after compaction and after a restart.
+    """
     registries = Registries("log")
-    equal(min(registries.identities), registries.agree(), "who writes")
+    equal(min(registries.identities), registries.agree(), "primary")
     equal("compact", topics.config(registries.topic)["cleanup.policy"], "cleanup.policy")
     equal([0], topics.partitions(registries.topic), "partitions")
     registries.write(WRITES)
@@ -102,7 +105,7 @@ def log() -> None:
     topics.configure(registries.topic, **often)
 
     def left() -> int:
-        # The segment that is written to is never compacted: another record ends it when its time is over.
+        # The active segment is never compacted. A new record rolls it once segment.ms has passed.
         registries.write(1)
         reader = topics.Reader(registries.topic)
         try:
@@ -124,7 +127,7 @@ def log() -> None:
 
 
 def refusal(kind: str, partitions: int, **config: str) -> None:
-    """A log that would lose schemas is told as what it is, and the registry does not start on it."""
+    """The registry refuses to start on a topic that could lose schemas, and reports the reason."""
     topic = topics.create(f"{kind}._schemas", partitions, **config)
     try:
         Program.answer("klamm.frameworks.Registry", topics.BOOTSTRAP, topic, kind, PORT)
@@ -134,46 +137,46 @@ def refusal(kind: str, partitions: int, **config: str) -> None:
             if partitions > 1
             else f"{topic} has the cleanup.policy "
         )
-        assert wanted in str(error), f"ended otherwise than by refusing: {error}"
+        assert wanted in str(error), f"the registry failed for another reason: {error}"
     else:
-        raise AssertionError("the registry started on it")
+        raise AssertionError("the registry started on an unsuitable topic")
 
 
 def election() -> None:
-    """The one that writes is killed, and then the broker: another takes its place, and nothing acknowledged is lost."""
+    """Kills the primary, then the broker. The other registry takes over and loses no write."""
     registries = Registries("election")
     first = registries.agree()
     registries.write(WRITES // 5)
     registries.programs[first].kill9()
     others = [at for at in registries.identities if at != first]
-    equal(others[0], registries.agree(others), "who writes once the first is gone")
+    equal(others[0], registries.agree(others), "primary after the first was killed")
     registries.write(WRITES // 5, others)
     registries.check(others)
     registries.programs[first].start()
-    equal(first, registries.agree(), "who writes once the first is back")
+    equal(first, registries.agree(), "primary after the first restarted")
     registries.check()
     control("kill9")
     control("start")
     registries.agree()
     registries.write(WRITES // 5)
     registries.check()
-    # One that stops in order leaves the group, so the other need not wait for it to be missed.
+    # A clean stop leaves the group, so the other registry need not wait for the session timeout.
     registries.programs[first].stop()
-    equal(others[0], registries.agree(others), "who writes once the first has left")
+    equal(others[0], registries.agree(others), "primary after the first stopped")
     registries.check(others)
     registries.programs[others[0]].stop()
 
 
 def group(join: int, sync: int) -> None:
-    """Type `sr`, protocols by vote, and bytes that are not Kafka's in both directions."""
+    """A group with protocol type `sr`: protocol selection, and opaque metadata and assignments."""
     name = f"sr-{join}-{sync}"
     first, second, stranger = (Member(topics.BOOTSTRAP, name, join, sync) for _ in range(3))
     metadata = {"v0": b"\x00\xff first \x80", "v1": b""}
     joined = first.join("sr", metadata)
     equal((0, "v0", first.id), (joined.error, joined.protocol, joined.leader), "the first to join")
-    equal({first.id: metadata["v0"]}, joined.members, "what the leader is told of itself")
+    equal({first.id: metadata["v0"]}, joined.members, "members in the leader's response")
     first.send_sync({first.id: b"alone"})
-    equal((0, b"alone"), first.synced(), "assignment of one")
+    equal((0, b"alone"), first.synced(), "assignment of the only member")
     equal(
         INCONSISTENT_GROUP_PROTOCOL,
         stranger.join("consumer", {"v0": b""}).error,
@@ -182,16 +185,16 @@ def group(join: int, sync: int) -> None:
     equal(
         INCONSISTENT_GROUP_PROTOCOL,
         stranger.join("sr", {"v9": b""}).error,
-        "joining with a protocol nobody else has",
+        "joining with a protocol that no member supports",
     )
     second_metadata = {"v1": bytes(range(256)) * 400}
-    # Where a member must have a name first, it is told one and comes back with it; nobody else notices.
+    # From version 4, the first join only returns a member id and does not start a rebalance.
     second.send_join("sr", second_metadata)
     if join >= 4:
         second.id = second.joined().member
         second.send_join("sr", second_metadata)
     eventually(
-        "the first is told to join again", lambda: first.heartbeat() == REBALANCE_IN_PROGRESS
+        "the first member sees the rebalance", lambda: first.heartbeat() == REBALANCE_IN_PROGRESS
     )
     again, new = first.join("sr", metadata), second.joined()
     equal((0, 0), (again.error, new.error), "joining together")
@@ -203,9 +206,9 @@ def group(join: int, sync: int) -> None:
     equal(
         {first.id: b"", second.id: second_metadata["v1"]},
         told.members,
-        "what the leader is told of members",
+        "members in the leader's response",
     )
-    equal({}, untold.members, "what the follower is told of members")
+    equal({}, untold.members, "members in the follower's response")
     assignments = {first.id: bytes(reversed(range(256))) * 300, second.id: b""}
     follower.send_sync({})
     leader.send_sync(assignments)
@@ -220,7 +223,7 @@ def group(join: int, sync: int) -> None:
     expected = {first.id: (b"", assignments[first.id]), second.id: (second_metadata["v1"], b"")}
     equal(expected, found["members"], "members described")
     equal(0, follower.leave(), "leaving")
-    eventually("the leader is told", lambda: leader.heartbeat() == REBALANCE_IN_PROGRESS)
+    eventually("the leader sees the rebalance", lambda: leader.heartbeat() == REBALANCE_IN_PROGRESS)
     equal(0, leader.leave(), "leaving")
     for member in (first, second, stranger):
         member.close()

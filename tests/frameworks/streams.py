@@ -1,7 +1,7 @@
-"""Kafka Streams: the application of java/…/Orders.java, two instances of it, held to what this file computes from the same orders.
+"""Kafka Streams: runs two instances of java/…/Orders.java and compares them with a recomputation.
 
-Exactly once: every order that counts is joined once, and the count of every window goes 1, 2, 3, … to its end, though instances and
-broker are killed. At least once: none is lost, and no window ends below its sum.
+Exactly once: each valid order is joined once, and each window's count goes 1, 2, 3, …, even when
+instances or the broker are killed. At least once: no order is lost, and no window's sum is too low.
 """
 
 import random
@@ -28,7 +28,7 @@ PROTOCOLS = ("classic", "streams")
 
 
 class Shop:
-    """The orders and customers of one application, what is known of its results, and the instances that work on them."""
+    """One application: its orders and customers, its expected results and its instances."""
 
     def __init__(self, name: str, guarantee: str, protocol: str, jars: str = FRAMEWORKS):
         self.name, self.guarantee, self.protocol, self.jars = name, guarantee, protocol, jars
@@ -51,7 +51,7 @@ class Shop:
             ("sums", {}),
         ):
             topics.create(f"{name}.{stem}", PARTITIONS, **config)
-        # The whole table stands before the first order, so no order finds less of it than this file does.
+        # Write the whole table before the first order, so that every join sees the final table.
         topics.write(f"{name}.customers", self.rows)
         self.enriched, self.sums = topics.Reader(f"{name}.enriched"), topics.Reader(f"{name}.sums")
         self.written = 0
@@ -59,7 +59,7 @@ class Shop:
 
     @staticmethod
     def _rows(chance: random.Random, when: int) -> list:
-        """200 customers, half of whom moved; 20 who left; the orders know 30 whom nobody knows."""
+        """Rows for 220 customers: 100 move and 20 are deleted. Orders also name 10 unknown ones."""
         first = [(f"c{n:03d}", chance.choice(REGIONS), when) for n in range(220)]
         moved = [(f"c{n:03d}", chance.choice(REGIONS), when + 1) for n in range(0, 200, 2)]
         return first + moved + [(f"c{n:03d}", None, when + 2) for n in range(200, 220)]
@@ -83,7 +83,7 @@ class Shop:
         self.written = upto
 
     def expected(self) -> tuple:
-        """The joined orders, and count and sum by window, of the orders written so far: the plain recomputation."""
+        """Recomputes the joined orders, and each window's count and sum, from the orders so far."""
         regions = {}
         for customer, region, _ in self.rows:
             regions[customer] = region
@@ -98,7 +98,7 @@ class Shop:
         return joined, {key: tuple(window) for key, window in windows.items()}
 
     def reaches(self, share: float) -> None:
-        """Waits until this share of the orders written has gone through the join: the middle of the work."""
+        """Waits until this share of the orders written so far has been joined."""
         enough = len(self.expected()[0]) * share
         eventually(
             f"{share:.0%} joined", lambda: self._working() and len(self.enriched.read()) >= enough
@@ -130,11 +130,11 @@ class Shop:
             instance.stop()
 
     def check(self) -> None:
-        """Once the instances have stopped and no transaction is open: nothing more can come."""
+        """Checks the final results. The instances must have stopped."""
         names = topics.names()
         inner = sorted(name for name in names if name.startswith(f"{self.name}-"))
         kinds = Counter(name.rsplit("-", 1)[1] for name in inner)
-        equal({"changelog": 2, "repartition": 2}, dict(kinds), "inner topics")
+        equal({"changelog": 2, "repartition": 2}, dict(kinds), "internal topics")
         topics.settled(f"{self.name}.enriched", f"{self.name}.sums", *inner)
         joined, windows = self.expected()
         seen = Counter((record.key, record.value) for record in self.enriched.read())
@@ -196,7 +196,7 @@ def broker_killed(shop: Shop) -> None:
 
 
 def restored(shop: Shop) -> None:
-    """Stopped and started with the state as it lies; then with one instance's state gone; then with all of it gone."""
+    """Restarts the instances with their state, then without one's state, then without any."""
     for share, lost in ((0.25, ()), (0.5, "a"), (0.75, "ab"), (1, ())):
         shop.order(int(ORDERS * share))
         shop.completes()
@@ -230,7 +230,7 @@ def says(instance: Program, words: str) -> None:
         instance.check()
         return words in instance.said()
 
-    eventually(f"an instance says {words!r}", has_said)
+    eventually(f"an instance logs {words!r}", has_said)
 
 
 def standby() -> None:

@@ -1,4 +1,4 @@
-"""Topics by way of librdkafka, which shares no code with the frameworks: made, filled, read to their end, asked about."""
+"""Creates, writes, reads and inspects topics with librdkafka, independently of the frameworks."""
 
 import os
 from dataclasses import dataclass, replace
@@ -46,7 +46,7 @@ def admin(bootstrap: str = BOOTSTRAP) -> AdminClient:
 
 
 def _persistent(ask):
-    """What is asked while a broker comes back may be answered with an error that passes."""
+    """Retries `ask`, because requests can fail while a broker restarts."""
     deadline = monotonic() + PATIENCE
     while True:
         try:
@@ -98,8 +98,8 @@ def widen(topic: str, partitions: int, bootstrap: str = BOOTSTRAP) -> None:
 
 
 def write(topic: str, records, bootstrap: str = BOOTSTRAP) -> None:
-    """Writes (key, value, time, headers…) once each, and returns when all are acknowledged."""
-    # Records that are joined must lie in the partition where Java's producer would have put them.
+    """Writes (key, value, time[, partition[, headers]]) records and waits for all acks."""
+    # Joins need each record in the partition that the Java producer would choose.
     settings = {"enable.idempotence": True, "linger.ms": 5, "partitioner": "murmur2_random"}
     producer = Producer({"bootstrap.servers": bootstrap, **settings})
     failures = []
@@ -125,7 +125,7 @@ def write(topic: str, records, bootstrap: str = BOOTSTRAP) -> None:
 
 
 def offsets(topic: str, bootstrap: str = BOOTSTRAP, committed: bool = True) -> dict:
-    """The end of each partition: for a reader of what is committed (the last stable offset), or of everything."""
+    """The last stable offset of each partition, or its high watermark if `committed` is false."""
     level = IsolationLevel.READ_COMMITTED if committed else IsolationLevel.READ_UNCOMMITTED
 
     def ask():
@@ -140,7 +140,7 @@ def offsets(topic: str, bootstrap: str = BOOTSTRAP, committed: bool = True) -> d
 
 
 def committed(group: str, bootstrap: str = BOOTSTRAP) -> dict:
-    """What a group has committed, by topic and partition."""
+    """A group's committed offsets by topic and partition."""
 
     def ask():
         return (
@@ -158,7 +158,7 @@ def committed(group: str, bootstrap: str = BOOTSTRAP) -> dict:
 
 
 def settled(*topics: str, bootstrap: str = BOOTSTRAP) -> None:
-    """No transaction is left open on these topics, or ever will be: what was open at a kill has timed out."""
+    """Waits until no transaction is open on these topics. One left by a kill must time out."""
     for topic in topics:
 
         def closed(topic: str = topic) -> bool:
@@ -168,7 +168,7 @@ def settled(*topics: str, bootstrap: str = BOOTSTRAP) -> None:
 
 
 class Reader:
-    """Reads what is committed in all partitions of a topic, from the first record on, each time to the end as it is then."""
+    """Reads the committed records of all partitions of a topic, from the beginning."""
 
     def __init__(self, topic: str, bootstrap: str = BOOTSTRAP, text: bool = True):
         self.topic, self.records = topic, []
@@ -190,7 +190,7 @@ class Reader:
         )
 
     def read(self) -> list:
-        """Everything up to the last stable offsets of now, and what was read before."""
+        """Reads up to the current last stable offsets. Returns all records read so far."""
         ends = offsets(self.topic, self.bootstrap)
         while any(self.reached[part] < end for part, end in ends.items()):
             for message in self.consumer.consume(1000, timeout=0.2):

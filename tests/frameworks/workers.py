@@ -1,4 +1,4 @@
-"""Workers of Kafka Connect, what is asked of them over REST, and the files that their connectors read and write."""
+"""Kafka Connect workers, their REST API, and the files that their connectors read and write."""
 
 import json
 import os
@@ -57,7 +57,7 @@ def sink(name: str, file: Path, *names: str, tasks: int = 1) -> dict:
         "file": file,
         "topics": ",".join(names),
     }
-    # A consumer that is killed must be missed as soon as its worker is.
+    # A killed consumer's session must time out as fast as its worker's.
     return {"name": name, **kind, "consumer.override.session.timeout.ms": 6000}
 
 
@@ -77,19 +77,19 @@ class File:
 
 
 def written(path: Path) -> list:
-    """The whole lines a sink wrote; where it was killed within a line, the rest of that line is another's beginning."""
+    """The complete lines that a sink wrote. Skips the fragment of a line that a kill cut off."""
     return LINE.findall(path.read_text()) if path.exists() else []
 
 
 def carried(reader: topics.Reader) -> list:
-    """The lines in a topic, as Connect's JSON holds them."""
+    """The lines in a topic, decoded from Connect's JSON."""
     return [json.loads(record.value)["payload"] for record in reader.read()]
 
 
 def none_lost(expected: list, got: list, where: str) -> None:
     seen = set(got)
     equal([], [line for line in expected if line not in seen], f"lines missing in {where}")
-    equal([], sorted(seen - set(expected)), f"lines in {where} that nobody wrote")
+    equal([], sorted(seen - set(expected)), f"lines in {where} that were never written")
 
 
 def once(expected: list, got: list, where: str) -> None:
@@ -103,7 +103,7 @@ def once(expected: list, got: list, where: str) -> None:
 
 
 class Workers:
-    """A cluster of two workers, by the name of its group."""
+    """A cluster of two workers. `name` is its group id."""
 
     def __init__(self, name: str, **settings):
         self.name = name
@@ -138,7 +138,7 @@ class Workers:
             return False
 
     def ask(self, method: str, path: str, body=None, at: str | None = None):
-        """What the first worker that runs answers; a refusal is an error with its text."""
+        """Sends a request to `at` or the first running worker. HTTP errors fail an assertion."""
         address = at or next(
             a for a, program in zip(self.addresses, self.programs) if program.process.poll() is None
         )
@@ -153,7 +153,7 @@ class Workers:
         return json.loads(text) if text else None
 
     def persist(self, method: str, path: str, body=None):
-        """Asks again while the workers are in a rebalance, which they refuse requests in."""
+        """Like `ask`, but retries while the workers reject requests during a rebalance."""
         answers = []
 
         def accepted() -> bool:
@@ -175,7 +175,7 @@ class Workers:
         )
 
     def places(self) -> dict:
-        """Connector and task -> the worker it runs on; what does not run is left out."""
+        """Maps each running task to its worker."""
         found = {}
         for name, told in self.ask("GET", "/connectors?expand=status").items():
             for task in told["status"]["tasks"]:
@@ -187,7 +187,7 @@ class Workers:
         return found
 
     def runs(self, tasks: int, workers: set) -> None:
-        """Waits until so many tasks run and are spread over exactly these workers."""
+        """Waits until this number of tasks runs on exactly these workers."""
         last = {}
 
         def so() -> bool:
@@ -205,7 +205,7 @@ class Workers:
             eventually("", so)
         except AssertionError as error:
             raise AssertionError(
-                f"{tasks} tasks do not run on {sorted(workers)} but {last}: {error}"
+                f"expected {tasks} tasks on {sorted(workers)}, found {last}: {error}"
             ) from None
 
     def compacted(self) -> None:

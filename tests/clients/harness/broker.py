@@ -1,6 +1,6 @@
-"""The broker or cluster under test: started, stopped, killed and started again, on the same ports and data.
+"""Starts, stops, kills and restarts the broker or cluster under test, keeping its ports and data.
 
-Whether it answers is asked on the wire: ApiVersions, then Metadata until a live broker is listed.
+Readiness is checked over the protocol: ApiVersions, then Metadata until a live broker is listed.
 """
 
 import shutil
@@ -15,11 +15,12 @@ from pathlib import Path
 START_SECONDS = 90
 STOP_SECONDS = 60
 
-# Groups need not wait for members to gather. All else is as it comes.
+# Shorter delays keep the tests fast. All other settings keep their defaults.
 SETTINGS = {
     "group.initial.rebalance.delay.ms": 0,
     "log.cleaner.backoff.ms": 1000,
-    # Members of the newer groups hear of a change as soon as those of the classic ones, whose heartbeat the client sets.
+    # The broker sets the heartbeat of these groups. Keep it as short as that of the classic
+    # clients.
     "group.consumer.heartbeat.interval.ms": 500,
     "group.consumer.min.heartbeat.interval.ms": 500,
     "group.streams.heartbeat.interval.ms": 1000,
@@ -28,7 +29,7 @@ SETTINGS = {
     "group.streams.min.session.timeout.ms": 6000,
     "group.streams.initial.rebalance.delay.ms": 0,
 }
-# One host: no topic of the broker's own can have three replicas.
+# A single broker cannot hold three replicas of the internal topics.
 KAFKA_SETTINGS = {
     "offsets.topic.replication.factor": 1,
     "share.coordinator.state.topic.min.isr": 1,
@@ -39,7 +40,7 @@ KAFKA_SETTINGS = {
 
 
 class Broker:
-    """A broker process. `running` is what the tests asked for, `alive` what is so."""
+    """A broker process. `running` is the state that the tests requested, `alive` the actual one."""
 
     def __init__(self, home: Path, port: int):
         self.home = home
@@ -71,7 +72,7 @@ class Broker:
         while not answers(self.port):
             if not self.alive:
                 raise RuntimeError(
-                    f"the broker ended with status {self.process.returncode} while starting, see {self.log}"
+                    f"the broker exited with status {self.process.returncode} while starting, see {self.log}"
                 )
             if time.monotonic() > deadline:
                 raise RuntimeError(
@@ -93,23 +94,23 @@ class Broker:
             ) from None
 
     def died(self) -> str:
-        """What ended it although no test asked for that; empty if nothing did."""
+        """Describes an unexpected exit of the broker. Empty if there was none."""
         if self.running and not self.alive:
             return f"the broker died with status {self.process.returncode}, see {self.log}; "
         return ""
 
     def kill(self) -> None:
-        """Ends the broker without waiting on its manners."""
+        """Kills the broker without a clean shutdown."""
         self.running = False
         if self.alive:
             self.process.kill()
             self.process.wait()
 
     def kill_another(self) -> None:
-        """Only a cluster has another node."""
+        """Does nothing: only a cluster has another node."""
 
     def control(self, verb: str) -> None:
-        """What a test may ask: stop, kill9, start, restart. Returns when it is done and, if started, the broker answers."""
+        """Runs stop, kill9, start or restart. After a start, waits until the broker responds."""
         if verb in ("stop", "restart"):
             self.stop()
         elif verb == "kill9":
@@ -122,7 +123,7 @@ class Broker:
 
 
 class Klamm(Broker):
-    """One klamm. `join` is the address of another node; it becomes a member of that one's cluster."""
+    """One klamm node. `join` is the address of a node whose cluster it joins."""
 
     def __init__(self, home: Path, port: int, binary: Path, join: str = "", credentials=None):
         super().__init__(home, port)
@@ -151,10 +152,13 @@ class Klamm(Broker):
 
 
 class Cluster:
-    """Several klamms that tests use like one broker. What a test asks for happens to one node after the other in turn, while the others
-    serve; `start` starts those that are down."""
+    """Several klamm nodes that tests use like one broker.
 
-    PORTS = (0, 3, 4, 8, 9)  # from the first; the others are taken by controls and a second broker
+    Each stop, kill or restart applies to the next node in turn, while the others keep serving.
+    `start` starts all nodes that are down.
+    """
+
+    PORTS = (0, 3, 4, 8, 9)  # port offsets; the rest are for controls and a second broker
 
     def __init__(self, home: Path, port: int, binary: Path, nodes: int):
         self.nodes = []
@@ -169,7 +173,7 @@ class Cluster:
 
     @property
     def bootstrap(self) -> str:
-        """The node to which clients are pointed; they hear of the others from it."""
+        """The address that clients bootstrap from."""
         return self.nodes[self.pointed].bootstrap
 
     def point_at(self, number: int) -> None:
@@ -188,7 +192,7 @@ class Cluster:
                 time.sleep(0.02)
 
     def kill_another(self) -> None:
-        """Kills the next node to which no client is pointed, unless one is down already."""
+        """Kills the next node other than the bootstrap node, unless one is already down."""
         with self.lock:
             if all(node.running for node in self.nodes):
                 node = self._next(but=self.pointed)

@@ -1,6 +1,6 @@
-"""The hook by which a test, in whatever language, restarts the broker: POST /restart, /stop, /start, /kill9 on localhost.
+"""HTTP hook on localhost that lets tests control the broker: POST /restart, /stop, /start, /kill9.
 
-The answer comes when the thing is done, so no test waits by guessing.
+The response is sent when the action is complete, so tests need no sleeps.
 """
 
 import threading
@@ -22,7 +22,7 @@ class Control:
                     with lock:
                         broker.control(verb)
                     status, text = 200, "done\n"
-                except Exception as error:  # the test that asked must hear of it, whatever it is
+                except Exception as error:  # report any failure to the calling test
                     status, text = 500, f"{error}\n"
                 self.send_response(status)
                 self.send_header("Content-Length", str(len(text.encode())))

@@ -1,6 +1,6 @@
-"""Fetches and builds the suites: every client by package name and pinned version, through its language's own client.
+"""Fetches and builds the suites. Each client is pinned and comes from its language's registry.
 
-What is fetched lies in `.cache`, stamped with a digest of the files it was made from, so a second run fetches nothing.
+Results are kept in `.cache` with a digest of their inputs, so a second run fetches nothing.
 """
 
 import hashlib
@@ -137,7 +137,7 @@ def _maven(folder: Path, *words: str) -> None:
 
 
 def _retried(command: list, cwd: Path = HERE) -> None:
-    """Registries fail now and then: the command is tried again, the last failure is raised."""
+    """Runs a command with retries, because registries fail occasionally."""
     for left in reversed(range(TRIES)):
         done = subprocess.run(command, cwd=cwd)
         if done.returncode == 0:

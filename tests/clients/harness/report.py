@@ -1,4 +1,4 @@
-"""What is printed: a line a promise as it is decided, a table of promises by client, and the counts."""
+"""Prints a line for each finished test, a table of tests by client, and the totals."""
 
 from dataclasses import dataclass
 

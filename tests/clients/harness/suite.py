@@ -1,12 +1,12 @@
-"""Runs one suite, a process that says on its standard output, a line each, what it starts and how it ended:
+"""Runs one suite: a process that prints a line when a test ("promise") starts and when it ends.
 
     ::start<TAB>client<TAB>promise
     ::pass<TAB>client<TAB>promise
     ::fail<TAB>client<TAB>promise<TAB>what went wrong
     ::skip<TAB>client<TAB>promise<TAB>why
 
-Anything else it prints goes to its log. A promise that does not end in time, or a suite that dies, fails that promise
-alone: the suite is started again and told in DONE what is decided already.
+All other output goes to the suite's log. A timeout or a crash fails only the current test. The
+suite is then restarted, with the finished tests listed in DONE.
 """
 
 import os
@@ -20,7 +20,8 @@ from pathlib import Path
 from report import Report, Result
 
 PROMISE_SECONDS = 240
-# Promises during which a node of a cluster is killed, and after how many seconds; it is started again when they are decided.
+# Tests during which a cluster node is killed, and the delay in seconds. The node is restarted after
+# the test.
 DISTURBED = {
     "roundtrip-zstd": 0.1,
     "group-rebalance": 1.0,
@@ -29,8 +30,9 @@ DISTURBED = {
     "transaction-commit": 0.3,
     "transaction-abort": 0.1,
 }
-# Except for these clients, which fail while a node is down: kafkajs and sarama report a lost connection instead of connecting again, a
-# commit of kafka-python hangs after one, and the producer of @platformatic/kafka keeps calling the old leader.
+# Exceptions for clients that fail while a node is down. kafkajs and sarama report a lost connection
+# instead of reconnecting. A commit of kafka-python hangs after a lost connection. The producer of
+# @platformatic/kafka keeps calling the old leader.
 SPARED = {
     "kafkajs": ("roundtrip-zstd",),
     "sarama": ("roundtrip-zstd", "transaction-commit", "transaction-abort"),
@@ -61,7 +63,7 @@ class Suite:
             pass
 
     def _run_once(self) -> bool:
-        """True when the suite came to its own end."""
+        """Runs the suite's process once. Returns False if it must be restarted."""
         decided = len(self.done)
         environment = {**os.environ, **self.environment, "DONE": ",".join(self.done)}
         with self.log.open("ab") as log:
@@ -79,7 +81,7 @@ class Suite:
                 _end(process)
         if current:
             self._decide("fail", *current, why)
-            # Between promises nothing is learned by starting it again.
+            # A restart does not help if the suite hung between tests.
             return current == (self.name, "suite")
         if process.returncode != 0 and len(self.done) == decided:
             self.report.add(
@@ -88,20 +90,24 @@ class Suite:
                     "suite",
                     "fail",
                     0.0,
-                    f"ended with status {process.returncode}, see {self.log}",
+                    f"exited with status {process.returncode}, see {self.log}",
                 )
             )
             return True
         if process.returncode == 0 and not self.done and not self.environment.get("MATCH"):
             self.report.add(
                 Result(
-                    self.name, "suite", "fail", 0.0, f"ended well without a promise, see {self.log}"
+                    self.name,
+                    "suite",
+                    "fail",
+                    0.0,
+                    f"exited without running a test, see {self.log}",
                 )
             )
         return process.returncode == 0
 
     def _follow(self, process, log):
-        """Reads what the suite says until it ends or hangs; the promise that was open then, and why it ended."""
+        """Reads until the suite exits or hangs. Returns the unfinished test and the reason."""
         lines = queue.Queue()
         threading.Thread(target=_pump, args=(process.stdout, lines), daemon=True).start()
         current = None
@@ -109,9 +115,9 @@ class Suite:
             try:
                 line = lines.get(timeout=self.seconds)
             except queue.Empty:
-                process.send_signal(signal.SIGQUIT)  # Java and Go tell where they stand
+                process.send_signal(signal.SIGQUIT)  # makes the suite dump its stacks
                 _drain(lines, log)
-                return current or (self.name, "suite"), f"not decided within {self.seconds} s"
+                return current or (self.name, "suite"), f"timed out after {self.seconds} s"
             if line is None:
                 return current, f"the suite died with status {process.wait()}, see {self.log}"
             log.write(line.encode())
@@ -147,7 +153,7 @@ def _pump(stream, lines: queue.Queue) -> None:
 
 
 def _drain(lines: queue.Queue, log) -> None:
-    """What is still said, until there is silence."""
+    """Copies the remaining output to the log, until none arrives for two seconds."""
     try:
         while (line := lines.get(timeout=2)) is not None:
             log.write(line.encode())
@@ -156,7 +162,7 @@ def _drain(lines: queue.Queue, log) -> None:
 
 
 def _end(process) -> None:
-    """Ends the suite and whatever it started: it has a process group of its own."""
+    """Waits for the suite to exit. After five seconds, kills its whole process group."""
     try:
         process.wait(5)
     except subprocess.TimeoutExpired:

@@ -1,7 +1,7 @@
-"""The text that is carried through the broker: prose-like lines, the same every time for the same size.
+"""Generates the text that is sent through the broker. The same size always gives the same lines.
 
-Every line opens with its number, so a lost, doubled or swapped line shows as such; some lines are long, some hold
-nothing but the number, some are not ASCII.
+Each line starts with its number, to reveal lost, duplicated or reordered lines. Some lines are
+long, some contain only the number, and some are not ASCII.
 """
 
 import random
@@ -16,7 +16,7 @@ WORDS = (
 
 
 def write(path: Path, megabytes: int) -> Path:
-    """Writes about `megabytes` MB of text to `path`, unless it is there already."""
+    """Writes about `megabytes` MB of text to `path`, unless the file exists."""
     if path.exists():
         return path
     chance = random.Random(1922)

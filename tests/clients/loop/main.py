@@ -1,8 +1,8 @@
-"""Copiers that consume, produce and commit in transactions, killed over and over; so is the broker. Counted by a consumer that they know
-nothing of: every record of the source is in the target once, and nowhere twice.
+"""Checks exactly-once copying while the copiers and the broker are killed repeatedly.
 
-A copier is a process in some language. It copies until it is killed, and ends by itself at any error: it is started again, with its old
-transactional id. `COPIERS` names the command of each language.
+A copier is a process that consumes, produces and commits in transactions. It exits on any error and
+is restarted with the same transactional id. `COPIERS` holds the command for each language. At the
+end, an independent consumer checks that the target contains every source record exactly once.
 """
 
 import json
@@ -23,7 +23,7 @@ BOOTSTRAP = os.environ["BOOTSTRAP"]
 PARTITIONS = 3
 RECORDS = 3_000 if QUICK else 30_000
 PATIENCE = 120
-# Without the generation of the group in its commits, as kafkajs sends them, two of a group cannot be kept from copying the same.
+# kafkajs commits without the group generation, so two of its copiers could copy the same records.
 ALONE = ("kafkajs",)
 
 
@@ -43,7 +43,7 @@ class Copier:
         self.starts += 1
 
     def look_after(self):
-        """Starts it again if it has ended."""
+        """Restarts the copier if it has exited."""
         if self.process.poll() is not None:
             self.start()
 
@@ -67,7 +67,7 @@ def fill(source):
 
 
 def copied(group, source):
-    """How many records the group has committed; those of undecided transactions do not count."""
+    """How many records the group has committed, not counting open transactions."""
     places = [ck.TopicPartition(source, partition) for partition in range(PARTITIONS)]
     consumer = ck.Consumer(
         {"bootstrap.servers": BOOTSTRAP, "group.id": group, "isolation.level": "read_committed"}
@@ -75,13 +75,13 @@ def copied(group, source):
     try:
         return sum(max(at.offset, 0) for at in consumer.committed(places, 10))
     except ck.KafkaException:
-        return -1  # the broker may be on its way
+        return -1  # the broker may be restarting
     finally:
         consumer.close()
 
 
 def read_committed(target):
-    """All values of each partition up to its end, by a consumer of its own."""
+    """Reads all committed values of each partition with a new consumer."""
     settings = {
         "bootstrap.servers": BOOTSTRAP,
         "group.id": unique("count"),
@@ -94,7 +94,7 @@ def read_committed(target):
     values, ends = {partition: [] for partition in range(PARTITIONS)}, set()
     deadline = time.monotonic() + PATIENCE
     while len(ends) < PARTITIONS:
-        assert time.monotonic() < deadline, f"partitions without an end: {set(values) - ends}"
+        assert time.monotonic() < deadline, f"partitions not read to the end: {set(values) - ends}"
         message = consumer.poll(1)
         if message is None:
             continue
@@ -129,7 +129,7 @@ def exactly_once(language, command):
         eventually(f"{least} records are copied", check, PATIENCE)
 
     try:
-        # Who is killed when, in shares of the way.
+        # The progress at which to kill, and the victim: a copier's index or the broker.
         for share, victim in (
             (0.05, 0),
             (0.2, "broker"),

@@ -1,4 +1,4 @@
-"""The admin client: topics, configurations, groups, what a cluster tells of itself."""
+"""Admin client tests: topics, configs, groups and cluster metadata."""
 
 from adapters import Refused
 from groups import Member, shared
@@ -36,9 +36,8 @@ def configs(client):
     becomes("max.message.bytes", "1048588")
     client.alter_config(topic, "set", "segment.bytes", "2097152")
     becomes("segment.bytes", "2097152")
-    if (
-        client.name == "aiokafka"
-    ):  # it speaks AlterConfigs alone, which forgets what it does not name
+    # aiokafka only has AlterConfigs, which resets the keys that a request omits.
+    if client.name == "aiokafka":
         becomes("retention.ms", "604800000")
         return
     client.alter_config(topic, "append", "cleanup.policy", "compact")
@@ -56,7 +55,7 @@ def delete_records(client):
     equal(numbers(30, 100), values(read_all(client, topic)), "values left")
     try:
         client.delete_records(topic, 0, 101)
-        raise AssertionError("deleting behind the end was not refused")
+        raise AssertionError("deleting past the log end offset was not rejected")
     except Refused as error:
         equal(1, error.code, "OFFSET_OUT_OF_RANGE")
     equal(100, client.delete_records(topic, 0, -1), "low watermark after deleting all")
@@ -66,9 +65,9 @@ def refused(code, call):
     try:
         call()
     except Refused as error:
-        equal(code, error.code, "code of the refusal")
+        equal(code, error.code, "error code")
         return
-    raise AssertionError(f"not refused with {code}")
+    raise AssertionError(f"expected error {code}, but the call succeeded")
 
 
 def groups(client):

@@ -1,4 +1,4 @@
-"""What was acknowledged outlives the broker's process."""
+"""Acknowledged data survives a broker restart or kill."""
 
 import threading
 from collections import defaultdict
@@ -8,18 +8,21 @@ from reading import made, numbers, read_all, send_numbers, take, values
 from suite import control, equal, eventually, unique
 
 PARTITIONS = 3
-WINDOW = 1000  # records on their way at most
+WINDOW = 1000  # maximum number of records in flight
 
 
 def every_ack_once_in_order(client, end):
-    """A producer under load while the broker goes and comes back: each acknowledged record is there once, in order, where the ack said."""
+    """Restarts the broker under load.
+
+    Each record must be stored once, in order, at its acknowledged offset.
+    """
     topic = made(client, "idempotent", PARTITIONS)
     producer = client.producer(idempotent=True, linger_ms=1)
     answers, acked, enough, failure = [], [], threading.Event(), []
 
     def disturb():
         try:
-            eventually("acks before the end", lambda: len(acked) > 2000)
+            eventually("acks before the broker stops", lambda: len(acked) > 2000)
             control(end)
             before = len(acked)
             control("start")
@@ -51,11 +54,11 @@ def every_ack_once_in_order(client, end):
         expected = list(range(partition, len(answers), PARTITIONS))
         there = got[partition]
         assert expected == there, (
-            f"partition {partition} holds each record once, in order: {len(expected)} sent, {len(there)} there, {len(set(there))} different"
+            f"partition {partition} must hold each record once, in order: {len(expected)} sent, {len(there)} found, {len(set(there))} distinct"
         )
     for number, ack in enumerate(acked):
         assert ack.offset == -1 or ack[:2] == places[number], (
-            f"record {number} lies at {places[number]}, its ack said {ack[:2]}"
+            f"record {number} is at {places[number]}, but was acknowledged at {ack[:2]}"
         )
 
 
@@ -72,7 +75,7 @@ def committed_offsets(client):
     found = []
 
     def answered():
-        """The coordinator may say for a moment that it is not ready; anything else it says counts."""
+        """Retries while the coordinator is not ready. Any other response is final."""
         try:
             offset = consumer.committed(topic, 0)
             if offset or not client.hides_refusals:

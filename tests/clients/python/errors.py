@@ -1,4 +1,4 @@
-"""What is refused, with Kafka's codes."""
+"""Invalid requests fail with Kafka's error codes."""
 
 import random
 
@@ -11,9 +11,9 @@ def unknown_topic(client):
     none = unique("none")
     refused(3, lambda: client.delete_topic(none))
     refused(3, lambda: client.create_partitions(none, 2))
-    if client.name != "kafka-python":  # it describes what is not there as having no configuration
+    if client.name != "kafka-python":  # it returns empty configs for an unknown topic
         refused(3, lambda: client.configs(none))
-    assert none not in client.topics(), "asking did not create it"
+    assert none not in client.topics(), "the requests must not create the topic"
 
 
 def invalid_topic(client):

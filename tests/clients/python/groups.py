@@ -8,7 +8,8 @@ from suite import equal, eventually, unique
 
 PARTITIONS = 6
 
-# A commit that meets a rebalance is refused, and what was read since comes again: by Kafka's code, or as clients word it.
+# Error codes and client messages of a commit that fails during a rebalance. The records are then
+# delivered again.
 REBALANCING = (22, 25, 27, 113)
 REBALANCING_WORDS = (
     "CommitFailed",
@@ -20,7 +21,7 @@ REBALANCING_WORDS = (
 
 
 class Member:
-    """A consumer on a thread of its own that commits what it handed over."""
+    """A consumer on its own thread. Adds each value to `seen`, then commits it."""
 
     def __init__(self, client, group, topic, seen, **options):
         self.owned, self.changes, self.failed = set(), 0, None
@@ -67,7 +68,7 @@ class Member:
 
 
 def shared(partitions, *members) -> bool:
-    """Every partition belongs to exactly one of the members, and each has its even part."""
+    """Whether each partition has exactly one owner, and all members own equally many."""
     for member in members:
         if member.failed:
             raise member.failed
@@ -106,7 +107,7 @@ def rebalance(client, **of_second):
         third = Member(client, group, topic, seen)
         eventually("three members share", lambda: shared(PARTITIONS, first, second, third))
         first.close()
-        eventually("the two that stay share", lambda: shared(PARTITIONS, second, third))
+        eventually("the remaining two share", lambda: shared(PARTITIONS, second, third))
         second.close()
         eventually("the last owns all", lambda: shared(PARTITIONS, third))
         enough.set()
@@ -130,12 +131,12 @@ def static_member(client):
     before, changes = set(two.owned), one.changes
     two.close()
     again = Member(client, group, topic, seen, instance="two")
-    eventually("the member that came back has what it had", lambda: again.owned == before)
+    eventually("the restarted member has its old partitions", lambda: again.owned == before)
     producer = client.producer()
     for partition in range(4):
         producer.send(topic, partition, f"after {partition}".encode()).result(30)
     producer.close()
-    eventually("both read on", lambda: len(seen) == 4)
+    eventually("both keep reading", lambda: len(seen) == 4)
     equal(changes, one.changes, "changes the other member saw")
     one.close()
     again.close()

@@ -84,7 +84,7 @@ def kafka_python(login, topic):
 
     options = _options(login, Tokens())
     if login.secret == login.wrong_secret:
-        # It repeats failed logins for this time.
+        # kafka-python retries a failed login until this timeout.
         options["bootstrap_timeout_ms"] = 1000
     producer = kafka.KafkaProducer(**options)
     producer.send(topic, b"hello").get(PATIENCE)

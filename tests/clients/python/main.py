@@ -1,6 +1,6 @@
-"""The promises through Python's clients: librdkafka (confluent-kafka), kafka-python and aiokafka.
+"""Runs the tests with the Python clients: librdkafka (confluent-kafka), kafka-python and aiokafka.
 
-Each promise is written once, in the words of `adapters`; an adapter says what its client cannot do.
+Each test is written once, against `adapters`. An adapter lists what its client does not support.
 """
 
 import faulthandler
@@ -32,7 +32,7 @@ NEEDS = transactions.NEEDS | logins.NEEDS | modern_groups.NEEDS
 
 
 def main() -> None:
-    faulthandler.register(signal.SIGQUIT)  # a promise that hangs tells where it stands
+    faulthandler.register(signal.SIGQUIT)  # dump the stacks of a hanging test
     for adapter in (confluent.Client, kafkapython.Client, aio.Client):
         suite = Suite(adapter.name)
         client = adapter(os.environ["BOOTSTRAP"])
@@ -44,7 +44,7 @@ def main() -> None:
                 suite.promise(name, partial(check, client), needs=NEEDS.get(name))
         client.close()
     sys.stdout.flush()
-    os._exit(0)  # threads of a client that hangs must not hold the end up
+    os._exit(0)  # do not wait for hanging client threads
 
 
 main()

@@ -47,7 +47,7 @@ def between_kills(work):
 
 
 def share_group(client):
-    """Released records come again with a higher delivery count, and accepted ones do not."""
+    """Released records are redelivered with a higher delivery count. Accepted ones are not."""
     topic = made(client, "shared", 2)
     send(client, topic, 0)
     consumer = worker(client, topic)
@@ -70,14 +70,14 @@ def share_group(client):
 
 
 def share_group_killed(client):
-    """A member gets all records, and none again whose acceptance was confirmed."""
+    """A member gets all records. None is redelivered after its acknowledgement was confirmed."""
     topic = made(client, "shared", 2)
     consumer, confirmed = worker(client, topic), set()
 
     def accept():
         messages = [message for message in consumer.poll(0.2) if not message.error()]
         for message in messages:
-            assert message.value() not in confirmed, f"{message.value()} comes again"
+            assert message.value() not in confirmed, f"{message.value()} was redelivered"
             consumer.acknowledge(message, AcknowledgeType.ACCEPT)
         failed = {place.partition for place, error in consumer.commit_sync().items() if error}
         confirmed.update(one.value() for one in messages if one.partition() not in failed)

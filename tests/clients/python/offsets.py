@@ -1,4 +1,4 @@
-"""Where to read: by time, from either end, from anywhere between."""
+"""Offset lookups and seeks: by timestamp, at either end of the log, and in between."""
 
 from adapters import Refused
 from reading import made, numbers, read_all, send_numbers, take, values
@@ -62,7 +62,7 @@ def seek(client):
         record = take(consumer, 1)[0]
         equal((offset, str(offset).encode()), (record.offset, record.value), "record after a seek")
     consumer.seek(0, 5000)
-    equal(b"0", take(consumer, 1)[0].value, "record after a seek behind the end, reset to earliest")
+    equal(b"0", take(consumer, 1)[0].value, "record after a seek past the end, reset to earliest")
     consumer.close()
 
 
@@ -73,14 +73,16 @@ def from_end(client):
     consumer.assign(topic, [0])
     got = []
 
-    # librdkafka tells no position before the first record, so single records show when it listens.
+    # librdkafka has no position before its first record, so send records until one arrives.
     def listens():
         send_numbers(client, topic, 50, 51)
         got.extend(consumer.poll(0.5))
         return bool(got)
 
-    eventually("a record that was sent after", listens)
-    equal([], [record for record in got if record.offset < 50], "records from before")
+    eventually("a record sent after the assignment", listens)
+    equal(
+        [], [record for record in got if record.offset < 50], "records sent before the assignment"
+    )
     consumer.close()
 
 
@@ -92,7 +94,7 @@ def out_of_range(client):
     consumer.seek(0, 6)
     try:
         take(consumer, 1)
-        raise AssertionError("reading behind the end was not refused")
+        raise AssertionError("reading past the log end offset was not rejected")
     except Refused as error:
         assert error.code in (1, -140), f"OFFSET_OUT_OF_RANGE, not {error}"
     finally:

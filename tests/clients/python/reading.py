@@ -1,4 +1,4 @@
-"""Reading that waits for what must come."""
+"""Helpers that create topics, write records and wait for reads."""
 
 import time
 
@@ -9,7 +9,7 @@ TOPIC_ALREADY_EXISTS = 36
 
 
 def made(client, stem: str, partitions: int = 1, **options) -> str:
-    """A new topic that is listed."""
+    """Creates a topic and waits until the metadata lists it."""
     topic = unique(stem)
     try:
         client.create_topic(topic, partitions, replicas=NODES, **options)
@@ -25,18 +25,19 @@ def made(client, stem: str, partitions: int = 1, **options) -> str:
 
 
 def take(consumer, count: int) -> list:
-    """Polls until `count` records came, at least."""
+    """Polls until at least `count` records have arrived."""
     records, deadline = [], time.monotonic() + PATIENCE
     while len(records) < count:
-        assert time.monotonic() < deadline, f"only {len(records)} of {count} records came"
+        assert time.monotonic() < deadline, f"only {len(records)} of {count} records arrived"
         records += consumer.poll()
     return records
 
 
 def read_all(client, topic: str, partitions: int = 1, **options) -> list:
-    """All records of a topic, from its beginnings to where its ends are now; order is kept within a partition.
+    """Reads a topic up to its current end offsets, in order within each partition.
 
-    Where the ends are is asked of a reader of everything; a reader of committed records alone may see the last of them.
+    The last offset of each partition must hold a record that the consumer returns. A transaction
+    marker there causes a timeout.
     """
     consumer = client.consumer(**options)
     try:

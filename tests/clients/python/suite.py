@@ -1,4 +1,4 @@
-"""Runs promises one after the other and says on standard output how each ended; see harness/suite.py for the form."""
+"""Runs tests in sequence and prints each result. See harness/suite.py for the format."""
 
 import os
 import re
@@ -9,7 +9,7 @@ import urllib.request
 import uuid
 
 PATIENCE = 60
-lives = 0  # how often the broker was started again
+lives = 0  # counts broker restarts
 QUICK = bool(os.environ.get("QUICK"))
 NODES = int(os.environ.get("NODES", 1))  # each topic has a replica on all of them
 
@@ -28,7 +28,7 @@ class Suite:
         if not self._wanted(name):
             return
         global lives
-        lives += NODES > 1  # a node may have been killed during the last promise
+        lives += NODES > 1  # a node may have been killed during the previous test
         self._say("start", name)
         try:
             check()
@@ -67,7 +67,7 @@ def equal(expected, got, what: str) -> None:
 
 
 def eventually(what: str, condition, seconds: float = PATIENCE, pause: float = 0.01) -> None:
-    """Waits for a condition, looking every few milliseconds."""
+    """Polls until the condition holds, or fails after `seconds`."""
     deadline = time.monotonic() + seconds
     while not condition():
         assert time.monotonic() < deadline, f"not within {seconds} s: {what}"
@@ -79,7 +79,7 @@ def unique(stem: str) -> str:
 
 
 def control(verb: str, broker: str = "BROKER_CONTROL") -> None:
-    """restart, stop, start or kill9; returns when it is done and, if started, the broker answers."""
+    """Requests restart, stop, start or kill9. After a start, waits until the broker responds."""
     global lives
     request = urllib.request.Request(f"{os.environ[broker]}/{verb}", method="POST")
     try:

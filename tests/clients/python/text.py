@@ -1,7 +1,7 @@
-"""A text file, a line a record, comes out as it went in.
+"""Sends a text file, one record per line, and checks that it is read back unchanged.
 
-The file is a few hundred MB for librdkafka; the clients written in Python take minutes for that, so they carry its
-first part.
+librdkafka sends a few hundred MB. The pure Python clients would take minutes for that, so they send
+only the first part.
 """
 
 import os
@@ -36,7 +36,7 @@ def text(client):
     count = sum(1 for _ in lines(client))
     came, numbers, deadline = [[] for _ in range(PARTITIONS)], 0, time.monotonic() + LIMIT
     while numbers < count:
-        assert time.monotonic() < deadline, f"only {numbers} of {count} lines came"
+        assert time.monotonic() < deadline, f"only {numbers} of {count} lines arrived"
         for partition, value in consumer.poll_values():
             came[partition].append(value)
             numbers += 1
@@ -44,7 +44,7 @@ def text(client):
     for number, line in enumerate(lines(client)):
         got = came[number % PARTITIONS][number // PARTITIONS]
         assert got == line, f"line {number}: sent {line[:60]!r}, got {got[:60]!r}"
-    assert numbers == count, f"{numbers} lines came, {count} were sent"
+    assert numbers == count, f"{numbers} lines arrived, {count} were sent"
 
 
 PROMISES = {"text": text}

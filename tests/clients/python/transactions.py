@@ -1,4 +1,4 @@
-"""All of a transaction is read, or nothing of it."""
+"""Transactions are atomic for read_committed consumers."""
 
 import threading
 import time
@@ -16,7 +16,7 @@ def transactional(client, name):
 
 
 def committed(client, topic, seconds=1.0):
-    """Values a reader of committed records gets; the wait ends early once `sentinel` comes."""
+    """The values that a read_committed consumer receives within `seconds`."""
     consumer = client.consumer(isolation=COMMITTED)
     consumer.assign(topic, [0])
     records, deadline = [], time.monotonic() + seconds
@@ -49,7 +49,7 @@ def abort(client):
         producer.send(topic, 0, f"dropped {number}".encode()).result(30)
         producer.abort()
     eventually(
-        "the kept are read, and only they",
+        "only the committed records are read",
         lambda: committed(client, topic) == [b"kept 0", b"kept 1", b"kept 2"],
     )
     producer.close()
@@ -71,11 +71,13 @@ def fencing(client):
         print(f"the old producer is refused: {error}")
     else:
         raise AssertionError("the old producer was not fenced")
-    eventually("only the new is read", lambda: committed(client, topic) == [b"of the new"])
+    eventually(
+        "only the new producer's record is read",
+        lambda: committed(client, topic) == [b"of the new"],
+    )
     fresh.close()
-    threading.Thread(
-        target=old.close, daemon=True
-    ).start()  # a fenced producer may not close in peace
+    # Closing a fenced producer may hang or fail.
+    threading.Thread(target=old.close, daemon=True).start()
 
 
 def offsets(client):

@@ -1,4 +1,4 @@
-"""The tools that administer: topics, configurations, records, leaders, directories, the cluster."""
+"""Tests with Kafka's admin tools: topics, configs, records, leaders, log dirs, the cluster."""
 
 import json
 import re
@@ -257,7 +257,7 @@ def reassignments():
 
 
 def dump_log():
-    """Kafka's own reader of segments reads those of the broker: batches, codecs, indexes."""
+    """Kafka's dump-log tool can read the broker's segments: batches, codecs and indexes."""
     topic = made("dump", 1, "segment.bytes=1048576")
     for codec in ("none", "gzip", "snappy", "lz4", "zstd"):
         produce(

@@ -1,4 +1,4 @@
-"""What goes in at the console comes out at the console."""
+"""Round trips through the console producer and the console consumer."""
 
 import filecmp
 import os
@@ -92,7 +92,7 @@ def from_offset():
 
 
 def text():
-    """A text file of hundreds of MB, a line a record, in one partition: what comes out is the same file."""
+    """Sends a large text file through one partition, one record per line, and compares it."""
     source, target, topic = os.environ["TEXT"], WORK / "text.out", made("text")
     with open(source, "rb") as lines:
         count = sum(block.count(b"\n") for block in iter(lambda: lines.read(1 << 20), b""))
@@ -127,7 +127,7 @@ def text():
         )
     same = filecmp.cmp(source, target, shallow=False)
     target.unlink()
-    assert same, f"what came out of {topic} is not the file that went in"
+    assert same, f"the text read from {topic} differs from the input file"
 
 
 PROMISES = {

@@ -1,4 +1,4 @@
-"""The tool for consumer groups: what it lists and describes, and every way to reset offsets."""
+"""Tests with kafka-consumer-groups: list, describe, and every way to reset offsets."""
 
 import datetime
 import re
@@ -126,7 +126,7 @@ def resets():
     equal(
         [str(i) for i in range(8, 100)],
         consume(topic, 92, "--group", group),
-        "lines from where the offsets were set",
+        "lines after the offset reset",
     )
 
 

@@ -1,4 +1,4 @@
-"""The tools for what a broker may not have yet: transactions, ACLs, client metrics, credentials, quotas."""
+"""Tests of optional features: transactions, ACLs, client metrics, credentials and quotas."""
 
 import os
 import re

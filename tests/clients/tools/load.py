@@ -1,4 +1,4 @@
-"""The tools that put load on a broker and count what comes of it."""
+"""Tests with Kafka's performance, latency and verifiable tools."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""The promises through Apache Kafka's own command-line tools: each is run as a process and held to what it prints."""
+"""Runs the tests with Apache Kafka's command-line tools and checks their output."""
 
 import sys
 from pathlib import Path

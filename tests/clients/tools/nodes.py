@@ -1,4 +1,4 @@
-"""The tools for clusters: replicas are moved, leaders elected and members described, also while a node is down."""
+"""Cluster tests: reassignment, leader election and the quorum, also with a node down."""
 
 import json
 import re
@@ -8,7 +8,7 @@ from tool import consume, file, has, made, produce, run
 
 
 def replicas(topic):
-    """For each partition its leader, its replicas and those that are in sync."""
+    """The leader, replicas and in-sync replicas of each partition."""
     rows = re.findall(
         r"Leader: (\S+)\tReplicas: (\S+)\tIsr: (\S*)", run("topics", "--describe", "--topic", topic)
     )
@@ -38,7 +38,7 @@ def reassign(topic, target):
 
 
 def move():
-    """Fewer replicas, another node, and back again, with the records of the topic."""
+    """Reassigns partitions to one replica, to another node, and back. The records must survive."""
     topic = made("move", 3)
     produce(topic, range(300))
     before = [order for _, order, _ in replicas(topic)]
@@ -49,7 +49,7 @@ def move():
 
 
 def elect():
-    """Leaders leave a node that is restarted; the election of preferred leaders brings them back."""
+    """Leadership moves off a killed node. A preferred leader election moves it back."""
     topic = made("elect-back", 3)
     preferred = [order[0] for _, order, _ in replicas(topic)]
     control("kill9")
@@ -68,15 +68,15 @@ def elect():
 
 
 def quorum():
-    """All members follow, and another one leads when the leader is killed."""
+    """The quorum has one leader, and elects a new one when the leader is killed."""
 
     def described():
         rows = run("metadata-quorum", "describe", "--replication").splitlines()
         return {row.split()[0]: row.split()[-1] for row in rows if re.match(r"\d+\s", row)}
 
     before = described()
-    equal(["Follower"] * (NODES - 1) + ["Leader"], sorted(before.values()), "what the members are")
-    for _ in range(NODES):  # one of them leads
+    equal(["Follower"] * (NODES - 1) + ["Leader"], sorted(before.values()), "roles of the voters")
+    for _ in range(NODES):  # kill each node in turn, so that the leader is among them
         control("kill9")
         has(run("metadata-quorum", "describe", "--status"), r"^LeaderId:\s+\d+$")
         made("meanwhile")

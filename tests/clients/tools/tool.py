@@ -1,4 +1,4 @@
-"""Runs one of Kafka's tools and gives what it printed."""
+"""Runs Kafka's command-line tools and returns their output."""
 
 import os
 import re
@@ -8,7 +8,7 @@ from pathlib import Path
 from suite import unique
 
 BOOTSTRAP = os.environ["BOOTSTRAP"]
-ADDRESSES = os.environ.get("ADDRESSES", BOOTSTRAP)  # of all nodes: any of them may be down
+ADDRESSES = os.environ.get("ADDRESSES", BOOTSTRAP)  # all nodes, because any one may be down
 WORK = Path(os.environ["WORK"])
 DATA = Path(os.environ["BROKER_DATA"])
 JAVA = [
@@ -19,9 +19,8 @@ JAVA = [
     "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
 ]
 JARS = ":".join(sorted(map(str, Path(os.environ["KAFKA_JARS"]).glob("*.jar"))))
-LOADED = (
-    WORK / "tools.jsa"
-)  # classes as the virtual machine lays them out, which takes a third off every start
+# A class data sharing archive. It cuts the JVM's startup time by a third.
+LOADED = WORK / "tools.jsa"
 LIMIT = 120
 CLASSES = {
     "acls": "AclCommand",
@@ -65,7 +64,7 @@ def command(tool: str, *words: str, bootstrap: bool = True) -> list:
 
 
 def run(tool: str, *words: str, given: str = "", status: int = 0, bootstrap: bool = True) -> str:
-    """What the tool prints, on both outputs; it must end with `status`."""
+    """Returns the tool's stdout and stderr. The exit status must be `status`."""
     done = subprocess.run(
         command(tool, *words, bootstrap=bootstrap),
         input=given,
@@ -76,13 +75,13 @@ def run(tool: str, *words: str, given: str = "", status: int = 0, bootstrap: boo
     )
     print(f"$ kafka-{tool} {' '.join(map(str, words))}\n{done.stdout[-4000:]}")
     assert done.returncode == status, (
-        f"kafka-{tool} ended with {done.returncode}, not {status}: {done.stdout[-300:]}"
+        f"kafka-{tool} exited with {done.returncode}, not {status}: {done.stdout[-300:]}"
     )
     return done.stdout
 
 
 def quicken() -> None:
-    """Runs one tool that loads what the others load too, and keeps its classes."""
+    """Creates the class archive by running one tool that loads the commonly used classes."""
     words = [
         f"-XX:ArchiveClassesAtExit={LOADED}" if "SharedArchive" in word else word
         for word in command("consumer-groups", "--list")
@@ -91,7 +90,7 @@ def quicken() -> None:
 
 
 def has(text: str, *patterns: str) -> None:
-    """Each of the regular expressions is found in what was printed."""
+    """Asserts that each regular expression matches somewhere in `text`."""
     for pattern in patterns:
         assert re.search(pattern, text, re.MULTILINE), f"no {pattern!r} in {text[-400:]!r}"
 

@@ -1,7 +1,7 @@
-"""What the promises ask of a client, in words that all clients have.
+"""A common interface to the Python clients, so that each test is written once.
 
-An adapter's `Client` has a `name`, the promises it `lacks` and why, and makes producers and consumers; all three speak
-in `Record`, `Ack` and `Refused`.
+An adapter's `Client` has a `name`, lists the tests it `lacks` with the reasons, and creates
+producers and consumers. They return `Record` and `Ack`, and raise `Refused`.
 """
 
 from typing import NamedTuple
@@ -24,7 +24,7 @@ class Record(NamedTuple):
 
 
 class Refused(Exception):
-    """The broker said no: `code` is Kafka's error code."""
+    """The broker rejected a request. `code` is Kafka's error code."""
 
     def __init__(self, code: int, message: str = ""):
         super().__init__(f"error {code}: {message}")

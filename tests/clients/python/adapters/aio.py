@@ -1,4 +1,4 @@
-"""aiokafka: a loop on a thread of its own runs its coroutines, and the promises wait for them."""
+"""Adapter for aiokafka. Its coroutines run in an event loop on a separate thread."""
 
 import asyncio
 import contextlib
@@ -21,7 +21,7 @@ threading.Thread(target=_loop.run_forever, daemon=True).start()
 
 
 def run(awaitable, seconds=90):
-    """The answer of a coroutine; the client's errors that have Kafka's code become Refused."""
+    """Waits for a coroutine's result. Errors with a Kafka error code are raised as Refused."""
 
     async def answer():
         return await awaitable if inspect.isawaitable(awaitable) else awaitable
@@ -35,7 +35,7 @@ def run(awaitable, seconds=90):
 
 
 async def _made(make):
-    """Objects of aiokafka must be made where the loop runs."""
+    """Creates and starts an aiokafka object. This must happen inside the event loop."""
     made = make()
     await made.start()
     return made
@@ -58,12 +58,12 @@ class Client:
         "admin-features": "aiokafka has no way to describe features",
         "admin-elect-leaders": "aiokafka has no ElectLeaders",
         "admin-reassignments": "aiokafka has no partition reassignments",
-        "max-timestamp": "aiokafka asks ListOffsets for earliest, latest and times alone",
+        "max-timestamp": "aiokafka's ListOffsets supports only earliest, latest and timestamps",
     }
 
     null_headers = True
     hides_refusals = (
-        True  # of a coordinator that is not ready yet: it then says that nothing is committed
+        True  # while the coordinator is loading, it reports that no offset is committed
     )
 
     def __init__(self, bootstrap):
@@ -72,7 +72,7 @@ class Client:
 
     @property
     def admin(self):
-        """Its admin client fails at once if it chooses a node that was away, so there is one for each of the cluster's lives."""
+        """Recreated after a restart: the admin client fails if it picks a node that was down."""
         if self._admin is None or (suite.NODES > 1 and self._life != suite.lives):
             self.close()
             self._admin = run(_made(lambda: AIOKafkaAdminClient(bootstrap_servers=self.bootstrap)))
@@ -185,7 +185,7 @@ class Producer:
         run(self.producer.stop())
 
     def init_transactions(self):
-        pass  # start did it
+        pass  # already done by start()
 
     def begin(self):
         run(self.producer.begin_transaction())
@@ -202,7 +202,7 @@ class Producer:
 
 
 class _Answer:
-    """aiokafka's future in the words of concurrent.futures."""
+    """Wraps aiokafka's future in the interface of concurrent.futures."""
 
     def __init__(self, future):
         self.future = future
@@ -247,7 +247,7 @@ class Consumer:
         self.topic = None
 
     def _call(self, method, *arguments):
-        """Some of the methods are plain, yet touch what belongs to the loop."""
+        """Calls a method inside the event loop. Even synchronous methods use the loop's state."""
 
         async def call():
             answer = getattr(self.consumer, method)(*arguments)
@@ -304,15 +304,14 @@ class Consumer:
         self._call("commit", places)
 
     def committed(self, topic, partition):
-        """The consumer tells the offset, the admin client its metadata too."""
+        """Returns the offset from the consumer, and its metadata from the admin client."""
         at = TopicPartition(topic, partition)
         offset = self._call("committed", at)
         if offset is None:
             return None
         found, deadline = {}, time.monotonic() + 30
-        while (
-            at not in found
-        ):  # the admin client drops what a coordinator refuses that is not ready yet
+        # The admin client omits the partition while the coordinator is loading.
+        while at not in found:
             assert time.monotonic() < deadline, "the admin client does not list the offset"
             found = run(self.admin.list_consumer_group_offsets(self.group, partitions=[at]))
         return offset, found[at].metadata
@@ -330,6 +329,7 @@ class Consumer:
         return {at.partition for at in self._call("assignment")}
 
     def close(self):
-        # If a fetch is waiting for its node, the client cancels it and raises that as if its caller had been cancelled.
+        # stop() cancels a fetch that waits for its node, and leaks the CancelledError to the
+        # caller.
         with contextlib.suppress(CancelledError):
             self._call("stop")

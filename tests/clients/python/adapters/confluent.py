@@ -245,7 +245,7 @@ class Producer:
 
 
 class _Answer:
-    """What became of one record; librdkafka tells only while it is polled."""
+    """The delivery result of one record. librdkafka reports it only during a poll."""
 
     def __init__(self, producer):
         self.producer, self.error, self.ack = producer, None, None
@@ -309,7 +309,7 @@ class Consumer:
         self.topic = None
 
     def assign(self, topic, partitions):
-        """From the beginning or the end, as `start` says; without a place librdkafka would ask for committed ones."""
+        """Assigns at `start`. Without an offset, librdkafka would use the committed one."""
         self.topic = topic
         self.consumer.assign(
             [ck.TopicPartition(topic, partition, self.start) for partition in partitions]
@@ -332,7 +332,7 @@ class Consumer:
         return records
 
     def poll_values(self):
-        """Pairs of partition and value, as quick as the client can."""
+        """Returns (partition, value) pairs, with less overhead than `poll`."""
         messages = self.consumer.consume(10_000, 0.2)
         for message in messages:
             if message.error():
@@ -340,14 +340,14 @@ class Consumer:
         return [(message.partition(), message.value()) for message in messages]
 
     def seek(self, partition, offset):
-        """Seeks; librdkafka can only once the partition is being fetched, which an assignment at the offset makes sure of."""
+        """Seeks by reassigning: librdkafka can only seek in a partition that it already fetches."""
         self.consumer.assign([ck.TopicPartition(self.topic, partition, offset)])
 
     def seek_to_end(self, partition):
         self.consumer.assign([ck.TopicPartition(self.topic, partition, ck.OFFSET_END)])
 
     def position(self, partition):
-        """Where the consumer stands; librdkafka knows it only once something was read."""
+        """The consumer's position. librdkafka knows it only after reading a record."""
         deadline = time.monotonic() + 30
         while time.monotonic() < deadline:
             offset = self.consumer.position([ck.TopicPartition(self.topic, partition)])[0].offset

@@ -12,7 +12,7 @@ from . import Ack, Group, Record, Refused
 
 
 def _refuse(error) -> None:
-    """`error` as the client gives it: a class, a code, or words with either; nothing is raised for none."""
+    """Raises Refused unless the code is 0. `error` is a class, a code, or a string of either."""
     if isinstance(error, str):
         numbered = re.match(r"\[Error (\d+)\]", error)
         code = int(numbered[1]) if numbered else getattr(kafka.errors, error, NoError).errno
@@ -23,7 +23,7 @@ def _refuse(error) -> None:
 
 
 class Asking:
-    """Turns the client's errors that have Kafka's code into Refused."""
+    """Raises errors that have a Kafka error code as Refused."""
 
     def __enter__(self):
         return self
@@ -46,7 +46,7 @@ class Client:
 
     @property
     def admin(self):
-        """Its admin client does not find back to a broker that was away, so there is one for each of the broker's lives."""
+        """Recreated after each broker restart, because the admin client does not reconnect."""
         if self._admin is None or self._life != suite.lives:
             self.close()
             self._admin, self._life = (
@@ -265,7 +265,7 @@ class Producer:
 
 
 class _Answer:
-    """kafka-python's future in the words of concurrent.futures."""
+    """Wraps kafka-python's future in the interface of concurrent.futures."""
 
     def __init__(self, future):
         self.future = future
@@ -309,9 +309,13 @@ class Consumer:
         self.consumer.assign([TopicPartition(topic, partition) for partition in partitions])
 
     def subscribe(self, topic):
-        """The partitions are known before it joins. If it hears of them later, as the leader of its group, it joins again; and if
-        the poll at hand ends before the coordinator's answer, it forgets that it did: it neither takes what it was assigned nor
-        sends heartbeats (3.0.12: `need_rejoin` compares snapshots that the join under way has made equal)."""
+        """Loads the partitions before joining, to avoid a bug in kafka-python 3.0.12.
+
+        A group leader that learns of partitions late joins again. If the poll ends before the
+        response, the client forgets that join: it ignores its assignment and sends no
+        heartbeats. The cause is that `need_rejoin` compares snapshots that the pending join has
+        made equal.
+        """
         self.topic = topic
         self.consumer.subscribe([topic])
         assert self.consumer.partitions_for_topic(topic), f"no partitions of {topic}"
