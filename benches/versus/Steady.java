@@ -8,7 +8,7 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 
 /**
  * A producer with the defaults of Kafka's client that sends a record every two milliseconds, and writes the time of
- * every acknowledgement to standard output. Ends with its standard input.
+ * every acknowledgement to standard output. Exits when a line arrives on standard input.
  */
 class Steady {
     public static void main(String[] arguments) throws Exception {
@@ -22,7 +22,7 @@ class Steady {
             while (System.in.available() == 0) {
                 producer.send(new ProducerRecord<>(arguments[1], value), (metadata, error) -> {
                     if (error != null) {
-                        System.err.println("a record was given up: " + error);
+                        System.err.println("a record was not delivered: " + error);
                         System.exit(1);
                     }
                     System.out.println(ChronoUnit.MICROS.between(Instant.EPOCH, Instant.now()));

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// The admin client: topics, configurations, groups, what a cluster tells of itself.
+// Admin client tests: topics, configs, groups and cluster metadata.
 var admins = []Promise{
 	{name: "admin-topics", check: topics},
 	{name: "admin-configs", check: configs},
@@ -62,11 +62,11 @@ func deleteRecords(client Client) error {
 	sendNumbers(client, topic, 0, 0, 100)
 	must(client.DeleteRecords(topic, 0, 30), "delete records")
 	equal(numbers(30, 100), values(readAll(client, topic, 1)), "values left")
-	refused(1, client.DeleteRecords(topic, 0, 101), "deleting behind the end")
+	refused(1, client.DeleteRecords(topic, 0, 101), "deleting past the log end offset")
 	must(client.DeleteRecords(topic, 0, -1), "delete all records")
 	offset, err := client.ListOffset(topic, 0, earliest)
 	must(err, "list offset")
-	equal(int64(100), offset, "beginning after deleting all")
+	equal(int64(100), offset, "log start offset after deleting all")
 	return nil
 }
 
@@ -142,7 +142,7 @@ func producers(client Client) error {
 }
 
 func electLeaders(client Client) error {
-	refused(84, client.ElectLeaders(made(client, "elect", 1)), "electing the leader that leads")
+	refused(84, client.ElectLeaders(made(client, "elect", 1)), "electing the current leader")
 	return nil
 }
 

@@ -9,20 +9,20 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Where to read from, when it is not an offset; Kafka's own numbers.
+// Kafka's special timestamps for ListOffsets. Readers also accept them as start offsets.
 const (
 	latest       = -1
 	earliest     = -2
 	maxTimestamp = -3
 )
 
-// Header is one of a record's; a nil value is null.
+// Header is a record header. A nil value is null.
 type Header struct {
 	Key   string
 	Value []byte
 }
 
-// Record is one to send, or one that came back.
+// Record is a record to send, or one that was read or acknowledged.
 type Record struct {
 	Topic     string
 	Partition int32
@@ -34,7 +34,8 @@ type Record struct {
 	Headers   []Header
 }
 
-// ProducerOptions ask for acks "0", "1" or "all", and for a codec by Kafka's name; the zero value asks for all and none.
+// ProducerOptions configure a producer. acks is "0", "1" or "all" (the default). codec is Kafka's name of a codec; the
+// default is none.
 type ProducerOptions struct {
 	acks          string
 	codec         string
@@ -48,10 +49,10 @@ type MemberOptions struct {
 	group, topic, instance, clientID, balancer string
 }
 
-// Client is what the promises ask of a client, in words that both have.
+// Client is the common interface to franz-go and sarama, so that each test is written once.
 type Client interface {
 	Name() string
-	Lacks(promise string) string // why it cannot keep that promise, or nothing
+	Lacks(promise string) string // why the client cannot run this test, or ""
 	Close()
 
 	CreateTopic(name string, partitions int32, replicas int16, configs map[string]string) error
@@ -79,13 +80,13 @@ type Client interface {
 	Member(MemberOptions, func([]Record)) (Member, error)
 }
 
-// ActiveProducer is one that a partition remembers.
+// ActiveProducer is a producer's state in a partition.
 type ActiveProducer struct {
 	Epoch        int16
 	LastSequence int32
 }
 
-// Producer sends; `done` is called once for each record, from whatever goroutine.
+// Producer sends records. `done` is called once for each record, from any goroutine.
 type Producer interface {
 	Send(record Record, done func(Record, error))
 	Flush() error
@@ -95,21 +96,21 @@ type Producer interface {
 	Close()
 }
 
-// Reader reads partitions that it was given, outside of any group.
+// Reader reads manually assigned partitions, without a group.
 type Reader interface {
 	Poll(wait time.Duration) ([]Record, error)
 	Close()
 }
 
-// Member reads what its group gives it, hands it over and commits it.
+// Member is a group member that passes its records to a callback and then commits them.
 type Member interface {
 	Owned() map[int32]bool
-	Changes() int // how often what it owns changed
+	Changes() int // counts changes of its assignment
 	Err() error
 	Close() error
 }
 
-// code is Kafka's error code in an error of either client; -1 when there is none.
+// code returns the Kafka error code in an error of either client, or -1.
 func code(err error) int16 {
 	var franz *kerr.Error
 	if errors.As(err, &franz) {
@@ -157,6 +158,6 @@ func send(producer Producer, record Record) (Record, error) {
 	case got := <-answers:
 		return got.record, got.err
 	case <-time.After(patience):
-		return record, errors.New("no ack came")
+		return record, errors.New("timed out waiting for the ack")
 	}
 }

@@ -41,14 +41,14 @@ func copier() error {
 			copied := &kgo.Record{Topic: os.Getenv("TARGET"), Partition: record.Partition, Value: record.Value}
 			session.Produce(ctx, copied, failed.Promise())
 		})
-		// What is not committed because the group has moved on is consumed again.
+		// If a rebalance aborts the transaction, its records are consumed again.
 		if _, err := session.End(ctx, kgo.TransactionEndTry(failed.Err() == nil)); err != nil {
 			return err
 		}
 	}
 }
 
-// runCopier ends the process when copying ends, which is at an error.
+// runCopier copies until an error occurs, then prints it and exits.
 func runCopier() {
 	fmt.Fprintln(os.Stderr, copier())
 	os.Exit(1)

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// What was acknowledged outlives the broker's process.
+// Acknowledged data survives a broker restart or kill.
 var durability = []Promise{
 	{name: "idempotent-restart", check: everyAckOnceInOrder("stop")},
 	{name: "idempotent-kill9", check: everyAckOnceInOrder("kill9")},
@@ -16,10 +16,11 @@ var durability = []Promise{
 
 const (
 	ackPartitions = 3
-	window        = 1000 // records on their way at most
+	window        = 1000 // maximum number of records in flight
 )
 
-// A producer under load while the broker goes and comes back: each acknowledged record is there once, in order, where the ack said.
+// everyAckOnceInOrder restarts the broker under load. Each record must be stored once, in order, at its acknowledged
+// offset.
 func everyAckOnceInOrder(end string) func(Client) error {
 	return func(client Client) error {
 		topic := made(client, "idempotent", ackPartitions)
@@ -39,7 +40,7 @@ func everyAckOnceInOrder(end string) func(Client) error {
 					failed.add(fmt.Errorf("%v", caught))
 				}
 			}()
-			eventually("acks before the end", func() bool { return count() > 2000 })
+			eventually("acks before the broker stops", func() bool { return count() > 2000 })
 			must(control(end), end)
 			before := count()
 			must(control("start"), "start")
@@ -80,14 +81,14 @@ func everyAckOnceInOrder(end string) func(Client) error {
 			}
 			there := got[int32(partition)]
 			for i, value := range expected {
-				isTrue(i < len(there) && there[i] == value, "partition %d holds each record once, in order: %d sent, %d there, not %s at %d",
+				isTrue(i < len(there) && there[i] == value, "partition %d must hold each record once, in order: %d sent, %d found, expected %s at %d",
 					partition, len(expected), len(there), value, i)
 			}
 			equal(len(expected), len(there), fmt.Sprintf("records in partition %d", partition))
 		}
 		for _, record := range all {
 			number, _ := strconv.Atoi(string(record.Value))
-			equal(fmt.Sprintf("%d/%d", record.Partition, record.Offset), acked[number], fmt.Sprintf("place of record %d", number))
+			equal(fmt.Sprintf("%d/%d", record.Partition, record.Offset), acked[number], fmt.Sprintf("partition and offset of record %d", number))
 		}
 		return nil
 	}
@@ -107,7 +108,7 @@ func committedOffsets(client Client) error {
 		if err == nil {
 			return true
 		}
-		// A connection that ended with the broker, or COORDINATOR_LOAD_IN_PROGRESS, _NOT_AVAILABLE, NOT_COORDINATOR.
+		// Retry after a lost connection, COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE or NOT_COORDINATOR.
 		isTrue(code(err) == -1 || code(err) >= 14 && code(err) <= 16, "offsets: %v", err)
 		return false
 	})
@@ -120,7 +121,7 @@ func committedOffsets(client Client) error {
 	return nil
 }
 
-// gathering is a member of a group and the values it was handed.
+// gathering is a group member and the values that it has received.
 type gathering struct {
 	member Member
 	seen   *seen
@@ -136,7 +137,7 @@ func gather(client Client, options MemberOptions) *gathering {
 	return &gathering{member, seen}
 }
 
-// seen is what the members of a group were handed, together.
+// seen collects the values that the members of a group have received.
 type seen struct {
 	lock sync.Mutex
 	all  map[string]bool

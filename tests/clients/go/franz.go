@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// franz is franz-go.
+// franz implements Client with franz-go.
 type franz struct {
 	bootstrap string
 	admin     *kadm.Client
@@ -29,14 +29,14 @@ func (f *franz) Name() string        { return "franz-go" }
 func (f *franz) Lacks(string) string { return "" }
 func (f *franz) Close()              { f.admin.Close() }
 
-// soon is a context that ends, with what its call must have come to an end by.
+// soon returns a context with the timeout for one call.
 func soon() context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	context.AfterFunc(ctx, cancel)
 	return ctx
 }
 
-// worded puts the broker's words to its code.
+// worded adds the broker's error message to err.
 func worded(err error, words string) error {
 	if err == nil || words == "" {
 		return err
@@ -385,7 +385,7 @@ func (m *franzMember) run(ctx context.Context, handle func([]Record)) {
 	}
 }
 
-// rebalancing is why a commit may be refused without harm: what was read since comes again.
+// rebalancing reports whether a commit failed because of a rebalance. That is harmless: the records are redelivered.
 func rebalancing(err error) bool {
 	return errors.Is(err, kerr.RebalanceInProgress) || errors.Is(err, kerr.IllegalGeneration) || errors.Is(err, kerr.UnknownMemberID) ||
 		errors.Is(err, kerr.StaleMemberEpoch)
@@ -420,7 +420,7 @@ func (m *franzMember) Changes() int {
 
 func (m *franzMember) Err() error { return m.failed.first() }
 
-// Close leaves the group; a static member only stops, and franz-go leaves a static member in its group by itself.
+// Close leaves the group. For a static member, franz-go only stops and keeps the membership.
 func (m *franzMember) Close() error {
 	m.leave()
 	<-m.left

@@ -19,7 +19,7 @@ var groups = []Promise{
 
 const groupPartitions = 6
 
-// shared says whether every partition belongs to exactly one of the members, and each has its even part.
+// shared reports whether each partition has exactly one owner, and all members own equally many.
 func shared(partitions int, members ...Member) bool {
 	all := map[int32]bool{}
 	for _, member := range members {
@@ -76,7 +76,7 @@ func rebalance(balancer string) func(Client) error {
 		third := join()
 		eventually("three members share", func() bool { return shared(groupPartitions, first, second, third) })
 		must(first.Close(), "leave")
-		eventually("the two that stay share", func() bool { return shared(groupPartitions, second, third) })
+		eventually("the remaining two share", func() bool { return shared(groupPartitions, second, third) })
 		must(second.Close(), "leave")
 		eventually("the last owns all", func() bool { return shared(groupPartitions, third) })
 		enough.Store(true)
@@ -138,12 +138,12 @@ func staticMember(client Client) error {
 	before, changes := two.Owned(), one.Changes()
 	must(two.Close(), "close")
 	again := join("two")
-	eventually("the member that came back owns its part", func() bool { return len(again.Owned()) == 2 })
-	equal(before, again.Owned(), "what the member has that came back")
+	eventually("the restarted member owns two partitions", func() bool { return len(again.Owned()) == 2 })
+	equal(before, again.Owned(), "partitions of the restarted member")
 	for partition := range 4 {
 		sendNumbers(client, topic, int32(partition), partition, partition+1)
 	}
-	eventually("both read on", func() bool { return handed.count() == 4 })
+	eventually("both keep reading", func() bool { return handed.count() == 4 })
 	equal(changes, one.Changes(), "changes the other member saw")
 	must(one.Close(), "close")
 	must(again.Close(), "close")

@@ -63,7 +63,7 @@ func (l Login) sasl() sasl.Mechanism {
 	}[l.mechanism]
 }
 
-// Token makes a login a provider of tokens for sarama.
+// Token implements sarama's AccessTokenProvider.
 func (l Login) Token() (*sarama.AccessToken, error) { return &sarama.AccessToken{Token: l.secret}, nil }
 
 func (f *franz) Echo(login Login, topic, value string) (string, error) {

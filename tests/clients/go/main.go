@@ -1,11 +1,11 @@
-// The promises through Go's clients: franz-go and sarama.
+// Runs the tests with the Go clients: franz-go and sarama.
 //
-// Each promise is written once, in the words of Client; an adapter says what its client cannot do.
+// Each test is written once, against Client. An adapter lists what its client does not support.
 package main
 
 import "os"
 
-// A Promise is kept when it returns no error; `needs` names the capability a broker must have to make it.
+// A Promise is one test. It passes if check returns nil. `needs` is the broker capability that it requires.
 type Promise struct {
 	name  string
 	needs string

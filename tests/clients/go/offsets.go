@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Where to read: by time, from either end, from anywhere between.
+// Offset lookups and seeks: by timestamp, at either end of the log, and in between.
 var offsets = []Promise{
 	{name: "offsets-by-time", check: byTime},
 	{name: "list-offsets", check: ends},
@@ -97,8 +97,8 @@ func fromEnd(client Client) error {
 	must(err, "reader")
 	defer reader.Close()
 	got := []Record{}
-	sent := 50 // neither client tells when it listens, so single records show it
-	eventually("a record that was sent after", func() bool {
+	sent := 50 // neither client reports its position, so send records until one arrives
+	eventually("a record sent after the reader started", func() bool {
 		sendNumbers(client, topic, 0, sent, sent+1)
 		sent++
 		some, err := reader.Poll(500 * time.Millisecond)
@@ -106,7 +106,7 @@ func fromEnd(client Client) error {
 		got = append(got, some...)
 		return len(got) > 0
 	})
-	isTrue(got[0].Offset >= 50, "offset %d is from before", got[0].Offset)
+	isTrue(got[0].Offset >= 50, "offset %d was written before the reader started", got[0].Offset)
 	return nil
 }
 
@@ -118,14 +118,14 @@ func outOfRange(client Client) error {
 	for err == nil && time.Now().Before(deadline) {
 		_, err = reader.Poll(200 * time.Millisecond)
 	}
-	refused(1, err, "reading behind the end")
+	refused(1, err, "reading past the log end offset")
 	if reader != nil {
 		reader.Close()
 	}
 	return nil
 }
 
-// Many partitions, few with news: a session that forgets or repeats a partition would show here.
+// sessions writes to one of many partitions at a time, to detect a fetch session that drops or repeats one.
 func sessions(client Client) error {
 	const count = 40
 	topic := made(client, "sessions", count)

@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// take polls until `count` records came, at least.
+// take polls until at least `count` records have arrived.
 func take(reader Reader, count int) []Record {
 	records := []Record{}
 	deadline := time.Now().Add(patience)
 	for len(records) < count {
-		isTrue(time.Now().Before(deadline), "only %d of %d records came", len(records), count)
+		isTrue(time.Now().Before(deadline), "only %d of %d records arrived", len(records), count)
 		some, err := reader.Poll(200 * time.Millisecond)
 		must(err, "poll")
 		records = append(records, some...)
@@ -27,7 +27,7 @@ func fromAll(partitions int32, at int64) map[int32]int64 {
 	return from
 }
 
-// readAll gives the records of a topic from its beginning to where its ends are now; order is kept within a partition.
+// readAll reads a topic up to its current end offsets, in order within each partition.
 func readAll(client Client, topic string, partitions int32) []Record {
 	total := int64(0)
 	for partition := range partitions {
@@ -59,7 +59,7 @@ func numbers(from, to int) []string {
 	return numbers
 }
 
-// sendNumbers sends "from" … to one partition, and waits for the acks.
+// sendNumbers sends the numbers in [from, to) to one partition, and waits for the acks.
 func sendNumbers(client Client, topic string, partition int32, from, to int) {
 	producer, err := client.Producer(ProducerOptions{})
 	must(err, "producer")

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// What goes in comes out: codecs, shapes of records, time stamps, acks.
+// Records are read back unchanged: codecs, null and empty fields, timestamps, acks.
 var records = []Promise{
 	{name: "roundtrip-none", check: roundtrip("none")},
 	{name: "roundtrip-gzip", check: roundtrip("gzip")},
@@ -98,15 +98,15 @@ func timestamps(client Client) error {
 	}
 	for i, record := range readAll(client, given, 1) {
 		equal(base.UnixMilli()+int64(i*7), record.Time.UnixMilli(), "time stamp given")
-		equal(false, record.Appended, "time stamp is the append's")
+		equal(false, record.Appended, "timestamp type is LogAppendTime")
 	}
 	taken := made(client, "append-time", 1, "message.timestamp.type", "LogAppendTime")
 	before := time.Now().UnixMilli()
 	_, err = send(producer, Record{Topic: taken, Value: []byte("v"), Time: base})
 	must(err, "send")
 	record := readAll(client, taken, 1)[0]
-	if client.Name() != "sarama" { // which does not tell whose time stamp it is
-		equal(true, record.Appended, "time stamp is the append's")
+	if client.Name() != "sarama" { // sarama does not expose the timestamp type
+		equal(true, record.Appended, "timestamp type is LogAppendTime")
 	}
 	at := record.Time.UnixMilli()
 	isTrue(before <= at && at <= time.Now().UnixMilli(), "%d is the time of the append", at)

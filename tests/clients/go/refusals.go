@@ -2,7 +2,7 @@ package main
 
 import "strings"
 
-// What is refused, with Kafka's codes.
+// Invalid requests fail with Kafka's error codes.
 var refusals = []Promise{
 	{name: "error-unknown-topic", check: unknownTopic},
 	{name: "error-invalid-topic", check: invalidTopic},
@@ -14,10 +14,10 @@ var refusals = []Promise{
 
 func unknownTopic(client Client) error {
 	none := unique("none")
-	refused(3, client.DeleteTopic(none), "deleting what is not there")
-	refused(3, client.CreatePartitions(none, 2), "adding partitions to what is not there")
+	refused(3, client.DeleteTopic(none), "deleting an unknown topic")
+	refused(3, client.CreatePartitions(none, 2), "adding partitions to an unknown topic")
 	_, err := client.Configs(none)
-	refused(3, err, "describing what is not there")
+	refused(3, err, "describing an unknown topic")
 	return nil
 }
 
@@ -29,7 +29,7 @@ func invalidTopic(client Client) error {
 }
 
 func topicExists(client Client) error {
-	refused(36, client.CreateTopic(made(client, "exists", 1), 1, 1, nil), "creating what is there")
+	refused(36, client.CreateTopic(made(client, "exists", 1), 1, 1, nil), "creating an existing topic")
 	return nil
 }
 
@@ -51,15 +51,15 @@ func tooLarge(client Client) error {
 func invalidPartitions(client Client) error {
 	topic := made(client, "partitions", 3)
 	refused(38, client.CreateTopic(unique("many"), 1, nodes+1, nil), "more replicas than brokers")
-	refused(37, client.CreatePartitions(topic, 3), "as many partitions as there are")
+	refused(37, client.CreatePartitions(topic, 3), "the same number of partitions")
 	refused(37, client.CreatePartitions(topic, 2), "fewer partitions")
 	return nil
 }
 
 func invalidConfig(client Client) error {
 	topic := made(client, "config", 1)
-	refused(40, client.AlterConfig(topic, "set", "retention.minutes", "1"), "a key that is not known")
-	refused(40, client.AlterConfig(topic, "set", "retention.ms", "many"), "a value that is no number")
+	refused(40, client.AlterConfig(topic, "set", "retention.minutes", "1"), "an unknown key")
+	refused(40, client.AlterConfig(topic, "set", "retention.ms", "many"), "a value that is not a number")
 	refused(40, client.CreateTopic(unique("refused"), 1, 1, map[string]string{"segment.bytes": "1"}), "a value out of bounds")
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/IBM/sarama"
 )
 
-// shopify is sarama, by its first home's name.
+// shopify implements Client with sarama. It is named after sarama's original owner.
 type shopify struct {
 	bootstrap []string
 	admin     sarama.ClusterAdmin
@@ -32,7 +32,7 @@ func (s *shopify) Lacks(promise string) string {
 		"share-group":         "sarama has no share groups",
 		"fetch-sessions":      "sarama reads without fetch sessions",
 		"admin-producers":     "sarama has no DescribeProducers",
-		"max-timestamp":       "sarama asks ListOffsets in a version that knows no greatest time stamp",
+		"max-timestamp":       "sarama's ListOffsets version has no max-timestamp lookup",
 	}[promise]
 }
 
@@ -132,7 +132,7 @@ func (s *shopify) ListOffset(topic string, partition int32, at int64) (int64, er
 		return -1, err
 	}
 	answer := found[topic][partition]
-	if code(answer.Err) == 0 { // sarama says "no error" with an error
+	if code(answer.Err) == 0 { // sarama reports success as a non-nil error
 		return answer.Offset, nil
 	}
 	return answer.Offset, answer.Err
@@ -394,7 +394,7 @@ func (r *shopifyReader) Close() {
 	for _, partition := range r.partitions {
 		partition.AsyncClose()
 	}
-	go func() { // what was read and not asked for
+	go func() { // discard records that were fetched but never polled
 		for {
 			select {
 			case <-r.messages:
@@ -410,7 +410,7 @@ func (r *shopifyReader) Close() {
 	r.consumer.Close()
 }
 
-// shopifyMember is also sarama's handler of a group's sessions.
+// shopifyMember implements Member and sarama's ConsumerGroupHandler.
 type shopifyMember struct {
 	group   sarama.ConsumerGroup
 	handle  func([]Record)
@@ -445,7 +445,7 @@ func (s *shopify) Member(options MemberOptions, handle func([]Record)) (Member, 
 	}()
 	go func() {
 		for err := range group.Errors() {
-			fmt.Println("a member is told:", err)
+			fmt.Println("group member error:", err)
 		}
 	}()
 	return member, nil

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// shareGroup: released records come again with a higher delivery count, and accepted ones do not.
+// shareGroup: released records are redelivered with a higher delivery count. Accepted ones are not.
 func shareGroup(client Client) error {
 	topic := made(client, "shared", 2)
 	sendNumbers(client, topic, 0, 0, 50)
@@ -26,7 +26,7 @@ func shareGroup(client Client) error {
 		must(fetches.Err(), "poll")
 		for record := range fetches.RecordsAll() {
 			value := string(record.Value)
-			isTrue(counts[value] == 0, "record %s comes again after it was accepted", value)
+			isTrue(counts[value] == 0, "record %s was redelivered after it was accepted", value)
 			if record.DeliveryCount() < expected[value] {
 				record.Ack(kgo.AckRelease)
 			} else {
@@ -40,7 +40,7 @@ func shareGroup(client Client) error {
 	return nil
 }
 
-// shareGroupKilled: a member gets all records, and none again whose acceptance was confirmed.
+// shareGroupKilled: a member gets all records. None is redelivered after its acknowledgement was confirmed.
 func shareGroupKilled(client Client) error {
 	topic := made(client, "shared", 2)
 	var failures atomic.Int64
@@ -53,10 +53,10 @@ func shareGroupKilled(client Client) error {
 	received, confirmed := map[string]bool{}, map[string]bool{}
 	betweenKills(client, topic, func(total int) {
 		for deadline := time.Now().Add(patience); len(received) < total; {
-			isTrue(time.Now().Before(deadline), "only %d of %d records came", len(received), total)
+			isTrue(time.Now().Before(deadline), "only %d of %d records arrived", len(received), total)
 			records, before := consumer.PollFetches(soon()).Records(), failures.Load()
 			for _, record := range records {
-				isTrue(!confirmed[string(record.Value)], "record %s comes again", record.Value)
+				isTrue(!confirmed[string(record.Value)], "record %s was redelivered", record.Value)
 				record.Ack(kgo.AckAccept)
 			}
 			must(consumer.FlushAcks(soon()), "acknowledgements")

@@ -20,7 +20,7 @@ const patience = 60 * time.Second
 
 var quick = os.Getenv("QUICK") != ""
 
-// nodes says how many the cluster has; each topic has a replica on all of them.
+// nodes is the size of the cluster. Each topic has a replica on every node.
 var nodes = max(1, number(os.Getenv("NODES")))
 
 func number(text string) int16 {
@@ -28,7 +28,7 @@ func number(text string) int16 {
 	return int16(parsed)
 }
 
-// suite runs promises and says on standard output how each ended; see harness/suite.py for the form.
+// suite runs tests and prints each result. See harness/suite.py for the format.
 type suite struct {
 	client       string
 	match        *regexp.Regexp
@@ -85,7 +85,7 @@ func (s *suite) say(verdict, promise string, note ...string) {
 	fmt.Println(strings.Join(words, "\t"))
 }
 
-// broken is what a check panics with: deep in a promise there is nothing to do but to end it.
+// broken is the panic value of a failed assertion. It ends the current test.
 type broken string
 
 func (b broken) Error() string { return string(b) }
@@ -108,13 +108,13 @@ func equal(expected, got any, what string) {
 	}
 }
 
-// refused holds a call to being refused with Kafka's error code.
+// refused asserts that err has the expected Kafka error code.
 func refused(expected int16, err error, what string) {
 	isTrue(err != nil, "%s was not refused", what)
 	equal(expected, code(err), what+" ("+err.Error()+")")
 }
 
-// eventually waits for a condition, looking every few milliseconds.
+// eventually polls until the condition holds, or fails after a timeout.
 func eventually(what string, condition func() bool) {
 	deadline := time.Now().Add(patience)
 	for !condition() {
@@ -127,7 +127,7 @@ func unique(stem string) string {
 	return fmt.Sprintf("%s-%08x", stem, rand.Uint32())
 }
 
-// control asks for restart, stop, start or kill9; it returns when that is done and, if started, the broker answers.
+// control requests restart, stop, start or kill9. After a start, it waits until the broker responds.
 func control(verb string) error {
 	answer, err := http.Post(os.Getenv("BROKER_CONTROL")+"/"+verb, "", nil)
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// A text file, a line a record, comes out as it went in.
+// A text file, sent as one record per line, is read back unchanged.
 var text = []Promise{{name: "text", check: carryText}}
 
 const textPartitions = 6
@@ -32,7 +32,7 @@ func carryText(client Client) error {
 	came := make([][][]byte, textPartitions)
 	deadline := time.Now().Add(3 * patience)
 	for got := 0; got < count; {
-		isTrue(time.Now().Before(deadline), "only %d of %d lines came", got, count)
+		isTrue(time.Now().Before(deadline), "only %d of %d lines arrived", got, count)
 		some, err := reader.Poll(200 * time.Millisecond)
 		must(err, "poll")
 		for _, record := range some {
@@ -52,7 +52,7 @@ func carryText(client Client) error {
 	return nil
 }
 
-// eachLine goes through the file; sarama, which frames every record alone, gets its first tenth.
+// eachLine calls handle for each line. sarama handles records one by one, so it gets only the first tenth.
 func eachLine(client Client, handle func([]byte)) {
 	file, err := os.Open(os.Getenv("TEXT"))
 	must(err, "text")

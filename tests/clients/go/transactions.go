@@ -2,14 +2,14 @@ package main
 
 import "time"
 
-// All of a transaction is read, or nothing of it.
+// Transactions are atomic for read_committed consumers.
 var transactions = []Promise{
 	{name: "transaction-commit", needs: "transactions", check: commit},
 	{name: "transaction-abort", needs: "transactions", check: abort},
 	{name: "transaction-fencing", needs: "transactions", check: fencing},
 }
 
-// committed gives the values that a reader of committed records gets while it has time.
+// committed returns the values that a read_committed reader receives within one second.
 func committed(client Client, topic string) []string {
 	reader, err := client.Reader(topic, fromAll(1, earliest), true)
 	must(err, "reader")
@@ -79,6 +79,6 @@ func fencing(client Client) error {
 	}
 	isTrue(err != nil, "the old producer was not fenced")
 	equal([]string{"of the new"}, committed(client, topic), "values")
-	go old.Close() // a fenced producer may not close in peace
+	go old.Close() // closing a fenced producer may hang
 	return nil
 }

@@ -1,4 +1,4 @@
-// The admin client: topics, configurations, groups, what a cluster tells of itself.
+// Admin client tests: topics, configs, groups and cluster metadata.
 
 import { shared } from './groups.js'
 import { made, numbers, readAll, sendNumbers, values } from './reading.js'
@@ -29,7 +29,7 @@ async function deleteRecords (client) {
   await client.deleteRecords(topic, 0, 30)
   equal(numbers(30, 100), values(await readAll(client, topic)), 'values left')
   await client.deleteRecords(topic, 0, -1)
-  equal(100, await client.listOffset(topic, 0, 'earliest'), 'beginning after deleting all')
+  equal(100, await client.listOffset(topic, 0, 'earliest'), 'log start offset after deleting all')
 }
 
 async function groups (client) {

@@ -1,4 +1,4 @@
-// What was acknowledged outlives the broker's process.
+// Acknowledged data survives a broker restart or kill.
 
 import { asRecords, made, numbers, readAll, sendNumbers } from './reading.js'
 import { codes, control, equal, eventually, isTrue, unique } from './suite.js'
@@ -6,7 +6,7 @@ import { codes, control, equal, eventually, isTrue, unique } from './suite.js'
 const PARTITIONS = 3
 const BATCH = 20
 
-// A producer under load while the broker goes and comes back: each acknowledged record is there once, in order, where the ack said.
+// Restarts the broker under load. Each record must be stored once, in order, at its acknowledged offset.
 async function everyAckOnceInOrder (client, end) {
   const topic = await made(client, 'idempotent', PARTITIONS)
   const producer = await client.producer({ idempotent: true })
@@ -15,7 +15,7 @@ async function everyAckOnceInOrder (client, end) {
   let enough = false
   let failure
   const disturb = (async () => {
-    await eventually('acks before the end', () => failure || count() > 1000)
+    await eventually('acks before the broker stops', () => failure || count() > 1000)
     await control(end)
     const before = count()
     await control('start')
@@ -60,7 +60,7 @@ async function committedOffsets (client) {
       found = await client.groupOffsets(group, topic)
       return true
     } catch (error) {
-      // COORDINATOR_LOAD_IN_PROGRESS, _NOT_AVAILABLE, NOT_COORDINATOR, or a connection that ended with the broker
+      // Retry after a lost connection, COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE or NOT_COORDINATOR.
       isTrue(codes(error).every((code) => code >= 14 && code <= 16), `offsets: ${error.message}`)
       return false
     }

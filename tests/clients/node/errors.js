@@ -1,4 +1,4 @@
-// What is refused, with Kafka's codes.
+// Invalid requests fail with Kafka's error codes.
 
 import { randomBytes } from 'node:crypto'
 import { asRecords, made } from './reading.js'
@@ -6,9 +6,9 @@ import { equal, nodes, refused, unique } from './suite.js'
 
 async function unknownTopic (client) {
   const none = unique('none')
-  await refused(3, () => client.deleteTopic(none), 'deleting what is not there')
-  await refused(3, () => client.createPartitions(none, 2), 'adding partitions to what is not there')
-  await refused(3, () => client.configs(none), 'describing what is not there')
+  await refused(3, () => client.deleteTopic(none), 'deleting an unknown topic')
+  await refused(3, () => client.createPartitions(none, 2), 'adding partitions to an unknown topic')
+  await refused(3, () => client.configs(none), 'describing an unknown topic')
 }
 
 async function invalidTopic (client) {
@@ -17,7 +17,7 @@ async function invalidTopic (client) {
 
 async function topicExists (client) {
   const topic = await made(client, 'exists')
-  await refused(36, () => client.createTopic(topic), 'creating what is there')
+  await refused(36, () => client.createTopic(topic), 'creating an existing topic')
 }
 
 async function tooLarge (client) {
@@ -32,14 +32,14 @@ async function tooLarge (client) {
 async function invalidPartitions (client) {
   const topic = await made(client, 'partitions', 3)
   await refused(38, () => client.createTopic(unique('many'), 1, {}, nodes + 1), 'more replicas than brokers')
-  await refused(37, () => client.createPartitions(topic, 3), 'as many partitions as there are')
+  await refused(37, () => client.createPartitions(topic, 3), 'the same number of partitions')
   await refused(37, () => client.createPartitions(topic, 2), 'fewer partitions')
 }
 
 async function invalidConfig (client) {
   const topic = await made(client, 'config')
-  await refused(40, () => client.setConfigs(topic, { 'retention.minutes': '1' }), 'a key that is not known')
-  await refused(40, () => client.setConfigs(topic, { 'retention.ms': 'many' }), 'a value that is no number')
+  await refused(40, () => client.setConfigs(topic, { 'retention.minutes': '1' }), 'an unknown key')
+  await refused(40, () => client.setConfigs(topic, { 'retention.ms': 'many' }), 'a value that is not a number')
   await refused(40, () => client.createTopic(unique('refused'), 1, { 'segment.bytes': '1' }), 'a value out of bounds')
 }
 

@@ -5,7 +5,7 @@ import { equal, eventually, unique } from './suite.js'
 
 const PARTITIONS = 6
 
-// Every partition belongs to exactly one of the members, and each has its even part.
+// Whether each partition has exactly one owner, and all members own equally many.
 export function shared (partitions, ...members) {
   const all = new Set(members.flatMap((member) => member.owned))
   return all.size === partitions && members.every((member) => member.owned.length === partitions / members.length)
@@ -36,7 +36,7 @@ async function rebalance (client) {
     const third = await join()
     await eventually('three members share', () => shared(PARTITIONS, first, second, third))
     await first.close()
-    await eventually('the two that stay share', () => shared(PARTITIONS, second, third))
+    await eventually('the remaining two share', () => shared(PARTITIONS, second, third))
     await second.close()
     await eventually('the last owns all', () => shared(PARTITIONS, third))
     enough = true
@@ -63,10 +63,10 @@ async function staticMember (client) {
   const changes = one.changes
   await two.close()
   const again = await join('two')
-  await eventually('the member that came back owns its part', () => again.owned.length === 2)
-  equal(before, [...again.owned].sort(), 'what the member has that came back')
+  await eventually('the restarted member owns two partitions', () => again.owned.length === 2)
+  equal(before, [...again.owned].sort(), 'partitions of the restarted member')
   for (let partition = 0; partition < 4; partition++) await sendNumbers(client, topic, partition, partition + 1, partition)
-  await eventually('both read on', () => seen.size === 4)
+  await eventually('both keep reading', () => seen.size === 4)
   equal(changes, one.changes, 'changes the other member saw')
   await one.close()
   await again.close()

@@ -16,7 +16,7 @@ async function loggedIn (client, { address, protocol, mechanism }, secret, use) 
   }
 }
 
-// For a line of LOGINS; see harness/credentials.py.
+// Builds the test for a line of LOGINS; see harness/credentials.py.
 function promise (line) {
   const [name, address, protocol, mechanism, right, wrong] = line.split('\t')
   const login = { address, protocol, mechanism }

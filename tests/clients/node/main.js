@@ -1,6 +1,6 @@
-// The promises through Node's clients: kafkajs and @platformatic/kafka.
+// Runs the tests with the Node clients: kafkajs and @platformatic/kafka.
 //
-// Each promise is written once, in the words of the adapters; an adapter says what its client cannot do.
+// Each test is written once, against the adapters. An adapter lists what its client does not support.
 
 import { admins } from './admins.js'
 import { Kafkajs } from './adapters/kafkajs.js'
@@ -17,8 +17,8 @@ import { transactions } from './transactions.js'
 
 const promises = { ...records, ...durability, ...groups, ...offsets, ...admins, ...errors, ...text, ...transactions }
 
-// A client's task that nobody waits for may fail late; the promise at hand tells by what it waits for.
-process.on('unhandledRejection', (error) => console.error('nobody waited for:', error))
+// A client's background task may fail late. Only log it: if it matters, the current test fails too.
+process.on('unhandledRejection', (error) => console.error('unhandled rejection:', error))
 
 for (const adapter of [Kafkajs, Platformatic]) {
   const client = new adapter(process.env.BOOTSTRAP)
@@ -30,7 +30,7 @@ for (const adapter of [Kafkajs, Platformatic]) {
   await client.close()
 }
 
-// Said to a second client that has no part in this run: it installs by building librdkafka or fetching a binary of its own.
+// Report Confluent's client as skipped, so that the results show why it is not tested.
 new Suite({ name: 'confluent-javascript', lacks: {} }).skip(
   'all',
   'its install downloads a binary or builds librdkafka, which Python and Rust exercise'

@@ -1,4 +1,4 @@
-// Where to read: by time, from either end, from anywhere between.
+// Offset lookups and seeks: by timestamp, at either end of the log, and in between.
 
 import { asRecords, fromAll, made, numbers, readAll, sendNumbers, take, values } from './reading.js'
 import { BASE } from './records.js'
@@ -51,12 +51,12 @@ async function fromEnd (client) {
   await sendNumbers(client, topic, 0, 50)
   const reader = await client.reader(topic, fromAll(1, 'latest'))
   const producer = await client.producer()
-  let next = 50 // neither client tells when it listens, so single records show it
-  await eventually('a record that was sent after', async () => {
+  let next = 50 // neither client reports its position, so send records until one arrives
+  await eventually('a record sent after the reader started', async () => {
     await producer.send(topic, 0, asRecords([String(next++)]))
     return reader.records.length > 0
   })
-  isTrue(reader.records[0].offset >= 50, `offset ${reader.records[0].offset} is from before`)
+  isTrue(reader.records[0].offset >= 50, `offset ${reader.records[0].offset} was written before the reader started`)
   await reader.close()
   await producer.close()
 }

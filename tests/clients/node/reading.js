@@ -1,4 +1,4 @@
-// Reading that waits for what must come.
+// Helpers that create topics, write records and wait for reads.
 
 import { equal, eventually, nodes, unique } from './suite.js'
 
@@ -14,11 +14,11 @@ export function fromAll (partitions, at) {
 }
 
 export async function take (reader, count) {
-  await eventually(`${count} records come`, () => reader.records.length >= count)
+  await eventually(`${count} records arrive`, () => reader.records.length >= count)
   return reader.records.splice(0)
 }
 
-// All records of a topic, from its beginnings to where its ends are now; order is kept within a partition.
+// Reads a topic up to its current end offsets, in order within each partition.
 export async function readAll (client, topic, partitions = 1) {
   let total = 0
   for (let partition = 0; partition < partitions; partition++) {
@@ -28,7 +28,7 @@ export async function readAll (client, topic, partitions = 1) {
   const reader = await client.reader(topic, fromAll(partitions, 'earliest'))
   try {
     const records = await take(reader, total)
-    equal(total, records.length, 'records that came')
+    equal(total, records.length, 'records received')
     return records
   } finally {
     await reader.close()

@@ -1,4 +1,4 @@
-// What goes in comes out: codecs, shapes of records, time stamps, acks.
+// Records are read back unchanged: codecs, null and empty fields, timestamps, acks.
 
 import { randomBytes } from 'node:crypto'
 import { asRecords, fromAll, made, numbers, readAll, take, values } from './reading.js'

@@ -1,11 +1,11 @@
-// Runs promises one after the other and says on standard output how each ended; see harness/suite.py for the form.
+// Runs tests in sequence and prints each result. See harness/suite.py for the format.
 
 import { randomBytes } from 'node:crypto'
 import { isDeepStrictEqual, inspect } from 'node:util'
 
 const PATIENCE = 60_000
 export const quick = Boolean(process.env.QUICK)
-// How many the cluster has; each topic has a replica on all of them.
+// The size of the cluster. Each topic has a replica on every node.
 export const nodes = Number(process.env.NODES ?? 1)
 
 export class Suite {
@@ -45,7 +45,7 @@ export class Suite {
   }
 }
 
-// An error with what it was caused by, from the outside in: clients wrap what the broker answered.
+// Formats an error with its causes, outermost first, because clients wrap the broker's error.
 function told (error) {
   const causes = [...(error?.errors ?? []), error?.cause].filter(Boolean).map(told)
   const own = error instanceof Error ? `${error.name}: ${error.message}` : brief(error)
@@ -65,7 +65,7 @@ export function equal (expected, got, what) {
   isTrue(isDeepStrictEqual(expected, got), `${what}: expected ${brief(expected)}, got ${brief(got)}`)
 }
 
-// Holds a call to being refused with Kafka's error code; the clients put it at different places.
+// Asserts that a call fails with this Kafka error code.
 export async function refused (code, call, what) {
   let answer
   try {
@@ -85,7 +85,7 @@ export function codes (error) {
   return [...own, ...inner]
 }
 
-// Waits for a condition, looking every few milliseconds.
+// Polls until the condition holds, or fails after `limit` milliseconds.
 export async function eventually (what, condition, limit = PATIENCE) {
   const deadline = Date.now() + limit
   while (!(await condition())) {
@@ -98,7 +98,7 @@ export function unique (stem) {
   return `${stem}-${randomBytes(4).toString('hex')}`
 }
 
-// restart, stop, start or kill9; returns when it is done and, if started, the broker answers.
+// Requests restart, stop, start or kill9. After a start, waits until the broker responds.
 export async function control (verb) {
   const answer = await fetch(`${process.env.BROKER_CONTROL}/${verb}`, { method: 'POST' })
   isTrue(answer.ok, `broker control ${verb}: ${await answer.text()}`)

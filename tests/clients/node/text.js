@@ -1,4 +1,5 @@
-// A text file, a line a record, comes out as it went in: its first part, for these clients make an object of every record.
+// A text file, sent as one record per line, is read back unchanged. Only its first part is sent, because these clients
+// create an object for every record.
 
 import { createReadStream } from 'node:fs'
 import { createInterface } from 'node:readline'
@@ -22,7 +23,7 @@ async function carry (client) {
   await producer.close()
   const count = sent.reduce((sum, lines) => sum + lines.length, 0)
   const reader = await client.reader(topic, fromAll(PARTITIONS, 'earliest'))
-  await eventually(`${count} lines come`, () => reader.records.length >= count, 180_000)
+  await eventually(`${count} lines arrive`, () => reader.records.length >= count, 180_000)
   await reader.close()
   equal(count, reader.records.length, 'lines')
   const next = sent.map(() => 0)

@@ -1,9 +1,9 @@
-// All of a transaction is read, or nothing of it.
+// Transactions are atomic for read_committed consumers.
 
 import { asRecords, fromAll, made, values } from './reading.js'
 import { equal, eventually, unique } from './suite.js'
 
-// A reader of committed records stays open; what it must not get would come before what it must.
+// An aborted record would arrive before the later committed ones, so tests need no extra wait to rule it out.
 async function committedReader (client, topic) {
   return await client.reader(topic, fromAll(1, 'earliest'), { committed: true })
 }

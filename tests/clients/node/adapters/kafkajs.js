@@ -1,4 +1,4 @@
-// kafkajs. What it does not bring for snappy, lz4 and zstd is given to it as it documents, by other packages.
+// Adapter for kafkajs. It has no snappy, lz4 or zstd codec, so other packages supply them, as its docs describe.
 
 import { createRequire } from 'node:module'
 
@@ -26,8 +26,8 @@ export class Kafkajs {
   name = 'kafkajs'
   lacks = {
     'static-member': 'kafkajs has no static members',
-    'max-timestamp': 'kafkajs asks ListOffsets for earliest, latest and times alone',
-    'error-offset-out-of-range': 'kafkajs starts again by itself where an offset is out of range',
+    'max-timestamp': 'ListOffsets in kafkajs supports only earliest, latest and timestamps',
+    'error-offset-out-of-range': 'kafkajs resets an out-of-range offset automatically',
     'admin-log-dirs': 'kafkajs has no DescribeLogDirs'
   }
 
@@ -51,7 +51,7 @@ export class Kafkajs {
   }
 
   async #admin () {
-    if (!this.admin) { // it tries again what Kafka refuses, an unknown topic above all, so it must not try for long
+    if (!this.admin) { // few retries, because it also retries expected errors such as an unknown topic
       this.admin = this.kafka.admin({ retry: { initialRetryTime: 50, maxRetryTime: 500, retries: 8 } })
       await this.admin.connect()
     }
@@ -66,7 +66,7 @@ export class Kafkajs {
     const configEntries = Object.entries(configs).map(([name, value]) => ({ name, value }))
     const topics = [{ topic, numPartitions: partitions, replicationFactor: replicas, configEntries }]
     const made = await (await this.#admin()).createTopics({ topics, waitForLeaders: true })
-    if (!made) throw Object.assign(new Error('the topic is there'), { code: 36 }) // kafkajs says so with false
+    if (!made) throw Object.assign(new Error('the topic already exists'), { code: 36 }) // kafkajs returns false instead of throwing
   }
 
   async deleteTopic (topic) {
@@ -90,7 +90,7 @@ export class Kafkajs {
     return Object.fromEntries(answer.resources[0].configEntries.map((entry) => [entry.configName, entry.configValue]))
   }
 
-  // kafkajs speaks AlterConfigs alone, which forgets what it does not name.
+  // kafkajs only has AlterConfigs, which resets the keys that a request omits.
   async setConfigs (topic, configs) {
     const configEntries = Object.entries(configs).map(([name, value]) => ({ name, value }))
     const resources = [{ type: ConfigResourceTypes.TOPIC, name: topic, configEntries }]
@@ -210,7 +210,7 @@ class Producer {
     this.options = { acks: acks === 'all' ? -1 : Number(acks), compression: codec ? CompressionTypes[codec] : CompressionTypes.None }
   }
 
-  // The offset of the first of `records`, all of one partition; undefined where no ack was asked for.
+  // Sends `records` to one partition. Returns the offset of the first, or undefined with acks=0.
   async send (topic, partition, records) {
     const answer = await this.#send(this.producer, topic, partition, records)
     return answer?.[0]?.baseOffset === undefined ? undefined : Number(answer[0].baseOffset)

@@ -5,9 +5,9 @@ import { Admin, Consumer, Producer as PlatformaticProducer } from '@platformatic
 export class Platformatic {
   name = 'platformatic'
   lacks = {
-    'roundtrip-zstd': 'it takes zstd from Node, which has it from 22.15 on',
-    'static-member': 'it leaves its group when it closes, static member or not',
-    'error-offset-out-of-range': 'it starts again by itself where an offset is out of range',
+    'roundtrip-zstd': 'it needs Node 22.15 or later for zstd',
+    'static-member': 'it leaves its group when it closes, even as a static member',
+    'error-offset-out-of-range': 'it resets an out-of-range offset automatically',
     'admin-reassignments': 'it has no partition reassignments'
   }
 
@@ -16,7 +16,7 @@ export class Platformatic {
     this.options = { clientId: 'klamm', bootstrapBrokers: [bootstrap], retries: 600, retryDelay: 100, timeout: 30_000, autocreateTopics: true }
     if (tls) this.options.tls = tls
     if (mechanism) this.options.sasl = { mechanism, username: 'alice', password: secret, token: secret }
-    // Its errors of use are found by a first answer; retrying those would take the patience of every test.
+    // Few retries: the client also retries the errors that tests expect, which would exceed their timeouts.
     this.admin = new Admin({ ...this.options, retries: 3 })
   }
 
@@ -57,8 +57,8 @@ export class Platformatic {
     return this.admin.deleteRecords({ topics: [{ name: topic, partitions: [{ partition, offset: BigInt(offset) }] }] })
   }
 
-  // It asks in the leader's epoch that it heard last, and does not hear anew when the broker answers FENCED_LEADER_EPOCH, as any
-  // broker does that was started again since: its user has to.
+  // Refreshes the metadata first. The client sends its cached leader epoch, and does not refresh it when a restarted
+  // broker returns FENCED_LEADER_EPOCH.
   async listOffset (topic, partition, at) {
     await this.admin.metadata({ topics: [topic], forceUpdate: true })
     const timestamp = BigInt({ earliest: -2, latest: -1, 'max-timestamp': -3 }[at] ?? at)
@@ -147,7 +147,7 @@ export class Platformatic {
     const member = new Member(consumer, topic)
     const stream = await consumer.consume({ topics: [topic], mode: 'committed', fallbackMode: 'earliest', autocommit: 200 })
     stream.on('data', (message) => handle([fromPlatformatic(message)]))
-    stream.on('error', (error) => console.error('a member is told:', error))
+    stream.on('error', (error) => console.error('group member error:', error))
     return member
   }
 }
@@ -155,7 +155,7 @@ export class Platformatic {
 class Producer {
   constructor (producer, acks) {
     this.producer = producer
-    this.acks = acks // with each send: the client ignores those of its options
+    this.acks = acks // passed to each send, because the client ignores acks in its options
   }
 
   async send (topic, partition, records, sender = this.producer) {
@@ -209,7 +209,7 @@ class Reader {
   constructor (consumer, stream) {
     this.consumer = consumer
     stream.on('data', (message) => this.records.push(fromPlatformatic(message)))
-    stream.on('error', (error) => console.error('a reader is told:', error))
+    stream.on('error', (error) => console.error('reader error:', error))
   }
 
   close () {

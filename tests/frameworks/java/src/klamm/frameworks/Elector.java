@@ -27,10 +27,11 @@ import org.apache.kafka.common.utils.Time;
 import org.apache.kafka.common.utils.Timer;
 
 /**
- * One registry among several that elect the one who writes, as Confluent's do: members of a group of type {@code sr}, protocol
- * {@code v0}, whose metadata is their identity; the group's leader assigns to all the identity it chose, the least.
+ * Elects the primary registry, as Confluent's registry does. Each registry joins a group of type {@code sr} with
+ * protocol {@code v0} and its identity as metadata. The group leader assigns the smallest identity to all members.
  *
- * <p>Metadata and assignments are texts that mean nothing to the broker. {@link #poll} is for one thread, {@link #primary} for any.
+ * <p>Metadata and assignments are opaque to the broker. Call {@link #poll} from one thread only. {@link #primary} is
+ * thread-safe.
  */
 final class Elector extends AbstractCoordinator {
     private static final String TYPE = "sr";
@@ -70,7 +71,7 @@ final class Elector extends AbstractCoordinator {
         return new Elector(identity, settings, log, client, metrics);
     }
 
-    /** The identity of who writes; empty while this is not known. */
+    /** The identity of the primary, or an empty string while it is unknown. */
     String primary() {
         return primary;
     }

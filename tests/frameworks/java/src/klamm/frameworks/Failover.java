@@ -6,7 +6,7 @@ import java.util.Set;
 import org.apache.kafka.connect.mirror.MirrorClient;
 
 /**
- * What an application asks that moves to the other cluster: where its group goes on there, by Kafka's own {@code MirrorClient}.
+ * Looks up a group's offsets on the target cluster, as an application does on failover, with Kafka's {@code MirrorClient}.
  *
  * <p>Arguments: bootstrap of the target, alias of the source, group. Prints the upstream clusters with the hops to each, the topics
  * of checkpoints, and a line {@code topic partition offset} for each translated offset.

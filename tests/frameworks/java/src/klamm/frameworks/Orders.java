@@ -20,11 +20,11 @@ import org.apache.kafka.streams.processor.TaskId;
  * of customers ({@code customer -> region}), and counted and summed by region and minute.
  *
  * <p>The join and the windows each need a repartition topic, the table and the windows a store with its changelog. Nothing is
- * cached: each order that counts makes one record in {@code enriched} and one in {@code sums}, where a window's count goes up by one.
+ * cached: each joined order produces one record in {@code enriched} and one in {@code sums}, where a window's count goes up by one.
  */
 public final class Orders {
     private static final Duration WINDOW = Duration.ofMinutes(1);
-    /** Longer than all orders together, so none is late, in whatever order the partitions are read. */
+    /** Longer than the time span of all orders, so that none is late in any read order. */
     private static final Duration GRACE = Duration.ofHours(6);
 
     private Orders() {}

@@ -11,11 +11,11 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.stream.Collectors;
 
 /**
- * A schema registry without its rules for schemas: what is left is what it needs of a broker.
+ * A minimal schema registry. It uses the broker like a real one, but does not validate schemas.
  *
- * <p>Arguments: bootstrap, topic, group, port, which is its identity too. {@code GET /primary} names the registry that writes;
- * {@code PUT} and {@code DELETE /SUBJECT} answer the offset, or 409 where another is primary; {@code GET /} answers
- * {@code subject=schema} lines.
+ * <p>Arguments: bootstrap, topic, group, port. The port is also its identity. {@code GET /primary} returns the primary.
+ * {@code PUT} and {@code DELETE /SUBJECT} return the offset, or 409 if another registry is the primary. {@code GET /}
+ * returns {@code subject=schema} lines.
  */
 public final class Registry {
     private final SchemaLog log;

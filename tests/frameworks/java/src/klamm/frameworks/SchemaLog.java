@@ -21,14 +21,14 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
- * The log that a registry keeps its schemas in, made and checked as Confluent's registry does: one partition, compacted or the
- * registry does not start; whoever writes reads up to what it wrote before it answers.
+ * The topic that stores the schemas, created and checked as Confluent's registry does. The registry starts only if the
+ * topic is compacted and has one partition. A write returns after the registry has read it back.
  *
- * <p>Every read ends at an offset that is known to be there, so it never waits for records that may not come.
+ * <p>Every read ends at an offset that is known to exist, so it never waits for future records.
  */
 final class SchemaLog implements AutoCloseable {
     private static final Duration PATIENCE = Duration.ofSeconds(60);
-    /** Written to find the end: the key of a record that means nothing. */
+    /** The key of a no-op record, written to find the end of the log. */
     private static final String NOTHING = "noop";
 
     private final TopicPartition place;
@@ -84,7 +84,7 @@ final class SchemaLog implements AutoCloseable {
         }
     }
 
-    /** Writes a schema, or that it is gone, and returns its offset once this registry has read it itself. */
+    /** Writes a schema or a tombstone. Returns its offset after reading it back. */
     synchronized long write(String subject, Optional<String> schema) throws Exception {
         long offset = producer.send(new ProducerRecord<>(place.topic(), subject, schema.orElse(null))).get().offset();
         readThrough(offset);
@@ -101,7 +101,7 @@ final class SchemaLog implements AutoCloseable {
         long deadline = System.nanoTime() + PATIENCE.toNanos();
         while (read <= offset) {
             if (System.nanoTime() > deadline) {
-                throw new IllegalStateException("read to " + read + " and not through " + offset);
+                throw new IllegalStateException("timed out at offset " + read + " before reading offset " + offset);
             }
             for (ConsumerRecord<String, String> record : consumer.poll(Duration.ofMillis(100))) {
                 if (record.value() == null) {

@@ -35,7 +35,7 @@ import org.apache.kafka.common.errors.GroupNotEmptyException;
 import org.apache.kafka.common.errors.OffsetOutOfRangeException;
 import org.apache.kafka.common.errors.UnknownTopicOrPartitionException;
 
-/** The admin client: topics, configurations, groups, what a cluster tells of itself. */
+/** Admin client tests: topics, configs, groups and cluster metadata. */
 final class Admins {
     private Admins() {
     }
@@ -83,8 +83,8 @@ final class Admins {
             Expect.eventually("the topic is gone", () -> !get(admin.listTopics().names()).contains(again));
             get(admin.createTopics(List.of(new org.apache.kafka.clients.admin.NewTopic(again, 1, (short) 1))).all());
         }
-        Expect.equal(0L, Cluster.send(again, 0, "of the second life").offset(), "first offset of a topic made anew");
-        Expect.equal(List.of("of the second life"), Cluster.values(Cluster.readAll(again, 1)), "values of a topic made anew");
+        Expect.equal(0L, Cluster.send(again, 0, "of the second life").offset(), "first offset of a recreated topic");
+        Expect.equal(List.of("of the second life"), Cluster.values(Cluster.readAll(again, 1)), "values of a recreated topic");
     }
 
     private static void configs() throws Exception {
@@ -157,7 +157,7 @@ final class Admins {
         }
         Cluster.control("restart");
         try (KafkaConsumer<String, String> consumer = Cluster.consumer()) {
-            Expect.equal(Map.of(partition, 100L), consumer.beginningOffsets(List.of(partition)), "beginning after a restart");
+            Expect.equal(Map.of(partition, 100L), consumer.beginningOffsets(List.of(partition)), "log start offset after a restart");
             Expect.equal(Map.of(partition, 100L), consumer.endOffsets(List.of(partition)), "end after a restart");
         }
     }
@@ -239,7 +239,7 @@ final class Admins {
             var dir = dirs.values().iterator().next();
             Expect.equal(null, dir.error(), "error of the log directory");
             var replica = dir.replicaInfos().get(new TopicPartition(topic, 0));
-            Expect.isTrue(replica != null, "the replica is there");
+            Expect.isTrue(replica != null, "the replica is listed");
             Expect.isTrue(replica.size() > 500, "its size is " + replica.size());
             Expect.equal(0L, replica.offsetLag(), "offset lag");
             Expect.equal(false, replica.isFuture(), "future");

@@ -39,7 +39,7 @@ final class Cluster {
     private Cluster() {
     }
 
-    /** A name nothing else has. */
+    /** Returns a unique name. */
     static String unique(String stem) {
         return stem + "-" + UUID.randomUUID().toString().substring(0, 8);
     }
@@ -123,20 +123,20 @@ final class Cluster {
         }
     }
 
-    /** Polls until {@code count} records came, at least. */
+    /** Polls until at least {@code count} records have arrived. */
     static <K, V> List<ConsumerRecord<K, V>> take(KafkaConsumer<K, V> consumer, int count) {
         List<ConsumerRecord<K, V>> records = new ArrayList<>();
         long deadline = System.nanoTime() + Expect.PATIENCE.toNanos();
         while (records.size() < count) {
             if (System.nanoTime() > deadline) {
-                throw new AssertionError("only " + records.size() + " of " + count + " records came");
+                throw new AssertionError("only " + records.size() + " of " + count + " records arrived");
             }
             consumer.poll(Duration.ofMillis(200)).forEach(records::add);
         }
         return records;
     }
 
-    /** All records of a topic from the beginning to where its ends are now. */
+    /** Reads a topic from the beginning up to its current end offsets. */
     static List<ConsumerRecord<String, String>> readAll(String topic, int partitions, String... configs) {
         try (KafkaConsumer<String, String> consumer = consumer(configs)) {
             return readAll(consumer, partitions(topic, partitions));
@@ -151,7 +151,7 @@ final class Cluster {
         long deadline = System.nanoTime() + Expect.PATIENCE.toNanos();
         while (!partitions.stream().allMatch(partition -> consumer.position(partition) >= ends.get(partition))) {
             if (System.nanoTime() > deadline) {
-                throw new AssertionError("the ends " + ends + " were not reached, " + records.size() + " records came");
+                throw new AssertionError("the ends " + ends + " were not reached, " + records.size() + " records arrived");
             }
             consumer.poll(Duration.ofMillis(200)).forEach(records::add);
         }
@@ -186,7 +186,7 @@ final class Cluster {
         return bytes == null ? "null" : bytes.length > 40 ? bytes.length + "#" + Arrays.hashCode(bytes) : Arrays.toString(bytes);
     }
 
-    /** restart, stop, start or kill9; returns when it is done and, if started, the broker answers. */
+    /** Requests restart, stop, start or kill9. After a start, waits until the broker responds. */
     static void control(String verb) throws IOException, InterruptedException {
         HttpRequest request = HttpRequest.newBuilder(URI.create(System.getenv("BROKER_CONTROL") + "/" + verb))
             .POST(HttpRequest.BodyPublishers.noBody())

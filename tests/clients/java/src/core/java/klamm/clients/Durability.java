@@ -17,10 +17,10 @@ import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
 
-/** What was acknowledged outlives the broker's process. */
+/** Acknowledged data survives a broker restart or kill. */
 final class Durability {
     private static final int PARTITIONS = 3;
-    /** Records on their way at most. */
+    /** Maximum number of records in flight. */
     private static final int WINDOW = 2000;
 
     private Durability() {
@@ -32,7 +32,7 @@ final class Durability {
         suite.promise("committed-offsets-restart", Durability::committedOffsets);
     }
 
-    /** A producer under load while the broker goes and comes back: each acknowledged record is there once, in order, where the ack said. */
+    /** Restarts the broker under load. Each record must be stored once, in order, at its acknowledged offset. */
     private static void everyAckOnceInOrder(String end) throws Exception {
         String topic = topic("idempotent", PARTITIONS);
         Map<Integer, TopicPartitionOffset> acked = new ConcurrentSkipListMap<>();
@@ -44,7 +44,7 @@ final class Durability {
                 "delivery.timeout.ms", "90000", "linger.ms", "1", "max.block.ms", "90000")) {
             Thread disturber = new Thread(() -> {
                 try {
-                    Expect.eventually("acks before the end", () -> acked.size() > 3000);
+                    Expect.eventually("acks before the broker stops", () -> acked.size() > 3000);
                     Cluster.control(end);
                     int before = acked.size();
                     Cluster.control("start");
@@ -83,13 +83,13 @@ final class Durability {
             for (int i = partition; i < sent; i += PARTITIONS) {
                 expected.add(String.valueOf(i));
             }
-            Expect.isTrue(expected.equals(got.get(partition)), "partition " + partition + " holds each record once, in order: "
-                + expected.size() + " sent, " + got.get(partition).size() + " there, "
-                + new java.util.HashSet<>(got.get(partition)).size() + " different");
+            Expect.isTrue(expected.equals(got.get(partition)), "partition " + partition + " must hold each record once, in order: "
+                + expected.size() + " sent, " + got.get(partition).size() + " found, "
+                + new java.util.HashSet<>(got.get(partition)).size() + " distinct");
         }
         for (ConsumerRecord<String, String> record : records) {
             TopicPartitionOffset place = new TopicPartitionOffset(record.partition(), record.offset());
-            Expect.equal(place, acked.get(Integer.valueOf(record.value())), "place of record " + record.value());
+            Expect.equal(place, acked.get(Integer.valueOf(record.value())), "partition and offset of record " + record.value());
         }
     }
 

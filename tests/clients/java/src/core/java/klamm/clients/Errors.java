@@ -23,7 +23,7 @@ import org.apache.kafka.common.errors.RecordTooLargeException;
 import org.apache.kafka.common.errors.TopicExistsException;
 import org.apache.kafka.common.errors.UnknownTopicOrPartitionException;
 
-/** What is refused, and in which words: Kafka's. */
+/** Invalid requests fail with Kafka's errors and messages. */
 final class Errors {
     private Errors() {
     }
@@ -47,8 +47,8 @@ final class Errors {
             Expect.fails(UnknownTopicOrPartitionException.class, null,
                 () -> get(admin.describeConfigs(List.of(new ConfigResource(ConfigResource.Type.TOPIC, none))).all()));
             consumer.assign(List.of(new TopicPartition(none, 0)));
-            Expect.isTrue(consumer.poll(java.time.Duration.ofMillis(500)).isEmpty(), "nothing comes from a topic that is not there");
-            Expect.isTrue(!get(admin.listTopics().names()).contains(none), "asking did not create it");
+            Expect.isTrue(consumer.poll(java.time.Duration.ofMillis(500)).isEmpty(), "an unknown topic must return no records");
+            Expect.isTrue(!get(admin.listTopics().names()).contains(none), "the requests must not create the topic");
         }
     }
 

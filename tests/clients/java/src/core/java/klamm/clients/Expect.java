@@ -5,7 +5,7 @@ import java.util.Objects;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ExecutionException;
 
-/** What a promise is held to. */
+/** Assertions for the tests. */
 final class Expect {
     static final Duration PATIENCE = Duration.ofSeconds(60);
 
@@ -24,7 +24,7 @@ final class Expect {
         }
     }
 
-    /** The call must fail with {@code type} and, if one is given, with exactly this message. */
+    /** The call must fail with {@code type}. If {@code message} is given, the error's message must start with it. */
     static <E extends Throwable> E fails(Class<E> type, String message, Callable<?> call) throws Exception {
         Object result;
         try {
@@ -35,7 +35,7 @@ final class Expect {
                 throw new AssertionError("expected " + type.getSimpleName() + ", got " + error, error);
             }
             if (message != null) {
-                // A broker may say more than Kafka does, behind what Kafka says.
+                // A broker may append details to Kafka's message.
                 if (error.getMessage() == null || !error.getMessage().startsWith(message)) {
                     equal(message, error.getMessage(), "the message of " + type.getSimpleName());
                 }
@@ -45,7 +45,7 @@ final class Expect {
         throw new AssertionError("expected " + type.getSimpleName() + ", got the answer " + brief(result));
     }
 
-    /** Waits for a condition, looking every few milliseconds. */
+    /** Polls until the condition holds, or fails after {@code limit}. */
     static void within(Duration limit, String what, Callable<Boolean> condition) throws Exception {
         long deadline = System.nanoTime() + limit.toNanos();
         while (!condition.call()) {

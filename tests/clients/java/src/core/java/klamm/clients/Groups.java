@@ -36,7 +36,7 @@ final class Groups {
         suite.promise("static-member", Groups::staticMember);
     }
 
-    /** A member: a consumer on a thread of its own that commits what it handed over. */
+    /** A consumer on its own thread. Adds each value to {@code seen}, then commits it. */
     static final class Member implements AutoCloseable {
         final Set<TopicPartition> owned = ConcurrentHashMap.newKeySet();
         final AtomicInteger rebalances = new AtomicInteger();
@@ -83,12 +83,12 @@ final class Groups {
             thread.start();
         }
 
-        /** A commit that meets a rebalance is not lost: what was read since comes again, to whoever has the partition then. */
+        /** A commit that fails during a rebalance is harmless: the next owner reads the records again. */
         private static void commit(KafkaConsumer<String, String> consumer) {
             try {
                 consumer.commitSync();
             } catch (RebalanceInProgressException | CommitFailedException rebalancing) {
-                System.err.println("a commit met a rebalance: " + rebalancing.getMessage());
+                System.err.println("a commit failed during a rebalance: " + rebalancing.getMessage());
             }
         }
 
@@ -102,7 +102,7 @@ final class Groups {
         }
     }
 
-    /** Every partition belongs to exactly one of the members, and each has its even part. */
+    /** Whether each partition has exactly one owner, and all members own equally many. */
     static boolean shared(String topic, int partitions, Member... members) throws Exception {
         List<TopicPartition> all = new ArrayList<>();
         for (Member member : members) {
@@ -152,7 +152,7 @@ final class Groups {
             Member third = new Member(group, topic, seen, configs);
             Expect.eventually("three members share", () -> shared(topic, PARTITIONS, first, second, third));
             first.close();
-            Expect.eventually("the two that stay share", () -> shared(topic, PARTITIONS, second, third));
+            Expect.eventually("the remaining two share", () -> shared(topic, PARTITIONS, second, third));
             second.close();
             Expect.eventually("the last owns all", () -> shared(topic, PARTITIONS, third));
             enough.set(true);
@@ -177,11 +177,11 @@ final class Groups {
         int rebalances = one.rebalances.get();
         two.close();
         Member again = new Member(group, topic, seen, "group.instance.id", "two", "session.timeout.ms", "30000");
-        Expect.eventually("the member that came back has what it had", () -> again.owned.equals(before));
+        Expect.eventually("the restarted member has its old partitions", () -> again.owned.equals(before));
         for (int partition = 0; partition < 4; partition++) {
             Cluster.send(topic, partition, "after " + partition);
         }
-        Expect.eventually("both read on", () -> seen.size() == 4);
+        Expect.eventually("both keep reading", () -> seen.size() == 4);
         Expect.equal(rebalances, one.rebalances.get(), "rebalances the other member saw");
         one.close();
         again.close();

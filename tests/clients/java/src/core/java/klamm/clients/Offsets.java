@@ -21,7 +21,7 @@ import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
 
-/** Where to read: by time, from either end, from anywhere between. */
+/** Offset lookups and seeks: by timestamp, at either end of the log, and in between. */
 final class Offsets {
     private Offsets() {
     }
@@ -93,7 +93,7 @@ final class Offsets {
             consumer.seekToBeginning(partition);
             Expect.equal(0L, consumer.position(partition.get(0)), "position at the beginning");
             consumer.seek(partition.get(0), 5000);
-            Expect.equal("0", Cluster.take(consumer, 1).get(0).value(), "record after a seek behind the end, reset to earliest");
+            Expect.equal("0", Cluster.take(consumer, 1).get(0).value(), "record after a seek past the end, reset to earliest");
         }
     }
 
@@ -120,7 +120,7 @@ final class Offsets {
         }
     }
 
-    /** Many partitions, few with news: a session that forgets or repeats a partition would show here. */
+    /** Writes to one of many partitions at a time, to detect a fetch session that drops or repeats one. */
     private static void sessions() throws Exception {
         int count = 40;
         String topic = topic("sessions", count);
@@ -146,7 +146,7 @@ final class Offsets {
             }
             Set<String> values = new HashSet<>(Cluster.values(Cluster.take(consumer, second.size())));
             consumer.poll(Duration.ZERO).forEach(record -> values.add(record.value()));
-            Expect.equal(second, values, "records of the partitions that stayed");
+            Expect.equal(second, values, "records of the partitions that are still assigned");
         }
     }
 }

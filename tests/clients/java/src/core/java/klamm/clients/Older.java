@@ -2,7 +2,7 @@ package klamm.clients;
 
 import org.apache.kafka.common.utils.AppInfoParser;
 
-/** The promises that every Java client, however old, can ask for. */
+/** Runs the tests that old Java clients support too. */
 public final class Older {
     private Older() {
     }

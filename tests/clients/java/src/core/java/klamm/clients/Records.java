@@ -19,7 +19,7 @@ import org.apache.kafka.clients.producer.RecordMetadata;
 import org.apache.kafka.common.header.Header;
 import org.apache.kafka.common.record.TimestampType;
 
-/** What goes in comes out: codecs, shapes of records, time stamps, acks. */
+/** Records are read back unchanged: codecs, null and empty fields, timestamps, acks. */
 final class Records {
     private Records() {
     }

@@ -3,9 +3,9 @@ package klamm.clients;
 import java.util.Set;
 import java.util.regex.Pattern;
 
-/** Runs promises one after the other and says on standard output how each ended; see harness/suite.py for the form. */
+/** Runs tests in sequence and prints each result. See harness/suite.py for the format. */
 final class Suite {
-    /** What a broker promises, checked: it throws when the promise is broken. */
+    /** One test. It fails by throwing. */
     interface Promise {
         void check() throws Exception;
     }
@@ -33,7 +33,7 @@ final class Suite {
         }
     }
 
-    /** A promise that only a broker with {@code capability} makes. */
+    /** Runs a test, or skips it if the broker lacks {@code capability}. */
     void needs(String capability, String name, Promise promise) {
         if (capabilities.contains(capability)) {
             promise(name, promise);

@@ -15,7 +15,7 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.errors.InvalidProducerEpochException;
 import org.apache.kafka.common.errors.ProducerFencedException;
 
-/** All of a transaction is read, or nothing of it. */
+/** Transactions are atomic for read_committed consumers. */
 final class Transactions {
     private static final String NEED = "transactions";
 
@@ -69,7 +69,7 @@ final class Transactions {
             }
         }
         List<String> kept = List.of("kept 0", "kept 1", "kept 2", "kept 3");
-        Expect.eventually("the kept are read, and only they", () -> committed(topic).equals(kept));
+        Expect.eventually("only the committed records are read", () -> committed(topic).equals(kept));
         Expect.equal(8, Cluster.readAll(topic, 2).size(), "records read uncommitted");
     }
 
@@ -88,7 +88,7 @@ final class Transactions {
                     old.commitTransaction();
                     throw new AssertionError("the old producer was not fenced");
                 } catch (ProducerFencedException | InvalidProducerEpochException | java.util.concurrent.ExecutionException fenced) {
-                    Expect.eventually("only the new is read", () -> committed(topic).equals(List.of("of the new")));
+                    Expect.eventually("only the new producer's record is read", () -> committed(topic).equals(List.of("of the new")));
                 }
             }
         }
@@ -135,7 +135,7 @@ final class Transactions {
             send(next, topic, 0, "of the next");
             next.commitTransaction();
         }
-        Expect.eventually("what was left open is not read",
+        Expect.eventually("the transaction left open is not read",
             () -> Set.copyOf(committed(topic)).equals(Set.of("before", "after", "of the next")));
     }
 }

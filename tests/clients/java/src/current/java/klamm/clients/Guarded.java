@@ -27,7 +27,7 @@ import org.apache.kafka.common.resource.PatternType;
 import org.apache.kafka.common.resource.ResourcePattern;
 import org.apache.kafka.common.resource.ResourceType;
 
-/** Who may, how much, and what is kept: ACLs, credentials, quotas, compaction. */
+/** Tests of optional features: ACLs, credentials, quotas and compaction. */
 final class Guarded {
     private Guarded() {
     }

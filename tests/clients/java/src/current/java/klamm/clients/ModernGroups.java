@@ -104,7 +104,7 @@ final class ModernGroups {
         return consumer;
     }
 
-    /** A member gets all records, and none again whose acceptance was confirmed. */
+    /** A member gets all records. None is redelivered after its acknowledgement was confirmed. */
     private static void shareGroupKilled() throws Exception {
         String topic = topic("shared", 2);
         Set<String> received = new HashSet<>();
@@ -113,7 +113,7 @@ final class ModernGroups {
             betweenKills(topic, total -> {
                 List<String> values = new ArrayList<>();
                 for (ConsumerRecord<String, String> record : consumer.poll(Duration.ofMillis(200))) {
-                    Expect.isTrue(!confirmed.contains(record.value()), "record " + record.value() + " does not come again");
+                    Expect.isTrue(!confirmed.contains(record.value()), "record " + record.value() + " must not be redelivered");
                     consumer.acknowledge(record, AcknowledgeType.ACCEPT);
                     values.add(record.value());
                 }
@@ -141,7 +141,7 @@ final class ModernGroups {
                         released.add(record.value());
                     } else {
                         consumer.acknowledge(record, AcknowledgeType.ACCEPT);
-                        Expect.isTrue(accepted.add(record.value()), "record " + record.value() + " comes once after it is accepted");
+                        Expect.isTrue(accepted.add(record.value()), "record " + record.value() + " must not be redelivered after it was accepted");
                     }
                 }
                 consumer.commitSync();

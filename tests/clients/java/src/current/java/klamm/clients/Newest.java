@@ -19,7 +19,7 @@ import org.apache.kafka.common.errors.GroupIdNotFoundException;
 import org.apache.kafka.common.errors.UnknownTopicOrPartitionException;
 import org.apache.kafka.common.utils.AppInfoParser;
 
-/** All of the core promises, and those only the newest client can ask for. */
+/** Runs the core tests, and those that need the newest client. */
 public final class Newest {
     private Newest() {
     }
@@ -44,7 +44,7 @@ public final class Newest {
         TopicPartition partition = new TopicPartition(topic, 0);
         try (KafkaProducer<String, String> producer = Cluster.producer(); Admin admin = Cluster.admin()) {
             Expect.equal(-1L, Admins.get(admin.listOffsets(Map.of(partition, OffsetSpec.maxTimestamp())).partitionResult(partition))
-                .offset(), "offset of the greatest time stamp of nothing");
+                .offset(), "max-timestamp offset of an empty partition");
             for (int i = 0; i < 10; i++) {
                 long time = 1_600_000_000_000L + (i == 6 ? 1000 : i);
                 producer.send(new ProducerRecord<>(topic, 0, time, null, "v")).get(30, TimeUnit.SECONDS);
@@ -108,7 +108,7 @@ public final class Newest {
         try (Admin admin = Cluster.admin()) {
             Expect.fails(GroupIdNotFoundException.class, "Group " + none + " not found.",
                 () -> get(admin.describeConsumerGroups(List.of(none)).all()));
-            Expect.equal(Map.of(), get(admin.listConsumerGroupOffsets(none).partitionsToOffsetAndMetadata()), "offsets of no group");
+            Expect.equal(Map.of(), get(admin.listConsumerGroupOffsets(none).partitionsToOffsetAndMetadata()), "offsets of an unknown group");
         }
     }
 
