@@ -1,9 +1,9 @@
-//! The checker for any length of time: run after run, each with a seed and a cluster of its own,
-//! whose brokers are killed all the time. As root, it also cuts the network between them. The data is
-//! kept in memory: a killed process keeps what it has written, and a slow disk would delay the clients.
+//! Runs the checker repeatedly, each time with a new seed and a new cluster whose brokers are
+//! killed again and again. As root, it also cuts the network between them. The data is kept in
+//! memory: a killed process keeps what it has written, and a slow disk would delay the clients.
 //!
-//! `cargo bench --bench checker -- --minutes 60 --seed 1` stops at the first anomaly, or after the
-//! time is up, and says what was done. A run of one seed: `--minutes 0 --seed N`.
+//! `cargo bench --bench checker -- --minutes 60 --seed 1` stops at the first anomaly or when the
+//! time is up, and prints a summary. To run one seed: `--minutes 0 --seed N`.
 
 #[allow(unused)]
 #[path = "../tests/support/mod.rs"]
@@ -30,7 +30,7 @@ use support::random::Random;
 
 #[derive(Parser)]
 struct Options {
-    /// How long runs are begun.
+    /// Start no new run after this many minutes.
     #[arg(long, default_value_t = 10)]
     minutes: u64,
     /// The first run's seed; the next run's is one more.
@@ -42,7 +42,7 @@ struct Options {
     /// How often the brokers are disturbed in a run.
     #[arg(long, default_value_t = 20)]
     rounds: usize,
-    /// What `cargo bench` adds.
+    /// Passed by `cargo bench`; ignored.
     #[arg(long, hide = true)]
     bench: bool,
 }

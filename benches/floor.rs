@@ -1,7 +1,8 @@
-//! A floor for broker measurements: a server that only frames, checks the CRC, writes (`pwritev`),
-//! answers, and serves fetches out of a map of the file. No metadata, no retention, no recovery, no
-//! second replica: what a broker costs more than this, it costs for being a broker. `cargo run
-//! --release --example floor -- 127.0.0.1:9092 DIRECTORY`
+//! A minimal server that shows the lower bound of a broker's cost. It only reads frames, checks the
+//! CRC, writes (`pwritev`), responds, and serves fetches from a memory map. It has no metadata
+//! store, retention, recovery or replication.
+//!
+//! `cargo run --release --example floor -- 127.0.0.1:9092 DIRECTORY`
 
 use std::collections::HashMap;
 use std::fs::{self, File};
@@ -27,7 +28,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 
-/// What is served: API, lowest and highest version.
+/// The supported APIs, with their lowest and highest version.
 const APIS: [(ApiKey, i16, i16); 6] = [
     (ApiKey::Produce, 9, 12),
     (ApiKey::Fetch, 12, 12),
@@ -41,7 +42,7 @@ const MAPPED_MAX: usize = 16 << 40;
 
 struct Partition {
     file: File,
-    /// The whole file that is to be; only what was written may be touched.
+    /// Maps the file at its maximum size. Only the written part may be read.
     map: Bytes,
     written: Mutex<Written>,
     arrived: Notify,
@@ -208,7 +209,7 @@ impl Floor {
                 .read(true)
                 .write(true)
                 .open(directory.join(index.to_string()))?;
-            // SAFETY: nobody else touches the file, and it only grows.
+            // SAFETY: no other process touches the file, and it only grows.
             let map = unsafe {
                 memmap2::MmapOptions::new()
                     .len(MAPPED_MAX / count.max(64))
@@ -355,8 +356,8 @@ impl Partition {
         Ok(base)
     }
 
-    /// Whole batches from the wanted offset on: the first always, more as the limit allows. Also
-    /// the offset of the end.
+    /// Returns whole batches from the requested offset up to the size limit, but at least one, and
+    /// the log end offset.
     fn read(&self, wanted: &FetchPartition) -> (Bytes, i64) {
         let written = self.written.lock().expect("no panics");
         if wanted.fetch_offset >= written.next_offset {
@@ -413,7 +414,7 @@ fn put_uvarint(out: &mut BytesMut, value: usize) {
     out.put_u8(rest as u8);
 }
 
-/// One `writev` for all answers, as long as the kernel takes them.
+/// Writes all responses with as few `writev` calls as possible.
 async fn write_all(stream: &mut TcpStream, out: &mut Vec<Bytes>) -> io::Result<()> {
     let mut from = 0;
     while from < out.len() {

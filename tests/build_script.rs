@@ -1,4 +1,4 @@
-//! What a build knows of its commit, and what it says on other systems.
+//! The commit that the build script records, and its output on other operating systems.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -13,7 +13,7 @@ fn run(command: &mut Command) -> Output {
     output
 }
 
-/// Compiles a build script and runs it in its directory; what it tells cargo.
+/// Compiles a build script and runs it in its directory. Returns its output for cargo.
 fn build(directory: &Path, system: &str) -> String {
     let work = TempDir::new().expect("a temporary directory");
     let script: PathBuf = work.path().join("script");

@@ -1,5 +1,5 @@
-//! Compaction as users see it: the last record of each key stays, whatever happens to the broker,
-//! and what only coordinators write stays small.
+//! Compaction as users see it: the last record of each key survives any broker failure, and the
+//! coordinators' internal topics stay small.
 
 use crate::support;
 
@@ -28,7 +28,7 @@ use support::process::Launch;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Waits until `done` says so; what it asks takes its time.
+/// Polls until `done` returns true.
 fn eventually(what: &str, mut done: impl FnMut() -> bool) {
     let deadline = Instant::now() + PATIENCE;
     while !done() {
@@ -104,7 +104,7 @@ fn set_config(client: &mut Client, topic: &str, key: &str, value: &str) {
 
 /// Bytes of all files of a log.
 fn size_of(dir: &Path) -> u64 {
-    // A file may go while its directory is listed.
+    // A file may be deleted while its directory is listed.
     std::fs::read_dir(dir)
         .unwrap()
         .filter_map(|entry| Some(entry.ok()?.metadata().ok()?.len()))
@@ -161,7 +161,7 @@ fn the_last_record_of_each_key_survives_compaction_and_kills_in_its_middle() {
                 latest.insert(key, (offset, value));
             }
         }
-        // The cleaner is at work all the time; it is cut off wherever it is.
+        // The cleaner runs continuously, so the kill interrupts it at a random point.
         broker.kill();
         broker.start_again();
         let read = read_all(&mut Client::connect(broker.address()), "keyed");

@@ -1,6 +1,6 @@
-//! kill −9 under load: every acknowledged record is there once and in order, through librdkafka's
-//! idempotent producer; and records whose deletion was acknowledged stay away. After a power
-//! failure, the journal has what the segments lack.
+//! kill −9 under load, with librdkafka's idempotent producer: every acknowledged record is stored
+//! once and in order, and records whose deletion was acknowledged stay deleted. After a power
+//! failure, the journal restores the records that the segments lack.
 
 use crate::support;
 
@@ -26,7 +26,7 @@ use support::process::BrokerProcess;
 
 const PARTITIONS: i32 = 4;
 
-/// Notes what was acknowledged: partition and number.
+/// Records the partition and number of each acknowledged record.
 #[derive(Clone, Default)]
 struct Acknowledged(Arc<Mutex<Vec<(i32, u64, i64)>>>);
 

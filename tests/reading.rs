@@ -70,8 +70,8 @@ fn records_cut_off_from_outside_fail_their_reads_and_nothing_else() {
     assert!(told.contains("503") && told.contains("cut-0"), "{told}");
 }
 
-/// The response waits in the broker while its client does not read: the kernel meets the missing
-/// pages when it sends them.
+/// The response waits in the broker while the client does not read. The kernel hits the missing
+/// pages only when it sends them.
 #[test]
 fn records_lost_while_they_are_sent_end_the_connection_and_the_next_fetch_has_the_error() {
     let node = TestNode::start(&[]);
@@ -161,7 +161,7 @@ fn a_fetch_does_not_wait_for_bytes_that_it_cannot_get() {
         let records = response.responses[0].partitions[0].records.as_ref();
         assert!(records.is_some_and(|records| records.len() > 16 << 10));
     }
-    // At the end of the log waiting helps.
+    // At the end of the log, the fetch waits for more records.
     let request = fetch_request("t", 0, 99, 1 << 20)
         .with_min_bytes(17 << 10)
         .with_max_wait_ms(wait);

@@ -46,7 +46,7 @@ fn rows() -> Vec<Row> {
     rows.into_iter().flatten().collect()
 }
 
-/// A row, asked by a user with its first rights.
+/// A row's request, sent by a user who has the first few of its rights.
 struct Stage<'a> {
     row: &'a Row,
     rights: &'a [&'static str],
@@ -54,7 +54,8 @@ struct Stage<'a> {
     is_denied: bool,
 }
 
-/// Without rights, with some, with one of all denied, and with all, which may change something.
+/// For each row: no rights, some rights, all with one denied, and all. That stage comes last
+/// because it may change the broker's state.
 fn stages(rows: &[Row]) -> Vec<Stage<'_>> {
     let mut stages = Vec::new();
     for row in rows {
@@ -169,7 +170,7 @@ fn answers(connect: impl Fn() -> Client, stages: &[Stage<'_>]) -> BTreeMap<Strin
         });
         let mut shown = (stage.row.ask)(client, &world);
         if stage.is_complete() && shown.split(' ').all(|code| code.parse::<i16>().is_ok()) {
-            // What else the broker answers is not about rights.
+            // The other error codes are unrelated to authorization.
             let denied = shown.split(' ').filter(|code| DENIED.contains(code));
             shown = denied.collect::<Vec<_>>().join(" ");
         }

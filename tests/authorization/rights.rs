@@ -59,7 +59,7 @@ pub fn connect(node: &TestNode, user: &str) -> Client {
     client
 }
 
-/// An ACL in words: `READ topic t`.
+/// Parses an ACL such as `READ topic t`.
 pub fn acl(user: &str, permission: i8, right: &str) -> AclCreation {
     let [operation, kind, name] = right.split(' ').collect::<Vec<_>>()[..] else {
         panic!("{right}")

@@ -90,7 +90,8 @@ impl Victim {
         self.still_works();
     }
 
-    /// As [`still_works`](Self::still_works), where the broker rightly keeps some of the input.
+    /// As [`still_works`](Self::still_works), where the broker is expected to keep some of the
+    /// input.
     pub fn serves_and_stops(mut self) {
         self.written = Client::connect(self.address())
             .try_fetch("ordinary", 0, 0, 1000)

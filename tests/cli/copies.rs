@@ -94,14 +94,14 @@ fn copy_continues_although_the_target_has_deleted_its_first_records() {
         at.ok_with(input, &format!("produce {topic} --timestamp 1700000000000"));
     };
     let read = || at.ok("consume backup --from-beginning -e");
-    // What a copy leaves that is killed before its next checkpoint.
+    // The state after a copy is killed before its next checkpoint.
     produce("orders", "a\nb\nc\nd\n");
     produce("backup", "a\nb\nc\n");
     at.ok("topic delete-records backup --offset 1");
     at.ok("topic copy orders backup");
     assert_eq!(read(), "b\nc\nd\n");
 
-    // Deleted records of other producers take the place of no copy.
+    // Deleted records of other producers do not count as copied.
     produce("backup", "x\ny\n");
     at.ok("topic delete-records backup --offset 5");
     produce("orders", "e\nf\n");

@@ -55,7 +55,7 @@ fn secured_directory_does_not_start_without_its_secret() {
     assert_readable_for_admin(&at, &node);
     node.stop();
 
-    // The metadata remembers, too.
+    // The metadata also records that the node was secured.
     fs::remove_dir_all(&security).unwrap();
     fs::remove_file(at.dir().join("data/metadata/protection")).unwrap();
     Served::refused(&at, SECURE, &[MORE_OPEN]);
@@ -98,7 +98,7 @@ fn other_users_of_the_machine_read_only_the_authority() {
         assert_eq!(public_files(&data, b"CERTIFICATE").len(), 1);
     };
     assert_private();
-    // As an earlier release, or a restored backup, leaves them.
+    // An earlier release or a restored backup leaves the files like this.
     let mut chmod = std::process::Command::new("chmod");
     chmod
         .args(["-R", "o+rX", "metadata", "salaries-0", "security"])

@@ -1,4 +1,4 @@
-//! A secured broker, from the first user to the last rule, as people type it.
+//! A secured broker, from creating users to access rules, with the commands that users type.
 
 use std::os::unix::fs::PermissionsExt;
 

@@ -1,4 +1,5 @@
-//! Who leads after power failures and lost logs, and what the status and `klamm cluster elect` say.
+//! Leader elections after power failures and lost logs, and the output of the status and of `klamm
+//! cluster elect`.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! A node that has data gets other nodes. Its topics, groups and clients go on.
+//! Nodes join a node that has data. Its topics, groups and clients keep working.
 
 use crate::cluster::load::Load;
 use crate::support::cluster::Cluster;

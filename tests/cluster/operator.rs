@@ -1,4 +1,4 @@
-//! What an operator does and sees: klamm's commands, and what happens to the machines.
+//! Helpers for an operator's view: klamm's commands, and failures of machines.
 
 use std::fs;
 use std::io::Write;

@@ -109,7 +109,7 @@ fn connection_limit_follows_the_configuration() {
         ),
         "ok"
     );
-    // The limits are applied by another task, and so is the end of the previous connection.
+    // Other tasks apply the limits and close the previous connection, so this must wait.
     wait_until("the second connection is refused", || !is_served());
     assert_eq!(
         alter(

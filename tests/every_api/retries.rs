@@ -1,4 +1,4 @@
-//! An idempotent producer with several batches under way is not told that they are out of order.
+//! An idempotent producer with several batches in flight gets no out-of-order error.
 
 use klamm_base::ErrorCode::{self, OutOfOrderSequenceNumber, UnknownTopicOrPartition};
 use klamm_protocol::record::builder::{BatchBuilder, Producer};

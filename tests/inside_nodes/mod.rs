@@ -1,4 +1,4 @@
-//! Nodes in the process of the test, which looks at their parts.
+//! Tests that run nodes inside the test process and inspect their internals.
 
 mod metadata_changes;
 mod replication;

@@ -77,7 +77,7 @@ async fn acknowledged_records_are_on_every_replica() {
         let options = ProducerOptions::default();
         let (producer, mut deliveries) =
             Producer::open(client.clone(), name, options).await.unwrap();
-        // Small answers are written at once, large ones aside.
+        // The follower writes small fetch responses inline, and large ones on another thread.
         for size in [10, 10, 900_000, 900_000, 10] {
             for partition in 0..2 {
                 let record = NewRecord {

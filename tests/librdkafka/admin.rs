@@ -180,8 +180,8 @@ fn records_are_deleted_up_to_an_offset() {
         delete(&admin, Offset::Offset(21)),
         Err(Code::OffsetOutOfRange)
     );
-    // A crash may bring back what was deleted since the start of the log was noted last, as in
-    // Kafka; a stop notes it.
+    // As in Kafka, a crash may restore records that were deleted after the last checkpoint of the
+    // log start offset. A clean stop writes that checkpoint.
     broker.stop();
     broker.start_again();
     let left = read_all(&broker, "short", 2);

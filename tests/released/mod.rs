@@ -1,7 +1,6 @@
-//! What was released goes on to work: data directories of commit 09f4566 open with everything in
-//! them, and programs written against its commands, JSON fields, configuration keys, metrics and
-//! API versions find all of them. `make` wrote the fixtures with that commit's binary.
-//! [`format_2`] covers the data of the next release.
+//! Compatibility with the release at commit 09f4566. Its data directories open without loss, and
+//! its commands, JSON fields, configuration keys, metrics and API versions all still exist. `make`
+//! wrote the fixtures with that commit's binary. [`format_2`] covers the data of the next release.
 
 mod format_2;
 
@@ -267,7 +266,7 @@ fn released_configuration_keys_exist() {
 
 #[test]
 fn released_metrics_are_exported_with_their_labels() {
-    // A test holds this page to what a running broker exports.
+    // Another test checks this page against the metrics of a running broker.
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/metrics.md");
     let page = std::fs::read_to_string(page).unwrap();
     for (name, labels) in json("interface.json")["metrics"].as_object().unwrap() {

@@ -14,7 +14,7 @@ use crate::support::everyday::text;
 use crate::support::process::{BrokerProcess, Launch};
 use crate::support::{Client, DEADLINE};
 
-/// Makes the listener that the helpers start one with SASL.
+/// Switches the default listener of the test helpers to SASL.
 pub const SASL: &str = "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT";
 /// All mechanisms, and short delays for failed logins.
 pub const SETTINGS: [&str; 3] = [

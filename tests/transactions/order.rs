@@ -95,7 +95,7 @@ fn init_producer_id_fences_later_requests_of_the_old_producer() {
     );
 }
 
-/// The offsets involve two coordinators, one after the other; the end only one.
+/// Committing offsets involves two coordinators in sequence. Ending the transaction involves one.
 #[test]
 fn offsets_are_added_before_a_following_end_is_processed() {
     let node = TestNode::start(NODE);

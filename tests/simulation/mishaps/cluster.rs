@@ -145,7 +145,7 @@ impl Cluster {
         self.network.mend();
         for mut copy in std::mem::take(&mut self.copies) {
             copy.kill();
-            // The original lacks what the copy got in its place.
+            // The original node lacks the data that the copy received instead.
             self.record(Event::Harm(copy.id(), Loss::Anything));
         }
         let remaining = (0..self.machines.len()).filter(|n| !self.machines[*n].is_lost);

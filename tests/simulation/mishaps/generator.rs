@@ -138,7 +138,7 @@ pub fn plan(seed: u64, allowed: &[Mishap]) -> Plan {
         if !possible.is_empty() {
             let mishaps = generator.choose(&possible);
             generator.episode(&mishaps);
-            // Nothing tells when damage is repaired, so these could leave no intact copy.
+            // A plan cannot know when damage is repaired, so these could leave no intact copy.
             if mishaps.contains(&Damage) {
                 possible.retain(|mishap| *mishap != Damage && !mishap.destroys_the_majority());
             }

@@ -1,4 +1,4 @@
-//! Written plans: one for each deliberate bug, and those that no seed produces.
+//! Fixed plans: one for each deliberate bug, and those that no seed produces.
 
 use super::plan::Step::*;
 use super::plan::{Flush, Hang, Plan, Step, Target, Topic, Workload};

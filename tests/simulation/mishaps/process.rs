@@ -1,4 +1,4 @@
-//! What would be the process of a node: a real [`Node`] with a runtime and threads of its own.
+//! Simulates the process of a node: a real [`Node`] with its own runtime and threads.
 //!
 //! Threads cannot be stopped from outside. A paused node's threads wait at their next use of the
 //! clock or the disk. A killed node has already lost its links and its disk ([`super::machine`]), so

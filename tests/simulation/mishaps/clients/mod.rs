@@ -84,7 +84,7 @@ impl Clients {
                     self.add(format!("{name} {version}"), 300, round);
                 }
             }
-            // The producer of the compacted topic is all that it needs.
+            // This workload needs only the producer of the compacted topic.
             Workload::Compaction => {}
             Workload::Deletions => {
                 let mut epoch = 0;

@@ -15,7 +15,7 @@ use super::history::{Update, Write};
 use super::plan::{Flush, Plan, Topic};
 use klamm_base::ids::Offset;
 
-/// Returns a sentence for each broken promise.
+/// Returns a message for each violated guarantee.
 pub fn judge(plan: &Plan, history: &History) -> Vec<String> {
     let mut judge = Judge {
         plan,

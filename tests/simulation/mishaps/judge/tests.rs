@@ -1,4 +1,4 @@
-//! The judge with written-down histories: each row of the table, and each kind of violation.
+//! Tests the judge with fixed histories: each row of the table, and each kind of violation.
 
 use std::time::Duration;
 
