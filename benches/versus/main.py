@@ -279,6 +279,7 @@ def run(root, doc):
         finally:
             for broker in (*brokers, *both):
                 broker.kill()
+    state = page.credible(state)
     plots.draw_all(state, folder)
     verdict = page.write(state, docs / "performance.md")
     print(verdict.text)

@@ -32,8 +32,31 @@ HEADINGS = {
     GROUPS: "Work queues and large groups",
     CLUSTER: "Clusters of three nodes",
 }
+# What results.json does not record about the rows of a day. A note is shown while a row has its date.
+RUNS = {
+    "2026-11-21": "Commit `89f97ea0`, on Linux 6.18. **This version had no replication, no journal and no security.**",
+    "2026-12-25": "Several commits from `6a0d235d` to `9904502a`, on Linux 7.3. They had replication, the journal and "
+    "security, but not yet the scrub or the proofs of completeness. Kafka reached less than half of its earlier rate "
+    "for the same small requests.",
+}
+# Rows, with their dates, in which Kafka was too slow to be healthy. Only klamm's figures are shown.
+KAFKA_UNHEALTHY = {
+    "produce-3000": "2026-11-21",
+    "cluster-small": "2026-12-25",
+    "cluster-16k": "2026-12-25",
+    "cluster-256k": "2026-12-25",
+    "cluster-latency": "2026-12-25",
+    "cluster-transactions": "2026-12-25",
+}
+LEFT_OUT = {
+    MEMORY: """† Kafka's figures are left out. It used a thousand times as much processor time per request as with one
+partition, so it was not healthy. The cause is unknown.""",
+    CLUSTER: """† Kafka's figures are left out. Its three JVMs shared two cores and reached at most 419 requests per
+second, which says nothing about a real Kafka cluster. The latency was therefore measured at only 209
+requests/s.""",
+}
 READING = {
-    DEFAULTS: """One node without any settings. klamm then acknowledges a record when it is on disk, Kafka when it is
+    DEFAULTS: """One node with default settings. klamm then acknowledges a record when it is on disk, Kafka when it is
 in memory. Redis runs with `appendfsync always`. The limit of the disk is the 20 requests in flight
 divided by the time of one durable write.
 
@@ -41,14 +64,21 @@ On two cores, the clients compete with the broker in these rows. The JVM of Kafk
 of the processor time, and the Go clients reach only about 15,000 records/s even with
 `flush=background`. This virtual machine also stops for up to 15 ms in every 100 ms while its cores
 and its disk are busy, which shows in p99.""",
-    THROUGHPUT: """Requests or data per second with as much load as the broker accepts, and the processor time that the
-broker uses for it. Less processor time leaves more of the machine to other programs, or lets a
-smaller machine do the same work.""",
-    LATENCY: """Time until a response arrives when the load is constant: half of what Kafka can handle at most. 99
+    THROUGHPUT: """**Not the default settings:** klamm has `flush=background`, so both brokers acknowledge from memory.
+The rows "on disk" use `flush=on-ack` in klamm, which is its default on one node, and `flush.messages=1`
+in Kafka.
+
+Requests or data per second with as much load as the broker accepts, and the processor time that the
+broker uses for it.""",
+    LATENCY: """**Not the default settings:** klamm has `flush=background`. With its default on one node, each produce
+request also waits for the disk.
+
+Time until a response arrives when the load is constant: half of what Kafka can handle at most. 99
 of 100 requests are at least as fast as p99.""",
-    MEMORY: """What a broker needs before it does any work, how it behaves with many partitions and connections,
-and how long a restart interrupts clients.""",
-    GROUPS: """One node with default settings. The queue is a share group on one partition, a Redis stream with
+    MEMORY: """**Not the default settings:** klamm has `flush=background`. Kafka keeps its default heap of 1 GiB, also
+with 10,000 partitions.""",
+    GROUPS: """One node with default settings, except that klamm has `flush=background` in the row where neither
+broker waits for the disk. The queue is a share group on one partition, a Redis stream with
 `appendfsync always`, or a RabbitMQ quorum queue. Workers take and acknowledge 100 records of 100 B at
 a time. klamm and Redis confirm an acknowledgement when it is on disk, Kafka when it is in memory, and
 RabbitMQ not at all. Fetches have at most 64 KiB, because Kafka is several times slower with the
@@ -58,10 +88,38 @@ its JVM was still warming up.
 The members of the large group only send heartbeats. Their allocated memory is the growth of
 `klamm_allocator_bytes`. The growth of the process also includes temporary buffers and mapped files.""",
     CLUSTER: """Three nodes of each kind on the same machine. Topics have three replicas and `min.insync.replicas=2`,
-and producers wait for all in-sync replicas. Processor time and memory are those of all three nodes.""",
+and producers wait for all in-sync replicas. klamm has `flush=background`, which is also what its default
+does with three replicas. Processor time and memory are those of all three nodes. After a kill, Kafka
+waits for its default session timeout of 9 s.""",
 }
-# What a user notices: row, figure, and a sentence with klamm's and Kafka's figure and their ratio.
-MEANINGS = (
+# What a user notices: row, figure, divisor, and a sentence with klamm's and Kafka's figure.
+WITH_DEFAULTS = (
+    (
+        "defaults-64",
+        "requests_per_second",
+        1,
+        "**Single records.** klamm accepts {klamm} produce requests of one record per second, Kafka {kafka}.",
+    ),
+    (
+        "perf-test-1024-12",
+        "records_per_second",
+        1,
+        "**Kafka's own load tool.** klamm writes {klamm} records of 1 KiB per second, Kafka {kafka}.",
+    ),
+    (
+        "perf-test-100-12",
+        "p99_ms",
+        1,
+        "**Latency in that tool**, with records of 100 B: p99 is {klamm} ms with klamm and {kafka} ms with Kafka.",
+    ),
+    (
+        "queue-10",
+        "per_second",
+        1,
+        "**Work queues.** Ten workers process {klamm} records per second with klamm and {kafka} with Kafka.",
+    ),
+)
+IN_BACKGROUND = (
     (
         "produce-small",
         "requests_per_second",
@@ -72,21 +130,7 @@ MEANINGS = (
         "produce-256k",
         "mib_per_second",
         1,
-        "**Large batches.** klamm writes {klamm} MiB/s, Kafka {kafka} MiB/s. The larger the batch, the smaller the difference.",
-    ),
-    (
-        "flush",
-        "requests_per_second",
-        1,
-        "**Records on disk before the acknowledgement.** klamm handles {klamm} requests per second, Kafka {kafka}. "
-        "This is klamm's default for topics with one replica.",
-    ),
-    (
-        "perf-test-1024-12",
-        "records_per_second",
-        1,
-        "**Kafka's own load tool, without any settings.** klamm writes {klamm} records of 1 KiB per second "
-        "to disk, Kafka {kafka} to memory.",
+        "**Large batches.** klamm writes {klamm} MiB/s, Kafka {kafka} MiB/s.",
     ),
     (
         "transactions",
@@ -104,8 +148,7 @@ MEANINGS = (
         "latency-small",
         "p99_us",
         1000,
-        "**Latency.** At half of Kafka's highest rate, the slowest 1 % of single-record requests take {klamm} ms or more "
-        "with klamm and {kafka} ms or more with Kafka.",
+        "**Latency.** At half of Kafka's highest rate, p99 of single records is {klamm} ms with klamm and {kafka} ms with Kafka.",
     ),
     (
         "partitions",
@@ -114,22 +157,16 @@ MEANINGS = (
         "**Restart after a crash.** With 10,000 partitions, klamm is ready again after {klamm} s, Kafka after {kafka} s.",
     ),
     (
-        "cluster-small",
-        "requests_per_second",
-        1,
-        "**Three replicas.** A cluster accepts {klamm} requests of one record per second, Kafka {kafka}.",
-    ),
-    (
         "cluster-failover",
         "java_median_ms",
         1000,
         "**A killed leader** interrupts a Java producer for {klamm} s, with Kafka for {kafka} s.",
     ),
     (
-        "start",
+        "cluster-idle",
         "rss_mib",
         1,
-        "**Small machines.** An idle broker uses {klamm} MiB of memory, Kafka {kafka} MiB.",
+        "**Memory.** Three idle nodes use {klamm} MiB together, those of Kafka {kafka} MiB.",
     ),
 )
 PLOTS = {
@@ -161,6 +198,28 @@ class Line:
     ratio: float | None
     asked: str
     passed: bool | None
+    run: str
+    # The rounds of both brokers overlap, so the ratio shows no clear difference.
+    is_close: bool = False
+
+
+def credible(state):
+    """The results without Kafka's figures in the rows of `KAFKA_UNHEALTHY`."""
+
+    def row(id, measured):
+        if KAFKA_UNHEALTHY.get(id) != measured["date"]:
+            return measured
+        return {key: value for key, value in measured.items() if key != "kafka"} | {
+            "left_out": True
+        }
+
+    return state | {"rows": {id: row(id, measured) for id, measured in state["rows"].items()}}
+
+
+def runs(state):
+    """A letter for each day on which rows were measured."""
+    dates = sorted({row["date"] for row in state["rows"].values()})
+    return {date: chr(ord("A") + place) for place, date in enumerate(dates)}
 
 
 def number(value):
@@ -195,6 +254,11 @@ def ratio(measured, key):
     return (ratios[len(ratios) // 2] + ratios[(len(ratios) - 1) // 2]) / 2
 
 
+def overlap(measured, key):
+    ours, theirs = measured["klamm"], measured["kafka"]
+    return ours["min"][key] <= theirs["max"][key] and theirs["min"][key] <= ours["max"][key]
+
+
 def judge(target, better, ratio_value, own):
     """What was asked, in words, and whether it was reached (`None` if that is not known)."""
     if target is None:
@@ -220,7 +284,12 @@ def lines(state):
             cells = {
                 broker: cell(measured.get(broker), figure.key) for broker in (*BROKERS, *OTHERS)
             }
-            out.append(Line(row.family, row.title, figure.unit, cells, relative, asked, passed))
+            if measured.get("left_out"):
+                cells["kafka"] = "†"
+            run = runs(state)[measured["date"]]
+            line = Line(row.family, row.title, figure.unit, cells, relative, asked, passed, run)
+            line.is_close = relative is not None and overlap(measured, figure.key)
+            out.append(line)
     return out + [line for derived in DERIVED if (line := derived_line(state, derived))]
 
 
@@ -242,33 +311,38 @@ def derived_line(state, derived):
         broker: number(values[broker]) if broker in values else "–"
         for broker in (*BROKERS, *OTHERS)
     }
-    return Line(MEMORY, derived.title, "times", cells, None, asked, passed)
+    if numerator.get("left_out"):
+        cells["kafka"] = "†"
+    run = runs(state)[numerator["date"]]
+    return Line(MEMORY, derived.title, "times", cells, None, asked, passed, run)
 
 
 def table(family, all_lines):
     own = [line for line in all_lines if line.family == family]
     others = [name for name in OTHERS if any(line.cells[name] != "–" for line in own)]
     out = [
-        "| Load | Unit | Kafka | klamm | klamm ÷ Kafka |"
+        "| Load | Run | Unit | Kafka | klamm | klamm ÷ Kafka |"
         + "".join(f" {OTHERS[name]} |" for name in others),
-        "|---|---|" + "--:|" * (3 + len(others)),
+        "|---|---|---|" + "--:|" * (3 + len(others)),
     ]
     before = None
     for line in own:
         relative = "–" if line.ratio is None else number(line.ratio)
-        title = line.row if line.row != before else ""
+        if line.is_close:
+            relative = f"({relative})"
+        title, run = (line.row, line.run) if line.row != before else ("", "")
         out.append(
-            f"| {title} | {line.unit} | {line.cells['kafka']} | {line.cells['klamm']} | {relative} |"
+            f"| {title} | {run} | {line.unit} | {line.cells['kafka']} | {line.cells['klamm']} | {relative} |"
             + "".join(f" {line.cells[name]} |" for name in others)
         )
         before = line.row
     return "\n".join(out)
 
 
-def meanings(state):
+def meanings(state, chosen):
     """The sentences for the rows that were measured on both brokers."""
     out = []
-    for row, key, divisor, sentence in MEANINGS:
+    for row, key, divisor, sentence in chosen:
         medians = {
             broker: state["rows"].get(row, {}).get(broker, {}).get("median", {}).get(key)
             for broker in BROKERS
@@ -277,9 +351,8 @@ def meanings(state):
             text = sentence.format(
                 **{broker: number(value / divisor) for broker, value in medians.items()}
             )
-            out.append(
-                textwrap.fill("- " + text, 100, subsequent_indent="  ", break_on_hyphens=False)
-            )
+            text = f"- {text} Run {runs(state)[state['rows'][row]['date']]}."
+            out.append(textwrap.fill(text, 100, subsequent_indent="  ", break_on_hyphens=False))
     return "\n".join(out)
 
 
@@ -287,17 +360,31 @@ def write(state, path):
     all_lines = lines(state)
     m = state["machine"]
     measured = state["rows"].values()
-    dates = " and ".join(sorted({row["date"] for row in measured}))
+    days = "\n".join(
+        f"| {letter} | {date} | {RUNS.get(date, 'The commit that last changed these rows of results.json.')} |"
+        for date, letter in runs(state).items()
+    )
     rounds = max(len(row.get("klamm", {}).get("rounds", ())) for row in measured)
     parts = [
         f"""# Performance
 
-klamm and Apache Kafka {state["kafka"]}, measured {dates} on {m["cores"]} cores ({m["cpu"]})
-with {m["memory_gib"]} GiB of memory. The load generator shares these cores with the broker. All figures
-of a row are from the same run. Different rows may be from machines of different speed:
-compare their ratios, not their absolute figures.
+klamm and Apache Kafka {state["kafka"]} on {m["cores"]} cores ({m["cpu"]}) with {m["memory_gib"]} GiB of memory. The load generator
+shares these cores with the broker. Each row names its run. Compare figures only within a run, because
+the machine and the version of klamm can differ between runs. No later version has been measured.
 
-{meanings(state)}
+| Run | Day | What was measured |
+|---|---|---|
+{days}
+
+**With default settings**, one node of klamm acknowledges a record when it is on disk, Kafka when it is
+in memory:
+
+{meanings(state, WITH_DEFAULTS)}
+
+**With `flush=background`**, both acknowledge from memory. In klamm, that is the default only while
+several replicas are in sync:
+
+{meanings(state, IN_BACKGROUND)}
 
 To measure on your own machine, run this command. It takes about two hours (`--quick`: some minutes)
 and writes this page:
@@ -311,7 +398,8 @@ benches/versus-kafka
 Each figure is the median of up to {rounds} rounds of {state["seconds"]:g} s after
 {state["warmup"]:g} s of warm-up; the brackets contain the smallest and the largest. Start and
 partitions are measured in separate rounds. `klamm ÷ Kafka` is the median of the ratios in each
-round.
+round, so it can differ from the ratio of the two medians. It is in parentheses if the ranges of both
+brokers overlap: such a row shows no clear difference.
 
 The *minimal server* shows what this machine allows, approximately: it checks and writes batches and serves fetches
 from a memory map, and does nothing else that a broker does
@@ -330,7 +418,10 @@ from a memory map, and does nothing else that a broker does
             for name, text in PLOTS.get(family, ())
             if (path.parent / "performance" / f"{name}.svg").exists()
         ]
-        section = [f"## {heading}", READING[family], table(family, all_lines), *pictures]
+        section = [f"## {heading}", READING[family], table(family, all_lines)]
+        if any(line.family == family and line.cells["kafka"] == "†" for line in all_lines):
+            section.append(LEFT_OUT[family])
+        section += pictures
         parts.append("\n\n".join(section) + "\n")
     parts.append(HOW.format(**m))
     path.write_text("\n".join(parts), encoding="utf-8")
@@ -353,21 +444,19 @@ def verdict(all_lines):
 
 HOW = """## Method
 
-- **Machine.** Linux {kernel}, {java}. [performance/results.json](performance/results.json) has the
-  day of every row and the figures of every round.
+- **Machine** of the last run: Linux {kernel}, {java}.
+  [performance/results.json](performance/results.json) has the figures of every round.
 - **Load.** `klamm bench` sends requests that it has encoded in advance and checks the error code of
   every response. It uses less processor time than any of the brokers, and works with any Kafka
   broker.
 - **Transactions.** Each producer begins a transaction after its previous one has ended.
-- **Order.** All brokers run at the same time on the same disk, with one replica. Each round
-  measures them one after another; every second round reverses the order. Before each figure, `sync`
-  writes all dirty pages. Each figure uses a new topic.
+- **Order.** The brokers use the same disk. Each round measures them one after another; with
+  `klamm bench`, every second round reverses the order. Before each figure, `sync` writes all dirty
+  pages. Each figure uses a new topic, with one replica except in the table of clusters.
 - **Kafka** runs as its start script runs it: KRaft, broker and controller in one process, 1 GiB of
   heap, G1. It is warmed up before the first figure.
-- **Acknowledgements** mean the same on both sides, except in the table of default settings: the
-  record is in the page cache. This is Kafka's default and `flush=background` in klamm.
-  The rows with records on disk use `flush=on-ack` in klamm
-  and `flush.messages=1` in Kafka.
+- **Settings.** In all rows, both brokers remove deleted segments after one second instead of a minute,
+  so that the disk does not fill up. A single Kafka has one replica of its internal topics.
 - **Latency** at a constant rate counts from the time at which a request was due, so a stall also
   counts for the requests that it delayed. At the highest rate, it counts from the time at which a
   request was sent, with five requests in progress per connection.
