@@ -196,6 +196,11 @@ fn commands_of_the_quickstart_work() {
 }
 
 #[test]
+fn commands_of_applications_work() {
+    read_through("docs/applications.md");
+}
+
+#[test]
 fn commands_of_coming_from_kafka_work() {
     read_through("docs/from-kafka.md");
 }
@@ -230,6 +235,7 @@ fn other_documents_have_no_untested_commands() {
     let run = [
         "README.md",
         "docs/quickstart.md",
+        "docs/applications.md",
         "docs/from-kafka.md",
         "docs/guarantees.md",
         "docs/quotas.md",
