@@ -6,15 +6,20 @@
 //! * `sh clients`: needs another Kafka client. `.ci/check-docs --clients` runs it;
 //! * `sh machine`: changes or occupies the machine. Only `.ci/check-docs` checks its options.
 //!
+//! A document that is read with `read_with_own_nodes` has no broker at first. Its `sh` blocks run line
+//! by line, and each `klamm serve` starts a node.
+//!
 //! A comment `<!-- sh … -->` prepares what the reader already has. Each line of a `text` block after
 //! commands must be in their output.
 
 use crate::support;
 
+use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 
-use support::process::{BrokerProcess, Launch};
+use rustix::process::{Pid, Signal, kill_process_group};
+use support::process::{BrokerProcess, Launch, own_port};
 use tempfile::TempDir;
 
 const ADDRESS: &str = "127.0.0.1:9092";
@@ -185,6 +190,73 @@ fn read_through(name: &str) {
     assert!(ran > 0, "{name} has no commands to run");
 }
 
+/// A node that a command has started, below `timeout`, which leads a process group.
+struct Node(Child);
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        let _ = kill_process_group(Pid::from_child(&self.0), Signal::KILL);
+        let _ = self.0.wait();
+    }
+}
+
+fn read_with_own_nodes(name: &str) {
+    let address = format!("127.0.0.1:{}", own_port());
+    let document = std::fs::read_to_string(top().join(name))
+        .expect(name)
+        .replace(ADDRESS, &address)
+        .replace("127.0.0.1:9093", &format!("127.0.0.1:{}", own_port()))
+        .replace("127.0.0.1:9094", &format!("127.0.0.1:{}", own_port()));
+    let home = TempDir::new().expect("a temporary directory");
+    let binaries = Path::new(env!("CARGO_BIN_EXE_klamm")).parent().unwrap();
+    let (mut nodes, mut exports) = (Vec::new(), String::new());
+    for block in blocks(&document).iter().filter(|block| block.info == "sh") {
+        for line in block.text.lines() {
+            let mut shell = Command::new("timeout");
+            shell
+                .args(["-s", "KILL", "300", "bash", "-ec"])
+                .current_dir(home.path())
+                .env_clear()
+                .env("HOME", home.path())
+                .env("PATH", format!("{}:/usr/bin:/bin", binaries.display()))
+                .env("KLAMM_BOOTSTRAP_SERVER", &address)
+                .stdin(Stdio::null());
+            if line.starts_with("export ") {
+                exports.push_str(line);
+                exports.push('\n');
+            } else if line.starts_with("klamm serve") {
+                let script = if line.contains("--listen") {
+                    format!("exec {line} 2>>nodes.log")
+                } else {
+                    format!("exec {line} --listen {address} 2>>nodes.log")
+                };
+                let mut node = Node(shell.arg(script).stdout(Stdio::piped()).spawn().unwrap());
+                let mut greeting = String::new();
+                BufReader::new(node.0.stdout.as_mut().unwrap())
+                    .read_line(&mut greeting)
+                    .unwrap();
+                let log = std::fs::read_to_string(home.path().join("nodes.log"));
+                assert!(greeting.contains(" listens on "), "{name}: {line}\n{log:?}");
+                nodes.push(node);
+            } else {
+                let output = shell.arg(format!("{exports}{line}")).output().unwrap();
+                assert!(output.status.success(), "{name}: {line}\n{output:?}");
+            }
+        }
+    }
+    assert!(!nodes.is_empty(), "{name} starts no node");
+}
+
+#[test]
+fn commands_of_clusters_work() {
+    read_with_own_nodes("docs/cluster.md");
+}
+
+#[test]
+fn commands_of_security_work() {
+    read_with_own_nodes("docs/security.md");
+}
+
 #[test]
 fn commands_of_the_readme_work() {
     read_through("README.md");
@@ -236,10 +308,12 @@ fn other_documents_have_no_untested_commands() {
         "README.md",
         "docs/quickstart.md",
         "docs/applications.md",
+        "docs/cluster.md",
         "docs/from-kafka.md",
         "docs/guarantees.md",
         "docs/quotas.md",
         "docs/running.md",
+        "docs/security.md",
         "docs/troubleshooting.md",
         "docs/work-queues.md",
     ];
