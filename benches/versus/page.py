@@ -442,7 +442,20 @@ def verdict(all_lines):
     return Verdict("\n".join(text), missed)
 
 
-HOW = """## Method
+HOW = """## Compaction
+
+`benches/cleaner` is a separate benchmark. It compacts 3 million records of 100 bytes with a quarter as many
+keys: 335 MB become 92 MB. These are three rounds of the version of 2026-11-21, on two cores that had other
+work, with both brokers newly started:
+
+| | Kafka | klamm |
+|---|--:|--:|
+| processor time | 4.6–6.5 s | 1.5–1.7 s |
+| from the request to compact until the checkpoint | 10–17 s | 4.3–7.4 s, mostly waiting for the disk |
+
+klamm's memory grew by 105 MiB during the compaction, and returned to its previous size a few seconds later.
+
+## Method
 
 - **Machine** of the last run: Linux {kernel}, {java}.
   [performance/results.json](performance/results.json) has the figures of every round.
