@@ -21,7 +21,7 @@ use super::shard::Shard;
 
 /// Capacity of a mailbox. A decision takes microseconds, so a full mailbox means that the log
 /// accepts no appends.
-const MAILBOX: usize = 8192;
+pub(super) const MAILBOX: usize = 8192;
 
 pub(super) type Reply<R> = oneshot::Sender<Result<R, ErrorCode>>;
 
@@ -116,41 +116,5 @@ pub fn client_error(error: ErrorCode) -> ErrorCode {
         NotLeaderOrFollower | KafkaStorageError => NotCoordinator,
         MessageTooLarge | RecordListTooLarge | InvalidFetchSize => UnknownServerError,
         other => other,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use futures_util::FutureExt;
-
-    use super::*;
-    use crate::runtime::tests::{Ask, Words};
-
-    #[test]
-    fn full_mailbox_rejects_immediately() {
-        let (mailbox, mut inbox) = new::<Words>();
-        let mut waiting: Vec<_> = (0..MAILBOX).map(|_| mailbox.submit(Ask::Read)).collect();
-        assert_eq!(
-            mailbox.submit(Ask::Read).now_or_never(),
-            Some(Err(ErrorCode::CoordinatorNotAvailable))
-        );
-        assert_eq!(waiting.remove(0).now_or_never(), None);
-        assert!(inbox.requests.try_recv().is_ok());
-        assert_eq!(
-            mailbox.submit(Ask::Read).now_or_never(),
-            None,
-            "there is room again"
-        );
-    }
-
-    #[test]
-    fn closed_mailbox_returns_an_error() {
-        let (mailbox, inbox) = new::<Words>();
-        drop(inbox);
-        assert_eq!(
-            mailbox.submit(Ask::Read).now_or_never(),
-            Some(Err(ErrorCode::NotCoordinator))
-        );
-        mailbox.notify(Ask::Read);
     }
 }

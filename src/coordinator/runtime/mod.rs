@@ -259,4 +259,4 @@ impl Committed {
 }
 
 #[cfg(test)]
-pub(super) mod tests;
+mod tests;

@@ -1,4 +1,4 @@
-//! Tests of the runtime, with a shard that stores words and a log in memory.
+//! Tests of the runtime and its mailbox, with a shard that stores words and a log in memory.
 
 use std::sync::Arc;
 
@@ -20,14 +20,14 @@ use klamm_protocol::record::compression::Codec;
 
 /// A shard that stores words durably. Its pending replies are not durable.
 #[derive(Debug, Default)]
-pub struct Words {
+struct Words {
     words: Vec<String>,
     pending: Vec<(ProducerId, String)>,
     waiting: Option<(RequestId, Mono)>,
 }
 
 #[derive(Clone, Debug)]
-pub enum Ask {
+enum Ask {
     /// Adds a word. The reply is the number of words.
     Add(&'static str),
     AddFor(ProducerId, &'static str),
@@ -466,4 +466,34 @@ async fn compressed_batches_are_read() {
     }
     let running = Running::on(log);
     assert_eq!(running.ask(Ask::Read).await, words(&["a", "b", "c", "d"]));
+}
+
+#[test]
+fn full_mailbox_rejects_immediately() {
+    let (mailbox, mut inbox) = mailbox::new::<Words>();
+    let mut waiting: Vec<_> = (0..mailbox::MAILBOX)
+        .map(|_| mailbox.submit(Ask::Read))
+        .collect();
+    assert_eq!(
+        mailbox.submit(Ask::Read).now_or_never(),
+        Some(Err(ErrorCode::CoordinatorNotAvailable))
+    );
+    assert_eq!(waiting.remove(0).now_or_never(), None);
+    assert!(inbox.requests.try_recv().is_ok());
+    assert_eq!(
+        mailbox.submit(Ask::Read).now_or_never(),
+        None,
+        "there is room again"
+    );
+}
+
+#[test]
+fn closed_mailbox_returns_an_error() {
+    let (mailbox, inbox) = mailbox::new::<Words>();
+    drop(inbox);
+    assert_eq!(
+        mailbox.submit(Ask::Read).now_or_never(),
+        Some(Err(ErrorCode::NotCoordinator))
+    );
+    mailbox.notify(Ask::Read);
 }

@@ -11,25 +11,17 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::metadata::TransactionMetadata;
 use super::record::Record;
-use super::request::{AddPartitions, TransactionResponse, Verified};
+use super::request::{AddPartitions, TransactionResponse, Verified, Waiting};
 use super::shard::{Timer, TransactionShard};
 use super::state::TransactionState;
 use crate::group::record::owned;
 use crate::shard::{At, Effects, Producer, RequestId, Write};
 use klamm_base::ErrorCode;
 use klamm_base::ids::{NO_PRODUCER_ID, TopicPartition};
-use klamm_base::time::{Mono, millis};
+use klamm_base::time::millis;
 
 /// Maximum requests that wait for the end of one transaction. A producer sends one to each broker.
 const WAITING_MAX: usize = 128;
-
-/// A request that waits for the end of a transaction.
-#[derive(Debug)]
-pub(super) struct Waiting {
-    request_id: RequestId,
-    deadline: Mono,
-    request: AddPartitions,
-}
 
 enum Added {
     /// The transaction already includes the partitions.

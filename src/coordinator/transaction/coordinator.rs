@@ -17,10 +17,10 @@ use kafka_protocol::messages::{describe_transactions_response, list_transactions
 use kafka_protocol::protocol::StrBytes;
 
 use super::config::TransactionConfig;
-use super::describe::{TransactionFilter, describe_error};
+use super::describe::describe_error;
 use super::request::{
-    AddPartitions, EndTransaction, InitProducerId, Refused, SeenEpoch, TransactionRequest,
-    TransactionResponse, Verified,
+    AddPartitions, EndTransaction, InitProducerId, Refused, SeenEpoch, TransactionFilter,
+    TransactionRequest, TransactionResponse, Verified,
 };
 use super::shard::TransactionShard;
 use crate::log::CoordinatorLog;

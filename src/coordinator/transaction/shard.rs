@@ -14,11 +14,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kafka_protocol::protocol::StrBytes;
 
-use super::add_partitions::Waiting;
 use super::config::TransactionConfig;
 use super::metadata::TransactionMetadata;
 use super::record::Record;
-use super::request::{TransactionRequest, TransactionResponse};
+use super::request::{TransactionRequest, TransactionResponse, Waiting};
 use super::state::TransactionState;
 use super::work::{Finished, Markers, TimedOut, Work, WorkQueue};
 use crate::shard::{

@@ -9,7 +9,7 @@ use crate::api::reply::Reply;
 use crate::api::session::Context;
 use klamm_base::metadata::access::AclOperation::Describe;
 use klamm_base::metadata::access::AclResourceType::TransactionalId;
-use klamm_coordinator::transaction::describe::TransactionFilter;
+use klamm_coordinator::transaction::request::TransactionFilter;
 
 pub fn handle(cx: &Context, request: ListTransactionsRequest) -> Reply<ListTransactionsResponse> {
     let response = ListTransactionsResponse::default();

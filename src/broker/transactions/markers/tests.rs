@@ -19,7 +19,7 @@ use klamm_coordinator::memory_log::MemoryLog;
 use klamm_coordinator::shard::{Producer, TransactionResult};
 use klamm_coordinator::transaction::config::TransactionConfig;
 use klamm_coordinator::transaction::coordinator::TransactionCoordinator;
-use klamm_coordinator::transaction::describe::TransactionFilter;
+use klamm_coordinator::transaction::request::TransactionFilter;
 use klamm_coordinator::transaction::request::{AddPartitions, EndTransaction, InitProducerId};
 
 /// Longest time a test waits for anything.

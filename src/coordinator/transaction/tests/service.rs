@@ -4,7 +4,7 @@ use super::*;
 use crate::mailbox::Mailbox;
 use crate::memory_log::MemoryLog;
 use crate::transaction::coordinator::TransactionCoordinator;
-use crate::transaction::describe::TransactionFilter;
+use crate::transaction::request::TransactionFilter;
 use TransactionResult::*;
 use klamm_base::cluster_clock::ClusterClock;
 use klamm_base::time::Clock;

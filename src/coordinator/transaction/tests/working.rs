@@ -328,7 +328,7 @@ fn unused_ids_expire_unless_a_transaction_is_open() {
 fn transactions_are_filtered() {
     use kafka_protocol::messages::{ListTransactionsRequest, ProducerId};
 
-    use crate::transaction::describe::TransactionFilter;
+    use crate::transaction::request::TransactionFilter;
 
     let mut world = World::new();
     let p = world.init("orders-1", None).unwrap();
