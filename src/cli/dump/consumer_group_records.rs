@@ -3,8 +3,8 @@
 use kafka_protocol::protocol::StrBytes;
 use serde_json::{Value, json};
 
-use klamm_coordinator::group::consumer::member::{Owned, Partition, by_topic};
-use klamm_coordinator::group::consumer::record::{ConsumerRecord, Fact};
+use klamm_coordinator::group::record::consumer::{ConsumerRecord, Fact};
+use klamm_coordinator::group::record::member::{Owned, Partition, by_topic};
 use klamm_storage::checkpoint::uuid_text;
 
 pub fn key(record: &ConsumerRecord) -> Value {

@@ -6,7 +6,7 @@ use super::consumer_group_records;
 use klamm_base::ids::{NO_TIMESTAMP, Offset};
 use klamm_client::group::protocol;
 use klamm_coordinator::group::record::{
-    GroupMetadataValue, MemberMetadata, OffsetCommitValue, Record,
+    Record, classic::GroupMetadataValue, classic::MemberMetadata, offset::OffsetCommitValue,
 };
 use klamm_storage::checkpoint::uuid_text;
 
@@ -214,8 +214,8 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use klamm_coordinator::group::consumer::record::{ConsumerRecord, Fact};
-    use klamm_coordinator::group::record::OffsetCommitKey;
+    use klamm_coordinator::group::record::consumer::{ConsumerRecord, Fact};
+    use klamm_coordinator::group::record::offset::OffsetCommitKey;
 
     #[test]
     fn commits_are_printed_like_in_kafkas_tool() {

@@ -28,28 +28,27 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use crate::log::CoordinatorLog;
-use crate::mailbox::{Mailbox, client_error};
-use crate::shard::EndOfTransaction;
-use crate::shards::Shards;
-use klamm_base::ApiError;
-use klamm_base::ErrorCode;
-use klamm_base::cluster_clock::ClusterClock;
-use klamm_base::ids::{LeaderEpoch, TopicId};
-use klamm_base::metadata::MetadataImage;
-use klamm_base::metrics::groups::GroupGauges;
-use klamm_storage::producer_state::VerificationGuard;
-
 use super::classic::join::refuse_join;
-use super::commit::{refuse_commit, refuse_transactional_commit};
+use super::client::Client;
 use super::config::GroupConfig;
 use super::consumer;
 use super::consumer::describe::Description;
 use super::consumer::heartbeat::Heartbeat;
-use super::describe::{GroupFilter, describe_error};
-use super::fetch::group_error;
-use super::request::{Client, DeletedTopic, GroupRequest, GroupResponse, Joining};
+use super::request::{DeletedTopic, GroupFilter, GroupRequest, GroupResponse, Joining};
 use super::shard::GroupShard;
+use super::shard::commit::{refuse_commit, refuse_transactional_commit};
+use super::shard::describe::describe_error;
+use super::shard::fetch::group_error;
+use crate::log::CoordinatorLog;
+use crate::mailbox::{Mailbox, client_error};
+use crate::shard::EndOfTransaction;
+use crate::shards::Shards;
+use klamm_base::cluster_clock::ClusterClock;
+use klamm_base::ids::{LeaderEpoch, TopicId};
+use klamm_base::metadata::MetadataImage;
+use klamm_base::metrics::groups::GroupGauges;
+use klamm_base::{ApiError, ErrorCode};
+use klamm_storage::producer_state::VerificationGuard;
 
 /// A response that may have to wait.
 pub type Later<T> = Pin<Box<dyn Future<Output = T> + Send>>;

@@ -1,29 +1,31 @@
-//! Consumer groups and their committed offsets: Kafka's GroupCoordinator on `__consumer_offsets`.
+//! Groups and their committed offsets: Kafka's GroupCoordinator on `__consumer_offsets`.
 //!
-//! [`coordinator::GroupCoordinator`] routes a request to the shard that leads the group's
-//! partition, and [`shard::GroupShard`] decides it. Everything except `coordinator.rs` is pure. A
-//! shard holds groups ([`classic`], [`consumer`], [`share`] and [`streams`]) and committed offsets
-//! ([`offsets`]). Exactly what their records ([`record`]) say survives a restart.
+//! Each layer uses only those before it, and all but the last are pure:
+//! 1. [`record`]: what the log stores about offsets and all kinds of groups, and its encoding.
+//!    Exactly this survives a restart.
+//! 2. [`offsets`] and the kinds of groups: [`classic`], [`consumer`], [`share`] and [`streams`]. Each
+//!    has its state, and the decisions that need only one group. [`stored`] and [`reconcile`] are
+//!    what several kinds share.
+//! 3. [`request`]: the requests and responses of a shard.
+//! 4. [`shard`]: all groups, offsets and timers of one partition. It finds, creates and replaces the
+//!    group of a request, and replays records.
+//! 5. [`coordinator`]: routes a request to the shard that leads the group's partition.
 
 pub mod config;
-pub mod record;
-pub mod request;
-pub mod offsets;
+pub mod client;
 pub mod refusal;
+pub mod timer;
 mod pace;
+pub mod record;
+pub mod offsets;
 pub mod stored;
+pub mod reconcile;
 pub mod classic;
 pub mod consumer;
 pub mod share;
 pub mod streams;
+pub mod request;
 pub mod shard;
-mod sessions;
-mod membership;
-pub mod commit;
-pub mod fetch;
-mod delete;
-pub mod describe;
-mod expiry;
 pub mod coordinator;
 
 #[cfg(test)]

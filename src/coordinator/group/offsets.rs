@@ -11,10 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::protocol::StrBytes;
 
+use super::record::offset::{OffsetCommitKey, OffsetCommitValue};
 use crate::shard::{Position, TransactionResult};
 use klamm_base::ids::{Offset, ProducerId};
-
-use super::record::{OffsetCommitKey, OffsetCommitValue};
 
 /// A committed offset and its position in the log.
 #[derive(Clone, Debug, PartialEq)]

@@ -1,8 +1,7 @@
 //! The requests and responses of a group shard: Kafka's messages, and a few requests from within
 //! the broker.
 
-use std::collections::HashMap;
-use std::net::IpAddr;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
@@ -20,40 +19,21 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
+use super::client::Client;
+use super::config::GroupConfig;
+use super::consumer::describe::Description;
+use super::consumer::heartbeat::Heartbeat;
+use super::share::group::ShareGroup;
+use super::share::heartbeat::{ShareBeat, ShareHeartbeat};
+use super::share::state_change::{OffsetChange, StateChange};
+use super::streams::group::StreamsGroup;
+use super::streams::heartbeat::{StreamsBeat, StreamsHeartbeat};
 use crate::shard::EndOfTransaction;
 use klamm_base::ApiError;
 use klamm_base::ids::TopicId;
 use klamm_base::metadata::MetadataImage;
 use klamm_base::metrics::groups::GroupGauges;
 use klamm_storage::producer_state::VerificationGuard;
-
-use super::config::GroupConfig;
-use super::consumer::describe::Description;
-use super::consumer::heartbeat::Heartbeat;
-use super::describe::GroupFilter;
-use super::share::group::ShareGroup;
-use super::share::heartbeat::{ShareBeat, ShareHeartbeat};
-use super::share::state_change::{OffsetChange, StateChange};
-use super::streams::group::StreamsGroup;
-use super::streams::heartbeat::{StreamsBeat, StreamsHeartbeat};
-
-/// The client that sent a request.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Client {
-    /// The client id of the header; may be empty.
-    pub id: StrBytes,
-    /// The client's address in Kafka's notation: `/127.0.0.1`.
-    pub host: StrBytes,
-}
-
-impl Client {
-    pub fn new(id: &str, address: IpAddr) -> Self {
-        Self {
-            id: StrBytes::from_string(id.to_owned()),
-            host: StrBytes::from_string(format!("/{}", address.to_canonical())),
-        }
-    }
-}
 
 /// A JoinGroup with everything that its answer depends on.
 #[derive(Clone, Debug)]
@@ -64,6 +44,37 @@ pub struct Joining {
     /// Makes a new member id unique.
     pub member_uuid: Uuid,
     pub metadata: Arc<MetadataImage>,
+}
+
+/// Filters groups by state and type. An empty list matches all.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupFilter {
+    /// Both in lower case.
+    states: BTreeSet<String>,
+    types: BTreeSet<String>,
+}
+
+impl GroupFilter {
+    /// Names are compared without case; unknown names match nothing.
+    pub fn of(states: &[StrBytes], types: &[StrBytes]) -> Self {
+        let plain = |names: &[StrBytes]| {
+            names
+                .iter()
+                .map(|it| it.trim().to_ascii_lowercase())
+                .collect()
+        };
+        Self {
+            states: plain(states),
+            types: plain(types),
+        }
+    }
+
+    pub(super) fn admits(&self, group: &ListedGroup) -> bool {
+        let named = |filter: &BTreeSet<String>, name: &StrBytes| {
+            filter.is_empty() || filter.contains(&name.to_ascii_lowercase())
+        };
+        named(&self.states, &group.group_state) && named(&self.types, &group.group_type)
+    }
 }
 
 /// A deleted topic.

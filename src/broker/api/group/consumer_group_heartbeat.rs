@@ -14,9 +14,9 @@ use crate::api::session::{Context, Session};
 use klamm_base::metadata::GROUP_VERSION;
 use klamm_base::metadata::access::AclOperation::{Describe, Read};
 use klamm_base::metadata::access::AclResourceType::{Group, Topic};
+use klamm_coordinator::group::client::Client;
 use klamm_coordinator::group::consumer::heartbeat::{Heartbeat, check, refused};
 use klamm_coordinator::group::consumer::subscriptions::Visible;
-use klamm_coordinator::group::request::Client;
 
 pub fn handle(
     cx: &Context,

@@ -15,7 +15,7 @@ use crate::api::reply::Reply;
 use crate::api::session::Context;
 use klamm_base::metadata::access::AclOperation::Read;
 use klamm_base::metadata::access::AclResourceType::Group;
-use klamm_coordinator::group::request::Client;
+use klamm_coordinator::group::client::Client;
 
 pub fn handle(cx: &Context, request: JoinGroupRequest) -> Reply<JoinGroupResponse> {
     let version = cx.version();

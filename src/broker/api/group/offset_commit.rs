@@ -24,7 +24,7 @@ use klamm_base::ids::TopicId;
 use klamm_base::metadata::MetadataImage;
 use klamm_base::metadata::access::AclOperation::Read;
 use klamm_base::metadata::access::AclResourceType::{Group, Topic};
-use klamm_coordinator::group::commit::refuse_commit;
+use klamm_coordinator::group::shard::commit::refuse_commit;
 
 const TOPIC_IDS_SINCE: i16 = 10;
 

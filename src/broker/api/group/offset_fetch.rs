@@ -33,7 +33,7 @@ use klamm_base::metadata::MetadataImage;
 use klamm_base::metadata::access::AclOperation::Describe;
 use klamm_base::metadata::access::AclResourceType::{Group, Topic};
 use klamm_base::tasks::join_many;
-use klamm_coordinator::group::fetch::group_error;
+use klamm_coordinator::group::shard::fetch::group_error;
 
 const GROUPS_SINCE: i16 = 8;
 const TOPIC_IDS_SINCE: i16 = 10;

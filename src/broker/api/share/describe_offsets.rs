@@ -22,7 +22,7 @@ use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::metadata::access::AclOperation::Describe;
 use klamm_base::metadata::access::AclResourceType::Topic;
 use klamm_coordinator::group::record::owned;
-use klamm_coordinator::group::share::group::TopicsWithState;
+use klamm_coordinator::group::record::share::TopicsWithState;
 use klamm_coordinator::group::share::topics::BegunTopic;
 use klamm_coordinator::share_state::record::ShareKey;
 use klamm_protocol::peer::Purpose;

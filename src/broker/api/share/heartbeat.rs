@@ -9,7 +9,8 @@ use crate::api::session::Context;
 use klamm_base::ApiError;
 use klamm_base::metadata::access::AclOperation::{Describe, Read};
 use klamm_base::metadata::access::AclResourceType::Topic;
-use klamm_coordinator::group::request::{Client, GroupRequest};
+use klamm_coordinator::group::client::Client;
+use klamm_coordinator::group::request::GroupRequest;
 use klamm_coordinator::group::share::heartbeat::{ShareBeat, ShareHeartbeat, check};
 
 /// The interval after new partitions have got their state. The next heartbeat assigns them.

@@ -25,7 +25,7 @@ use klamm_base::ids::{NO_SEQUENCE, TopicPartition};
 use klamm_base::metadata::MetadataImage;
 use klamm_base::metadata::access::AclOperation::{Read, Write};
 use klamm_base::metadata::access::AclResourceType::{Group, Topic, TransactionalId};
-use klamm_coordinator::group::commit::refuse_transactional_commit;
+use klamm_coordinator::group::shard::commit::refuse_transactional_commit;
 use klamm_coordinator::mailbox::client_error;
 use klamm_coordinator::shard::Producer;
 use klamm_coordinator::transaction::request::AddPartitions;

@@ -15,17 +15,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use kafka_protocol::messages::SyncGroupResponse;
 use kafka_protocol::messages::join_group_response::{JoinGroupResponse, JoinGroupResponseMember};
-use kafka_protocol::messages::{SyncGroupResponse, list_groups_response::ListedGroup};
+use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::protocol::StrBytes;
 
-use crate::group::record::{GroupMetadataValue, Record};
-use crate::group::shard::Step;
+use super::member::{Member, Protocol};
+use crate::group::classic::step::Step;
+use crate::group::record::Record;
+use crate::group::record::classic::GroupMetadataValue;
 use crate::shard::RequestId;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{NO_TIMESTAMP, TimestampMs};
-
-use super::member::{Member, Protocol};
 
 /// The type of these groups beside KIP-848 groups.
 pub const CLASSIC: &str = "classic";

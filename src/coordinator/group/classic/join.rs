@@ -7,15 +7,15 @@ use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use crate::group::config::{GroupConfig, NEW_MEMBER_JOIN_TIMEOUT_MS};
-use crate::group::record::{STRING_MAX, owned};
-use crate::group::request::Client;
-use crate::group::shard::{Step, Timer};
-use crate::shard::RequestId;
-use klamm_base::ErrorCode;
-
 use super::group::{ClassicGroup, State, join_error};
 use super::member::{Member, Protocol, protocols, size_max};
+use crate::group::classic::step::Step;
+use crate::group::client::Client;
+use crate::group::config::{GroupConfig, NEW_MEMBER_JOIN_TIMEOUT_MS};
+use crate::group::record::{STRING_MAX, owned};
+use crate::group::timer::Timer;
+use crate::shard::RequestId;
+use klamm_base::ErrorCode;
 
 /// From this version on, a new member gets its id first and joins with it (KIP-394).
 const MEMBER_ID_REQUIRED_SINCE: i16 = 4;

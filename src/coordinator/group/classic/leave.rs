@@ -5,10 +5,10 @@ use kafka_protocol::messages::leave_group_response::MemberResponse;
 use kafka_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::group::shard::{Step, Timer};
-use klamm_base::ErrorCode;
-
 use super::group::{ClassicGroup, State};
+use crate::group::classic::step::Step;
+use crate::group::timer::Timer;
+use klamm_base::ErrorCode;
 
 /// The result for one leaving member.
 pub fn left(member: &MemberIdentity, error: Option<ErrorCode>) -> MemberResponse {

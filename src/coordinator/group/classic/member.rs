@@ -7,7 +7,8 @@ use kafka_protocol::messages::describe_groups_response::DescribedGroupMember;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::protocol::StrBytes;
 
-use crate::group::record::{MemberMetadata, owned};
+use crate::group::record::classic::MemberMetadata;
+use crate::group::record::owned;
 use crate::shard::RequestId;
 
 /// An assignment protocol that a member supports, with its metadata, which is opaque to the broker.

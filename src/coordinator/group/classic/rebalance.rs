@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-
 use kafka_protocol::protocol::StrBytes;
 
-use crate::group::shard::{Step, Timer};
+use super::group::{ClassicGroup, InitialDelay, State, sync_error};
+use crate::group::classic::step::Step;
+use crate::group::timer::Timer;
 use klamm_base::ErrorCode;
 use klamm_base::time::millis;
-
-use super::group::{ClassicGroup, InitialDelay, State, sync_error};
 
 /// Shortest join phase while members are missing.
 const JOIN_TIMEOUT_MIN: Duration = Duration::from_millis(100);

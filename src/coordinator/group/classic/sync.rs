@@ -6,11 +6,11 @@ use bytes::Bytes;
 use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse, SyncGroupRequest};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::group::shard::{Step, Timer};
+use super::group::{ClassicGroup, State, sync_error};
+use crate::group::classic::step::Step;
+use crate::group::timer::Timer;
 use crate::shard::RequestId;
 use klamm_base::ErrorCode;
-
-use super::group::{ClassicGroup, State, sync_error};
 
 impl ClassicGroup {
     pub fn sync(&mut self, step: &mut Step<'_>, id: RequestId, request: SyncGroupRequest) {

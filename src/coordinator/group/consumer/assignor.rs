@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use kafka_protocol::protocol::StrBytes;
 
-use super::member::Partition;
+use crate::group::record::member::Partition;
 use klamm_base::ids::TopicId;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

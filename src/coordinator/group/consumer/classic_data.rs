@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use bytes::{BufMut, Bytes};
 use kafka_protocol::protocol::StrBytes;
 
-use super::member::Partition;
+use crate::group::record::member::Partition;
 use crate::wire::{Reader, put_string};
 use klamm_base::ids::TopicId;
 use klamm_base::metadata::MetadataImage;

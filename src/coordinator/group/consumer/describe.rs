@@ -10,9 +10,8 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::assignor::Assignor;
 use super::group::ConsumerGroup;
-use super::member::{Member, Partition, by_topic};
+use crate::group::record::member::{Member, Partition, by_topic};
 use crate::group::record::owned;
-use crate::group::shard::{Group, GroupShard};
 use klamm_base::ErrorCode;
 use klamm_base::metadata::MetadataImage;
 
@@ -30,28 +29,7 @@ pub fn describe_error(group: &StrBytes, error: ErrorCode) -> DescribedGroup {
         .with_error_code(error.code())
 }
 
-impl GroupShard {
-    pub(in crate::group) fn describe_consumer_groups(
-        &self,
-        asked: &Description,
-    ) -> Vec<DescribedGroup> {
-        let groups = asked.groups.iter();
-        let described = groups.map(|id| match self.groups.get(id) {
-            Some(Group::Consumer(group)) => describe(group, &asked.metadata),
-            other => {
-                let reason = match other {
-                    Some(_) => format!("Group {id} is not a consumer group."),
-                    None => format!("Group {id} not found."),
-                };
-                describe_error(id, ErrorCode::GroupIdNotFound)
-                    .with_error_message(Some(StrBytes::from_string(reason)))
-            }
-        });
-        described.collect()
-    }
-}
-
-fn describe(group: &ConsumerGroup, metadata: &MetadataImage) -> DescribedGroup {
+pub fn describe(group: &ConsumerGroup, metadata: &MetadataImage) -> DescribedGroup {
     let members = group.members().map(|(id, member)| {
         let target = group.target(id).into_iter().flatten();
         describe_member(id, member, metadata).with_target_assignment(assignment(target, metadata))

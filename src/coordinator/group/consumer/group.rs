@@ -8,9 +8,9 @@ use bytes::Bytes;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::protocol::StrBytes;
 
-use super::member::{AWAY, Current, Member, Partition};
-use super::record::{ConsumerRecord, Fact, GroupEpoch, ResolvedRegex};
 use crate::group::record::Record;
+use crate::group::record::consumer::{ConsumerRecord, Fact, GroupEpoch, ResolvedRegex};
+use crate::group::record::member::{AWAY, Current, Member, Partition};
 use klamm_base::ids::{Offset, TimestampMs};
 
 /// The type of these groups, and their protocol type.
@@ -45,15 +45,15 @@ pub struct ConsumerGroup {
     pub(super) assigned_at: TimestampMs,
     pub(super) members: BTreeMap<StrBytes, Member>,
     /// Member ids by instance id.
-    pub(super) instances: BTreeMap<StrBytes, StrBytes>,
+    pub(in crate::group) instances: BTreeMap<StrBytes, StrBytes>,
     /// What each member should have at the assignment epoch.
     pub(super) targets: BTreeMap<StrBytes, BTreeSet<Partition>>,
     pub(super) regexes: BTreeMap<StrBytes, ResolvedRegex>,
     owners: BTreeMap<Partition, StrBytes>,
     /// Offset of the metadata with which the subscriptions were last compared. Lost with the shard.
-    pub(super) compared_with: Offset,
+    pub(in crate::group) compared_with: Offset,
     /// What SyncGroup returns to each classic member. Lost with the shard.
-    pub(super) joined: BTreeMap<StrBytes, Bytes>,
+    pub(in crate::group) joined: BTreeMap<StrBytes, Bytes>,
 }
 
 impl ConsumerGroup {

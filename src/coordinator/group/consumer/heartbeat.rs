@@ -11,34 +11,32 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use kafka_protocol::messages::consumer_group_heartbeat_response::{
+    Assignment, TopicPartitions as Assigned,
+};
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use super::assignor::{Assignor, Subscriber, prefer_own_racks};
 use super::group::ConsumerGroup;
-use super::member::{
-    AWAY, ClassicMember, Current, Member, MemberState, Partition, Subscription, to_response,
-};
-use super::migration::upgrade;
-use super::reconcile::{Target, check_epoch, reconcile};
-use super::record::{Fact, ResolvedRegex, TargetEpoch};
 use super::subscriptions::{Topics, Visible, matching, names};
+use crate::group::client::Client;
 use crate::group::config::GroupConfig;
 use crate::group::pace::interval_ms;
+use crate::group::reconcile::{Target, check_epoch, reconcile};
+use crate::group::record::consumer::{Fact, ResolvedRegex, TargetEpoch};
+use crate::group::record::member::{
+    AWAY, ClassicMember, Current, Member, MemberState, Partition, Subscription,
+};
 use crate::group::record::{Record, owned};
-use crate::group::refusal::{refuse, too_large};
-use crate::group::request::Client;
-use crate::group::shard::{Group, GroupShard, fits};
-use crate::shard::{At, Effects, RequestId, Write};
-use klamm_base::ApiError;
-use klamm_base::ErrorCode;
+use crate::group::refusal::refuse;
+use crate::shard::At;
 use klamm_base::config::ConsumerGroupConfig;
 use klamm_base::ids::TimestampMs;
 use klamm_base::metadata::{MetadataImage, uuid64};
+use klamm_base::{ApiError, ErrorCode};
 
-/// The epoch with which a member leaves.
-pub const LEAVE: i32 = -1;
 /// Regular expressions are compared with new topics at most this often.
 const REGEX_INTERVAL_MS: i64 = 10_000;
 /// From this version on, clients choose their member ids (KIP-1082).
@@ -117,97 +115,17 @@ pub fn check(request: &ConsumerGroupHeartbeatRequest, version: i16) -> Result<()
 }
 
 /// The decision about a heartbeat.
-struct Beat {
-    response: ConsumerGroupHeartbeatResponse,
-    records: Vec<Record>,
-    member_id: StrBytes,
+pub struct Beat {
+    pub response: ConsumerGroupHeartbeatResponse,
+    pub records: Vec<Record>,
+    pub member_id: StrBytes,
     /// Milliseconds for the member to revoke partitions, if it must.
-    revocation: Option<i32>,
+    pub revocation: Option<i32>,
     /// The member that this one replaces.
-    replaced: Option<StrBytes>,
+    pub replaced: Option<StrBytes>,
 }
 
-impl GroupShard {
-    pub(in crate::group) fn consumer_heartbeat(
-        &mut self,
-        at: &At,
-        id: RequestId,
-        heartbeat: &Heartbeat,
-    ) -> Effects<Self> {
-        let request = &heartbeat.request;
-        let decided = match request.member_epoch {
-            LEAVE | AWAY => self.leave_consumer_group(request),
-            _ => self.beat(at, heartbeat),
-        };
-        match decided {
-            Ok((records, response)) => Effects {
-                write: Write::Records(records),
-                replies: vec![(id, response.into())],
-            },
-            Err(refusal) => Effects::reply(id, refused(refusal).into()),
-        }
-    }
-
-    pub(super) fn beat(
-        &mut self,
-        at: &At,
-        heartbeat: &Heartbeat,
-    ) -> Result<(Vec<Record>, ConsumerGroupHeartbeatResponse), ApiError> {
-        let request = &heartbeat.request;
-        let group_id = &request.group_id.0;
-        let joins = request.member_epoch == 0;
-        let mut records = Vec::new();
-        let new;
-        let group = match self.groups.get(group_id) {
-            Some(Group::Consumer(group)) => &**group,
-            Some(group @ Group::Classic(classic)) if joins && group.is_empty() => {
-                // The offsets of the group stay.
-                records.extend(classic.stored().map(|_| Record::group_tombstone(group_id)));
-                new = ConsumerGroup::new(owned(group_id));
-                &new
-            }
-            Some(Group::Classic(classic)) if joins => {
-                new = upgrade(classic, &self.config, at, &heartbeat.metadata, &mut records)?;
-                &new
-            }
-            Some(_) => {
-                let message = format!("Group {group_id} is not a consumer group.");
-                return refuse(ErrorCode::GroupIdNotFound, message);
-            }
-            None if joins => {
-                new = ConsumerGroup::new(owned(group_id));
-                &new
-            }
-            None => {
-                return refuse(
-                    ErrorCode::GroupIdNotFound,
-                    format!("Consumer group {group_id} not found."),
-                );
-            }
-        };
-        let beat = beat(group, &self.config, at, heartbeat)?;
-        if !beat
-            .records
-            .iter()
-            .all(|record| fits(at, [record].into_iter()))
-        {
-            return too_large();
-        }
-        records.extend(beat.records);
-        if let Some(replaced) = &beat.replaced {
-            self.forget_timers(group_id, replaced);
-        }
-        let session_ms = heartbeat.config.session_timeout_ms;
-        self.renew_timers(at, group_id, &beat.member_id, session_ms, beat.revocation);
-        if let Some(Group::Consumer(group)) = self.groups.get_mut(group_id) {
-            group.compared_with = heartbeat.metadata.offset();
-        }
-        self.schedule_expiry_check(at);
-        Ok((records, beat.response))
-    }
-}
-
-fn beat(
+pub fn beat(
     group: &ConsumerGroup,
     config: &GroupConfig,
     at: &At,
@@ -601,4 +519,16 @@ fn assign(
         .map(|(member, target)| group.record(Fact::Target(member.id.clone(), Some(target.clone()))))
         .collect();
     (records, targets.swap_remove(0))
+}
+
+/// An assignment as heartbeats return it.
+fn to_response(assigned: &Owned) -> Assignment {
+    let topics = by_topic(assigned.keys())
+        .into_iter()
+        .map(|(topic, partitions)| {
+            Assigned::default()
+                .with_topic_id(topic)
+                .with_partitions(partitions)
+        });
+    Assignment::default().with_topic_partitions(topics.collect())
 }

@@ -4,28 +4,26 @@
 //! last one has left, it becomes a classic group again with its next JoinGroup. Members keep their ids
 //! and partitions, and the generation becomes the epoch.
 
-use std::collections::BTreeSet;
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
 use kafka_protocol::messages::JoinGroupRequest;
 use kafka_protocol::protocol::StrBytes;
 
 use super::classic_data::{read_assignment, read_subscription, write_assignment};
 use super::group::{CONSUMER, ConsumerGroup};
-use super::member::{
-    ClassicMember, ClassicProtocol, Current, MemberState, Owned, Subscription, by_topic,
-};
-use super::record::{Fact, GroupEpoch, TargetEpoch};
 use crate::group::classic::member::Protocol;
 use crate::group::classic::{ClassicGroup, State};
 use crate::group::config::GroupConfig;
-use crate::group::record::{GroupMetadataValue, MemberMetadata, Record, owned};
+use crate::group::record::classic::{GroupMetadataValue, MemberMetadata};
+use crate::group::record::consumer::{Fact, GroupEpoch, TargetEpoch};
+use crate::group::record::member::{
+    ClassicMember, ClassicProtocol, Current, MemberState, Owned, Subscription, by_topic,
+};
+use crate::group::record::{Record, fits, owned};
 use crate::group::refusal::refuse;
-use crate::group::shard::{Group, GroupShard, fits};
 use crate::shard::At;
-use klamm_base::ApiError;
-use klamm_base::ErrorCode;
 use klamm_base::metadata::MetadataImage;
+use klamm_base::{ApiError, ErrorCode};
 
 /// Writes the records that replace a classic group, and returns the result.
 pub fn upgrade(
@@ -143,10 +141,7 @@ pub fn classic_member(session_timeout_ms: i32, protocols: &[Protocol]) -> Classi
 
 impl ConsumerGroup {
     /// The first protocol of a JoinGroup that all classic members support.
-    pub(super) fn common_protocol<'a>(
-        &self,
-        request: &'a JoinGroupRequest,
-    ) -> Option<&'a StrBytes> {
+    pub fn common_protocol<'a>(&self, request: &'a JoinGroupRequest) -> Option<&'a StrBytes> {
         let mut common: HashSet<&StrBytes> = request.protocols.iter().map(|it| &it.name).collect();
         for member in self
             .members
@@ -167,7 +162,7 @@ impl ConsumerGroup {
     }
 
     /// `None` if a member uses the new protocol.
-    fn as_classic(
+    pub fn as_classic(
         &self,
         at: &At,
         request: &JoinGroupRequest,
@@ -201,41 +196,5 @@ impl ConsumerGroup {
             state_timestamp: at.wall_ms,
             members: members.collect::<Option<_>>()?,
         })
-    }
-}
-
-impl GroupShard {
-    /// Makes a consumer group a classic one if it has only classic members, and one of them joins
-    /// again. Returns the records of that change.
-    pub(in crate::group) fn downgrade(
-        &mut self,
-        at: &At,
-        request: &JoinGroupRequest,
-        metadata: &MetadataImage,
-    ) -> Option<Vec<Record>> {
-        let Some(Group::Consumer(group)) = self.groups.get(&request.group_id.0) else {
-            return None;
-        };
-        if !self.config.downgrades || group.members.len() > self.config.max_size {
-            return None;
-        }
-        let value = Box::new(group.as_classic(at, request, metadata)?);
-        let mut records = group.tombstones();
-        records.push(Record::GroupMetadata {
-            group: group.id.clone(),
-            value: Some(value.clone()),
-        });
-        if !fits(at, records.iter()) {
-            return None;
-        }
-        let mut classic = ClassicGroup::new(group.id.clone(), None);
-        classic.set_stored(value);
-        classic.restore();
-        for member in classic.members() {
-            self.renew_timers(at, &classic.id, &member.id, member.session_timeout_ms, None);
-        }
-        self.groups
-            .insert(classic.id.clone(), Group::Classic(classic.into()));
-        Some(records)
     }
 }

@@ -4,7 +4,7 @@
 //! ```text
 //! ConsumerGroupHeartbeat → subscription changed, or its topics → group epoch + 1
 //!                        → group epoch > assignment epoch      → target assignment of all members ([`assignor`])
-//!                        → member behind its target            → revoke, wait until others have released, get ([`reconcile`])
+//!                        → member behind its target            → revoke, wait until others have released, get (`reconcile`)
 //! ```
 //!
 //! Every decision is a list of records; replaying them is the only way to change a group. Invariants:
@@ -14,15 +14,12 @@
 
 pub mod assignor;
 pub mod classic_data;
-mod classic_members;
+pub mod classic_members;
 pub mod describe;
 pub mod group;
 pub mod heartbeat;
-mod leave;
-pub mod member;
-mod migration;
-pub mod reconcile;
-pub mod record;
+pub mod leave;
+pub mod migration;
 pub mod subscriptions;
 
 pub use group::ConsumerGroup;

@@ -8,8 +8,8 @@ use kafka_protocol::protocol::StrBytes;
 use twox_hash::XxHash3_128;
 
 use super::group::ConsumerGroup;
-use super::member::{Partition, Subscription};
-use super::record::ResolvedRegex;
+use crate::group::record::consumer::ResolvedRegex;
+use crate::group::record::member::{Partition, Subscription};
 use crate::group::record::owned;
 use klamm_base::ids::TopicId;
 use klamm_base::metadata::MetadataImage;

@@ -3,7 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use super::group::{ShareGroup, TargetAssignment};
+use super::group::ShareGroup;
+use crate::group::record::share::TargetAssignment;
 use klamm_protocol::fields::ByTopic;
 
 /// The targets of all members, in the order of their ids.

@@ -8,18 +8,18 @@ use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatRe
 use kafka_protocol::protocol::StrBytes;
 
 use super::assignor::assign;
-use super::group::{CurrentAssignment, MemberMetadata, Share, ShareGroup};
+use super::group::ShareGroup;
 use super::state_change::StateChange;
-use crate::group::consumer::heartbeat::LEAVE;
+use crate::group::client::Client;
 use crate::group::pace::interval_ms;
+use crate::group::record::member::LEAVE;
+use crate::group::record::share::{CurrentAssignment, MemberMetadata};
+use crate::group::record::stored::Fact;
 use crate::group::record::{Record, owned};
-use crate::group::refusal::{refuse, require, require_ids, too_large};
-use crate::group::request::Client;
-use crate::group::shard::GroupShard;
-use crate::group::stored::{Fact, fits};
+use crate::group::refusal::{require, require_ids, too_large};
+use crate::group::stored::fits;
 use crate::shard::At;
 use klamm_base::ApiError;
-use klamm_base::ErrorCode;
 use klamm_base::config::ShareGroupConfig;
 use klamm_base::metadata::MetadataImage;
 use klamm_protocol::fields::ByTopic;
@@ -54,50 +54,26 @@ pub fn check(request: &ShareGroupHeartbeatRequest) -> Result<(), ApiError> {
     require(request.member_epoch >= LEAVE, "MemberEpoch is invalid.")
 }
 
-impl GroupShard {
-    pub(in crate::group) fn share_heartbeat(
+impl ShareGroup {
+    /// Decides the heartbeat of a member that was admitted, or whose epoch was checked.
+    pub fn beat(
         &mut self,
         at: &At,
         records: &mut Vec<Record>,
+        id: &StrBytes,
         heartbeat: &ShareHeartbeat,
     ) -> Result<ShareBeat, ApiError> {
         let ShareHeartbeat {
             request, config, ..
         } = heartbeat;
-        let (group_id, id) = (&request.group_id.0, owned(&request.member_id));
-        let response = ShareGroupHeartbeatResponse::default().with_member_id(Some(id.clone()));
-        let max_size = self.config.share_max_size;
-        match request.member_epoch {
-            LEAVE => {
-                self.remove_member::<Share>(at, records, group_id, &id)?;
-                return Ok((response.with_member_epoch(LEAVE), None));
-            }
-            0 => self
-                .find_or_create::<Share>(at, records, group_id)?
-                .admit(&id, max_size)?,
-            epoch => {
-                let current = &self.find::<Share>(group_id)?.member(&id)?.current;
-                // The response with the new epoch may have been lost.
-                if ![current.member_epoch, current.previous_member_epoch].contains(&epoch) {
-                    let message = format!(
-                        "The member has epoch {}, not {epoch}. It must join again.",
-                        current.member_epoch
-                    );
-                    return refuse(ErrorCode::FencedMemberEpoch, message);
-                }
-            }
-        }
-        self.renew_timers(at, group_id, &id, config.session_timeout_ms, None);
-
-        let group = self.find::<Share>(group_id)?;
-        update_member(group, at, records, &id, heartbeat)?;
-        let change = group.follow_topics(at, records, &heartbeat.metadata)?;
-        if group.metadata.epoch > group.target.assignment_epoch {
-            let targets = assign(group);
-            group.set_targets(at, records, targets);
+        update_member(self, at, records, id, heartbeat)?;
+        let change = self.follow_topics(at, records, &heartbeat.metadata)?;
+        if self.metadata.epoch > self.target.assignment_epoch {
+            let targets = assign(self);
+            self.set_targets(at, records, targets);
         }
 
-        let (member, epoch) = (group.member(&id)?, group.target.assignment_epoch);
+        let (member, epoch) = (self.member(id)?, self.target.assignment_epoch);
         let is_news = request.member_epoch != epoch || request.subscribed_topic_names.is_some();
         let assignment = is_news.then(|| to_response(&member.target.topic_partitions));
         if member.current.member_epoch != epoch {
@@ -107,16 +83,17 @@ impl GroupShard {
                 state: 0,
                 assigned_partitions: member.target.topic_partitions.clone(),
             };
-            group.write(records, Fact::Current(id, Some(current)));
+            self.write(records, Fact::Current(id.clone(), Some(current)));
         }
-        let age = at.wall_ms - group.target.assignment_timestamp;
+        let age = at.wall_ms - self.target.assignment_timestamp;
         let interval = interval_ms(
             config.heartbeat_interval_ms,
-            group.live.complete_at.is_none(),
+            self.live.complete_at.is_none(),
             age,
         );
         Ok((
-            response
+            ShareGroupHeartbeatResponse::default()
+                .with_member_id(Some(id.clone()))
                 .with_member_epoch(epoch)
                 .with_heartbeat_interval_ms(interval)
                 .with_assignment(assignment),

@@ -9,20 +9,20 @@ use std::time::Duration;
 
 use kafka_protocol::protocol::StrBytes;
 
-use super::group::{Live, NamedPartitions, NamedTopic, Share, ShareGroup, TopicsWithState};
+use super::group::{Live, ShareGroup};
 use super::topics::start_offset;
-use crate::group::consumer::member::{Partition, by_topic};
+use crate::group::record::member::{Partition, by_topic};
+use crate::group::record::share::{NamedPartitions, NamedTopic, TopicsWithState};
+use crate::group::record::stored::Fact;
 use crate::group::record::{Record, owned};
 use crate::group::refusal::{refuse, too_large};
-use crate::group::shard::GroupShard;
-use crate::group::stored::{Fact, fits};
+use crate::group::stored::fits;
 use crate::shard::At;
 use crate::share_state::shard::NO_START;
-use klamm_base::ApiError;
-use klamm_base::ErrorCode;
 use klamm_base::ids::{Offset, TopicId};
 use klamm_base::metadata::MetadataImage;
 use klamm_base::time::Mono;
+use klamm_base::{ApiError, ErrorCode};
 use klamm_protocol::fields::Field;
 
 /// Longest time for a change. The group waits twice as long for its result.
@@ -164,33 +164,27 @@ impl ShareGroup {
             deadline: self.live.busy_until,
         })
     }
-}
 
-impl GroupShard {
-    pub(in crate::group) fn change_share_offsets(
+    /// Begins a change that an operator has requested.
+    pub fn change_offsets(
         &mut self,
         at: &At,
         records: &mut Vec<Record>,
-        id: &StrBytes,
         change: OffsetChange,
         metadata: &MetadataImage,
     ) -> Result<StateChange, ApiError> {
-        let group = match change {
-            OffsetChange::Set(_) => self.find_or_create::<Share>(at, records, id)?,
-            OffsetChange::Delete(_) => self.find::<Share>(id)?,
-        };
-        if !group.members.is_empty() {
+        if !self.members.is_empty() {
             return refuse(
                 ErrorCode::NonEmptyGroup,
-                format!("Group {id} has members. Stop them first."),
+                format!("Group {} has members. Stop them first.", self.id),
             );
         }
-        if at.now < group.live.busy_until {
+        if at.now < self.live.busy_until {
             return Err(ErrorCode::CoordinatorLoadInProgress.into());
         }
         // The new epoch fences the leaders that still have the old state.
-        group.raise_epoch(records, |_| {});
-        let mut topics = group.topics.clone();
+        self.raise_epoch(records, |_| {});
+        let mut topics = self.topics.clone();
         let offsets = match change {
             OffsetChange::Set(offsets) => offsets,
             OffsetChange::Delete(ids) => {
@@ -214,29 +208,29 @@ impl GroupShard {
                 BTreeMap::new()
             }
         };
-        group.begin(at, records, metadata, topics, offsets)
+        self.begin(at, records, metadata, topics, offsets)
     }
 
-    pub(in crate::group) fn end_state_change(
+    /// Stores the result of a change.
+    pub fn end_change(
         &mut self,
         records: &mut Vec<Record>,
         change: &StateChange,
         is_done: bool,
     ) -> Result<(), ApiError> {
-        let group = self.find::<Share>(&change.group)?;
-        if group.live.busy_until != change.deadline {
+        if self.live.busy_until != change.deadline {
             return Err(ErrorCode::CoordinatorLoadInProgress.into());
         }
-        group.live = Live::default();
+        self.live = Live::default();
         if is_done {
-            let mut initialized_topics = group.topics.initialized_topics.clone();
-            let new = &group.topics.initializing_topics;
+            let mut initialized_topics = self.topics.initialized_topics.clone();
+            let new = &self.topics.initializing_topics;
             add(&mut initialized_topics, new.iter().cloned());
             let arrived: BTreeSet<_> = new.iter().map(|it| &it.topic_name).collect();
-            let mut awaited_topics = group.topics.awaited_topics.clone();
+            let mut awaited_topics = self.topics.awaited_topics.clone();
             awaited_topics.retain(|name| !arrived.contains(name));
             let metadata_hash = crc32c::crc32c(&initialized_topics.encoded()).into();
-            group.write(
+            self.write(
                 records,
                 Fact::Topics(Some(TopicsWithState {
                     initialized_topics,
@@ -244,7 +238,7 @@ impl GroupShard {
                     ..TopicsWithState::default()
                 })),
             );
-            group.raise_epoch(records, |group| group.metadata_hash = metadata_hash);
+            self.raise_epoch(records, |group| group.metadata_hash = metadata_hash);
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::protocol::StrBytes;
 
-use super::group::{NamedPartitions, TopicsWithState};
+use crate::group::record::share::{NamedPartitions, TopicsWithState};
 use crate::share_state::shard::NO_START;
 use klamm_base::ids::Offset;
 use klamm_base::metadata::{MetadataImage, TopicImage};

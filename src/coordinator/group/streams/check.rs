@@ -6,11 +6,10 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::progress::REPORTED_SINCE;
 use super::topology::{inputs, topics, with_repartition_topics};
-use crate::group::consumer::heartbeat::LEAVE;
+use crate::group::record::member::LEAVE;
 use crate::group::refusal::{refuse, require, require_ids};
-use klamm_base::ErrorCode;
 use klamm_base::topic_name::validate_topic_name;
-use klamm_base::{ApiError, coordinator_topics};
+use klamm_base::{ApiError, ErrorCode, coordinator_topics};
 use klamm_protocol::streams::{StreamsGroupHeartbeatRequest, Topology};
 
 /// Limits for the work that a topology causes.

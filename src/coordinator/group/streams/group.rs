@@ -1,33 +1,22 @@
-//! A streams group and its records, byte for byte as Kafka writes them. Pure.
+//! The state of a streams group. Pure.
 
 use std::collections::BTreeMap;
 
 use kafka_protocol::protocol::StrBytes;
 
 use super::progress::Progress;
-use super::tasks::CurrentAssignment;
 use super::topology::{Configured, inputs};
 use crate::group::record::Record;
-use crate::group::shard::Group;
-use crate::group::stored::{Kind, StoredGroup, StoredRecord};
+use crate::group::record::stored::StoredRecord;
+use crate::group::record::streams::{GroupMetadata, Streams};
+use crate::group::stored::{Kind, StoredGroup};
 use klamm_base::ids::Offset;
 use klamm_base::time::Mono;
-use klamm_protocol::fields::fields;
-use klamm_protocol::streams::{Assignment, Endpoint, KeyValue, Topology};
-
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Streams;
 
 pub type StreamsGroup = StoredGroup<Streams>;
 
 impl Kind for Streams {
     const NAME: &'static str = "streams";
-    const TYPES: [i16; 6] = [17, 23, 20, 19, 21, 22];
-    type Group = GroupMetadata;
-    type Topics = Topology;
-    type Member = MemberMetadata;
-    type Target = Assignment;
-    type Current = CurrentAssignment;
     type Live = Live;
 
     fn epoch(group: &mut GroupMetadata) -> &mut i32 {
@@ -36,39 +25,6 @@ impl Kind for Streams {
 
     fn record(record: StoredRecord<Self>) -> Record {
         Record::Streams(Box::new(record))
-    }
-
-    fn wrap(group: StreamsGroup) -> Group {
-        Group::Streams(Box::new(group))
-    }
-
-    fn of(group: &mut Group) -> Option<&mut StreamsGroup> {
-        match group {
-            Group::Streams(group) => Some(group),
-            _ => None,
-        }
-    }
-}
-
-fields! {
-    GroupMetadata {
-        epoch: i32,
-        metadata_hash: i64,
-        /// −1 while topics are missing or wrong.
-        [tag 0] validated_topology_epoch: i32 = -1,
-        [tag 1] last_assignment_configs: Option<Vec<KeyValue>>,
-    }
-
-    MemberMetadata {
-        instance_id: Option<StrBytes>,
-        rack_id: Option<StrBytes>,
-        client_id: StrBytes,
-        client_host: StrBytes,
-        rebalance_timeout_ms: i32,
-        topology_epoch: i32,
-        process_id: StrBytes,
-        user_endpoint: Option<Endpoint>,
-        client_tags: Vec<KeyValue>,
     }
 }
 

@@ -6,20 +6,19 @@ use std::sync::Arc;
 use kafka_protocol::protocol::StrBytes;
 
 use super::assignor::assign;
-use super::group::{GroupMetadata, Live, MemberMetadata, Streams, StreamsGroup};
+use super::group::{Live, StreamsGroup};
 use super::progress::REPORTED_SINCE;
 use super::reconcile::{next_step, reported};
-use super::tasks::{CurrentAssignment, OwnedTasks, Task, assignment, ids};
+use super::tasks::{Task, assignment, ids};
 use super::topology::{Configured, MISSING_SOURCE_TOPICS, inputs, status};
-use crate::group::consumer::heartbeat::LEAVE;
-use crate::group::consumer::member::{Current, MemberState};
-use crate::group::consumer::reconcile::check_epoch;
+use crate::group::client::Client;
 use crate::group::pace::interval_ms;
-use crate::group::record::{Record, owned};
+use crate::group::record::Record;
+use crate::group::record::member::{Current, MemberState};
+use crate::group::record::stored::Fact;
+use crate::group::record::streams::{CurrentAssignment, GroupMetadata, MemberMetadata, OwnedTasks};
 use crate::group::refusal::{require, too_large};
-use crate::group::request::Client;
-use crate::group::shard::{Group, GroupShard};
-use crate::group::stored::{Fact, fits};
+use crate::group::stored::fits;
 use crate::shard::At;
 use klamm_base::ApiError;
 use klamm_base::config::StreamsGroupConfig;
@@ -48,67 +47,69 @@ pub struct StreamsHeartbeat {
 /// The response, and the internal topics that the handler must create.
 pub type StreamsBeat = (StreamsGroupHeartbeatResponse, Vec<TopicInfo>);
 
-impl GroupShard {
-    pub(in crate::group) fn streams_heartbeat(
+impl StreamsGroup {
+    /// Takes the topology of a member that joins an empty group, or compares it with the group's.
+    pub fn accept_topology(
         &mut self,
         at: &At,
         records: &mut Vec<Record>,
+        topology: &Topology,
+        config: &StreamsGroupConfig,
+    ) -> Result<(), ApiError> {
+        let mut topology = topology.detached();
+        topology
+            .subtopologies
+            .sort_by(|a, b| a.subtopology_id.cmp(&b.subtopology_id));
+        if !self.members.is_empty() {
+            return require(
+                topology == self.topics || topology.epoch < self.topics.epoch,
+                "The group has another topology. Stop all its members to change it.",
+            );
+        }
+        self.live = Live {
+            assign_from: at.now + millis(config.initial_rebalance_delay_ms),
+            ..Live::default()
+        };
+        self.write(records, Fact::Topics(Some(topology)));
+        Ok(())
+    }
+
+    /// Decides the heartbeat of a member that was admitted, or whose epoch was checked. Also returns
+    /// the milliseconds for the member to revoke tasks, if it must.
+    pub fn beat(
+        &mut self,
+        at: &At,
+        records: &mut Vec<Record>,
+        id: &StrBytes,
         heartbeat: &StreamsHeartbeat,
-    ) -> Result<StreamsBeat, ApiError> {
+    ) -> Result<(StreamsBeat, Option<i32>), ApiError> {
         let StreamsHeartbeat {
             request, config, ..
         } = heartbeat;
-        let (group_id, id) = (&request.group_id, owned(&request.member_id));
-        match &request.topology {
-            Some(topology) => self.join_streams(at, records, heartbeat, topology)?,
-            None => {
-                let member = self.find::<Streams>(group_id)?.member(&id)?;
-                if request.member_epoch != LEAVE {
-                    let current = member.current.read();
-                    let reported = reported(request, &current);
-                    check_epoch(&current, request.member_epoch, reported.as_ref())?;
-                }
-            }
-        }
-        let group = self.find::<Streams>(group_id)?;
-        if request.shutdown_application {
-            group.live.shutdown_by.get_or_insert_with(|| id.clone());
-        }
-        if request.member_epoch == LEAVE {
-            self.remove_member::<Streams>(at, records, group_id, &id)?;
-            let response = StreamsGroupHeartbeatResponse {
-                member_id: id,
-                member_epoch: LEAVE,
-                ..Default::default()
-            };
-            return Ok((response, Vec::new()));
-        }
-
-        let is_changed = group.update_member(at, records, &id, heartbeat)?;
-        group.configure(&heartbeat.metadata);
-        let is_warmed_up = group.update_progress(at, &id, heartbeat);
-        group.update_epoch(records, heartbeat, is_changed || is_warmed_up);
-        if group.metadata.epoch > group.target.assignment_epoch && at.now >= group.live.assign_from
-        {
-            let (progress, members) = (&mut group.live.progress, &group.members);
+        let is_changed = self.update_member(at, records, id, heartbeat)?;
+        self.configure(&heartbeat.metadata);
+        let is_warmed_up = self.update_progress(at, id, heartbeat);
+        self.update_epoch(records, heartbeat, is_changed || is_warmed_up);
+        if self.metadata.epoch > self.target.assignment_epoch && at.now >= self.live.assign_from {
+            let (progress, members) = (&mut self.live.progress, &self.members);
             progress.retain(|id, _| members.contains_key(id));
-            let targets = assign(group, config, at.now);
-            group.set_targets(at, records, targets);
+            let targets = assign(self, config, at.now);
+            self.set_targets(at, records, targets);
         }
-        let before = group.member(&id)?.current.read();
+        let before = self.member(id)?.current.read();
         let reported = reported(request, &before);
-        let next = next_step(group, &id, &before, reported.as_ref())?;
-        if let Some(progress) = group.live.progress.get_mut(&id) {
+        let next = next_step(self, id, &before, reported.as_ref())?;
+        if let Some(progress) = self.live.progress.get_mut(id) {
             progress.assigned(next.assigned.keys(), at.now);
         }
         if next != before {
-            group.write(
+            self.write(
                 records,
                 Fact::Current(id.clone(), Some(CurrentAssignment::of(&next))),
             );
         }
 
-        let mut response = group.respond(at, &id, &next, heartbeat);
+        let mut response = self.respond(at, id, &next, heartbeat);
         // A member reports its tasks again after it has lost a response.
         if reported.is_some() || !next.assigned.keys().eq(before.assigned.keys()) {
             let all = assignment(next.assigned.keys());
@@ -116,56 +117,12 @@ impl GroupShard {
             response.standby_tasks = Some(all.standby_tasks);
             response.warmup_tasks = Some(all.warmup_tasks);
         }
-        let missing = group.live.configured.missing.clone();
+        let missing = self.live.configured.missing.clone();
         let revocation =
-            (!next.revoking.is_empty()).then_some(group.member(&id)?.metadata.rebalance_timeout_ms);
-        self.renew_timers(at, group_id, &id, config.session_timeout_ms, revocation);
-        Ok((response, missing))
+            (!next.revoking.is_empty()).then_some(self.member(id)?.metadata.rebalance_timeout_ms);
+        Ok(((response, missing), revocation))
     }
 
-    /// Prepares the group for a member that joins.
-    fn join_streams(
-        &mut self,
-        at: &At,
-        records: &mut Vec<Record>,
-        heartbeat: &StreamsHeartbeat,
-        topology: &Topology,
-    ) -> Result<(), ApiError> {
-        let group_id = &heartbeat.request.group_id;
-        if !fits(at, topology) {
-            return too_large();
-        }
-        if let Some(group @ Group::Classic(_)) = self.groups.get(group_id)
-            && group.is_empty()
-        {
-            // Its offsets stay.
-            records.extend(group.tombstones(group_id));
-            self.groups.remove(group_id);
-        }
-        self.schedule_expiry_check(at);
-        let max_size = self.config.streams_max_size;
-        let group = self.find_or_create::<Streams>(at, records, group_id)?;
-        group.admit(&heartbeat.request.member_id, max_size)?;
-        let mut topology = topology.detached();
-        topology
-            .subtopologies
-            .sort_by(|a, b| a.subtopology_id.cmp(&b.subtopology_id));
-        if !group.members.is_empty() {
-            return require(
-                topology == group.topics || topology.epoch < group.topics.epoch,
-                "The group has another topology. Stop all its members to change it.",
-            );
-        }
-        group.live = Live {
-            assign_from: at.now + millis(heartbeat.config.initial_rebalance_delay_ms),
-            ..Live::default()
-        };
-        group.write(records, Fact::Topics(Some(topology)));
-        Ok(())
-    }
-}
-
-impl StreamsGroup {
     /// Returns whether the member is new or different.
     fn update_member(
         &mut self,

@@ -11,7 +11,7 @@ pub mod tasks;
 pub mod progress;
 pub mod group;
 mod assignor;
-mod reconcile;
+pub mod reconcile;
 pub mod check;
 pub mod heartbeat;
 pub mod describe;

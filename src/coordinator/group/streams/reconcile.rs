@@ -10,10 +10,9 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::group::StreamsGroup;
 use super::tasks::{Role, Task, tasks};
-use crate::group::consumer::member::Current;
-use crate::group::consumer::reconcile::{Target, reconcile};
-use klamm_base::ApiError;
-use klamm_base::ErrorCode;
+use crate::group::reconcile::{Target, reconcile};
+use crate::group::record::member::Current;
+use klamm_base::{ApiError, ErrorCode};
 use klamm_protocol::streams::{Assignment, StreamsGroupHeartbeatRequest};
 
 /// The tasks that a member says it has, if it says so. A task whose role has changed counts in its new

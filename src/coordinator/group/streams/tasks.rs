@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use kafka_protocol::protocol::StrBytes;
 
-use crate::group::consumer::member::{Current, MemberState, Owned};
-use klamm_protocol::fields::fields;
+use crate::group::record::member::{Current, MemberState, Owned};
+use crate::group::record::streams::{CurrentAssignment, OwnedTasks};
 use klamm_protocol::streams::{Assignment, TaskIds};
 
 /// A subtopology and a partition number.
@@ -24,27 +24,6 @@ impl Role {
 }
 
 pub type Task = (Role, TaskId);
-
-fields! {
-    CurrentAssignment {
-        member_epoch: i32,
-        previous_member_epoch: i32,
-        state: i8,
-        active_tasks: Vec<OwnedTasks>,
-        standby_tasks: Vec<OwnedTasks>,
-        warmup_tasks: Vec<OwnedTasks>,
-        active_tasks_pending_revocation: Vec<OwnedTasks>,
-        standby_tasks_pending_revocation: Vec<OwnedTasks>,
-        warmup_tasks_pending_revocation: Vec<OwnedTasks>,
-    }
-
-    OwnedTasks {
-        subtopology_id: StrBytes,
-        partitions: Vec<i32>,
-        /// When the member got each active task.
-        [tag 0] assignment_epochs: Option<Vec<i32>>,
-    }
-}
 
 pub fn ids(lists: &[TaskIds]) -> impl Iterator<Item = TaskId> {
     lists.iter().flat_map(|list| {

@@ -17,16 +17,18 @@ use uuid::Uuid;
 
 use super::text;
 use super::world::World;
+use crate::group::client::Client;
 use crate::group::config::GroupConfig;
 use crate::group::consumer::ConsumerGroup;
 use crate::group::consumer::classic_data::{read_assignment, write_assignment};
-use crate::group::consumer::heartbeat::{Heartbeat, LEAVE};
-use crate::group::consumer::member::{AWAY, Partition, by_topic};
-use crate::group::consumer::record::{ConsumerRecord, Fact, ResolvedRegex};
+use crate::group::consumer::heartbeat::Heartbeat;
 use crate::group::consumer::subscriptions::Visible;
 use crate::group::record::Record;
-use crate::group::request::{Client, GroupRequest};
-use crate::group::shard::Group;
+use crate::group::record::consumer::{ConsumerRecord, Fact, ResolvedRegex};
+use crate::group::record::member::LEAVE;
+use crate::group::record::member::{AWAY, Partition, by_topic};
+use crate::group::request::GroupRequest;
+use crate::group::shard::group::Group;
 use klamm_base::ErrorCode;
 use klamm_base::config::{ConsumerGroupConfig, Overrides, Settings};
 

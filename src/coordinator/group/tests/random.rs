@@ -8,7 +8,7 @@ use proptest::sample::select;
 
 use super::world::World;
 use crate::group::config::GroupConfig;
-use crate::group::shard::Group;
+use crate::group::shard::group::Group;
 use crate::group::tests::text;
 use crate::shard::Shard;
 

@@ -14,14 +14,15 @@ use uuid::Uuid;
 
 use super::text;
 use crate::group::config::GroupConfig;
-use crate::group::consumer::member::{Current, MemberState, Subscription};
-use crate::group::consumer::record::{
+use crate::group::record::consumer::{
     ConsumerRecord, Fact, GroupEpoch, ResolvedRegex, TargetEpoch,
 };
+use crate::group::record::member::{Current, MemberState, Subscription};
 use crate::group::record::{
-    GroupMetadataValue, MemberMetadata, OffsetCommitKey, OffsetCommitValue, Record,
+    Record, classic::GroupMetadataValue, classic::MemberMetadata, offset::OffsetCommitKey,
+    offset::OffsetCommitValue,
 };
-use crate::group::shard::{Group, GroupShard};
+use crate::group::shard::{GroupShard, group::Group};
 use crate::loader::load;
 use crate::memory_log::MemoryLog;
 use crate::shard::{At, Position, Shard, Undecodable};

@@ -19,9 +19,10 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use super::{subscription, text};
+use crate::group::client::Client;
 use crate::group::config::GroupConfig;
 use crate::group::coordinator::GroupCoordinator;
-use crate::group::request::{Client, DeletedTopic};
+use crate::group::request::DeletedTopic;
 use crate::memory_log::MemoryLog;
 use crate::shard::{EndOfTransaction, Producer, TransactionResult};
 use klamm_base::ErrorCode;

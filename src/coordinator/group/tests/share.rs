@@ -8,9 +8,10 @@ use kafka_protocol::messages::ShareGroupHeartbeatRequest;
 
 use super::text;
 use super::world::World;
+use crate::group::client::Client;
 use crate::group::config::GroupConfig;
-use crate::group::consumer::member::Partition;
-use crate::group::request::{Client, GroupRequest};
+use crate::group::record::member::Partition;
+use crate::group::request::GroupRequest;
 use crate::group::share::heartbeat::{ShareBeat, ShareHeartbeat};
 use crate::group::share::state_change::{OffsetChange, StateChange};
 use klamm_base::ApiError;

@@ -25,8 +25,9 @@ use uuid::Uuid;
 
 use super::world::World;
 use super::{subscription, text};
-use crate::group::describe::GroupFilter;
-use crate::group::request::{Client, DeletedTopic, GroupRequest, Joining};
+use crate::group::client::Client;
+use crate::group::request::GroupFilter;
+use crate::group::request::{DeletedTopic, GroupRequest, Joining};
 use crate::shard::{EndOfTransaction, Producer, TransactionResult};
 
 impl World {

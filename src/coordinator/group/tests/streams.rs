@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use super::text;
 use super::world::World;
+use crate::group::client::Client;
 use crate::group::config::GroupConfig;
-use crate::group::request::{Client, GroupRequest};
-use crate::group::shard::Group;
+use crate::group::request::GroupRequest;
+use crate::group::shard::group::Group;
 use crate::group::streams::heartbeat::{StreamsBeat, StreamsHeartbeat};
 use crate::group::streams::tasks::{Role, Task, TaskId, assignment, tasks};
 use crate::group::streams::topology::Configured;

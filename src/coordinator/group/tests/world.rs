@@ -13,7 +13,7 @@ use crate::group::classic::State;
 use crate::group::config::GroupConfig;
 use crate::group::record::Record;
 use crate::group::request::{GroupRequest, GroupResponse};
-use crate::group::shard::{Group, GroupShard};
+use crate::group::shard::{GroupShard, group::Group};
 use crate::shard::{
     At, Effects, EndOfTransaction, Position, RequestId, Shard, TransactionResult, Write,
 };

@@ -3,10 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use super::member::{Current, MemberState, Owned};
+use super::record::member::{Current, MemberState, Owned};
 use crate::group::refusal::refuse;
-use klamm_base::ApiError;
-use klamm_base::ErrorCode;
+use klamm_base::{ApiError, ErrorCode};
 
 /// The target assignment of a member.
 #[derive(Clone, Copy)]
@@ -116,7 +115,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::group::consumer::member::Partition;
+    use crate::group::record::member::Partition;
 
     fn partitions(numbers: &[i32]) -> BTreeSet<Partition> {
         numbers.iter().map(|n| (Uuid::from_u128(1), *n)).collect()

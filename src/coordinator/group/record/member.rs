@@ -1,11 +1,9 @@
-//! A member of a consumer group, as its records say. Pure.
+//! A member of a consumer group, as its records say. Share groups and streams groups use the same
+//! epochs and states. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use kafka_protocol::messages::consumer_group_heartbeat_response::{
-    Assignment, TopicPartitions as Assigned,
-};
 use kafka_protocol::protocol::StrBytes;
 
 use klamm_base::ids::TopicId;
@@ -18,6 +16,8 @@ pub type Owned<P = Partition> = BTreeMap<P, i32>;
 
 /// The epoch of a member that has no assignment record.
 pub const NO_EPOCH: i32 = -1;
+/// The epoch with which a member leaves.
+pub const LEAVE: i32 = -1;
 /// The epoch of a static member that has left for a while.
 pub const AWAY: i32 = -2;
 
@@ -145,16 +145,4 @@ pub fn by_topic<'a>(
         topics.entry(*topic).or_default().push(*partition);
     }
     topics
-}
-
-/// An assignment as heartbeats return it.
-pub fn to_response(assigned: &Owned) -> Assignment {
-    let topics = by_topic(assigned.keys())
-        .into_iter()
-        .map(|(topic, partitions)| {
-            Assigned::default()
-                .with_topic_id(topic)
-                .with_partitions(partitions)
-        });
-    Assignment::default().with_topic_partitions(topics.collect())
 }

@@ -11,10 +11,10 @@ use kafka_protocol::messages::offset_fetch_response::{
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
+use super::GroupShard;
+use super::group::Group;
+use crate::group::offsets::Committed;
 use klamm_base::ErrorCode;
-
-use super::offsets::Committed;
-use super::shard::{Group, GroupShard};
 
 /// The result for a partition without a committed offset.
 pub fn no_offset(partition: i32, error: Option<ErrorCode>) -> OffsetFetchResponsePartitions {

@@ -16,14 +16,15 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::streams::tasks::Role;
+use super::GroupShard;
+use super::group::Group;
+use crate::group::classic::{ClassicGroup, State};
+use crate::group::record::offset::{OffsetCommitKey, OffsetCommitValue};
+use crate::group::record::{Record, STRING_MAX, fits, owned};
+use crate::group::streams::tasks::Role;
 use crate::shard::{At, Effects, Producer, RequestId, Write};
 use klamm_base::ErrorCode;
 use klamm_base::ids::{NO_TIMESTAMP, TopicId};
-
-use super::classic::{ClassicGroup, State};
-use super::record::{OffsetCommitKey, OffsetCommitValue, Record, STRING_MAX, owned};
-use super::shard::{Group, GroupShard, fits};
 use klamm_storage::producer_state::VerificationGuard;
 
 /// From this version on, an unknown group has its own error code. Earlier versions report an

@@ -1,51 +1,19 @@
 //! DescribeGroups, ListGroups, and group metrics. Pure.
 
-use std::collections::BTreeSet;
-
 use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::protocol::StrBytes;
 
+use super::GroupShard;
+use super::group::Group;
+use crate::group::classic::State;
+use crate::group::request::GroupFilter;
 use klamm_base::ErrorCode;
 use klamm_base::metrics::groups::{CommittedOffset, GroupGauges, GroupState, TopicOffsets};
-
-use super::classic::State;
-use super::shard::{Group, GroupShard};
 
 /// From this version on, an unknown group is an error with a message (KIP-1043). Earlier versions
 /// report the state "Dead".
 const GROUP_ID_NOT_FOUND_SINCE: i16 = 6;
-
-/// Filters groups by state and type. An empty list matches all.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GroupFilter {
-    /// Both in lower case.
-    states: BTreeSet<String>,
-    types: BTreeSet<String>,
-}
-
-impl GroupFilter {
-    /// Names are compared without case; unknown names match nothing.
-    pub fn of(states: &[StrBytes], types: &[StrBytes]) -> Self {
-        let plain = |names: &[StrBytes]| {
-            names
-                .iter()
-                .map(|it| it.trim().to_ascii_lowercase())
-                .collect()
-        };
-        Self {
-            states: plain(states),
-            types: plain(types),
-        }
-    }
-
-    fn admits(&self, group: &ListedGroup) -> bool {
-        let named = |filter: &BTreeSet<String>, name: &StrBytes| {
-            filter.is_empty() || filter.contains(&name.to_ascii_lowercase())
-        };
-        named(&self.states, &group.group_state) && named(&self.types, &group.group_type)
-    }
-}
 
 /// The response for a group that cannot be described.
 pub fn describe_error(group: &StrBytes, error: ErrorCode) -> DescribedGroup {

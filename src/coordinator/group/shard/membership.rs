@@ -6,10 +6,11 @@ use kafka_protocol::messages::{
     SyncGroupRequest, SyncGroupResponse,
 };
 
-use super::classic::join::Join;
-use super::classic::leave::left;
-use super::request::Joining;
-use super::shard::{Group, GroupShard, decide};
+use super::group::Group;
+use super::{GroupShard, decide};
+use crate::group::classic::join::Join;
+use crate::group::classic::leave::left;
+use crate::group::request::Joining;
 use crate::shard::{At, Effects, RequestId};
 use klamm_base::ErrorCode;
 
@@ -99,10 +100,10 @@ impl GroupShard {
         request: &HeartbeatRequest,
     ) -> Effects<Self> {
         let decided = self.with_classic(at, &request.group_id.0, |group, step| {
-            let response = group.heartbeat(step, request);
-            step.reply(id, response);
+            group.heartbeat(step, request)
         });
-        if let Some((effects, ())) = decided {
+        if let Some((mut effects, response)) = decided {
+            effects.replies.push((id, response.into()));
             return effects;
         }
         let must_join = self.hear_classic(
@@ -130,10 +131,10 @@ impl GroupShard {
         request: &LeaveGroupRequest,
     ) -> Effects<Self> {
         let decided = self.with_classic(at, &request.group_id.0, |group, step| {
-            let response = group.leave(step, request);
-            step.reply(id, response);
+            group.leave(step, request)
         });
-        if let Some((effects, ())) = decided {
+        if let Some((mut effects, response)) = decided {
+            effects.replies.push((id, response.into()));
             return effects;
         }
         decide(id, |records| {

@@ -15,15 +15,16 @@ use std::time::Duration;
 
 use kafka_protocol::protocol::StrBytes;
 
+use super::GroupShard;
+use super::group::Group;
+use crate::group::classic::State;
+use crate::group::config::GroupConfig;
+use crate::group::offsets::Committed;
+use crate::group::record::Record;
+use crate::group::request::GroupResponse;
+use crate::group::timer::Timer;
 use crate::shard::{At, Effects, RequestId, Write};
 use klamm_base::ids::{NO_TIMESTAMP, TimestampMs};
-
-use super::classic::State;
-use super::config::GroupConfig;
-use super::offsets::Committed;
-use super::record::Record;
-use super::request::GroupResponse;
-use super::shard::{Group, GroupShard, Timer};
 
 /// Prefixes of the groups in which `klamm share redrive` and `klamm topic copy` store their progress.
 /// Earlier releases committed it without a retention of its own (decision 0026).

@@ -1,18 +1,47 @@
 //! The groups and offsets of one partition of `__consumer_offsets`: dispatches requests and applies
-//! records. Pure.
+//! records. The other files each decide some requests, with the groups, offsets and timers of the
+//! shard. Pure.
 //!
 //! The last record of each group and all offsets are durable ([`GroupShard::durable`]). The rest
 //! (waiting requests, sessions, groups in a rebalance) is lost with the shard, and the members
 //! restore it. Invariant: durable state changes only by replay. Classic groups change their live
 //! state when they decide, and replay only stores the record.
 
+pub mod group;
+mod sessions;
+mod stored;
+mod membership;
+mod classic_members;
+mod consumer;
+mod share;
+mod streams;
+pub mod commit;
+pub mod fetch;
+mod delete;
+pub mod describe;
+mod expiry;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::protocol::StrBytes;
 
+use self::group::Group;
+use super::classic::ClassicGroup;
+use super::classic::step::{Reply, Step};
+use super::config::GroupConfig;
+use super::consumer::ConsumerGroup;
+use super::offsets::Offsets;
+use super::record::classic::GroupMetadataValue;
+use super::record::consumer::{ConsumerRecord, Fact};
+use super::record::share::Share;
+use super::record::streams::Streams;
+use super::record::{Record, owned};
+use super::request::{GroupRequest, GroupResponse};
+use super::share::group::ShareGroup;
+use super::streams::group::StreamsGroup;
+use super::timer::Timer;
 use crate::shard::{
     At, Effects, Position, RequestId, Shard, TransactionResult, Undecodable, Write,
 };
@@ -20,125 +49,20 @@ use crate::timers::Timers;
 use klamm_base::ids::ProducerId;
 use klamm_base::time::{ExpiryClock, Mono};
 
-use super::classic::ClassicGroup;
-use super::config::GroupConfig;
-use super::consumer::ConsumerGroup;
-use super::consumer::record::{ConsumerRecord, Fact};
-use super::offsets::Offsets;
-use super::record::{GroupMetadataValue, Record};
-use super::request::{GroupRequest, GroupResponse};
-use super::share::group::{Share, ShareGroup};
-use super::streams::group::{Streams, StreamsGroup};
-
-/// A group of any protocol.
-#[derive(Clone, Debug)]
-pub enum Group {
-    Classic(Box<ClassicGroup>),
-    /// A group of the consumer protocol (KIP-848).
-    Consumer(Box<ConsumerGroup>),
-    Share(Box<ShareGroup>),
-    Streams(Box<StreamsGroup>),
-}
-
-impl Group {
-    pub fn is_empty(&self) -> bool {
-        match self {
-            Group::Classic(group) => group.state() == super::classic::State::Empty,
-            Group::Consumer(group) => group.members().len() == 0,
-            Group::Share(group) => group.members.is_empty(),
-            Group::Streams(group) => group.members.is_empty(),
-        }
+/// The results of a decision about classic groups.
+fn finish(step: Step<'_>) -> Effects<GroupShard> {
+    let replies = step.replies.into_iter().map(|(id, reply)| match reply {
+        Reply::Join(response) => (id, response.into()),
+        Reply::Sync(response) => (id, response.into()),
+    });
+    Effects {
+        write: Write::Records(step.records),
+        replies: replies.collect(),
     }
-
-    /// Whether members subscribe to a topic.
-    pub fn is_subscribed_to(&self, topic: &StrBytes) -> bool {
-        match self {
-            Group::Classic(group) => group.is_subscribed_to(topic),
-            Group::Consumer(group) => group.is_subscribed_to(topic),
-            Group::Streams(group) => group.is_subscribed_to(topic),
-            Group::Share(_) => false,
-        }
-    }
-
-    /// The records that delete the group.
-    pub fn tombstones(&self, id: &StrBytes) -> Vec<Record> {
-        match self {
-            Group::Classic(_) => vec![Record::group_tombstone(id)],
-            Group::Consumer(group) => group.tombstones(),
-            Group::Share(group) => group.tombstones(),
-            Group::Streams(group) => group.tombstones(),
-        }
-    }
-}
-
-/// The timers of a shard.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Timer {
-    /// The session of a member expires, or a pending member has not joined in time.
-    Session { group: StrBytes, member: StrBytes },
-    /// A member must have revoked partitions.
-    Revocation { group: StrBytes, member: StrBytes },
-    /// The join phase of a rebalance ends.
-    Join(StrBytes),
-    /// Members must have requested their assignment.
-    Sync(StrBytes),
-    /// Offsets or groups may have expired.
-    Expiry,
-}
-
-/// A decision in progress: its inputs and its results.
-pub struct Step<'a> {
-    pub at: &'a At,
-    pub config: &'a GroupConfig,
-    pub timers: &'a mut Timers<Timer>,
-    pub records: Vec<Record>,
-    replies: Vec<(RequestId, GroupResponse)>,
-}
-
-impl<'a> Step<'a> {
-    fn new(at: &'a At, config: &'a GroupConfig, timers: &'a mut Timers<Timer>) -> Self {
-        Self {
-            at,
-            config,
-            timers,
-            records: Vec::new(),
-            replies: Vec::new(),
-        }
-    }
-
-    pub fn reply(&mut self, id: RequestId, response: impl Into<GroupResponse>) {
-        self.replies.push((id, response.into()));
-    }
-
-    /// Whether a record can be appended at all.
-    pub fn fits(&self, record: &Record) -> bool {
-        fits(self.at, std::iter::once(record))
-    }
-
-    /// Schedules an expiry check after one check interval, because something may expire earlier
-    /// than planned.
-    pub fn schedule_expiry_check(&mut self) {
-        let interval =
-            Duration::from_millis(self.config.offsets_retention_check_interval_ms.max(0) as u64);
-        self.timers
-            .schedule_no_later(Timer::Expiry, self.at.now + interval);
-    }
-
-    fn finish(self) -> Effects<GroupShard> {
-        Effects {
-            write: Write::Records(self.records),
-            replies: self.replies,
-        }
-    }
-}
-
-/// Whether records fit into one batch, so that a crash leaves all of them or none.
-pub fn fits<'r>(at: &At, records: impl Iterator<Item = &'r Record>) -> bool {
-    at.fits(records.map(Record::size_max))
 }
 
 /// A decision with records and one reply.
-pub(super) fn decide<R: Into<GroupResponse>>(
+fn decide<R: Into<GroupResponse>>(
     id: RequestId,
     decision: impl FnOnce(&mut Vec<Record>) -> R,
 ) -> Effects<GroupShard> {
@@ -162,11 +86,11 @@ pub struct Durable {
 
 #[derive(Debug)]
 pub struct GroupShard {
-    pub(super) config: Arc<GroupConfig>,
-    pub(super) groups: BTreeMap<StrBytes, Group>,
-    pub(super) offsets: Offsets,
-    pub(super) timers: Timers<Timer>,
-    pub(super) expiry_clock: ExpiryClock,
+    config: Arc<GroupConfig>,
+    groups: BTreeMap<StrBytes, Group>,
+    offsets: Offsets,
+    timers: Timers<Timer>,
+    expiry_clock: ExpiryClock,
 }
 
 impl GroupShard {
@@ -205,7 +129,7 @@ impl GroupShard {
     }
 
     /// Runs a decision about a classic group; `None` if the group does not exist.
-    pub(super) fn with_classic<R>(
+    fn with_classic<R>(
         &mut self,
         at: &At,
         id: &StrBytes,
@@ -222,7 +146,7 @@ impl GroupShard {
         };
         let mut step = Step::new(at, config, timers);
         let outcome = decide(group, &mut step);
-        Some((step.finish(), outcome))
+        Some((finish(step), outcome))
     }
 
     /// Handles an expired timer of a group, if the group still exists.
@@ -238,8 +162,8 @@ impl GroupShard {
     }
 
     /// Creates a classic group unless there is a group with this id.
-    pub(super) fn create_classic(&mut self, at: &At, id: &StrBytes) {
-        let id = super::record::owned(id);
+    fn create_classic(&mut self, at: &At, id: &StrBytes) {
+        let id = owned(id);
         let new = || Group::Classic(ClassicGroup::new(id.clone(), Some(at.wall_ms)).into());
         self.groups.entry(id.clone()).or_insert_with(new);
     }
@@ -347,7 +271,7 @@ impl Shard for GroupShard {
         if !groups.is_empty() {
             step.schedule_expiry_check();
         }
-        step.finish()
+        finish(step)
     }
 
     fn may_write(request: &GroupRequest) -> bool {
@@ -390,7 +314,8 @@ impl Shard for GroupShard {
                 self.change_share_offsets(at, records, &group, change, &metadata)
             }),
             GroupRequest::EndStateChange { change, is_done } => decide(id, |records| {
-                self.end_state_change(records, &change, is_done)
+                self.find::<Share>(&change.group)?
+                    .end_change(records, &change, is_done)
             }),
             GroupRequest::ConsumerHeartbeat(heartbeat) => {
                 self.consumer_heartbeat(at, id, &heartbeat)

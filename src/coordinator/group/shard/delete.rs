@@ -9,13 +9,13 @@ use kafka_protocol::messages::offset_delete_response::{
 use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 use kafka_protocol::protocol::StrBytes;
 
+use super::GroupShard;
+use super::group::Group;
+use crate::group::record::Record;
+use crate::group::request::{DeletedTopic, GroupResponse};
 use crate::shard::{At, Effects, RequestId, Write};
 use klamm_base::ErrorCode;
 use klamm_base::ids::TopicId;
-
-use super::record::Record;
-use super::request::{DeletedTopic, GroupResponse};
-use super::shard::{Group, GroupShard};
 
 impl GroupShard {
     pub(super) fn delete_offsets(

@@ -2,10 +2,12 @@
 
 use kafka_protocol::protocol::StrBytes;
 
-use super::record::owned;
-use super::shard::{Group, GroupShard, Timer};
-use super::share::group::Share;
-use super::streams::group::Streams;
+use super::GroupShard;
+use super::group::Group;
+use crate::group::record::owned;
+use crate::group::record::share::Share;
+use crate::group::record::streams::Streams;
+use crate::group::timer::Timer;
 use crate::shard::{At, Effects, Write};
 use klamm_base::time::millis;
 
