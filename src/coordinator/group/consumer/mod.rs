@@ -13,13 +13,16 @@
 //! - `member epoch ≤ assignment epoch ≤ group epoch`.
 
 pub mod assignor;
+pub mod beat;
 pub mod classic_data;
 pub mod classic_members;
 pub mod describe;
+mod find;
 pub mod group;
 pub mod heartbeat;
 pub mod leave;
 pub mod migration;
+mod subscribe;
 pub mod subscriptions;
 
 pub use group::ConsumerGroup;

@@ -7,9 +7,10 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::GroupShard;
 use super::group::Group;
+use crate::group::consumer::beat::beat;
 use crate::group::consumer::describe::{Description, describe, describe_error};
 use crate::group::consumer::group::ConsumerGroup;
-use crate::group::consumer::heartbeat::{Heartbeat, beat, refused};
+use crate::group::consumer::heartbeat::{Heartbeat, refused};
 use crate::group::consumer::leave::{leave, removal};
 use crate::group::consumer::migration::upgrade;
 use crate::group::record::member::AWAY;
