@@ -6,7 +6,6 @@ pub mod api;
 pub mod client_metrics;
 pub mod cluster_view;
 pub mod delivery;
-pub mod groups;
 pub mod membership;
 pub mod replication;
 pub mod server;

@@ -15,13 +15,13 @@ use klamm_broker::access::Access;
 use klamm_broker::cluster_view::current_config::Effective;
 use klamm_broker::cluster_view::endpoints::Endpoints;
 use klamm_broker::delivery::Shares;
-use klamm_broker::groups::group_config;
 use klamm_broker::membership::agreement::Agreement;
 use klamm_broker::transactions::markers::remote::remote_markers;
 use klamm_broker::transactions::remote::remote_coordinators;
-use klamm_broker::transactions::transaction_config;
 use klamm_controller::ControllerHandle;
+use klamm_coordinator::group::config::GroupConfig;
 use klamm_coordinator::group::coordinator::GroupCoordinator;
+use klamm_coordinator::transaction::config::TransactionConfig;
 use klamm_coordinator::transaction::coordinator::TransactionCoordinator;
 use klamm_network::peer::Peers;
 use klamm_network::quota::Quotas;
@@ -69,12 +69,12 @@ pub(super) fn assemble(
         follower_sessions: Default::default(),
         isr_changes: Default::default(),
         producer_ids: Default::default(),
-        groups: GroupCoordinator::new(group_config(config), cluster_clock.clone()),
+        groups: GroupCoordinator::new(GroupConfig::of(config), cluster_clock.clone()),
         remote_coordinators: remote_coordinators(),
         remote_markers: remote_markers(),
         shares: Shares::new(config, cluster_clock.clone()),
         client_metrics: Mutex::default(),
-        transactions: TransactionCoordinator::new(transaction_config(config, 0), cluster_clock),
+        transactions: TransactionCoordinator::new(TransactionConfig::of(config, 0), cluster_clock),
         following: Mutex::default(),
         joined: Default::default(),
         failovers: Default::default(),

@@ -23,18 +23,18 @@ use super::topics::{
     CONSUMER_OFFSETS, INTERNAL, SHARE_GROUP_STATE, TRANSACTION_STATE, is_internal,
 };
 use crate::Broker;
-use crate::groups::group_config;
 use crate::transactions::markers;
-use crate::transactions::transaction_config;
 use klamm_base::ids::TopicId;
 use klamm_base::metadata::{
     MetadataDelta, MetadataImage, ResourceType, TRANSACTION_VERSION, TopicImage,
 };
 use klamm_base::time::millis;
 use klamm_controller::quorum::MetadataChange;
+use klamm_coordinator::group::config::GroupConfig;
 use klamm_coordinator::group::request::DeletedTopic;
 use klamm_coordinator::partition_log::PartitionLog;
 use klamm_coordinator::share_state::shard::{ShareRequest, ShareShard};
+use klamm_coordinator::transaction::config::TransactionConfig;
 use klamm_replica::manager::Applied;
 
 /// Applies changes until the controller ends. The first one ends with the registration of this
@@ -145,7 +145,7 @@ pub fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
             .settings()
             .transaction_verification
             .store(verifies, Ordering::Relaxed);
-        broker.groups.reconfigure(group_config(&broker.config()));
+        broker.groups.reconfigure(GroupConfig::of(&broker.config()));
     }
     if configured || delta.access {
         let config = broker.config();
@@ -166,7 +166,7 @@ pub fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
     if configured || transaction_version != old.feature_level(TRANSACTION_VERSION) {
         broker
             .transactions
-            .reconfigure(transaction_config(&broker.config(), transaction_version));
+            .reconfigure(TransactionConfig::of(&broker.config(), transaction_version));
     }
     let mut touched: Vec<TopicId> = delta.topics.keys().copied().collect();
     if configured {

@@ -1,5 +1,4 @@
-//! Settings of the transaction coordinator, from the configuration and the cluster's features, and
-//! the verification of transactional writes with their coordinator (`AddPartitionsToTxnManager`).
+//! The verification of transactional writes with their coordinator (`AddPartitionsToTxnManager`).
 
 mod compare;
 pub(super) mod hanging;
@@ -16,28 +15,12 @@ use self::remote::Inclusion;
 use super::Broker;
 use super::cluster_view::topics::TRANSACTION_STATE;
 use klamm_base::ErrorCode;
-use klamm_base::config::BrokerConfig;
 use klamm_base::crash_point::crash_point;
 use klamm_base::ids::{NO_LEADER, ProducerId, TopicPartition};
 use klamm_coordinator::shard::Producer;
-use klamm_coordinator::transaction::config::{EPOCH_BUMP_SINCE, TransactionConfig};
+use klamm_coordinator::transaction::config::EPOCH_BUMP_SINCE;
 use klamm_coordinator::transaction::coordinator::Later;
 use klamm_coordinator::transaction::request::{AddPartitions, Refused, Verified};
-
-/// The settings in the units of the coordinator. `transaction_version` is the finalized feature
-/// level.
-pub fn transaction_config(config: &BrokerConfig, transaction_version: i16) -> TransactionConfig {
-    let transaction = &config.transaction;
-    TransactionConfig {
-        max_timeout_ms: transaction.max_timeout_ms,
-        id_expiration_ms: transaction.id_expiration_ms,
-        abort_timed_out_interval_ms: transaction.abort_timed_out_interval_ms,
-        remove_expired_interval_ms: transaction.remove_expired_interval_ms,
-        add_partitions_wait_ms: transaction.add_partitions_retry_backoff_max_ms,
-        log_partitions: transaction.state_log_num_partitions,
-        transaction_version,
-    }
-}
 
 /// How a client handles a write outside of its transaction, by the version of its request
 /// (`AddPartitionsToTxnManager.TransactionSupportedOperation`).

@@ -67,7 +67,7 @@ pub struct GroupCoordinator {
 impl GroupCoordinator {
     pub fn new(config: GroupConfig, clock: ClusterClock) -> Self {
         Self {
-            shards: Shards::new(config.offsets_topic_partitions, clock),
+            shards: Shards::new(config.group.offsets_topic_num_partitions, clock),
             config: Arc::new(ArcSwap::from_pointee(config)),
         }
     }
@@ -93,7 +93,7 @@ impl GroupCoordinator {
     ) {
         let config = self.config.clone();
         let write_timeout =
-            Duration::from_millis(config.load().offsets_commit_timeout_ms.max(0) as u64);
+            Duration::from_millis(config.load().group.offsets_commit_timeout_ms.max(0) as u64);
         self.shards
             .on_elected(partition, leader_epoch, log, write_timeout, move || {
                 GroupShard::new(config.load_full())

@@ -55,7 +55,7 @@ impl TransactionShard {
 
     fn wait(&mut self, at: &At, request_id: RequestId, request: AddPartitions) -> Effects<Self> {
         let name = owned(&request.id);
-        let deadline = at.now + millis(self.config.add_partitions_wait_ms);
+        let deadline = at.now + millis(self.config.settings.add_partitions_retry_backoff_max_ms);
         let waiting = self.waiting.entry(name.clone()).or_default();
         if waiting.len() >= WAITING_MAX || deadline <= at.now {
             return refuse(request_id, ErrorCode::ConcurrentTransactions);

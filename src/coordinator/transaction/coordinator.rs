@@ -47,7 +47,7 @@ pub struct TransactionCoordinator {
 impl TransactionCoordinator {
     pub fn new(config: TransactionConfig, clock: ClusterClock) -> Self {
         Self {
-            shards: Shards::new(config.log_partitions, clock),
+            shards: Shards::new(config.settings.state_log_num_partitions, clock),
             config: Arc::new(ArcSwap::from_pointee(config)),
         }
     }
@@ -125,7 +125,7 @@ impl TransactionCoordinator {
 
     /// Whether a producer may request this timeout.
     pub fn is_valid_timeout(&self, timeout_ms: i32) -> bool {
-        (1..=self.config.load().max_timeout_ms).contains(&timeout_ms)
+        (1..=self.config.load().settings.max_timeout_ms).contains(&timeout_ms)
     }
 
     pub fn init_producer_id(&self, request: InitProducerId) -> Later<Result<Producer, Refused>> {

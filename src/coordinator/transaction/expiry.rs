@@ -14,9 +14,9 @@ impl TransactionShard {
             self.look_for_expired_later(at);
             return Effects::default();
         };
-        let retention = millis(self.config.id_expiration_ms);
+        let retention = millis(self.config.settings.id_expiration_ms);
         let now = self.expiry_clock.at(at.now, time, retention);
-        let oldest = now - i64::from(self.config.id_expiration_ms);
+        let oldest = now - i64::from(self.config.settings.id_expiration_ms);
         let expired = self
             .transactions
             .iter()

@@ -117,14 +117,14 @@ impl TransactionShard {
     fn look_for_timed_out_later(&mut self, at: &At) {
         self.timers.schedule_no_later(
             Timer::TimedOut,
-            at.now + millis(self.config.abort_timed_out_interval_ms),
+            at.now + millis(self.config.settings.abort_timed_out_interval_ms),
         );
     }
 
     pub(super) fn look_for_expired_later(&mut self, at: &At) {
         self.timers.schedule_no_later(
             Timer::Expiry,
-            at.now + millis(self.config.remove_expired_interval_ms),
+            at.now + millis(self.config.settings.remove_expired_interval_ms),
         );
     }
 

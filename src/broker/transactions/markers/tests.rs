@@ -27,10 +27,8 @@ const DEADLINE: Duration = Duration::from_secs(30);
 
 /// A coordinator with one loaded shard.
 async fn coordinator(log: Arc<MemoryLog>) -> (TransactionCoordinator, Started<TransactionShard>) {
-    let config = TransactionConfig {
-        log_partitions: 1,
-        ..TransactionConfig::default()
-    };
+    let mut config = TransactionConfig::default();
+    config.settings.state_log_num_partitions = 1;
     let coordinator = TransactionCoordinator::new(config, ClusterClock::new(Clock::system()));
     let shard = coordinator.on_elected(0, 1, log).expect("no other leader");
     while coordinator

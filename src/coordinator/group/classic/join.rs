@@ -11,7 +11,7 @@ use super::group::{ClassicGroup, State, join_error};
 use super::member::{Member, Protocol, protocols, size_max};
 use crate::group::classic::step::Step;
 use crate::group::client::Client;
-use crate::group::config::{GroupConfig, NEW_MEMBER_JOIN_TIMEOUT_MS};
+use crate::group::config::GroupConfig;
 use crate::group::record::{STRING_MAX, owned};
 use crate::group::timer::Timer;
 use crate::shard::RequestId;
@@ -21,6 +21,9 @@ use klamm_base::ErrorCode;
 const MEMBER_ID_REQUIRED_SINCE: i16 = 4;
 /// From this version on, the response can tell a leader to skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT_SINCE: i16 = 9;
+/// A member that does not know its id yet cannot send heartbeats. Its JoinGroup is dropped after
+/// this time (`GroupCoordinatorConfig.CLASSIC_GROUP_NEW_MEMBER_JOIN_TIMEOUT_MS`).
+const NEW_MEMBER_JOIN_TIMEOUT_MS: i32 = 5 * 60 * 1000;
 
 /// The fields of a JoinGroup.
 pub struct Join {
@@ -88,8 +91,8 @@ pub fn refuse_join(
     if request.group_id.is_empty() {
         return Some(ErrorCode::InvalidGroupId);
     }
-    if request.session_timeout_ms < config.min_session_timeout_ms
-        || request.session_timeout_ms > config.max_session_timeout_ms
+    if request.session_timeout_ms < config.group.group_min_session_timeout_ms
+        || request.session_timeout_ms > config.group.group_max_session_timeout_ms
     {
         return Some(ErrorCode::InvalidSessionTimeout);
     }
@@ -115,7 +118,7 @@ pub fn refuse_join(
 
 impl ClassicGroup {
     pub fn join(&mut self, step: &mut Step<'_>, join: Join) {
-        if !self.accepts(&join.member_id, step.config.max_size) {
+        if !self.accepts(&join.member_id, step.config.group.group_max_size as usize) {
             step.timers.cancel(&Timer::Session {
                 group: self.id.clone(),
                 member: join.member_id.clone(),

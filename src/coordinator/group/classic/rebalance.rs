@@ -42,7 +42,7 @@ impl ClassicGroup {
         self.transition_to(State::PreparingRebalance, step.at.wall_ms);
         self.new_member_added = false;
         if is_initial {
-            let delay_ms = step.config.initial_rebalance_delay_ms;
+            let delay_ms = step.config.group.group_initial_rebalance_delay_ms;
             let remaining_ms = (self.rebalance_timeout_ms() - delay_ms).max(0);
             self.schedule_initial_delay(
                 step,
@@ -81,7 +81,11 @@ impl ClassicGroup {
             }) if self.new_member_added && remaining_ms != 0 => {
                 self.new_member_added = false;
                 let next = InitialDelay {
-                    delay_ms: step.config.initial_rebalance_delay_ms.min(remaining_ms),
+                    delay_ms: step
+                        .config
+                        .group
+                        .group_initial_rebalance_delay_ms
+                        .min(remaining_ms),
                     remaining_ms: (remaining_ms - delay_ms).max(0),
                 };
                 self.schedule_initial_delay(step, next);

@@ -60,8 +60,9 @@ impl<'a> Step<'a> {
     /// Schedules an expiry check after one check interval, because something may expire earlier
     /// than planned.
     pub fn schedule_expiry_check(&mut self) {
-        let interval =
-            Duration::from_millis(self.config.offsets_retention_check_interval_ms.max(0) as u64);
+        let interval = Duration::from_millis(
+            self.config.group.offsets_retention_check_interval_ms.max(0) as u64,
+        );
         self.timers
             .schedule_no_later(Timer::Expiry, self.at.now + interval);
     }

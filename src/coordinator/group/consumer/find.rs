@@ -35,11 +35,10 @@ pub fn find(
         true => StrBytes::from_string(uuid64::to_string(heartbeat.member_uuid)),
         false => owned(&request.member_id),
     };
-    if group.members().len() >= config.consumer_max_size && group.member(&id).is_none() {
-        let message = format!(
-            "The consumer group has reached its maximum capacity of {} members.",
-            config.consumer_max_size
-        );
+    let max_size = config.group.group_consumer_max_size as usize;
+    if group.members().len() >= max_size && group.member(&id).is_none() {
+        let message =
+            format!("The consumer group has reached its maximum capacity of {max_size} members.");
         return refuse(ErrorCode::GroupMaxSizeReached, message);
     }
     let new = || Found {

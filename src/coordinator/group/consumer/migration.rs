@@ -40,7 +40,7 @@ pub fn upgrade(
         );
         refuse(ErrorCode::GroupIdNotFound, message)
     };
-    if !config.upgrades {
+    if !config.upgrades() {
         return cannot("online upgrade is disabled");
     }
     if !classic.uses_consumer_protocol() {

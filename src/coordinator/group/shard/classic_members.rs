@@ -49,7 +49,7 @@ impl GroupShard {
             member_uuid,
             metadata,
         } = joining;
-        let is_allowed = self.config.upgrades || self.config.downgrades;
+        let is_allowed = self.config.upgrades() || self.config.downgrades();
         let group = self.consumer_group(&request.group_id)?;
         let first = request
             .protocols
@@ -193,7 +193,9 @@ impl GroupShard {
         let Some(Group::Consumer(group)) = self.groups.get(&request.group_id.0) else {
             return None;
         };
-        if !self.config.downgrades || group.members().len() > self.config.max_size {
+        if !self.config.downgrades()
+            || group.members().len() > self.config.group.group_max_size as usize
+        {
             return None;
         }
         let value = Box::new(group.as_classic(at, request, metadata)?);

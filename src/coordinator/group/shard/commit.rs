@@ -237,7 +237,11 @@ impl GroupShard {
                     metadata: partition.committed_metadata.as_ref(),
                     expire_timestamp,
                 };
-                let record = commit.to_record(at, group_id, self.config.offset_metadata_max);
+                let record = commit.to_record(
+                    at,
+                    group_id,
+                    self.config.group.offset_metadata_max_bytes as usize,
+                );
                 let error = record.map(|record| records.push(record)).err();
                 OffsetCommitResponsePartition::default()
                     .with_partition_index(partition.partition_index)
@@ -313,7 +317,11 @@ impl GroupShard {
                     metadata: partition.committed_metadata.as_ref(),
                     expire_timestamp: NO_TIMESTAMP,
                 };
-                let record = commit.to_record(at, group_id, self.config.offset_metadata_max);
+                let record = commit.to_record(
+                    at,
+                    group_id,
+                    self.config.group.offset_metadata_max_bytes as usize,
+                );
                 let error = record.map(|record| records.push(record)).err();
                 TxnOffsetCommitResponsePartition::default()
                     .with_partition_index(partition.partition_index)

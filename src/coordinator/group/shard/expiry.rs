@@ -81,7 +81,7 @@ impl GroupShard {
             self.schedule_expiry_check(at);
             return Effects::default();
         };
-        let retention = Duration::from_millis(self.config.offsets_retention_ms.max(0) as u64);
+        let retention = Duration::from_millis(self.config.offsets_retention_ms().max(0) as u64);
         let at = &At {
             wall_ms: self.expiry_clock.at(at.now, time, retention),
             ..*at
@@ -146,7 +146,7 @@ impl GroupShard {
                 continue;
             }
             for (partition, committed) in partitions {
-                let expires_at = expires_at(&from, committed, self.config.offsets_retention_ms);
+                let expires_at = expires_at(&from, committed, self.config.offsets_retention_ms());
                 if expires_at <= at.wall_ms && !self.offsets.is_pending(id, topic, *partition) {
                     records.push(Record::offset_tombstone(id, topic, *partition));
                 } else {
@@ -160,7 +160,9 @@ impl GroupShard {
 
     /// The commit will expire some day. Usually the timer is already set.
     pub(super) fn schedule_expiry_of_commit(&mut self, at: &At, expire_timestamp: TimestampMs) {
-        let default = at.wall_ms.saturating_add(self.config.offsets_retention_ms);
+        let default = at
+            .wall_ms
+            .saturating_add(self.config.offsets_retention_ms());
         self.schedule_expiry_at(
             at,
             if expire_timestamp == NO_TIMESTAMP {
@@ -180,8 +182,8 @@ impl GroupShard {
         let delay_ms = wall_ms
             .saturating_sub(at.wall_ms)
             // If the clock was set back for a while, later timestamps would stop the checks.
-            .min(self.config.offsets_retention_ms)
-            .max(self.config.offsets_retention_check_interval_ms);
+            .min(self.config.offsets_retention_ms())
+            .max(self.config.group.offsets_retention_check_interval_ms);
         self.timers.schedule_no_later(
             Timer::Expiry,
             at.now + Duration::from_millis(delay_ms.max(0) as u64),

@@ -262,7 +262,7 @@ impl Shard for GroupShard {
             {
                 group.renew_session(&mut step, &member);
             }
-            if group.members().len() > step.config.max_size {
+            if group.members().len() > step.config.group.group_max_size as usize {
                 // The limit may have been reduced. A rebalance lets the members commit before some
                 // are removed.
                 group.prepare_rebalance(&mut step, "loaded with more members than group.max.size");

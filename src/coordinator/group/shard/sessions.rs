@@ -63,20 +63,21 @@ impl GroupShard {
                         let classic = member.subscription.classic.as_ref();
                         start(
                             id,
-                            classic.map_or(self.config.consumer_session_timeout_ms, |it| {
-                                it.session_timeout_ms
-                            }),
+                            classic.map_or(
+                                self.config.group.group_consumer_session_timeout_ms,
+                                |it| it.session_timeout_ms,
+                            ),
                         );
                     }
                 }
                 Group::Share(group) => {
                     for id in group.members.keys() {
-                        start(id, self.config.share_session_timeout_ms);
+                        start(id, self.config.share.session_timeout_ms);
                     }
                 }
                 Group::Streams(group) => {
                     for id in group.members.keys() {
-                        start(id, self.config.streams_session_timeout_ms);
+                        start(id, self.config.streams.session_timeout_ms);
                     }
                 }
             }

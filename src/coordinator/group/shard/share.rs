@@ -26,7 +26,7 @@ impl GroupShard {
             request, config, ..
         } = heartbeat;
         let (group_id, id) = (&request.group_id.0, owned(&request.member_id));
-        let max_size = self.config.share_max_size;
+        let max_size = self.config.share.max_size as usize;
         match request.member_epoch {
             LEAVE => {
                 self.remove_member::<Share>(at, records, group_id, &id)?;

@@ -76,7 +76,7 @@ impl GroupShard {
             self.groups.remove(group_id);
         }
         self.schedule_expiry_check(at);
-        let max_size = self.config.streams_max_size;
+        let max_size = self.config.streams.max_size as usize;
         let group = self.find_or_create::<Streams>(at, records, group_id)?;
         group.admit(&heartbeat.request.member_id, max_size)?;
         group.accept_topology(at, records, topology, &heartbeat.config)

@@ -1,6 +1,6 @@
 //! The classic protocol. See `mod.rs` for the format of the stories.
 
-use super::{check, check_with};
+use super::{check, check_with, config_with};
 use crate::group::config::GroupConfig;
 
 /// `a` and `b` are stable in generation 1, `a` leads.
@@ -241,10 +241,7 @@ fn leaving_starts_a_rebalance() {
 
 #[test]
 fn the_group_is_never_larger_than_allowed() {
-    let config = || GroupConfig {
-        max_size: 2,
-        ..GroupConfig::default()
-    };
+    let config = || config_with(|it| it.group_max_size = 2);
     check_with(
         config(),
         "join a v3; join b v3; join c v3; wait 6s; state",

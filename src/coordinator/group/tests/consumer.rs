@@ -15,6 +15,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use uuid::Uuid;
 
+use super::config_with;
 use super::text;
 use super::world::World;
 use crate::group::client::Client;
@@ -30,6 +31,7 @@ use crate::group::record::member::{AWAY, Partition, by_topic};
 use crate::group::request::GroupRequest;
 use crate::group::shard::group::Group;
 use klamm_base::ErrorCode;
+use klamm_base::config::def::group::MigrationPolicy;
 use klamm_base::config::{ConsumerGroupConfig, Overrides, Settings};
 
 /// A client with the partitions that it works on.
@@ -406,10 +408,7 @@ fn stored_pattern_beyond_the_limits_keeps_its_topics() {
 #[test]
 fn wrong_heartbeats_have_kafkas_errors() {
     let mut fleet = Fleet::new(
-        GroupConfig {
-            consumer_max_size: 1,
-            ..GroupConfig::default()
-        },
+        config_with(|it| it.group_consumer_max_size = 1),
         &[("t", 1)],
     );
     fleet.join("a", &["t"]);
@@ -437,10 +436,7 @@ fn wrong_heartbeats_have_kafkas_errors() {
 
 #[test]
 fn empty_groups_change_their_protocol_and_keep_their_offsets() {
-    let config = GroupConfig {
-        upgrades: false,
-        ..GroupConfig::default()
-    };
+    let config = config_with(|it| it.group_consumer_migration_policy = MigrationPolicy::Downgrade);
     let mut fleet = Fleet::new(config, &[("t", 1)]);
     fleet.world.tell("join c v3");
     fleet.world.wait(Duration::from_secs(3));

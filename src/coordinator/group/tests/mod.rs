@@ -29,6 +29,7 @@ use bytes::Bytes;
 use kafka_protocol::protocol::StrBytes;
 
 use super::config::GroupConfig;
+use klamm_base::config::def::group::GroupCoordinatorConfig;
 use world::World;
 
 /// Runs a story and compares the responses.
@@ -59,6 +60,13 @@ pub fn check_with(config: GroupConfig, story: &str, expected: &str) {
         world.answers.join("; ")
     );
     world.assert_durable();
+}
+
+/// The default settings with some changes.
+pub fn config_with(change: impl FnOnce(&mut GroupCoordinatorConfig)) -> GroupConfig {
+    let mut config = GroupConfig::default();
+    change(&mut config.group);
+    config
 }
 
 pub fn text(s: &str) -> StrBytes {

@@ -1,7 +1,7 @@
 //! Offsets: commit, fetch, expiry and deletion.
 
 use super::world::World;
-use super::{check, check_with};
+use super::{check, check_with, config_with};
 use crate::group::config::GroupConfig;
 
 /// A consumer of topic `t`, stable in generation 1.
@@ -167,19 +167,13 @@ fn offsets_of_simple_groups_expire_separately() {
 #[test]
 fn offsets_of_topics_that_a_group_no_longer_reads_expire() {
     check_with(
-        GroupConfig {
-            offsets_retention_ms: 30 * 60_000,
-            ..GroupConfig::default()
-        },
+        config_with(|it| it.offsets_retention_minutes = 30),
         "join a v3 session 30m; wait 3s; sync a a=1; commit a t0=5 u0=6; wait 20m; heartbeat a; fetch all; wait 20m; heartbeat a; fetch all",
         "a: joined 1 leader a of a; a: assigned \"1\"; a: ok ok; a: ok; fetch: t0=5 u0=6; a: ok; fetch: t0=5",
     );
     // A member with an unreadable subscription may read any topic.
     check_with(
-        GroupConfig {
-            offsets_retention_ms: 30 * 60_000,
-            ..GroupConfig::default()
-        },
+        config_with(|it| it.offsets_retention_minutes = 30),
         "join a v3 session 30m topics garbage; wait 3s; sync a a=1; commit a u0=6; wait 20m; heartbeat a; wait 20m; heartbeat a; fetch all",
         "a: joined 1 leader a of a; a: assigned \"1\"; a: ok; a: ok; a: ok; fetch: u0=6",
     );

@@ -6,8 +6,8 @@ use std::time::Duration;
 use proptest::prelude::*;
 use proptest::sample::select;
 
+use super::config_with;
 use super::world::World;
-use crate::group::config::GroupConfig;
 use crate::group::shard::group::Group;
 use crate::group::tests::text;
 use crate::shard::Shard;
@@ -90,8 +90,8 @@ proptest! {
     /// Every request gets exactly one response, generations increase, the durable state matches the
     /// log, and nothing remains at the end.
     #[test]
-    fn random_histories_keep_the_guarantees(story in prop::collection::vec(line(), 1..60), max_size in select(vec![2, 3, usize::MAX])) {
-        let mut world = World::new(GroupConfig { max_size, ..GroupConfig::default() });
+    fn random_histories_keep_the_guarantees(story in prop::collection::vec(line(), 1..60), max_size in select(vec![2, 3, i32::MAX])) {
+        let mut world = World::new(config_with(|it| it.group_max_size = max_size));
         let mut before = None;
         for line in &story {
             world.tell(line);

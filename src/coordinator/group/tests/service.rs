@@ -18,7 +18,7 @@ use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use super::{subscription, text};
+use super::{config_with, subscription, text};
 use crate::group::client::Client;
 use crate::group::config::GroupConfig;
 use crate::group::coordinator::GroupCoordinator;
@@ -30,11 +30,10 @@ use klamm_base::cluster_clock::ClusterClock;
 use klamm_base::time::Clock;
 
 fn coordinator() -> GroupCoordinator {
-    let config = GroupConfig {
-        initial_rebalance_delay_ms: 0,
-        offsets_topic_partitions: 4,
-        ..GroupConfig::default()
-    };
+    let config = config_with(|it| {
+        it.group_initial_rebalance_delay_ms = 0;
+        it.offsets_topic_num_partitions = 4;
+    });
     GroupCoordinator::new(config, ClusterClock::new(Clock::system()))
 }
 
@@ -454,11 +453,10 @@ async fn heartbeats_succeed_while_the_group_is_loading() {
         Err(ErrorCode::CoordinatorLoadInProgress)
     );
     // Changed settings and deletions during the load are not lost.
-    coordinator.reconfigure(GroupConfig {
-        max_size: 1,
-        offsets_topic_partitions: 4,
-        ..GroupConfig::default()
-    });
+    coordinator.reconfigure(config_with(|it| {
+        it.group_max_size = 1;
+        it.offsets_topic_num_partitions = 4;
+    }));
     coordinator.on_topics_deleted(vec![DeletedTopic {
         id: Uuid::from_u128(1),
         name: text("t"),
@@ -523,10 +521,9 @@ async fn offsets_are_deleted_with_their_topic() {
 #[tokio::test]
 async fn reloaded_shard_uses_the_current_settings() {
     let (coordinator, logs) = leading().await;
-    coordinator.reconfigure(GroupConfig {
-        max_size: 1,
-        ..GroupConfig::clone(&coordinator.config())
-    });
+    let mut config = GroupConfig::clone(&coordinator.config());
+    config.group.group_max_size = 1;
+    coordinator.reconfigure(config);
     logs[coordinator.partition_for("g") as usize].refuse_next_append(ErrorCode::KafkaStorageError);
     let response = coordinator.commit_offsets(9, commit("g", "t", 1)).await;
     assert_eq!(

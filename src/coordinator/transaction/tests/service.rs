@@ -11,16 +11,11 @@ use klamm_base::time::Clock;
 
 /// The coordinator leads its only partition and has loaded it.
 async fn leading(
-    config: TransactionConfig,
+    mut config: TransactionConfig,
     log: Arc<MemoryLog>,
 ) -> (TransactionCoordinator, Mailbox<TransactionShard>) {
-    let coordinator = TransactionCoordinator::new(
-        TransactionConfig {
-            log_partitions: 1,
-            ..config
-        },
-        ClusterClock::new(Clock::system()),
-    );
+    config.settings.state_log_num_partitions = 1;
+    let coordinator = TransactionCoordinator::new(config, ClusterClock::new(Clock::system()));
     let shard = coordinator.on_elected(0, 1, log).expect("no other leader");
     loaded(&coordinator).await;
     (coordinator, shard.mailbox)

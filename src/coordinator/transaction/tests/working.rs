@@ -180,7 +180,7 @@ fn timed_out_transaction_is_aborted_and_its_producer_fenced() {
     world.add("t", p, &[("a", 0)]).unwrap();
     world.wait(TIMEOUT_MS as u64 - 1);
     assert_eq!(world.work().timed_out, []);
-    world.wait(world.config.abort_timed_out_interval_ms as u64 + 1);
+    world.wait(world.config.settings.abort_timed_out_interval_ms as u64 + 1);
     let timed_out = world.work().timed_out;
     assert_eq!(timed_out.len(), 1);
     let fence = |fresh| TransactionRequest::FenceTimedOut {
@@ -247,7 +247,7 @@ fn timeouts_ignore_changes_of_the_wall_clock() {
             [],
             "too early after a step of {step}"
         );
-        world.wait(world.config.abort_timed_out_interval_ms as u64 + 1);
+        world.wait(world.config.settings.abort_timed_out_interval_ms as u64 + 1);
         assert_eq!(
             world.work().timed_out.len(),
             1,
@@ -271,7 +271,7 @@ fn restart_restarts_transaction_timeouts() {
             [],
             "too early after a step of {step}"
         );
-        world.wait(world.config.abort_timed_out_interval_ms as u64 + 1);
+        world.wait(world.config.settings.abort_timed_out_interval_ms as u64 + 1);
         assert_eq!(
             world.work().timed_out.len(),
             1,
@@ -290,7 +290,7 @@ fn forward_clock_step_expires_no_transactional_id() {
     assert_eq!(world.add("t", p, &[("a", 0)]), Ok(()));
     world.end("t", p, Commit, 2).unwrap();
     world.finish_all();
-    world.wait(world.config.id_expiration_ms as u64 + minutes(120));
+    world.wait(world.config.settings.id_expiration_ms as u64 + minutes(120));
     assert!(world.shard.durable().is_empty(), "it still expires");
 }
 
@@ -299,7 +299,7 @@ fn ids_expire_only_while_the_node_may_delete() {
     let mut world = World::new();
     world.init("t", None).unwrap();
     world.may_delete = false;
-    world.wait(2 * world.config.id_expiration_ms as u64);
+    world.wait(2 * world.config.settings.id_expiration_ms as u64);
     assert_eq!(world.shard.durable().len(), 1);
     world.may_delete = true;
     world.wait(minutes(120));
@@ -316,7 +316,7 @@ fn unused_ids_expire_unless_a_transaction_is_open() {
     world.finish_all();
     let p = world.init("open", None).unwrap();
     world.add("open", p, &[("a", 0)]).unwrap();
-    let week = world.config.id_expiration_ms as u64;
+    let week = world.config.settings.id_expiration_ms as u64;
     world.wait(week - minutes(120));
     world.init("used", None).unwrap();
     world.wait(minutes(240));
