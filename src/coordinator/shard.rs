@@ -171,3 +171,33 @@ pub trait Shard: Send + 'static {
     /// Handles expired timers. Called again while [`Shard::next_deadline`] has passed.
     fn on_time(&mut self, at: &At) -> Effects<Self>;
 }
+
+/// Declares the responses of a shard: an enum that converts from and to the types of its variants.
+macro_rules! responses {
+    ($name:ident { $($variant:ident($type:ty),)* }) => {
+        #[derive(Clone, Debug, PartialEq)]
+        pub enum $name {
+            $($variant($type),)*
+        }
+
+        $(
+            impl From<$type> for $name {
+                fn from(response: $type) -> Self {
+                    $name::$variant(response)
+                }
+            }
+
+            impl From<$name> for $type {
+                /// # Panics
+                /// If the shard returned another kind of response. Each request has exactly one.
+                fn from(response: $name) -> Self {
+                    match response {
+                        $name::$variant(response) => response,
+                        other => unreachable!("asked for {}, answered {other:?}", stringify!($variant)),
+                    }
+                }
+            }
+        )*
+    };
+}
+pub(crate) use responses;

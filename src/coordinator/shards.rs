@@ -3,20 +3,32 @@
 //!
 //! Invariant: at most one shard per partition runs here, for the highest known leader epoch.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
+use std::future::{Future, ready};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
+use futures_util::future::join_all;
+use kafka_protocol::protocol::StrBytes;
 use parking_lot::RwLock;
 use tokio_util::sync::CancellationToken;
 
 use super::log::CoordinatorLog;
-use super::mailbox::Mailbox;
+use super::mailbox::{Mailbox, client_error};
 use super::runtime::{self, Place};
 use super::shard::Shard;
+use klamm_base::ErrorCode;
 use klamm_base::cluster_clock::ClusterClock;
 use klamm_base::ids::LeaderEpoch;
+
+/// A response that may have to wait.
+pub type Later<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+
+pub(crate) fn now<T: Send + 'static>(answer: T) -> Later<T> {
+    Box::pin(ready(answer))
+}
 
 struct Led<S: Shard> {
     leader_epoch: LeaderEpoch,
@@ -151,9 +163,76 @@ impl<S: Shard> Shards<S> {
             .iter()
             .for_each(|mailbox| mailbox.notify(notice.clone()));
     }
-}
 
-impl<S: Shard> Shards<S> {
+    /// Submits a request to the shard of a partition. If it cannot be decided, `failed` builds the response
+    /// from the error that clients expect.
+    pub(crate) fn ask<T>(
+        &self,
+        partition: i32,
+        request: S::Request,
+        failed: impl FnOnce(ErrorCode) -> T + Send + 'static,
+    ) -> Later<T>
+    where
+        T: From<S::Response> + Send + 'static,
+    {
+        let Some(mailbox) = self.mailbox(partition) else {
+            return now(failed(ErrorCode::NotCoordinator));
+        };
+        let answer = mailbox.submit(request);
+        Box::pin(async move {
+            answer
+                .await
+                .map_or_else(|error| failed(client_error(error)), T::from)
+        })
+    }
+
+    /// Submits one request to each shard that stores some of the keys, and joins the results.
+    /// `failed` builds the result for one key.
+    pub(crate) fn ask_each<T>(
+        &self,
+        keys: Vec<StrBytes>,
+        request: impl Fn(Vec<StrBytes>) -> S::Request,
+        failed: fn(&StrBytes, ErrorCode) -> T,
+    ) -> Later<Vec<T>>
+    where
+        T: Send + 'static,
+        Vec<T>: From<S::Response>,
+    {
+        let mut by_partition: BTreeMap<i32, Vec<StrBytes>> = BTreeMap::new();
+        for key in keys {
+            let partition = self.partition_for(&key);
+            by_partition.entry(partition).or_default().push(key);
+        }
+        let answers = join_all(by_partition.into_iter().map(|(partition, keys)| {
+            self.ask::<Vec<T>>(partition, request(keys.clone()), move |error| {
+                keys.iter().map(|key| failed(key, error)).collect()
+            })
+        }));
+        Box::pin(async move { answers.await.into_iter().flatten().collect() })
+    }
+
+    /// Submits a request to all shards, and joins their lists. Fails while some are loading.
+    pub(crate) fn ask_all<T>(&self, request: &S::Request) -> Later<Result<Vec<T>, ErrorCode>>
+    where
+        S::Request: Clone,
+        T: Send + 'static,
+        Vec<T>: From<S::Response>,
+    {
+        let answers = join_all(self.mailboxes().iter().map(|it| it.submit(request.clone())));
+        Box::pin(async move {
+            let mut all = Vec::new();
+            for answer in answers.await {
+                match answer {
+                    Ok(response) => all.extend(Vec::<T>::from(response)),
+                    // Their new coordinator lists them.
+                    Err(ErrorCode::NotCoordinator) => {}
+                    Err(error) => return Err(client_error(error)),
+                }
+            }
+            Ok(all)
+        })
+    }
+
     /// Stops all shards. Waiting requests get NOT_COORDINATOR.
     pub fn shutdown(&self) {
         for (_, led) in self.led.write().drain() {

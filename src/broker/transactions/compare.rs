@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use crate::Broker;
 use klamm_base::ids::{BrokerId, NO_PRODUCER_EPOCH, ProducerEpoch, ProducerId, TopicPartition};
 use klamm_coordinator::shard::Producer;
-use klamm_coordinator::transaction::coordinator::Later;
+use klamm_coordinator::shards::Later;
 use klamm_coordinator::transaction::request::{InitProducerId, Refused, SeenEpoch};
 use klamm_protocol::agreement::{CompareTransactionsRequest, CompareTransactionsResponse};
 use klamm_protocol::peer::Purpose;

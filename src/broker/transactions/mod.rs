@@ -18,8 +18,8 @@ use klamm_base::ErrorCode;
 use klamm_base::crash_point::crash_point;
 use klamm_base::ids::{NO_LEADER, ProducerId, TopicPartition};
 use klamm_coordinator::shard::Producer;
+use klamm_coordinator::shards::Later;
 use klamm_coordinator::transaction::config::EPOCH_BUMP_SINCE;
-use klamm_coordinator::transaction::coordinator::Later;
 use klamm_coordinator::transaction::request::{AddPartitions, Refused, Verified};
 
 /// How a client handles a write outside of its transaction, by the version of its request

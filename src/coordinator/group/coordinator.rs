@@ -5,9 +5,7 @@
 //! Every call puts its request into the shard's mailbox before it returns, so requests of one
 //! connection are decided in order. The returned [`Later`] resolves to the response.
 
-use std::collections::{BTreeMap, HashMap};
-use std::future::{Future, ready};
-use std::pin::Pin;
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,22 +38,14 @@ use super::shard::commit::{refuse_commit, refuse_transactional_commit};
 use super::shard::describe::describe_error;
 use super::shard::fetch::group_error;
 use crate::log::CoordinatorLog;
-use crate::mailbox::{Mailbox, client_error};
 use crate::shard::EndOfTransaction;
-use crate::shards::Shards;
+use crate::shards::{Later, Shards, now};
 use klamm_base::cluster_clock::ClusterClock;
 use klamm_base::ids::{LeaderEpoch, TopicId};
 use klamm_base::metadata::MetadataImage;
 use klamm_base::metrics::groups::GroupGauges;
 use klamm_base::{ApiError, ErrorCode};
 use klamm_storage::producer_state::VerificationGuard;
-
-/// A response that may have to wait.
-pub type Later<T> = Pin<Box<dyn Future<Output = T> + Send>>;
-
-fn now<T: Send + 'static>(answer: T) -> Later<T> {
-    Box::pin(ready(answer))
-}
 
 pub struct GroupCoordinator {
     shards: Shards<GroupShard>,
@@ -129,24 +119,6 @@ impl GroupCoordinator {
             .notify_all(&GroupRequest::TopicsDeleted(topics.into()));
     }
 
-    /// Puts a request into the mailbox of a partition. `failed` builds the response if it cannot be
-    /// decided.
-    fn ask<T>(
-        &self,
-        partition: i32,
-        request: GroupRequest,
-        failed: impl FnOnce(ErrorCode) -> T + Send + 'static,
-    ) -> Later<T>
-    where
-        T: From<GroupResponse> + Send + 'static,
-    {
-        let Some(mailbox) = self.shards.mailbox(partition) else {
-            return now(failed(ErrorCode::NotCoordinator));
-        };
-        let answer = mailbox.submit(request);
-        Box::pin(async move { answer.await.map_or_else(failed, T::from) })
-    }
-
     /// Submits a request about a share group or a streams group.
     pub fn submit<T: Send + 'static>(
         &self,
@@ -156,9 +128,11 @@ impl GroupCoordinator {
     where
         Result<T, ApiError>: From<GroupResponse>,
     {
-        self.ask(self.partition_for(group), request, |error| {
-            Err(client_error(error).into())
-        })
+        self.shards.ask(
+            self.partition_for(group),
+            request,
+            |error| Err(error.into()),
+        )
     }
 
     pub fn join(
@@ -180,8 +154,8 @@ impl GroupCoordinator {
             member_uuid: Uuid::new_v4(),
             metadata,
         }));
-        self.ask(partition, request, |error| {
-            JoinGroupResponse::default().with_error_code(client_error(error).code())
+        self.shards.ask(partition, request, |error| {
+            JoinGroupResponse::default().with_error_code(error.code())
         })
     }
 
@@ -192,8 +166,8 @@ impl GroupCoordinator {
     ) -> Later<ConsumerGroupHeartbeatResponse> {
         let partition = self.partition_for(&heartbeat.request.group_id);
         let request = GroupRequest::ConsumerHeartbeat(Box::new(heartbeat));
-        self.ask(partition, request, |error| {
-            ConsumerGroupHeartbeatResponse::default().with_error_code(client_error(error).code())
+        self.shards.ask(partition, request, |error| {
+            ConsumerGroupHeartbeatResponse::default().with_error_code(error.code())
         })
     }
 
@@ -202,25 +176,17 @@ impl GroupCoordinator {
         groups: Vec<StrBytes>,
         metadata: &Arc<MetadataImage>,
     ) -> Later<Vec<consumer_group_describe_response::DescribedGroup>> {
-        let mut answers = Vec::new();
-        for (partition, groups) in self.by_partition(groups) {
-            let refused = groups.clone();
-            let failed = move |error| {
-                let refused = refused.iter();
-                refused
-                    .map(|group| consumer::describe::describe_error(group, client_error(error)))
-                    .collect::<Vec<_>>()
-            };
+        let request = |groups| {
             let metadata = metadata.clone();
-            let asked = GroupRequest::DescribeConsumer(Description { groups, metadata });
-            answers.push(self.ask(partition, asked, failed));
-        }
-        Box::pin(async move { join_all(answers).await.concat() })
+            GroupRequest::DescribeConsumer(Description { groups, metadata })
+        };
+        self.shards
+            .ask_each(groups, request, consumer::describe::describe_error)
     }
 
     pub fn sync(&self, request: SyncGroupRequest) -> Later<SyncGroupResponse> {
         let failed = |error: ErrorCode| {
-            let error = match client_error(error) {
+            let error = match error {
                 // The rebalance was lost with the shard, so the member has to join again. Clients
                 // would treat the true error as fatal.
                 ErrorCode::CoordinatorLoadInProgress => ErrorCode::RebalanceInProgress,
@@ -232,12 +198,13 @@ impl GroupCoordinator {
             return now(failed(ErrorCode::InvalidGroupId));
         }
         let partition = self.partition_for(&request.group_id);
-        self.ask(partition, GroupRequest::Sync(request), failed)
+        self.shards
+            .ask(partition, GroupRequest::Sync(request), failed)
     }
 
     pub fn heartbeat(&self, request: HeartbeatRequest) -> Later<HeartbeatResponse> {
         let failed = |error: ErrorCode| {
-            let code = match client_error(error) {
+            let code = match error {
                 // The group is still loading. The member is alive, and its next heartbeat will
                 // count.
                 ErrorCode::CoordinatorLoadInProgress => 0,
@@ -249,19 +216,19 @@ impl GroupCoordinator {
             return now(failed(ErrorCode::InvalidGroupId));
         }
         let partition = self.partition_for(&request.group_id);
-        self.ask(partition, GroupRequest::Heartbeat(request), failed)
+        self.shards
+            .ask(partition, GroupRequest::Heartbeat(request), failed)
     }
 
     /// Takes `request` in the form of version 3 and later.
     pub fn leave(&self, request: LeaveGroupRequest) -> Later<LeaveGroupResponse> {
-        let failed = |error: ErrorCode| {
-            LeaveGroupResponse::default().with_error_code(client_error(error).code())
-        };
+        let failed = |error: ErrorCode| LeaveGroupResponse::default().with_error_code(error.code());
         if request.group_id.is_empty() {
             return now(failed(ErrorCode::InvalidGroupId));
         }
         let partition = self.partition_for(&request.group_id);
-        self.ask(partition, GroupRequest::Leave(request), failed)
+        self.shards
+            .ask(partition, GroupRequest::Leave(request), failed)
     }
 
     /// The handler has checked that the topics exist. An empty group id is valid here.
@@ -272,8 +239,8 @@ impl GroupCoordinator {
     ) -> Later<OffsetCommitResponse> {
         let partition = self.partition_for(&request.group_id);
         let refused = request.clone();
-        let failed = move |error| refuse_commit(&refused, client_error(error));
-        self.ask(
+        let failed = move |error| refuse_commit(&refused, error);
+        self.shards.ask(
             partition,
             GroupRequest::OffsetCommit { request, version },
             failed,
@@ -297,8 +264,8 @@ impl GroupCoordinator {
         }
         let partition = self.partition_for(&request.group_id);
         let refused = request.clone();
-        let failed = move |error| refuse_transactional_commit(&refused, client_error(error));
-        self.ask(
+        let failed = move |error| refuse_transactional_commit(&refused, error);
+        self.shards.ask(
             partition,
             GroupRequest::TxnOffsetCommit {
                 request,
@@ -333,14 +300,14 @@ impl GroupCoordinator {
         let partition = self.partition_for(&request.group_id);
         let refused = request.clone();
         let failed = move |error| {
-            let error = match client_error(error) {
+            let error = match error {
                 // Older consumers do not retry on the more precise error.
                 ErrorCode::CoordinatorNotAvailable => ErrorCode::NotCoordinator,
                 error => error,
             };
             group_error(&refused, error, version)
         };
-        self.ask(
+        self.shards.ask(
             partition,
             GroupRequest::OffsetFetch {
                 request,
@@ -351,14 +318,14 @@ impl GroupCoordinator {
     }
 
     pub fn delete_offsets(&self, request: OffsetDeleteRequest) -> Later<OffsetDeleteResponse> {
-        let failed = |error: ErrorCode| {
-            OffsetDeleteResponse::default().with_error_code(client_error(error).code())
-        };
+        let failed =
+            |error: ErrorCode| OffsetDeleteResponse::default().with_error_code(error.code());
         if request.group_id.is_empty() {
             return now(failed(ErrorCode::InvalidGroupId));
         }
         let partition = self.partition_for(&request.group_id);
-        self.ask(partition, GroupRequest::OffsetDelete(request), failed)
+        self.shards
+            .ask(partition, GroupRequest::OffsetDelete(request), failed)
     }
 
     pub fn describe_groups(
@@ -366,51 +333,17 @@ impl GroupCoordinator {
         version: i16,
         groups: Vec<StrBytes>,
     ) -> Later<Vec<DescribedGroup>> {
-        let mut answers = Vec::new();
-        for (partition, groups) in self.by_partition(groups) {
-            let refused = groups.clone();
-            let failed = move |error| {
-                refused
-                    .iter()
-                    .map(|group| describe_error(group, client_error(error)))
-                    .collect::<Vec<_>>()
-            };
-            answers.push(self.ask(
-                partition,
-                GroupRequest::Describe { groups, version },
-                failed,
-            ));
-        }
-        Box::pin(async move { join_all(answers).await.concat() })
+        let request = |groups| GroupRequest::Describe { groups, version };
+        self.shards.ask_each(groups, request, describe_error)
     }
 
     pub fn delete_groups(&self, groups: Vec<StrBytes>) -> Later<Vec<DeletableGroupResult>> {
-        let mut answers = Vec::new();
-        for (partition, groups) in self.by_partition(groups) {
-            let refused = groups.clone();
-            let failed = move |error| {
-                let result = |group: &StrBytes| {
-                    DeletableGroupResult::default().with_group_id(group.clone().into())
-                };
-                refused
-                    .iter()
-                    .map(|group| result(group).with_error_code(client_error(error).code()))
-                    .collect::<Vec<_>>()
-            };
-            answers.push(self.ask(partition, GroupRequest::Delete(groups), failed));
-        }
-        Box::pin(async move { join_all(answers).await.concat() })
-    }
-
-    fn by_partition(&self, groups: Vec<StrBytes>) -> BTreeMap<i32, Vec<StrBytes>> {
-        let mut by_partition: BTreeMap<i32, Vec<StrBytes>> = BTreeMap::new();
-        for group in groups {
-            by_partition
-                .entry(self.partition_for(&group))
-                .or_default()
-                .push(group);
-        }
-        by_partition
+        self.shards
+            .ask_each(groups, GroupRequest::Delete, |group, error| {
+                DeletableGroupResult::default()
+                    .with_group_id(group.clone().into())
+                    .with_error_code(error.code())
+            })
     }
 
     /// The state of this broker's groups, for metrics. Shards that are loading or stopping are
@@ -439,20 +372,6 @@ impl GroupCoordinator {
         types: &[StrBytes],
     ) -> Later<Result<Vec<ListedGroup>, ErrorCode>> {
         let filter = Arc::new(GroupFilter::of(states, types));
-        let submit =
-            |mailbox: &Mailbox<GroupShard>| mailbox.submit(GroupRequest::List(filter.clone()));
-        let answers: Vec<_> = self.shards.mailboxes().iter().map(submit).collect();
-        Box::pin(async move {
-            let mut groups = Vec::new();
-            for answer in join_all(answers).await {
-                match answer {
-                    Ok(response) => groups.extend(Vec::<ListedGroup>::from(response)),
-                    // Their new coordinator lists them.
-                    Err(ErrorCode::NotCoordinator) => {}
-                    Err(error) => return Err(client_error(error)),
-                }
-            }
-            Ok(groups)
-        })
+        self.shards.ask_all(&GroupRequest::List(filter))
     }
 }

@@ -28,7 +28,7 @@ use super::share::heartbeat::{ShareBeat, ShareHeartbeat};
 use super::share::state_change::{OffsetChange, StateChange};
 use super::streams::group::StreamsGroup;
 use super::streams::heartbeat::{StreamsBeat, StreamsHeartbeat};
-use crate::shard::EndOfTransaction;
+use crate::shard::{EndOfTransaction, responses};
 use klamm_base::ApiError;
 use klamm_base::ids::TopicId;
 use klamm_base::metadata::MetadataImage;
@@ -137,54 +137,28 @@ pub enum GroupRequest {
     Reconfigure(Arc<GroupConfig>),
 }
 
-macro_rules! responses {
-    ($($variant:ident($type:ty),)*) => {
-        #[derive(Clone, Debug, PartialEq)]
-        pub enum GroupResponse {
-            $($variant($type),)*
-        }
-
-        $(
-            impl From<$type> for GroupResponse {
-                fn from(response: $type) -> Self {
-                    GroupResponse::$variant(response)
-                }
-            }
-
-            impl From<GroupResponse> for $type {
-                /// # Panics
-                /// If the shard answered with another kind: a request has one kind of answer.
-                fn from(response: GroupResponse) -> Self {
-                    match response {
-                        GroupResponse::$variant(response) => response,
-                        other => unreachable!("asked for {}, answered {other:?}", stringify!($variant)),
-                    }
-                }
-            }
-        )*
-    };
-}
-
 responses! {
-    Join(JoinGroupResponse),
-    Sync(SyncGroupResponse),
-    Heartbeat(HeartbeatResponse),
-    Leave(LeaveGroupResponse),
-    OffsetCommit(OffsetCommitResponse),
-    TxnOffsetCommit(TxnOffsetCommitResponse),
-    OffsetFetch(OffsetFetchResponseGroup),
-    OffsetDelete(OffsetDeleteResponse),
-    ConsumerHeartbeat(ConsumerGroupHeartbeatResponse),
-    DescribeConsumer(Vec<consumer_group_describe_response::DescribedGroup>),
-    Describe(Vec<DescribedGroup>),
-    List(Vec<ListedGroup>),
-    Delete(Vec<DeletableGroupResult>),
-    Gauges(Vec<GroupGauges>),
-    ShareHeartbeat(Result<ShareBeat, ApiError>),
-    StreamsHeartbeat(Result<StreamsBeat, ApiError>),
-    ShareGroup(Result<ShareGroup, ApiError>),
-    StreamsGroup(Result<Box<StreamsGroup>, ApiError>),
-    StateChange(Result<StateChange, ApiError>),
-    StateChanged(Result<(), ApiError>),
-    Done(()),
+    GroupResponse {
+        Join(JoinGroupResponse),
+        Sync(SyncGroupResponse),
+        Heartbeat(HeartbeatResponse),
+        Leave(LeaveGroupResponse),
+        OffsetCommit(OffsetCommitResponse),
+        TxnOffsetCommit(TxnOffsetCommitResponse),
+        OffsetFetch(OffsetFetchResponseGroup),
+        OffsetDelete(OffsetDeleteResponse),
+        ConsumerHeartbeat(ConsumerGroupHeartbeatResponse),
+        DescribeConsumer(Vec<consumer_group_describe_response::DescribedGroup>),
+        Describe(Vec<DescribedGroup>),
+        List(Vec<ListedGroup>),
+        Delete(Vec<DeletableGroupResult>),
+        Gauges(Vec<GroupGauges>),
+        ShareHeartbeat(Result<ShareBeat, ApiError>),
+        StreamsHeartbeat(Result<StreamsBeat, ApiError>),
+        ShareGroup(Result<ShareGroup, ApiError>),
+        StreamsGroup(Result<Box<StreamsGroup>, ApiError>),
+        StateChange(Result<StateChange, ApiError>),
+        StateChanged(Result<(), ApiError>),
+        Done(()),
+    }
 }

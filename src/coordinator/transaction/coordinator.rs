@@ -5,9 +5,6 @@
 //! Every call puts its request into the shard's mailbox before it returns. The returned future
 //! resolves to the response.
 
-use std::collections::BTreeMap;
-use std::future::{Future, ready};
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,18 +21,14 @@ use super::request::{
 };
 use super::shard::TransactionShard;
 use crate::log::CoordinatorLog;
-use crate::mailbox::client_error;
 use crate::shard::Producer;
-use crate::shards::{Shards, Started};
+use crate::shards::{Later, Shards, Started};
 use klamm_base::ErrorCode;
 use klamm_base::cluster_clock::ClusterClock;
 use klamm_base::ids::{LeaderEpoch, ProducerId, TopicPartition};
 
 /// Longest time that a reply waits for its commit. Kafka uses the timeout of the request.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// A response that may have to wait.
-pub type Later<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 pub struct TransactionCoordinator {
     shards: Shards<TransactionShard>,
@@ -112,15 +105,7 @@ impl TransactionCoordinator {
     where
         T: From<TransactionResponse> + Send + 'static,
     {
-        let Some(mailbox) = self.shards.mailbox(self.partition_for(id)) else {
-            return Box::pin(ready(failed(ErrorCode::NotCoordinator)));
-        };
-        let answer = mailbox.submit(request);
-        Box::pin(async move {
-            answer
-                .await
-                .map_or_else(|error| failed(client_error(error)), T::from)
-        })
+        self.shards.ask(self.partition_for(id), request, failed)
     }
 
     /// Whether a producer may request this timeout.
@@ -183,33 +168,8 @@ impl TransactionCoordinator {
         &self,
         ids: Vec<StrBytes>,
     ) -> Later<Vec<describe_transactions_response::TransactionState>> {
-        let mut by_partition: BTreeMap<i32, Vec<StrBytes>> = BTreeMap::new();
-        for id in ids {
-            by_partition
-                .entry(self.partition_for(&id))
-                .or_default()
-                .push(id);
-        }
-        let answers: Vec<_> = by_partition
-            .into_values()
-            .map(|ids| self.describe_in_one(ids))
-            .collect();
-        Box::pin(async move { join_all(answers).await.concat() })
-    }
-
-    /// Describes ids of one partition.
-    fn describe_in_one(
-        &self,
-        ids: Vec<StrBytes>,
-    ) -> Later<Vec<describe_transactions_response::TransactionState>> {
-        let refused = ids.clone();
-        let failed = move |error| {
-            refused
-                .iter()
-                .map(|id| describe_error(id, error))
-                .collect::<Vec<_>>()
-        };
-        self.ask(&ids[0].clone(), TransactionRequest::Describe(ids), failed)
+        self.shards
+            .ask_each(ids, TransactionRequest::Describe, describe_error)
     }
 
     /// Lists the transactions that this broker coordinates. Fails while some of them are loading.
@@ -218,23 +178,9 @@ impl TransactionCoordinator {
         filter: TransactionFilter,
     ) -> Later<Result<Vec<list_transactions_response::TransactionState>, ErrorCode>> {
         let filter = Arc::new(filter);
-        let submit = |mailbox: &crate::mailbox::Mailbox<_>| {
-            mailbox.submit(TransactionRequest::List(filter.clone()))
-        };
-        let answers: Vec<_> = self.shards.mailboxes().iter().map(submit).collect();
-        Box::pin(async move {
-            let mut listed = Vec::new();
-            for answer in join_all(answers).await {
-                match answer {
-                    Ok(response) => listed.extend(Vec::<
-                        list_transactions_response::TransactionState,
-                    >::from(response)),
-                    // Their new coordinator lists them.
-                    Err(ErrorCode::NotCoordinator) => {}
-                    Err(error) => return Err(client_error(error)),
-                }
-            }
-            filter.matching(listed)
-        })
+        let listed = self
+            .shards
+            .ask_all(&TransactionRequest::List(filter.clone()));
+        Box::pin(async move { filter.matching(listed.await?) })
     }
 }

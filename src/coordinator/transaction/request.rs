@@ -12,7 +12,7 @@ use super::config::TransactionConfig;
 use super::metadata::TransactionMetadata;
 use super::state::TransactionState;
 use super::work::{Finished, Work};
-use crate::shard::{At, Producer, RequestId, TransactionResult};
+use crate::shard::{At, Producer, RequestId, TransactionResult, responses};
 use klamm_base::ErrorCode;
 use klamm_base::ids::{ProducerId, TopicPartition};
 use klamm_base::pattern::{Alphabet, Pattern};
@@ -188,42 +188,15 @@ impl From<ErrorCode> for Refused {
 /// The result for each partition: why it is not in the transaction.
 pub type Verified = Vec<(TopicPartition, Option<ErrorCode>)>;
 
-macro_rules! responses {
-    ($($variant:ident($type:ty),)*) => {
-        #[derive(Clone, Debug, PartialEq)]
-        pub enum TransactionResponse {
-            $($variant($type),)*
-        }
-
-        $(
-            impl From<$type> for TransactionResponse {
-                fn from(response: $type) -> Self {
-                    TransactionResponse::$variant(response)
-                }
-            }
-
-            impl From<TransactionResponse> for $type {
-                /// # Panics
-                /// If the shard returned another kind of response. Each request has exactly one
-                /// kind.
-                fn from(response: TransactionResponse) -> Self {
-                    match response {
-                        TransactionResponse::$variant(response) => response,
-                        other => unreachable!("asked for {}, answered {other:?}", stringify!($variant)),
-                    }
-                }
-            }
-        )*
-    };
-}
-
 responses! {
-    Producer(Result<Producer, Refused>),
-    Added(Result<(), ErrorCode>),
-    Verified(Result<Verified, ErrorCode>),
-    Work(Work),
-    Described(Vec<describe_transactions_response::TransactionState>),
-    Listed(Vec<Listed>),
-    Known(Vec<usize>),
-    Done(()),
+    TransactionResponse {
+        Producer(Result<Producer, Refused>),
+        Added(Result<(), ErrorCode>),
+        Verified(Result<Verified, ErrorCode>),
+        Work(Work),
+        Described(Vec<describe_transactions_response::TransactionState>),
+        Listed(Vec<Listed>),
+        Known(Vec<usize>),
+        Done(()),
+    }
 }

@@ -18,11 +18,11 @@ use klamm_base::metadata::STREAMS_VERSION;
 use klamm_base::metadata::access::AclOperation::{Describe, Read};
 use klamm_base::metadata::access::AclResourceType::{Group, Topic};
 use klamm_coordinator::group::client::Client;
-use klamm_coordinator::group::coordinator::Later;
 use klamm_coordinator::group::request::GroupRequest;
 use klamm_coordinator::group::streams::check::check;
 use klamm_coordinator::group::streams::heartbeat::{StreamsBeat, StreamsHeartbeat};
 use klamm_coordinator::group::streams::topology::topics;
+use klamm_coordinator::shards::Later;
 use klamm_protocol::header::RequestHeader;
 use klamm_protocol::streams::{
     StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TopicInfo,
