@@ -212,6 +212,22 @@ pub fn put_nullable_string(out: &mut Vec<u8>, text: Option<&str>) {
     }
 }
 
+/// Reads the version of a value, then its `fields`. Of the known versions, only `newest` is flexible.
+pub fn read_value<T>(
+    value: &[u8],
+    record: &'static str,
+    newest: i16,
+    fields: impl FnOnce(&mut Reader<'_>, i16) -> Option<T>,
+) -> Result<T, Undecodable> {
+    let mut value = Reader::new(value);
+    let version = value.i16().ok_or(Undecodable::Malformed(record))?;
+    if !(0..=newest).contains(&version) {
+        return Err(Undecodable::UnknownVersion { record, version });
+    }
+    value.set_flexible(version == newest);
+    fields(&mut value, version).ok_or(Undecodable::Malformed(record))
+}
+
 /// The value of a record in version 0.
 pub fn encode_value(value: &impl Field) -> Bytes {
     let mut out = vec![0, 0];

@@ -25,7 +25,7 @@ use super::config::FLEXIBLE_VALUES_SINCE;
 use super::metadata::TransactionMetadata;
 use super::state::TransactionState;
 use crate::shard::Undecodable;
-use crate::wire::{Reader, put_compact_string, put_string, put_unsigned_varint};
+use crate::wire::{Reader, put_compact_string, put_string, put_unsigned_varint, read_value};
 use klamm_base::ids::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID, TopicPartition};
 
 const KEY: &str = "the key of a transactional id";
@@ -108,19 +108,9 @@ impl Record {
         let Some(value) = value else {
             return Ok(Self::tombstone(&id));
         };
-        let mut value = Reader::new(value);
-        let flexible = match value.i16().ok_or(Undecodable::Malformed(VALUE))? {
-            0 => false,
-            FLEXIBLE => true,
-            version => {
-                return Err(Undecodable::UnknownVersion {
-                    record: VALUE,
-                    version,
-                });
-            }
-        };
-        value.set_flexible(flexible);
-        let metadata = decode_value(&mut value).ok_or(Undecodable::Malformed(VALUE))?;
+        let (metadata, flexible) = read_value(value, VALUE, FLEXIBLE, |value, version| {
+            Some((decode_value(value)?, version == FLEXIBLE))
+        })?;
         Ok(Self {
             id,
             value: Some(metadata),

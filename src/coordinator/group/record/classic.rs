@@ -14,10 +14,8 @@ use bytes::{BufMut, Bytes};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::shard::Undecodable;
-use crate::wire::{Reader, put_bytes, put_nullable_string, put_string};
+use crate::wire::{Reader, put_bytes, put_nullable_string, put_string, read_value};
 use klamm_base::ids::{NO_TIMESTAMP, TimestampMs};
-
-const GROUP_METADATA: &str = "group metadata";
 
 /// A classic group at the end of a rebalance.
 #[derive(Clone, Debug, PartialEq)]
@@ -69,19 +67,10 @@ impl GroupMetadataValue {
     }
 
     pub(super) fn decode(value: &[u8]) -> Result<Self, Undecodable> {
-        let mut value = Reader::new(value);
-        let version = value.i16().ok_or(Undecodable::Malformed(GROUP_METADATA))?;
-        if !(0..=4).contains(&version) {
-            return Err(Undecodable::UnknownVersion {
-                record: GROUP_METADATA,
-                version,
-            });
-        }
-        Self::decode_version(&mut value, version).ok_or(Undecodable::Malformed(GROUP_METADATA))
+        read_value(value, "group metadata", 4, Self::decode_version)
     }
 
     fn decode_version(value: &mut Reader<'_>, version: i16) -> Option<Self> {
-        value.set_flexible(version >= 4);
         let protocol_type = value.any_string()?;
         let generation = value.i32()?;
         let protocol = value.any_nullable_string()?;

@@ -16,6 +16,7 @@ use super::member::{Current, MemberState, Owned, Partition, Subscription, by_top
 use crate::shard::Undecodable;
 use crate::wire::{
     Reader, put_compact_nullable_string, put_compact_string, put_string, put_unsigned_varint,
+    read_value,
 };
 use klamm_base::ids::{Offset, TimestampMs};
 use klamm_protocol::fields::Field;
@@ -166,18 +167,7 @@ fn read<T>(
     fields: impl FnOnce(&mut Reader<'_>) -> Option<T>,
 ) -> Result<Option<T>, Undecodable> {
     let Some(value) = value else { return Ok(None) };
-    let mut value = Reader::new(value);
-    let version = value.i16().ok_or(Undecodable::Malformed(VALUE))?;
-    if version != 0 {
-        return Err(Undecodable::UnknownVersion {
-            record: VALUE,
-            version,
-        });
-    }
-    value.set_flexible(true);
-    fields(&mut value)
-        .map(Some)
-        .ok_or(Undecodable::Malformed(VALUE))
+    read_value(value, VALUE, 0, |value, _| fields(value)).map(Some)
 }
 
 /// Reads tagged fields that klamm does not use.

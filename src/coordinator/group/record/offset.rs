@@ -13,10 +13,8 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use crate::shard::Undecodable;
-use crate::wire::{Reader, put_compact_string, put_string};
+use crate::wire::{Reader, put_compact_string, put_string, read_value};
 use klamm_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, NO_TIMESTAMP, Offset, TimestampMs};
-
-const OFFSET_COMMIT: &str = "an offset commit";
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OffsetCommitKey {
@@ -86,15 +84,7 @@ impl OffsetCommitValue {
     }
 
     pub(super) fn decode(value: &[u8]) -> Result<Self, Undecodable> {
-        let mut value = Reader::new(value);
-        let version = value.i16().ok_or(Undecodable::Malformed(OFFSET_COMMIT))?;
-        if !(0..=4).contains(&version) {
-            return Err(Undecodable::UnknownVersion {
-                record: OFFSET_COMMIT,
-                version,
-            });
-        }
-        Self::decode_version(&mut value, version).ok_or(Undecodable::Malformed(OFFSET_COMMIT))
+        read_value(value, "an offset commit", 4, Self::decode_version)
     }
 
     fn decode_version(value: &mut Reader<'_>, version: i16) -> Option<Self> {
