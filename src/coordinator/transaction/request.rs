@@ -3,9 +3,9 @@
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
+use kafka_protocol::messages::ListTransactionsRequest;
 use kafka_protocol::messages::describe_transactions_response::TransactionState as Described;
 use kafka_protocol::messages::list_transactions_response::TransactionState as Listed;
-use kafka_protocol::messages::{ListTransactionsRequest, describe_transactions_response};
 use kafka_protocol::protocol::StrBytes;
 
 use super::config::TransactionConfig;
@@ -194,7 +194,7 @@ responses! {
         Added(Result<(), ErrorCode>),
         Verified(Result<Verified, ErrorCode>),
         Work(Work),
-        Described(Vec<describe_transactions_response::TransactionState>),
+        Described(Vec<Described>),
         Listed(Vec<Listed>),
         Known(Vec<usize>),
         Done(()),

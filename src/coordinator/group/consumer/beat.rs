@@ -28,7 +28,7 @@ use crate::group::pace::interval_ms;
 use crate::group::reconcile::{Target, reconcile};
 use crate::group::record::Record;
 use crate::group::record::consumer::{Fact, GroupEpoch, ResolvedRegex, TargetEpoch};
-use crate::group::record::member::{Current, Member, MemberState, Partition};
+use crate::group::record::member::{Current, Member, MemberState, Owned, Partition, by_topic};
 use crate::group::refusal::refuse;
 use crate::shard::At;
 use klamm_base::{ApiError, ErrorCode};

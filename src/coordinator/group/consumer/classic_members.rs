@@ -10,7 +10,6 @@ use kafka_protocol::protocol::StrBytes;
 use super::classic_data::ClassicSubscription;
 use super::group::ConsumerGroup;
 use crate::group::record::member::{Current, Member, MemberState, by_topic};
-use crate::group::record::owned;
 use klamm_base::ErrorCode;
 
 impl ConsumerGroup {

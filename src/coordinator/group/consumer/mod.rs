@@ -4,7 +4,7 @@
 //! ```text
 //! ConsumerGroupHeartbeat → subscription changed, or its topics → group epoch + 1
 //!                        → group epoch > assignment epoch      → target assignment of all members ([`assignor`])
-//!                        → member behind its target            → revoke, wait until others have released, get (`reconcile`)
+//!                        → member behind its target            → revoke, wait until others have released, get (group/reconcile.rs)
 //! ```
 //!
 //! Every decision is a list of records; replaying them is the only way to change a group. Invariants:

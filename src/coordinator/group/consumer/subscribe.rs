@@ -8,7 +8,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::group::ConsumerGroup;
 use super::heartbeat::Heartbeat;
-use super::subscriptions::{matching, names};
+use super::subscriptions::matching;
 use crate::group::record::consumer::{Fact, ResolvedRegex};
 use crate::group::record::member::{Member, Subscription};
 use crate::group::record::{Record, owned};

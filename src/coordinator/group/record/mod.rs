@@ -20,7 +20,7 @@ use self::classic::{GroupMetadataValue, MemberMetadata};
 use self::consumer::ConsumerRecord;
 use self::offset::{OffsetCommitKey, OffsetCommitValue};
 use self::share::Share;
-use self::stored::StoredRecord;
+use self::stored::{Schema, StoredRecord};
 use self::streams::Streams;
 use crate::shard::{At, Undecodable};
 use crate::wire::{Reader, put_string};

@@ -13,7 +13,7 @@ use crate::group::consumer::group::ConsumerGroup;
 use crate::group::consumer::heartbeat::{Heartbeat, refused};
 use crate::group::consumer::leave::{leave, removal};
 use crate::group::consumer::migration::upgrade;
-use crate::group::record::member::AWAY;
+use crate::group::record::member::{AWAY, LEAVE};
 use crate::group::record::{Record, fits, owned};
 use crate::group::refusal::{refuse, too_large};
 use crate::shard::{At, Effects, RequestId, Write};

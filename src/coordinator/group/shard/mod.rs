@@ -87,8 +87,8 @@ pub struct Durable {
 #[derive(Debug)]
 pub struct GroupShard {
     config: Arc<GroupConfig>,
-    groups: BTreeMap<StrBytes, Group>,
-    offsets: Offsets,
+    pub(super) groups: BTreeMap<StrBytes, Group>,
+    pub(super) offsets: Offsets,
     timers: Timers<Timer>,
     expiry_clock: ExpiryClock,
 }

@@ -470,7 +470,7 @@ async fn heartbeats_succeed_while_the_group_is_loading() {
     );
     log.release_reads();
     loaded(&coordinator).await;
-    assert_eq!(coordinator.config().max_size, 1);
+    assert_eq!(coordinator.config().group.group_max_size, 1);
     assert_eq!(committed(&coordinator, "g", "t").await, -1);
     assert_eq!(
         coordinator
