@@ -14,13 +14,13 @@ use klamm_broker::access::Access;
 use klamm_broker::cluster_view::current_config::Effective;
 use klamm_broker::cluster_view::endpoints::Endpoints;
 use klamm_broker::delivery::Shares;
-use klamm_broker::groups::group_config;
 use klamm_broker::membership::Membership;
 use klamm_broker::membership::agreement::Agreement;
 use klamm_broker::transactions::Transactions;
-use klamm_broker::transactions::transaction_config;
 use klamm_controller::ControllerHandle;
+use klamm_coordinator::group::config::GroupConfig;
 use klamm_coordinator::group::coordinator::GroupCoordinator;
+use klamm_coordinator::transaction::config::TransactionConfig;
 use klamm_coordinator::transaction::coordinator::TransactionCoordinator;
 use klamm_network::peer::Peers;
 use klamm_network::quota::Quotas;
@@ -62,11 +62,11 @@ pub(super) fn assemble(
         membership: Membership::new(Agreement::new(cluster_clock.clone(), protection)),
         cleaner: LogCleaner::new(clock.clone(), config.cleaner.clone()),
         fetch_sessions: Mutex::new(FetchSessionCache::new(session_slots.max(0) as usize)),
-        groups: GroupCoordinator::new(group_config(config), cluster_clock.clone()),
+        groups: GroupCoordinator::new(GroupConfig::of(config), cluster_clock.clone()),
         shares: Shares::new(config, cluster_clock.clone()),
         client_metrics: Mutex::default(),
         transactions: Transactions::new(TransactionCoordinator::new(
-            transaction_config(config, 0),
+            TransactionConfig::of(config, 0),
             cluster_clock,
         )),
         publishing: Mutex::default(),

@@ -11,25 +11,17 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::metadata::TransactionMetadata;
 use super::record::Record;
-use super::request::{AddPartitions, TransactionResponse, Verified};
+use super::request::{AddPartitions, TransactionResponse, Verified, Waiting};
 use super::shard::{Timer, TransactionShard};
 use super::state::TransactionState;
 use crate::group::record::owned;
 use crate::shard::{At, Effects, Producer, RequestId, Write};
 use klamm_base::ErrorCode;
 use klamm_base::ids::{NO_PRODUCER_ID, TopicPartition};
-use klamm_base::time::{Mono, millis};
+use klamm_base::time::millis;
 
 /// Maximum requests that wait for the end of one transaction. A producer sends one to each broker.
 const WAITING_MAX: usize = 128;
-
-/// A request that waits for the end of a transaction.
-#[derive(Debug)]
-pub(super) struct Waiting {
-    request_id: RequestId,
-    deadline: Mono,
-    request: AddPartitions,
-}
 
 enum Added {
     /// The transaction already includes the partitions.
@@ -63,7 +55,7 @@ impl TransactionShard {
 
     fn wait(&mut self, at: &At, request_id: RequestId, request: AddPartitions) -> Effects<Self> {
         let name = owned(&request.id);
-        let deadline = at.now + millis(self.config.add_partitions_wait_ms);
+        let deadline = at.now + millis(self.config.settings.add_partitions_retry_backoff_max_ms);
         let waiting = self.waiting.entry(name.clone()).or_default();
         if waiting.len() >= WAITING_MAX || deadline <= at.now {
             return refuse(request_id, ErrorCode::ConcurrentTransactions);

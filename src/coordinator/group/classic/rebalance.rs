@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-
 use kafka_protocol::protocol::StrBytes;
 
-use crate::group::shard::{Step, Timer};
+use super::group::{ClassicGroup, InitialDelay, State, sync_error};
+use crate::group::classic::step::Step;
+use crate::group::timer::Timer;
 use klamm_base::ErrorCode;
 use klamm_base::time::millis;
-
-use super::group::{ClassicGroup, InitialDelay, State, sync_error};
 
 /// Shortest join phase while members are missing.
 const JOIN_TIMEOUT_MIN: Duration = Duration::from_millis(100);
@@ -43,7 +42,7 @@ impl ClassicGroup {
         self.transition_to(State::PreparingRebalance, step.at.wall_ms);
         self.new_member_added = false;
         if is_initial {
-            let delay_ms = step.config.initial_rebalance_delay_ms;
+            let delay_ms = step.config.group.group_initial_rebalance_delay_ms;
             let remaining_ms = (self.rebalance_timeout_ms() - delay_ms).max(0);
             self.schedule_initial_delay(
                 step,
@@ -82,7 +81,11 @@ impl ClassicGroup {
             }) if self.new_member_added && remaining_ms != 0 => {
                 self.new_member_added = false;
                 let next = InitialDelay {
-                    delay_ms: step.config.initial_rebalance_delay_ms.min(remaining_ms),
+                    delay_ms: step
+                        .config
+                        .group
+                        .group_initial_rebalance_delay_ms
+                        .min(remaining_ms),
                     remaining_ms: (remaining_ms - delay_ms).max(0),
                 };
                 self.schedule_initial_delay(step, next);

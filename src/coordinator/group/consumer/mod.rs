@@ -4,7 +4,7 @@
 //! ```text
 //! ConsumerGroupHeartbeat → subscription changed, or its topics → group epoch + 1
 //!                        → group epoch > assignment epoch      → target assignment of all members ([`assignor`])
-//!                        → member behind its target            → revoke, wait until others have released, get ([`reconcile`])
+//!                        → member behind its target            → revoke, wait until others have released, get (group/reconcile.rs)
 //! ```
 //!
 //! Every decision is a list of records; replaying them is the only way to change a group. Invariants:
@@ -13,16 +13,16 @@
 //! - `member epoch ≤ assignment epoch ≤ group epoch`.
 
 pub mod assignor;
+pub mod beat;
 pub mod classic_data;
-mod classic_members;
+pub mod classic_members;
 pub mod describe;
+mod find;
 pub mod group;
 pub mod heartbeat;
-mod leave;
-pub mod member;
-mod migration;
-pub mod reconcile;
-pub mod record;
+pub mod leave;
+pub mod migration;
+mod subscribe;
 pub mod subscriptions;
 
 pub use group::ConsumerGroup;

@@ -15,19 +15,23 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use uuid::Uuid;
 
+use super::config_with;
 use super::text;
 use super::world::World;
+use crate::group::client::Client;
 use crate::group::config::GroupConfig;
 use crate::group::consumer::ConsumerGroup;
 use crate::group::consumer::classic_data::{read_assignment, write_assignment};
-use crate::group::consumer::heartbeat::{Heartbeat, LEAVE};
-use crate::group::consumer::member::{AWAY, Partition, by_topic};
-use crate::group::consumer::record::{ConsumerRecord, Fact, ResolvedRegex};
+use crate::group::consumer::heartbeat::Heartbeat;
 use crate::group::consumer::subscriptions::Visible;
 use crate::group::record::Record;
-use crate::group::request::{Client, GroupRequest};
-use crate::group::shard::Group;
+use crate::group::record::consumer::{ConsumerRecord, Fact, ResolvedRegex};
+use crate::group::record::member::LEAVE;
+use crate::group::record::member::{AWAY, Partition, by_topic};
+use crate::group::request::GroupRequest;
+use crate::group::shard::group::Group;
 use klamm_base::ErrorCode;
+use klamm_base::config::def::group::MigrationPolicy;
 use klamm_base::config::{ConsumerGroupConfig, Overrides, Settings};
 
 /// A client with the partitions that it works on.
@@ -404,10 +408,7 @@ fn stored_pattern_beyond_the_limits_keeps_its_topics() {
 #[test]
 fn wrong_heartbeats_have_kafkas_errors() {
     let mut fleet = Fleet::new(
-        GroupConfig {
-            consumer_max_size: 1,
-            ..GroupConfig::default()
-        },
+        config_with(|it| it.group_consumer_max_size = 1),
         &[("t", 1)],
     );
     fleet.join("a", &["t"]);
@@ -435,10 +436,7 @@ fn wrong_heartbeats_have_kafkas_errors() {
 
 #[test]
 fn empty_groups_change_their_protocol_and_keep_their_offsets() {
-    let config = GroupConfig {
-        upgrades: false,
-        ..GroupConfig::default()
-    };
+    let config = config_with(|it| it.group_consumer_migration_policy = MigrationPolicy::Downgrade);
     let mut fleet = Fleet::new(config, &[("t", 1)]);
     fleet.world.tell("join c v3");
     fleet.world.wait(Duration::from_secs(3));

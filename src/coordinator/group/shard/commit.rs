@@ -16,14 +16,15 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::streams::tasks::Role;
+use super::GroupShard;
+use super::group::Group;
+use crate::group::classic::{ClassicGroup, State};
+use crate::group::record::offset::{OffsetCommitKey, OffsetCommitValue};
+use crate::group::record::{Record, STRING_MAX, fits, owned};
+use crate::group::streams::tasks::Role;
 use crate::shard::{At, Effects, Producer, RequestId, Write};
 use klamm_base::ErrorCode;
 use klamm_base::ids::{NO_TIMESTAMP, TopicId};
-
-use super::classic::{ClassicGroup, State};
-use super::record::{OffsetCommitKey, OffsetCommitValue, Record, STRING_MAX, owned};
-use super::shard::{Group, GroupShard, fits};
 use klamm_storage::producer_state::VerificationGuard;
 
 /// From this version on, an unknown group has its own error code. Earlier versions report an
@@ -236,7 +237,11 @@ impl GroupShard {
                     metadata: partition.committed_metadata.as_ref(),
                     expire_timestamp,
                 };
-                let record = commit.to_record(at, group_id, self.config.offset_metadata_max);
+                let record = commit.to_record(
+                    at,
+                    group_id,
+                    self.config.group.offset_metadata_max_bytes as usize,
+                );
                 let error = record.map(|record| records.push(record)).err();
                 OffsetCommitResponsePartition::default()
                     .with_partition_index(partition.partition_index)
@@ -312,7 +317,11 @@ impl GroupShard {
                     metadata: partition.committed_metadata.as_ref(),
                     expire_timestamp: NO_TIMESTAMP,
                 };
-                let record = commit.to_record(at, group_id, self.config.offset_metadata_max);
+                let record = commit.to_record(
+                    at,
+                    group_id,
+                    self.config.group.offset_metadata_max_bytes as usize,
+                );
                 let error = record.map(|record| records.push(record)).err();
                 TxnOffsetCommitResponsePartition::default()
                     .with_partition_index(partition.partition_index)

@@ -2,10 +2,12 @@
 
 use kafka_protocol::protocol::StrBytes;
 
-use super::record::owned;
-use super::shard::{Group, GroupShard, Timer};
-use super::share::group::Share;
-use super::streams::group::Streams;
+use super::GroupShard;
+use super::group::Group;
+use crate::group::record::owned;
+use crate::group::record::share::Share;
+use crate::group::record::streams::Streams;
+use crate::group::timer::Timer;
 use crate::shard::{At, Effects, Write};
 use klamm_base::time::millis;
 
@@ -61,20 +63,21 @@ impl GroupShard {
                         let classic = member.subscription.classic.as_ref();
                         start(
                             id,
-                            classic.map_or(self.config.consumer_session_timeout_ms, |it| {
-                                it.session_timeout_ms
-                            }),
+                            classic.map_or(
+                                self.config.group.group_consumer_session_timeout_ms,
+                                |it| it.session_timeout_ms,
+                            ),
                         );
                     }
                 }
                 Group::Share(group) => {
                     for id in group.members.keys() {
-                        start(id, self.config.share_session_timeout_ms);
+                        start(id, self.config.share.session_timeout_ms);
                     }
                 }
                 Group::Streams(group) => {
                     for id in group.members.keys() {
-                        start(id, self.config.streams_session_timeout_ms);
+                        start(id, self.config.streams.session_timeout_ms);
                     }
                 }
             }

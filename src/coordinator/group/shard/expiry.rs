@@ -15,15 +15,16 @@ use std::time::Duration;
 
 use kafka_protocol::protocol::StrBytes;
 
+use super::GroupShard;
+use super::group::Group;
+use crate::group::classic::State;
+use crate::group::config::GroupConfig;
+use crate::group::offsets::Committed;
+use crate::group::record::Record;
+use crate::group::request::GroupResponse;
+use crate::group::timer::Timer;
 use crate::shard::{At, Effects, RequestId, Write};
 use klamm_base::ids::{NO_TIMESTAMP, TimestampMs};
-
-use super::classic::State;
-use super::config::GroupConfig;
-use super::offsets::Committed;
-use super::record::Record;
-use super::request::GroupResponse;
-use super::shard::{Group, GroupShard, Timer};
 
 /// Prefixes of the groups in which `klamm share redrive` and `klamm topic copy` store their progress.
 /// Earlier releases committed it without a retention of its own (decision 0026).
@@ -80,7 +81,7 @@ impl GroupShard {
             self.schedule_expiry_check(at);
             return Effects::default();
         };
-        let retention = Duration::from_millis(self.config.offsets_retention_ms.max(0) as u64);
+        let retention = Duration::from_millis(self.config.offsets_retention_ms().max(0) as u64);
         let at = &At {
             wall_ms: self.expiry_clock.at(at.now, time, retention),
             ..*at
@@ -145,7 +146,7 @@ impl GroupShard {
                 continue;
             }
             for (partition, committed) in partitions {
-                let expires_at = expires_at(&from, committed, self.config.offsets_retention_ms);
+                let expires_at = expires_at(&from, committed, self.config.offsets_retention_ms());
                 if expires_at <= at.wall_ms && !self.offsets.is_pending(id, topic, *partition) {
                     records.push(Record::offset_tombstone(id, topic, *partition));
                 } else {
@@ -159,7 +160,9 @@ impl GroupShard {
 
     /// The commit will expire some day. Usually the timer is already set.
     pub(super) fn schedule_expiry_of_commit(&mut self, at: &At, expire_timestamp: TimestampMs) {
-        let default = at.wall_ms.saturating_add(self.config.offsets_retention_ms);
+        let default = at
+            .wall_ms
+            .saturating_add(self.config.offsets_retention_ms());
         self.schedule_expiry_at(
             at,
             if expire_timestamp == NO_TIMESTAMP {
@@ -179,8 +182,8 @@ impl GroupShard {
         let delay_ms = wall_ms
             .saturating_sub(at.wall_ms)
             // If the clock was set back for a while, later timestamps would stop the checks.
-            .min(self.config.offsets_retention_ms)
-            .max(self.config.offsets_retention_check_interval_ms);
+            .min(self.config.offsets_retention_ms())
+            .max(self.config.group.offsets_retention_check_interval_ms);
         self.timers.schedule_no_later(
             Timer::Expiry,
             at.now + Duration::from_millis(delay_ms.max(0) as u64),
