@@ -5,12 +5,12 @@ use std::io::{self, BufRead, IsTerminal};
 use super::connect::existing_topic;
 use super::error::{CliError, Result};
 use super::output::note;
-use super::plural::plural;
 use klamm_base::visible::escaped;
 use klamm_client::Client;
 use klamm_client::cluster::Topics;
 use klamm_client::name::NameOrPattern;
 use klamm_client::watch::PartitionCounts;
+use klamm_client::words::plural;
 
 /// The selected topics. Each name and each pattern must match at least one.
 pub async fn chosen_topics(client: &Client, topics: &[NameOrPattern]) -> Result<PartitionCounts> {

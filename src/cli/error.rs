@@ -12,8 +12,8 @@ use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use super::plural::plural;
 use klamm_base::ErrorCode;
+use klamm_client::words::plural;
 use klamm_network::connection::ClientError;
 
 #[derive(Debug, thiserror::Error)]
@@ -153,7 +153,7 @@ const OTHER_BROKER: &str = "start a broker with 'klamm serve', or name another o
                             (or the variable KLAMM_BOOTSTRAP_SERVER)";
 
 fn client_tip(error: &ClientError) -> Option<String> {
-    if let Some(tip) = super::connect::tips::of(error) {
+    if let Some(tip) = super::tips::of(error) {
         return Some(tip);
     }
     let tip = match error {

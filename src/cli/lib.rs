@@ -1,10 +1,10 @@
 //! The command line, with one file or folder per noun. Commands that need a broker use only Kafka's
 //! protocol, so they work with any Kafka.
 
+mod tips;
 mod acl;
 mod arguments;
 pub mod bench;
-mod bounds;
 mod choice;
 mod cluster;
 mod completion;
@@ -15,7 +15,6 @@ mod consume;
 mod credentials;
 mod dump;
 mod error;
-mod escapes;
 mod files;
 mod group;
 mod man;
@@ -24,10 +23,8 @@ mod nearest;
 mod outcome;
 mod output;
 mod partitions;
-mod plural;
 mod produce;
 mod quota;
-mod record_json;
 #[cfg(test)]
 mod reference;
 mod runtime;
@@ -112,7 +109,7 @@ fn parse(words: Vec<OsString>) -> Result<Cli, clap::Error> {
     Cli::command()
         .try_get_matches_from(words)
         .and_then(|matches| {
-            connect::tips::remember_command(&matches);
+            tips::remember_command(&matches);
             Cli::from_arg_matches(&matches)
         })
         .map_err(arguments::without_misleading_tips)

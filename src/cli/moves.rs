@@ -11,12 +11,12 @@ use tokio::time::{Instant, sleep};
 
 use super::error::{CliError, Result};
 use super::outcome::tell_failures;
-use super::output::{list, note, report};
-use super::plural::plural;
+use super::output::{note, report};
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_client::cluster::Topics;
 use klamm_client::reassignments::Reassignment;
 use klamm_client::registered::Registered;
+use klamm_client::words::{list, plural};
 use klamm_client::{Client, ClusterMetadata};
 use klamm_controller::reassign_placement::{Host, place};
 use klamm_network::connection::ClientError;

@@ -5,30 +5,14 @@ use serde::Serialize;
 use super::error::{CliError, Result};
 use super::output::{self, Format};
 use klamm_base::visible::escaped;
-use klamm_network::connection::{ClientError, kafka_name};
+use klamm_client::problem::Problem;
+use klamm_network::connection::ClientError;
 
 /// An item and its result.
 #[derive(Debug)]
 pub struct Outcome<T> {
     pub name: String,
     pub result: Result<T, ClientError>,
-}
-
-/// An error in JSON output.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Problem {
-    /// Kafka's name of the error, if a broker returned one; otherwise null.
-    pub code: Option<String>,
-    pub message: String,
-}
-
-impl From<&ClientError> for Problem {
-    fn from(error: &ClientError) -> Self {
-        Self {
-            code: error.code().map(kafka_name),
-            message: error.to_string(),
-        }
-    }
 }
 
 #[derive(Serialize)]

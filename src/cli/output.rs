@@ -190,37 +190,12 @@ fn cell(text: &str, right: bool) -> Cell {
     })
 }
 
-/// Numbers separated by commas; a dash for none.
-pub fn list<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
-    let items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
-    if items.is_empty() {
-        "-".into()
-    } else {
-        escaped(&items.join(",")).into_owned()
-    }
-}
-
 /// One item per line.
 pub fn lines<T: AsRef<str>>(items: &[T]) -> String {
     items
         .iter()
         .map(|item| format!("{}\n", escaped(item.as_ref())))
         .collect()
-}
-
-/// A number of bytes with a unit: `512 B`, `1.5 MiB`.
-pub fn size(bytes: i64) -> String {
-    const UNITS: [&str; 5] = ["KiB", "MiB", "GiB", "TiB", "PiB"];
-    if bytes < 1024 {
-        return format!("{bytes} B");
-    }
-    let mut value = bytes as f64 / 1024.0;
-    let mut unit = 0;
-    while value >= 1024.0 && unit + 1 < UNITS.len() {
-        value /= 1024.0;
-        unit += 1;
-    }
-    format!("{value:.1} {}", UNITS[unit])
 }
 
 /// The value; a dash for none.
@@ -241,15 +216,6 @@ mod tests {
             table.render(),
             "TOPIC       PARTITIONS  ISR\norders               3  1,2\na\\u{1b}[2J          12\n"
         );
-    }
-
-    #[test]
-    fn sizes_have_units_and_lists_commas() {
-        assert_eq!(
-            [0, 1023, 1024, 1_572_864, 5 << 40].map(size),
-            ["0 B", "1023 B", "1.0 KiB", "1.5 MiB", "5.0 TiB"]
-        );
-        assert_eq!((list([1, 2]), list::<i32>([])), ("1,2".into(), "-".into()));
     }
 
     #[test]

@@ -6,6 +6,14 @@
 //! socket is in separate files that do not use tokio: partitioner, assignor, accumulator, aborted
 //! transactions.
 
+pub mod words;
+pub mod times;
+pub mod bounds;
+pub mod status;
+pub mod records;
+pub mod problem;
+pub mod log_dirs;
+mod quorum;
 pub mod aborted;
 mod client_metrics;
 pub mod cluster;

@@ -4,12 +4,12 @@ use clap::Args;
 
 use super::options::{Common, rate};
 use super::run::Workload;
-use crate::plural::plural;
 use klamm_client::load::error::Result;
 use klamm_client::load::exchange::ApiVersionsExchange;
 use klamm_client::load::figure::Figure;
 use klamm_client::load::frame;
 use klamm_client::load::{self, Broker, DEPTH, Seat, Tempo};
+use klamm_client::words::plural;
 
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:

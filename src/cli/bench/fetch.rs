@@ -7,7 +7,6 @@ use super::options::Common;
 use super::produce::Producer;
 use super::run::Workload;
 use super::topic::{BenchTopic, Share, TopicOptions, deal};
-use crate::plural::plural;
 use klamm_base::units;
 use klamm_client::load::admin::Admin;
 use klamm_client::load::error::{BenchError, Result};
@@ -15,6 +14,7 @@ use klamm_client::load::exchange::{AtEnd, FetchExchange};
 use klamm_client::load::figure::Figure;
 use klamm_client::load::frame::{FetchFrame, FetchLimits};
 use klamm_client::load::{self, Broker, DEPTH, Seat, Tempo};
+use klamm_client::words::plural;
 
 /// Fetch v12: the last version with topic names, so no topic ids must be looked up.
 const VERSION: i16 = 12;

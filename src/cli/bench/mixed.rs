@@ -11,13 +11,13 @@ use super::options::{Common, rate};
 use super::produce::Producer;
 use super::run::Workload;
 use super::topic::{BenchTopic, TopicOptions, deal};
-use crate::plural::plural;
 use klamm_base::units;
 use klamm_client::load::admin::Admin;
 use klamm_client::load::error::{BenchError, Result};
 use klamm_client::load::exchange::{AtEnd, SharedJourney};
 use klamm_client::load::figure::Figure;
 use klamm_client::load::{self, Broker, DEPTH_AT_RATE, Seat, Tempo};
+use klamm_client::words::plural;
 
 /// Series of these runs: from due time to acknowledgement, from due time to consumption, and
 /// fetches of the consumers that read from the start.

@@ -7,7 +7,6 @@ use kafka_protocol::messages::ApiKey;
 use super::options::{Common, rate};
 use super::run::Workload;
 use super::topic::{BenchTopic, Flush, Share, TopicOptions, deal};
-use crate::plural::plural;
 use klamm_base::ids::{ProducerEpoch, ProducerId};
 use klamm_base::time::Clock;
 use klamm_base::units;
@@ -18,6 +17,7 @@ use klamm_client::load::exchange::{ProduceExchange, SharedJourney};
 use klamm_client::load::figure::Figure;
 use klamm_client::load::frame::ProduceFrame;
 use klamm_client::load::{self, Broker, DEPTH, DEPTH_AT_RATE, Seat, Tempo};
+use klamm_client::words::plural;
 
 /// Produce v9–12: flexible encoding, topics by name.
 pub const VERSIONS: (i16, i16) = (9, 12);

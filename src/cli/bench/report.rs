@@ -15,7 +15,7 @@ const BAR_WIDTH: f64 = 40.0;
 pub fn text(title: &str, common: &Common, measured: &[Measured]) -> String {
     let mut out = format!(
         "{title}\n{} of {} s after {} s of warm-up; medians and [spread]\n\n{}\n",
-        crate::plural::plural(common.rounds, "round"),
+        klamm_client::words::plural(common.rounds, "round"),
         common.seconds.as_secs_f64(),
         common.warmup.as_secs_f64(),
         table(measured),

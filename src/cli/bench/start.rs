@@ -12,7 +12,8 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::options::Common;
 use super::run::Workload;
-use crate::{files, when};
+use crate::files;
+use crate::when;
 use klamm_client::load::Broker;
 use klamm_client::load::admin::Admin;
 use klamm_client::load::error::{BenchError, Result};

@@ -21,7 +21,6 @@ use super::options::{Common, rate};
 use super::produce;
 use super::run::Workload;
 use super::topic::{BenchTopic, TopicOptions};
-use crate::plural::plural;
 use klamm_base::ids::{ProducerEpoch, ProducerId};
 use klamm_base::time::Clock;
 use klamm_base::units;
@@ -33,6 +32,7 @@ use klamm_client::load::error::{BenchError, Result};
 use klamm_client::load::figure::Figure;
 use klamm_client::load::frame::{ProduceFrame, topic_name};
 use klamm_client::load::series::{Series, Window};
+use klamm_client::words::plural;
 
 /// Series of a run: from the commit request to its response, and from the first record of a
 /// transaction to that response.

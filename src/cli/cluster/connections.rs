@@ -15,12 +15,13 @@ use tokio::time::{sleep, timeout};
 
 use crate::connect::seconds;
 use crate::error::{CliError, Result};
-use crate::output::{Format, Table, note, or_dash, size};
+use crate::output::{Format, Table, note, or_dash};
 use klamm_base::ids::BrokerId;
 use klamm_broker::server::connections::{OpenConnection, OpenConnections};
 use klamm_client::Client;
 use klamm_client::cluster::Topics;
 use klamm_client::configs::ConfigResource;
+use klamm_client::words::size;
 use klamm_network::connection::{Address, ClientError};
 
 const KEY: &str = "http.listener";

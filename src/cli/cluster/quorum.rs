@@ -1,9 +1,6 @@
 //! `klamm cluster quorum`: the data of `kafka-metadata-quorum describe`.
 
 use clap::Args;
-use kafka_protocol::error::ParseResponseErrorCode;
-use kafka_protocol::messages::DescribeQuorumRequest;
-use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::describe_quorum_response::{
     PartitionData as Described, ReplicaState,
 };
@@ -11,15 +8,10 @@ use serde::Serialize;
 
 use crate::error::{CliError, Result};
 use crate::output::{Format, Table, or_dash};
-use crate::when;
 use klamm_base::ids::{Offset, TimestampMs};
 use klamm_base::time::Clock;
 use klamm_client::Client;
-use klamm_client::cluster::topic_name;
-use klamm_network::connection::ClientError;
-
-/// Name of the metadata log.
-const METADATA: &str = "__cluster_metadata";
+use klamm_client::times;
 
 #[derive(Args)]
 #[command(after_help = "Examples:
@@ -54,32 +46,8 @@ impl Quorum {
 
 /// The metadata quorum, as its leader describes it.
 pub async fn described_quorum(client: &Client) -> Result<Described> {
-    let topic = TopicData::default()
-        .with_topic_name(topic_name(METADATA))
-        .with_partitions(vec![PartitionData::default()]);
-    let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
-    let response = client.send_controller(&request).await?;
-    let refused = |code, message: Option<&str>| {
-        CliError::from(ClientError::refused_with(
-            "the metadata quorum",
-            code,
-            message,
-        ))
-    };
-    if let Some(code) = response.error_code.err() {
-        return Err(refused(code, response.error_message.as_deref()));
-    }
-    let partition = response
-        .topics
-        .into_iter()
-        .flat_map(|topic| topic.partitions)
-        .next();
-    let partition = partition
-        .ok_or_else(|| CliError::failed("the broker did not describe the metadata quorum"))?;
-    match partition.error_code.err() {
-        Some(code) => Err(refused(code, partition.error_message.as_deref())),
-        None => Ok(partition),
-    }
+    let described = client.describe_quorum().await?;
+    described.ok_or_else(|| CliError::failed("the broker did not describe the metadata quorum"))
 }
 
 fn answer(partition: Described) -> Answer {
@@ -135,8 +103,8 @@ fn text(answer: &Answer) -> String {
             row.role.to_owned(),
             row.log_end_offset.to_string(),
             row.lag.to_string(),
-            or_dash(row.last_fetch_timestamp.map(|at| when::ago(at, now))),
-            or_dash(row.last_caught_up_timestamp.map(|at| when::ago(at, now))),
+            or_dash(row.last_fetch_timestamp.map(|at| times::ago(at, now))),
+            or_dash(row.last_caught_up_timestamp.map(|at| times::ago(at, now))),
         ]);
     }
     let Answer {

@@ -18,11 +18,11 @@ use super::quorum::described_quorum;
 use crate::error::{CliError, Result};
 use crate::moves::{self, Layout, Move};
 use crate::output::{Format, note};
-use crate::plural::plural;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_client::Client;
 use klamm_client::configs::{ConfigChange, ConfigResource};
+use klamm_client::words::plural;
 use klamm_network::connection::ClientError;
 
 /// Pause between two looks at the node.

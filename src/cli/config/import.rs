@@ -12,8 +12,8 @@ use crate::config_import::{Note, import};
 use crate::error::{CliError, Result};
 use crate::files::{self, read_properties};
 use crate::output::{Format, note, print};
-use crate::plural::plural;
 use klamm_base::config::unsupported::NOT_IMPORTED;
+use klamm_client::words::plural;
 
 #[derive(Args)]
 #[command(

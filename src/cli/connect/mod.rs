@@ -6,7 +6,6 @@ mod options;
 pub mod password;
 pub mod profile;
 mod stores;
-pub mod tips;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +19,8 @@ use self::options::{LoginOptions, own_broker};
 use super::error::{CliError, Result};
 use super::nearest::nearest;
 use super::partitions::TopicPartitions;
-use super::when;
+use super::tips;
+use crate::when;
 use klamm_base::ErrorCode;
 use klamm_base::config::listeners::Listener;
 use klamm_base::ids::TopicPartition;

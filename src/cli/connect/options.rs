@@ -8,9 +8,10 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use super::login::{Chosen, Login};
-use super::{client_properties, profile, tips};
+use super::{client_properties, profile};
 use crate::error::{CliError, Result};
 use crate::files;
+use crate::tips;
 
 /// The variable that configures the data directories of a broker in a container.
 const DATA: &str = "KLAMM_LOG_DIRS";

@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::bounds::{Bounds, bounds};
 use crate::error::{CliError, Result};
 use crate::output::note;
-use crate::plural::plural;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::visible::escaped;
 use klamm_client::Client;
+use klamm_client::bounds::{Bounds, bounds};
 use klamm_client::group::member::{Member, MemberOptions};
 use klamm_client::offsets::IsolationLevel;
 use klamm_client::watch::PartitionCounts;
+use klamm_client::words::plural;
 use klamm_network::connection::{ClientError, kafka_name};
 
 /// How often offsets are committed while reading (`auto.commit.interval.ms`).

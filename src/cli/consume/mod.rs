@@ -1,8 +1,5 @@
 //! `klamm consume`: prints records of topics.
 
-mod choice;
-mod format;
-mod latest;
 mod membership;
 mod printer;
 mod reading;
@@ -18,27 +15,27 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
 
-use self::choice::Choice;
-use self::format::{Field, RecordFormat};
-use self::latest::Latest;
 use self::membership::Membership;
 use self::printer::{Form, Printer};
 use self::reading::Reading;
 use self::start::{Start, positions};
 use self::worker::Worker;
-use super::bounds::bounds;
 use super::choice::chosen_topics;
 use super::connect::Connect;
 use super::error::{CliError, Result};
 use super::output::{Format, note};
 use super::partitions::numbers;
 use super::runtime;
-use super::when;
+use crate::when;
 use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
 use klamm_client::Client;
+use klamm_client::bounds::bounds;
 use klamm_client::consumer::{Consumer, ConsumerOptions};
 use klamm_client::name::NameOrPattern;
 use klamm_client::offsets::IsolationLevel;
+use klamm_client::records::choice::Choice;
+use klamm_client::records::format::{Field, RecordFormat};
+use klamm_client::records::latest::Latest;
 use klamm_client::watch::{PartitionCounts, TopicWatch};
 use klamm_protocol::share::{ACCEPT, REJECT, RELEASE};
 
@@ -165,7 +162,7 @@ struct Look {
         value_delimiter = ',',
         conflicts_with = "format_text"
     )]
-    print: Vec<Field>,
+    print: Vec<FieldName>,
     /// Format of each record, see below
     #[arg(long = "format", short = 'f', value_name = "FORMAT", value_parser = RecordFormat::parse)]
     format_text: Option<RecordFormat>,
@@ -180,6 +177,31 @@ enum IsolationName {
     ReadUncommitted,
     #[value(alias = "read_committed")]
     ReadCommitted,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum FieldName {
+    Topic,
+    Timestamp,
+    Partition,
+    Offset,
+    Headers,
+    Key,
+    Value,
+}
+
+impl FieldName {
+    fn field(&self) -> Field {
+        match self {
+            Self::Topic => Field::Topic,
+            Self::Timestamp => Field::Timestamp,
+            Self::Partition => Field::Partition,
+            Self::Offset => Field::Offset,
+            Self::Headers => Field::Headers,
+            Self::Key => Field::Key,
+            Self::Value => Field::Value,
+        }
+    }
 }
 
 pub fn run(args: ConsumeArgs) -> Result {
@@ -214,7 +236,10 @@ impl ConsumeArgs {
         let form = match (self.format.is_json(), &self.look.format_text) {
             (true, _) => Form::Json,
             (false, Some(format)) => Form::Text(format.clone()),
-            (false, None) => Form::Text(RecordFormat::of_fields(&self.look.print)),
+            (false, None) => {
+                let fields: Vec<_> = self.look.print.iter().map(FieldName::field).collect();
+                Form::Text(RecordFormat::of_fields(&fields))
+            }
         };
         Printer::new(form, self.look.null_marker.clone(), self.end.max_messages)
     }

@@ -4,10 +4,10 @@ use std::fs::File;
 use std::io::{self, IsTerminal, StdoutLock, Write};
 use std::os::fd::AsFd;
 
-use super::format::{RecordFormat, Style};
 use crate::error::{CliError, Result};
-use crate::record_json::OutputRecord;
 use klamm_base::visible;
+use klamm_client::records::format::{RecordFormat, Style};
+use klamm_client::records::json::OutputRecord;
 use klamm_protocol::record::owned::Record;
 
 /// The output format.

@@ -7,19 +7,19 @@ use std::time::Duration;
 
 use tokio::time::{Instant, interval, sleep};
 
-use super::choice::Choice;
-use super::latest::Latest;
 use super::membership::{Assigned, COMMIT_INTERVAL, Membership};
 use super::printer::Printer;
-use crate::bounds::{Bounds, bounds};
 use crate::error::{CliError, Result};
 use crate::output::{self, note};
 use crate::runtime;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
+use klamm_client::bounds::{Bounds, bounds};
 use klamm_client::consumer::{Fetched, Polled};
 use klamm_client::name::NameOrPattern;
 use klamm_client::offsets::IsolationLevel;
+use klamm_client::records::choice::Choice;
+use klamm_client::records::latest::Latest;
 use klamm_client::watch::{PartitionCounts, TopicWatch};
 use klamm_client::{Client, Consumer};
 use klamm_network::connection::ClientError;

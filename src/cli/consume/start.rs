@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use crate::bounds::{Bounds, offsets_at};
 use crate::error::{CliError, Result};
 use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
 use klamm_client::Client;
+use klamm_client::bounds::{Bounds, offsets_at};
 use klamm_client::offsets::IsolationLevel;
 
 /// Where reading begins.

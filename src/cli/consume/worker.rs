@@ -8,19 +8,19 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 use super::printer::Printer;
-use crate::bounds::{Bounds, bounds};
 use crate::choice::chosen_topics;
 use crate::error::{CliError, Result};
 use crate::output::{self, note};
-use crate::plural::plural;
 use crate::runtime::{self, unless_interrupted};
 use klamm_base::ErrorCode;
 use klamm_base::ids::TopicPartition;
 use klamm_base::visible::escaped;
 use klamm_client::Client;
+use klamm_client::bounds::{Bounds, bounds};
 use klamm_client::name::NameOrPattern;
 use klamm_client::offsets::IsolationLevel;
 use klamm_client::share::{Jobs, ShareConsumer};
+use klamm_client::words::plural;
 use klamm_network::connection::ClientError;
 
 /// Most records of one fetch (`max.poll.records`).

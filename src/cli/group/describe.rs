@@ -5,19 +5,20 @@ use std::collections::BTreeMap;
 use clap::Args;
 use serde::Serialize;
 
-use super::lag::{Progress, partitions, progress, total};
 use super::{chosen_groups, explain, latencies};
-use crate::bounds::known_bounds;
 use crate::error::Result;
 use crate::outcome::show;
-use crate::output::{Format, Table, list, note, or_dash};
+use crate::output::{Format, Table, note, or_dash};
 use klamm_base::ids::TopicPartition;
 use klamm_base::metrics::clients::Report;
 use klamm_base::visible::escaped;
 use klamm_client::Client;
+use klamm_client::bounds::known_bounds;
 use klamm_client::coordinator::Coordinated;
 use klamm_client::group::describe::GroupMember;
+use klamm_client::group::lag::{Progress, partitions, progress, total};
 use klamm_client::name::NameOrPattern;
+use klamm_client::words::list;
 
 #[derive(Args)]
 #[command(after_help = "Examples:

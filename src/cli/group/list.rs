@@ -6,12 +6,12 @@ use clap::Args;
 use futures_util::{StreamExt, stream};
 use serde::Serialize;
 
-use super::lag::{progress, total};
-use crate::bounds::known_bounds;
 use crate::error::Result;
 use crate::output::{Format, Table, lines, note, or_dash};
 use klamm_client::Client;
+use klamm_client::bounds::known_bounds;
 use klamm_client::group::admin::ListedGroup;
+use klamm_client::group::lag::{progress, total};
 use klamm_client::name::NameOrPattern;
 
 #[derive(Args)]

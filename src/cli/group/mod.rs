@@ -3,7 +3,6 @@
 mod delete;
 mod delete_offsets;
 mod describe;
-mod lag;
 mod latencies;
 mod list;
 mod reset;

@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use clap::ValueEnum;
 
-use crate::record_json;
 use klamm_base::ids::TimestampMs;
 use klamm_client::producer::accumulator::NewRecord;
+use klamm_client::records::json;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum InputForm {
@@ -62,7 +62,7 @@ impl Template {
         let stamp = self.timestamp.unwrap_or(now);
         match self.form {
             InputForm::Json => {
-                let mut parsed = record_json::parse(&input, self.keep_partition)?;
+                let mut parsed = json::parse(&input, self.keep_partition)?;
                 let record = &mut parsed.record;
                 record.timestamp = self.timestamp.or(parsed.timestamp).unwrap_or(now);
                 record.headers.extend(self.headers.iter().cloned());

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::bounds::bounds;
 use crate::error::{CliError, Result};
 use klamm_base::ErrorCode;
 use klamm_base::ids::{Offset, TopicId, TopicPartition};
 use klamm_base::metadata::uuid64;
 use klamm_broker::delivery::letters::{HEADER_PREFIX, is_header_of_broker};
+use klamm_client::bounds::bounds;
 use klamm_client::consumer::{ConsumerOptions, Fetched, Polled};
 use klamm_client::offsets::IsolationLevel;
 use klamm_client::producer::partition_for_key;

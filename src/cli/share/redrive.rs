@@ -11,19 +11,19 @@ use serde::Serialize;
 use super::origins::{Job, Origins, Skip, header, read};
 use super::progress::{Progress, RANGES_MAX};
 use super::sending::{Sender, is_refusal};
-use crate::bounds::bounds;
 use crate::connect::existing_topic;
 use crate::error::{CliError, Result};
 use crate::outcome::tell_failures;
 use crate::output::{Format, note};
-use crate::plural::plural;
 use crate::runtime::unless_interrupted;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::visible::escaped;
 use klamm_broker::delivery::owner::TOPIC_KEY;
 use klamm_client::Client;
+use klamm_client::bounds::bounds;
 use klamm_client::configs::ConfigResource;
 use klamm_client::offsets::IsolationLevel;
+use klamm_client::words::plural;
 use klamm_protocol::record::owned::Record;
 
 /// No further letter is added to a portion of this size.

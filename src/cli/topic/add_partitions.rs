@@ -11,9 +11,9 @@ use crate::connect::existing_topic;
 use crate::error::{CliError, Result};
 use crate::outcome::{Outcome, conclude};
 use crate::output::Format;
-use crate::plural::plural;
 use klamm_client::Client;
 use klamm_client::cluster::topic_name;
+use klamm_client::words::plural;
 use klamm_network::connection::ClientError;
 
 #[derive(Args)]

@@ -14,12 +14,12 @@ use super::timeout_ms;
 use crate::error::{CliError, Result};
 use crate::outcome::{Outcome, conclude};
 use crate::output::Format;
-use crate::plural::plural;
 use crate::settings::{Setting, meant, topic_setting};
 use klamm_base::ErrorCode;
 use klamm_base::config::def::TOPIC;
 use klamm_client::Client;
 use klamm_client::cluster::topic_name;
+use klamm_client::words::plural;
 use klamm_network::connection::ClientError;
 use klamm_storage::checkpoint::uuid_text;
 

@@ -4,14 +4,15 @@ use clap::Args;
 use serde::Serialize;
 
 use super::on_disk::on_disk;
-use crate::bounds::known_bounds;
 use crate::error::Result;
-use crate::output::{Format, Table, lines, note, or_dash, size};
+use crate::output::{Format, Table, lines, note, or_dash};
 use klamm_base::ids::TopicPartition;
 use klamm_client::Client;
+use klamm_client::bounds::known_bounds;
 use klamm_client::cluster::Topics;
 use klamm_client::metadata::Topic;
 use klamm_client::name::NameOrPattern;
+use klamm_client::words::size;
 use klamm_storage::checkpoint::uuid_text;
 
 #[derive(Args)]

@@ -5,13 +5,15 @@ use serde::Serialize;
 
 use crate::connect::meant_partitions;
 use crate::error::{CliError, Result};
-use crate::outcome::{Problem, tell_failures};
+use crate::outcome::tell_failures;
 use crate::output::{Format, Table, or_dash, report};
 use crate::partitions::TopicPartitions;
 use crate::when;
 use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
 use klamm_client::Client;
 use klamm_client::offsets::{FoundOffset, IsolationLevel, OffsetSpec};
+use klamm_client::problem::Problem;
+use klamm_client::times;
 use klamm_network::connection::ClientError;
 
 #[derive(Args)]
@@ -140,7 +142,7 @@ impl Offsets {
                     cells.extend([or_dash(earliest), or_dash(latest), or_dash(count)]);
                 }
                 Found::At { offset, timestamp } => {
-                    cells.extend([or_dash(offset), or_dash(timestamp.map(when::shown))])
+                    cells.extend([or_dash(offset), or_dash(timestamp.map(times::shown))])
                 }
             }
             cells.push(

@@ -8,12 +8,12 @@ use serde::Serialize;
 use crate::choice::chosen_topics;
 use crate::error::{CliError, Result};
 use crate::moves::{self, Layout, Move};
-use crate::output::{Format, Table, list, note};
-use crate::plural::plural;
+use crate::output::{Format, Table, note};
 use klamm_base::ids::TopicPartition;
 use klamm_client::Client;
 use klamm_client::configs::{ConfigChange, ConfigResource, ConfigSource};
 use klamm_client::name::NameOrPattern;
+use klamm_client::words::{list, plural};
 
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 /// From this number of replicas on, two can be required for each write, and one node may still

@@ -6,12 +6,13 @@ use serde::Serialize;
 use super::explain;
 use crate::error::Result;
 use crate::outcome::show;
-use crate::output::{Format, Table, list, or_dash};
-use crate::when;
+use crate::output::{Format, Table, or_dash};
 use klamm_base::ids::{ProducerEpoch, ProducerId, TimestampMs};
 use klamm_base::time::Clock;
 use klamm_client::Client;
+use klamm_client::times;
 use klamm_client::transactions::TransactionDescription;
+use klamm_client::words::list;
 
 #[derive(Args)]
 #[command(after_help = "Examples:
@@ -91,7 +92,7 @@ fn table(rows: &[Row]) -> String {
             row.producer_epoch.to_string(),
             row.state.clone(),
             row.timeout_ms.to_string(),
-            or_dash(row.start_timestamp.map(|at| when::ago(at, now))),
+            or_dash(row.start_timestamp.map(|at| times::ago(at, now))),
             list(&row.partitions),
         ]);
     }

@@ -8,10 +8,10 @@ use crate::error::{CliError, Result};
 use crate::outcome::show;
 use crate::output::{Format, Table, note, or_dash};
 use crate::partitions::TopicPartitions;
-use crate::when;
 use klamm_base::ids::{Offset, ProducerEpoch, ProducerId, TimestampMs, TopicPartition};
 use klamm_base::time::Clock;
 use klamm_client::Client;
+use klamm_client::times;
 use klamm_client::transactions::ActiveProducer;
 use klamm_network::connection::ClientError;
 
@@ -102,7 +102,7 @@ pub fn table(rows: &[Row]) -> String {
             row.producer_id.to_string(),
             row.producer_epoch.to_string(),
             row.last_sequence.to_string(),
-            when::ago(row.last_timestamp, now),
+            times::ago(row.last_timestamp, now),
             row.coordinator_epoch.to_string(),
             or_dash(row.transaction_start_offset),
         ]);

@@ -5,8 +5,9 @@ use serde::Serialize;
 
 use crate::credentials::{Mechanisms, users};
 use crate::error::Result;
-use crate::output::{Format, Table, list};
+use crate::output::{Format, Table};
 use klamm_client::Client;
+use klamm_client::words::list;
 
 #[derive(Args)]
 #[command(

@@ -14,14 +14,15 @@ use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use self::plan::{Election, Logs};
 use crate::choice::{chosen_topics, is_confirmed};
 use crate::error::{CliError, Result};
-use crate::outcome::{Problem, tell_failures};
-use crate::output::{self, Format, Table, list, or_dash};
-use crate::plural::plural;
+use crate::outcome::tell_failures;
+use crate::output::{self, Format, Table, or_dash};
 use klamm_base::ErrorCode;
 use klamm_base::ids::BrokerId;
 use klamm_client::Client;
 use klamm_client::cluster::{Topics, topic_name};
 use klamm_client::name::NameOrPattern;
+use klamm_client::problem::Problem;
+use klamm_client::words::{list, plural};
 use klamm_network::connection::ClientError;
 
 /// Most partitions in one request.

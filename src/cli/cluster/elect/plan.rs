@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::outcome::Problem;
 use klamm_base::ids::{BrokerId, LeaderEpoch, Offset};
 use klamm_base::metadata::LogEnd;
 use klamm_client::metadata::Partition;
+use klamm_client::problem::Problem;
 use klamm_protocol::node_state::DescribedLog;
 
 /// The logs of one partition on the nodes that run. `None` if a node does not describe its log.

@@ -1,7 +1,7 @@
 //! The report of a recovery, for people.
 
-use crate::output::{Table, list};
-use crate::plural::plural;
+use crate::output::Table;
+use klamm_client::words::{list, plural};
 use klamm_controller::quorum::recovery::{NodeReport, Outcome, PartitionReport, Report};
 
 /// What the nodes have, and what would be lost.

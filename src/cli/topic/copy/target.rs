@@ -10,7 +10,6 @@ use kafka_protocol::protocol::StrBytes;
 use super::resume::Checkpoint;
 use crate::error::{CliError, Result};
 use crate::output::note;
-use crate::plural::plural;
 use crate::topic::timeout_ms;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{TopicId, TopicPartition};
@@ -18,6 +17,7 @@ use klamm_client::Client;
 use klamm_client::cluster::{Topics, topic_name};
 use klamm_client::configs::ConfigResource;
 use klamm_client::metadata::Topic;
+use klamm_client::words::plural;
 use klamm_network::connection::kafka_name;
 
 const TIMESTAMP_TYPE: &str = "message.timestamp.type";

@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::error::Category;
 
-use super::when;
+use crate::producer::accumulator::NewRecord;
+use crate::times;
 use klamm_base::base64;
 use klamm_base::ids::{Offset, TimestampMs};
-use klamm_client::producer::accumulator::NewRecord;
 use klamm_protocol::record::owned::Record;
 
 #[derive(Serialize)]
@@ -151,7 +151,7 @@ pub fn parse(line: &[u8], keep_partition: bool) -> Result<Parsed, String> {
     // `consume` writes milliseconds, so the number of digits does not matter.
     let timestamp = match input.offset {
         Some(_) => input.timestamp,
-        None => input.timestamp.map(when::millis_of),
+        None => input.timestamp.map(times::millis_of),
     };
     let headers = match input.headers {
         InputHeaders::Map(map) => map

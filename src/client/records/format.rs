@@ -6,8 +6,8 @@
 
 use bytes::Bytes;
 
-use crate::escapes::escaped;
-use crate::when;
+use super::escapes::escaped;
+use crate::times;
 use klamm_base::visible::is_hidden;
 use klamm_protocol::record::owned::Record;
 
@@ -40,7 +40,7 @@ pub struct Style {
 
 /// A field to print before the value, in the order of Kafka's console consumer. The topic is
 /// klamm's addition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Field {
     Topic,
     Timestamp,
@@ -146,7 +146,7 @@ impl RecordFormat {
                 Piece::Partition => out.extend_from_slice(partition.to_string().as_bytes()),
                 Piece::Offset => out.extend_from_slice(record.offset.to_string().as_bytes()),
                 Piece::Timestamp => out.extend_from_slice(record.timestamp.to_string().as_bytes()),
-                Piece::Date => out.extend_from_slice(when::shown(record.timestamp).as_bytes()),
+                Piece::Date => out.extend_from_slice(times::shown(record.timestamp).as_bytes()),
                 Piece::Key => style.write(out, record.key.as_deref()),
                 Piece::Value => style.write(out, record.value.as_deref()),
                 Piece::KeyLength => out.extend_from_slice(length(&record.key).as_bytes()),

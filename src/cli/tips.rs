@@ -23,11 +23,11 @@ pub fn remember_command(matches: &clap::ArgMatches) {
 }
 
 /// The words of the running command.
-pub(super) fn command() -> &'static str {
+pub fn command() -> &'static str {
     COMMAND.get().map_or("", String::as_str)
 }
 
-pub(super) fn remember_user(name: Option<&str>) {
+pub fn remember_user(name: Option<&str>) {
     let _ = USER.set(name.unwrap_or(ANONYMOUS).to_owned());
 }
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use super::facts::{Facts, Node, Quorum, Replicated, Stranger};
 use super::judgement::*;
+use crate::metadata::Broker;
 use klamm_base::ids::BrokerId;
 use klamm_base::ids::TopicPartition;
-use klamm_client::metadata::Broker;
 use klamm_network::connection::Address;
 use klamm_protocol::node_state::NodeConcern;
 

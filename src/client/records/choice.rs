@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use crate::producer::partition_for_key;
+use crate::watch::PartitionCounts;
 use klamm_base::ids::TopicPartition;
-use klamm_client::producer::partition_for_key;
-use klamm_client::watch::PartitionCounts;
 use klamm_protocol::record::owned::Record;
 
 #[derive(Clone, Debug, Default)]

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 
 use crate::bounds::Bounds;
+use crate::group::describe::GroupMember;
+use crate::group::offsets::CommittedOffset;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::lag::lag;
-use klamm_client::group::describe::GroupMember;
-use klamm_client::group::offsets::CommittedOffset;
 
 /// A partition with a committed offset or an assigned member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

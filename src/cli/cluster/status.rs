@@ -1,22 +1,18 @@
 //! `klamm cluster status`: the state of the cluster in words, and whether a node may be stopped.
 
-mod facts;
-mod judgement;
-#[cfg(test)]
-mod tests;
-
 use std::time::Duration;
 
 use clap::Args;
 use tokio::time::{Instant, sleep};
 
-use self::facts::{Facts, waiting_nodes};
-use self::judgement::{NodeStatus, RECOVER, Status, judge};
 use crate::error::{CliError, Result};
-use crate::output::{Format, Table, list, or_dash, size};
+use crate::output::{Format, Table, or_dash};
 use klamm_base::ids::BrokerId;
 use klamm_base::visible::escaped;
 use klamm_client::Client;
+use klamm_client::status::facts::{Facts, waiting_nodes};
+use klamm_client::status::judgement::{NodeStatus, RECOVER, Status, judge};
+use klamm_client::words::{list, size};
 use klamm_network::connection::ClientError;
 
 /// Time for nodes that are just starting.
@@ -151,4 +147,16 @@ fn table(nodes: &[NodeStatus]) -> String {
         ]);
     }
     table.render()
+}
+
+#[cfg(test)]
+mod tests {
+    use klamm_broker::membership::health;
+    use klamm_client::status::judgement;
+
+    #[test]
+    fn client_and_broker_use_the_same_kinds_of_concerns() {
+        assert_eq!(judgement::UNCLEAN_ELECTION, health::UNCLEAN_ELECTION);
+        assert_eq!(judgement::END_SET_ASIDE, health::END_SET_ASIDE);
+    }
 }

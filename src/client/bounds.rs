@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::error::Result;
+use crate::Client;
+use crate::offsets::{IsolationLevel, OffsetSpec, all_found};
 use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
-use klamm_client::Client;
-use klamm_client::offsets::{IsolationLevel, OffsetSpec, all_found};
+use klamm_network::connection::ClientError;
 
 /// Offsets of a partition: `earliest ≤ latest`, and `latest` is the offset after the last readable
 /// record.
@@ -20,7 +20,7 @@ pub async fn bounds(
     client: &Client,
     partitions: &[TopicPartition],
     isolation: IsolationLevel,
-) -> Result<BTreeMap<TopicPartition, Bounds>> {
+) -> Result<BTreeMap<TopicPartition, Bounds>, ClientError> {
     let ask = async |spec| {
         all_found(
             client
@@ -48,7 +48,7 @@ pub async fn bounds(
 pub async fn known_bounds(
     client: &Client,
     partitions: impl IntoIterator<Item = TopicPartition>,
-) -> Result<BTreeMap<TopicPartition, Bounds>> {
+) -> Result<BTreeMap<TopicPartition, Bounds>, ClientError> {
     let partitions = partitions.into_iter().map(|partition| (partition, ()));
     let (led, _) = client.leaders_of(partitions).await?;
     let led: Vec<_> = led
@@ -56,10 +56,7 @@ pub async fn known_bounds(
         .flatten()
         .map(|(partition, ())| partition)
         .collect();
-    let ask = async |spec| -> Result<_> {
-        let level = IsolationLevel::ReadUncommitted;
-        Ok(client.list_offsets(with(&led, spec), level).await?)
-    };
+    let ask = |spec| client.list_offsets(with(&led, spec), IsolationLevel::ReadUncommitted);
     let (earliest, latest) = tokio::try_join!(ask(OffsetSpec::Earliest), ask(OffsetSpec::Latest))?;
     let both = earliest.into_iter().filter_map(|(partition, earliest)| {
         let earliest = earliest.ok()?.offset;
@@ -75,16 +72,16 @@ pub async fn offsets_at(
     partitions: &[TopicPartition],
     at: TimestampMs,
     isolation: IsolationLevel,
-) -> Result<BTreeMap<TopicPartition, Offset>> {
+) -> Result<BTreeMap<TopicPartition, Offset>, ClientError> {
     // Negative timestamps have special meanings in ListOffsets.
-    Ok(all_found(
+    all_found(
         client
             .list_offsets(
                 with(partitions, OffsetSpec::Timestamp(at.max(0))),
                 isolation,
             )
             .await?,
-    )?)
+    )
 }
 
 fn with(partitions: &[TopicPartition], spec: OffsetSpec) -> Vec<(TopicPartition, OffsetSpec)> {

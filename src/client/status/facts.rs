@@ -9,17 +9,15 @@ use futures_util::stream::FuturesUnordered;
 use kafka_protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
 use tokio::time::timeout;
 
-use crate::cluster::log_dirs::{Dir, dirs_of};
-use crate::cluster::quorum::described_quorum;
-use crate::error::Result;
+use crate::cluster::Topics;
+use crate::configs::ConfigEntry;
+use crate::log_dirs::{Dir, dirs_of};
+use crate::metadata::Broker;
+use crate::nodes::Answer;
+use crate::registered::Registered;
+use crate::{Client, ClusterMetadata};
 use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId, TimestampMs, TopicPartition};
-use klamm_client::cluster::Topics;
-use klamm_client::configs::ConfigEntry;
-use klamm_client::metadata::Broker;
-use klamm_client::nodes::Answer;
-use klamm_client::registered::Registered;
-use klamm_client::{Client, ClusterMetadata};
 use klamm_network::connection::ClientError;
 use klamm_protocol::node_state::{DescribeNodeResponse, NodeConcern};
 
@@ -88,7 +86,7 @@ pub struct Replicated {
 }
 
 impl Facts {
-    pub async fn collect(client: &Client) -> Result<Self> {
+    pub async fn collect(client: &Client) -> Result<Self, ClientError> {
         let metadata = client.metadata(Topics::All, false).await?;
         let registered = client.registered_brokers().await?;
         let names = metadata.topics.keys().map(String::as_str);
@@ -101,14 +99,18 @@ impl Facts {
         )
         .await;
         if let Some(code) = reports.iter().find_map(|report| report.denied) {
-            return Err(ClientError::refused_with("the state of the cluster", code, None).into());
+            return Err(ClientError::refused_with(
+                "the state of the cluster",
+                code,
+                None,
+            ));
         }
         let hides_topics = reports.iter().any(|report| report.hides_topics);
         // Kafka lists only the brokers that have fetched recently.
         let lists_members = reports.iter().any(|report| report.runs);
         // Last, because brokers answer in order: without a controller, the answer takes long.
-        let described = timeout(PATIENCE, described_quorum(client)).await;
-        let described = described.ok().and_then(Result::ok);
+        let described = timeout(PATIENCE, client.describe_quorum()).await;
+        let described = described.ok().and_then(Result::ok).flatten();
         let members = described
             .as_ref()
             .filter(|_| lists_members)

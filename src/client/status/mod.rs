@@ -1,0 +1,6 @@
+//! The state of a cluster: what its nodes report, and what that means.
+
+pub mod facts;
+pub mod judgement;
+#[cfg(test)]
+mod tests;
