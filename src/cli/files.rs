@@ -1,15 +1,14 @@
 //! Reads files named on the command line as Windows, spreadsheets and editors save them: UTF-8 with
 //! or without a byte-order mark, UTF-16, and ISO 8859-1 if the format allows it.
 
-use std::io::{self, BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
 use clap::builder::{PathBufValueParser, TypedValueParser};
-use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, mem};
-use encoding_rs_io::DecodeReaderBytesBuilder;
+use encoding_rs::{UTF_8, mem};
 
 use super::error::{CliError, Result};
 use klamm_base::home;
+use klamm_client::input::encoding::encoding_of;
 
 /// Parses the path of an option. Shells do not expand the `~` of `--option=~/file`.
 pub fn path() -> impl TypedValueParser<Value = PathBuf> {
@@ -57,38 +56,12 @@ fn text_of(bytes: &[u8]) -> Result<String, String> {
     }
 }
 
-/// The encoding that the first bytes show, and the length of the byte-order mark. `None` for UTF-8
-/// without a mark and for unknown encodings.
-pub fn encoding_of(start: &[u8]) -> Option<(&'static Encoding, usize)> {
-    let is_text = |b: u8| b.is_ascii_graphic() || b.is_ascii_whitespace();
-    Encoding::for_bom(start).or_else(|| match *start {
-        // Only UTF-16 text has these zero bytes.
-        [a, 0, b, 0, ..] if is_text(a) && is_text(b) => Some((UTF_16LE, 0)),
-        [0, a, 0, b, ..] if is_text(a) && is_text(b) => Some((UTF_16BE, 0)),
-        _ => None,
-    })
-}
-
-/// Converts a text stream to UTF-8 without a byte-order mark. Bytes that are not text stay
-/// unchanged.
-pub fn decoded(mut input: impl BufRead, capacity: usize) -> io::Result<impl BufRead> {
-    let encoding = match encoding_of(input.fill_buf()?) {
-        Some((encoding, 0)) => Some(encoding),
-        _ => None,
-    };
-    let decoder = DecodeReaderBytesBuilder::new()
-        .encoding(encoding)
-        .utf8_passthru(true)
-        .strip_bom(true)
-        .build(input);
-    Ok(BufReader::with_capacity(capacity, decoder))
-}
-
 #[cfg(test)]
 mod tests {
     use std::io::Read;
 
     use super::*;
+    use klamm_client::input::encoding::decoded;
 
     /// A text in the form that Windows programs save.
     fn saved(text: &str) -> Vec<(&'static str, Vec<u8>)> {
@@ -132,16 +105,5 @@ mod tests {
         for bytes in [&b"a\0b"[..], b"\xff\xfe\0\0a\0\0\0", b"\xff\xfe\x00\xd8"] {
             assert!(text_of(bytes).unwrap_err().contains("not a text file"));
         }
-    }
-
-    #[test]
-    fn streams_keep_bytes_that_are_not_text() {
-        let bytes = b"k:\xff\x00\xfe\nk:\xc3";
-        let mut read = Vec::new();
-        decoded(&bytes[..], 16)
-            .unwrap()
-            .read_to_end(&mut read)
-            .unwrap();
-        assert_eq!(read, bytes);
     }
 }

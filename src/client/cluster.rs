@@ -7,6 +7,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use kafka_protocol::messages::MetadataRequest;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use parking_lot::Mutex;
@@ -283,7 +284,7 @@ impl Client {
         if let Some(connection) = open {
             return Ok(connection);
         }
-        let opened = Connection::open(address, &self.options).await;
+        let opened = connect(address, &self.options).await;
         let mut state = self.state.lock();
         let connection = Arc::new(opened.map_err(|error| match error {
             ClientError::Connect { .. } | ClientError::ConnectTimeout { .. }
@@ -306,4 +307,12 @@ impl Client {
 /// Converts a topic name for requests.
 pub fn topic_name(name: &str) -> kafka_protocol::messages::TopicName {
     kafka_protocol::protocol::StrBytes::from_string(name.to_owned()).into()
+}
+
+// Not an `async fn`, or the tasks of the connection would be compiled in the unoptimized caller.
+fn connect<'a>(
+    address: &'a Address,
+    options: &'a ClientOptions,
+) -> BoxFuture<'a, Result<Connection, ClientError>> {
+    Box::pin(Connection::open(address, options))
 }

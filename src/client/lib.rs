@@ -5,7 +5,14 @@
 //! requests until a deadline. [`Producer`] and [`Consumer`] are based on it. Code that needs no
 //! socket is in separate files that do not use tokio: partitioner, assignor, accumulator, aborted
 //! transactions.
+//!
+//! The crate of the commands is compiled without optimization, so all their work per record is done
+//! here. A generic function or an `async fn` is compiled in the crate that uses it. The entry points
+//! of such work are therefore plain functions, which return a boxed future if they wait.
 
+pub mod redrive;
+pub mod copy;
+pub mod input;
 pub mod words;
 pub mod times;
 pub mod bounds;

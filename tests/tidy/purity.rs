@@ -22,7 +22,7 @@ const PURE: &[&str] = &[
     "cli/cluster/elect/plan.rs",
     "cli/config_import",
     "cli/serve/given.rs",
-    "cli/share/progress.rs",
+    "client/redrive/progress.rs",
     "client/status/judgement.rs",
     "controller/access",
     "controller/brokers",

@@ -1,7 +1,6 @@
 //! `klamm consume`: prints records of topics.
 
 mod membership;
-mod printer;
 mod reading;
 mod start;
 mod worker;
@@ -16,7 +15,6 @@ use bytes::Bytes;
 use clap::{Args, ValueEnum};
 
 use self::membership::Membership;
-use self::printer::{Form, Printer};
 use self::reading::Reading;
 use self::start::{Start, positions};
 use self::worker::Worker;
@@ -34,8 +32,9 @@ use klamm_client::consumer::{Consumer, ConsumerOptions};
 use klamm_client::name::NameOrPattern;
 use klamm_client::offsets::IsolationLevel;
 use klamm_client::records::choice::Choice;
-use klamm_client::records::format::{Field, RecordFormat};
+use klamm_client::records::format::{Field, RecordFormat, Style};
 use klamm_client::records::latest::Latest;
+use klamm_client::records::writer::{Form, RecordWriter};
 use klamm_client::watch::{PartitionCounts, TopicWatch};
 use klamm_protocol::share::{ACCEPT, REJECT, RELEASE};
 
@@ -219,7 +218,7 @@ impl ConsumeArgs {
             client,
             group: group.clone(),
             topics: self.topics.clone(),
-            printer: self.printer(),
+            writer: self.writer(),
             answer: match self.membership {
                 MembershipArgs { release: true, .. } => RELEASE,
                 MembershipArgs { reject: true, .. } => REJECT,
@@ -232,7 +231,7 @@ impl ConsumeArgs {
         worker.run().await
     }
 
-    fn printer(&self) -> Printer {
+    fn writer(&self) -> RecordWriter {
         let form = match (self.format.is_json(), &self.look.format_text) {
             (true, _) => Form::Json,
             (false, Some(format)) => Form::Text(format.clone()),
@@ -241,7 +240,7 @@ impl ConsumeArgs {
                 Form::Text(RecordFormat::of_fields(&fields))
             }
         };
-        Printer::new(form, self.look.null_marker.clone(), self.end.max_messages)
+        RecordWriter::new(form, self.look.null_marker.clone(), self.end.max_messages)
     }
 
     async fn prepare(&self, client: Arc<Client>) -> Result<Reading> {
@@ -274,7 +273,7 @@ impl ConsumeArgs {
         let mut reading = Reading {
             client: client.clone(),
             consumer: Consumer::new(client.clone(), options),
-            printer: self.printer(),
+            writer: self.writer(),
             isolation,
             topics: self.topics.clone(),
             choice,

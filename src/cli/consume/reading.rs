@@ -1,14 +1,14 @@
 //! The main loop of `klamm consume`: prints records until a condition ends it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::{Bound, RangeBounds};
+use std::io;
+use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, interval, sleep};
 
 use super::membership::{Assigned, COMMIT_INTERVAL, Membership};
-use super::printer::Printer;
 use crate::error::{CliError, Result};
 use crate::output::{self, note};
 use crate::runtime;
@@ -20,6 +20,7 @@ use klamm_client::name::NameOrPattern;
 use klamm_client::offsets::IsolationLevel;
 use klamm_client::records::choice::Choice;
 use klamm_client::records::latest::Latest;
+use klamm_client::records::writer::RecordWriter;
 use klamm_client::watch::{PartitionCounts, TopicWatch};
 use klamm_client::{Client, Consumer};
 use klamm_network::connection::ClientError;
@@ -28,7 +29,7 @@ use klamm_network::connection::ClientError;
 pub struct Reading {
     pub client: Arc<Client>,
     pub consumer: Consumer,
-    pub printer: Printer,
+    pub writer: RecordWriter,
     pub isolation: IsolationLevel,
     pub topics: Vec<NameOrPattern>,
     pub choice: Choice,
@@ -153,17 +154,17 @@ impl Reading {
         self.stop_at.is_some()
             || self.exit_at_end
             || self.idle.is_some()
-            || self.printer.is_limited()
+            || self.writer.is_limited()
     }
 
     fn is_complete(&self) -> bool {
-        self.printer.is_full() || self.stop_at.is_some() && self.consumer.is_empty()
+        self.writer.is_full() || self.stop_at.is_some() && self.consumer.is_empty()
     }
 
     fn on_records(&mut self, fetched: Fetched) -> Result {
         let Fetched {
             partition,
-            records,
+            mut records,
             position,
             ..
         } = fetched;
@@ -174,24 +175,14 @@ impl Reading {
             .copied()
             .unwrap_or(Offset::MAX);
         let mut done = position.min(stop);
-        for record in records {
-            if record.offset >= stop {
-                break;
-            }
-            if !self.times.contains(&record.timestamp) || !self.choice.shows(&record) {
-                continue;
-            }
-            if let Some(latest) = &mut self.latest {
-                latest.keep(&partition, record);
-            } else if !self
-                .printer
-                .write(&partition.topic, partition.partition, &record)?
-            {
-                done = record.offset;
-                break;
+        self.choice.select(&mut records, self.times, stop);
+        match &mut self.latest {
+            Some(latest) => latest.keep(&partition, records),
+            None => {
+                let written = self.writer.write(&partition, records, &mut io::stdout());
+                done = written.map_err(CliError::Output)?.unwrap_or(done);
             }
         }
-        self.printer.flush()?;
         if let Some(group) = &mut self.group {
             group.done(&partition, done);
         }
@@ -202,16 +193,11 @@ impl Reading {
     }
 
     fn write_latest(&mut self) -> Result {
-        for (partition, record) in self
-            .latest
-            .take()
-            .into_iter()
-            .flat_map(Latest::into_records)
-        {
-            self.printer
-                .write(&partition.topic, partition.partition, &record)?;
-        }
-        self.printer.flush()
+        let Some(latest) = self.latest.take() else {
+            return Ok(());
+        };
+        let written = self.writer.write_latest(latest, &mut io::stdout());
+        written.map_err(CliError::Output)
     }
 
     /// The offset is outside of the log, because records were deleted or the log was truncated.

@@ -1,13 +1,15 @@
 //! `klamm consume --share-group`: prints records as a member of a share group, and acknowledges them.
 
 use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::fd::AsFd;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 
-use super::printer::Printer;
 use crate::choice::chosen_topics;
 use crate::error::{CliError, Result};
 use crate::output::{self, note};
@@ -19,6 +21,7 @@ use klamm_client::Client;
 use klamm_client::bounds::{Bounds, bounds};
 use klamm_client::name::NameOrPattern;
 use klamm_client::offsets::IsolationLevel;
+use klamm_client::records::writer::RecordWriter;
 use klamm_client::share::{Jobs, ShareConsumer};
 use klamm_client::words::plural;
 use klamm_network::connection::ClientError;
@@ -36,7 +39,7 @@ pub struct Worker {
     pub client: Arc<Client>,
     pub group: String,
     pub topics: Vec<NameOrPattern>,
-    pub printer: Printer,
+    pub writer: RecordWriter,
     /// The type of acknowledgement for printed records.
     pub answer: i8,
     pub from_beginning: bool,
@@ -55,7 +58,7 @@ impl Worker {
         };
         // Otherwise the group removes the member after its session timeout.
         let _ = timeout(LAST_STEP, consumer.leave()).await;
-        let has_end = self.exit_at_end || self.idle.is_some() || self.printer.is_limited();
+        let has_end = self.exit_at_end || self.idle.is_some() || self.writer.is_limited();
         match result {
             Err(CliError::Interrupted) if !has_end => Ok(()),
             result => result,
@@ -102,9 +105,9 @@ impl Worker {
 
     async fn work(&mut self, consumer: &mut ShareConsumer, ends: &Ends) -> Result {
         let (mut last_record, mut quiet_since) = (Instant::now(), Instant::now());
-        while !self.printer.is_full() {
+        while !self.writer.is_full() {
             let (polled, stop) = {
-                let mut poll = pin!(consumer.poll(self.printer.room().min(POLL_RECORDS) as i32));
+                let mut poll = pin!(consumer.poll(self.writer.room().min(POLL_RECORDS) as i32));
                 tokio::select! {
                     polled = &mut poll => (polled?, None),
                     // The fetch may have locked records. Without an acknowledgement, their delivery fails.
@@ -115,28 +118,29 @@ impl Worker {
                     error = output::reader_gone() => return Err(error),
                 }
             };
-            let jobs = polled.as_deref().unwrap_or_default();
-            if !jobs.is_empty() {
+            let is_before_end = |it: &Jobs| {
+                let last = it.records.last().zip(ends.get(&it.partition));
+                last.is_some_and(|(record, bounds)| record.offset + 1 < bounds.latest)
+            };
+            let (is_answered, jobs) = (polled.is_some(), polled.unwrap_or_default());
+            let (has_jobs, has_more) = (!jobs.is_empty(), jobs.iter().any(is_before_end));
+            if has_jobs {
                 self.print_and_acknowledge(consumer, jobs).await?;
                 last_record = Instant::now();
             }
-            if !jobs.is_empty() || polled.is_none() {
+            if has_jobs || !is_answered {
                 quiet_since = Instant::now();
             }
             stop.map_or(Ok(()), Err)?;
             if self
                 .idle
-                .is_some_and(|idle| jobs.is_empty() && last_record.elapsed() >= idle)
+                .is_some_and(|idle| !has_jobs && last_record.elapsed() >= idle)
             {
                 break;
             }
-            let is_before_end = |it: &Jobs| {
-                let last = it.records.last().zip(ends.get(&it.partition));
-                last.is_some_and(|(record, bounds)| record.offset + 1 < bounds.latest)
-            };
             if self.exit_at_end
-                && !jobs.iter().any(is_before_end)
-                && polled.is_some()
+                && !has_more
+                && is_answered
                 && (quiet_since.elapsed() >= QUIET
                     || unless_interrupted(self.has_reached(ends)).await?)
             {
@@ -149,28 +153,16 @@ impl Worker {
     async fn print_and_acknowledge(
         &mut self,
         consumer: &mut ShareConsumer,
-        jobs: &[Jobs],
+        jobs: Vec<Jobs>,
     ) -> Result {
-        let mut printed = 0;
-        for Jobs {
-            partition, records, ..
-        } in jobs
-        {
-            for record in records {
-                printed += usize::from(self.printer.add(
-                    &partition.topic,
-                    partition.partition,
-                    record,
-                )?);
-            }
-        }
-        let mut flush = pin!(self.printer.flush_in_background());
+        let (output, printed) = self.writer.output_of(&jobs).map_err(CliError::Output)?;
+        let mut flush = pin!(print_in_background(output));
         loop {
             if let Ok(flushed) = timeout(consumer.renewal_interval(), &mut flush).await {
                 break flushed?;
             }
             // If this fails and the locks expire, the acknowledgement reports it.
-            let _ = consumer.renew(jobs).await;
+            let _ = consumer.renew(&jobs).await;
         }
         if let Err(error) = consumer.acknowledge(jobs, printed, self.answer).await {
             let (records, error) = (plural(printed as i64, "record"), error.to_string());
@@ -192,4 +184,13 @@ impl Worker {
         };
         Ok(ends.iter().all(is_reached))
     }
+}
+
+/// Prints on another thread, so that the caller can work while the reader is slow.
+async fn print_in_background(bytes: Vec<u8>) -> Result {
+    let out = io::stdout().as_fd().try_clone_to_owned();
+    let mut out = File::from(out.map_err(CliError::Output)?);
+    let writing = tokio::task::spawn_blocking(move || out.write_all(&bytes));
+    let written = writing.await.expect("writing does not panic");
+    written.map_err(CliError::Output)
 }

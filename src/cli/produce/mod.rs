@@ -1,7 +1,5 @@
 //! `klamm produce`: writes lines, files or JSON to a topic.
 
-mod input;
-mod pieces;
 mod source;
 
 use std::collections::BTreeMap;
@@ -19,8 +17,6 @@ use serde::Serialize;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use self::input::{InputForm, Template, header};
-use self::source::Source;
 use super::connect::{Connect, missing_target};
 use super::error::{CliError, Result};
 use super::output::{Format, note};
@@ -29,6 +25,8 @@ use crate::when;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{Offset, TimestampMs};
 use klamm_base::units;
+use klamm_client::input::feeder::Feeder;
+use klamm_client::input::template::{InputForm, Template, header};
 use klamm_client::producer::{Acks, Deliveries, Delivery, ProducerOptions};
 use klamm_client::records::escapes::separator;
 use klamm_client::words::plural;
@@ -52,8 +50,8 @@ pub struct ProduceArgs {
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
     /// How the input is read
-    #[arg(long, value_enum, value_name = "FORM", default_value_t = InputForm::Lines)]
-    input: InputForm,
+    #[arg(long, value_enum, value_name = "FORM", default_value_t = FormName::Lines)]
+    input: FormName,
     /// Text between key and value in a line; \t, \n, \r, \0, \\ and \xHH are escapes
     #[arg(long, short = 'K', value_name = "TEXT", conflicts_with = "key", value_parser = separator)]
     key_separator: Option<Bytes>,
@@ -104,6 +102,16 @@ pub struct ProduceArgs {
     format: Format,
     #[command(flatten)]
     connect: Connect,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum FormName {
+    /// A line is a value, or a key and a value with --key-separator
+    Lines,
+    /// JSON objects as 'klamm consume --output json' prints them, or an array of them
+    Json,
+    /// Each file, or all of standard input, is one value
+    Whole,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -178,15 +186,10 @@ impl ProduceArgs {
             note("Each line is one record. Ctrl-D ends the input.");
         }
         let progress = self.progress()?;
-        let source = Source {
-            template: self.template(),
-            files: self.files.clone(),
-            rate: self.rate,
-            partitions,
-            progress: progress.clone(),
-        };
         let stop = producer.stopper();
-        let feeding = thread::spawn(move || source.feed(producer));
+        let feeder = Feeder::new(producer, self.template(), self.rate);
+        let (files, bar) = (self.files.clone(), progress.clone());
+        let feeding = thread::spawn(move || source::feed(feeder, &files, &bar));
 
         let mut tally = Tally::default();
         let mut enough = pin!(until_enough(&stop));
@@ -282,7 +285,11 @@ impl ProduceArgs {
 
     fn template(&self) -> Template {
         Template {
-            form: self.input,
+            form: match self.input {
+                FormName::Lines => InputForm::Lines,
+                FormName::Json => InputForm::Json,
+                FormName::Whole => InputForm::Whole,
+            },
             key_separator: self.key_separator.clone(),
             delimiter: self.delimiter.clone(),
             key: self.key.clone().map(Bytes::from),

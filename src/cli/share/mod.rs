@@ -1,9 +1,6 @@
 //! `klamm share`: commands that only share groups have.
 
-mod origins;
-mod progress;
 mod redrive;
-mod sending;
 
 use clap::{Args, Subcommand};
 

@@ -2,15 +2,10 @@
 //!
 //! Invariant: records are sent only if the progress after them can be committed.
 
-use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use clap::Args;
-use serde::Serialize;
 
-use super::origins::{Job, Origins, Skip, header, read};
-use super::progress::{Progress, RANGES_MAX};
-use super::sending::{Sender, is_refusal};
 use crate::connect::existing_topic;
 use crate::error::{CliError, Result};
 use crate::outcome::tell_failures;
@@ -18,16 +13,15 @@ use crate::output::{Format, note};
 use crate::runtime::unless_interrupted;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::visible::escaped;
+use klamm_broker::delivery::letters::{HEADER_PREFIX, is_header_of_broker};
 use klamm_broker::delivery::owner::TOPIC_KEY;
 use klamm_client::Client;
 use klamm_client::bounds::bounds;
 use klamm_client::configs::ConfigResource;
 use klamm_client::offsets::IsolationLevel;
+use klamm_client::redrive::progress::Progress;
+use klamm_client::redrive::{DeadLetters, LetterHeaders, RedriveOptions, Source, Summary};
 use klamm_client::words::plural;
-use klamm_protocol::record::owned::Record;
-
-/// No further letter is added to a portion of this size.
-const PORTION_BYTES: usize = 16 << 20;
 
 #[derive(Args)]
 #[command(
@@ -59,36 +53,11 @@ pub struct Redrive {
     forget_skipped: bool,
 }
 
-#[derive(Default, Serialize)]
-struct Summary {
-    from: String,
-    /// Numbers of records by their topic.
-    records: BTreeMap<String, i64>,
-    /// Dead letters whose records cannot be sent back.
-    skipped: usize,
-    /// Those of them that the next run tries again.
-    kept: usize,
-    executed: bool,
-}
-
 struct Run {
     command: Redrive,
     client: Arc<Client>,
     progress_group: String,
-    origins: Origins,
-    sender: Sender,
-    summary: Summary,
-}
-
-/// A partition of the dead-letter topic.
-struct Source {
-    partition: TopicPartition,
-    progress: Progress,
-    committed: Option<Progress>,
-    /// The log end offset at the start. Records that fail again must not go round in circles.
-    end: Offset,
-    /// This run has dealt with all earlier offsets.
-    next: Offset,
+    letters: DeadLetters,
 }
 
 impl Redrive {
@@ -101,9 +70,9 @@ impl Redrive {
                 break;
             }
         }
-        let Summary { skipped, kept, .. } = run.summary;
-        if result.is_ok() || !run.summary.records.is_empty() {
-            format.print(&run.summary, || run.text())?;
+        let Summary { skipped, kept, .. } = run.letters.summary;
+        if result.is_ok() || !run.letters.summary.records.is_empty() {
+            format.print(&run.letters.summary, || run.text())?;
         }
         if kept > 0 && run.command.execute {
             note(format!(
@@ -112,7 +81,7 @@ impl Redrive {
             ));
         }
         result?;
-        let sent: i64 = run.summary.records.values().sum();
+        let sent: i64 = run.letters.summary.records.values().sum();
         tell_failures(skipped, skipped + sent as usize, "dead letters")
     }
 
@@ -139,14 +108,18 @@ impl Redrive {
                 next: 0,
             }
         });
-        let run = Run {
-            origins: Origins::of_group(&client, &self.group).await?,
-            sender: Sender::new(client.clone()),
-            summary: Summary {
-                from,
-                executed: self.execute,
-                ..Summary::default()
+        let options = RedriveOptions {
+            group: self.group.clone(),
+            from,
+            execute: self.execute,
+            forget_skipped: self.forget_skipped,
+            headers: LetterHeaders {
+                prefix: HEADER_PREFIX,
+                is_of_broker: is_header_of_broker,
             },
+        };
+        let run = Run {
+            letters: DeadLetters::open(client.clone(), options).await?,
             command: self,
             client,
             progress_group,
@@ -181,8 +154,8 @@ impl Run {
         self.commit(&mut source).await?;
         while source.progress.next_open(source.next) < source.end {
             source.next = source.progress.next_open(source.next);
-            let reading = read(&self.client, &source.partition, source.next);
-            let Some(fetched) = unless_interrupted(reading).await? else {
+            let reading = async { Ok(self.letters.read(&source).await?) };
+            let Some((mut letters, position)) = unless_interrupted(reading).await? else {
                 return Err(CliError::failed_with_tip(
                     format!(
                         "dead letters of {} were deleted before they were read",
@@ -191,19 +164,21 @@ impl Run {
                     "run the same command again to continue after them",
                 ));
             };
-            let mut letters = VecDeque::from(fetched.records);
-            letters.retain(|it| {
-                it.offset < source.end
-                    && source.progress.next_open(it.offset) == it.offset
-                    && header(it, "group") == Some(&self.command.group)
-            });
             while !letters.is_empty() {
-                let portion = unless_interrupted(self.take_portion(&source, &mut letters)).await?;
-                let sent = self.send_back(&mut source, portion).await;
+                let taking = async { Ok(self.letters.take_portion(&source, &mut letters).await?) };
+                let portion = unless_interrupted(taking).await?;
+                let partition = source.partition.clone();
+                let warn = |offset: Offset, why: &str| {
+                    let why = escaped(why);
+                    note(format!(
+                        "warning: skipped offset {offset} of {partition}: {why}"
+                    ));
+                };
+                let sent = self.letters.send_back(&mut source, portion, &warn).await;
                 self.commit(&mut source).await?;
                 sent?;
             }
-            let rest = source.next..fetched.position.min(source.end);
+            let rest = source.next..position.min(source.end);
             source.next = rest.end;
             if source.progress.can_finish(&rest) {
                 source.progress.finish(rest);
@@ -211,91 +186,6 @@ impl Run {
             }
         }
         Ok(())
-    }
-
-    /// The next letters by their offsets, as many as the progress has room for.
-    async fn take_portion(
-        &mut self,
-        source: &Source,
-        letters: &mut VecDeque<Record>,
-    ) -> Result<Vec<(Offset, Result<Job, Skip>)>> {
-        let (mut portion, mut bytes) = (Vec::new(), 0);
-        while portion.len() < source.progress.room().max(1)
-            && bytes < PORTION_BYTES
-            && let Some(letter) = letters.pop_front()
-        {
-            let offset = letter.offset;
-            let found = match source.progress.can_finish(&(source.next..offset + 1)) {
-                true => self.origins.find(letter).await?,
-                false => Err(Skip::Postponed),
-            };
-            bytes += found.as_ref().map_or(0, Job::size);
-            portion.push((offset, found));
-        }
-        Ok(portion)
-    }
-
-    /// Also updates the progress if it returns an error.
-    async fn send_back(
-        &mut self,
-        source: &mut Source,
-        portion: Vec<(Offset, Result<Job, Skip>)>,
-    ) -> Result {
-        let jobs: Vec<_> = portion.iter().filter_map(|it| it.1.as_ref().ok()).collect();
-        let mut results = match self.command.execute {
-            true => self.sender.send(&jobs).await,
-            false => vec![Ok(()); jobs.len()],
-        }
-        .into_iter();
-        let mut result = Ok(());
-        for (offset, found) in portion {
-            let offsets = source.next..offset + 1;
-            source.next = offsets.end;
-            let sent = found.map(|job| (job, results.next().expect("each job has a result")));
-            let is_finished = match sent {
-                Ok((job, Ok(()))) => {
-                    *self
-                        .summary
-                        .records
-                        .entry(job.to.topic.to_string())
-                        .or_default() += 1;
-                    true
-                }
-                Ok((_, Err(error))) if is_refusal(&error) => {
-                    self.skip(source, offset, Skip::ForNow(error.to_string()))
-                }
-                Ok((_, Err(error))) => {
-                    result = Err(error.into());
-                    false
-                }
-                Err(skip) => self.skip(source, offset, skip),
-            };
-            if is_finished {
-                source.progress.finish(offsets);
-            }
-        }
-        result
-    }
-
-    /// Reports a skipped letter. Returns whether it is given up.
-    fn skip(&mut self, source: &Source, offset: Offset, skip: Skip) -> bool {
-        let (why, is_given_up) = match skip {
-            Skip::ForNow(why) => (why, self.command.forget_skipped),
-            Skip::ForGood(why) => (why.to_owned(), true),
-            Skip::Postponed => {
-                let why =
-                    format!("the progress has the limit of {RANGES_MAX} ranges of skipped letters");
-                (why, false)
-            }
-        };
-        note(format!(
-            "warning: skipped offset {offset} of {}: {}",
-            source.partition,
-            escaped(&why)
-        ));
-        self.summary.skipped += 1;
-        self.summary.kept += usize::from(!is_given_up);
-        is_given_up
     }
 
     async fn commit(&self, source: &mut Source) -> Result {
@@ -310,7 +200,7 @@ impl Run {
     }
 
     fn text(&self) -> String {
-        let Summary { from, records, .. } = &self.summary;
+        let Summary { from, records, .. } = &self.letters.summary;
         if records.is_empty() {
             return format!(
                 "{from} has nothing to send back for group {}.\n",

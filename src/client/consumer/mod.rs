@@ -11,6 +11,7 @@ mod fetch;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use tokio::task::JoinSet;
@@ -139,7 +140,12 @@ impl Consumer {
 
     /// Returns the next result of any partition. Can be cancelled and called again. Without
     /// partitions it waits forever.
-    pub async fn poll(&mut self) -> Result<Polled, ClientError> {
+    // Not an `async fn`, which would be compiled in the unoptimized crate that awaits it.
+    pub fn poll(&mut self) -> BoxFuture<'_, Result<Polled, ClientError>> {
+        Box::pin(self.next_result())
+    }
+
+    async fn next_result(&mut self) -> Result<Polled, ClientError> {
         loop {
             if let Some(polled) = self.ready.pop_front() {
                 return Ok(polled);

@@ -61,8 +61,7 @@ impl Producer {
         let (delivered, deliveries) = mpsc::unbounded_channel();
         let stop = CancellationToken::new();
         let sender = Sender::new(client, topic.clone(), &options, id, delivered);
-        let mut task = JoinSet::new();
-        task.spawn(sender.run(received, stop.clone()));
+        let task = sender.spawn(received, stop.clone());
         Ok((
             Producer {
                 records,
@@ -83,6 +82,8 @@ impl Producer {
 
     /// Sends a record to the given partition, or to the partition of its key. Waits while the
     /// buffer is full. Returns false if the producer accepts no more records.
+    ///
+    /// Being an `async fn`, it is compiled in the calling crate. Loops over records belong in this one.
     pub async fn send(&self, partition: Option<i32>, record: NewRecord) -> bool {
         self.records.send((partition, record)).await.is_ok()
     }

@@ -107,7 +107,18 @@ impl Sender {
         }
     }
 
-    pub(super) async fn run(
+    // Not part of an `async fn`, or the task would be compiled in the unoptimized crate that awaits it.
+    pub(super) fn spawn(
+        self,
+        records: mpsc::Receiver<(Option<i32>, NewRecord)>,
+        stop: CancellationToken,
+    ) -> JoinSet<()> {
+        let mut task = JoinSet::new();
+        task.spawn(self.run(records, stop));
+        task
+    }
+
+    async fn run(
         mut self,
         mut records: mpsc::Receiver<(Option<i32>, NewRecord)>,
         stop: CancellationToken,

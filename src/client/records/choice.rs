@@ -1,12 +1,13 @@
 //! Selects the partitions and records that `klamm consume` shows. Pure.
 
 use std::collections::BTreeSet;
+use std::ops::{Bound, RangeBounds};
 
 use bytes::Bytes;
 
 use crate::producer::partition_for_key;
 use crate::watch::PartitionCounts;
-use klamm_base::ids::TopicPartition;
+use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
 use klamm_protocol::record::owned::Record;
 
 #[derive(Clone, Debug, Default)]
@@ -43,7 +44,20 @@ impl Choice {
         each.flatten().collect()
     }
 
-    pub fn shows(&self, record: &Record) -> bool {
+    /// Keeps the selected records that are before the offset `stop` and have a timestamp in `times`.
+    pub fn select(
+        &self,
+        records: &mut Vec<Record>,
+        times: (Bound<TimestampMs>, Bound<TimestampMs>),
+        stop: Offset,
+    ) {
+        if let Some(end) = records.iter().position(|record| record.offset >= stop) {
+            records.truncate(end);
+        }
+        records.retain(|record| times.contains(&record.timestamp) && self.shows(record));
+    }
+
+    fn shows(&self, record: &Record) -> bool {
         let matches = |regex: &regex::bytes::Regex| {
             let found =
                 |bytes: &Option<Bytes>| bytes.as_ref().is_some_and(|bytes| regex.is_match(bytes));

@@ -57,14 +57,16 @@ impl Latest {
     }
 
     /// Takes the records of a partition in order.
-    pub fn keep(&mut self, partition: &TopicPartition, record: Record) {
+    pub fn keep(&mut self, partition: &TopicPartition, records: Vec<Record>) {
         let Some(tail) = self.partitions.get_mut(partition) else {
             return;
         };
-        if tail.kept.len() == self.count {
-            tail.kept.pop_front();
+        for record in records {
+            if tail.kept.len() == self.count {
+                tail.kept.pop_front();
+            }
+            tail.kept.push_back(record);
         }
-        tail.kept.push_back(record);
     }
 
     /// Partitions that returned too few records, with the offset for the next attempt; empty if the
@@ -136,11 +138,11 @@ mod tests {
                 {
                     latest.keep(
                         name,
-                        Record {
+                        vec![Record {
                             offset,
                             timestamp,
                             ..Record::default()
-                        },
+                        }],
                     );
                     read += 1;
                 }

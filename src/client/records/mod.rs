@@ -1,5 +1,6 @@
 //! Selects fetched records, and converts records to and from text and JSON.
 
+pub mod writer;
 pub mod choice;
 pub mod escapes;
 pub mod format;

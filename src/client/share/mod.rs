@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep};
 
 use self::member::Member;
@@ -83,7 +84,15 @@ impl ShareConsumer {
 
     /// Asks the next leader for at most `max_records`. `None` if there may be records that it could
     /// not fetch. Call [`acknowledge`](Self::acknowledge) before the next poll.
-    pub async fn poll(&mut self, max_records: i32) -> Result<Option<Vec<Jobs>>, ClientError> {
+    // Not an `async fn`, which would be compiled in the unoptimized crate that awaits it.
+    pub fn poll(
+        &mut self,
+        max_records: i32,
+    ) -> BoxFuture<'_, Result<Option<Vec<Jobs>>, ClientError>> {
+        Box::pin(self.beat_and_fetch(max_records))
+    }
+
+    async fn beat_and_fetch(&mut self, max_records: i32) -> Result<Option<Vec<Jobs>>, ClientError> {
         if self.member.is_due() {
             self.is_outdated |= self.member.beat(&self.client).await?;
         }
@@ -179,18 +188,19 @@ impl ShareConsumer {
 
     /// Acknowledges the first `count` records of the last poll with this type, and releases the others.
     /// After an error, the group may deliver them again.
-    pub async fn acknowledge(
+    // Not an `async fn`, which would be compiled in the unoptimized crate that awaits it.
+    pub fn acknowledge(
         &mut self,
-        jobs: &[Jobs],
+        jobs: Vec<Jobs>,
         count: usize,
         kind: i8,
-    ) -> Result<(), ClientError> {
+    ) -> BoxFuture<'_, Result<(), ClientError>> {
         let mut kinds = std::iter::repeat_n(kind, count).chain(std::iter::repeat(RELEASE));
         let batches = jobs
             .iter()
             .map(|it| it.acknowledgements(&mut kinds))
             .collect();
-        self.last_session().acknowledge(jobs, batches, false).await
+        Box::pin(async move { self.last_session().acknowledge(&jobs, batches, false).await })
     }
 
     /// How often to call [`renew`](Self::renew) while the records of the last poll are in work.

@@ -1,8 +1,6 @@
 //! `klamm topic copy`: copies the records of a topic to another topic, in the same cluster or
 //! another.
 
-mod catch_up;
-mod resume;
 mod target;
 
 use std::cell::RefCell;
@@ -14,24 +12,21 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
 
-use self::catch_up::{changed, source_consumer};
-use self::resume::{Checkpoint, Copied, UnderWay};
 use self::target::Target;
 use crate::connect::existing_topic;
 use crate::error::{CliError, Result};
 use crate::output::{Format, note};
 use crate::produce::CodecName;
 use crate::runtime;
-use klamm_base::ids::{Offset, TopicPartition};
+use klamm_base::ids::TopicPartition;
 use klamm_client::bounds::bounds;
-use klamm_client::consumer::Polled;
+use klamm_client::copy::resume::{Checkpoint, Copied, UnderWay};
+use klamm_client::copy::{CopyError, Partition, catch_up, feed};
 use klamm_client::offsets::IsolationLevel;
-use klamm_client::producer::accumulator::NewRecord;
 use klamm_client::producer::{Deliveries, Delivery, ProducerOptions};
 use klamm_client::words::plural;
 use klamm_client::{Client, Producer};
 use klamm_network::connection::{Address, ClientError};
-use klamm_protocol::record::owned::Record;
 
 /// Interval of progress commits.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
@@ -70,19 +65,6 @@ struct Job {
     target: Target,
     options: ProducerOptions,
     partitions: BTreeMap<i32, Partition>,
-}
-
-/// Progress of one partition.
-#[derive(Debug)]
-struct Partition {
-    /// The next record to copy.
-    position: Offset,
-    /// Copying ends before this offset of the source.
-    end: Offset,
-    copied: Copied,
-    under_way: UnderWay,
-    /// The latest checkpoint, if it is not committed yet.
-    checkpoint: Option<Checkpoint>,
 }
 
 #[derive(Serialize)]
@@ -185,28 +167,15 @@ impl Copy {
     }
 }
 
-impl Partition {
-    /// Moves the checkpoint past the copies that the target has deleted since. `begin` is the offset
-    /// of the first record in `copied`.
-    async fn skip_deleted(
-        &mut self,
-        here: &Arc<Client>,
-        from: TopicPartition,
-        begin: Offset,
-    ) -> Result {
-        let deleted = self.checkpoint.map_or(0, |it| begin - it.target) as usize;
-        let range = (self.position, self.end);
-        if deleted > 0
-            && let Some(source) =
-                catch_up::after_deleted(here, from, range, deleted, &self.copied).await?
-        {
-            self.position = source;
-            self.checkpoint = Some(Checkpoint {
-                source,
-                target: begin,
-            });
+impl From<CopyError> for CliError {
+    fn from(error: CopyError) -> Self {
+        match error {
+            CopyError::Client(error) => error.into(),
+            CopyError::Deleted(_) => Self::failed_with_tip(
+                error.to_string(),
+                "run the same command again to continue after them",
+            ),
         }
-        Ok(())
     }
 }
 
@@ -220,7 +189,7 @@ impl Job {
             runtime::unless_interrupted(async { Ok(opened.await?) }).await?;
         let feeding = async {
             tokio::select! {
-                fed = self.feed(producer, &partitions) => fed.map(|()| false),
+                fed = feed(&self.here, &self.source, producer, &partitions) => fed.map(|()| false).map_err(CliError::from),
                 () = runtime::interrupted() => Ok(true),
             }
         };
@@ -251,65 +220,6 @@ impl Job {
             }
             false => Ok(()),
         }
-    }
-
-    /// Sends all records that are not copied yet. Ends early if the producer accepts no more; its
-    /// delivery results contain the reason.
-    async fn feed(
-        &self,
-        producer: Producer,
-        partitions: &RefCell<BTreeMap<i32, Partition>>,
-    ) -> Result {
-        let mut consumer = source_consumer(&self.here);
-        let open: Vec<_> = partitions
-            .borrow()
-            .iter()
-            .filter(|(_, partition)| partition.position < partition.end)
-            .map(|(number, p)| {
-                (
-                    TopicPartition::new(self.source.as_str(), *number),
-                    p.position,
-                )
-            })
-            .collect();
-        consumer.assign(open);
-        while !consumer.is_empty() {
-            let fetched = match consumer.poll().await? {
-                Polled::Records(fetched) => fetched,
-                Polled::OutOfRange { partition, .. } => return Err(changed(&partition)),
-            };
-            let number = fetched.partition.partition;
-            let with = |change: &mut dyn FnMut(&mut Partition) -> bool| {
-                let mut partitions = partitions.borrow_mut();
-                change(partitions.get_mut(&number).expect("it was assigned"))
-            };
-            for record in fetched.records {
-                let next = record.offset + 1;
-                let is_wanted = with(&mut |p| {
-                    let is_wanted = next <= p.end && !p.copied.contains(&record);
-                    if is_wanted {
-                        p.under_way.send();
-                    }
-                    is_wanted
-                });
-                if is_wanted && !producer.send(Some(number), new_record(record)).await {
-                    return Ok(());
-                }
-                with(&mut |p| {
-                    p.position = next.min(p.end);
-                    true
-                });
-            }
-            let is_done = with(&mut |p| {
-                p.position = fetched.position.min(p.end);
-                p.under_way.mark(p.position);
-                p.position == p.end
-            });
-            if is_done {
-                consumer.remove(&fetched.partition);
-            }
-        }
-        Ok(())
     }
 
     /// Counts the records that the target has acknowledged, and commits checkpoints.
@@ -387,15 +297,6 @@ fn take_checkpoints(partitions: &mut BTreeMap<i32, Partition>) -> BTreeMap<i32, 
     let each = partitions.iter_mut();
     each.filter_map(|(number, partition)| Some((*number, partition.checkpoint.take()?)))
         .collect()
-}
-
-fn new_record(record: Record) -> NewRecord {
-    NewRecord {
-        timestamp: record.timestamp,
-        key: record.key,
-        value: record.value,
-        headers: record.headers,
-    }
 }
 
 /// Visible only on terminals.

@@ -7,7 +7,6 @@ use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::protocol::StrBytes;
 
-use super::resume::Checkpoint;
 use crate::error::{CliError, Result};
 use crate::output::note;
 use crate::topic::timeout_ms;
@@ -16,6 +15,7 @@ use klamm_base::ids::{TopicId, TopicPartition};
 use klamm_client::Client;
 use klamm_client::cluster::{Topics, topic_name};
 use klamm_client::configs::ConfigResource;
+use klamm_client::copy::resume::Checkpoint;
 use klamm_client::metadata::Topic;
 use klamm_client::words::plural;
 use klamm_network::connection::kafka_name;

@@ -5,7 +5,7 @@ use std::io::{self, BufRead, ErrorKind, Read};
 use bytes::Bytes;
 use memchr::{memchr_iter, memchr3};
 
-use super::input::{InputForm, without_line_end};
+use super::template::{InputForm, without_line_end};
 
 /// Maximum size of a piece. No broker accepts a larger request.
 pub const PIECE_MAX: u64 = 1 << 30;

@@ -4,16 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::error::{CliError, Result};
+use crate::bounds::bounds;
+use crate::consumer::{ConsumerOptions, Fetched, Polled};
+use crate::offsets::IsolationLevel;
+use crate::producer::partition_for_key;
+use crate::{Client, Consumer};
 use klamm_base::ErrorCode;
 use klamm_base::ids::{Offset, TopicId, TopicPartition};
 use klamm_base::metadata::uuid64;
-use klamm_broker::delivery::letters::{HEADER_PREFIX, is_header_of_broker};
-use klamm_client::bounds::bounds;
-use klamm_client::consumer::{ConsumerOptions, Fetched, Polled};
-use klamm_client::offsets::IsolationLevel;
-use klamm_client::producer::partition_for_key;
-use klamm_client::{Client, Consumer};
 use klamm_network::connection::ClientError;
 use klamm_protocol::record::owned::Record;
 
@@ -53,6 +51,7 @@ pub enum Skip {
 
 pub struct Origins {
     client: Arc<Client>,
+    headers: LetterHeaders,
     /// The id and the number of partitions of each topic that the group reads. Without this limit, a
     /// forged dead letter could make the command write to any topic.
     topics: BTreeMap<Arc<str>, (TopicId, i32)>,
@@ -61,7 +60,11 @@ pub struct Origins {
 }
 
 impl Origins {
-    pub async fn of_group(client: &Arc<Client>, group: &str) -> Result<Self> {
+    pub async fn of_group(
+        client: &Arc<Client>,
+        group: &str,
+        headers: LetterHeaders,
+    ) -> Result<Self, ClientError> {
         let starts = client.share_offsets(group).await?.starts;
         let mut topics = BTreeMap::new();
         for name in BTreeSet::from_iter(starts.into_keys().map(|it| it.topic)) {
@@ -70,15 +73,16 @@ impl Origins {
         }
         Ok(Self {
             client: client.clone(),
+            headers,
             topics,
             last_read: None,
         })
     }
 
-    pub async fn find(&mut self, mut letter: Record) -> Result<Result<Job, Skip>> {
+    pub async fn find(&mut self, mut letter: Record) -> Result<Result<Job, Skip>, ClientError> {
         const FOREIGN: &str = "it is not from a partition that the group reads";
         const REPLACED: &str = "it has no copy, and its topic was deleted and created again";
-        let Some((mut to, offset)) = origin(&letter) else {
+        let Some((mut to, offset)) = self.headers.origin(&letter) else {
             return Ok(Err(Skip::ForGood(FOREIGN)));
         };
         // The topic may be missing, or hidden from this user.
@@ -86,8 +90,9 @@ impl Origins {
             return Ok(Err(Skip::ForNow(FOREIGN.into())));
         };
         // The letters of older versions and of Kafka have no id.
-        let is_same_topic = header(&letter, "topic.id").map(|it| uuid64::parse(it) == Some(id));
-        (letter.headers).retain(|(name, _)| !is_header_of_broker(name));
+        let topic_id = self.headers.value(&letter, "topic.id");
+        let is_same_topic = topic_id.map(|it| uuid64::parse(it) == Some(id));
+        (letter.headers).retain(|(name, _)| !(self.headers.is_of_broker)(name));
         if letter.key.is_some() || letter.value.is_some() || !letter.headers.is_empty() {
             if to.partition >= count {
                 let by_key = letter.key.as_ref().map(|key| partition_for_key(key, count));
@@ -106,9 +111,7 @@ impl Origins {
             }
             Ok(Some(record)) => Ok(Job { to, record }),
             Ok(None) => Err(Skip::ForGood("it has no copy, and the record was deleted")),
-            Err(CliError::Client(error)) if is_unreadable(&error) => {
-                Err(Skip::ForNow(error.to_string()))
-            }
+            Err(error) if is_unreadable(&error) => Err(Skip::ForNow(error.to_string())),
             Err(error) => return Err(error),
         })
     }
@@ -117,7 +120,7 @@ impl Origins {
         &mut self,
         partition: &TopicPartition,
         offset: Offset,
-    ) -> Result<Option<Record>> {
+    ) -> Result<Option<Record>, ClientError> {
         let look_up = |read: &Option<Fetched>| {
             let records = &read
                 .as_ref()
@@ -150,18 +153,28 @@ fn is_unreadable(error: &ClientError) -> bool {
         )
 }
 
-pub fn header<'a>(letter: &'a Record, name: &str) -> Option<&'a str> {
-    let (_, value) = letter
-        .headers
-        .iter()
-        .rfind(|(key, _)| key.strip_prefix(HEADER_PREFIX.as_bytes()) == Some(name.as_bytes()))?;
-    std::str::from_utf8(value.as_ref()?).ok()
+/// The headers that the broker adds to a dead letter. The client cannot import them from the broker.
+#[derive(Clone, Copy)]
+pub struct LetterHeaders {
+    pub prefix: &'static str,
+    pub is_of_broker: fn(&[u8]) -> bool,
 }
 
-fn origin(letter: &Record) -> Option<(TopicPartition, Offset)> {
-    let number = header(letter, "partition")?.parse().ok();
-    let partition = TopicPartition::new(header(letter, "topic")?, number.filter(|it| *it >= 0)?);
-    Some((partition, header(letter, "offset")?.parse().ok()?))
+impl LetterHeaders {
+    pub(super) fn value<'a>(self, letter: &'a Record, name: &str) -> Option<&'a str> {
+        let (_, value) = letter
+            .headers
+            .iter()
+            .rfind(|(key, _)| key.strip_prefix(self.prefix.as_bytes()) == Some(name.as_bytes()))?;
+        std::str::from_utf8(value.as_ref()?).ok()
+    }
+
+    fn origin(self, letter: &Record) -> Option<(TopicPartition, Offset)> {
+        let header = |name| self.value(letter, name);
+        let number = header("partition")?.parse().ok();
+        let partition = TopicPartition::new(header("topic")?, number.filter(|it| *it >= 0)?);
+        Some((partition, header("offset")?.parse().ok()?))
+    }
 }
 
 /// The next records from an offset on; `None` if it was deleted.
@@ -169,7 +182,7 @@ pub async fn read(
     client: &Arc<Client>,
     partition: &TopicPartition,
     offset: Offset,
-) -> Result<Option<Fetched>> {
+) -> Result<Option<Fetched>, ClientError> {
     // The consumer reads ahead, and later requests on its connection wait for that.
     let mut consumer = Consumer::new(
         client.clone(),

@@ -1,19 +1,18 @@
 //! Converts pieces of input to records. Pure.
 
 use bytes::Bytes;
-use clap::ValueEnum;
 
+use crate::producer::accumulator::NewRecord;
+use crate::records::json;
 use klamm_base::ids::TimestampMs;
-use klamm_client::producer::accumulator::NewRecord;
-use klamm_client::records::json;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InputForm {
-    /// A line is a value, or a key and a value with --key-separator
+    /// A line is a value, or a key and a value.
     Lines,
-    /// JSON objects as 'klamm consume --output json' prints them, or an array of them
+    /// JSON objects, or an array of them.
     Json,
-    /// Each file, or all of standard input, is one value
+    /// The whole input is one value.
     Whole,
 }
 

@@ -5,8 +5,8 @@
 
 use std::ops::Range;
 
+use crate::bounds::Bounds;
 use klamm_base::ids::{Offset, TopicId};
-use klamm_client::bounds::Bounds;
 
 /// So many ranges fit into the default of `offset.metadata.max.bytes`.
 pub const RANGES_MAX: usize = 150;

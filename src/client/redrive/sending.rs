@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::origins::Job;
+use crate::producer::accumulator::NewRecord;
+use crate::producer::{Deliveries, ProducerOptions};
+use crate::{Client, Producer};
 use klamm_base::ErrorCode;
 use klamm_base::time::Clock;
-use klamm_client::producer::accumulator::NewRecord;
-use klamm_client::producer::{Deliveries, ProducerOptions};
-use klamm_client::{Client, Producer};
 use klamm_network::connection::ClientError;
 
 pub struct Sender {

@@ -1,0 +1,6 @@
+//! Converts a stream of lines, JSON objects or bytes to records, and sends them.
+
+pub mod encoding;
+pub mod feeder;
+mod pieces;
+pub mod template;

@@ -1,0 +1,128 @@
+//! Writes records as text or JSON, and counts them.
+
+use std::io::{self, Write};
+
+use super::format::{RecordFormat, Style};
+use super::json::OutputRecord;
+use super::latest::Latest;
+use crate::share::Jobs;
+use klamm_base::ids::{Offset, TopicPartition};
+use klamm_base::visible;
+use klamm_protocol::record::owned::Record;
+
+/// Size of the output buffer.
+const WRITE_AT: usize = 64 << 10;
+
+/// The output format.
+pub enum Form {
+    Text(RecordFormat),
+    Json,
+}
+
+/// Writes at most `limit` records.
+pub struct RecordWriter {
+    form: Form,
+    style: Style,
+    buffer: Vec<u8>,
+    written: u64,
+    limit: Option<u64>,
+}
+
+impl RecordWriter {
+    pub fn new(form: Form, style: Style, limit: Option<u64>) -> Self {
+        Self {
+            form,
+            style,
+            buffer: Vec::new(),
+            written: 0,
+            limit,
+        }
+    }
+
+    pub fn is_limited(&self) -> bool {
+        self.limit.is_some()
+    }
+
+    /// How many more records it writes.
+    pub fn room(&self) -> u64 {
+        self.limit.map_or(u64::MAX, |limit| limit - self.written)
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.room() == 0
+    }
+
+    /// Writes records and flushes `out`. Returns the offset of the first record beyond the limit.
+    pub fn write(
+        &mut self,
+        partition: &TopicPartition,
+        records: Vec<Record>,
+        out: &mut dyn Write,
+    ) -> io::Result<Option<Offset>> {
+        let mut unwritten = None;
+        for record in records {
+            if !self.add(partition, &record)? {
+                unwritten = Some(record.offset);
+                break;
+            }
+            self.flush_from(WRITE_AT, out)?;
+        }
+        self.flush_from(0, out)?;
+        Ok(unwritten)
+    }
+
+    /// Writes the latest records, oldest first, and flushes `out`.
+    pub fn write_latest(&mut self, latest: Latest, out: &mut dyn Write) -> io::Result<()> {
+        for (partition, record) in latest.into_records() {
+            self.add(&partition, &record)?;
+            self.flush_from(WRITE_AT, out)?;
+        }
+        self.flush_from(0, out)
+    }
+
+    /// Returns the output for the records of a share group, and the number of records in it.
+    pub fn output_of(&mut self, jobs: &[Jobs]) -> io::Result<(Vec<u8>, usize)> {
+        let mut count = 0;
+        for of_partition in jobs {
+            for record in &of_partition.records {
+                count += usize::from(self.add(&of_partition.partition, record)?);
+            }
+        }
+        Ok((std::mem::take(&mut self.buffer), count))
+    }
+
+    /// Adds a record to the buffer; `false` if the limit was reached.
+    fn add(&mut self, from: &TopicPartition, record: &Record) -> io::Result<bool> {
+        if self.is_full() {
+            return Ok(false);
+        }
+        self.written += 1;
+        let (topic, partition) = (&*from.topic, from.partition);
+        match &self.form {
+            Form::Text(format) => {
+                format.write(&mut self.buffer, &self.style, topic, partition, record)
+            }
+            Form::Json => {
+                let record = OutputRecord::new(topic, partition, record);
+                if self.style.escape {
+                    let json = serde_json::to_string(&record)?;
+                    self.buffer.extend(visible::json(&json).bytes());
+                } else {
+                    serde_json::to_writer(&mut self.buffer, &record)?;
+                }
+                self.buffer.push(b'\n');
+            }
+        }
+        Ok(true)
+    }
+
+    /// Writes the buffer if it has at least `size` bytes.
+    fn flush_from(&mut self, size: usize, out: &mut dyn Write) -> io::Result<()> {
+        if self.buffer.len() < size {
+            return Ok(());
+        }
+        let written = out.write_all(&self.buffer).and_then(|()| out.flush());
+        self.buffer.clear();
+        written
+    }
+}
