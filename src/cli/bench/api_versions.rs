@@ -38,7 +38,7 @@ impl Workload for ApiVersions {
 
     fn measure(&self, broker: &Broker, common: &Common) -> Result<Figure> {
         let (lanes, threads) = (usize::from(self.connections), usize::from(common.threads));
-        load::measure(broker, &common.plan(), &[""], |thread| {
+        load::measure(broker, &common.plan(), &[""], &|thread| {
             let open = |lane| {
                 let tempo =
                     self.rate

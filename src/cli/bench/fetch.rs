@@ -116,7 +116,7 @@ impl Fetch {
             ..limits(self.max_bytes)?
         };
         let threads = usize::from(common.threads);
-        load::measure(broker, &common.plan(), &[""], |thread| {
+        load::measure(broker, &common.plan(), &[""], &|thread| {
             let mine = shares
                 .iter()
                 .enumerate()

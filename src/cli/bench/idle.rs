@@ -40,7 +40,7 @@ impl Idle {
             threads: 1,
             ..common.clone()
         };
-        load::measure(broker, &single.plan(), &[""], |_| {
+        load::measure(broker, &single.plan(), &[""], &|_| {
             let tempo = Tempo::Rate {
                 rate: self.rate,
                 lane: 0,

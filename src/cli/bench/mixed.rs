@@ -142,7 +142,7 @@ impl Plan<'_> {
             &NAMES[..2]
         };
         self.topic.with_topic(broker, partitions, |topic| {
-            load::measure(broker, &common.plan(), names, |_| {
+            load::measure(broker, &common.plan(), names, &|_| {
                 self.seats(&Admin::connect(&broker.address)?, topic)
             })
         })

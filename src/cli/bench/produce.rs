@@ -12,15 +12,12 @@ use klamm_base::time::Clock;
 use klamm_base::units;
 use klamm_client::load::admin::Admin;
 use klamm_client::load::batch;
-use klamm_client::load::error::{BenchError, Result};
+use klamm_client::load::error::Result;
 use klamm_client::load::exchange::{ProduceExchange, SharedJourney};
 use klamm_client::load::figure::Figure;
-use klamm_client::load::frame::ProduceFrame;
+use klamm_client::load::frame::{PRODUCE_VERSIONS, ProduceFrame};
 use klamm_client::load::{self, Broker, DEPTH, DEPTH_AT_RATE, Seat, Tempo};
 use klamm_client::words::plural;
-
-/// Produce v9–12: flexible encoding, topics by name.
-pub const VERSIONS: (i16, i16) = (9, 12);
 
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
@@ -121,13 +118,8 @@ impl Producer<'_> {
         records: u32,
         record_size: u64,
     ) -> Result<Producer<'a>> {
-        let version = admin.version(ApiKey::Produce, VERSIONS.0, VERSIONS.1)?;
-        let record_size = usize::try_from(record_size)
-            .ok()
-            .filter(|size| size.saturating_mul(records as usize) < 1 << 30);
-        let record_size = record_size.ok_or_else(|| {
-            BenchError::Usage("a request cannot hold a GiB of records".to_owned())
-        })?;
+        let version = admin.version(ApiKey::Produce, PRODUCE_VERSIONS.0, PRODUCE_VERSIONS.1)?;
+        let record_size = batch::value_size(records, record_size)?;
         Ok(Producer {
             topic,
             version,
@@ -196,7 +188,7 @@ impl Produce {
             })
             .collect::<Result<Vec<_>>>()?;
         let threads = usize::from(common.threads);
-        load::measure(broker, &common.plan(), &[""], |thread| {
+        load::measure(broker, &common.plan(), &[""], &|thread| {
             let mine = shares
                 .iter()
                 .zip(&ids)

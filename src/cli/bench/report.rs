@@ -6,11 +6,17 @@ use hdrhistogram::Histogram;
 use serde_json::{Map, Value, json};
 
 use super::options::Common;
-use super::run::Measured;
-use klamm_client::load::figure::{Spread, ratio, spreads};
+use klamm_client::load::Broker;
+use klamm_client::load::figure::{Figure, Spread, ratio, spreads};
 use klamm_client::load::series::Series;
 
 const BAR_WIDTH: f64 = 40.0;
+
+/// All rounds of one broker.
+pub struct Measured {
+    pub broker: Broker,
+    pub rounds: Vec<Figure>,
+}
 
 pub fn text(title: &str, common: &Common, measured: &[Measured]) -> String {
     let mut out = format!(
@@ -196,7 +202,7 @@ fn broker_json(one: &Measured, base: &Measured) -> Value {
             .map(|(key, spread)| (key.clone(), json!(value(spread))))
             .collect()
     };
-    let round = |figure: &klamm_client::load::figure::Figure| -> Map<String, Value> {
+    let round = |figure: &Figure| -> Map<String, Value> {
         figure
             .metrics
             .iter()

@@ -6,7 +6,7 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::options::{Common, Output};
-use super::report;
+use super::report::{self, Measured};
 use klamm_client::load::Broker;
 use klamm_client::load::error::{BenchError, Result};
 use klamm_client::load::figure::Figure;
@@ -17,12 +17,6 @@ pub trait Workload {
     fn title(&self) -> String;
     /// One round on one broker.
     fn measure(&self, broker: &Broker, common: &Common) -> Result<Figure>;
-}
-
-/// All rounds of one broker.
-pub struct Measured {
-    pub broker: Broker,
-    pub rounds: Vec<Figure>,
 }
 
 pub fn run(workload: &dyn Workload, common: &Common) -> Result<()> {

@@ -2,6 +2,7 @@
 //! offset and leader epoch, which the CRC does not cover, so the same bytes are valid at every
 //! offset.
 
+use super::error::{BenchError, Result};
 use klamm_base::ids::{
     NO_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, ProducerEpoch, ProducerId,
     TimestampMs,
@@ -13,6 +14,14 @@ use klamm_protocol::record::batch::{
 /// Positions of `base_sequence` and `crc` in the header, for patching a finished batch.
 pub const BASE_SEQUENCE_AT: usize = 53;
 pub const CRC_AT: usize = 17;
+
+/// Checks that a request can hold `records` values of this size.
+pub fn value_size(records: u32, size: u64) -> Result<usize> {
+    usize::try_from(size)
+        .ok()
+        .filter(|size| size.saturating_mul(records as usize) < 1 << 30)
+        .ok_or_else(|| BenchError::Usage("a request cannot hold a GiB of records".to_owned()))
+}
 
 /// An uncompressed v2 batch with `records` values of `record_size` bytes, without keys and headers,
 /// with its CRC.

@@ -15,6 +15,9 @@ use kafka_protocol::protocol::{Request, StrBytes, encode_request_header_into_buf
 
 use klamm_base::ids::Offset;
 
+/// Produce v9–12: flexible encoding, topics by name.
+pub const PRODUCE_VERSIONS: (i16, i16) = (9, 12);
+
 /// Bytes of the length before every frame.
 pub const LENGTH_LEN: usize = 4;
 const CORRELATION_AT: usize = LENGTH_LEN + 4;

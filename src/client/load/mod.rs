@@ -7,6 +7,7 @@
 //!
 //! TLS, SASL and compression are not supported, because they cost the same with every broker.
 
+pub mod transactions;
 pub mod admin;
 mod answer;
 pub mod batch;
@@ -121,14 +122,15 @@ impl Seat {
     pub fn open(
         address: &str,
         depth: usize,
-        exchange: impl Exchange + 'static,
+        exchange: impl Into<Box<dyn Exchange>>,
         tempo: Tempo,
         series: usize,
     ) -> Result<Self> {
+        let exchange = exchange.into();
         let connection = Connection::open(address, depth, exchange.template())?;
         Ok(Self {
             connection,
-            exchange: Box::new(exchange),
+            exchange,
             tempo,
             series,
         })
@@ -159,10 +161,13 @@ struct StartingLine {
 
 /// Measures `broker` under the load that `seats` opens for each thread (by its number), and names
 /// the series that the load counts for.
-pub fn measure<F>(broker: &Broker, plan: &Plan, names: &[&'static str], seats: F) -> Result<Figure>
-where
-    F: Fn(usize) -> Result<Vec<Seat>> + Sync,
-{
+// Not generic, or the measuring threads would be compiled in the unoptimized caller.
+pub fn measure(
+    broker: &Broker,
+    plan: &Plan,
+    names: &[&'static str],
+    seats: &(dyn Fn(usize) -> Result<Vec<Seat>> + Sync),
+) -> Result<Figure> {
     measure_by(broker, plan, plan.threads, names, |thread| {
         let seats = seats(thread)?;
         Ok(move |start, window, series: &mut [Series]| {
@@ -177,7 +182,7 @@ where
 
 /// As [`measure`], but with `threads` threads of another kind: `prepare` sets each one up and
 /// returns a function that runs from the start to the end of the window and counts into the series.
-pub fn measure_by<F, W>(
+fn measure_by<F, W>(
     broker: &Broker,
     plan: &Plan,
     threads: usize,

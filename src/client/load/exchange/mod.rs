@@ -55,6 +55,19 @@ pub trait Exchange {
     }
 }
 
+// A box that the unoptimized caller creates would use that crate's copies of the default methods.
+macro_rules! boxed_here {
+    ($($kind:ty),*) => {$(
+        impl From<$kind> for Box<dyn Exchange> {
+            #[inline(never)]
+            fn from(exchange: $kind) -> Self {
+                Box::new(exchange)
+            }
+        }
+    )*};
+}
+boxed_here!(ApiVersionsExchange, ProduceExchange, FetchExchange);
+
 pub struct ApiVersionsExchange {
     pub template: Vec<u8>,
 }
