@@ -34,6 +34,7 @@
 //! [`AppendError::Refused`] the log is unchanged and readable, and accepts appends again once there
 //! is space. Any other failed write or sync takes the whole [`LogDirectory`] offline.
 
+pub mod verify;
 pub mod checkpoint;
 pub mod leader_epochs;
 pub mod producer_state;

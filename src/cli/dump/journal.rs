@@ -1,4 +1,4 @@
-//! Prints and checks the journal of a log directory.
+//! Prints the journal of a log directory.
 
 use std::path::Path;
 
@@ -8,9 +8,7 @@ use super::sink::Sink;
 use crate::error::{CliError, Result};
 use klamm_base::disk::RealDisk;
 use klamm_base::ids::Offset;
-use klamm_protocol::record::batches::batches;
 use klamm_storage::checkpoint::uuid_text;
-use klamm_storage::file_error::FileError;
 use klamm_storage::journal::format::Entry;
 use klamm_storage::journal::replay::read_rounds;
 
@@ -106,35 +104,6 @@ pub fn dump(path: &Path, sink: &mut Sink) -> Result {
                 } = &line;
                 format!("round: {round} position: {position} {}", entry.text())
             })?;
-        }
-    }
-    Ok(())
-}
-
-/// Checks that the file has all rounds and batches that a recovery needs.
-pub fn verify(path: &Path) -> std::result::Result<(), FileError> {
-    if !path.exists() {
-        return Ok(());
-    }
-    let rounds = read_rounds(&RealDisk, path)?;
-    if let (Some(first), Some(last)) = (rounds.first(), rounds.last())
-        && first.sequence > last.oldest
-    {
-        let missing = format!(
-            "rounds {} to {} are damaged; after a power failure, records may be missing",
-            last.oldest,
-            first.sequence - 1
-        );
-        return Err(FileError::damaged(path, missing));
-    }
-    for round in &rounds {
-        for entry in round.entries() {
-            if let Entry::Records { batches: bytes, .. } = entry
-                && let Some(error) = batches(&bytes).find_map(std::result::Result::err)
-            {
-                let damage = format!("round {} has a damaged batch: {error}", round.sequence);
-                return Err(FileError::damaged(path, damage));
-            }
         }
     }
     Ok(())

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use super::sink::Sink;
-use super::verify::finding::{Finding, Findings};
 use crate::error::{CliError, Result};
 use klamm_base::disk::{Disk, RealDisk};
 use klamm_base::metadata::snapshot::records;
 use klamm_controller::quorum::inspect::{self, InspectedEntry, InspectedLog, Payload};
 use klamm_controller::quorum::{QuorumError, VoterKey};
+use klamm_storage::verify::finding::{Finding, Findings};
 
 #[derive(Serialize)]
 struct EntryLine {

@@ -1,20 +1,12 @@
 //! `klamm dump --verify`: checks data directories, and reports each damage exactly.
 
-mod checks;
-pub mod finding;
-mod promised;
-mod segment;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
 
-use self::finding::{Finding, Findings, Severity};
-use self::promised::Promised;
-use self::segment::{Scrubbed, Segment};
-use super::{journal, quorum};
+use super::quorum;
 use crate::dump::kind::METADATA_DIR;
 use crate::error::{CliError, Result};
 use crate::output::Format;
@@ -25,6 +17,10 @@ use klamm_storage::checkpoint::{meta_properties, offsets, partition_metadata};
 use klamm_storage::file_error::FileError;
 use klamm_storage::leader_epochs::LeaderEpochCache;
 use klamm_storage::names::{CLUSTER_METADATA_TOPIC, FileKind, FileState, SET_ASIDE, SegmentFile};
+use klamm_storage::verify::finding::{Finding, Findings, Severity};
+use klamm_storage::verify::journal;
+use klamm_storage::verify::promised::Promised;
+use klamm_storage::verify::segment::{Scrubbed, Segment};
 
 /// What was checked, and what was found.
 #[derive(Debug, Default, Serialize)]
@@ -262,7 +258,9 @@ fn scrub(
             records,
             bytes,
             findings,
-        } = segment.scrub(&mut in_transactions, progress)?;
+        } = segment
+            .scrub(&mut in_transactions, &|bytes| progress.inc(bytes))
+            .map_err(|error| CliError::file(error.operation, error.path)(error.source))?;
         report.segments += 1;
         report.batches += batches;
         report.records += records;

@@ -1,27 +1,46 @@
 //! Verifies one segment: every batch of its log, and its indexes.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use indicatif::ProgressBar;
 
 use super::checks::{OffsetIndexCheck, TimeIndexCheck, TransactionIndexCheck};
 use super::finding::{Finding, Findings};
-use crate::error::{CliError, Result};
+use crate::leader_epochs::LeaderEpochCache;
+use crate::names::{FileKind, FileState, SegmentFile};
+use crate::producer_state::decode_snapshot;
+use crate::scan::{BadBatch, BadBatchReason, LogScan};
+use crate::transaction_index::TransactionIndex;
 use klamm_base::disk::{Disk, DiskFile, OpenMode, RealDisk};
 use klamm_base::ids::{LeaderEpoch, Offset, ProducerId};
 use klamm_protocol::record::batches::Batch;
 use klamm_protocol::record::control::{EndTransactionMarker, TransactionResult};
 use klamm_protocol::record::owned;
-use klamm_storage::leader_epochs::LeaderEpochCache;
-use klamm_storage::names::{FileKind, FileState, SegmentFile};
-use klamm_storage::producer_state::decode_snapshot;
-use klamm_storage::scan::{BadBatch, BadBatchReason, LogScan};
-use klamm_storage::transaction_index::TransactionIndex;
 
 /// Largest size of a decompressed batch.
 const DECOMPRESSED_LIMIT: usize = 1 << 30;
+
+/// An I/O error, which ends the verification.
+#[derive(Debug)]
+pub struct Unreadable {
+    pub operation: &'static str,
+    pub path: PathBuf,
+    pub source: io::Error,
+}
+
+impl Unreadable {
+    fn at(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
+        move |source| Self {
+            operation,
+            path: path.to_owned(),
+            source,
+        }
+    }
+}
+
+type Result<T = ()> = std::result::Result<T, Unreadable>;
 
 /// Known facts about a segment before it is read.
 pub struct Segment<'a> {
@@ -59,17 +78,17 @@ impl Segment<'_> {
     }
 
     /// `in_transactions`: producers with an open transaction, before the segment on entry and after
-    /// it on return.
+    /// it on return. `progress` gets the number of bytes checked since its last call.
     pub fn scrub(
         &self,
         in_transactions: &mut BTreeSet<ProducerId>,
-        progress: &ProgressBar,
+        progress: &dyn Fn(u64),
     ) -> Result<Scrubbed> {
         let path = self.path(FileKind::Log);
         let file = RealDisk
             .open(&path, OpenMode::Read)
-            .map_err(CliError::file("open", &path))?;
-        let size = file.len().map_err(CliError::file("read", &path))?;
+            .map_err(Unreadable::at("open", &path))?;
+        let size = file.len().map_err(Unreadable::at("read", &path))?;
         let mut log = Findings::of(&path);
         let mut offsets = self
             .index(FileKind::OffsetIndex)?
@@ -84,7 +103,7 @@ impl Segment<'_> {
         let mut end = 0;
         let mut scan = LogScan::new(&*file, 0, size);
         let mut bad_end = None;
-        while let Some(next) = scan.next_batch().map_err(CliError::file("read", &path))? {
+        while let Some(next) = scan.next_batch().map_err(Unreadable::at("read", &path))? {
             let (batch, position) = match next {
                 Ok(batch) => batch,
                 Err(bad) => {
@@ -135,7 +154,7 @@ impl Segment<'_> {
             scrubbed.records += u64::try_from(header.record_count).unwrap_or(0);
             next_offset = next_offset.max(header.next_offset());
             end = position + header.size() as u64;
-            progress.inc(header.size() as u64);
+            progress(header.size() as u64);
         }
         let is_short = self.next_base.is_none() && next_offset < self.promised_end;
         match bad_end {
@@ -150,7 +169,7 @@ impl Segment<'_> {
             }
             None => {}
         }
-        progress.inc(size - end);
+        progress(size - end);
         scrubbed.bytes = size;
         found.extend(log.into_vec());
         found.extend(
@@ -239,7 +258,7 @@ impl Segment<'_> {
         let (at, offset) = (Some(position), Some(batch.header.base_offset));
         match owned::decode(&bytes, DECOMPRESSED_LIMIT).next() {
             Some(Ok(decoded)) => {
-                if let Some(error) = decoded.record_refs().find_map(Result::err) {
+                if let Some(error) = decoded.record_refs().find_map(|record| record.err()) {
                     log.damage(
                         at,
                         offset,
@@ -262,8 +281,8 @@ impl Segment<'_> {
         let mut findings = Findings::of(&path);
         let bytes = match RealDisk.read(&path) {
             Ok(bytes) => bytes,
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(CliError::file("read", &path)(error)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Err(error) => return Err(Unreadable::at("read", &path)(error)),
         };
         let entry_len = if kind == FileKind::OffsetIndex { 8 } else { 12 };
         if bytes.len() % entry_len != 0 {
@@ -312,7 +331,7 @@ impl Segment<'_> {
         }
         let bytes = RealDisk
             .read(&path)
-            .map_err(CliError::file("read", &path))?;
+            .map_err(Unreadable::at("read", &path))?;
         let mut findings = Findings::of(&path);
         if let Err(why) = decode_snapshot(&bytes) {
             findings.damage(None, None, why);
@@ -337,7 +356,7 @@ fn is_zero(file: &dyn DiskFile, position: u64, end: u64, dir: &Path) -> Result<b
     while at < end {
         let read = file
             .read_at(&mut block, at)
-            .map_err(CliError::file("read", dir))?;
+            .map_err(Unreadable::at("read", dir))?;
         if read == 0 || block[..read].iter().any(|byte| *byte != 0) {
             return Ok(read == 0);
         }

@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use crate::checkpoint::offsets;
+use crate::names::LogDirName;
 use klamm_base::disk::RealDisk;
 use klamm_base::ids::{Offset, TopicPartition};
-use klamm_storage::checkpoint::offsets;
-use klamm_storage::names::LogDirName;
 
 /// The checkpoints of the data directories read so far.
 #[derive(Debug, Default)]

@@ -12,12 +12,12 @@
 use std::collections::BTreeSet;
 
 use super::finding::Findings;
+use crate::offset_index::{OffsetEntries, OffsetPosition};
+use crate::time_index::{TimeEntries, TimestampOffset};
+use crate::transaction_index::AbortedTxn;
 use klamm_base::ids::{NO_TIMESTAMP, Offset, ProducerId, TimestampMs};
 use klamm_protocol::record::batch::BatchHeader;
 use klamm_protocol::record::control::TransactionResult;
-use klamm_storage::offset_index::{OffsetEntries, OffsetPosition};
-use klamm_storage::time_index::{TimeEntries, TimestampOffset};
-use klamm_storage::transaction_index::AbortedTxn;
 
 /// The entries of an index before the zeros that Kafka fills the index of an active segment with.
 fn entries<T: Copy>(
@@ -266,7 +266,7 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-    use klamm_storage::{offset_index, time_index};
+    use crate::{offset_index, time_index};
 
     fn header(base_offset: Offset, count: i32, max_timestamp: TimestampMs) -> BatchHeader {
         BatchHeader {
