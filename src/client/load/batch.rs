@@ -3,13 +3,10 @@
 //! offset.
 
 use super::error::{BenchError, Result};
-use klamm_base::ids::{
-    NO_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, ProducerEpoch, ProducerId,
-    TimestampMs,
-};
-use klamm_protocol::record::batch::{
-    self, BatchHeader, HEADER_LEN, LOG_OVERHEAD, MAGIC_V2, attributes,
-};
+use klamm_base::ids::{ProducerEpoch, ProducerId, TimestampMs};
+use klamm_protocol::record::batch::{self, BatchHeader, HEADER_LEN, attributes};
+use klamm_protocol::record::builder::{BatchBuilder, Producer};
+use klamm_protocol::record::compression::Codec;
 
 /// Positions of `base_sequence` and `crc` in the header, for patching a finished batch.
 pub const BASE_SEQUENCE_AT: usize = 53;
@@ -33,44 +30,18 @@ pub fn build(
 ) -> Vec<u8> {
     assert!(records > 0, "the options require at least one record");
     let value = value_bytes(record_size);
-    let mut bytes = vec![0u8; HEADER_LEN];
-    for delta in 0..records {
-        let body_len = 1
-            + 1
-            + varint_len(i64::from(delta))
-            + 1
-            + varint_len(record_size as i64)
-            + record_size
-            + 1;
-        put_varint(&mut bytes, body_len as i64);
-        bytes.push(0); // attributes
-        put_varint(&mut bytes, 0); // timestamp delta
-        put_varint(&mut bytes, i64::from(delta));
-        put_varint(&mut bytes, -1); // no key
-        put_varint(&mut bytes, record_size as i64);
-        bytes.extend_from_slice(&value);
-        put_varint(&mut bytes, 0); // headers
+    let mut builder = BatchBuilder::new(Codec::None);
+    if let Some((id, epoch)) = producer {
+        builder.producer = Producer {
+            id,
+            epoch,
+            base_sequence: 0,
+        };
     }
-    let (producer_id, producer_epoch) = producer.unwrap_or((NO_PRODUCER_ID, NO_PRODUCER_EPOCH));
-    let mut header = BatchHeader {
-        base_offset: 0,
-        batch_length: (bytes.len() - LOG_OVERHEAD) as i32,
-        leader_epoch: NO_LEADER_EPOCH,
-        magic: MAGIC_V2,
-        crc: 0,
-        attributes: 0,
-        last_offset_delta: records as i32 - 1,
-        base_timestamp: now,
-        max_timestamp: now,
-        producer_id,
-        producer_epoch,
-        base_sequence: if producer.is_some() { 0 } else { NO_SEQUENCE },
-        record_count: records as i32,
-    };
-    bytes[..HEADER_LEN].copy_from_slice(&header.encode());
-    header.crc = batch::checksum(&bytes);
-    bytes[..HEADER_LEN].copy_from_slice(&header.encode());
-    bytes
+    for _ in 0..records {
+        builder.push_plain(now, None, Some(&value));
+    }
+    builder.build().into()
 }
 
 /// Sets the sequence of a batch and updates its CRC.
@@ -107,23 +78,6 @@ fn value_bytes(len: usize) -> Vec<u8> {
     }
     bytes.truncate(len);
     bytes
-}
-
-fn zigzag(value: i64) -> u64 {
-    ((value << 1) ^ (value >> 63)) as u64
-}
-
-fn varint_len(value: i64) -> usize {
-    (64 - (zigzag(value) | 1).leading_zeros() as usize).div_ceil(7)
-}
-
-fn put_varint(out: &mut Vec<u8>, value: i64) {
-    let mut rest = zigzag(value);
-    while rest >= 0x80 {
-        out.push(rest as u8 | 0x80);
-        rest >>= 7;
-    }
-    out.push(rest as u8);
 }
 
 #[cfg(test)]
