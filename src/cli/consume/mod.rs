@@ -240,7 +240,11 @@ impl ConsumeArgs {
                 Form::Text(RecordFormat::of_fields(&fields))
             }
         };
-        RecordWriter::new(form, self.look.null_marker.clone(), self.end.max_messages)
+        let style = Style {
+            null_marker: self.look.null_marker.clone(),
+            escape: io::stdout().is_terminal(),
+        };
+        RecordWriter::new(form, style, self.end.max_messages)
     }
 
     async fn prepare(&self, client: Arc<Client>) -> Result<Reading> {
