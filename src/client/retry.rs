@@ -16,6 +16,16 @@ pub fn pause(attempt: u32) -> Duration {
         .min(LONGEST_PAUSE)
 }
 
+/// Whether a producer or consumer retries after this error. Unlike single operations, they also
+/// outlast a timeout and a broker that has left the cluster.
+pub fn is_temporary(error: &ClientError) -> bool {
+    error.is_retriable()
+        || matches!(
+            error,
+            ClientError::Timeout { .. } | ClientError::UnknownBroker(_)
+        )
+}
+
 /// The state of an operation that is retried.
 #[derive(Debug)]
 pub struct Retry {

@@ -205,12 +205,7 @@ impl Consumer {
     fn try_again_after(&mut self, error: ClientError) -> Result<(), ClientError> {
         let now = Instant::now();
         let (failures, since) = self.failing.unwrap_or((0, now));
-        let passes = error.is_retriable()
-            || matches!(
-                error,
-                ClientError::Timeout { .. } | ClientError::UnknownBroker(_)
-            );
-        if !passes || now - since > self.client.options().operation_timeout {
+        if !retry::is_temporary(&error) || now - since > self.client.options().operation_timeout {
             return Err(error);
         }
         self.failing = Some((failures + 1, since));

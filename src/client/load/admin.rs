@@ -20,7 +20,8 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Decodable, HeaderVersion, Request, StrBytes};
 
 use super::error::{BenchError, Result};
-use super::frame::{self, LENGTH_LEN, topic_name};
+use super::frame::{self, LENGTH_LEN};
+use crate::cluster::topic_name;
 use klamm_base::ids::{ProducerEpoch, ProducerId};
 
 /// Kafka needs time to create thousands of partitions.

@@ -8,11 +8,12 @@ use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
-    ApiKey, ApiVersionsRequest, BrokerId, FetchRequest, ProduceRequest, RequestHeader, TopicName,
+    ApiKey, ApiVersionsRequest, BrokerId, FetchRequest, ProduceRequest, RequestHeader,
     TransactionalId,
 };
 use kafka_protocol::protocol::{Request, StrBytes, encode_request_header_into_buffer};
 
+use crate::cluster::topic_name;
 use klamm_base::ids::Offset;
 
 /// Produce v9–12: flexible encoding, topics by name.
@@ -167,10 +168,6 @@ impl FetchFrame {
     pub fn set_offset(&self, frame: &mut [u8], offset: Offset) {
         put(frame, self.offset_at, &offset.to_be_bytes());
     }
-}
-
-pub fn topic_name(name: &str) -> TopicName {
-    TopicName(StrBytes::from_string(name.to_owned()))
 }
 
 fn uvarint_len(value: usize) -> usize {

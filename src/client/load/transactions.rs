@@ -18,9 +18,10 @@ use kafka_protocol::protocol::StrBytes;
 use super::admin::{Admin, Leader, refused};
 use super::error::Result;
 use super::figure::Figure;
-use super::frame::{PRODUCE_VERSIONS, ProduceFrame, topic_name};
+use super::frame::{PRODUCE_VERSIONS, ProduceFrame};
 use super::series::{Series, Window};
 use super::{Broker, Plan, batch, measure_by};
+use crate::cluster::topic_name;
 use klamm_base::ids::{ProducerEpoch, ProducerId};
 use klamm_base::time::Clock;
 

@@ -277,12 +277,8 @@ impl Sender {
     }
 
     fn is_worth_another(&self, error: &ClientError, batch: &SealedBatch) -> bool {
-        let passes = error.is_retriable()
-            || matches!(
-                error,
-                ClientError::Timeout { .. } | ClientError::UnknownBroker(_)
-            );
-        passes && self.clock.mono().since(batch.sent) < self.client.options().operation_timeout
+        retry::is_temporary(error)
+            && self.clock.mono().since(batch.sent) < self.client.options().operation_timeout
     }
 
     fn tell(&self, partition: i32, records: usize, result: Result<Delivered, ClientError>) {

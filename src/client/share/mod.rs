@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, LocalBoxFuture};
 use tokio::time::{Instant, sleep};
 
 use self::member::Member;
@@ -18,7 +18,7 @@ pub use self::session::Jobs;
 use self::session::{PartitionId, Session};
 use super::cluster::{Client, Topics};
 use super::name::NameOrPattern;
-use super::retry::pause;
+use super::retry::{is_temporary, pause};
 use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId, TopicId};
 use klamm_network::connection::ClientError;
@@ -88,7 +88,7 @@ impl ShareConsumer {
     pub fn poll(
         &mut self,
         max_records: i32,
-    ) -> BoxFuture<'_, Result<Option<Vec<Jobs>>, ClientError>> {
+    ) -> LocalBoxFuture<'_, Result<Option<Vec<Jobs>>, ClientError>> {
         Box::pin(self.beat_and_fetch(max_records))
     }
 
@@ -102,12 +102,7 @@ impl ShareConsumer {
         };
         self.is_outdated = true;
         let (failures, since) = self.failing.unwrap_or((0, Instant::now()));
-        let passes = error.is_retriable()
-            || matches!(
-                error,
-                ClientError::Timeout { .. } | ClientError::UnknownBroker(_)
-            );
-        if !passes || since.elapsed() > self.client.options().operation_timeout {
+        if !is_temporary(&error) || since.elapsed() > self.client.options().operation_timeout {
             return Err(error);
         }
         self.failing = Some((failures + 1, since));
