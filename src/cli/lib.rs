@@ -1,7 +1,6 @@
 //! The command line, with one file or folder per noun. Commands that need a broker use only Kafka's
 //! protocol, so they work with any Kafka.
 
-mod tips;
 mod acl;
 mod arguments;
 pub mod bench;
@@ -31,6 +30,7 @@ mod runtime;
 pub mod serve;
 mod settings;
 mod share;
+mod tips;
 mod topic;
 mod transaction;
 mod user;

@@ -10,37 +10,37 @@
 //! here. A generic function or an `async fn` is compiled in the crate that uses it. The entry points
 //! of such work are therefore plain functions, which return a boxed future if they wait.
 
-pub mod redrive;
-pub mod copy;
-pub mod input;
-pub mod words;
-pub mod times;
-pub mod bounds;
-pub mod status;
-pub mod records;
-pub mod problem;
-pub mod log_dirs;
-mod quorum;
 pub mod aborted;
+pub mod bounds;
 mod client_metrics;
 pub mod cluster;
 pub mod configs;
 pub mod consumer;
 pub mod coordinator;
+pub mod copy;
 pub mod group;
+pub mod input;
 mod leaders;
 pub mod load;
+pub mod log_dirs;
 pub mod metadata;
 pub mod name;
 pub mod nodes;
 pub mod offsets;
+pub mod problem;
 pub mod producer;
+mod quorum;
 pub mod reassignments;
+pub mod records;
+pub mod redrive;
 pub mod registered;
 pub mod retry;
 pub mod share;
+pub mod status;
+pub mod times;
 pub mod transactions;
 pub mod watch;
+pub mod words;
 
 pub use cluster::Client;
 pub use consumer::Consumer;

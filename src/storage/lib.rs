@@ -34,7 +34,6 @@
 //! [`AppendError::Refused`] the log is unchanged and readable, and accepts appends again once there
 //! is space. Any other failed write or sync takes the whole [`LogDirectory`] offline.
 
-pub mod verify;
 pub mod checkpoint;
 pub mod leader_epochs;
 pub mod producer_state;
@@ -65,6 +64,7 @@ pub mod transaction_ledger;
 mod transaction_marker;
 pub mod time_index;
 mod unsynced;
+pub mod verify;
 
 pub use directory::{DirectoryOffline, LogDirectory, OfflineListener};
 pub use error::{AppendError, LogError, ReadError};

@@ -1,10 +1,10 @@
 //! Client side of consumer groups: committed offsets, administration, and a member in the classic
 //! protocol (KIP-62, KIP-394).
 
-pub mod lag;
 pub mod admin;
 pub mod assignor;
 pub mod describe;
+pub mod lag;
 pub mod member;
 pub mod offsets;
 pub mod protocol;

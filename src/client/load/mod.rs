@@ -7,7 +7,6 @@
 //!
 //! TLS, SASL and compression are not supported, because they cost the same with every broker.
 
-pub mod transactions;
 pub mod admin;
 mod answer;
 pub mod batch;
@@ -20,6 +19,7 @@ pub mod frame;
 mod pace;
 pub mod process;
 pub mod series;
+pub mod transactions;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Barrier, OnceLock};

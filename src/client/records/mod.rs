@@ -1,8 +1,8 @@
 //! Selects fetched records, and converts records to and from text and JSON.
 
-pub mod writer;
 pub mod choice;
 pub mod escapes;
 pub mod format;
 pub mod json;
 pub mod latest;
+pub mod writer;
