@@ -65,6 +65,7 @@ pub mod transaction_ledger;
 mod transaction_marker;
 pub mod time_index;
 mod unsynced;
+pub mod verify;
 
 pub use directory::{DirectoryOffline, LogDirectory, OfflineListener};
 pub use error::{AppendError, LogError, ReadError};

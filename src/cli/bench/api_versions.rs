@@ -4,12 +4,12 @@ use clap::Args;
 
 use super::options::{Common, rate};
 use super::run::Workload;
-use crate::plural::plural;
 use klamm_client::load::error::Result;
 use klamm_client::load::exchange::ApiVersionsExchange;
 use klamm_client::load::figure::Figure;
 use klamm_client::load::frame;
 use klamm_client::load::{self, Broker, DEPTH, Seat, Tempo};
+use klamm_client::words::plural;
 
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
@@ -38,7 +38,7 @@ impl Workload for ApiVersions {
 
     fn measure(&self, broker: &Broker, common: &Common) -> Result<Figure> {
         let (lanes, threads) = (usize::from(self.connections), usize::from(common.threads));
-        load::measure(broker, &common.plan(), &[""], |thread| {
+        load::measure(broker, &common.plan(), &[""], &|thread| {
             let open = |lane| {
                 let tempo =
                     self.rate

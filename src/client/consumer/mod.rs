@@ -11,6 +11,7 @@ mod fetch;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use tokio::task::JoinSet;
@@ -139,7 +140,12 @@ impl Consumer {
 
     /// Returns the next result of any partition. Can be cancelled and called again. Without
     /// partitions it waits forever.
-    pub async fn poll(&mut self) -> Result<Polled, ClientError> {
+    // Not an `async fn`, which would be compiled in the unoptimized crate that awaits it.
+    pub fn poll(&mut self) -> BoxFuture<'_, Result<Polled, ClientError>> {
+        Box::pin(self.next_result())
+    }
+
+    async fn next_result(&mut self) -> Result<Polled, ClientError> {
         loop {
             if let Some(polled) = self.ready.pop_front() {
                 return Ok(polled);
@@ -199,12 +205,7 @@ impl Consumer {
     fn try_again_after(&mut self, error: ClientError) -> Result<(), ClientError> {
         let now = Instant::now();
         let (failures, since) = self.failing.unwrap_or((0, now));
-        let passes = error.is_retriable()
-            || matches!(
-                error,
-                ClientError::Timeout { .. } | ClientError::UnknownBroker(_)
-            );
-        if !passes || now - since > self.client.options().operation_timeout {
+        if !retry::is_temporary(&error) || now - since > self.client.options().operation_timeout {
             return Err(error);
         }
         self.failing = Some((failures + 1, since));

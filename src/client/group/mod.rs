@@ -4,6 +4,7 @@
 pub mod admin;
 pub mod assignor;
 pub mod describe;
+pub mod lag;
 pub mod member;
 pub mod offsets;
 pub mod protocol;

@@ -107,7 +107,18 @@ impl Sender {
         }
     }
 
-    pub(super) async fn run(
+    // Not part of an `async fn`, or the task would be compiled in the unoptimized crate that awaits it.
+    pub(super) fn spawn(
+        self,
+        records: mpsc::Receiver<(Option<i32>, NewRecord)>,
+        stop: CancellationToken,
+    ) -> JoinSet<()> {
+        let mut task = JoinSet::new();
+        task.spawn(self.run(records, stop));
+        task
+    }
+
+    async fn run(
         mut self,
         mut records: mpsc::Receiver<(Option<i32>, NewRecord)>,
         stop: CancellationToken,
@@ -266,12 +277,8 @@ impl Sender {
     }
 
     fn is_worth_another(&self, error: &ClientError, batch: &SealedBatch) -> bool {
-        let passes = error.is_retriable()
-            || matches!(
-                error,
-                ClientError::Timeout { .. } | ClientError::UnknownBroker(_)
-            );
-        passes && self.clock.mono().since(batch.sent) < self.client.options().operation_timeout
+        retry::is_temporary(error)
+            && self.clock.mono().since(batch.sent) < self.client.options().operation_timeout
     }
 
     fn tell(&self, partition: i32, records: usize, result: Result<Delivered, ClientError>) {

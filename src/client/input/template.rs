@@ -1,19 +1,18 @@
 //! Converts pieces of input to records. Pure.
 
 use bytes::Bytes;
-use clap::ValueEnum;
 
-use crate::record_json;
+use crate::producer::accumulator::NewRecord;
+use crate::records::json;
 use klamm_base::ids::TimestampMs;
-use klamm_client::producer::accumulator::NewRecord;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InputForm {
-    /// A line is a value, or a key and a value with --key-separator
+    /// A line is a value, or a key and a value.
     Lines,
-    /// JSON objects as 'klamm consume --output json' prints them, or an array of them
+    /// JSON objects, or an array of them.
     Json,
-    /// Each file, or all of standard input, is one value
+    /// The whole input is one value.
     Whole,
 }
 
@@ -62,7 +61,7 @@ impl Template {
         let stamp = self.timestamp.unwrap_or(now);
         match self.form {
             InputForm::Json => {
-                let mut parsed = record_json::parse(&input, self.keep_partition)?;
+                let mut parsed = json::parse(&input, self.keep_partition)?;
                 let record = &mut parsed.record;
                 record.timestamp = self.timestamp.or(parsed.timestamp).unwrap_or(now);
                 record.headers.extend(self.headers.iter().cloned());
