@@ -13,6 +13,7 @@ pub mod fields;
 pub mod peer;
 pub mod repair;
 pub mod agreement;
+pub mod dead_letter;
 pub mod share;
 pub mod share_state;
 pub mod streams;

@@ -5,6 +5,12 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::fields::{api, fields};
 
+/// The kind of the event that acknowledged records may be lost.
+pub const UNCLEAN_ELECTION: &str = "unclean-election";
+/// The kind of the event that a replica has removed records above its high watermark. After an ordinary
+/// failover, none of them was acknowledged. After an unclean election, some may have been.
+pub const END_SET_ASIDE: &str = "end-set-aside";
+
 /// The tagged field of GetTelemetrySubscriptions in which `klamm group describe` gets the reports, as
 /// JSON. Kafka ignores it.
 pub const REPORTS_TAG: i32 = 10_000;

@@ -130,7 +130,7 @@ impl Text {
         }
     }
 
-    /// `extra` is a last label whose value needs no escapes.
+    /// `extra` is the label `le` or `quantile`.
     fn line(
         &mut self,
         metric: &Metric,
@@ -141,25 +141,38 @@ impl Text {
     ) -> fmt::Result {
         let out = &mut self.out;
         out.extend([metric.name, suffix]);
+        // Scripts may match whole lines, so the order of labels stays: `le` first, `quantile` last.
+        let (first, last) = match extra {
+            Some(("le", _)) => (extra, None),
+            _ => (None, extra),
+        };
         let mut separator = '{';
-        for (name, label) in metric.labels.iter().zip(labels) {
-            write!(out, "{separator}{name}=\"")?;
-            for char in label.text().chars() {
-                match char {
-                    '\\' | '"' => out.extend(['\\', char]),
-                    '\n' => out.push_str("\\n"),
-                    other => out.push(other),
-                }
-            }
-            out.push('"');
-            separator = ',';
+        let mut label = |name: &str, value: &dyn Display| {
+            let separator = std::mem::replace(&mut separator, ',');
+            write!(out, "{separator}{name}=\"{value}\"")
+        };
+        first
+            .into_iter()
+            .try_for_each(|(name, value)| label(name, value))?;
+        for (name, value) in metric.labels.iter().zip(labels) {
+            label(name, &Escaped(&value.text()))?;
         }
-        if let Some((name, label)) = extra {
-            write!(out, "{separator}{name}=\"{label}\"")?;
-            separator = ',';
-        }
+        last.into_iter()
+            .try_for_each(|(name, value)| label(name, value))?;
         let end = if separator == ',' { "}" } else { "" };
         writeln!(out, "{end} {value}")
+    }
+}
+
+struct Escaped<'a>(&'a str);
+
+impl Display for Escaped<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.chars().try_for_each(|char| match char {
+            '\\' | '"' => write!(f, "\\{char}"),
+            '\n' => f.write_str("\\n"),
+            other => f.write_char(other),
+        })
     }
 }
 

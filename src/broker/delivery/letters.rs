@@ -11,29 +11,12 @@ use super::deliveries::GivenUp;
 use klamm_base::ids::{Offset, TimestampMs};
 use klamm_base::metadata::uuid64;
 use klamm_coordinator::share_state::record::ShareKey;
+use klamm_protocol::dead_letter::{HEADER_PREFIX, HEADERS, is_header_of_broker};
 use klamm_protocol::record::batch::HEADER_LEN;
 use klamm_protocol::record::batches::batches;
 use klamm_protocol::record::builder::BatchBuilder;
 use klamm_protocol::record::compression::Codec;
 use klamm_protocol::record::owned::{Record, decode};
-
-/// The names of the headers that klamm adds begin with this.
-pub const HEADER_PREFIX: &str = "__dlq.errors.";
-/// The headers that the broker adds, without the prefix.
-const HEADERS: [&str; 7] = [
-    "topic",
-    "partition",
-    "offset",
-    "group",
-    "delivery.count",
-    "message",
-    "topic.id",
-];
-
-pub fn is_header_of_broker(name: &[u8]) -> bool {
-    let name = name.strip_prefix(HEADER_PREFIX.as_bytes());
-    name.is_some_and(|name| HEADERS.iter().any(|it| it.as_bytes() == name))
-}
 
 const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 /// No further batch is decoded after this many bytes.

@@ -2,13 +2,9 @@
 
 use crate::Broker;
 use klamm_base::concerns::Concern;
+use klamm_protocol::node_state::{END_SET_ASIDE, UNCLEAN_ELECTION};
 use klamm_replica::manager::PossibleLoss;
 
-/// The kind of the event that acknowledged records may be lost.
-pub const UNCLEAN_ELECTION: &str = "unclean-election";
-/// The kind of the event that a replica has removed records above its high watermark. After an ordinary
-/// failover, none of them was acknowledged. After an unclean election, some may have been.
-pub const END_SET_ASIDE: &str = "end-set-aside";
 /// Number of partitions or paths that a sentence names.
 const NAMED: usize = 3;
 

@@ -1,4 +1,5 @@
-//! The verification of transactional writes with their coordinator (`AddPartitionsToTxnManager`).
+//! What a broker does for transactions: producer ids, [`markers`], and in this file the verification of
+//! writes with their coordinator (`AddPartitionsToTxnManager`).
 
 mod compare;
 pub(super) mod hanging;

@@ -148,15 +148,3 @@ fn table(nodes: &[NodeStatus]) -> String {
     }
     table.render()
 }
-
-#[cfg(test)]
-mod tests {
-    use klamm_broker::membership::health;
-    use klamm_client::status::judgement;
-
-    #[test]
-    fn client_and_broker_use_the_same_kinds_of_concerns() {
-        assert_eq!(judgement::UNCLEAN_ELECTION, health::UNCLEAN_ELECTION);
-        assert_eq!(judgement::END_SET_ASIDE, health::END_SET_ASIDE);
-    }
-}

@@ -13,14 +13,13 @@ use crate::output::{Format, note};
 use crate::runtime::unless_interrupted;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::visible::escaped;
-use klamm_broker::delivery::letters::{HEADER_PREFIX, is_header_of_broker};
 use klamm_broker::delivery::owner::TOPIC_KEY;
 use klamm_client::Client;
 use klamm_client::bounds::bounds;
 use klamm_client::configs::ConfigResource;
 use klamm_client::offsets::IsolationLevel;
 use klamm_client::redrive::progress::Progress;
-use klamm_client::redrive::{DeadLetters, LetterHeaders, RedriveOptions, Source, Summary};
+use klamm_client::redrive::{DeadLetters, RedriveOptions, Source, Summary};
 use klamm_client::words::plural;
 
 #[derive(Args)]
@@ -113,10 +112,6 @@ impl Redrive {
             from,
             execute: self.execute,
             forget_skipped: self.forget_skipped,
-            headers: LetterHeaders {
-                prefix: HEADER_PREFIX,
-                is_of_broker: is_header_of_broker,
-            },
         };
         let run = Run {
             letters: DeadLetters::open(client.clone(), options).await?,

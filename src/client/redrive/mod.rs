@@ -11,7 +11,6 @@ use std::sync::Arc;
 use futures_util::future::LocalBoxFuture;
 use serde::Serialize;
 
-pub use self::origins::LetterHeaders;
 use self::origins::{Job, Origins, Skip, read};
 use self::progress::{Progress, RANGES_MAX};
 use self::sending::{Sender, is_refusal};
@@ -34,7 +33,6 @@ pub struct RedriveOptions {
     pub execute: bool,
     /// Whether to give up letters that a later run might be able to send.
     pub forget_skipped: bool,
-    pub headers: LetterHeaders,
 }
 
 #[derive(Default, Serialize)]
@@ -74,7 +72,7 @@ pub struct DeadLetters {
 impl DeadLetters {
     pub async fn open(client: Arc<Client>, options: RedriveOptions) -> Result<Self, ClientError> {
         Ok(Self {
-            origins: Origins::of_group(&client, &options.group, options.headers).await?,
+            origins: Origins::of_group(&client, &options.group).await?,
             sender: Sender::new(client.clone()),
             summary: Summary {
                 from: options.from.clone(),
@@ -92,7 +90,7 @@ impl DeadLetters {
         let is_open = move |it: &Record| {
             it.offset < source.end
                 && source.progress.next_open(it.offset) == it.offset
-                && self.options.headers.value(it, "group") == Some(&self.options.group)
+                && origins::header(it, "group") == Some(&self.options.group)
         };
         Box::pin(async move {
             let fetched = read(&self.client, &source.partition, source.next).await?;

@@ -13,6 +13,7 @@ use klamm_base::ErrorCode;
 use klamm_base::ids::{Offset, TopicId, TopicPartition};
 use klamm_base::metadata::uuid64;
 use klamm_network::connection::ClientError;
+use klamm_protocol::dead_letter::{HEADER_PREFIX, is_header_of_broker};
 use klamm_protocol::record::owned::Record;
 
 /// A record to send back.
@@ -51,7 +52,6 @@ pub enum Skip {
 
 pub struct Origins {
     client: Arc<Client>,
-    headers: LetterHeaders,
     /// The id and the number of partitions of each topic that the group reads. Without this limit, a
     /// forged dead letter could make the command write to any topic.
     topics: BTreeMap<Arc<str>, (TopicId, i32)>,
@@ -60,11 +60,7 @@ pub struct Origins {
 }
 
 impl Origins {
-    pub async fn of_group(
-        client: &Arc<Client>,
-        group: &str,
-        headers: LetterHeaders,
-    ) -> Result<Self, ClientError> {
+    pub async fn of_group(client: &Arc<Client>, group: &str) -> Result<Self, ClientError> {
         let starts = client.share_offsets(group).await?.starts;
         let mut topics = BTreeMap::new();
         for name in BTreeSet::from_iter(starts.into_keys().map(|it| it.topic)) {
@@ -73,7 +69,6 @@ impl Origins {
         }
         Ok(Self {
             client: client.clone(),
-            headers,
             topics,
             last_read: None,
         })
@@ -82,7 +77,7 @@ impl Origins {
     pub async fn find(&mut self, mut letter: Record) -> Result<Result<Job, Skip>, ClientError> {
         const FOREIGN: &str = "it is not from a partition that the group reads";
         const REPLACED: &str = "it has no copy, and its topic was deleted and created again";
-        let Some((mut to, offset)) = self.headers.origin(&letter) else {
+        let Some((mut to, offset)) = origin(&letter) else {
             return Ok(Err(Skip::ForGood(FOREIGN)));
         };
         // The topic may be missing, or hidden from this user.
@@ -90,9 +85,9 @@ impl Origins {
             return Ok(Err(Skip::ForNow(FOREIGN.into())));
         };
         // The letters of older versions and of Kafka have no id.
-        let topic_id = self.headers.value(&letter, "topic.id");
+        let topic_id = header(&letter, "topic.id");
         let is_same_topic = topic_id.map(|it| uuid64::parse(it) == Some(id));
-        (letter.headers).retain(|(name, _)| !(self.headers.is_of_broker)(name));
+        (letter.headers).retain(|(name, _)| !is_header_of_broker(name));
         if letter.key.is_some() || letter.value.is_some() || !letter.headers.is_empty() {
             if to.partition >= count {
                 let by_key = letter.key.as_ref().map(|key| partition_for_key(key, count));
@@ -153,28 +148,19 @@ fn is_unreadable(error: &ClientError) -> bool {
         )
 }
 
-/// The headers that the broker adds to a dead letter. The client cannot import them from the broker.
-#[derive(Clone, Copy)]
-pub struct LetterHeaders {
-    pub prefix: &'static str,
-    pub is_of_broker: fn(&[u8]) -> bool,
+/// The value of a header that the broker has added to a dead letter.
+pub(super) fn header<'a>(letter: &'a Record, name: &str) -> Option<&'a str> {
+    let mut headers = letter.headers.iter();
+    let (_, value) = headers
+        .rfind(|(key, _)| key.strip_prefix(HEADER_PREFIX.as_bytes()) == Some(name.as_bytes()))?;
+    std::str::from_utf8(value.as_ref()?).ok()
 }
 
-impl LetterHeaders {
-    pub(super) fn value<'a>(self, letter: &'a Record, name: &str) -> Option<&'a str> {
-        let (_, value) = letter
-            .headers
-            .iter()
-            .rfind(|(key, _)| key.strip_prefix(self.prefix.as_bytes()) == Some(name.as_bytes()))?;
-        std::str::from_utf8(value.as_ref()?).ok()
-    }
-
-    fn origin(self, letter: &Record) -> Option<(TopicPartition, Offset)> {
-        let header = |name| self.value(letter, name);
-        let number = header("partition")?.parse().ok();
-        let partition = TopicPartition::new(header("topic")?, number.filter(|it| *it >= 0)?);
-        Some((partition, header("offset")?.parse().ok()?))
-    }
+fn origin(letter: &Record) -> Option<(TopicPartition, Offset)> {
+    let header = |name| header(letter, name);
+    let number = header("partition")?.parse().ok();
+    let partition = TopicPartition::new(header("topic")?, number.filter(|it| *it >= 0)?);
+    Some((partition, header("offset")?.parse().ok()?))
 }
 
 /// The next records from an offset on; `None` if it was deleted.

@@ -11,6 +11,7 @@ use serde::Serialize;
 use super::facts::{Facts, Replicated};
 use crate::words::{list, plural, size};
 use klamm_base::ids::BrokerId;
+use klamm_protocol::node_state::{END_SET_ASIDE, UNCLEAN_ELECTION};
 
 /// Number of partitions that a sentence names.
 const NAMED: usize = 3;
@@ -18,10 +19,6 @@ const NAMED: usize = 3;
 const SAFE_REPLICAS: usize = 3;
 pub const RECOVER: &str =
     "If the majority is lost for good, `klamm cluster recover` continues from a node that remains";
-/// The kind of concern that a node reports after an unclean election.
-pub const UNCLEAN_ELECTION: &str = "unclean-election";
-/// The kind of concern for records that a replica has set aside. Shown only with an unclean election.
-pub const END_SET_ASIDE: &str = "end-set-aside";
 /// Kinds of concerns with which the replicas of a node do not catch up.
 const STOP_COPYING: [&str; 4] = ["stuck-replica", "full-disk", "failed-disk", "unopened-log"];
 

@@ -1,0 +1,19 @@
+//! The headers that the broker adds to a dead letter of a share group, and that commands read.
+
+/// The names of the headers that klamm adds begin with this.
+pub const HEADER_PREFIX: &str = "__dlq.errors.";
+/// The headers that the broker adds, without the prefix.
+pub const HEADERS: [&str; 7] = [
+    "topic",
+    "partition",
+    "offset",
+    "group",
+    "delivery.count",
+    "message",
+    "topic.id",
+];
+
+pub fn is_header_of_broker(name: &[u8]) -> bool {
+    let name = name.strip_prefix(HEADER_PREFIX.as_bytes());
+    name.is_some_and(|name| HEADERS.iter().any(|it| it.as_bytes() == name))
+}
