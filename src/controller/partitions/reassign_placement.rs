@@ -4,6 +4,7 @@
 //! Invariants:
 //! - replicas that can stay do stay, in their order, so that the fewest records are copied and the
 //!   preferred leader remains
+//! - a partition that gets fewer replicas first gives up those on brokers that are not available
 //! - the replacement of a replica gets its place in the list, and with it its share of leaders
 //! - new replicas prefer racks without a replica of the partition, then brokers with few replicas
 
@@ -31,7 +32,13 @@ pub fn place(hosts: &mut [Host], current: &[BrokerId], factor: usize) -> Option<
         current.iter().map(|id| Some(*id).filter(is_host)).collect();
     while places.len() > factor {
         let vacant = places.iter().rposition(Option::is_none);
-        places.remove(vacant.unwrap_or(places.len() - 1));
+        let is_away = |id: &Option<BrokerId>| {
+            hosts
+                .iter()
+                .any(|it| Some(it.id) == *id && !it.is_available)
+        };
+        let surplus = vacant.or_else(|| places.iter().rposition(is_away));
+        places.remove(surplus.unwrap_or(places.len() - 1));
     }
     places.resize(factor, None);
     for at in 0..factor {
@@ -88,6 +95,8 @@ mod tests {
     fn existing_replicas_stay_and_new_ones_are_balanced() {
         for (given, current, factor, expected) in [
             ("1:1 2:0 3:0", &[1][..], 3, Some(vec![1, 2, 3])),
+            ("1:1 2:1! 3:1", &[1, 2, 3], 2, Some(vec![1, 3])),
+            ("1:1! 2:1 3:1", &[1, 2, 3], 1, Some(vec![2])),
             ("1:9 2:5 3:1", &[1], 2, Some(vec![1, 3])),
             ("1a:0 2a:0 3b:7", &[1], 2, Some(vec![1, 3])),
             ("1:0 2:0 3:0", &[3, 2, 1], 1, Some(vec![3])),
