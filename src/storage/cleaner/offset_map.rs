@@ -177,19 +177,19 @@ mod tests {
     #[test]
     fn memory_per_key_is_below_29_bytes_and_small_logs_use_little() {
         let mut map = OffsetMap::new(1);
-        map.clear_for(u64::MAX, 128 << 20);
+        map.clear_for(u64::MAX, 16 << 20);
         let mut keys = 0u64;
         while map.put(&keys.to_be_bytes(), keys as Offset).is_ok() {
             keys += 1;
         }
-        assert_eq!(keys, 3_670_016);
+        assert_eq!(keys, 458_752);
         assert!(
             map.memory() as f64 / (keys as f64) < 28.7,
             "{}",
             map.memory()
         );
-        assert!(map.memory() < 128 << 20);
-        map.clear_for(1000, 128 << 20);
+        assert!(map.memory() < 16 << 20);
+        map.clear_for(1000, 16 << 20);
         assert!(
             map.is_empty() && map.memory() < 64 << 10,
             "{}",

@@ -60,8 +60,8 @@ keys! {
         /// Maximum bytes of records in a Fetch response. A larger first batch is returned whole.
         "fetch.max.bytes" = "57671680" => fetch_max_bytes: i32 { bytes, at_least(1024) }
 
-        /// Maximum number of incremental fetch sessions. At the limit, klamm drops the least
-        /// recently used one.
+        /// Maximum number of incremental fetch sessions. At the limit, a new session replaces an
+        /// unused or a smaller one. Otherwise its client fetches without a session.
         "max.incremental.fetch.session.cache.slots" = "1000" => max_incremental_fetch_session_cache_slots: i32 { at_least(0) }
 
         /// Most bytes of metrics that a client may send at a time.

@@ -119,7 +119,8 @@ fn log_survives_a_crash_at_every_disk_change() {
             seed: seed * 7919 + 1,
         }))
         .collect();
-    for stop_after in 0..changes {
+    // From the end, where the deliberate bug of the next test shows.
+    for stop_after in (0..changes).rev() {
         for crash in &crashes {
             let mut run = Run::new(600);
             run.bench
