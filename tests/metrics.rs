@@ -16,7 +16,7 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
 use klamm_base::ErrorCode;
-use klamm_base::logging::{Levels, LogFormat, Logging};
+use klamm_base::logging::{LogFormat, Logging};
 use klamm_protocol::node_state::REPORTS_TAG;
 use klamm_protocol::record::builder::BatchBuilder;
 use klamm_protocol::record::compression::Codec;
@@ -298,7 +298,9 @@ fn documented() -> BTreeSet<String> {
 
 #[test]
 fn exported_metrics_are_the_documented_ones() {
-    let logging = Logging::start(Levels::default(), LogFormat::Human).unwrap();
+    // All tests share this process, so its log stays silent and does not take over their panics.
+    let logging = Logging::start("fatal".parse().unwrap(), LogFormat::Human).unwrap();
+    drop(std::panic::take_hook());
     let node = TestNode::start_logged(&["http.listener=127.0.0.1:0"], Some(logging));
     use_broker(&node);
     use_share_group(&node);

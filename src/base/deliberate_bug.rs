@@ -27,8 +27,6 @@ pub enum Bug {
     UnsyncedTruncation,
     /// A leader takes the ISR from a response to AlterPartition, although it has newer metadata.
     LateIsrResponse,
-    /// The checkpoints from before a loss remain, so new records at the lost offsets look committed.
-    CheckpointSurvivesLoss,
     /// A start that ended before it stored its broker epoch makes a complete replica unclean.
     UnstoredEpochIsUnclean,
     /// The answer of one voter extends the lease of the quorum's leader.

@@ -205,7 +205,7 @@ fn json_output_has_the_released_fields() {
         "-b",
         &broker.bootstrap(),
     ]);
-    let lines = std::fs::File::open(fixture("main.rs")).unwrap();
+    let lines = std::fs::File::open(fixture("mod.rs")).unwrap();
     assert!(producer.stdin(lines).output().unwrap().status.success());
     for (name, released) in json("interface.json")["json"].as_object().unwrap() {
         let line = format!("{} --output json", released["command"].as_str().unwrap());

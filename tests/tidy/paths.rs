@@ -128,8 +128,8 @@ fn paths_are_found_in_groups_and_not_in_tests() {
         #[cfg(test)]
         mod tests { use tokio::time; }
         #[cfg(test)]
-        use crate::tidy::only_for_tests;
-        fn open() { crate::tidy::base::disk::open("std::thread"); }
+        use crate::only_for_tests;
+        fn open() { crate::base::disk::open("std::thread"); }
     "#;
     assert_eq!(
         paths(source),

@@ -14,7 +14,6 @@ use crate::file_error::FileError;
 use crate::journal;
 use crate::names::DAMAGED;
 use crate::shared::LogShared;
-use klamm_base::deliberate_bug::{Bug, has_bug};
 
 impl LogManager {
     /// Records the broker epoch of this process, which the next start reports to the controller.
@@ -22,7 +21,7 @@ impl LogManager {
     /// that here.
     pub fn set_broker_epoch(&self, broker_epoch: i64) {
         *self.broker_epoch.lock() = Some(broker_epoch);
-        if self.lacks_records && !has_bug(Bug::CheckpointSurvivesLoss) {
+        if self.lacks_records {
             // After another crash, the old checkpoints would make new records at the lost offsets
             // look committed, and would still name the missing logs.
             self.checkpoint_high_watermarks();

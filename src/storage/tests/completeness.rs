@@ -313,6 +313,22 @@ fn shortened_log_is_damaged_and_keeps_its_intact_part() {
 }
 
 #[test]
+fn checkpoint_from_before_a_loss_commits_no_new_records() {
+    let mut node = Node::new(false);
+    node.logs[0].set_high_watermark(10);
+    node.manager().checkpoint_high_watermarks();
+    node.kill();
+    node.disk
+        .damage(Path::new(SEGMENT), |bytes| bytes.truncate(bytes.len() / 2));
+    node.start();
+    node.manager().set_broker_epoch(4);
+    node.fill(7);
+    node.kill();
+    node.start();
+    assert_eq!((node.ends()[0], node.logs[0].high_watermark()), (12, 5));
+}
+
+#[test]
 fn missing_segment_is_noticed_after_a_clean_stop() {
     let mut node = Node::new(false);
     node.logs[0].roll(NOW).unwrap();

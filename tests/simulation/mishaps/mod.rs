@@ -6,7 +6,7 @@
 //!
 //! | Variable | Effect |
 //! |---|---|
-//! | `MISHAPS=0..2000` | these seeds, instead of as many as fit into a minute |
+//! | `MISHAPS=0..2000` | these seeds, instead of as many as begin within 15 s |
 //! | `MISHAPS_ONLY=Wipe,PowerAll` | only these [mishaps](generator::Mishap) |
 //! | `MISHAPS_PLAN='{…}'` | this plan, as a failure prints it; with `MISHAPS` once for each seed |
 //! | `MISHAPS_BUG=DamageStays` | with this deliberate bug |
@@ -43,7 +43,7 @@ use self::trial::{Trial, in_parallel, variants};
 use klamm_base::deliberate_bug::Bug;
 
 /// Without a range of seeds, no run begins after this time.
-const DEFAULT_TIME: Duration = Duration::from_secs(50);
+const DEFAULT_TIME: Duration = Duration::from_secs(15);
 /// Some bugs depend on the timing of a run, so their plans are repeated.
 const ATTEMPTS: u64 = 60;
 

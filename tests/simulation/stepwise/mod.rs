@@ -126,8 +126,8 @@ macro_rules! deliberate_bugs {
     };
 }
 
-// A fault that a seed has found becomes a row here. The other bugs are found by `mishaps`, by
-// `storage/tests/model/` and by `controller/quorum/tests/lease.rs`.
+// A fault that a seed has found becomes a row here, or a unit test. The other bugs are found by
+// `mishaps`, by `storage/tests/model/` and by `controller/quorum/tests/lease.rs`.
 deliberate_bugs! {
     finds_early_acknowledgement EarlyAcknowledgement 1,
     finds_ignored_proposal IgnoredProposal 432,
@@ -139,6 +139,5 @@ deliberate_bugs! {
     finds_damaged_leader DamagedReplicaLeads 45,
     finds_unchecked_follower_epoch UncheckedFollowerEpoch 179,
     finds_late_isr_response LateIsrResponse 181,
-    finds_checkpoint_from_before_a_loss CheckpointSurvivesLoss 0,
-    finds_unstored_epoch_counted_as_loss UnstoredEpochIsUnclean 0,
+    finds_unstored_epoch_counted_as_loss UnstoredEpochIsUnclean 518,
 }
