@@ -20,6 +20,7 @@ pub mod lag;
 pub mod logging;
 pub mod metadata;
 pub mod metrics;
+pub mod nearest;
 pub mod pattern;
 pub mod random;
 pub mod remedy;

@@ -18,7 +18,6 @@ mod files;
 mod group;
 mod man;
 mod moves;
-mod nearest;
 mod outcome;
 mod output;
 mod partitions;

@@ -1,7 +1,7 @@
 //! Generates `docs/cli.md` from the declarations of the commands. A test checks that the page is
 //! current.
 //!
-//! After a change of a command, run `KLAMM_REGENERATE=1 cargo test cli::reference`.
+//! After a change of a command, run `KLAMM_REGENERATE=1 cargo test -p klamm-cli reference`.
 
 use std::fmt::Write;
 
@@ -11,7 +11,7 @@ const INTRODUCTION: &str = "\
 # The command line
 
 This page is generated from the declarations in `src/cli`. After a change, run
-`KLAMM_REGENERATE=1 cargo test cli::reference`.
+`KLAMM_REGENERATE=1 cargo test -p klamm-cli reference`.
 
 `klamm serve` runs a broker; the other commands manage, inspect and measure one. They speak Kafka's
 protocol and work with any Kafka broker. `serve`, `dump`, `completion`, `man`, `version`,
@@ -243,7 +243,7 @@ fn cell(text: &str) -> String {
 
 #[test]
 fn the_committed_page_is_up_to_date() {
-    klamm_base::generated_page::up_to_date("docs/cli.md", &page(), "cli::reference");
+    klamm_base::generated_page::up_to_date("docs/cli.md", &page(), "-p klamm-cli reference");
 }
 
 #[test]

@@ -25,6 +25,7 @@ use uuid::Uuid;
 use super::codec::CodecError;
 use super::wire::*;
 use klamm_base::base64;
+use klamm_base::metadata::uuid64;
 
 /// A type of field.
 pub trait Field: Sized {
@@ -126,12 +127,7 @@ impl Field for Uuid {
     }
 
     fn json(&self) -> Value {
-        let text = base64::encode(self.as_bytes());
-        json!(
-            text.trim_end_matches('=')
-                .replace('+', "-")
-                .replace('/', "_")
-        )
+        json!(uuid64::to_string(*self))
     }
 }
 

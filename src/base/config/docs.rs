@@ -1,6 +1,6 @@
 //! Generates `docs/configuration.md`. Tests check that the committed files match the declarations.
 //!
-//! After a change of the declarations, run `KLAMM_REGENERATE=1 cargo test config::docs` to write
+//! After a change of the declarations, run `KLAMM_REGENERATE=1 cargo test -p klamm-base config::docs` to write
 //! `config/klamm.toml` and `docs/configuration.md`.
 
 use std::fmt::Write;
@@ -17,7 +17,7 @@ const INTRODUCTION: &str = "\
 # Configuration
 
 This page is generated from the declarations in `src/base/config/def`. After a change, run
-`KLAMM_REGENERATE=1 cargo test config::docs`.
+`KLAMM_REGENERATE=1 cargo test -p klamm-base config::docs`.
 
 klamm needs no configuration: `klamm serve` listens on localhost:9092 and keeps its data in
 `klamm-data`. Keys have Kafka's names, types, units and meaning, except [some
@@ -235,12 +235,20 @@ fn synonyms(key: &Key) -> String {
 
 #[test]
 fn the_committed_example_is_up_to_date() {
-    up_to_date("config/klamm.toml", &render::default_toml(), "config::docs");
+    up_to_date(
+        "config/klamm.toml",
+        &render::default_toml(),
+        "-p klamm-base config::docs",
+    );
 }
 
 #[test]
 fn the_committed_reference_is_up_to_date() {
-    up_to_date("docs/configuration.md", &configuration_md(), "config::docs");
+    up_to_date(
+        "docs/configuration.md",
+        &configuration_md(),
+        "-p klamm-base config::docs",
+    );
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Generates `docs/metrics.md`, and tests that the committed file matches the declarations.
 //!
-//! After a change of the declarations, `KLAMM_REGENERATE=1 cargo test metrics::docs` updates the
+//! After a change of the declarations, `KLAMM_REGENERATE=1 cargo test -p klamm-base metrics::docs` updates the
 //! file.
 
 use std::fmt::Write;
@@ -12,7 +12,7 @@ const INTRODUCTION: &str = "\
 # Metrics
 
 This page is generated from the declarations in `src/base/metrics`. After a change, run
-`KLAMM_REGENERATE=1 cargo test metrics::docs`. Tests compare it with what a running broker exports.
+`KLAMM_REGENERATE=1 cargo test -p klamm-base metrics::docs`. Tests compare it with what a running broker exports.
 
 `http.listener = \"127.0.0.1:8080\"` enables the path `/metrics`. It returns OpenMetrics or the
 older Prometheus text, as the scraper requests. [`grafana/`](grafana) has a dashboard, alerts and a
@@ -69,5 +69,9 @@ fn kind(metric: &Metric) -> &'static str {
 
 #[test]
 fn committed_page_is_up_to_date() {
-    crate::generated_page::up_to_date("docs/metrics.md", &metrics_md(), "metrics::docs");
+    crate::generated_page::up_to_date(
+        "docs/metrics.md",
+        &metrics_md(),
+        "-p klamm-base metrics::docs",
+    );
 }

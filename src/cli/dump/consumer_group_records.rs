@@ -3,9 +3,9 @@
 use kafka_protocol::protocol::StrBytes;
 use serde_json::{Value, json};
 
+use klamm_base::metadata::uuid64;
 use klamm_coordinator::group::record::consumer::{ConsumerRecord, Fact};
 use klamm_coordinator::group::record::member::{Owned, Partition, by_topic};
-use klamm_storage::checkpoint::uuid_text;
 
 pub fn key(record: &ConsumerRecord) -> Value {
     let group = record.group.as_str();
@@ -75,7 +75,7 @@ fn topics<'a>(partitions: impl Iterator<Item = &'a Partition>) -> Vec<Value> {
     let topics = by_topic(partitions).into_iter();
     topics
         .map(|(topic, partitions)| {
-            json!({ "topicId": uuid_text::format(topic), "partitions": partitions })
+            json!({ "topicId": uuid64::to_string(topic), "partitions": partitions })
         })
         .collect()
 }

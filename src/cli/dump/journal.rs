@@ -8,7 +8,7 @@ use super::sink::Sink;
 use crate::error::{CliError, Result};
 use klamm_base::disk::RealDisk;
 use klamm_base::ids::Offset;
-use klamm_storage::checkpoint::uuid_text;
+use klamm_base::metadata::uuid64;
 use klamm_storage::journal::format::Entry;
 use klamm_storage::journal::replay::read_rounds;
 
@@ -47,14 +47,14 @@ impl From<Entry> for Shown {
                 offsets,
                 batches,
             } => Shown::Records {
-                topic_id: uuid_text::format(log.topic),
+                topic_id: uuid64::to_string(log.topic),
                 partition: log.partition,
                 start_offset: offsets.start,
                 end_offset: offsets.end,
                 size: batches.len(),
             },
             Entry::Forget { log, from } => Shown::Forget {
-                topic_id: uuid_text::format(log.topic),
+                topic_id: uuid64::to_string(log.topic),
                 partition: log.partition,
                 start_offset: from,
             },

@@ -4,11 +4,11 @@ use serde::Serialize;
 
 use super::consumer_group_records;
 use klamm_base::ids::{NO_TIMESTAMP, Offset};
+use klamm_base::metadata::uuid64;
 use klamm_client::group::protocol;
 use klamm_coordinator::group::record::{
     Record, classic::GroupMetadataValue, classic::MemberMetadata, offset::OffsetCommitValue,
 };
-use klamm_storage::checkpoint::uuid_text;
 
 /// Key types by number; Kafka has more than klamm writes.
 const KEYS: [&str; 17] = [
@@ -179,7 +179,7 @@ fn commit(value: OffsetCommitValue) -> ValueData {
         expire_timestamp: Some(value.expire_timestamp).filter(|at| *at != NO_TIMESTAMP),
         topic_id: Some(value.topic_id)
             .filter(|id| !id.is_nil())
-            .map(uuid_text::format),
+            .map(uuid64::to_string),
     }
 }
 

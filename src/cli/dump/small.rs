@@ -8,7 +8,8 @@ use super::sink::Sink;
 use crate::error::{CliError, Result};
 use klamm_base::disk::{Disk, RealDisk};
 use klamm_base::ids::Offset;
-use klamm_storage::checkpoint::{meta_properties, offsets, partition_metadata, uuid_text};
+use klamm_base::metadata::uuid64;
+use klamm_storage::checkpoint::{meta_properties, offsets, partition_metadata};
 use klamm_storage::file_error::FileError;
 use klamm_storage::leader_epochs::LeaderEpochCache;
 use klamm_storage::offset_index::OffsetEntries;
@@ -231,7 +232,7 @@ pub fn partition_metadata(path: &Path, sink: &mut Sink) -> Result {
     }
     let id = partition_metadata::read(&RealDisk, dir_of(path)).map_err(damaged)?;
     let line = Line {
-        topic_id: id.map(uuid_text::format),
+        topic_id: id.map(uuid64::to_string),
     };
     sink.put(&line, || {
         format!("topicId: {}", line.topic_id.as_deref().unwrap_or("none"))
@@ -264,7 +265,7 @@ pub fn meta_properties(path: &Path, sink: &mut Sink) -> Result {
     let line = Line {
         cluster_id: properties.cluster_id,
         node_id: properties.node_id,
-        directory_id: properties.directory_id.map(uuid_text::format),
+        directory_id: properties.directory_id.map(uuid64::to_string),
     };
     sink.put(&line, || {
         let directory = line.directory_id.as_deref().unwrap_or("none");

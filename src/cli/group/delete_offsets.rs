@@ -5,12 +5,12 @@ use serde::Serialize;
 
 use super::explain;
 use crate::error::{CliError, Result};
-use crate::nearest::nearest;
 use crate::outcome::{Outcome, conclude};
 use crate::output::Format;
 use crate::partitions::TopicPartitions;
 use klamm_base::ErrorCode;
 use klamm_base::ids::TopicPartition;
+use klamm_base::nearest::nearest;
 use klamm_client::Client;
 use klamm_network::connection::ClientError;
 

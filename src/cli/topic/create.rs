@@ -17,11 +17,11 @@ use crate::output::Format;
 use crate::settings::{Setting, meant, topic_setting};
 use klamm_base::ErrorCode;
 use klamm_base::config::def::TOPIC;
+use klamm_base::metadata::uuid64;
 use klamm_client::Client;
 use klamm_client::cluster::topic_name;
 use klamm_client::words::plural;
 use klamm_network::connection::ClientError;
-use klamm_storage::checkpoint::uuid_text;
 
 #[derive(Args)]
 #[command(after_help = "Examples:
@@ -138,7 +138,7 @@ impl Create {
                 created: !self.dry_run,
                 id: Some(row.topic_id)
                     .filter(|id| !id.is_nil())
-                    .map(uuid_text::format),
+                    .map(uuid64::to_string),
                 partitions: Some(row.num_partitions).filter(|n| *n > 0),
                 replication_factor: Some(row.replication_factor).filter(|n| *n > 0),
             }),

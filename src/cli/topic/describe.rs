@@ -11,6 +11,7 @@ use crate::outcome::show;
 use crate::output::{Format, Table, or_dash};
 use crate::settings::with_unit;
 use klamm_base::config::def::TOPIC;
+use klamm_base::metadata::uuid64;
 use klamm_client::cluster::Topics;
 use klamm_client::configs::ConfigResource;
 use klamm_client::metadata::{Partition, Topic};
@@ -20,7 +21,6 @@ use klamm_client::words::{list, size};
 use klamm_client::{Client, ClusterMetadata};
 use klamm_network::connection::{ClientError, kafka_name};
 use klamm_protocol::supplement::CompactionLag;
-use klamm_storage::checkpoint::uuid_text;
 
 #[derive(Args)]
 #[command(after_help = "Examples:
@@ -168,7 +168,7 @@ impl Describe {
 fn describe(topic: &Topic, partitions: Vec<Row>) -> Described {
     Described {
         name: topic.name.clone(),
-        id: uuid_text::format(topic.id),
+        id: uuid64::to_string(topic.id),
         internal: topic.internal,
         partition_count: topic.partitions.len(),
         replication_factor: topic.partitions.first().map_or(0, |p| p.replicas.len()),

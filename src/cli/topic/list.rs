@@ -7,13 +7,13 @@ use super::on_disk::on_disk;
 use crate::error::Result;
 use crate::output::{Format, Table, lines, note, or_dash};
 use klamm_base::ids::TopicPartition;
+use klamm_base::metadata::uuid64;
 use klamm_client::Client;
 use klamm_client::bounds::known_bounds;
 use klamm_client::cluster::Topics;
 use klamm_client::metadata::Topic;
 use klamm_client::name::NameOrPattern;
 use klamm_client::words::size;
-use klamm_storage::checkpoint::uuid_text;
 
 #[derive(Args)]
 #[command(
@@ -58,7 +58,7 @@ impl Row {
     fn new(topic: &Topic) -> Self {
         Self {
             name: topic.name.clone(),
-            id: uuid_text::format(topic.id),
+            id: uuid64::to_string(topic.id),
             internal: topic.internal,
             partitions: topic.partitions.len(),
             replication_factor: topic.partitions.first().map_or(0, |p| p.replicas.len()),

@@ -11,10 +11,10 @@ use clap::{Args, Subcommand};
 
 use super::connect::Connect;
 use super::error::{CliError, Result};
-use super::nearest::nearest;
 use super::output::Format;
 use super::runtime;
 use klamm_base::ErrorCode;
+use klamm_base::nearest::nearest;
 use klamm_client::Client;
 use klamm_client::transactions::TransactionFilter;
 use klamm_network::connection::ClientError;

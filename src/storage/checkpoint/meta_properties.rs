@@ -7,10 +7,11 @@ use std::path::Path;
 
 use uuid::Uuid;
 
-use super::{read_text, replace, uuid_text};
+use super::{parse_id, read_text, replace};
 use crate::file_error::FileError;
 use klamm_base::disk::Disk;
 use klamm_base::ids::BrokerId;
+use klamm_base::metadata::uuid64;
 
 pub const FILE_NAME: &str = "meta.properties";
 
@@ -68,7 +69,7 @@ pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<MetaProperties>, FileE
         .map_err(|_| FileError::damaged(&path, format!("node.id {node_id:?} is not a number")))?;
     let directory_id = match get("directory.id") {
         None => None,
-        Some(text) => Some(uuid_text::parse(&text).ok_or_else(|| {
+        Some(text) => Some(parse_id(&text).ok_or_else(|| {
             FileError::damaged(&path, format!("directory.id {text:?} is not a valid ID"))
         })?),
     };
@@ -87,7 +88,7 @@ pub fn write(disk: &dyn Disk, dir: &Path, properties: &MetaProperties) -> Result
     } = properties;
     let mut text = format!("#\ncluster.id={}\n", escape(cluster_id));
     if let Some(id) = directory_id {
-        text += &format!("directory.id={}\n", uuid_text::format(*id));
+        text += &format!("directory.id={}\n", uuid64::to_string(*id));
     }
     text += &format!("node.id={node_id}\nversion=1\n");
     replace(disk, &dir.join(FILE_NAME), text.as_bytes())
@@ -152,7 +153,7 @@ mod tests {
             ("MkU3OEVBNTcwNTJENDM2Qk", 1)
         );
         assert_eq!(
-            properties.directory_id.map(uuid_text::format).as_deref(),
+            properties.directory_id.map(uuid64::to_string).as_deref(),
             Some("cqDiqdEb7TX1YNzhe0cCWw")
         );
         assert_eq!(

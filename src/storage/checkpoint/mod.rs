@@ -9,7 +9,6 @@
 pub mod meta_properties;
 pub mod offsets;
 pub mod partition_metadata;
-pub mod uuid_text;
 
 use std::fmt::Write;
 use std::io;
@@ -87,4 +86,9 @@ pub(super) fn write_lines(
         writeln!(text, "{line}").expect("writing to a string does not fail");
     }
     replace(disk, path, text.as_bytes())
+}
+
+/// Parses an id in a file. Kafka also accepts it with padding.
+fn parse_id(text: &str) -> Option<uuid::Uuid> {
+    klamm_base::metadata::uuid64::parse(text.strip_suffix("==").unwrap_or(text))
 }

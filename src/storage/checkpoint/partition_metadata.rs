@@ -8,10 +8,11 @@
 
 use std::path::Path;
 
-use super::{read_text, replace, uuid_text};
+use super::{parse_id, read_text, replace};
 use crate::file_error::FileError;
 use klamm_base::disk::Disk;
 use klamm_base::ids::TopicId;
+use klamm_base::metadata::uuid64;
 
 pub const FILE_NAME: &str = "partition.metadata";
 
@@ -37,7 +38,7 @@ pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<TopicId>, FileError> {
         ));
     }
     let id = field("topic_id")
-        .and_then(uuid_text::parse)
+        .and_then(parse_id)
         .filter(|id| !id.is_nil());
     id.map(Some)
         .ok_or_else(|| FileError::damaged(&path, "the second line has no valid topic ID"))
@@ -47,7 +48,7 @@ pub fn write(disk: &dyn Disk, dir: &Path, topic_id: TopicId) -> Result<(), FileE
     replace(
         disk,
         &dir.join(FILE_NAME),
-        format!("version: 0\ntopic_id: {}", uuid_text::format(topic_id)).as_bytes(),
+        format!("version: 0\ntopic_id: {}", uuid64::to_string(topic_id)).as_bytes(),
     )
 }
 
@@ -60,7 +61,7 @@ mod tests {
     fn topic_id_is_stored_in_kafkas_format() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(read(&RealDisk, dir.path()).unwrap(), None);
-        let id = uuid_text::parse("u1ybRdRYTgmTnXkmvuSULg").unwrap();
+        let id = parse_id("u1ybRdRYTgmTnXkmvuSULg").unwrap();
         write(&RealDisk, dir.path(), id).unwrap();
         let text = std::fs::read_to_string(dir.path().join(FILE_NAME)).unwrap();
         assert_eq!(text, "version: 0\ntopic_id: u1ybRdRYTgmTnXkmvuSULg");

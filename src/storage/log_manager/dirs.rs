@@ -9,11 +9,12 @@ use uuid::Uuid;
 
 use super::LogManagerConfig;
 use crate::checkpoint::meta_properties::{self, MetaProperties};
-use crate::checkpoint::{partition_metadata, uuid_text};
+use crate::checkpoint::partition_metadata;
 use crate::file_error::FileError;
 use crate::names::{LogDirName, partition_of_stray};
 use klamm_base::disk::{Disk, LockAttempt};
 use klamm_base::ids::{TopicId, TopicPartition};
+use klamm_base::metadata::uuid64;
 
 const LOCK: &str = ".lock";
 
@@ -111,7 +112,7 @@ pub(super) fn claim(disk: &Arc<dyn Disk>, config: &LogManagerConfig) -> Result<C
         .cluster_id
         .clone()
         .or(named)
-        .unwrap_or_else(|| uuid_text::format(Uuid::new_v4()));
+        .unwrap_or_else(|| uuid64::to_string(Uuid::new_v4()));
     for (path, _, properties) in &locked {
         let Some(properties) = properties else {
             continue;

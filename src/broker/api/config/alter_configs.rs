@@ -6,7 +6,7 @@
 use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
-use super::alteration::Preprocessed;
+use super::alteration::{Preprocessed, respond};
 use super::dead_letters;
 use crate::api::forward::{FORWARD_TIMEOUT_MS, mutate};
 use crate::api::reply::Reply;
@@ -35,25 +35,12 @@ pub fn handle(cx: &Context, mut request: AlterConfigsRequest) -> Reply<AlterConf
         FORWARD_TIMEOUT_MS,
         |controller| async move { controller.alter_configs(request).await },
         |decided| {
-            let outcome = |r: AlterConfigsResourceResponse| {
-                (
-                    (r.resource_type, r.resource_name),
-                    (r.error_code, r.error_message),
-                )
-            };
-            let decided =
-                decided.map(|response| response.responses.into_iter().map(outcome).collect());
-            let responses =
-                preprocessed
-                    .reassemble(decided)
-                    .map(|((resource_type, name), (code, message))| {
-                        AlterConfigsResourceResponse::default()
-                            .with_resource_type(resource_type)
-                            .with_resource_name(name)
-                            .with_error_code(code)
-                            .with_error_message(message)
-                    });
-            AlterConfigsResponse::default().with_responses(responses.collect())
+            respond!(
+                preprocessed,
+                decided,
+                AlterConfigsResponse,
+                AlterConfigsResourceResponse
+            )
         },
     )
 }

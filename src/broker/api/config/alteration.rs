@@ -16,6 +16,28 @@ pub type Key = (i8, StrBytes);
 /// The error code and message for a resource.
 pub type Outcome = (i16, Option<StrBytes>);
 
+/// Builds the response of either API from the controller's. Their types are alike, but have no trait in
+/// common.
+macro_rules! respond {
+    ($preprocessed:ident, $decided:ident, $response:ident, $result:ident) => {{
+        let outcome = |it: $result| {
+            let key = (it.resource_type, it.resource_name);
+            (key, (it.error_code, it.error_message))
+        };
+        let decided = $decided.map(|it: $response| it.responses.into_iter().map(outcome).collect());
+        let results = $preprocessed.reassemble(decided);
+        let results = results.map(|((kind, name), (code, message))| {
+            $result::default()
+                .with_resource_type(kind)
+                .with_resource_name(name)
+                .with_error_code(code)
+                .with_error_message(message)
+        });
+        $response::default().with_responses(results.collect())
+    }};
+}
+pub(super) use respond;
+
 /// The resources of a request in order, with the results of those that the controller does not
 /// decide.
 pub struct Preprocessed(Vec<(Key, Option<Result<(), ApiError>>)>);

@@ -2,6 +2,9 @@
 //!
 //! Passwords are used as UTF-8 without normalization, like in Kafka and its clients.
 
+use std::num::NonZeroU32;
+
+use aws_lc_rs::pbkdf2;
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::{Digest, Sha256, Sha512};
 use uuid::Uuid;
@@ -57,17 +60,22 @@ pub fn is_same(one: &[u8], other: &[u8]) -> bool {
     one.len() == other.len() && difference == 0
 }
 
-/// `Hi` of RFC 5802.
+/// `Hi` of RFC 5802, which is PBKDF2.
 pub fn salt_password(
     mechanism: ScramMechanism,
     password: &[u8],
     salt: &[u8],
     iterations: i32,
 ) -> Vec<u8> {
-    match mechanism {
-        ScramMechanism::Sha256 => stretch::<Hmac<Sha256>>(password, salt, iterations),
-        ScramMechanism::Sha512 => stretch::<Hmac<Sha512>>(password, salt, iterations),
-    }
+    let (algorithm, len) = match mechanism {
+        ScramMechanism::Sha256 => (pbkdf2::PBKDF2_HMAC_SHA256, Sha256::output_size()),
+        ScramMechanism::Sha512 => (pbkdf2::PBKDF2_HMAC_SHA512, Sha512::output_size()),
+    };
+    let iterations = u32::try_from(iterations).ok().and_then(NonZeroU32::new);
+    let iterations = iterations.unwrap_or(NonZeroU32::MIN);
+    let mut salted = vec![0; len];
+    pbkdf2::derive(algorithm, iterations, salt, password, &mut salted);
+    salted
 }
 
 /// The HMAC of the parts, one after the other.
@@ -92,19 +100,6 @@ fn keyed<M: Mac + KeyInit>(key: &[u8]) -> M {
 fn mac<M: Mac>(mut mac: M, parts: &[&[u8]]) -> hmac::digest::Output<M> {
     parts.iter().for_each(|part| mac.update(part));
     mac.finalize().into_bytes()
-}
-
-fn stretch<M: Mac + KeyInit + Clone>(password: &[u8], salt: &[u8], iterations: i32) -> Vec<u8> {
-    let keyed = keyed::<M>(password);
-    let mut last = mac(keyed.clone(), &[salt, &1u32.to_be_bytes()]);
-    let mut all = last.clone();
-    for _ in 1..iterations {
-        last = mac(keyed.clone(), &[&last]);
-        all.iter_mut()
-            .zip(&last)
-            .for_each(|(all, last)| *all ^= last);
-    }
-    all.to_vec()
 }
 
 #[cfg(test)]
