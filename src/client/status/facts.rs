@@ -157,8 +157,14 @@ impl Quorum {
             .find(|voter| voter.replica_id == described.leader_id)?;
         // The leader has always just heard from itself, so its own time is the present.
         let is_live = |voter: &&ReplicaState| {
+            // A node with a new disk is listed twice until its new directory has the vote.
+            let members = voters.iter().chain(&described.observers);
+            let is_replaced = members
+                .filter(|it| it.replica_id == voter.replica_id)
+                .count()
+                > 1;
             let silent_ms = leader.last_fetch_timestamp - voter.last_fetch_timestamp;
-            silent_ms < RECENT_MS && !is_stopped(voter.replica_id.0)
+            silent_ms < RECENT_MS && !is_replaced && !is_stopped(voter.replica_id.0)
         };
         let id = |voter: &ReplicaState| voter.replica_id.0;
         Some(Self {
@@ -248,4 +254,27 @@ fn partitions(
         })
     });
     partitions.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn voter_whose_node_has_returned_with_a_new_disk_is_not_live() {
+        let heard = |id: i32| {
+            ReplicaState::default()
+                .with_replica_id(id.into())
+                .with_last_fetch_timestamp(1000)
+        };
+        let live = |observers: Vec<ReplicaState>| {
+            let described = PartitionData::default()
+                .with_leader_id(1.into())
+                .with_current_voters([1, 2, 3].map(heard).into())
+                .with_observers(observers);
+            Quorum::of(described, |_| false).unwrap().live
+        };
+        assert_eq!(live(vec![heard(4)]), [1, 2, 3].into());
+        assert_eq!(live(vec![heard(2), heard(4)]), [1, 3].into());
+    }
 }
