@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, chown};
-use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -342,10 +341,8 @@ fn failed_start_changes_no_data() {
 fn files_of_another_user_reject_writes_until_their_owner_is_changed() {
     const NOBODY: u32 = 65534;
     let data = tempfile::tempdir().unwrap();
-    let mut binary = Command::new(env!("CARGO_BIN_EXE_klamm"));
-    binary.arg("version").stdout(Stdio::null()).uid(NOBODY);
-    if fs::metadata(data.path()).unwrap().uid() != 0 || binary.status().is_err() {
-        skip("running klamm as another user is not allowed here");
+    if fs::metadata(data.path()).unwrap().uid() != 0 {
+        skip("only root can run klamm as another user");
         return;
     }
     chown(data.path(), Some(NOBODY), Some(NOBODY)).unwrap();

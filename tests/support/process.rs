@@ -6,6 +6,7 @@
 
 use std::io::{BufRead, BufReader};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::os::fd::AsRawFd;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
@@ -187,7 +188,12 @@ impl Launch {
     }
 
     fn spawn(&self, address: SocketAddr) -> Running {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_klamm"));
+        // Another user may not enter the directory of the binary, but can run it through a descriptor.
+        let binary = std::fs::File::open(env!("CARGO_BIN_EXE_klamm")).expect("the binary exists");
+        let mut command = match self.user {
+            Some(_) => Command::new(format!("/proc/self/fd/{}", binary.as_raw_fd())),
+            None => Command::new(env!("CARGO_BIN_EXE_klamm")),
+        };
         if let Some(host) = &self.host {
             host.runs(&mut command);
         }
