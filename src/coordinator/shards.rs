@@ -164,8 +164,8 @@ impl<S: Shard> Shards<S> {
             .for_each(|mailbox| mailbox.notify(notice.clone()));
     }
 
-    /// Submits a request to the shard of a partition. If it cannot be decided, `failed` builds the response
-    /// from the error that clients expect.
+    /// Submits a request to the shard of a partition. If it cannot be decided, `failed` builds the
+    /// response from the error that clients expect.
     pub(crate) fn ask<T>(
         &self,
         partition: i32,

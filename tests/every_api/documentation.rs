@@ -1,8 +1,9 @@
 //! Generates `docs/protocol.md` from the table of APIs and compares it with the ApiVersions
 //! response of Apache Kafka 4.3.1.
 //!
-//! `KLAMM_REGENERATE=1 cargo test --test integration every_api::documentation` writes the page. Each difference
-//! from Kafka needs a note with the reason; a note without a difference fails the test.
+//! `KLAMM_REGENERATE=1 cargo test --test integration every_api::documentation` writes the page.
+//! Each difference from Kafka needs a note with the reason; a note without a difference fails the
+//! test.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;

@@ -1,7 +1,8 @@
 //! Generates `docs/configuration.md`. Tests check that the committed files match the declarations.
 //!
-//! After a change of the declarations, run `KLAMM_REGENERATE=1 cargo test -p klamm-base config::docs` to write
-//! `config/klamm.toml` and `docs/configuration.md`.
+//! After a change of the declarations, run
+//! `KLAMM_REGENERATE=1 cargo test -p klamm-base config::docs` to write `config/klamm.toml` and
+//! `docs/configuration.md`.
 
 use std::fmt::Write;
 

@@ -1,7 +1,7 @@
 //! Generates `docs/metrics.md`, and tests that the committed file matches the declarations.
 //!
-//! After a change of the declarations, `KLAMM_REGENERATE=1 cargo test -p klamm-base metrics::docs` updates the
-//! file.
+//! After a change of the declarations, `KLAMM_REGENERATE=1 cargo test -p klamm-base metrics::docs`
+//! updates the file.
 
 use std::fmt::Write;
 

@@ -119,8 +119,8 @@ impl ControllerHandle {
         self.shared.decided.fetch_max(offset, Ordering::AcqRel);
     }
 
-    /// Reports that a node has closed its [`Control`](klamm_protocol::peer::Purpose::Control) connection to
-    /// this one. The active controller finds out whether its process has ended.
+    /// Reports that a node has closed its [`Control`](klamm_protocol::peer::Purpose::Control)
+    /// connection to this one. The active controller finds out whether its process has ended.
     pub fn node_disconnected(&self, id: BrokerId) {
         if self.is_active() {
             // The controller may be stopping.

@@ -12,8 +12,8 @@
 //! transactional id's partition, and [`shard::TransactionShard`] decides it. Everything except
 //! `coordinator.rs` is pure. **The record of the Prepare state decides the outcome of a
 //! transaction.** From then on, every leader of the partition continues until all partitions have
-//! their marker. The broker writes the markers (`broker/transactions/markers/mod.rs`). It gets the work from the
-//! shard after that record is committed ([`work`]).
+//! their marker. The broker writes the markers (`broker/transactions/markers/mod.rs`). It gets the
+//! work from the shard after that record is committed ([`work`]).
 
 pub mod config;
 pub mod state;

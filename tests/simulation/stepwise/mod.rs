@@ -7,8 +7,8 @@
 //! epoch has one leader, and that high watermarks never go back. After the last fault, the cluster
 //! must get in sync again within a limited time.
 //!
-//! `SIMULATION=from..to cargo test --test simulation stepwise::seeds` runs other seeds, and `benches/simulation` runs
-//! many of them with an optimized build.
+//! `SIMULATION=from..to cargo test --test simulation stepwise::seeds` runs other seeds, and
+//! `benches/simulation` runs many of them with an optimized build.
 
 mod broker;
 mod cluster;

@@ -1,5 +1,6 @@
 //! `klamm cluster recover`: continues a cluster from the data directories of stopped nodes.
-//! [`klamm_controller::quorum::recovery`] decides; this file checks that no other node runs, and asks the user.
+//! [`klamm_controller::quorum::recovery`] decides; this file checks that no other node runs, and
+//! asks the user.
 
 mod text;
 

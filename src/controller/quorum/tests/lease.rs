@@ -1,4 +1,5 @@
-//! A leader and four other voters, step by step, with late and lost heartbeats and clocks of different speeds.
+//! A leader and four other voters, step by step, with late and lost heartbeats and clocks of
+//! different speeds.
 
 use std::collections::{BTreeMap, BTreeSet};
 
