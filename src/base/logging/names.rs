@@ -20,6 +20,10 @@ const RENAMED: &[(&str, &str)] = &[
     ),
     ("klamm_controller::quorum", "klamm::quorum"),
     (
+        "klamm_coordinator::group::shard",
+        "klamm::coordinator::group",
+    ),
+    (
         "klamm_coordinator::share_state",
         "klamm::coordinator::share",
     ),
@@ -82,6 +86,10 @@ mod tests {
             ("klamm_storage::log::append", "klamm::storage::log::append"),
             ("klamm_base::config::load", "klamm::config::load"),
             ("klamm_network::peer", "klamm::peer"),
+            (
+                "klamm_coordinator::group::shard::expiry",
+                "klamm::coordinator::group::expiry",
+            ),
             ("klamm_broker::api::data::fetch", "klamm::api::data::fetch"),
             (
                 "klamm_broker::membership::lifecycle",
