@@ -11,6 +11,7 @@ pub mod framing;
 mod json;
 pub mod limits;
 mod protobuf;
+mod value;
 
 pub use description::{Conflict, Format, Import, Invalid, Mismatch, Policy, Spelling};
 

@@ -1,0 +1,355 @@
+//! A JSON value that keeps the order of keys and the digits of numbers.
+//!
+//! Confluent's registry identifies a schema by its text as Jackson prints it, so the printing here
+//! follows Jackson byte for byte.
+
+use std::cell::Cell;
+use std::cmp::Ordering;
+use std::collections::HashMap;
+use std::fmt;
+use std::io::Write;
+
+use serde::de::{self, DeserializeSeed};
+
+use crate::limits;
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Value {
+    Null,
+    Bool(bool),
+    /// The number as it was written.
+    Number(String),
+    String(String),
+    Array(Vec<Value>),
+    /// No key occurs twice.
+    Object(Vec<(String, Value)>),
+}
+
+/// The Java type through which a number with a fraction or an exponent is printed.
+#[derive(Clone, Copy)]
+pub enum Fractions {
+    /// For JSON Schema: `1.50` stays, `1e3` becomes `1E+3`.
+    BigDecimal,
+    /// For Avro: `1.50` becomes `1.5`, `1e3` becomes `1000.0`.
+    Double,
+}
+
+impl Value {
+    /// The error names the line and the column. A repeated key keeps its first place and its last value.
+    pub fn parse(text: &str) -> Result<Self, serde_json::Error> {
+        let mut parser = serde_json::Deserializer::from_str(text);
+        let unscanned = &Cell::new(text);
+        let depth = 0;
+        let value = Builder { unscanned, depth }.deserialize(&mut parser)?;
+        parser.end().map(|()| value)
+    }
+
+    /// The member of an object. The search is linear.
+    pub fn get(&self, key: &str) -> Option<&Value> {
+        let found = self.as_object()?.iter().find(|(name, _)| name == key);
+        found.map(|(_, value)| value)
+    }
+
+    pub fn as_str(&self) -> Option<&str> {
+        match self {
+            Self::String(text) => Some(text),
+            _ => None,
+        }
+    }
+
+    pub fn as_array(&self) -> Option<&[Value]> {
+        match self {
+            Self::Array(items) => Some(items),
+            _ => None,
+        }
+    }
+
+    pub fn as_object(&self) -> Option<&[(String, Value)]> {
+        match self {
+            Self::Object(members) => Some(members),
+            _ => None,
+        }
+    }
+
+    /// Sorts the keys at every level. Arrays keep their order.
+    pub fn sort_keys(&mut self) {
+        match self {
+            Self::Array(items) => items.iter_mut().for_each(Self::sort_keys),
+            Self::Object(members) => {
+                members.sort_unstable_by(|a, b| java_order(&a.0, &b.0));
+                members.iter_mut().for_each(|(_, value)| value.sort_keys());
+            }
+            _ => {}
+        }
+    }
+
+    /// The JSON without whitespace.
+    pub fn compact(&self, fractions: Fractions) -> String {
+        let mut out = Vec::new();
+        self.write(fractions, &mut out);
+        String::from_utf8(out).expect("only UTF-8 was written")
+    }
+
+    /// Appends the JSON without whitespace.
+    pub fn write(&self, fractions: Fractions, out: &mut Vec<u8>) {
+        match self {
+            Self::Null => out.extend_from_slice(b"null"),
+            Self::Bool(true) => out.extend_from_slice(b"true"),
+            Self::Bool(false) => out.extend_from_slice(b"false"),
+            Self::Number(text) => out.extend_from_slice(java_number(text, fractions).as_bytes()),
+            Self::String(text) => write_string(text, out),
+            Self::Array(items) => {
+                out.push(b'[');
+                for (index, item) in items.iter().enumerate() {
+                    out.extend((index > 0).then_some(b','));
+                    item.write(fractions, out);
+                }
+                out.push(b']');
+            }
+            Self::Object(members) => {
+                out.push(b'{');
+                for (index, (key, value)) in members.iter().enumerate() {
+                    out.extend((index > 0).then_some(b','));
+                    write_string(key, out);
+                    out.push(b':');
+                    value.write(fractions, out);
+                }
+                out.push(b'}');
+            }
+        }
+    }
+}
+
+/// Java compares strings by their UTF-16 code units.
+pub fn java_order(a: &str, b: &str) -> Ordering {
+    a.encode_utf16().cmp(b.encode_utf16())
+}
+
+/// Appends a JSON string with its quotes.
+pub fn write_string(text: &str, out: &mut Vec<u8>) {
+    let special = |byte: &u8| matches!(byte, 0..0x20 | b'"' | b'\\');
+    let mut rest = text.as_bytes();
+    out.push(b'"');
+    while let Some(at) = rest.iter().position(special) {
+        out.extend_from_slice(&rest[..at]);
+        match rest[at] {
+            0x08 => out.extend_from_slice(b"\\b"),
+            0x0c => out.extend_from_slice(b"\\f"),
+            b'\t' => out.extend_from_slice(b"\\t"),
+            b'\n' => out.extend_from_slice(b"\\n"),
+            b'\r' => out.extend_from_slice(b"\\r"),
+            byte @ (b'"' | b'\\') => out.extend_from_slice(&[b'\\', byte]),
+            byte => write!(out, "\\u{byte:04X}").expect("a Vec accepts every write"),
+        }
+        rest = &rest[at + 1..];
+    }
+    out.extend_from_slice(rest);
+    out.push(b'"');
+}
+
+fn java_number(text: &str, fractions: Fractions) -> String {
+    let printed = match fractions {
+        _ if text == "-0" => Some("0".into()),
+        _ if !text.contains(['.', 'e', 'E']) => None,
+        Fractions::BigDecimal => java_big_decimal(text),
+        Fractions::Double => text.parse().ok().and_then(java_double),
+    };
+    printed.unwrap_or_else(|| text.into())
+}
+
+fn java_double(number: f64) -> Option<String> {
+    let plain = number == 0.0 || (1e-3..1e7).contains(&number.abs());
+    if plain {
+        return Some(format!("{number:?}"));
+    }
+    let scientific = format!("{number:E}");
+    let (digits, exponent) = scientific.split_once('E')?;
+    let fraction = if digits.contains('.') { "" } else { ".0" };
+    Some(format!("{digits}{fraction}E{exponent}"))
+}
+
+fn java_big_decimal(text: &str) -> Option<String> {
+    let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
+    let places = mantissa.split_once('.').map_or(0, |(_, rest)| rest.len());
+    let scale = places as i64 - i64::from(exponent.parse::<i32>().ok()?);
+    let all = mantissa.replace(['-', '.'], "");
+    let (sign, digits) = match all.trim_start_matches('0') {
+        "" => ("", "0"),
+        digits if text.starts_with('-') => ("-", digits),
+        digits => ("", digits),
+    };
+    let exponent = digits.len() as i64 - 1 - scale;
+    if scale < 0 || exponent < -6 {
+        let (first, rest) = digits.split_at(1);
+        let point = if rest.is_empty() { "" } else { "." };
+        return Some(format!("{sign}{first}{point}{rest}E{exponent:+}"));
+    }
+    let padded = "0".repeat((-exponent).max(0) as usize) + digits;
+    let (whole, fraction) = padded.split_at(padded.len() - scale as usize);
+    let point = if fraction.is_empty() { "" } else { "." };
+    Some(format!("{sign}{whole}{point}{fraction}"))
+}
+
+#[derive(Clone, Copy)]
+struct Builder<'a> {
+    /// The text after the last number.
+    unscanned: &'a Cell<&'a str>,
+    depth: usize,
+}
+
+impl Builder<'_> {
+    fn deeper<E: de::Error>(self) -> Result<Self, E> {
+        let depth = self.depth + 1;
+        if depth > limits::DEPTH {
+            let limit = limits::DEPTH;
+            return Err(E::custom(format!("nesting deeper than {limit} levels")));
+        }
+        Ok(Self { depth, ..self })
+    }
+
+    /// serde_json reports only the rounded value of a number. It reports numbers in the order of the
+    /// text, so the digits are those of the next number outside a string.
+    fn number(self) -> Value {
+        let text = self.unscanned.get();
+        let (mut quoted, mut escaped) = (false, false);
+        let start = text.bytes().position(|byte| {
+            quoted ^= byte == b'"' && !escaped;
+            escaped = byte == b'\\' && !escaped;
+            !quoted && matches!(byte, b'-' | b'0'..=b'9')
+        });
+        let text = &text[start.expect("serde_json has read a number")..];
+        let rest =
+            text.trim_start_matches(|c| matches!(c, '0'..='9' | '-' | '+' | '.' | 'e' | 'E'));
+        self.unscanned.set(rest);
+        Value::Number(text[..text.len() - rest.len()].into())
+    }
+}
+
+impl<'de> DeserializeSeed<'de> for Builder<'_> {
+    type Value = Value;
+
+    fn deserialize<D: de::Deserializer<'de>>(self, parser: D) -> Result<Value, D::Error> {
+        parser.deserialize_any(self)
+    }
+}
+
+impl<'de> de::Visitor<'de> for Builder<'_> {
+    type Value = Value;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("JSON")
+    }
+
+    fn visit_unit<E>(self) -> Result<Value, E> {
+        Ok(Value::Null)
+    }
+
+    fn visit_bool<E>(self, value: bool) -> Result<Value, E> {
+        Ok(Value::Bool(value))
+    }
+
+    fn visit_i64<E>(self, _: i64) -> Result<Value, E> {
+        Ok(self.number())
+    }
+
+    fn visit_u64<E>(self, _: u64) -> Result<Value, E> {
+        Ok(self.number())
+    }
+
+    fn visit_f64<E>(self, _: f64) -> Result<Value, E> {
+        Ok(self.number())
+    }
+
+    fn visit_str<E>(self, text: &str) -> Result<Value, E> {
+        Ok(Value::String(text.into()))
+    }
+
+    fn visit_seq<A: de::SeqAccess<'de>>(self, mut access: A) -> Result<Value, A::Error> {
+        let inner = self.deeper()?;
+        let mut items = Vec::new();
+        while let Some(item) = access.next_element_seed(inner)? {
+            items.push(item);
+        }
+        Ok(Value::Array(items))
+    }
+
+    fn visit_map<A: de::MapAccess<'de>>(self, mut access: A) -> Result<Value, A::Error> {
+        /// Smaller objects are searched for a repeated key without an index.
+        const INDEXED_FROM: usize = 32;
+        let inner = self.deeper()?;
+        let mut members: Vec<(String, Value)> = Vec::new();
+        let mut index = HashMap::new();
+        while let Some(key) = access.next_key::<String>()? {
+            let value = access.next_value_seed(inner)?;
+            let mut first = members.iter().take(INDEXED_FROM);
+            let known = first.position(|(name, _)| *name == key);
+            if let Some(at) = known.or_else(|| index.get(&key).copied()) {
+                members[at].1 = value;
+                continue;
+            }
+            if members.len() >= INDEXED_FROM {
+                index.insert(key.clone(), members.len());
+            }
+            members.push((key, value));
+        }
+        Ok(Value::Object(members))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn printed(text: &str, fractions: Fractions) -> String {
+        Value::parse(text).unwrap().compact(fractions)
+    }
+
+    #[test]
+    fn numbers_print_as_in_java() {
+        for (text, big_decimal, double) in [
+            ("-0", "0", "0"),
+            ("-0.0", "0.0", "-0.0"),
+            ("1.50", "1.50", "1.5"),
+            ("1e3", "1E+3", "1000.0"),
+            ("1.5e1", "15", "15.0"),
+            ("-12.5e6", "-1.25E+7", "-1.25E7"),
+            ("0.000001", "0.000001", "1.0E-6"),
+            ("0.00000012", "1.2E-7", "1.2E-7"),
+            ("0.001", "0.001", "0.001"),
+        ] {
+            assert_eq!(printed(text, Fractions::BigDecimal), big_decimal);
+            assert_eq!(printed(text, Fractions::Double), double);
+        }
+    }
+
+    #[test]
+    fn order_digits_and_escapes_are_kept() {
+        let text = r#"{"z1":["\"2\\",3,"\u001F\né-4"],"a":[true,123456789012345678901234567890]}"#;
+        assert_eq!(printed(text, Fractions::Double), text);
+    }
+
+    #[test]
+    fn repeated_key_keeps_first_place_and_last_value() {
+        let members = |value| (0..40).map(move |key| format!(r#""{key}":{value}"#));
+        let object = |members: Vec<String>| format!("{{{}}}", members.join(","));
+        let twice = object(members(1).chain(members(2).rev()).collect());
+        let once = object(members(2).collect());
+        assert_eq!(printed(&twice, Fractions::Double), once);
+    }
+
+    #[test]
+    fn keys_are_sorted_at_every_level() {
+        let mut value = Value::parse(r#"{"b":[2,{"y":1,"x":0}],"a":null}"#).unwrap();
+        value.sort_keys();
+        let sorted = r#"{"a":null,"b":[2,{"x":0,"y":1}]}"#;
+        assert_eq!(value.compact(Fractions::Double), sorted);
+    }
+
+    #[test]
+    fn deep_nesting_is_rejected_with_its_position() {
+        let nested = |depth| "[".repeat(depth) + &"]".repeat(depth);
+        assert!(Value::parse(&nested(limits::DEPTH)).is_ok());
+        let error = Value::parse(&nested(100_000)).unwrap_err().to_string();
+        assert!(error.contains("100 levels at line 1 column"), "{error}");
+    }
+}
