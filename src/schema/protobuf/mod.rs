@@ -1,35 +1,188 @@
-//! PLACEHOLDER
+//! Protobuf. A text or a descriptor becomes a [`tree`], from which the canonical text is printed. The
+//! [`linker`] resolves its names into [`types`], which serve compatibility checks and records.
+
+mod builtin;
+mod compatibility;
+mod descriptor;
+mod linker;
+mod record;
+mod text;
+mod tree;
+mod types;
+
+use std::borrow::Cow;
+
+use base64::Engine;
+use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD};
+use prost::Message as _;
+
 use crate::description::{Conflict, Import, Invalid, Mismatch};
-pub struct Schema(String);
+use crate::limits::SCHEMA_BYTES;
+use builtin::BUILTIN;
+use record::indexes;
+use text::printer::{Style, print};
+use tree::File;
+use types::{Id, Types};
+
+pub struct Schema {
+    file: File,
+    types: Types,
+    /// The messages at the top level of the file.
+    declared: Vec<Id>,
+    /// The messages that the first index of a record counts. A file that consists of one public
+    /// import stands for the imported file.
+    top: Vec<Id>,
+    flaw: Option<Invalid>,
+}
+
 impl Schema {
-    pub fn parse(text: &str, _: &[Import<'_>]) -> Result<Self, Invalid> {
-        Ok(Self(text.into()))
+    pub fn parse(text: &str, imports: &[Import<'_>]) -> Result<Self, Invalid> {
+        let mut types = BUILTIN.types.clone();
+        let mut imported = Vec::new();
+        for import in imports {
+            let named = |it| Invalid(format!("in the reference '{}': {it}", import.name));
+            let (_, messages, _) = load(import.text, &mut types).map_err(named)?;
+            imported.push((import.name, messages));
+        }
+        let (file, declared, flaw) = load(text, &mut types).map_err(Invalid)?;
+        let top = match forwarded(&file) {
+            None => declared.clone(),
+            Some(path) => match imported.into_iter().rfind(|it| it.0 == path) {
+                Some((_, messages)) => messages,
+                None => BUILTIN.messages_of(path),
+            },
+        };
+        Ok(Self {
+            file,
+            types,
+            declared,
+            top,
+            flaw: flaw.map(Invalid),
+        })
     }
+
     pub fn validate(&self) -> Result<(), Invalid> {
+        if let Some(flaw) = &self.flaw {
+            return Err(flaw.clone());
+        }
+        // The registry stores one of these texts, and must be able to read it again.
+        for stored in [self.canonical(), self.normalized()] {
+            if stored.len() > SCHEMA_BYTES {
+                return Err(Invalid(format!(
+                    "the formatted schema has {} bytes; the limit is {SCHEMA_BYTES}",
+                    stored.len()
+                )));
+            }
+            let unreadable = |it: text::scanner::Flaw| {
+                Invalid(format!("in the formatted schema, {}", it.problem))
+            };
+            text::parser::parse(&stored).map_err(unreadable)?;
+        }
         Ok(())
     }
+
     pub fn canonical(&self) -> String {
-        self.0.clone()
+        print(&self.file, &self.types, Style::Canonical)
     }
+
     pub fn normalized(&self) -> String {
-        self.0.clone()
+        print(&self.file, &self.types, Style::Normalized)
     }
-    pub fn formatted(&self, _: &str) -> Option<String> {
-        None
+
+    pub fn formatted(&self, style: &str) -> Option<String> {
+        if style.eq_ignore_ascii_case("serialized") {
+            let bytes = descriptor::serialize("default", &self.file, &self.types, &BUILTIN.pool);
+            return Some(BASE64_STANDARD.encode(bytes));
+        }
+        let plain = style.eq_ignore_ascii_case("ignore_extensions");
+        plain.then(|| print(&self.file, &self.types, Style::WithoutExtensions))
     }
+
+    /// A file without messages is named after its first enum.
     pub fn record_names(&self) -> Vec<String> {
-        Vec::new()
+        let types = &self.types;
+        let mut ids = indexes::all(types, &self.top);
+        if ids.is_empty() {
+            ids.extend(
+                self.file
+                    .body
+                    .enums
+                    .first()
+                    .map(|it| types.child(types.package, &it.name)),
+            );
+        }
+        ids.into_iter().map(|id| types.name(id).into()).collect()
     }
-    pub fn conflicts(&self, _: &Self) -> Vec<Conflict> {
-        Vec::new()
+
+    pub fn conflicts(&self, writer: &Self) -> Vec<Conflict> {
+        compatibility::conflicts(&self.types, &writer.types, &writer.declared)
     }
-    pub fn encode(&self, _: &str, _: Option<&str>, _: &mut Vec<u8>) -> Result<(), Mismatch> {
-        Err(Mismatch("PLACEHOLDER".into()))
+
+    pub fn encode(
+        &self,
+        json: &str,
+        message: Option<&str>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Mismatch> {
+        let id = match message {
+            Some(name) => indexes::named(&self.types, &self.top, name)?,
+            None => indexes::at(&self.top, 0)?,
+        };
+        indexes::write(&self.types, &self.top, id, out);
+        record::encode::encode(&self.types, id, json, out)
     }
-    pub fn decode(&self, _: &[u8], _: &mut Vec<u8>) -> Result<(), Mismatch> {
-        Err(Mismatch("PLACEHOLDER".into()))
+
+    pub fn decode(&self, mut payload: &[u8], out: &mut Vec<u8>) -> Result<(), Mismatch> {
+        let id = indexes::read(&self.types, &self.top, &mut payload)?;
+        record::decode::decode(&self.types, id, payload, out)
     }
+
     pub fn example(&self) -> String {
-        String::new()
+        let first = self.top.first();
+        first.map_or("{}".into(), |&id| record::example::example(&self.types, id))
+    }
+}
+
+/// Adds a file to `types`. Returns it with its messages, and with the first mistake that only a new
+/// schema is rejected for.
+fn load(given: &str, types: &mut Types) -> Result<(File, Vec<Id>, Option<String>), String> {
+    let source = source(given)?;
+    let describe = |flaw: text::scanner::Flaw| match source {
+        Cow::Borrowed(text) => flaw.located(text),
+        Cow::Owned(_) => format!("in the descriptor: {}", flaw.problem),
+    };
+    let file = text::parser::parse(&source).map_err(describe)?;
+    let linked = linker::add(types, &file).map_err(describe)?;
+    Ok((file, linked.messages, linked.flaw.map(describe)))
+}
+
+/// The text of a file. No declaration is valid base64, because each has a semicolon or a brace.
+fn source(given: &str) -> Result<Cow<'_, str>, String> {
+    let bytes = match BASE64_STANDARD_NO_PAD.decode(given.trim().trim_end_matches('=')) {
+        Ok(bytes) if !bytes.is_empty() => bytes,
+        _ => return Ok(given.into()),
+    };
+    let mut file = descriptor::empty_file(&BUILTIN.pool);
+    if file.merge(&bytes[..]).is_err() || file.fields().next().is_none() {
+        return Err(
+            "the schema is neither the text of a .proto file nor a FileDescriptorProto in base64"
+                .into(),
+        );
+    }
+    let text = descriptor::to_text(&file).map_err(|it| format!("in the descriptor: {it}"))?;
+    Ok(text.into())
+}
+
+/// The path of the public import, if the file has nothing else.
+fn forwarded(file: &File) -> Option<&str> {
+    let body = &file.body;
+    let others = body.messages.len()
+        + body.enums.len()
+        + body.extends.len()
+        + file.services.len()
+        + file.imports.len();
+    match &file.public_imports[..] {
+        [path] if others == 0 => Some(path),
+        _ => None,
     }
 }

@@ -1,0 +1,374 @@
+//! Prints a record as JSON, as Confluent's console consumer does: fields by number, with their JSON
+//! names, and with defaults for absent fields that are not messages, in a oneof or optional in proto3.
+
+use std::collections::BTreeMap;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use prost_reflect::prost_types::{Duration, Timestamp};
+
+use super::numbers;
+use super::wire::{self, DELIMITED, END_GROUP, Item, Outcome, START_GROUP, Special, fault};
+use crate::description::Mismatch;
+use crate::limits::{DECODED_BYTES, DEPTH};
+use crate::protobuf::tree::{Label, Scalar, bytes, camel_case, integer};
+use crate::protobuf::types::{Id, Kind, MessageType, Slot, Types};
+
+pub fn decode(types: &Types, id: Id, bytes: &[u8], out: &mut Vec<u8>) -> Result<(), Mismatch> {
+    let end = out.len() + DECODED_BYTES;
+    let mut decoder = Decoder {
+        types,
+        out,
+        end,
+        steps: 0,
+        depth: 0,
+    };
+    let decoded = decoder.message(
+        id,
+        &[Item {
+            bytes,
+            ..Item::default()
+        }],
+    );
+    decoded
+        .and_then(|()| decoder.spend(0))
+        .map_err(|it| it.mismatch(types.name(id)))
+}
+
+/// Most fields that are read or looked for in one record. This limits time and memory.
+const STEPS: usize = 16 << 20;
+
+struct Decoder<'a> {
+    types: &'a Types,
+    out: &'a mut Vec<u8>,
+    end: usize,
+    steps: usize,
+    depth: usize,
+}
+
+/// The occurrences of one field among sorted items.
+fn numbered<'a, 'b>(items: &'a [Item<'b>], number: u32) -> &'a [Item<'b>] {
+    let rest = &items[items.partition_point(|it| it.number < number)..];
+    &rest[..rest.partition_point(|it| it.number == number)]
+}
+
+fn last<'a>(items: &[Item<'a>], number: u32) -> Item<'a> {
+    numbered(items, number).last().copied().unwrap_or_default()
+}
+
+fn text(item: Item<'_>) -> Outcome<&str> {
+    std::str::from_utf8(item.bytes).map_err(|_| fault("the string is not valid UTF-8"))
+}
+
+/// A value with another wire type counts as an unknown field.
+fn accepts(kind: &Kind, repeated: bool, wire: u8) -> bool {
+    match kind {
+        Kind::Unknown(_) => true,
+        // A schema that was registered as a descriptor has messages in place of its groups.
+        Kind::Message(_) | Kind::Group(_) => matches!(wire, DELIMITED | START_GROUP),
+        _ => wire == wire::wire_type(kind) || repeated && wire == DELIMITED,
+    }
+}
+
+impl Decoder<'_> {
+    fn spend(&mut self, steps: usize) -> Outcome {
+        self.steps += steps;
+        if self.out.len() > self.end {
+            return Err(fault(format!(
+                "the JSON is larger than {DECODED_BYTES} bytes"
+            )));
+        }
+        if self.steps > STEPS {
+            return Err(fault(format!("the record has more than {STEPS} fields")));
+        }
+        Ok(())
+    }
+
+    fn put(&mut self, text: &str) {
+        self.out.extend_from_slice(text.as_bytes());
+    }
+
+    fn string(&mut self, text: &str) {
+        serde_json::to_writer(&mut *self.out, text).expect("a vector accepts all bytes");
+    }
+
+    fn comma(&mut self) {
+        if !matches!(self.out.last(), Some(b'{' | b'[')) {
+            self.put(",");
+        }
+    }
+
+    /// Reads the wanted fields of a message, in the order of the record. Several parts are merged.
+    fn split<'b>(
+        &mut self,
+        parts: &[Item<'b>],
+        wanted: &dyn Fn(&Item) -> bool,
+    ) -> Outcome<Vec<Item<'b>>> {
+        let mut items = Vec::new();
+        for part in parts {
+            let mut input = part.bytes;
+            while !input.is_empty() {
+                self.spend(1)?;
+                let item = wire::item(&mut input, self.depth)?;
+                if item.wire == END_GROUP {
+                    return Err(fault(
+                        "the bytes are not Protobuf: a group ends without a start",
+                    ));
+                }
+                if wanted(&item) {
+                    items.push(item);
+                }
+            }
+        }
+        Ok(items)
+    }
+
+    /// The known fields of a message, sorted by number.
+    fn items<'b>(&mut self, message: &MessageType, parts: &[Item<'b>]) -> Outcome<Vec<Item<'b>>> {
+        self.spend(1 + message.slots.len() + message.oneofs.len())?;
+        let known = |item: &Item| {
+            message
+                .numbered(item.number)
+                .is_some_and(|it| accepts(&it.kind, it.is_repeated(), item.wire))
+        };
+        let mut items = self.split(parts, &known)?;
+        if !message.oneofs.is_empty() {
+            drop_replaced_choices(message, &mut items);
+        }
+        items.sort_by_key(|it| it.number);
+        Ok(items)
+    }
+
+    fn message(&mut self, id: Id, parts: &[Item]) -> Outcome {
+        self.depth += 1;
+        if self.depth > DEPTH {
+            return Err(wire::too_deep());
+        }
+        let message = self.types.message(id);
+        let items = self.items(message, parts)?;
+        if let Some(special) = wire::special(self.types, id) {
+            self.special(special, message, &items)?;
+        } else {
+            self.put("{");
+            self.members(message, &items)?;
+            self.put("}");
+        }
+        self.depth -= 1;
+        Ok(())
+    }
+
+    fn members(&mut self, message: &MessageType, items: &[Item]) -> Outcome {
+        for slot in &message.slots {
+            let items = numbered(items, slot.number);
+            if items.is_empty() && !slot.is_repeated() {
+                if slot.label == Some(Label::Required) {
+                    return Err(fault("the required field is missing").inside(&slot.name));
+                }
+                let has_default = matches!(slot.kind, Kind::Scalar(_) | Kind::Enum(_));
+                if !has_default || slot.oneof.is_some() || slot.proto3 && slot.label.is_some() {
+                    continue;
+                }
+            }
+            self.comma();
+            self.string(&slot.json_name);
+            self.put(":");
+            self.field(slot, items)
+                .map_err(|it| it.inside(&slot.name))?;
+        }
+        Ok(())
+    }
+
+    fn field(&mut self, slot: &Slot, items: &[Item]) -> Outcome {
+        match (&slot.kind, &slot.default) {
+            (Kind::Map(kinds), _) => self.map(kinds, items),
+            (kind, _) if slot.is_repeated() => self.list(kind, items),
+            (kind, Some(default)) if items.is_empty() => self.default(kind, default),
+            (kind, _) => self.single(kind, items),
+        }
+    }
+
+    fn list(&mut self, kind: &Kind, items: &[Item]) -> Outcome {
+        let wire = wire::wire_type(kind);
+        self.put("[");
+        for (i, item) in items.iter().enumerate() {
+            if wire::is_number(wire) && item.wire == DELIMITED {
+                let mut packed = item.bytes;
+                while !packed.is_empty() {
+                    self.comma();
+                    self.single(kind, &[wire::value(&mut packed, item.number, wire)?])?;
+                }
+            } else {
+                self.comma();
+                self.single(kind, &[*item]).map_err(|it| it.inside(&i))?;
+            }
+        }
+        self.put("]");
+        Ok(())
+    }
+
+    /// The last entry for a key counts. Entries keep the order of the record.
+    fn map(&mut self, kinds: &[Kind; 2], entries: &[Item]) -> Outcome {
+        let known = |it: &Item| {
+            kinds
+                .get(it.number as usize - 1)
+                .is_some_and(|kind| accepts(kind, false, it.wire))
+        };
+        let mut latest = BTreeMap::new();
+        let mut all = Vec::new();
+        for entry in entries {
+            let mut items = self.split(&[*entry], &known)?;
+            items.sort_by_key(|it| it.number);
+            let key = last(&items, 1);
+            let numeric = wire::is_number(key.wire);
+            let identity = if numeric {
+                (key.bits(), &[][..])
+            } else {
+                (0, key.bytes)
+            };
+            if let Some(earlier) = latest.insert(identity, all.len()) {
+                all[earlier] = None;
+            }
+            all.push(Some(items));
+        }
+        self.put("{");
+        for items in all.into_iter().flatten() {
+            self.comma();
+            let start = self.out.len();
+            self.single(&kinds[0], numbered(&items, 1))?;
+            if self.out[start] != b'"' {
+                let key = self.out.split_off(start);
+                self.string(&String::from_utf8_lossy(&key));
+            }
+            self.put(":");
+            self.single(&kinds[1], numbered(&items, 2))?;
+        }
+        self.put("}");
+        Ok(())
+    }
+
+    /// Prints one value. Without items, it is the default of the type.
+    fn single(&mut self, kind: &Kind, items: &[Item]) -> Outcome {
+        let item = items.last().copied().unwrap_or_default();
+        match *kind {
+            Kind::Message(id) | Kind::Group(id) => self.message(id, items)?,
+            Kind::Scalar(Scalar::String) => self.string(text(item)?),
+            Kind::Scalar(Scalar::Bytes) => self.string(&BASE64_STANDARD.encode(item.bytes)),
+            Kind::Scalar(scalar) => numbers::print(scalar, item.bits(), self.out),
+            Kind::Enum(id) if items.is_empty() => {
+                self.constant(id, self.types.enumeration(id).default)
+            }
+            Kind::Enum(id) => self.constant(id, item.bits() as i32),
+            Kind::Map(_) | Kind::Unknown(_) => {
+                return Err(wire::undefined(&self.types.qualified(kind)));
+            }
+        }
+        self.spend(0)
+    }
+
+    fn constant(&mut self, id: Id, number: i32) {
+        match self.types.enumeration(id).names.get(&number) {
+            _ if wire::is_null_value(self.types, id) => self.put("null"),
+            Some(name) => self.string(name),
+            None => numbers::print(Scalar::Int32, number as u64, self.out),
+        }
+    }
+
+    fn default(&mut self, kind: &Kind, written: &str) -> Outcome {
+        match *kind {
+            Kind::Scalar(Scalar::String) | Kind::Enum(_) => self.string(written),
+            Kind::Scalar(Scalar::Bytes) => self.string(&BASE64_STANDARD.encode(bytes(written))),
+            Kind::Scalar(scalar) => {
+                let bits = match integer(written) {
+                    Some(number) => numbers::from_integer(scalar, number),
+                    None => numbers::from_text(scalar, written),
+                };
+                numbers::print(scalar, bits.unwrap_or(0), self.out);
+            }
+            _ => self.single(kind, &[])?,
+        }
+        self.spend(0)
+    }
+
+    fn special(&mut self, special: Special, message: &MessageType, items: &[Item]) -> Outcome {
+        let (seconds, nanos) = match special {
+            Special::Timestamp | Special::Duration => {
+                (last(items, 1).bits() as i64, last(items, 2).bits() as i32)
+            }
+            _ => (0, 0),
+        };
+        match special {
+            Special::Any => self.any(text(last(items, 1))?, last(items, 2))?,
+            Special::Wrapper => self.field(&message.slots[0], items)?,
+            Special::Value => match items.last().and_then(|it| message.numbered(it.number)) {
+                Some(slot) => self.field(slot, numbered(items, slot.number))?,
+                None => self.put("null"),
+            },
+            Special::FieldMask => {
+                let paths = items.iter().map(|&it| Ok(camel_case(text(it)?, false)));
+                self.string(&paths.collect::<Outcome<Vec<_>>>()?.join(","));
+            }
+            Special::Timestamp
+                if wire::TIMESTAMP_SECONDS.contains(&seconds)
+                    && (0..1_000_000_000).contains(&nanos) =>
+            {
+                self.string(&Timestamp { seconds, nanos }.to_string());
+            }
+            Special::Duration
+                if wire::DURATION_SECONDS.contains(&seconds)
+                    && nanos.unsigned_abs() < 1_000_000_000 =>
+            {
+                self.string(&Duration { seconds, nanos }.to_string());
+            }
+            Special::Timestamp | Special::Duration => {
+                return Err(fault(format!(
+                    "{seconds} seconds and {nanos} nanoseconds are out of range"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// A message that the schema does not define is printed in base64.
+    fn any(&mut self, url: &str, value: Item) -> Outcome {
+        if url.is_empty() && value.bytes.is_empty() {
+            self.put("{}");
+            return Ok(());
+        }
+        self.put("{\"@type\":");
+        self.string(url);
+        match wire::packed_type(self.types, url) {
+            Some(id) if wire::special(self.types, id).is_none() => {
+                let message = self.types.message(id);
+                let items = self.items(message, &[value])?;
+                self.members(message, &items)?;
+            }
+            id => {
+                self.put(",\"value\":");
+                self.single(
+                    &id.map_or(Kind::Scalar(Scalar::Bytes), Kind::Message),
+                    &[value],
+                )?;
+            }
+        }
+        self.put("}");
+        Ok(())
+    }
+}
+
+/// A field of a oneof replaces the other fields of that oneof before it.
+fn drop_replaced_choices(message: &MessageType, items: &mut Vec<Item>) {
+    let mut chosen = vec![None; message.oneofs.len()];
+    items.reverse();
+    items.retain(|item| {
+        let Some(oneof) = message.numbered(item.number).and_then(|it| it.oneof) else {
+            return true;
+        };
+        let kept = *chosen[oneof].get_or_insert(item.number) == item.number;
+        if !kept {
+            // No field has this number, so all earlier items are dropped.
+            chosen[oneof] = Some(0);
+        }
+        kept
+    });
+    items.reverse();
+}

@@ -1,0 +1,213 @@
+//! The messages, enums and extensions of a file and of its imports, with resolved names.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::tree::{Label, Scalar};
+
+/// The position of a [`Node`].
+pub type Id = usize;
+pub const ROOT: Id = 0;
+
+/// A tree of names. A clone shares its nodes, so each schema starts from the built-in types cheaply.
+#[derive(Clone)]
+pub struct Types {
+    pub nodes: Vec<Arc<Node>>,
+    /// The package of the file that was added last.
+    pub package: Id,
+    /// The number of that file.
+    pub file: usize,
+}
+
+#[derive(Clone, Default)]
+pub struct Node {
+    pub full_name: String,
+    pub parent: Id,
+    pub children: BTreeMap<String, Id>,
+    pub definition: Definition,
+    pub extension: Option<Slot>,
+    /// The file with the definition, and its package.
+    pub file: usize,
+    pub package: Id,
+}
+
+#[derive(Clone, Default)]
+pub enum Definition {
+    #[default]
+    None,
+    Message(MessageType),
+    Enum(EnumType),
+}
+
+#[derive(Clone, Default)]
+pub struct MessageType {
+    /// Sorted by number, without duplicates.
+    pub slots: Vec<Slot>,
+    /// Positions in `slots`, by name and by JSON name.
+    pub names: BTreeMap<String, usize>,
+    /// The positions of the required fields.
+    pub required: Vec<usize>,
+    pub oneofs: Vec<String>,
+    /// In the order in which the indexes of a record count them.
+    pub nested: Vec<Id>,
+    /// The types of key and value, if this is the entry of a map.
+    pub entry: Option<[Kind; 2]>,
+}
+
+#[derive(Clone, Default)]
+pub struct EnumType {
+    /// The number of the first constant.
+    pub default: i32,
+    pub names: BTreeMap<i32, String>,
+    pub numbers: BTreeMap<String, i32>,
+}
+
+/// A field.
+#[derive(Clone)]
+pub struct Slot {
+    pub name: String,
+    pub json_name: String,
+    pub number: u32,
+    pub label: Option<Label>,
+    pub kind: Kind,
+    pub oneof: Option<usize>,
+    pub packed: bool,
+    pub proto3: bool,
+    pub default: Option<String>,
+}
+
+#[derive(Clone)]
+pub enum Kind {
+    Scalar(Scalar),
+    Enum(Id),
+    Message(Id),
+    Group(Id),
+    /// Key and value. Neither is a map.
+    Map(Box<[Kind; 2]>),
+    /// No file defines this name.
+    Unknown(String),
+}
+
+impl Slot {
+    pub fn is_repeated(&self) -> bool {
+        self.label == Some(Label::Repeated) || matches!(self.kind, Kind::Map(_))
+    }
+}
+
+impl MessageType {
+    pub fn named(&self, name: &str) -> Option<&Slot> {
+        self.names.get(name).map(|&i| &self.slots[i])
+    }
+
+    pub fn numbered(&self, number: u32) -> Option<&Slot> {
+        let found = self.slots.binary_search_by_key(&number, |it| it.number);
+        found.ok().map(|i| &self.slots[i])
+    }
+}
+
+static NO_MESSAGE: MessageType = MessageType {
+    slots: Vec::new(),
+    names: BTreeMap::new(),
+    required: Vec::new(),
+    oneofs: Vec::new(),
+    nested: Vec::new(),
+    entry: None,
+};
+static NO_ENUM: EnumType = EnumType {
+    default: 0,
+    names: BTreeMap::new(),
+    numbers: BTreeMap::new(),
+};
+
+impl Types {
+    pub fn new() -> Self {
+        Self {
+            nodes: vec![Arc::default()],
+            package: ROOT,
+            file: 0,
+        }
+    }
+
+    pub fn name(&self, id: Id) -> &str {
+        &self.nodes[id].full_name
+    }
+
+    /// The name without the package.
+    pub fn local_name(&self, id: Id) -> &str {
+        let package = self.name(self.nodes[id].package);
+        self.name(id)[package.len()..].trim_start_matches('.')
+    }
+
+    /// Empty if a later file has defined the name as something else.
+    pub fn message(&self, id: Id) -> &MessageType {
+        match &self.nodes[id].definition {
+            Definition::Message(message) => message,
+            _ => &NO_MESSAGE,
+        }
+    }
+
+    /// Empty if a later file has defined the name as something else.
+    pub fn enumeration(&self, id: Id) -> &EnumType {
+        match &self.nodes[id].definition {
+            Definition::Enum(it) => it,
+            _ => &NO_ENUM,
+        }
+    }
+
+    pub fn entry(&self, id: Id) -> Option<&[Kind; 2]> {
+        self.message(id).entry.as_ref()
+    }
+
+    /// The node of a declaration in a file that was added.
+    pub fn child(&self, scope: Id, name: &str) -> Id {
+        self.nodes[scope].children[name]
+    }
+
+    /// Looks a name up from the innermost scope outwards.
+    fn find(&self, scope: Id, name: &str, wanted: fn(&Node) -> bool) -> Option<Id> {
+        let (mut scope, name) = name
+            .strip_prefix('.')
+            .map_or((scope, name), |it| (ROOT, it));
+        loop {
+            let step = |id: Id, part| self.nodes[id].children.get(part).copied();
+            let found = name.split('.').try_fold(scope, step);
+            let found = found.filter(|&id| wanted(&self.nodes[id]));
+            if found.is_some() || scope == ROOT {
+                return found;
+            }
+            scope = self.nodes[scope].parent;
+        }
+    }
+
+    /// Never a map or a group.
+    pub fn kind(&self, scope: Id, name: &str) -> Kind {
+        if let Some(scalar) = Scalar::from_name(name) {
+            return Kind::Scalar(scalar);
+        }
+        match self.find(scope, name, |it| !matches!(it.definition, Definition::None)) {
+            Some(id) if matches!(self.nodes[id].definition, Definition::Enum(_)) => Kind::Enum(id),
+            Some(id) => Kind::Message(id),
+            None => Kind::Unknown(name.into()),
+        }
+    }
+
+    /// The full name and the field of an extension.
+    pub fn extension(&self, scope: Id, name: &str) -> Option<(&str, &Slot)> {
+        let node = &self.nodes[self.find(scope, name, |it| it.extension.is_some())?];
+        Some((&node.full_name, node.extension.as_ref()?))
+    }
+
+    /// A type as a normalized text or a descriptor spells it.
+    pub fn qualified(&self, kind: &Kind) -> String {
+        match kind {
+            Kind::Scalar(scalar) => scalar.name().into(),
+            Kind::Enum(id) | Kind::Message(id) | Kind::Group(id) => format!(".{}", self.name(*id)),
+            Kind::Map(pair) => format!(
+                "map<{}, {}>",
+                self.qualified(&pair[0]),
+                self.qualified(&pair[1])
+            ),
+            Kind::Unknown(name) => name.clone(),
+        }
+    }
+}
