@@ -14,6 +14,7 @@ mod crash;
 mod disk_faults;
 mod documents;
 mod every_api;
+mod http;
 mod inside_nodes;
 mod librdkafka;
 mod metrics;

@@ -6,6 +6,7 @@ pub mod api;
 pub mod client_metrics;
 pub mod cluster_view;
 pub mod delivery;
+pub mod front;
 pub mod membership;
 pub mod replication;
 pub mod server;
@@ -78,6 +79,8 @@ pub struct Broker {
     pub groups: GroupCoordinator,
     pub shares: Shares,
     pub transactions: Transactions,
+
+    pub front: front::Front,
 }
 
 impl Broker {

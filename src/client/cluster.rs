@@ -25,8 +25,21 @@ use klamm_protocol::ApiRequest;
 pub struct Client {
     options: ClientOptions,
     bootstrap: Vec<Address>,
+    inside: Option<Inside>,
     state: Mutex<State>,
 }
+
+/// How a client that is part of a node reaches the nodes.
+#[derive(Clone)]
+pub struct Inside {
+    /// This node. It gets all requests that any broker can handle, so that they see each other's changes.
+    pub own: BrokerId,
+    pub connect: Arc<Connect>,
+}
+
+type Connect = dyn Fn(BrokerId, ClientOptions) -> BoxFuture<'static, Result<Connection, ClientError>>
+    + Send
+    + Sync;
 
 #[derive(Default)]
 struct State {
@@ -36,6 +49,8 @@ struct State {
     controller: Option<BrokerId>,
     /// Addresses to which a connection has succeeded.
     reached: HashSet<Address>,
+    /// The connections of a client inside a node.
+    to_nodes: HashMap<BrokerId, Arc<Connection>>,
 }
 
 /// The topics in a metadata request.
@@ -60,6 +75,28 @@ impl Client {
         Self {
             options,
             bootstrap,
+            inside: None,
+            state: Mutex::default(),
+        }
+    }
+
+    /// Creates a client that is part of a node.
+    pub fn inside(inside: Inside, options: ClientOptions) -> Self {
+        Self {
+            options,
+            bootstrap: Vec::new(),
+            inside: Some(inside),
+            state: Mutex::default(),
+        }
+    }
+
+    /// A client like this one, with connections of its own. Responses arrive in order, so requests that
+    /// wait would delay all others.
+    pub fn another(&self) -> Self {
+        Self {
+            options: self.options.clone(),
+            bootstrap: self.bootstrap.clone(),
+            inside: self.inside.clone(),
             state: Mutex::default(),
         }
     }
@@ -78,11 +115,10 @@ impl Client {
     }
 
     /// Repeats `attempt` until it succeeds, fails with an error that is not retriable, or the
-    /// operation times out. Not usable in spawned tasks, because the compiler cannot prove yet that
-    /// such an attempt is `Send`.
-    pub async fn retrying<T>(
+    /// operation times out. With `AsyncFn`, the compiler could not prove that this is `Send`.
+    pub async fn retrying<T, Attempt: Future<Output = Result<T, ClientError>>>(
         &self,
-        attempt: impl AsyncFn() -> Result<T, ClientError>,
+        attempt: impl Fn() -> Attempt,
     ) -> Result<T, ClientError> {
         let mut retry = self.retry();
         loop {
@@ -95,6 +131,9 @@ impl Client {
 
     /// Returns a connection to any broker: an existing one, or the first that can be opened.
     pub async fn any(&self) -> Result<Arc<Connection>, ClientError> {
+        if let Some(inside) = &self.inside {
+            return self.open_inside(inside, inside.own).await;
+        }
         let (open, known) = {
             let state = self.state.lock();
             let open = state
@@ -127,6 +166,9 @@ impl Client {
 
     /// Returns a connection to one broker of the cluster.
     pub async fn broker(&self, id: BrokerId) -> Result<Arc<Connection>, ClientError> {
+        if let Some(inside) = &self.inside {
+            return self.open_inside(inside, id).await;
+        }
         if self.address_of(id).is_none() {
             self.metadata(Topics::None, false).await?;
         }
@@ -149,6 +191,9 @@ impl Client {
     /// Returns a connection to the controller, or to a broker that forwards administrative requests
     /// to it.
     pub async fn controller(&self) -> Result<Arc<Connection>, ClientError> {
+        if self.inside.is_some() {
+            return self.any().await;
+        }
         let known = self.state.lock().controller;
         let id = match known {
             Some(id) => Some(id),
@@ -271,6 +316,32 @@ impl Client {
 
     fn address_of(&self, id: BrokerId) -> Option<Address> {
         self.state.lock().brokers.get(&id).cloned()
+    }
+
+    /// A new connection, which may lead to another cluster than this client's.
+    pub(super) async fn open_unshared(&self, address: &Address) -> Option<Connection> {
+        let Some(inside) = &self.inside else {
+            return connect(address, &self.options).await.ok();
+        };
+        let id = {
+            let state = self.state.lock();
+            *state.brokers.iter().find(|(_, at)| *at == address)?.0
+        };
+        (inside.connect)(id, self.options.clone()).await.ok()
+    }
+
+    async fn open_inside(
+        &self,
+        inside: &Inside,
+        id: BrokerId,
+    ) -> Result<Arc<Connection>, ClientError> {
+        let open = self.state.lock().to_nodes.get(&id).cloned();
+        if let Some(connection) = open.filter(|connection| !connection.is_broken()) {
+            return Ok(connection);
+        }
+        let connection = Arc::new((inside.connect)(id, self.options.clone()).await?);
+        self.state.lock().to_nodes.insert(id, connection.clone());
+        Ok(connection)
     }
 
     async fn open(&self, address: &Address) -> Result<Arc<Connection>, ClientError> {

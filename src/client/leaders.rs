@@ -64,13 +64,14 @@ impl Client {
 
     /// Sends a request to the leader of each partition. Retriable errors are retried until the
     /// operation times out. The result has an entry for each partition.
-    pub async fn ask_leaders<Q: Clone, A>(
+    pub async fn ask_leaders<
+        Q: Clone,
+        A,
+        Asking: Future<Output = Result<PerPartition<A>, ClientError>>,
+    >(
         &self,
         wanted: Vec<(TopicPartition, Q)>,
-        ask: impl AsyncFn(
-            Arc<Connection>,
-            Vec<(TopicPartition, Q)>,
-        ) -> Result<PerPartition<A>, ClientError>,
+        ask: impl Fn(Arc<Connection>, Vec<(TopicPartition, Q)>) -> Asking,
     ) -> Result<PerPartition<A>, ClientError> {
         let mut retry = self.retry();
         let mut answers = PerPartition::new();

@@ -6,7 +6,7 @@ use tokio::time::timeout;
 
 use super::cluster::Client;
 use klamm_base::metadata::features::KLAMM_VERSION;
-use klamm_network::connection::{Address, Connection};
+use klamm_network::connection::Address;
 use klamm_protocol::node_state::{DescribeNodeRequest, DescribeNodeResponse};
 use klamm_protocol::peer::VERSION;
 
@@ -35,7 +35,7 @@ impl Client {
     /// Uses a connection of its own, because another cluster may answer.
     pub async fn describe_node(&self, address: &Address) -> Answer {
         let asking = async {
-            let connection = Connection::open(address, self.options()).await.ok()?;
+            let connection = self.open_unshared(address).await?;
             let features = &connection.versions().supported_features;
             if !features.contains_key(KLAMM_VERSION) {
                 return Some(Answer::Broker);

@@ -1,15 +1,6 @@
-//! The HTTP listener: metrics for Prometheus, and health checks for supervisors and load balancers.
-//!
-//! All data comes through [`App`], closures over the broker that `node/` passes in. This layer
-//! knows nothing else about the broker.
+//! The HTTP servers of a node. [`front`] serves the schema registry, the REST proxy and the console to
+//! the clients of the Kafka listeners. [`monitoring`] serves metrics and health checks at an address of its
+//! own.
 
-mod health;
-mod routes;
-mod server;
-
-pub use health::{Check, Readiness};
-pub use routes::App;
-pub use server::HttpListener;
-
-#[cfg(test)]
-mod tests;
+pub mod front;
+pub mod monitoring;

@@ -71,6 +71,7 @@ pub(super) fn assemble(
         )),
         publishing: Mutex::default(),
         failovers: Default::default(),
+        front: Default::default(),
         clock,
     })
 }

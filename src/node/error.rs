@@ -122,10 +122,12 @@ impl From<ApiError> for StartError {
     }
 }
 
-fn hint(listener: &str, error: &io::Error) -> &'static str {
-    match error.kind() {
-        ErrorKind::AddrInUse if listener == HTTP => {
-            "; that port is in use: stop what uses it, or choose another with --set http.listener=HOST:PORT"
+fn hint(listener: &str, error: &io::Error) -> String {
+    let hint = match error.kind() {
+        ErrorKind::AddrInUse if listener.ends_with(".listener") => {
+            return format!(
+                "; that port is in use: stop what uses it, or choose another with --set {listener}=HOST:PORT"
+            );
         }
         ErrorKind::AddrInUse => {
             "; that port is in use: stop what uses it, or choose another with --listen HOST:PORT"
@@ -133,7 +135,8 @@ fn hint(listener: &str, error: &io::Error) -> &'static str {
         ErrorKind::PermissionDenied => "; ports below 1024 need privileges",
         ErrorKind::AddrNotAvailable => "; no interface of this machine has that address",
         _ => "",
-    }
+    };
+    hint.into()
 }
 
 fn may_not_write(reason: &FileError) -> bool {

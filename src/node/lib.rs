@@ -46,6 +46,7 @@ pub use self::machine::Machine;
 pub use self::standing::Standing;
 use self::unused::Existing;
 use klamm_base::config::Settings;
+use klamm_base::metrics::http::Part;
 use klamm_broker::Broker;
 use klamm_broker::membership::lifecycle;
 use klamm_controller::RunningController;
@@ -62,7 +63,7 @@ const SECOND_SIGNAL: &str = "received a second signal";
 pub struct Node {
     broker: Arc<Broker>,
     epoch: i64,
-    listening: Vec<(String, SocketAddr)>,
+    listening: listening::Listening,
     http: Option<SocketAddr>,
     data_dirs: Vec<PathBuf>,
     stop: CancellationToken,
@@ -96,7 +97,12 @@ impl Node {
 
     /// Listener names with their bound addresses, one entry per address.
     pub fn listening(&self) -> &[(String, SocketAddr)] {
-        &self.listening
+        &self.listening.listeners
+    }
+
+    /// The addresses that serve only the schema registry or the REST proxy.
+    pub fn parts(&self) -> &[(Part, SocketAddr)] {
+        &self.listening.parts
     }
 
     /// Addresses of the HTTP listener, if there is one.

@@ -12,23 +12,62 @@ use tokio_util::task::TaskTracker;
 
 use super::error::StartError;
 use klamm_base::config::BrokerConfig;
-use klamm_base::config::listeners::Listener as ListenerAddress;
+use klamm_base::config::listeners::{Listener as ListenerAddress, host_and_port};
+use klamm_base::metrics::http::Part;
 use klamm_broker::Broker;
 use klamm_broker::server::connections::Connections;
 use klamm_broker::server::limits::{Bounds, ConnectionLimits, RequestMemory, sockets_of_process};
-use klamm_broker::server::listener::{self, Bound, Listener, Shared};
+use klamm_broker::server::listener::{self, Bound, Listener};
 use klamm_broker::server::lobby::Lobby;
+use klamm_broker::server::shared::Shared;
 use klamm_network::security::tls::ServerTls;
 use klamm_storage::FileCache;
 
-pub(super) fn bind(config: &BrokerConfig) -> Result<Sockets, StartError> {
+/// Returns the listeners, and the addresses that serve only HTTP.
+pub(super) fn bind(config: &BrokerConfig) -> Result<(Sockets, Sockets), StartError> {
     let network = &config.network;
     let bind = |listener: &ListenerAddress| {
         let tls = tls(config, &listener.name)?;
         Bound::bind(listener, network, tls).map_err(|error| StartError::bind(&listener.name, error))
     };
-    let bound: Result<_, _> = network.listeners().iter().map(bind).collect();
-    bound.map(Sockets::Bound)
+    let bound: Result<Vec<_>, _> = network.listeners().iter().map(bind).collect();
+    let bound = bound?;
+    let for_http = bind_http(config, &bound[config.http_security_listener().unwrap_or(0)])?;
+    Ok((Sockets::Bound(bound), Sockets::Bound(for_http)))
+}
+
+/// The addresses get the name and the TLS of the listener `like`.
+fn bind_http(config: &BrokerConfig, like: &Bound) -> Result<Vec<Bound>, StartError> {
+    let http = &config.http;
+    let mut bound = Vec::new();
+    for (part, is_enabled, key, address) in [
+        (
+            Part::Registry,
+            http.has_registry,
+            "schema.registry.listener",
+            &http.registry_listener,
+        ),
+        (
+            Part::Rest,
+            http.has_rest_proxy,
+            "rest.proxy.listener",
+            &http.rest_listener,
+        ),
+    ] {
+        let address = address.as_deref().filter(|_| is_enabled);
+        let Some((host, port)) = address.and_then(host_and_port) else {
+            continue;
+        };
+        let name = like.name().to_owned();
+        let address = ListenerAddress { name, host, port };
+        let sockets = Bound::bind(&address, &config.network, like.tls().cloned());
+        bound.push(
+            sockets
+                .map_err(|error| StartError::bind(key, error))?
+                .only(part),
+        );
+    }
+    Ok(bound)
 }
 
 /// The certificates of a listener; `None` if its clients do not use TLS.
@@ -67,6 +106,15 @@ impl Sockets {
     }
 }
 
+/// The bound addresses.
+#[derive(Default)]
+pub(super) struct Listening {
+    /// With the names of their listeners.
+    pub listeners: Vec<(String, SocketAddr)>,
+    /// Those that serve only one part of HTTP.
+    pub parts: Vec<(Part, SocketAddr)>,
+}
+
 pub(super) fn serve(
     bound: Vec<Listener>,
     broker: &Arc<Broker>,
@@ -75,7 +123,7 @@ pub(super) fn serve(
     open: &Arc<Connections>,
     tasks: &TaskTracker,
     stop: &CancellationToken,
-) -> Vec<(String, SocketAddr)> {
+) -> Listening {
     let network = &config.network;
     let limits = ConnectionLimits::new(
         Bounds::of(network),
@@ -102,17 +150,16 @@ pub(super) fn serve(
         open: open.clone(),
         stop: stop.clone(),
     };
-    let listening = bound
-        .iter()
-        .flat_map(|listener| {
-            let addresses = listener.local_addrs().unwrap_or_default();
-            addresses
-                .into_iter()
-                .map(|address| (listener.name().to_owned(), address))
-        })
-        .collect();
+    let http = klamm_http::front::start(shared.clone());
+    let mut listening = Listening::default();
     for listener in bound {
-        tasks.spawn(listener.serve(shared.clone()));
+        for address in listener.local_addrs().unwrap_or_default() {
+            match listener.only() {
+                None => listening.listeners.push((listener.name().into(), address)),
+                Some(part) => listening.parts.push((part, address)),
+            }
+        }
+        tasks.spawn(listener.serve(shared.clone(), http.clone()));
     }
     listening
 }

@@ -22,7 +22,7 @@ use klamm_base::time::Clock;
 use klamm_broker::Broker;
 use klamm_broker::server::connections::Connections;
 use klamm_broker::server::limits::RequestMemory;
-use klamm_http::{App, Check, Readiness};
+use klamm_http::monitoring::{App, Check, Readiness};
 use klamm_network::quota::QuotaKind;
 use klamm_replica::manager::OfflinePartitions;
 use klamm_replica::partition::Partition;

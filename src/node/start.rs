@@ -33,7 +33,7 @@ use klamm_broker::server::limits::RequestMemory;
 use klamm_broker::server::listener::Listener;
 use klamm_controller::quorum::{MetadataChange, VoterNode};
 use klamm_controller::{ControllerOptions, RunningController};
-use klamm_http::HttpListener;
+use klamm_http::monitoring::HttpListener;
 use klamm_network::connection::Address;
 use klamm_network::peer::recall::Begun;
 use klamm_network::peer::{Directory, Peers};
@@ -99,8 +99,9 @@ pub(super) fn start(
         };
         let stop_on_error = start.stop.clone().drop_guard();
         let http = start.serve_http(&config)?;
-        let (identity, sockets) = start.identify(settings, bind(&config)?, caller).await?;
-        let assembled = start.assemble(identity, sockets).await?;
+        let (sockets, for_http) = bind(&config)?;
+        let (identity, sockets) = start.identify(settings, sockets, caller).await?;
+        let assembled = start.assemble(identity, sockets, for_http).await?;
         let mut node = start.join(assembled).await?;
         (node.http, node.first_start) = (http, first_start);
         stop_on_error.disarm();
@@ -155,6 +156,7 @@ impl Start {
         &self,
         identity: Identity,
         sockets: Sockets,
+        for_http: Sockets,
     ) -> Result<Assembled, StartError> {
         let (machine, settings) = (&self.launch.machine, identity.settings);
         let config = BrokerConfig::of(&settings);
@@ -187,8 +189,9 @@ impl Start {
         let log_dirs = logs.directories().map(|directory| directory.id()).collect();
         let replicas = ReplicaManager::new(id, logs, found, self.metrics.clone());
         let opened = async {
-            let bound = sockets.listen()?;
+            let mut bound = sockets.listen()?;
             let own = OwnListeners::of(&config, &bound)?;
+            bound.extend(for_http.listen()?);
             peers.own().set(own.for_nodes(None), own.adapts());
             if let Some(tls) = bound[config.node_listener()].tls() {
                 peers.use_tls(tls.clone());

@@ -3,6 +3,7 @@
 
 pub mod record;
 pub mod frame;
+pub mod front;
 pub mod header;
 pub mod replicas;
 pub mod shape;

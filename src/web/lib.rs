@@ -1,1 +1,25 @@
-//! x
+//! What the schema registry, the REST proxy and the console share: routes, requests, responses, errors,
+//! and the caller with its Kafka client.
+//!
+//! A handler is an `async fn(Arc<State>, Request) -> Result<Response, Error>`. It runs in the task of its
+//! connection, and is dropped at any await if the client disconnects.
+
+mod caller;
+mod error;
+pub mod forward;
+pub mod media;
+mod node;
+mod request;
+mod request_body;
+pub mod response;
+mod routes;
+
+pub use hyper::{Method, StatusCode, header};
+
+pub use caller::Caller;
+pub use error::Error;
+pub use node::Node;
+pub use request::Request;
+pub use request_body::RequestBody;
+pub use response::Response;
+pub use routes::{Found, Route, Routes, Section};

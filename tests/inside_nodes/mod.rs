@@ -1,5 +1,4 @@
 //! Tests that run nodes inside the test process and inspect their internals.
 
-mod calls;
 mod metadata_changes;
 mod replication;

@@ -8,6 +8,7 @@ use super::def::authorizer::AuthorizerConfig;
 use super::def::cleaner::CleanerConfig;
 use super::def::cluster::ClusterConfig;
 use super::def::group::GroupCoordinatorConfig;
+use super::def::http::HttpConfig;
 use super::def::log::{LogDefaults, LogUpkeepConfig};
 use super::def::network::NetworkConfig;
 use super::def::node::NodeConfig;
@@ -27,6 +28,7 @@ use super::settings::Settings;
 pub struct BrokerConfig {
     pub node: NodeConfig,
     pub network: NetworkConfig,
+    pub http: HttpConfig,
     pub sasl: SaslConfig,
     /// By name of the listener, in upper case.
     pub listener_security: BTreeMap<String, ListenerSecurity>,
@@ -69,6 +71,7 @@ impl BrokerConfig {
         let mut config = BrokerConfig {
             node: NodeConfig::read(text),
             network: NetworkConfig::read(text),
+            http: HttpConfig::read(text),
             sasl: SaslConfig::read(text),
             listener_security: BTreeMap::new(),
             authorizer: AuthorizerConfig::read(text),
@@ -102,6 +105,15 @@ impl BrokerConfig {
         config
     }
 
+    /// The index of the listener whose security applies to the addresses that serve only HTTP.
+    pub fn http_security_listener(&self) -> Option<usize> {
+        let Some(name) = &self.http.security_listener else {
+            return Some(0);
+        };
+        let mut listeners = self.network.listeners().into_iter();
+        listeners.position(|one| one.name.eq_ignore_ascii_case(name))
+    }
+
     /// Values that are valid by themselves but not together (`KafkaConfig.validateValues`,
     /// `GroupCoordinatorConfig`).
     pub fn conflicts(&self) -> Vec<Conflict> {
@@ -127,14 +139,19 @@ impl BrokerConfig {
             group,
             ..
         } = self;
-        let http_is_taken = node
-            .http_listener
-            .as_ref()
-            .is_some_and(|at| network.listeners().iter().any(|one| one.takes_http(at)));
+        for (key, address) in [
+            ("http.listener", &node.http_listener),
+            ("schema.registry.listener", &self.http.registry_listener),
+            ("rest.proxy.listener", &self.http.rest_listener),
+        ] {
+            let is_taken = |at: &String| network.listeners().iter().any(|one| one.takes_http(at));
+            let is_free = !address.as_ref().is_some_and(is_taken);
+            rule(is_free, key, "have a different port than", "listeners", "");
+        }
         rule(
-            !http_is_taken,
-            "http.listener",
-            "have a different port than",
+            self.http_security_listener().is_some(),
+            "http.security.listener.name",
+            "be the name of one of the",
             "listeners",
             "",
         );

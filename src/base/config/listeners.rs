@@ -115,7 +115,7 @@ impl Listener {
 }
 
 /// An address to listen on. No host means all interfaces.
-pub(super) fn host_and_port(address: &str) -> Option<(Option<String>, u16)> {
+pub fn host_and_port(address: &str) -> Option<(Option<String>, u16)> {
     let (host, port) = split_host_and_port(address)?;
     let host = match host.eq_ignore_ascii_case(LOCALHOST) {
         true => LOCALHOST,

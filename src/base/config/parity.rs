@@ -57,6 +57,22 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ("share.partition.max.record.locks", "Kafka counts all records after the oldest incomplete one. klamm counts only incomplete records, so that one slow record does not stop its partition."),
     ("http.listener", "Only in klamm."),
     ("http.metrics.per.partition", "Only in klamm."),
+    ("schema.registry.enable", "Only in klamm."),
+    ("schema.registry.listener", "Only in klamm."),
+    ("schema.registry.topic", "Only in klamm."),
+    ("rest.proxy.enable", "Only in klamm."),
+    ("rest.proxy.listener", "Only in klamm."),
+    ("rest.proxy.consumer.instances.max", "Only in klamm."),
+    ("rest.proxy.consumer.instance.timeout.ms", "Only in klamm."),
+    ("console.enable", "Only in klamm."),
+    ("http.security.listener.name", "Only in klamm."),
+    ("http.allowed.hosts", "Only in klamm."),
+    ("http.allowed.origins", "Only in klamm."),
+    ("http.request.max.bytes", "Only in klamm."),
+    ("confluent.key.schema.validation", "From Confluent Server."),
+    ("confluent.key.subject.name.strategy", "From Confluent Server."),
+    ("confluent.value.schema.validation", "From Confluent Server."),
+    ("confluent.value.subject.name.strategy", "From Confluent Server."),
     ("shutdown.timeout.ms", "Only in klamm."),
     ("retention.ms", "If `log.retention.hours` or `.minutes` sets the value, DescribeConfigs names that key as the source; Kafka calls it a default. The same applies to `segment.ms`, `segment.jitter.ms` and `flush.ms`."),
 ];
@@ -177,6 +193,7 @@ fn topics_have_every_key_that_kafka_has() {
         .keys()
         .map(|key| key.name)
         .filter(|name| !["flush", "errors.deadletterqueue.group.enable"].contains(name))
+        .filter(|name| !name.starts_with("confluent."))
         .collect();
     ours.sort_unstable();
     assert_eq!(ours, recorded("TOPIC").keys().collect::<Vec<_>>());

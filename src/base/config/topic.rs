@@ -2,7 +2,9 @@
 //! same keys as in Kafka.
 
 use super::def::TOPIC;
-pub use super::def::topic::{CompressionName, CompressionType, Flush, TimestampType, TopicConfig};
+pub use super::def::topic::{
+    CompressionName, CompressionType, Flush, SubjectStrategy, TimestampType, TopicConfig,
+};
 use super::settings::{Overrides, Settings};
 
 impl TopicConfig {

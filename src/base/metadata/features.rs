@@ -24,8 +24,8 @@ pub const SHARE_VERSION: &str = "share.version";
 pub const STREAMS_VERSION: &str = "streams.version";
 
 /// Feature for the metadata records and messages that only klamm has. Level 1 adds the reports of
-/// replicas, the defaults of topics, and the comparison of clocks. The controller raises it when all
-/// nodes support it.
+/// replicas, the defaults of topics, the comparison of clocks, and what the HTTP interfaces need. The
+/// controller raises it when all nodes support it.
 pub const KLAMM_VERSION: &str = "klamm.version";
 
 /// A feature with the range of its supported levels, both ends included.

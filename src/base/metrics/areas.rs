@@ -2,8 +2,8 @@
 
 use super::def::{Area, Metric};
 use super::{
-    authentication, authorization, cleaner, clients, connections, controller, groups, log, logging,
-    partitions, process, quota, replication, requests, share, topics,
+    authentication, authorization, cleaner, clients, connections, controller, groups, http, log,
+    logging, partitions, process, quota, replication, requests, share, topics,
 };
 
 /// The areas of metrics.
@@ -13,6 +13,7 @@ pub static AREAS: &[&Area] = &[
     &connections::AREA,
     &authentication::AREA,
     &authorization::AREA,
+    &http::AREA,
     &quota::AREA,
     &log::AREA,
     &cleaner::AREA,

@@ -15,13 +15,14 @@ metrics! {
 }
 
 /// The types of resources, in the order of Kafka's numbers.
-const RESOURCES: [&str; 6] = [
+const RESOURCES: [&str; 7] = [
     "topic",
     "group",
     "cluster",
     "transactional_id",
     "delegation_token",
     "user",
+    "subject",
 ];
 
 #[derive(Debug, Default)]

@@ -27,6 +27,7 @@ pub mod log;
 mod logging;
 pub mod partitions;
 mod process;
+pub mod http;
 pub mod quota;
 mod recent;
 pub mod replication;
@@ -63,6 +64,7 @@ pub struct Metrics {
     pub share: share::ShareMetrics,
     pub authentication: AuthenticationMetrics,
     pub authorization: AuthorizationMetrics,
+    pub http: http::HttpMetrics,
     listeners: Mutex<Vec<Arc<ListenerMetrics>>>,
 }
 
@@ -78,14 +80,19 @@ impl Metrics {
             share: share::ShareMetrics::default(),
             authentication: AuthenticationMetrics::default(),
             authorization: AuthorizationMetrics::default(),
+            http: http::HttpMetrics::default(),
             listeners: Mutex::default(),
         })
     }
 
-    /// Creates the counters of a listener. Call once per listener.
+    /// The counters of a listener. The first call creates them.
     pub fn listener(&self, name: &str) -> Arc<ListenerMetrics> {
+        let mut listeners = self.listeners.lock();
+        if let Some(known) = listeners.iter().find(|known| known.name() == name) {
+            return known.clone();
+        }
         let listener = Arc::new(ListenerMetrics::new(name));
-        self.listeners.lock().push(listener.clone());
+        listeners.push(listener.clone());
         listener
     }
 
@@ -99,6 +106,7 @@ impl Metrics {
             self.authentication.collect(listener.name(), out);
         }
         self.authorization.collect(out);
+        self.http.collect(out);
         self.isr.collect(out);
         self.replication.collect(out);
         self.groups.collect(out);

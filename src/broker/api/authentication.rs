@@ -29,6 +29,16 @@ pub fn mechanisms(session: &Session) -> Vec<String> {
     listener.map_or_else(Vec::new, |one| one.sasl.sasl_enabled_mechanisms.clone())
 }
 
+pub fn surroundings(session: &Session) -> Surroundings {
+    let broker = &session.broker;
+    Surroundings {
+        image: broker.metadata.image().clone(),
+        config: broker.config().clone(),
+        listener: session.listener.clone(),
+        clock: broker.clock.clone(),
+    }
+}
+
 /// Continues an authentication with the next message of the client. An error is the reason for the
 /// client; the connection is closed after it was sent.
 pub async fn advance(
@@ -37,12 +47,7 @@ pub async fn advance(
     message: &[u8],
 ) -> Result<Answer, String> {
     let broker = &session.broker;
-    let at = Surroundings {
-        image: broker.metadata.image().clone(),
-        config: broker.config().clone(),
-        listener: session.listener.clone(),
-        clock: broker.clock.clone(),
-    };
+    let at = surroundings(session);
     let mechanism = attempt.mechanism;
     let step = match attempt.conflict {
         Some(previous) => Err(Failure::Told(format!(
@@ -143,7 +148,7 @@ pub(super) fn count(session: &Session, outcome: Outcome) {
 
 impl Session {
     /// Stores who the client is. A later authentication must lead to the same principal.
-    pub(super) fn authenticate(&self, identity: Identity) -> Result<(), Failure> {
+    fn authenticate(&self, identity: Identity) -> Result<(), Failure> {
         if self.is_authenticated() && *self.principal() != identity.principal {
             return Err(Failure::Told(format!(
                 "Cannot change principals during re-authentication from User.{}: User.{}",

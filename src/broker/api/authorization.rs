@@ -185,7 +185,7 @@ fn denial(kind: AclResourceType) -> ErrorCode {
     match kind {
         Topic => ErrorCode::TopicAuthorizationFailed,
         Group => ErrorCode::GroupAuthorizationFailed,
-        Cluster | User => ErrorCode::ClusterAuthorizationFailed,
+        Cluster | User | Subject => ErrorCode::ClusterAuthorizationFailed,
         TransactionalId => ErrorCode::TransactionalIdAuthorizationFailed,
         DelegationToken => ErrorCode::DelegationTokenAuthorizationFailed,
     }
@@ -217,6 +217,7 @@ fn operations_of(kind: AclResourceType) -> &'static [AclOperation] {
         TransactionalId => &[Write, Describe, TwoPhaseCommit],
         DelegationToken => &[Describe],
         User => &[CreateTokens, DescribeTokens],
+        Subject => &[Read, Write, Delete, Describe, DescribeConfigs, AlterConfigs],
     }
 }
 

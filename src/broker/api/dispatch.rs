@@ -75,7 +75,11 @@ pub fn dispatch(
     };
     // A node that is joining has no id yet, and nothing to say to members.
     let is_member = session.node().is_some_and(|node| node.id >= 0);
-    let is_allowed = |row: &usize| table::APIS[*row].access != Access::Nodes || is_member;
+    let is_allowed = |row: &usize| match table::APIS[*row].access {
+        Access::Nodes => is_member,
+        Access::Vouched => session.is_vouched_for(),
+        Access::Clients | Access::Commands | Access::Strangers => true,
+    };
     let Some(row) = table::place(requested.key).filter(is_allowed) else {
         return Err(format!("unknown api key {}", requested.key));
     };

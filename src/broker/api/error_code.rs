@@ -4,6 +4,7 @@
 use kafka_protocol::messages::*;
 
 use klamm_protocol::agreement::{CompareNodesResponse, CompareTransactionsResponse};
+use klamm_protocol::front::{ActAsResponse, AppendAtResponse, ForwardHttpResponse};
 use klamm_protocol::node_state::DescribeNodeResponse;
 use klamm_protocol::peer::*;
 use klamm_protocol::repair::ReadReplicaResponse;
@@ -119,6 +120,9 @@ first_errors! {
     CompareNodesResponse: own;
     CompareTransactionsResponse: own;
     ReadReplicaResponse: own;
+    ActAsResponse:;
+    ForwardHttpResponse:;
+    AppendAtResponse: own;
 }
 
 impl FirstError for AddPartitionsToTxnResponse {

@@ -1,8 +1,6 @@
 //! The request APIs. [`table`] lists them, [`dispatch`] finds the API of a frame, and this file runs its
 //! handler and encodes the response. Each handler has a file in the folder of its subject.
 //!
-//! Frames come from connections, or from a [`call::Caller`] in this process.
-//!
 //! Invariants:
 //! - every frame leads to exactly one response, no response (acks=0), or a closed connection
 //! - all counts and lengths are checked against the received bytes before decoding
@@ -11,7 +9,6 @@
 pub mod access;
 mod authentication;
 mod authorization;
-pub mod call;
 pub mod cluster;
 pub mod config;
 pub mod data;
@@ -21,6 +18,7 @@ mod error_code;
 mod feature;
 pub mod group;
 mod forward;
+pub mod http_login;
 mod login;
 mod partition_view;
 pub mod peer;

@@ -56,6 +56,22 @@ pub struct Session {
     /// Set when a batch is rejected for the first time.
     pub(super) rejected_batches: OnceLock<Box<Mutex<RejectedBatches>>>,
     pub(super) sent_away: SentAway,
+    /// Set if a node has authenticated the client.
+    vouched: OnceLock<()>,
+    /// The session of the later requests on this connection.
+    successor: OnceLock<Arc<Session>>,
+}
+
+/// A client that a node has authenticated, and for which it makes requests.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Origin {
+    pub listener: Arc<str>,
+    /// The address of the client, for the hosts in ACLs.
+    pub peer: SocketAddr,
+    /// The address that the client connected to.
+    pub local: SocketAddr,
+    /// `None` if the client is anonymous.
+    pub principal: Option<Principal>,
 }
 
 /// Time for TLS and SASL after a connection was accepted.
@@ -156,7 +172,45 @@ impl Session {
             share_connection: OnceLock::new(),
             rejected_batches: OnceLock::new(),
             sent_away: SentAway::default(),
+            vouched: OnceLock::new(),
+            successor: OnceLock::new(),
         })
+    }
+
+    /// A session that needs no login.
+    pub fn of(broker: Arc<Broker>, origin: &Origin) -> Arc<Self> {
+        let session = Self::new(broker, origin.listener.clone(), origin.peer, origin.local);
+        if let Some(principal) = &origin.principal {
+            session.authenticated_as(principal.clone());
+        }
+        session.login.free();
+        let _ = session.vouched.set(());
+        session
+    }
+
+    /// This client as it is known now.
+    pub fn origin(&self) -> Origin {
+        Origin {
+            listener: self.listener.clone(),
+            peer: self.peer,
+            local: self.local,
+            principal: self.principal.get().cloned(),
+        }
+    }
+
+    /// Whether a node has opened this connection for a client.
+    pub(super) fn is_vouched_for(&self) -> bool {
+        self.vouched.get().is_some()
+    }
+
+    /// Later requests on this connection are those of a client.
+    pub(super) fn continue_as(&self, origin: &Origin) {
+        let _ = self.successor.set(Self::of(self.broker.clone(), origin));
+    }
+
+    #[inline]
+    pub fn successor(&self) -> Option<&Arc<Session>> {
+        self.successor.get()
     }
 
     /// The authenticated client.
@@ -189,7 +243,7 @@ impl Session {
     /// Whether the handshake had other settings than the broker has at the first request after its
     /// start. A starting broker does not know yet that clients now need certificates, for example.
     #[inline]
-    pub(super) fn has_outdated_tls(&self) -> bool {
+    pub fn has_outdated_tls(&self) -> bool {
         if !self.is_tls_unchecked.load(Relaxed) {
             return false;
         }

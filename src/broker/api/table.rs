@@ -15,6 +15,7 @@ pub(super) mod requests {
     pub use kafka_protocol::messages::*;
 
     pub use klamm_protocol::agreement::{CompareNodesRequest, CompareTransactionsRequest};
+    pub use klamm_protocol::front::{ActAsRequest, AppendAtRequest, ForwardHttpRequest};
     pub use klamm_protocol::node_state::DescribeNodeRequest;
     pub use klamm_protocol::peer::{
         ForwardRequest, JoinClusterRequest, JoinTokenRequest, PeerHelloRequest, PeerProofRequest,
@@ -45,6 +46,8 @@ pub enum Access {
     Strangers,
     /// Nodes of the cluster that have proven their identity.
     Nodes,
+    /// Clients whose connection a node has opened.
+    Vouched,
 }
 
 pub struct Api {
@@ -150,6 +153,9 @@ macro_rules! each_api {
         ReadReplica(ReadReplicaRequest) 0..=0 => peer::read_replica [access: Nodes];
         DescribeNode(DescribeNodeRequest) 0..=0 => cluster::describe_node [access: Commands] [needs Describe];
         CompareTransactions(CompareTransactionsRequest) 0..=0 => transaction::compare_transactions [access: Nodes];
+        ActAs(ActAsRequest) 0..=0 => peer::act_as [access: Nodes];
+        ForwardHttp(ForwardHttpRequest) 0..=0 => peer::forward_http [access: Vouched];
+        AppendAt(AppendAtRequest) 0..=0 => peer::append_at [access: Nodes];
     } };
 }
 pub(super) use each_api;

@@ -25,7 +25,6 @@ use klamm_coordinator::group::record::owned;
 use klamm_protocol::peer::Purpose;
 use klamm_protocol::record::compression::{Codec, Compression};
 use klamm_protocol::record::validate::validate;
-use klamm_replica::acknowledgement::{AcknowledgementWait, Unacknowledged};
 use klamm_replica::fetch::read_one;
 use klamm_replica::isolation::Isolation;
 use klamm_replica::partition::Acks;
@@ -224,20 +223,7 @@ async fn produce(
     let appended = validate(Some(&batch), config, PRODUCE_VERSION, now)
         .and_then(|batch| partition.append_records_to_leader(&batch, None, Acks::All, now))
         .map_err(|refusal| refusal.code)?;
-    let Some(offset) = appended.commits_at else {
-        return Ok(());
-    };
-    let wait = AcknowledgementWait::new(vec![(
-        (),
-        Unacknowledged {
-            partition,
-            acks: Acks::All,
-            led_since: appended.led_since,
-            offset,
-        },
-    )]);
-    let failures = wait
-        .acknowledged(millis(TIMEOUT_MS), || broker.is_cut_off())
-        .await;
-    failures.first().map_or(Ok(()), |(_, error)| Err(*error))
+    broker
+        .acknowledged(partition, appended, millis(TIMEOUT_MS))
+        .await
 }

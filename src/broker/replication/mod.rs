@@ -3,6 +3,7 @@
 pub mod directories;
 pub mod following;
 pub mod isr;
+mod own_writes;
 pub mod repair;
 pub mod reports;
 

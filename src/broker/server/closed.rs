@@ -23,6 +23,8 @@ pub enum Closed {
     Refused(String),
     /// The connection exceeds a limit, and does not come from another node.
     TooMany,
+    /// The client speaks HTTP. Nothing was answered.
+    Http,
     Io(io::Error),
 }
 

@@ -19,15 +19,17 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use smallvec::SmallVec;
 use tokio::time::Sleep;
-use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
+use tokio_util::sync::WaitForCancellationFutureOwned;
 
 use super::closed::{Closed, unreadable};
+use super::handover::{HttpConnection, begins_http};
 use super::input::{Input, KEEP_BUFFER};
-use super::limits::{RequestMemory, Reserved};
+use super::limits::Reserved;
 use super::measured::Measured;
+use super::shared::Shared;
 use super::stream::Stream;
 use super::turn::Turn;
 use crate::api::dispatch::{Dispatched, dispatch};
@@ -97,20 +99,13 @@ pub struct Connection {
 }
 
 impl Connection {
-    pub fn new(
-        stream: Stream,
-        session: Arc<Session>,
-        memory: Arc<RequestMemory>,
-        frame_limit: usize,
-        idle_after: Duration,
-        stop: CancellationToken,
-    ) -> Self {
-        let now = Instant::now();
+    pub fn new(stream: Stream, session: Arc<Session>, shared: &Shared) -> Self {
+        let (now, idle_after) = (Instant::now(), shared.idle_after);
         Self {
             stream,
             session,
-            frame_limit,
-            input: Input::new(memory, idle_after),
+            frame_limit: shared.frame_limit,
+            input: Input::new(shared.memory.clone(), idle_after),
             answers: VecDeque::new(),
             held_up: 0,
             outbox: Outbox::default(),
@@ -123,14 +118,15 @@ impl Connection {
             idle_after,
             last_active: now,
             last_read: now,
-            stop: Box::pin(stop.cancelled_owned()),
+            stop: Box::pin(shared.stop.clone().cancelled_owned()),
             stopping: false,
             turn: Turn::default(),
         }
     }
 
-    /// Serves the connection until it ends. `received` was read from the stream before.
-    pub async fn serve(mut self, received: BytesMut) -> Closed {
+    /// Serves the connection until it ends, or returns it if its client speaks HTTP. `received` was read
+    /// from the stream before.
+    pub async fn serve(mut self, received: BytesMut) -> Result<Closed, HttpConnection> {
         self.input.begin_with(received);
         let closed = poll_fn(|cx| {
             self.turn.begin();
@@ -139,8 +135,16 @@ impl Connection {
             polled
         });
         let closed = closed.await;
+        if let Closed::Http = closed {
+            return Err(HttpConnection {
+                received: Bytes::copy_from_slice(self.input.unread()),
+                io: self.stream.into_io(),
+                session: self.session,
+                only: None,
+            });
+        }
         self.stream.say_goodbye().await;
-        closed
+        Ok(closed)
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Closed> {
@@ -300,6 +304,9 @@ impl Connection {
 
     /// Handles the complete frames in the buffer. Returns whether there is anything to send.
     fn handle_frames(&mut self) -> Result<bool, Closed> {
+        if self.session.traffic().requests() == 0 && begins_http(self.input.unread()) {
+            return Err(Closed::Http);
+        }
         let mut handled = false;
         let mut started = None;
         while !self.is_full() && !self.is_ending() {
@@ -327,6 +334,9 @@ impl Connection {
                 handled: outcome,
             } = dispatch(&self.session, frame, outbox).map_err(Closed::Refused)?;
             let response_bytes = outbox.len() - before;
+            if let Some(successor) = self.session.successor().cloned() {
+                self.session = successor;
+            }
             let exchange = Exchange {
                 version,
                 request_bytes,

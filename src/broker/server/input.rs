@@ -93,6 +93,11 @@ impl Input {
         self.buffer = received;
     }
 
+    /// What was read and not taken.
+    pub fn unread(&self) -> &[u8] {
+        &self.buffer
+    }
+
     /// Takes the next complete frame from the buffer, with its reserved memory.
     pub fn take(
         &mut self,

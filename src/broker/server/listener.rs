@@ -13,16 +13,16 @@ use futures_util::future::join_all;
 use socket2::{SockRef, Socket};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 use tracing::{debug, info, warn};
 
 use super::closed::Closed;
 use super::connection::Connection;
-use super::connections::Connections;
-use super::limits::{Admission, Bounds, ConnectionLimits, RequestMemory};
-use super::lobby::{Entry, Lobby};
+use super::handover::{HttpConnection, ServeHttp};
+use super::limits::{Admission, Bounds, ConnectionLimits};
+use super::lobby::Entry;
 use super::passage::{Passage, pass};
 use super::screening::{Screened, screen};
+use super::shared::Shared;
 use super::stream::Stream;
 use super::tls;
 use crate::Broker;
@@ -30,31 +30,13 @@ use crate::api::session::{ProvenNode, Session};
 use klamm_base::bind::{BindError, bind, listen};
 use klamm_base::config::def::network::NetworkConfig;
 use klamm_base::config::listeners::Listener as ListenerAddress;
+use klamm_base::metrics::http::Part;
 use klamm_base::metrics::{Ended, ListenerMetrics};
 use klamm_network::security::tls::{ServerTls, binding};
 use klamm_protocol::peer::Purpose;
 
 /// Pause before accepting again when the system has no free file descriptor or memory.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-
-/// State that all connections of all listeners share.
-#[derive(Clone)]
-pub struct Shared {
-    pub broker: Arc<Broker>,
-    pub limits: Arc<ConnectionLimits>,
-    /// The name of the listener that other nodes use.
-    pub node_listener: Arc<str>,
-    pub lobby: Arc<Lobby>,
-    pub memory: Arc<RequestMemory>,
-    /// `socket.request.max.bytes`.
-    pub frame_limit: usize,
-    /// `connections.max.idle.ms`.
-    pub idle_after: Duration,
-    pub connections: TaskTracker,
-    /// The same connections, for `klamm cluster connections`.
-    pub open: Arc<Connections>,
-    pub stop: CancellationToken,
-}
 
 /// Applies changes of the connection limits until the broker stops.
 pub async fn follow(limits: Arc<ConnectionLimits>, broker: Arc<Broker>, stop: CancellationToken) {
@@ -79,6 +61,7 @@ pub struct Bound {
     sockets: Vec<Socket>,
     backlog: i32,
     tls: Option<Arc<ServerTls>>,
+    only: Option<Part>,
 }
 
 impl Bound {
@@ -106,7 +89,18 @@ impl Bound {
             sockets,
             backlog: config.socket_listen_backlog_size,
             tls,
+            only: None,
         })
+    }
+
+    /// Makes this a further address of its listener, which serves one part of HTTP and nothing else.
+    pub fn only(self, part: Part) -> Self {
+        let only = Some(part);
+        Self { only, ..self }
+    }
+
+    pub fn tls(&self) -> Option<&Arc<ServerTls>> {
+        self.tls.as_ref()
     }
 
     pub fn name(&self) -> &str {
@@ -121,6 +115,8 @@ impl Bound {
             name: self.name,
             sockets: sockets.collect::<Result<_, _>>()?,
             tls: self.tls,
+            only: self.only,
+            http: None,
         })
     }
 }
@@ -129,11 +125,18 @@ pub struct Listener {
     name: Arc<str>,
     sockets: Vec<TcpListener>,
     tls: Option<Arc<ServerTls>>,
+    only: Option<Part>,
+    http: Option<ServeHttp>,
 }
 
 impl Listener {
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// See [`Bound::only`].
+    pub fn only(&self) -> Option<Part> {
+        self.only
     }
 
     /// The TLS of its connections, if they use it.
@@ -152,8 +155,9 @@ impl Listener {
         self.sockets.iter().map(TcpListener::local_addr).collect()
     }
 
-    /// Accepts until the broker stops.
-    pub async fn serve(self, shared: Shared) {
+    /// Accepts until the broker stops. Without `http`, only Kafka's protocol is served.
+    pub async fn serve(mut self, shared: Shared, http: Option<ServeHttp>) {
+        self.http = http;
         let metrics = shared.broker.metrics.listener(&self.name);
         if let Some(tls) = &self.tls {
             // The listener was opened before the dynamic values were known.
@@ -162,7 +166,7 @@ impl Listener {
         let sockets = self.sockets.iter();
         let accepting = join_all(sockets.map(|socket| self.accept(socket, &shared, &metrics)));
         let following = async {
-            if let Some(tls) = &self.tls {
+            if let (Some(tls), None) = (&self.tls, self.only) {
                 tls::keep_current(tls, &self.name, &shared.broker, &metrics).await;
             }
             std::future::pending().await
@@ -208,7 +212,7 @@ impl Listener {
         let has_peers = !shared.broker.peers.is_alone();
         shared.limits.set_has_peers(has_peers);
         let passing = pass(shared.limits.clone(), shared.broker.clone(), peer);
-        let entry = match has_peers && self.name == shared.node_listener {
+        let entry = match has_peers && self.name == shared.node_listener && self.only.is_none() {
             true => shared.lobby.enter(passing).await,
             false => match passing.await {
                 Passage::Admitted(admission) => Entry::Admitted(admission),
@@ -246,6 +250,7 @@ impl Listener {
         let broker = shared.broker.clone();
         let ended = session.clone();
         let (tls, shared) = (self.tls.clone(), shared.clone());
+        let (http, only) = (self.http.clone(), self.only);
         let connections = shared.connections.clone();
         let connecting = async move {
             let arriving = Box::pin(arrive(stream, entry, tls.as_deref(), &session));
@@ -254,20 +259,35 @@ impl Listener {
                 Ok(arrived) => arrived,
                 Err(closed) => return closed,
             };
-            let connection = Connection::new(
-                stream,
-                session,
-                shared.memory,
-                shared.frame_limit,
-                shared.idle_after,
-                shared.stop,
-            );
-            connection.serve(received).await
+            let served = match only {
+                None => {
+                    Connection::new(stream, session, &shared)
+                        .serve(received)
+                        .await
+                }
+                Some(_) => Err(HttpConnection {
+                    io: stream.into_io(),
+                    received: received.freeze(),
+                    session,
+                    only,
+                }),
+            };
+            let serving = match (served, http) {
+                (Ok(closed), _) => return closed,
+                (Err(_), None) => return Closed::Http,
+                (Err(connection), Some(http)) => http(connection),
+            };
+            serving.await;
+            Closed::ByPeer
         };
         connections.spawn(async move {
             let why = match connecting.await {
                 Closed::Refused(reason) => {
                     info!(%peer, reason, "connection closed");
+                    Ended::Invalid
+                }
+                Closed::Http => {
+                    info!(%peer, "connection closed: the client speaks HTTP, but schema.registry.enable, rest.proxy.enable and console.enable are false");
                     Ended::Invalid
                 }
                 Closed::NotAuthenticated => Ended::Invalid,

@@ -4,13 +4,16 @@
 mod closed;
 pub mod connection;
 pub mod connections;
+pub mod handover;
 mod input;
+mod inside;
 pub mod limits;
 pub mod listener;
 pub mod lobby;
 mod measured;
 mod passage;
 mod screening;
+pub mod shared;
 mod stream;
 pub mod tls;
 mod turn;

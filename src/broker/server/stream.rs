@@ -1,4 +1,4 @@
-//! The socket of a connection, with or without TLS.
+//! The socket of a connection, with or without TLS, or its pipe.
 //!
 //! Without TLS, the kernel copies records from the memory map of their segment. TLS encrypts them
 //! from there into its buffer, which is the only copy.
@@ -10,12 +10,13 @@ use std::time::Duration;
 
 use bytes::BufMut;
 use smallvec::SmallVec;
-use tokio::io::{AsyncBufRead, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncBufRead, AsyncWrite, AsyncWriteExt, BufReader, DuplexStream};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
 use tokio_util::io::poll_read_buf;
 
+use super::handover::Io;
 use klamm_base::disk;
 
 /// Maximum bytes that are encrypted before they are written to the socket.
@@ -26,13 +27,24 @@ const GOODBYE: Duration = Duration::from_secs(1);
 pub enum Stream {
     Plain(TcpStream),
     Tls(Box<TlsStream<TcpStream>>),
+    /// To a client in this process.
+    Pipe(Box<BufReader<DuplexStream>>),
 }
 
 impl Stream {
+    pub fn into_io(self) -> Box<dyn Io> {
+        match self {
+            Self::Plain(socket) => Box::new(socket),
+            Self::Tls(tls) => tls,
+            Self::Pipe(pipe) => pipe,
+        }
+    }
+
     /// Waits until there is something to read, or the end.
     pub fn poll_read_ready(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self {
             Self::Plain(socket) => socket.poll_read_ready(cx),
+            Self::Pipe(pipe) => Pin::new(pipe).poll_fill_buf(cx).map_ok(|_| ()),
             Self::Tls(tls) => match Pin::new(tls).poll_fill_buf(cx) {
                 Poll::Ready(Err(error)) if !is_end(&error) => Poll::Ready(Err(error)),
                 filled => filled.map(|_| Ok(())),
@@ -51,6 +63,14 @@ impl Stream {
     ) -> Poll<io::Result<usize>> {
         let tls = match self {
             Self::Plain(socket) => return poll_read_buf(Pin::new(socket), cx, buffer),
+            Self::Pipe(pipe) => {
+                let peeked = ready!(poll_read_buf(Pin::new(&mut *pipe), cx, buffer))?;
+                let more = match poll_read_buf(Pin::new(pipe), cx, buffer) {
+                    Poll::Ready(more) => more?,
+                    Poll::Pending => 0,
+                };
+                return Poll::Ready(Ok(peeked + more));
+            }
             Self::Tls(tls) => tls,
         };
         let decrypted = match ready!(Pin::new(&mut *tls).poll_fill_buf(cx)) {
@@ -76,20 +96,19 @@ impl Stream {
                 Pin::new(socket).poll_write_vectored(cx, &beginning(parts, limit))
             }
             Self::Tls(tls) => {
-                let parts = beginning(parts, limit.min(ENCRYPTED_AT_ONCE));
-                // An unreadable page must fail here, and not be encrypted as zeros.
-                parts.iter().for_each(|part| disk::touch(part));
-                if parts.iter().any(|part| disk::is_lost(part)) {
-                    return Poll::Ready(Err(io::Error::from_raw_os_error(libc::EFAULT)));
-                }
+                let parts = readable(parts, limit.min(ENCRYPTED_AT_ONCE))?;
                 Pin::new(tls).poll_write_vectored(cx, &parts)
+            }
+            Self::Pipe(pipe) => {
+                let parts = readable(parts, limit.min(ENCRYPTED_AT_ONCE))?;
+                Pin::new(pipe).poll_write_vectored(cx, &parts)
             }
         }
     }
 
     pub fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self {
-            Self::Plain(_) => Poll::Ready(Ok(())),
+            Self::Plain(_) | Self::Pipe(_) => Poll::Ready(Ok(())),
             Self::Tls(tls) => Pin::new(tls).poll_flush(cx),
         }
     }
@@ -106,6 +125,17 @@ impl Stream {
 /// be cut off unnoticed.
 fn is_end(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::UnexpectedEof
+}
+
+/// Like [`beginning`], for bytes that this process copies itself. An unreadable page must fail here, and
+/// not be sent as zeros.
+fn readable<'a>(parts: &'a [IoSlice<'_>], limit: usize) -> io::Result<SmallVec<[IoSlice<'a>; 64]>> {
+    let parts = beginning(parts, limit);
+    parts.iter().for_each(|part| disk::touch(part));
+    match parts.iter().any(|part| disk::is_lost(part)) {
+        true => Err(io::Error::from_raw_os_error(libc::EFAULT)),
+        false => Ok(parts),
+    }
 }
 
 /// At most `limit` bytes of these slices.

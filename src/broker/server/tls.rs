@@ -4,12 +4,14 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::server::TlsStream;
 use tracing::{info, warn};
 
 use super::closed::Closed;
+use super::handover::begins_http;
 use super::stream::ENCRYPTED_AT_ONCE;
 use crate::Broker;
 use klamm_base::metrics::ListenerMetrics;
@@ -19,6 +21,9 @@ use klamm_network::security::tls::{Refreshed, ServerTls, reason};
 const TLS_HANDSHAKE: u8 = 0x16;
 const NO_TLS: &str =
     "the client does not use TLS, but this listener does (security.protocol=SSL or SASL_SSL)";
+const USE_HTTPS: &[u8] =
+    b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nconnection: close\r\n\r\n\
+This listener uses TLS. Use https:// instead of http://.\n";
 /// Longest time for a handshake.
 const HANDSHAKE: Duration = Duration::from_secs(10);
 /// How often changed files are looked for.
@@ -28,13 +33,22 @@ const EXPIRES_SOON_S: i64 = 30 * DAY_S;
 const DAY_S: i64 = 24 * 3600;
 
 /// Makes the handshake of a new connection. rustls limits the messages of a handshake to 64 KiB.
-pub async fn accept(tls: &ServerTls, socket: TcpStream) -> Result<TlsStream<TcpStream>, Closed> {
+pub async fn accept(
+    tls: &ServerTls,
+    mut socket: TcpStream,
+) -> Result<TlsStream<TcpStream>, Closed> {
     let accepting = async {
-        let mut first = [0];
+        let mut first = [0; 4];
         let received = socket.peek(&mut first).await.map_err(Closed::Io)?;
         if received == 0 {
             // Health checks do this.
             return Err(Closed::ByPeer);
+        }
+        if begins_http(&first) {
+            // Closing a socket with unread bytes would discard the response.
+            let _ = socket.read(&mut vec![0; 16 << 10]).await;
+            let _ = socket.write_all(USE_HTTPS).await;
+            return Err(Closed::Refused(NO_TLS.into()));
         }
         let accepting = tls.acceptor().accept_with(socket, |session| {
             session.set_buffer_limit(Some(ENCRYPTED_AT_ONCE));

@@ -166,6 +166,7 @@ fn operations_of(kind: AclResourceType) -> &'static [AclOperation] {
         AclResourceType::TransactionalId => &[Describe, Write, TwoPhaseCommit],
         AclResourceType::DelegationToken => &[Describe],
         AclResourceType::User => &[CreateTokens, DescribeTokens],
+        AclResourceType::Subject => &[Read, Write, Delete, Describe, DescribeConfigs, AlterConfigs],
     }
 }
 

@@ -7,6 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use super::secure::Access;
 use crate::connect;
 use klamm_base::config::listeners::Protocol;
+use klamm_base::metrics::http::Part;
 use klamm_node::{Node, Standing};
 
 /// The listeners by name, each with all its addresses.
@@ -51,6 +52,7 @@ fn greeting(node: &Node, standing: Option<Standing>, access: Option<Access>) -> 
     let Some(address) = own_address(node) else {
         return text;
     };
+    text += &http_addresses(node, address);
     let program = std::env::args().next().unwrap_or_else(|| "klamm".into());
     let (options, access) = match access {
         Some(access) => (format!(" {}", access.options), access.text),
@@ -63,6 +65,38 @@ fn greeting(node: &Node, standing: Option<Standing>, access: Option<Access>) -> 
          {program} consume greetings --from-beginning --exit-at-end{options}\n\
          Ctrl-C stops it.\n"
     )
+}
+
+/// Where the console, the schema registry and the REST proxy are.
+fn http_addresses(node: &Node, address: SocketAddr) -> String {
+    let config = node.broker().config();
+    let scheme = |listener: usize| {
+        let security = config.listener(&config.network.listeners()[listener].name);
+        match security.is_some_and(|one| one.protocol.has_tls()) {
+            true => "https",
+            false => "http",
+        }
+    };
+    let parts = [
+        (config.http.has_console, "console"),
+        (config.http.has_registry, "schema registry"),
+        (config.http.has_rest_proxy, "REST proxy"),
+    ];
+    let parts: Vec<_> = parts.iter().filter(|it| it.0).map(|it| it.1).collect();
+    let mut text = match parts.is_empty() {
+        true => String::new(),
+        false => format!("Also at {}://{address}/: {}\n", scheme(0), parts.join(", ")),
+    };
+    let scheme = scheme(config.http_security_listener().unwrap_or(0));
+    for (part, address) in node.parts() {
+        let name = match part {
+            Part::Registry => "Schema registry",
+            Part::Rest => "REST proxy",
+            Part::Console => "Console",
+        };
+        text += &format!("{name}: {scheme}://{address}/\n");
+    }
+    text
 }
 
 /// The options of commands for a node that the user has configured, and what clients need.

@@ -52,7 +52,7 @@ pub struct ShareConsumer {
 impl ShareConsumer {
     pub fn new(client: Arc<Client>, group: &str, topics: Vec<NameOrPattern>) -> Self {
         Self {
-            fetcher: Client::new(client.bootstrap().to_vec(), client.options().clone()),
+            fetcher: client.another(),
             client,
             member: Member::new(group, topics),
             names: BTreeMap::new(),

@@ -11,6 +11,7 @@ use super::address::Address;
 use super::error_explanation::explain;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId, TopicPartition};
+use klamm_protocol::frame;
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ClientError {
@@ -148,6 +149,36 @@ impl ClientError {
             Self::Refused { code, .. } => Some(*code),
             _ => None,
         }
+    }
+}
+
+/// Describes the peer's protocol if its first bytes reveal it.
+pub(super) fn not_kafka(
+    address: &Address,
+    bytes: &[u8],
+    invalid: &frame::InvalidFrame,
+) -> ClientError {
+    let reason = if bytes.starts_with(b"HTTP") {
+        "it answers in HTTP".to_owned()
+    } else if bytes.starts_with(&[0x15, 3]) {
+        "it answers with a TLS alert, so this listener expects TLS".to_owned()
+    } else if let Some(word) = bytes
+        .get(..4)
+        .filter(|word| word.iter().all(|b| (b' '..=b'~').contains(b)))
+    {
+        format!(
+            "its response starts with {:?}",
+            String::from_utf8_lossy(word)
+        )
+    } else {
+        format!(
+            "it announces a response of {} bytes, but only 0 to {} are allowed",
+            invalid.length, invalid.limit
+        )
+    };
+    ClientError::NotKafka {
+        address: address.clone(),
+        reason,
     }
 }
 

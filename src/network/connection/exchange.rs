@@ -24,7 +24,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, StrBytes};
 use parking_lot::Mutex;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, split};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, split};
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
@@ -32,7 +32,7 @@ use tokio::time::timeout;
 
 use super::ClientOptions;
 use super::address::Address;
-use super::error::ClientError;
+use super::error::{ClientError, not_kafka};
 use super::versions::{ServerVersions, ours};
 use crate::security::tls;
 use klamm_base::ErrorCode;
@@ -175,6 +175,31 @@ impl Connection {
         };
         connection.versions = connection.negotiate().await?;
         Ok(connection)
+    }
+
+    /// A connection to a broker in this process. `address` names it in errors.
+    pub async fn over_pipe(
+        pipe: DuplexStream,
+        address: &Address,
+        options: &ClientOptions,
+    ) -> Result<Self, ClientError> {
+        let parts = Parts {
+            address,
+            options,
+            local: None,
+            tls_binding: None,
+        };
+        let (read, write) = split(pipe);
+        let mut connection = parts.start(read, write);
+        connection.versions = connection.negotiate().await?;
+        Ok(connection)
+    }
+
+    /// Later requests have the client id and the timeout of these options.
+    pub fn with_options(mut self, options: &ClientOptions) -> Self {
+        self.client_id = StrBytes::from_string(options.client_id.clone());
+        self.request_timeout = options.request_timeout;
+        self
     }
 
     pub fn address(&self) -> &Address {
@@ -583,32 +608,6 @@ async fn next_frame(
         {
             return Ok(None);
         }
-    }
-}
-
-/// Describes the peer's protocol if its first bytes reveal it.
-fn not_kafka(address: &Address, bytes: &[u8], invalid: &frame::InvalidFrame) -> ClientError {
-    let reason = if bytes.starts_with(b"HTTP") {
-        "it answers in HTTP".to_owned()
-    } else if bytes.starts_with(&[0x15, 3]) {
-        "it answers with a TLS alert, so this listener expects TLS".to_owned()
-    } else if let Some(word) = bytes
-        .get(..4)
-        .filter(|word| word.iter().all(|b| (b' '..=b'~').contains(b)))
-    {
-        format!(
-            "its response starts with {:?}",
-            String::from_utf8_lossy(word)
-        )
-    } else {
-        format!(
-            "it announces a response of {} bytes, but only 0 to {} are allowed",
-            invalid.length, invalid.limit
-        )
-    };
-    ClientError::NotKafka {
-        address: address.clone(),
-        reason,
     }
 }
 

@@ -265,6 +265,12 @@ impl Peers {
         Ok(connection)
     }
 
+    /// A proven connection that nobody else uses.
+    pub async fn own_connection(&self, to: BrokerId) -> Result<Connection, ClientError> {
+        let address = self.address_of(to).ok_or(ClientError::UnknownBroker(to))?;
+        self.connect(to, &address, Purpose::Requests).await
+    }
+
     /// Gives up a connection that does not answer. The next request opens a new one.
     pub fn give_up(&self, to: BrokerId, purpose: Purpose, connection: &Arc<Connection>) {
         let mut state = self.state.lock();

@@ -48,6 +48,28 @@ impl Partition {
         acks: Acks,
         now: TimestampMs,
     ) -> Result<PartitionAppend, Refusal> {
+        self.append_records(batch, guard, acks, None, now)
+    }
+
+    /// Appends a batch with `acks=all` if the log ends at `offset`. Otherwise the error is
+    /// OFFSET_OUT_OF_RANGE.
+    pub fn append_records_at(
+        &self,
+        batch: &Validated,
+        offset: Offset,
+        now: TimestampMs,
+    ) -> Result<PartitionAppend, Refusal> {
+        self.append_records(batch, None, Acks::All, Some(offset), now)
+    }
+
+    fn append_records(
+        &self,
+        batch: &Validated,
+        guard: Option<VerificationGuard>,
+        acks: Acks,
+        only_at: Option<Offset>,
+        now: TimestampMs,
+    ) -> Result<PartitionAppend, Refusal> {
         let mut state = self.state.lock();
         let leadership = state.role.leadership().map_err(Refusal::of)?;
         if acks == Acks::All && leadership.is_under_min_isr(state.min_insync_replicas()) {
@@ -56,6 +78,9 @@ impl Partition {
         let (leader_epoch, led_since) = (leadership.leader_epoch, leadership.led_since);
         let log = state.log.as_mut();
         let log = log.ok_or_else(|| Refusal::of(ErrorCode::NotLeaderOrFollower))?;
+        if only_at.is_some_and(|offset| offset != log.log_end_offset()) {
+            return Err(Refusal::of(ErrorCode::OffsetOutOfRange));
+        }
         let appended = log.append_as_leader(batch, leader_epoch, AppendOrigin::Client, guard, now);
         let appended = appended.map_err(|error| {
             let message = error.for_clients();

@@ -20,6 +20,7 @@ pub mod cleaner;
 pub mod client_metrics;
 pub mod cluster;
 pub mod group;
+pub mod http;
 pub mod log;
 pub mod network;
 pub mod node;
@@ -58,6 +59,7 @@ pub static BROKER: Scope = Scope {
     areas: &[
         &node::NodeConfig::AREA,
         &network::NetworkConfig::AREA,
+        &http::HttpConfig::AREA,
         &tls::TlsConfig::AREA,
         &sasl::SaslConfig::AREA,
         &authorizer::AuthorizerConfig::AREA,

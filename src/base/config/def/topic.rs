@@ -13,6 +13,18 @@ words! {
 }
 
 words! {
+    /// How the subject of a record is named, with the class names of Confluent's serializers.
+    pub enum SubjectStrategy {
+        /// `TOPIC-key` or `TOPIC-value`.
+        Topic = "io.confluent.kafka.serializers.subject.TopicNameStrategy",
+        /// The full name of the record.
+        Record = "io.confluent.kafka.serializers.subject.RecordNameStrategy",
+        /// The topic, a hyphen, and the full name of the record.
+        TopicRecord = "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy",
+    }
+}
+
+words! {
     /// When records of a topic become durable: klamm's key `flush`.
     pub enum Flush {
         /// The default: `on-ack` with one replica, `background` with more.
@@ -215,6 +227,20 @@ keys! {
 
         /// Whether share groups may use this topic for their dead letters.
         "errors.deadletterqueue.group.enable" = "false" => takes_dead_letters: bool
+
+        /// Reject records whose key does not name a schema of its subject in the schema registry.
+        "confluent.key.schema.validation" = "false" => validates_keys: bool
+
+        /// How the subject of a key is named, for `confluent.key.schema.validation`.
+        "confluent.key.subject.name.strategy" = "io.confluent.kafka.serializers.subject.TopicNameStrategy" => key_subjects: SubjectStrategy
+            { one_of(SubjectStrategy::WORDS) }
+
+        /// Reject records whose value does not name a schema of its subject in the schema registry.
+        "confluent.value.schema.validation" = "false" => validates_values: bool
+
+        /// How the subject of a value is named, for `confluent.value.schema.validation`.
+        "confluent.value.subject.name.strategy" = "io.confluent.kafka.serializers.subject.TopicNameStrategy" => value_subjects: SubjectStrategy
+            { one_of(SubjectStrategy::WORDS) }
     }
     combined |values| {
         /// Whether old segments are deleted: `cleanup.policy` contains `delete`.

@@ -40,13 +40,16 @@ codes! {
         TransactionalId = 5 "TRANSACTIONAL_ID",
         DelegationToken = 6 "DELEGATION_TOKEN",
         User = 7 "USER",
+        /// Of the schema registry. Kafka does not have it, so its number is far from Kafka's. Needs level 1
+        /// of `klamm.version`.
+        Subject = 100 "SUBJECT",
     }
 }
 
 impl AclResourceType {
     /// The index in [`ALL`](Self::ALL).
     pub fn place(self) -> usize {
-        self as usize - Self::ALL[0] as usize
+        Self::ALL.partition_point(|kind| *kind < self)
     }
 }
 
@@ -137,12 +140,17 @@ impl AclFilter<'_> {
     pub fn matches(&self, acl: &Acl) -> bool {
         let is_same = |wanted: i8, code: i8| wanted == Self::ANY || wanted == code;
         let is_equal = |wanted: Option<&str>, text: &str| wanted.is_none_or(|one| one == text);
-        is_same(self.kind, acl.resource.kind as i8)
+        self.matches_kind(acl.resource.kind)
             && self.matches_name(&acl.resource)
             && is_equal(self.principal, &acl.principal)
             && is_equal(self.host, &acl.host)
             && is_same(self.operation, acl.operation as i8)
             && is_same(self.permission, acl.permission as i8)
+    }
+
+    /// Kafka's clients cannot read ACLs of subjects, so only a filter that names this type matches them.
+    fn matches_kind(&self, kind: AclResourceType) -> bool {
+        self.kind == kind as i8 || (self.kind == Self::ANY && kind != AclResourceType::Subject)
     }
 
     /// `ResourcePatternFilter.matches`.
@@ -188,6 +196,7 @@ impl fmt::Display for AclResource {
             AclResourceType::TransactionalId => "transactional id",
             AclResourceType::DelegationToken => "delegation token",
             AclResourceType::User => "user",
+            AclResourceType::Subject => "subject",
         };
         match (self.pattern, &*self.name) {
             (PatternType::Literal, "*") => write!(f, "all {kind}s"),

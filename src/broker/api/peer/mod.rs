@@ -1,7 +1,10 @@
 //! APIs between the nodes of a cluster ([`klamm_protocol::peer`]). Clients do not see them.
 
+pub mod act_as;
+pub mod append_at;
 mod call;
 pub mod forward;
+pub mod forward_http;
 pub mod hello;
 pub mod join;
 pub mod join_token;

@@ -3,6 +3,7 @@
 use kafka_protocol::messages::*;
 
 use klamm_protocol::agreement::{CompareNodesResponse, CompareTransactionsResponse};
+use klamm_protocol::front::{ActAsResponse, AppendAtResponse, ForwardHttpResponse};
 use klamm_protocol::node_state::DescribeNodeResponse;
 use klamm_protocol::peer::*;
 use klamm_protocol::repair::ReadReplicaResponse;
@@ -114,6 +115,9 @@ throttle_times! {
         CompareNodesResponse
         CompareTransactionsResponse
         ReadReplicaResponse
+        ActAsResponse
+        ForwardHttpResponse
+        AppendAtResponse
         ForwardResponse;
 }
 

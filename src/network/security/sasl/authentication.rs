@@ -97,17 +97,49 @@ impl Authentication {
         self.failures.lock().add(address, delay, now)
     }
 
-    async fn plain(&self, message: &[u8], at: &Surroundings) -> Result<Step, Failure> {
-        let PlainMessage { user, password } = PlainMessage::parse(message)?;
-        let entries = &at.rules(Mechanism::Plain).sasl_jaas_config;
+    /// Checks a password that arrives readable. Only accounts of the `enabled` mechanisms count.
+    pub async fn password(
+        &self,
+        user: &str,
+        password: &str,
+        enabled: &[Mechanism],
+        at: &Surroundings,
+    ) -> Result<Identity, Failure> {
+        let access = at.image.access();
+        let has_account = |mechanism: &Mechanism| match mechanism {
+            Mechanism::Plain => true,
+            Mechanism::Scram(hash) => access.credential(user, *hash).is_some(),
+            Mechanism::OauthBearer => false,
+        };
+        let entries = at.rules(Mechanism::Plain).sasl_jaas_config.as_ref();
         let configured = entries
-            .as_ref()
+            .filter(|_| enabled.contains(&Mechanism::Plain))
             .and_then(|entries| jaas::password_of(entries.reveal(), user));
-        let check = PasswordCheck::new(at.image.access(), user, password, configured);
-        match self.salt(move || check.run()).await? {
-            true => Ok(Step::Done(identity(user), Vec::new())),
+        let check = PasswordCheck::new(access, user, password, configured);
+        match self.salt(move || check.run()).await? && enabled.iter().any(has_account) {
+            true => Ok(identity(user)),
             false => Err(Failure::Credentials),
         }
+    }
+
+    /// Checks a token of OAuth. The log says why it is rejected.
+    pub async fn token(&self, token: &str, at: &Surroundings) -> Result<Identity, Failure> {
+        match self.check_token(token, at).await {
+            Ok(Claims { user, expires_ms }) => Ok(Identity {
+                expires_ms: Some(expires_ms),
+                ..identity(&user)
+            }),
+            Err(reason) => {
+                info!(reason, "rejected a token of OAUTHBEARER");
+                Err(Failure::told("the token is invalid or has expired"))
+            }
+        }
+    }
+
+    async fn plain(&self, message: &[u8], at: &Surroundings) -> Result<Step, Failure> {
+        let PlainMessage { user, password } = PlainMessage::parse(message)?;
+        let identity = self.password(user, password, &[Mechanism::Plain], at);
+        Ok(Step::Done(identity.await?, Vec::new()))
     }
 
     async fn scram(
@@ -135,23 +167,15 @@ impl Authentication {
 
     async fn bearer(&self, message: &[u8], at: &Surroundings) -> Result<Step, Failure> {
         let BearerMessage { token, wanted } = BearerMessage::parse(message)?;
-        let Claims { user, expires_ms } = match self.check_token(token, at).await {
-            Ok(claims) => claims,
-            Err(reason) => {
-                info!(reason, "rejected a token of OAUTHBEARER");
-                let answer = INVALID_TOKEN.as_bytes().to_vec();
-                return Ok(Step::Continue(Exchange::TokenRejected, answer));
-            }
+        let Ok(identity) = self.token(token, at).await else {
+            let answer = INVALID_TOKEN.as_bytes().to_vec();
+            return Ok(Step::Continue(Exchange::TokenRejected, answer));
         };
-        if wanted.is_some_and(|wanted| wanted != user) {
+        if wanted.is_some_and(|wanted| wanted != identity.principal.name()) {
             return Err(Failure::told(
                 "Client requested an authorization id that is different from the token's principal name",
             ));
         }
-        let identity = Identity {
-            expires_ms: Some(expires_ms),
-            ..identity(&user)
-        };
         Ok(Step::Done(identity, Vec::new()))
     }
 

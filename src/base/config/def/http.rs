@@ -1,0 +1,76 @@
+//! The schema registry, the REST proxy and the console.
+
+use super::keys;
+use crate::config::listeners;
+
+keys! {
+    /// The schema registry, the REST proxy and the console. Every listener serves them beside Kafka's
+    /// protocol, with its own security.
+    pub struct HttpConfig "HTTP" {
+        /// Serve the schema registry.
+        "schema.registry.enable" = "true" => has_registry: bool
+
+        /// A further address that serves only the schema registry, as `host:port`.
+        "schema.registry.listener" = null => registry_listener: Option<String> { form("host:port", listeners::check_host_and_port), example("0.0.0.0:8081") }
+
+        /// The topic in which the schema registry stores its state. Must be the same on all nodes.
+        "schema.registry.topic" = "_schemas" => registry_topic: String { form("a topic name", topic_name) }
+
+        /// Serve the REST proxy.
+        "rest.proxy.enable" = "true" => has_rest_proxy: bool
+
+        /// A further address that serves only the REST proxy, as `host:port`.
+        "rest.proxy.listener" = null => rest_listener: Option<String> { form("host:port", listeners::check_host_and_port), example("0.0.0.0:8082") }
+
+        /// Largest number of consumer instances of the REST proxy on one node.
+        "rest.proxy.consumer.instances.max" = "1000" => consumer_instances_max: i32 { at_least(0) }
+
+        /// Time without a call after which a consumer instance of the REST proxy is deleted.
+        "rest.proxy.consumer.instance.timeout.ms" = "300000" => consumer_instance_timeout_ms: i64 { millis, at_least(1) }
+
+        /// Serve the console.
+        "console.enable" = "true" => has_console: bool
+
+        /// The listener whose TLS and logins apply to `schema.registry.listener` and
+        /// `rest.proxy.listener`. The default is the first one in `listeners`.
+        "http.security.listener.name" = null => security_listener: Option<String> { example("SASL_SSL") }
+
+        /// Further host names under which a listener without TLS and logins answers HTTP. Other
+        /// names are refused, so that a web page cannot reach the node through a name of its own.
+        /// `*.example.com` allows all names of a domain, and `*` every name.
+        "http.allowed.hosts" = "" => allowed_hosts: Vec<String> { form("host names without a port", hosts) }
+
+        /// Origins of web pages that may call the HTTP API (CORS), such as
+        /// `https://tools.example.com`. `*` allows every page, without the browser's saved logins.
+        "http.allowed.origins" = "" => allowed_origins: Vec<String> { form("origins like https://example.com", origins) }
+
+        /// Largest body of an HTTP request. In a stream of records, this applies to each record.
+        "http.request.max.bytes" = "16777216" => request_max_bytes: i32 { bytes, at_least(1024) }
+    }
+}
+
+fn topic_name(plain: &str) -> Result<(), String> {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+    match (1..=249).contains(&plain.len()) && plain.chars().all(is_allowed) {
+        true => Ok(()),
+        false => Err("a topic name has 1 to 249 letters, digits, `.`, `_` or `-`".into()),
+    }
+}
+
+fn hosts(plain: &str) -> Result<(), String> {
+    match plain.split(',').find(|host| host.contains([':', '/'])) {
+        Some(host) => Err(format!("`{host}` has more than a host name")),
+        None => Ok(()),
+    }
+}
+
+fn origins(plain: &str) -> Result<(), String> {
+    let is_origin = |origin: &str| {
+        let host = origin.split_once("://").map(|(_, host)| host);
+        ["", "*"].contains(&origin) || host.is_some_and(|it| !it.is_empty() && !it.contains('/'))
+    };
+    match plain.split(',').find(|origin| !is_origin(origin)) {
+        Some(other) => Err(format!("`{other}` needs a scheme and a host, and no path")),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,48 @@
+//! Logins of HTTP clients, with the accounts, delays and metrics of SASL.
+
+use super::authentication::{count, mechanisms, refuse, surroundings};
+use super::session::Session;
+use klamm_base::metrics::authentication::Outcome;
+use klamm_network::security::sasl::{Failure, Identity, Mechanism};
+
+/// The content of the header `Authorization`.
+pub enum Proof<'a> {
+    Password { user: &'a str, password: &'a str },
+    Token(&'a str),
+}
+
+impl Session {
+    /// The mechanisms of this connection's listener.
+    pub fn mechanisms(&self) -> Vec<Mechanism> {
+        let names = mechanisms(self);
+        let names = names.iter();
+        names.filter_map(|it| Mechanism::from_name(it)).collect()
+    }
+
+    /// Checks a proof. The session stays as it is, because each request has a proof of its own. An error
+    /// is the reason for the client, and is delayed.
+    pub async fn verify(&self, proof: Proof<'_>) -> Result<Identity, String> {
+        let (at, enabled) = (surroundings(self), self.mechanisms());
+        let authentication = &self.broker.authentication;
+        let verified = match proof {
+            Proof::Password { user, password } => {
+                authentication.password(user, password, &enabled, &at).await
+            }
+            Proof::Token(token) if enabled.contains(&Mechanism::OauthBearer) => {
+                authentication.token(token, &at).await
+            }
+            Proof::Token(_) => Err(Failure::told("this listener accepts no tokens")),
+        };
+        match verified {
+            Ok(identity) => {
+                count(self, Outcome::Successful);
+                Ok(identity)
+            }
+            Err(failure) => {
+                let reason = failure.message(Mechanism::Plain, false);
+                refuse(self, &reason).await;
+                Err(reason)
+            }
+        }
+    }
+}

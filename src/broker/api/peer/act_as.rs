@@ -1,0 +1,19 @@
+//! ActAs: another node turns its connection into that of a client which it has authenticated.
+
+use crate::api::reply::Reply;
+use crate::api::session::{Context, Origin};
+use klamm_network::security::Principal;
+use klamm_protocol::front::{ActAsRequest, ActAsResponse};
+
+pub fn handle(cx: &Context, request: ActAsRequest) -> Reply<ActAsResponse> {
+    let Ok(peer) = request.peer.parse() else {
+        return Reply::Close("ActAs without the address of a client");
+    };
+    cx.session.continue_as(&Origin {
+        listener: request.listener.as_str().into(),
+        peer,
+        local: cx.session.local,
+        principal: request.user.map(|user| Principal::user(&user)),
+    });
+    Reply::Now(ActAsResponse {})
+}

@@ -1,0 +1,30 @@
+//! What all connections of all listeners share.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::connections::Connections;
+use super::limits::{ConnectionLimits, RequestMemory};
+use super::lobby::Lobby;
+use crate::Broker;
+
+#[derive(Clone)]
+pub struct Shared {
+    pub broker: Arc<Broker>,
+    pub limits: Arc<ConnectionLimits>,
+    /// The name of the listener that other nodes use.
+    pub node_listener: Arc<str>,
+    pub lobby: Arc<Lobby>,
+    pub memory: Arc<RequestMemory>,
+    /// `socket.request.max.bytes`.
+    pub frame_limit: usize,
+    /// `connections.max.idle.ms`.
+    pub idle_after: Duration,
+    pub connections: TaskTracker,
+    /// The same connections, for `klamm cluster connections`.
+    pub open: Arc<Connections>,
+    pub stop: CancellationToken,
+}

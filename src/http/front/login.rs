@@ -1,0 +1,157 @@
+//! Finds out who has sent a request: by its certificate, or by `Authorization` on a listener with SASL.
+//!
+//! Invariant: a request is refused as soon as a Kafka client could no longer log in with the same secret.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT as BASE64;
+use parking_lot::Mutex;
+use sha2::{Digest, Sha256};
+
+use klamm_base::config::BrokerConfig;
+use klamm_base::metadata::access::{ScramCredential, ScramMechanism};
+use klamm_base::metrics::http::Part;
+use klamm_broker::Broker;
+use klamm_broker::api::http_login::Proof;
+use klamm_broker::api::session::{Origin, Session};
+use klamm_network::security::Principal;
+use klamm_network::security::sasl::Mechanism;
+use klamm_web::{Caller, Error, Node};
+
+/// Most passwords that are remembered as correct.
+const REMEMBERED: usize = 10_000;
+
+/// The client of one connection.
+pub(super) struct Visitor {
+    pub session: Arc<Session>,
+    /// Set if its address serves only this part.
+    pub only: Option<Part>,
+    /// The caller of the previous request. A proxy may send those of several users.
+    last: Mutex<Option<Arc<Caller>>>,
+}
+
+/// Checking a password takes milliseconds, and every request has one.
+#[derive(Default)]
+pub(super) struct Passwords(Mutex<HashMap<[u8; 32], Accounts>>);
+
+/// All that the check of a user's password depends on.
+struct Accounts {
+    config: Arc<BrokerConfig>,
+    credentials: [Option<Arc<ScramCredential>>; 2],
+}
+
+impl Visitor {
+    pub(super) fn new(session: Arc<Session>, only: Option<Part>) -> Self {
+        let last = Mutex::default();
+        Self {
+            session,
+            only,
+            last,
+        }
+    }
+
+    /// The client as the connection knows it, without a look at `Authorization`.
+    pub(super) fn as_connected(&self, node: &Arc<Node>) -> Arc<Caller> {
+        self.caller(node, self.session.origin().principal)
+    }
+
+    pub(super) async fn log_in(
+        &self,
+        node: &Arc<Node>,
+        passwords: &Passwords,
+        authorization: &str,
+    ) -> Result<Arc<Caller>, Error> {
+        if !self.session.must_log_in() && !self.session.is_refused() {
+            return Ok(self.as_connected(node));
+        }
+        let (scheme, secret) = authorization.split_once(' ').unwrap_or_default();
+        if scheme.eq_ignore_ascii_case("basic") {
+            let principal = passwords.check(&self.session, secret.trim()).await?;
+            return Ok(self.caller(node, Some(principal)));
+        }
+        if !scheme.eq_ignore_ascii_case("bearer") {
+            let how = "this listener needs a login: send a user and a password (curl -u), or a bearer token";
+            return Err(Error::unauthorized(how));
+        }
+        let verified = self.session.verify(Proof::Token(secret.trim())).await;
+        let identity = verified.map_err(Error::unauthorized)?;
+        let origin = self.origin(Some(identity.principal));
+        Ok(Caller::new(node.clone(), &origin, identity.expires_ms))
+    }
+
+    /// The values of `WWW-Authenticate`.
+    pub(super) fn challenges(&self) -> Vec<&'static str> {
+        let challenge = |mechanism| match mechanism {
+            Mechanism::OauthBearer => "Bearer realm=\"klamm\"",
+            _ => "Basic realm=\"klamm\", charset=\"UTF-8\"",
+        };
+        let mut all: Vec<_> = self
+            .session
+            .mechanisms()
+            .into_iter()
+            .map(challenge)
+            .collect();
+        all.sort_unstable();
+        all.dedup();
+        all
+    }
+
+    fn caller(&self, node: &Arc<Node>, principal: Option<Principal>) -> Arc<Caller> {
+        let origin = self.origin(principal);
+        let mut last = self.last.lock();
+        last.take_if(|last| last.session.origin() != origin);
+        let caller = last.get_or_insert_with(|| Caller::new(node.clone(), &origin, None));
+        caller.clone()
+    }
+
+    fn origin(&self, principal: Option<Principal>) -> Origin {
+        Origin {
+            principal,
+            ..self.session.origin()
+        }
+    }
+}
+
+impl Passwords {
+    async fn check(&self, session: &Session, encoded: &str) -> Result<Principal, Error> {
+        let decoded = BASE64.decode(encoded).ok();
+        let decoded = decoded.and_then(|bytes| String::from_utf8(bytes).ok());
+        let malformed = || Error::unauthorized("Basic needs USER:PASSWORD in UTF-8, as base64");
+        let pair = decoded.as_deref().and_then(|it| it.split_once(':'));
+        let (user, password) = pair.filter(|it| !it.1.is_empty()).ok_or_else(malformed)?;
+        let key = Sha256::new()
+            .chain_update(&*session.listener)
+            .chain_update(" ");
+        let key: [u8; 32] = key.chain_update(encoded).finalize().into();
+        // Taken before the check, so that a change during the check is noticed next time.
+        let accounts = Accounts::of(&session.broker, user);
+        if self.0.lock().get(&key).is_some_and(|it| it.is(&accounts)) {
+            return Ok(Principal::user(user));
+        }
+        let verified = session.verify(Proof::Password { user, password }).await;
+        let identity = verified.map_err(Error::unauthorized)?;
+        let mut correct = self.0.lock();
+        if correct.len() >= REMEMBERED {
+            correct.clear();
+        }
+        correct.insert(key, accounts);
+        Ok(identity.principal)
+    }
+}
+
+impl Accounts {
+    fn of(broker: &Broker, user: &str) -> Self {
+        let image = broker.metadata.image();
+        let credential = |hash| image.access().credential(user, hash).cloned();
+        Self {
+            config: broker.config().clone(),
+            credentials: [ScramMechanism::Sha256, ScramMechanism::Sha512].map(credential),
+        }
+    }
+
+    fn is(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.config, &other.config) && self.credentials == other.credentials
+    }
+}

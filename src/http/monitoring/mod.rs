@@ -1,0 +1,15 @@
+//! `http.listener`: metrics for Prometheus, and health checks for supervisors and load balancers.
+//!
+//! All data comes through [`App`], closures over the broker that `node/` passes in. This layer
+//! knows nothing else about the broker.
+
+mod health;
+mod routes;
+mod server;
+
+pub use health::{Check, Readiness};
+pub use routes::App;
+pub use server::HttpListener;
+
+#[cfg(test)]
+mod tests;

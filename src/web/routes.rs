@@ -1,0 +1,124 @@
+//! The table of routes: which handler answers a method and a path.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use hyper::Method;
+use percent_encoding::percent_decode_str;
+
+use crate::error::Error;
+use crate::request::Request;
+use crate::response::Response;
+use klamm_base::metrics::http::Part;
+
+type Handler = Box<dyn Fn(Request) -> BoxFuture<'static, Result<Response, Error>> + Send + Sync>;
+
+pub struct Route {
+    pub method: Method,
+    /// With `{name}` for a variable part, without the prefix.
+    pub path: &'static str,
+    /// The first of the prefixes of its section is the documented one.
+    pub prefixes: &'static [&'static str],
+    pub part: Part,
+    /// Of responses that name none, and of errors.
+    pub media_type: &'static str,
+    /// Served without a login. It must reveal nothing about the cluster.
+    pub is_public: bool,
+    /// A GET that changes something.
+    pub has_effect: bool,
+    pub handler: Handler,
+}
+
+#[derive(Default)]
+pub struct Routes {
+    all: Vec<Route>,
+    /// The routes of each path, as indexes into `all`.
+    paths: Vec<Vec<usize>>,
+    /// Both have indexes into `paths`.
+    by_pattern: HashMap<String, usize>,
+    router: matchit::Router<usize>,
+}
+
+/// Adds routes that share a state, a media type and prefixes.
+pub struct Section<'a, S> {
+    pub routes: &'a mut Routes,
+    pub part: Part,
+    pub media_type: &'static str,
+    /// Every path exists after each of these. `&[""]` is no prefix.
+    pub prefixes: &'static [&'static str],
+    pub state: Arc<S>,
+}
+
+pub struct Found<'a> {
+    pub route: &'a Route,
+    pub params: Vec<(&'static str, String)>,
+}
+
+impl<S: Send + Sync + 'static> Section<'_, S> {
+    /// # Panics
+    /// If the route conflicts with another one.
+    pub fn add<F: Future<Output = Result<Response, Error>> + Send + 'static>(
+        &mut self,
+        method: Method,
+        path: &'static str,
+        handler: fn(Arc<S>, Request) -> F,
+    ) -> &mut Route {
+        let state = self.state.clone();
+        self.routes.add(Route {
+            method,
+            path,
+            prefixes: self.prefixes,
+            part: self.part,
+            media_type: self.media_type,
+            is_public: false,
+            has_effect: false,
+            handler: Box::new(move |request| Box::pin(handler(state.clone(), request))),
+        })
+    }
+}
+
+impl Routes {
+    fn add(&mut self, route: Route) -> &mut Route {
+        for prefix in route.prefixes {
+            let pattern = format!("{prefix}{}", route.path);
+            let place = *self.by_pattern.entry(pattern.clone()).or_insert_with(|| {
+                let inserted = self.router.insert(&pattern, self.paths.len());
+                inserted.unwrap_or_else(|error| panic!("{pattern}: {error}"));
+                self.paths.push(Vec::new());
+                self.paths.len() - 1
+            });
+            let is_same = |other: &usize| self.all[*other].method == route.method;
+            assert!(!self.paths[place].iter().any(is_same), "{pattern} twice");
+            self.paths[place].push(self.all.len());
+        }
+        self.all.push_mut(route)
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &Route> {
+        self.all.iter()
+    }
+
+    /// The error has the methods that the path allows; none if it is unknown. HEAD finds the route of
+    /// GET.
+    pub fn find(&self, method: &Method, path: &str) -> Result<Found<'_>, Vec<&Route>> {
+        let plain = path.strip_suffix('/').filter(|it| !it.is_empty());
+        let matched = self.router.at(plain.unwrap_or(path));
+        let matched = matched.map_err(|_| Vec::new())?;
+        let routes = || self.paths[*matched.value].iter().map(|at| &self.all[*at]);
+        let is_head = |route: &Route| {
+            method == Method::HEAD && route.method == Method::GET && !route.has_effect
+        };
+        let route = routes().find(|route| route.method == method || is_head(route));
+        let route = route.ok_or_else(|| routes().collect::<Vec<_>>())?;
+        let patterns = route.prefixes.iter().chain([&route.path]);
+        let names = patterns.flat_map(|pattern| pattern.split('/'));
+        let names = names.filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
+        let params = names.filter_map(|name| {
+            let value = percent_decode_str(matched.params.get(name)?);
+            Some((name, value.decode_utf8_lossy().into_owned()))
+        });
+        let params = params.collect();
+        Ok(Found { route, params })
+    }
+}
