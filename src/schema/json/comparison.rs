@@ -67,11 +67,17 @@ pub enum Cause<'a> {
 
 /// Why a pair is incompatible.
 #[derive(Default)]
-pub struct Findings<'a>(Vec<(Step<'a>, Cause<'a>)>);
+pub struct Findings<'a> {
+    causes: Vec<(Step<'a>, Cause<'a>)>,
+    own: usize,
+}
 
 impl<'a> Findings<'a> {
     pub fn add(&mut self, step: Step<'a>, kind: &'static str, wording: &'static Wording) {
-        self.0.push((step, Cause::Own(kind, wording)));
+        if self.own < CONFLICTS {
+            self.own += 1;
+            self.causes.push((step, Cause::Own(kind, wording)));
+        }
     }
 }
 
@@ -113,7 +119,7 @@ impl<'a> Comparison<'a> {
     ) -> Result<bool, Exhausted> {
         let is_compatible = self.is_compatible(pair)?;
         if !is_compatible {
-            found.0.push((step, Cause::Inner(pair)));
+            found.causes.push((step, Cause::Inner(pair)));
         }
         Ok(is_compatible)
     }
@@ -168,7 +174,7 @@ impl<'a> Comparison<'a> {
         self.stack.push(index);
         self.examine(self.verdicts[index].pair, &mut found)?;
         self.stack.pop();
-        if !found.0.is_empty() {
+        if !found.causes.is_empty() {
             self.verdicts[index].is_compatible = false;
             for dependent in std::mem::take(&mut self.verdicts[index].dependents) {
                 self.enqueue(dependent);
@@ -191,7 +197,7 @@ impl<'a> Comparison<'a> {
                 Cause::Inner(pair) if reported.insert(self.index(pair)?) => {
                     let mut found = Findings::default();
                     self.examine(pair, &mut found)?;
-                    for (step, cause) in found.0.into_iter().rev() {
+                    for (step, cause) in found.causes.into_iter().rev() {
                         let path = step.appended_to(&path);
                         self.work.spend(path.len() / 4)?;
                         pending.push((path, cause));

@@ -166,28 +166,25 @@ impl<'a> Loader<'a> {
             return Ok(Some(Rule::Unresolved(uri.into())));
         };
         if keyword != "$ref" {
-            // The outermost anchor of the same name wins. Only the root and the target are considered.
-            let anchor = keyword.replace("Ref", "Anchor");
+            // The outermost dynamic anchor wins. Only the root and the target are considered.
             let fragment = &uri[uri.find('#').unwrap_or(uri.len())..];
-            let outermost =
-                self.index
-                    .resolve(fragment, &self.places[0].resource, &mut self.work)?;
-            let mut is_dynamic = |it: &Place<'_>| {
-                self.work
-                    .spend(it.value.as_object().map_or(0, <[_]>::len))?;
-                Ok(!matches!(
-                    it.value.get(&anchor),
-                    None | Some(Value::Bool(false))
-                ))
-            };
-            if let Some(outermost) = outermost
-                && is_dynamic(&place)?
-                && is_dynamic(&outermost)?
+            let root = &self.places[0].resource;
+            if let Some(outermost) = self.index.resolve(fragment, root, &mut self.work)?
+                && self.is_dynamic_anchor(place.value, fragment)?
+                && self.is_dynamic_anchor(outermost.value, fragment)?
             {
                 place = outermost;
             }
         }
         Ok(Some(Rule::Reference(self.target(place))))
+    }
+
+    fn is_dynamic_anchor(&mut self, value: &Value, fragment: &str) -> Result<bool, Exhausted> {
+        self.work.spend(value.as_object().map_or(0, <[_]>::len))?;
+        Ok(match fragment.trim_start_matches('#') {
+            "" => value.get("$recursiveAnchor") == Some(&Value::Bool(true)),
+            name => value.get("$dynamicAnchor").and_then(Value::as_str) == Some(name),
+        })
     }
 
     fn types(&mut self) -> Option<Rule> {

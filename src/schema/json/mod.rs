@@ -6,9 +6,11 @@
 mod comparison;
 mod containers;
 mod decimal;
+mod dialect;
 mod differences;
 mod example;
 mod load;
+mod misfit;
 mod model;
 mod pairing;
 mod patterns;
@@ -18,6 +20,9 @@ mod shape;
 mod text;
 mod wording;
 mod work;
+
+#[cfg(test)]
+mod tests;
 
 use crate::description::{Conflict, Import, Invalid, Mismatch, Policy};
 use crate::value::{Fractions, Value};
@@ -109,7 +114,7 @@ impl Schema {
     fn check_patterns(&self) -> Result<(), String> {
         self.model.patterns.unusable().map_or(Ok(()), |source| {
             Err(format!(
-                "the pattern '{}' is not a regular expression of ECMA-262, or the patterns are too large; correct it, or replace large counts such as {{1,5000}} with maxLength",
+                "the pattern '{}' is not a supported regular expression, or the patterns are too large; correct it, or replace large counts such as {{1,5000}} with maxLength",
                 text::excerpt(source)
             ))
         })

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::decimal::Decimal;
 use super::patterns::Patterns;
+use crate::value::Value;
 
 /// An index of [`Model::nodes`].
 pub type Id = usize;
@@ -209,6 +210,17 @@ impl Type {
         (Self::Array, "array"),
         (Self::Object, "object"),
     ];
+
+    pub fn of(value: &Value) -> Self {
+        match value {
+            Value::Null => Self::Null,
+            Value::Bool(_) => Self::Boolean,
+            Value::Number(_) => Self::Number,
+            Value::String(_) => Self::String,
+            Value::Array(_) => Self::Array,
+            Value::Object(_) => Self::Object,
+        }
+    }
 
     pub fn from_name(name: &str) -> Option<Self> {
         Self::NAMES.iter().find(|it| it.1 == name).map(|it| it.0)

@@ -4,9 +4,10 @@
 use std::sync::OnceLock;
 
 use jsonschema::error::ValidationErrorKind;
-use jsonschema::{PatternOptions, Validator};
+use jsonschema::{PatternOptions, PatternSyntax, Validator};
 use serde_json::json;
 
+use super::dialect::{Translation, translate};
 use super::work::{Exhausted, Work};
 
 /// Longest pattern, in bytes.
@@ -61,8 +62,9 @@ pub struct Patterns {
 
 struct Compiled {
     validator: Validator,
+    /// The size of the part that can be active at a time.
     size: usize,
-    /// Lookarounds and backreferences need the engine that backtracks. The other one is linear.
+    /// Otherwise the time of a match is linear.
     backtracks: bool,
 }
 
@@ -103,24 +105,44 @@ fn compile(source: &str, memory: &mut Work) -> Option<Compiled> {
     if source.len() > SOURCE_BYTES {
         return None;
     }
-    // A class such as \p{L} is large before any size limit applies.
-    let classes = source.matches("\\p").count() + source.matches("\\P").count();
-    memory.spend(classes * (16 << 10)).ok()?;
-    let schema = json!({"pattern": source});
-    let backtracks = needs_backtracking(source);
-    // That engine applies the size limit to each of the pieces between its own constructs.
+    let Translation {
+        text,
+        backtracks,
+        ignores_case,
+        choices,
+    } = translate(source);
+    // The engines expand classes such as \p{L}, and fold their case, before any size limit applies.
+    let classes = text.matches("\\p").count() + text.matches("\\P").count();
+    let folded = if ignores_case {
+        classes + text.matches('[').count()
+    } else {
+        0
+    };
+    let expansion = classes * (16 << 10) + folded * (64 << 10) + text.len() * 16;
+    // The engine that backtracks applies the size limit to each piece between its own constructs.
     let pieces = if backtracks { 1 + source.len() / 8 } else { 1 };
+    let schema = json!({"pattern": text});
     for size in SIZES {
-        memory.spend(size.saturating_mul(pieces)).ok()?;
-        let options = jsonschema::draft7::options();
+        memory.spend(expansion + size.saturating_mul(pieces)).ok()?;
+        // The meta-schemas of older drafts accept only ECMA-262.
+        let options = jsonschema::draft202012::options();
         let options = if backtracks {
-            let engine = PatternOptions::fancy_regex().backtrack_limit(BACKTRACKS);
+            let engine = PatternOptions::fancy_regex()
+                .syntax(PatternSyntax::Engine)
+                .backtrack_limit(BACKTRACKS);
             options.with_pattern_options(engine.size_limit(size).dfa_size_limit(4 * size))
         } else {
-            let engine = PatternOptions::regex();
+            let engine = PatternOptions::regex().syntax(PatternSyntax::Engine);
             options.with_pattern_options(engine.size_limit(size).dfa_size_limit(4 * size))
         };
         if let Ok(validator) = options.build(&schema) {
+            // A pattern such as ^.{1,5000}$ is large, but only a small part of it is active at a time.
+            let is_simple = source.starts_with('^') && choices <= 1;
+            let size = if is_simple {
+                size.min(source.len() << 10)
+            } else {
+                size
+            };
             return Some(Compiled {
                 validator,
                 size,
@@ -129,17 +151,4 @@ fn compile(source: &str, memory: &mut Work) -> Option<Compiled> {
         }
     }
     None
-}
-
-fn needs_backtracking(source: &str) -> bool {
-    let mut rest = source.as_bytes();
-    loop {
-        rest = match rest {
-            [] => return false,
-            [b'\\', b'1'..=b'9' | b'k', ..]
-            | [b'(', b'?', b'=' | b'!' | b'>', ..]
-            | [b'(', b'?', b'<', b'=' | b'!', ..] => return true,
-            [b'\\', _, rest @ ..] | [_, rest @ ..] => rest,
-        };
-    }
 }

@@ -6,9 +6,10 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use super::decimal::Decimal;
+use super::misfit::Reason;
 use super::model::{Array, Combination, Id, Limit, Model, Node, Object, ROOT, Rule, Type};
-use super::patterns::{FORMATS, has_format};
-use super::text::{self, excerpt};
+use super::patterns::has_format;
+use super::text;
 use super::work::{Exhausted, Work};
 use crate::description::Mismatch;
 use crate::limits;
@@ -50,15 +51,6 @@ pub fn check(model: &Model, record: &Value, bytes: usize) -> Result<(), Mismatch
 enum Stop<'a> {
     Misfit(&'a Value, Reason<'a>),
     Exhausted,
-}
-
-/// It becomes text only if it is reported: most misfits just rule out a branch.
-#[derive(Clone, Copy)]
-enum Reason<'a> {
-    Rule(&'a Rule),
-    Missing(&'a str),
-    BadName(&'a str),
-    Other(&'static str),
 }
 
 type Checked<'a> = Result<(), Stop<'a>>;
@@ -450,65 +442,11 @@ fn is_count_within(limit: &Limit, count: usize, bound: &Decimal) -> bool {
     is_within(limit, &Decimal::parse(&count.to_string()), bound)
 }
 
-fn type_of(value: &Value) -> Type {
-    match value {
-        Value::Null => Type::Null,
-        Value::Bool(_) => Type::Boolean,
-        Value::Number(_) => Type::Number,
-        Value::String(_) => Type::String,
-        Value::Array(_) => Type::Array,
-        Value::Object(_) => Type::Object,
-    }
-}
-
 fn has_type(value: &Value, wanted: Type) -> bool {
     match (value, wanted) {
         (Value::Number(text), Type::Integer) => {
             !text.contains(['.', 'e', 'E']) || Decimal::parse(text).is_integer()
         }
-        _ => type_of(value) == wanted,
-    }
-}
-
-impl Reason<'_> {
-    fn explained(self, model: &Model, value: &Value) -> String {
-        let rule = match self {
-            Self::Rule(rule) => rule,
-            Self::Missing(name) => {
-                return format!("lacks the required property '{}'", excerpt(name));
-            }
-            Self::BadName(name) => {
-                return format!(
-                    "has the property '{}', which propertyNames forbids",
-                    excerpt(name)
-                );
-            }
-            Self::Other(problem) => return problem.into(),
-        };
-        excerpt(&match rule {
-            Rule::Types(types) => {
-                let names: Vec<_> = types.iter().map(|it| it.name()).collect();
-                format!(
-                    "must be of type {}, not {}",
-                    names.join(" or "),
-                    type_of(value).name()
-                )
-            }
-            Rule::Enum(keys) => {
-                let keys: Vec<_> = keys.iter().map(String::as_str).collect();
-                format!("must be one of {}", keys.join(", "))
-            }
-            Rule::Const(key) => format!("must be {key}"),
-            Rule::Limit(limit, bound) => format!("violates {} {bound}", limit.keyword),
-            Rule::Excluded(bound) => format!("violates the exclusive limit {bound}"),
-            Rule::MultipleOf(divisor) => format!("must be a multiple of {divisor}"),
-            Rule::Pattern(index) => {
-                format!("must match the pattern {}", model.patterns.sources[*index])
-            }
-            Rule::Format(format) => format!("must have the format {}", FORMATS[*format].0),
-            Rule::Combined(kind, _) => format!("matches no branch of {}", kind.keyword()),
-            Rule::Not(_) => "matches a schema that 'not' forbids".into(),
-            _ => "is not allowed by the schema".into(),
-        })
+        _ => Type::of(value) == wanted,
     }
 }
