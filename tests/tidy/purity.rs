@@ -100,6 +100,7 @@ const PURE: &[&str] = &[
     "replica/isr_tracker.rs",
     "replica/partition",
     "replica/waiters.rs",
+    "schema/json",
     "storage/cleaner/candidate.rs",
     "storage/cleaner/filter.rs",
     "storage/cleaner/grouping.rs",
