@@ -42,7 +42,7 @@ pub static BUILTIN: LazyLock<Builtin> = LazyLock::new(|| {
     add(&mut types, GOOGLE_TYPES);
     add(&mut types, CONFLUENT_TYPES);
     let meta = add(&mut types, CONFLUENT_META);
-    let meta = descriptor::serialize("confluent/meta.proto", &meta, &types, &pool);
+    let meta = descriptor::serialize("confluent/meta.proto", &meta, &[], &types, &pool);
     pool.decode_file_descriptor_proto(&meta[..])
         .expect("Confluent's options are valid");
     Builtin { types, pool }

@@ -2,6 +2,7 @@
 //! Messages are paired by name and fields by number.
 
 use std::collections::{BTreeSet, HashSet, VecDeque};
+use std::rc::Rc;
 
 use super::tree::{Label, Scalar};
 use super::types::{Definition, Id, Kind, MessageType, Slot, Types};
@@ -10,7 +11,7 @@ use crate::description::Conflict;
 /// Most conflicts in one answer.
 const CONFLICTS: usize = 100;
 /// Most fields in one comparison. A message of an import can be paired with many others.
-const FIELDS: usize = 5_000_000;
+const FIELDS: usize = 2_000_000;
 
 /// `messages` are the writer's messages at the top level.
 pub fn conflicts(reader: &Types, writer: &Types, messages: &[Id]) -> Vec<Conflict> {
@@ -32,7 +33,9 @@ pub fn conflicts(reader: &Types, writer: &Types, messages: &[Id]) -> Vec<Conflic
     }
     it.pair_messages(reader.package, reader.file, messages);
     let (mut fields, mut blamed) = (0, HashSet::new());
-    while let Some((new, old, origin)) = it.pending.pop_front() {
+    while let Some((new, old, origin)) = it.pending.pop_front()
+        && it.found.len() < CONFLICTS
+    {
         let sides = [reader.message(new), writer.message(old)];
         fields += sides
             .iter()
@@ -68,10 +71,10 @@ struct Comparison<'a> {
     reader: &'a Types,
     writer: &'a Types,
     /// The reader's message, the writer's message and their origin. A queue keeps the stack flat.
-    pending: VecDeque<(Id, Id, Option<String>)>,
+    pending: VecDeque<(Id, Id, Option<Rc<str>>)>,
     seen: HashSet<(Id, Id)>,
     /// The path of the field through which the current messages were imported.
-    origin: Option<String>,
+    origin: Option<Rc<str>>,
     found: Vec<Conflict>,
 }
 
@@ -92,7 +95,7 @@ impl Comparison<'_> {
 
     fn enqueue(&mut self, new: Id, old: Id, origin: Option<&str>) {
         if self.seen.insert((new, old)) {
-            let origin = self.origin.as_deref().or(origin).map(String::from);
+            let origin = self.origin.clone().or_else(|| origin.map(Rc::from));
             self.pending.push_back((new, old, origin));
         }
     }

@@ -105,7 +105,12 @@ impl Linker<'_> {
     /// Creates the names in a scope, and returns its messages.
     fn declare(&mut self, scope: Id, body: &Message) -> Parsed<Vec<Id>> {
         for it in &body.enums {
-            self.define(scope, &it.name, it.at, Definition::Enum(enum_type(it)))?;
+            self.define(
+                scope,
+                &it.name,
+                it.at,
+                Definition::Enum(enum_type(it, self.file.is_proto3())),
+            )?;
         }
         let mut messages = Vec::new();
         for it in body.messages.iter().chain(body.groups()) {
@@ -260,8 +265,9 @@ impl Linker<'_> {
     }
 }
 
-fn enum_type(written: &Enum) -> EnumType {
-    let default = written.constants.first().map_or(0, |it| it.number);
+fn enum_type(written: &Enum, proto3: bool) -> EnumType {
+    let first = written.constants.first().filter(|_| !proto3);
+    let default = first.map_or(0, |it| it.number);
     let mut it = EnumType {
         default,
         ..EnumType::default()

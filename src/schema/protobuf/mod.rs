@@ -10,6 +10,9 @@ mod text;
 mod tree;
 mod types;
 
+#[cfg(test)]
+mod tests;
+
 use std::borrow::Cow;
 
 use base64::Engine;
@@ -26,6 +29,7 @@ use types::{Id, Types};
 
 pub struct Schema {
     file: File,
+    references: Vec<String>,
     types: Types,
     /// The messages at the top level of the file.
     declared: Vec<Id>,
@@ -54,6 +58,7 @@ impl Schema {
         };
         Ok(Self {
             file,
+            references: imports.iter().map(|it| it.name.into()).collect(),
             types,
             declared,
             top,
@@ -66,7 +71,8 @@ impl Schema {
             return Err(flaw.clone());
         }
         // The registry stores one of these texts, and must be able to read it again.
-        for stored in [self.canonical(), self.normalized()] {
+        for style in [Style::Canonical, Style::Normalized] {
+            let stored = print(&self.file, &self.types, style);
             if stored.len() > SCHEMA_BYTES {
                 return Err(Invalid(format!(
                     "the formatted schema has {} bytes; the limit is {SCHEMA_BYTES}",
@@ -91,7 +97,13 @@ impl Schema {
 
     pub fn formatted(&self, style: &str) -> Option<String> {
         if style.eq_ignore_ascii_case("serialized") {
-            let bytes = descriptor::serialize("default", &self.file, &self.types, &BUILTIN.pool);
+            let bytes = descriptor::serialize(
+                "default",
+                &self.file,
+                &self.references,
+                &self.types,
+                &BUILTIN.pool,
+            );
             return Some(BASE64_STANDARD.encode(bytes));
         }
         let plain = style.eq_ignore_ascii_case("ignore_extensions");

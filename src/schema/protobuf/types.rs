@@ -56,7 +56,7 @@ pub struct MessageType {
 
 #[derive(Clone, Default)]
 pub struct EnumType {
-    /// The number of the first constant.
+    /// Zero in proto3, and the number of the first constant in proto2.
     pub default: i32,
     pub names: BTreeMap<i32, String>,
     pub numbers: BTreeMap<String, i32>,

@@ -14,6 +14,8 @@ use crate::protobuf::tree::{
 };
 use crate::protobuf::types::{Id, Kind, Types};
 
+const BUILT_IN: [&str; 3] = ["google/protobuf/", "google/type/", "confluent/"];
+
 const TYPE_GROUP: i32 = 10;
 const TYPE_MESSAGE: i32 = 11;
 const TYPE_ENUM: i32 = 14;
@@ -23,7 +25,14 @@ pub fn empty_file(pool: &DescriptorPool) -> DynamicMessage {
     DynamicMessage::new(kind.expect("the pool has descriptor.proto"))
 }
 
-pub fn serialize(name: &str, file: &File, types: &Types, pool: &DescriptorPool) -> Vec<u8> {
+/// Imports that are not built in and not among `references` are left out. No client could load them.
+pub fn serialize(
+    name: &str,
+    file: &File,
+    references: &[String],
+    types: &Types,
+    pool: &DescriptorPool,
+) -> Vec<u8> {
     let mut root = empty_file(pool);
     let out = &mut root;
     set_text(out, "name", name);
@@ -36,7 +45,8 @@ pub fn serialize(name: &str, file: &File, types: &Types, pool: &DescriptorPool) 
     let mut listed = HashSet::new();
     for (paths, public) in [(&file.imports, false), (&file.public_imports, true)] {
         for path in paths {
-            if listed.insert(path) {
+            let built_in = BUILT_IN.iter().any(|it| path.starts_with(it));
+            if (built_in || references.contains(path)) && listed.insert(path) {
                 push(out, "dependency", Dynamic::String(path.clone()));
                 if public {
                     push(

@@ -36,7 +36,7 @@ pub fn decode(types: &Types, id: Id, bytes: &[u8], out: &mut Vec<u8>) -> Result<
 }
 
 /// Most fields that are read or looked for in one record. This limits time and memory.
-const STEPS: usize = 16 << 20;
+const STEPS: usize = 8 << 20;
 
 struct Decoder<'a> {
     types: &'a Types,

@@ -9,12 +9,15 @@ use crate::protobuf::types::{Id, Kind, Slot, Types};
 
 /// The example stops growing at about this size, in bytes. Shared messages multiply quickly.
 const SIZE: usize = 64 << 10;
+/// Most fields that are considered, including those that are not shown.
+const FIELDS: usize = 20_000;
 
 pub fn example(types: &Types, id: Id) -> String {
     let mut example = Example {
         types,
         out: String::new(),
         open: Vec::new(),
+        fields: 0,
     };
     example.single(&Kind::Message(id));
     example.out
@@ -25,6 +28,7 @@ struct Example<'a> {
     out: String,
     /// The messages around the current value. They are not entered again.
     open: Vec<Id>,
+    fields: usize,
 }
 
 impl Example<'_> {
@@ -44,7 +48,8 @@ impl Example<'_> {
         let mut chosen = std::collections::HashSet::new();
         self.out.push('{');
         for slot in &message.slots {
-            if self.out.len() > SIZE {
+            self.fields += 1;
+            if self.out.len() > SIZE || self.fields > FIELDS {
                 break;
             }
             let shown = slot.is_repeated() || self.can_show(&slot.kind);

@@ -9,7 +9,7 @@ use crate::protobuf::tree::{
 };
 
 /// The normalized text repeats the options of a statement for each of its ranges.
-const RANGES_WITH_OPTIONS: usize = 16;
+const RANGES_WITH_OPTIONS: usize = 4;
 
 pub fn parse(text: &str) -> Parsed<File> {
     let s = &mut Scanner::new(text);
