@@ -101,6 +101,7 @@ const PURE: &[&str] = &[
     "replica/partition",
     "replica/waiters.rs",
     "schema/json",
+    "schema/protobuf",
     "storage/cleaner/candidate.rs",
     "storage/cleaner/filter.rs",
     "storage/cleaner/grouping.rs",
