@@ -10,6 +10,8 @@ pub const REFERENCES: usize = 1000;
 pub const REFERENCED_BYTES: usize = 16 << 20;
 /// Deepest nesting of a schema or a record.
 pub const DEPTH: usize = 100;
+/// Longest name in an Avro schema, with its namespace, in bytes.
+pub const AVRO_NAME_BYTES: usize = 1000;
 /// Largest JSON of one decoded record, in bytes.
 pub const DECODED_BYTES: usize = 64 << 20;
 

@@ -1,0 +1,395 @@
+//! From JSON to Avro's binary encoding.
+
+use super::decimal;
+use super::fault::{Fault, listed, nearest, shortened, shown};
+use super::logical::Logical;
+use super::types::{Enum, Id, Kind, Record, Shape, Type, Types, Union};
+use crate::description::{Mismatch, Spelling};
+use crate::limits;
+use crate::value::Value;
+
+/// Defaults multiply and unions are tried branch by branch, so the work needs a limit of its own: these
+/// steps, and some more for each byte of the JSON.
+const STEPS: usize = 2_000_000;
+const STEPS_PER_BYTE: usize = 16;
+/// The steps that are counted for a branch that did not fit.
+const STEPS_PER_ATTEMPT: usize = 16;
+
+type Encoded<T = ()> = Result<T, Fault>;
+
+#[derive(Clone, Copy, PartialEq)]
+enum Syntax {
+    Avro,
+    Plain,
+    /// A default in the schema: unions are bare, and logical types have no text.
+    Default,
+}
+
+pub fn encode(
+    types: &Types,
+    json: &str,
+    spelling: Spelling,
+    out: &mut Vec<u8>,
+) -> Result<(), Mismatch> {
+    let value = Value::parse(json)
+        .map_err(|why| Mismatch(format!("the record is not valid JSON: {why}")))?;
+    let mut encoder = Encoder {
+        types,
+        syntax: match spelling {
+            Spelling::Avro => Syntax::Avro,
+            Spelling::Plain => Syntax::Plain,
+        },
+        steps_left: STEPS + json.len() * STEPS_PER_BYTE,
+        out_limit: out.len() + limits::DECODED_BYTES,
+        depth: 0,
+        trying: false,
+        out,
+    };
+    let root = &types[types.root];
+    if let Kind::Bytes = root.kind {
+        // Confluent's serializers write no length if the whole schema is `bytes`.
+        let bytes = encoder.bytes(root, &value)?;
+        out.extend(bytes);
+        return Ok(());
+    }
+    let encoded = encoder.value(types.root, &value);
+    encoder.spend(0)?;
+    Ok(encoded?)
+}
+
+pub fn write_long(number: i64, out: &mut Vec<u8>) {
+    let mut zigzag = (number << 1 ^ number >> 63) as u64;
+    while zigzag >= 0x80 {
+        out.push(zigzag as u8 | 0x80);
+        zigzag >>= 7;
+    }
+    out.push(zigzag as u8);
+}
+
+struct Encoder<'a> {
+    types: &'a Types,
+    syntax: Syntax,
+    steps_left: usize,
+    out_limit: usize,
+    depth: usize,
+    /// Set while one of several branches is tried. Its error is dropped, so it need not be worded.
+    trying: bool,
+    out: &'a mut Vec<u8>,
+}
+
+impl Encoder<'_> {
+    fn spend(&mut self, steps: usize) -> Encoded {
+        self.steps_left = self.steps_left.saturating_sub(steps);
+        if self.steps_left == 0 || self.out.len() > self.out_limit {
+            self.steps_left = 0;
+            let problem = "the record is too large or too ambiguous to encode; set fields that have large defaults, and name the branches of unions";
+            return Err(String::from(problem).into());
+        }
+        Ok(())
+    }
+
+    fn fault(&self, problem: &dyn Fn() -> String) -> Fault {
+        Fault::from(if self.trying {
+            String::new()
+        } else {
+            problem()
+        })
+    }
+
+    fn expected(&self, what: &str, value: &Value) -> Fault {
+        self.fault(&|| format!("expected {what}, found {}", shown(value)))
+    }
+
+    fn count(&mut self, count: usize) {
+        write_long(count as i64, self.out);
+    }
+
+    fn sized(&mut self, bytes: &[u8]) {
+        self.count(bytes.len());
+        self.out.extend_from_slice(bytes);
+    }
+
+    fn value(&mut self, id: Id, value: &Value) -> Encoded {
+        self.spend(match value {
+            Value::String(text) | Value::Number(text) => 1 + text.len() / 16,
+            _ => 1,
+        })?;
+        let it = &self.types[id];
+        match (&it.kind, value) {
+            (Kind::Null, Value::Null) => {}
+            (Kind::Boolean, Value::Bool(value)) => self.out.push(u8::from(*value)),
+            (Kind::Int | Kind::Long, _) => write_long(self.integer(it, value)?, self.out),
+            (Kind::Float | Kind::Double, _) => self.fraction(it, value)?,
+            (Kind::String, Value::String(text)) => self.sized(text.as_bytes()),
+            (Kind::Bytes, _) => self.sized(&self.bytes(it, value)?),
+            (Kind::Fixed(size), _) => self.fixed(it, *size, value)?,
+            (Kind::Enum(it), _) => self.symbol(it, value)?,
+            (Kind::Array(id), Value::Array(items)) => {
+                self.count(items.len());
+                for (index, item) in items.iter().enumerate() {
+                    self.nested(*id, item)
+                        .map_err(|fault| fault.in_item(index))?;
+                }
+                self.out.extend((!items.is_empty()).then_some(0));
+            }
+            (Kind::Map(id), Value::Object(members)) => self.map(*id, members)?,
+            (Kind::Record(record), Value::Object(members)) => self.record(it, record, members)?,
+            (Kind::Union(union), _) => self.union(union, value)?,
+            _ => return Err(self.expected(&it.described(), value)),
+        }
+        Ok(())
+    }
+
+    /// The JSON's depth is limited already, but a default can contain itself.
+    fn nested(&mut self, id: Id, value: &Value) -> Encoded {
+        if self.depth == limits::DEPTH {
+            return Err(
+                format!("the record is nested deeper than {} levels", limits::DEPTH).into(),
+            );
+        }
+        self.depth += 1;
+        let encoded = self.value(id, value);
+        self.depth -= 1;
+        encoded
+    }
+
+    fn logical(&self, it: &Type) -> Option<Logical> {
+        it.logical
+            .filter(|it| self.syntax == Syntax::Plain && it.has_text())
+    }
+
+    fn integer(&self, it: &Type, value: &Value) -> Encoded<i64> {
+        let is_long = matches!(it.kind, Kind::Long);
+        let number = match (value, self.logical(it)) {
+            (Value::Number(text), _) => match text.split_once('.') {
+                Some((whole, zeros)) if zeros.bytes().all(|it| it == b'0') => whole.parse().ok(),
+                _ => text.parse().ok(),
+            },
+            (Value::String(text), Some(Logical::Time(time))) => time.parse(text),
+            // JavaScript can hold a long beyond 2^53 only as a string.
+            (Value::String(text), _) if is_long && self.syntax == Syntax::Plain => {
+                text.parse().ok()
+            }
+            _ => None,
+        };
+        let number = number.filter(|number| is_long || i32::try_from(*number).is_ok());
+        number.ok_or_else(|| match self.logical(it) {
+            Some(Logical::Time(time)) => self.expected(&time.expected(), value),
+            _ if is_long => self.expected("long (an integer of 64 bits)", value),
+            _ => self.expected("int (an integer of 32 bits)", value),
+        })
+    }
+
+    fn fraction(&mut self, it: &Type, value: &Value) -> Encoded {
+        let (text, is_special) = match value {
+            Value::Number(text) => (&**text, false),
+            Value::String(text) if matches!(&**text, "NaN" | "Infinity" | "-Infinity") => {
+                (&**text, true)
+            }
+            _ => ("", false),
+        };
+        let written = if let Kind::Float = it.kind {
+            let number = text
+                .parse::<f32>()
+                .ok()
+                .filter(|it| is_special || it.is_finite());
+            number.map(|it| self.out.extend(it.to_le_bytes()))
+        } else {
+            text.parse::<f64>()
+                .ok()
+                .map(|it| self.out.extend(it.to_le_bytes()))
+        };
+        written.ok_or_else(|| self.expected(it.kind.word(), value))
+    }
+
+    fn bytes(&self, it: &Type, value: &Value) -> Encoded<Vec<u8>> {
+        let bytes = match (self.logical(it), value) {
+            (Some(Logical::Decimal(decimal)), Value::String(text) | Value::Number(text)) => {
+                decimal.parse(text)
+            }
+            (Some(Logical::Decimal(decimal)), _) => decimal.parse(""),
+            (Some(Logical::Uuid), _) => {
+                let uuid = value
+                    .as_str()
+                    .and_then(|text| uuid::Uuid::try_parse(text).ok());
+                uuid.map(|it| it.as_bytes().to_vec())
+                    .ok_or_else(|| "a UUID".into())
+            }
+            _ => {
+                let bytes = |text: &str| text.chars().map(|c| u8::try_from(c).ok()).collect();
+                let what =
+                    "bytes (a string with one character from \\u0000 to \\u00FF for each byte)";
+                value.as_str().and_then(bytes).ok_or_else(|| what.into())
+            }
+        };
+        bytes.map_err(|what| self.expected(&what, value))
+    }
+
+    fn fixed(&mut self, it: &Type, size: usize, value: &Value) -> Encoded {
+        let bytes = self.bytes(it, value)?;
+        match (size.checked_sub(bytes.len()), self.logical(it)) {
+            (Some(0), _) => {}
+            (Some(padding), Some(Logical::Decimal(_))) => {
+                self.spend(padding)?;
+                let sign = if decimal::is_negative(&bytes) {
+                    0xff
+                } else {
+                    0
+                };
+                self.out.resize(self.out.len() + padding, sign);
+            }
+            _ => return Err(self.expected(&format!("exactly {size} bytes"), value)),
+        }
+        self.out.extend(bytes);
+        Ok(())
+    }
+
+    fn symbol(&mut self, it: &Enum, value: &Value) -> Encoded {
+        let Some(position) = value.as_str().and_then(|text| it.positions.get(text)) else {
+            let symbols = || listed(it.symbols.iter().map(String::as_str));
+            return Err(
+                self.fault(&|| format!("expected one of {}, found {}", symbols(), shown(value)))
+            );
+        };
+        self.count(*position);
+        Ok(())
+    }
+
+    fn map(&mut self, id: Id, members: &[(String, Value)]) -> Encoded {
+        self.count(members.len());
+        for (key, value) in members {
+            self.spend(key.len() / 16)?;
+            self.sized(key.as_bytes());
+            self.nested(id, value)
+                .map_err(|fault| fault.in_field(key))?;
+        }
+        self.out.extend((!members.is_empty()).then_some(0));
+        Ok(())
+    }
+
+    fn record(&mut self, it: &Type, record: &Record, members: &[(String, Value)]) -> Encoded {
+        self.spend(record.cost(members))?;
+        let values = record.values(members);
+        if values.iter().flatten().count() < members.len() && self.syntax != Syntax::Default {
+            return Err(self.fault(&|| unknown_field(it, record, members)));
+        }
+        for (field, value) in record.fields.iter().zip(values) {
+            let encoded = match (value, &field.default) {
+                (Some(value), _) => self.nested(field.id, value),
+                (None, Some(default)) => {
+                    let syntax = std::mem::replace(&mut self.syntax, Syntax::Default);
+                    let encoded = self.nested(field.id, default);
+                    self.syntax = syntax;
+                    encoded.map_err(Fault::in_default)
+                }
+                (None, None) => {
+                    Err(self.fault(&|| "the field is missing and has no default".into()))
+                }
+            };
+            encoded.map_err(|fault| fault.in_field(&field.name))?;
+        }
+        Ok(())
+    }
+
+    fn union(&mut self, union: &Union, value: &Value) -> Encoded {
+        let named = match (value, value.as_object()) {
+            (Value::Null, _) => union.positions.get("null").map(|at| (*at, value)),
+            (_, Some([(label, inner)])) if self.syntax != Syntax::Default => {
+                self.spend(label.len() / 16)?;
+                union.positions.get(label).map(|at| (*at, inner))
+            }
+            _ => None,
+        };
+        match (named, self.syntax) {
+            (Some((at, inner)), Syntax::Avro) => return self.branch(union, at, inner),
+            (None, Syntax::Avro) => return Err(self.unnamed_branch(union, value)),
+            (Some((at, inner)), _) if self.attempt(union, at, inner) => return Ok(()),
+            _ => {}
+        }
+        let shape = Some(Shape::of(value));
+        let types = self.types;
+        self.spend(union.branches.len())?;
+        let all = || 0..union.branches.len();
+        let shape_at = |at: &usize| types[union.branches[*at].id].shape();
+        let mut others = all().filter(|at| shape_at(at) != Some(Shape::Null));
+        if let (Some(only), None, None) = (others.next(), others.next(), named) {
+            return self.branch(union, only, value);
+        }
+        if self.fitting_branch(union, value).is_some() {
+            return Ok(());
+        }
+        // One branch is clearly meant, and its own error says more than a list of all branches.
+        let mut alike = all().filter(|at| shape_at(at) == shape);
+        match (named, alike.next(), alike.next()) {
+            _ if self.trying => Err(String::new().into()),
+            (Some((at, inner)), _, _) => self.branch(union, at, inner),
+            (None, Some(at), None) => self.branch(union, at, value),
+            _ => Err(self.fault(&|| {
+                let (value, branches) = (shown(value), types.branches(union));
+                format!("{value} fits no branch of the union {branches}; to see why, name the branch: {{\"<branch>\":<value>}}")
+            })),
+        }
+    }
+
+    /// Encodes the value in the first branch that accepts it. Except in a default, branches of the
+    /// value's own shape come first: `5` is an int in a union of double and int.
+    fn fitting_branch(&mut self, union: &Union, value: &Value) -> Option<usize> {
+        let (types, shape) = (self.types, Some(Shape::of(value)));
+        let is_default = self.syntax == Syntax::Default;
+        let preferred = |at: &usize| is_default || types[union.branches[*at].id].shape() == shape;
+        let all = || 0..union.branches.len();
+        let mut order = all()
+            .filter(preferred)
+            .chain(all().filter(|at| !preferred(at)));
+        order.find(|at| self.steps_left > 0 && self.attempt(union, *at, value))
+    }
+
+    fn branch(&mut self, union: &Union, at: usize, value: &Value) -> Encoded {
+        self.count(at);
+        self.value(union.branches[at].id, value)
+    }
+
+    fn attempt(&mut self, union: &Union, at: usize, value: &Value) -> bool {
+        let (start, trying) = (self.out.len(), std::mem::replace(&mut self.trying, true));
+        let fits = self.branch(union, at, value).is_ok();
+        self.trying = trying;
+        if !fits {
+            self.out.truncate(start);
+            self.steps_left = self.steps_left.saturating_sub(STEPS_PER_ATTEMPT);
+        }
+        fits
+    }
+
+    /// Shows the value in the spelling that Avro wants.
+    fn unnamed_branch(&mut self, union: &Union, value: &Value) -> Fault {
+        self.syntax = Syntax::Plain;
+        let fitting = self.fitting_branch(union, value);
+        let (value, branches) = (shown(value), self.types.branches(union));
+        Fault::from(
+            match fitting.map(|at| self.types[union.branches[at].id].label()) {
+                Some(label) => format!(
+                    "Avro's JSON encoding names the branch of a union: write {{\"{label}\":{value}}} instead of {value}"
+                ),
+                None => format!(
+                    "expected {{\"<branch>\":<value>}} with a branch of the union {branches}, found {value}"
+                ),
+            },
+        )
+    }
+}
+
+fn unknown_field(it: &Type, record: &Record, members: &[(String, Value)]) -> String {
+    let mut keys = members.iter().map(|(key, _)| key);
+    let key = keys.find(|key| !record.positions.contains_key(*key));
+    let key = key.expect("a member has no field");
+    let names = || record.fields.iter().map(|field| field.name.as_str());
+    let hint = match nearest(key, names()) {
+        Some(name) => format!("did you mean \"{name}\"?"),
+        None => format!("its fields are [{}]", listed(names())),
+    };
+    format!(
+        "{} has no field {:?}; {hint}",
+        it.described(),
+        shortened(key)
+    )
+}
