@@ -10,7 +10,7 @@ use super::fault::listed;
 use super::types::{Enum, Field, Id, Kind, Record, Type, Types};
 use crate::description::Conflict;
 
-/// The limit on the work for two schemas. A step is the comparison of two names.
+/// The limit on the work for two schemas. A step is the comparison of two short names.
 const STEPS: usize = 20_000_000;
 /// The steps that are counted for a dependency between two pairs, which also takes memory.
 const STEPS_PER_LINK: usize = 40;
@@ -141,7 +141,7 @@ impl<'a> Graph<'a> {
             (Kind::Record(r), Kind::Record(w)) => self.examine_fields(at, r, w),
             (Kind::Fixed(r), Kind::Fixed(w)) if r != w => self.fail(at, Reason::Size(*r, *w)),
             (Kind::Enum(r), Kind::Enum(w)) if r.default.is_none() => {
-                self.steps += w.symbols.len();
+                self.steps += w.symbols.iter().map(|it| cost(it)).sum::<usize>();
                 if missing_symbols(r, w).next().is_some() {
                     self.fail(at, Reason::Symbols(r, w));
                 }
@@ -153,9 +153,9 @@ impl<'a> Graph<'a> {
 
     fn examine_fields(&mut self, at: usize, reader: &'a Record, writer: &Record) {
         for field in &reader.fields {
-            self.steps += 1 + field.aliases.len();
             let aliases = field.aliases.iter().filter(|alias| **alias != field.name);
             let names = aliases.chain([&field.name]);
+            self.steps += names.clone().map(|it| cost(it)).sum::<usize>();
             let mut found = names.filter_map(|name| writer.positions.get(name));
             match (found.next(), found.next()) {
                 (Some(_), Some(_)) => self.fail(at, Reason::Ambiguous(field)),
@@ -175,7 +175,7 @@ impl<'a> Graph<'a> {
         let (Some(reader), Some(writer)) = (&reader.named, &writer.named) else {
             return true;
         };
-        self.steps += reader.aliases.len();
+        self.steps += reader.name.0.len() / 32 + (1 + reader.aliases.len()) * cost(&writer.name.0);
         reader.name.simple() == writer.name.simple()
             || reader.aliases.iter().any(|alias| alias.0 == writer.name.0)
     }
@@ -279,6 +279,11 @@ impl<'a> Graph<'a> {
             "The field needs {default} in the {{reader}} schema. If it was renamed, list its other name in \"aliases\" there. To remove a field, first register a version in which it has a default"
         )
     }
+}
+
+/// The steps for comparing or looking up a name.
+fn cost(name: &str) -> usize {
+    1 + name.len() / 32
 }
 
 /// Whether the kinds are equal, or Avro promotes the writer's to the reader's.

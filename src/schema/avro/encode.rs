@@ -121,7 +121,7 @@ impl Encoder<'_> {
             (Kind::Int | Kind::Long, _) => write_long(self.integer(it, value)?, self.out),
             (Kind::Float | Kind::Double, _) => self.fraction(it, value)?,
             (Kind::String, Value::String(text)) => self.sized(text.as_bytes()),
-            (Kind::Bytes, _) => self.sized(&self.bytes(it, value)?),
+            (Kind::Bytes, _) => self.bytes(it, value).map(|bytes| self.sized(&bytes))?,
             (Kind::Fixed(size), _) => self.fixed(it, *size, value)?,
             (Kind::Enum(it), _) => self.symbol(it, value)?,
             (Kind::Array(id), Value::Array(items)) => {
@@ -202,7 +202,7 @@ impl Encoder<'_> {
         written.ok_or_else(|| self.expected(it.kind.word(), value))
     }
 
-    fn bytes(&self, it: &Type, value: &Value) -> Encoded<Vec<u8>> {
+    fn bytes(&mut self, it: &Type, value: &Value) -> Encoded<Vec<u8>> {
         let bytes = match (self.logical(it), value) {
             (Some(Logical::Decimal(decimal)), Value::String(text) | Value::Number(text)) => {
                 decimal.parse(text)
@@ -222,7 +222,12 @@ impl Encoder<'_> {
                 value.as_str().and_then(bytes).ok_or_else(|| what.into())
             }
         };
-        bytes.map_err(|what| self.expected(&what, value))
+        let bytes = bytes.map_err(|what| self.expected(&what, value))?;
+        if let Some(Logical::Decimal(_)) = self.logical(it) {
+            // The conversion takes quadratic time, and a text as short as `1e999` has many digits.
+            self.spend(bytes.len().pow(2) / 16)?;
+        }
+        Ok(bytes)
     }
 
     fn fixed(&mut self, it: &Type, size: usize, value: &Value) -> Encoded {

@@ -19,7 +19,8 @@ impl From<String> for Fault {
 
 impl Fault {
     pub fn in_field(mut self, name: &str) -> Self {
-        self.path.push(format!(".{}", shortened(name)));
+        self.path
+            .push(format!(".{}", shortened(name).escape_debug()));
         self
     }
 
