@@ -266,6 +266,18 @@ fn trying_branches_stops_at_its_limit() {
 }
 
 #[test]
+fn converting_long_decimals_stops_at_its_limit() {
+    let decimal = "{'type':'bytes','logicalType':'decimal','precision':1000}";
+    let nines = format!("'-{}'", "9".repeat(1000));
+    let array = schema(&format!("{{'type':'array','items':{decimal}}}"));
+    let typed = json(&format!("[{nines}]"));
+    let bytes = encode(&array, &typed, Plain).unwrap();
+    assert_eq!(decode(&array, &bytes, Plain), Ok(typed));
+    let many = format!("[{}0]", "1e300,".repeat(5000));
+    assert_fails(encode(&array, &many, Plain), "too large");
+}
+
+#[test]
 fn damaged_payloads_are_rejected() {
     let huge = b"\xfe\xff\xff\xff\xff\xff\xff\xff\x7f";
     for (field_type, payload, reason) in [
