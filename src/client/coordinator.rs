@@ -76,6 +76,11 @@ impl Client {
         &self,
         what: Coordinated<'_>,
     ) -> Result<Arc<Connection>, ClientError> {
+        self.joined_broker(self.coordinator_id(what).await?).await
+    }
+
+    /// The broker that coordinates `what`. Makes a single attempt.
+    pub async fn coordinator_id(&self, what: Coordinated<'_>) -> Result<BrokerId, ClientError> {
         let connection = self.any().await?;
         let version = connection.version_of::<FindCoordinatorRequest>()?;
         let (key_type, key) = what.key();
@@ -101,7 +106,7 @@ impl Client {
                 message.as_deref(),
             ));
         }
-        self.joined_broker(id).await
+        Ok(id)
     }
 
     /// The broker may have joined the cluster after the last metadata request.

@@ -25,6 +25,10 @@ pub struct GroupDescription {
     pub state: String,
     pub group_type: &'static str,
     pub assignor: String,
+    /// A classic group that only stores offsets: it has never had a member.
+    pub is_simple: bool,
+    /// A group of KIP-848 in which some members still use the classic protocol.
+    pub is_mixed: bool,
     pub members: Vec<GroupMember>,
 }
 
@@ -102,6 +106,8 @@ impl Client {
             state: row.group_state.to_string(),
             group_type: "consumer",
             assignor: row.assignor_name.to_string(),
+            is_simple: false,
+            is_mixed: row.members.iter().any(|member| member.member_type == 0),
             members: row.members.into_iter().map(consumer_member).collect(),
         })
     }
@@ -135,6 +141,8 @@ impl Client {
             state: row.group_state.to_string(),
             group_type: "classic",
             assignor: row.protocol_data.to_string(),
+            is_simple: row.protocol_type.is_empty(),
+            is_mixed: false,
             members: row
                 .members
                 .into_iter()
@@ -177,6 +185,8 @@ impl Client {
             state: row.group_state.to_string(),
             group_type: "share",
             assignor: row.assignor_name.to_string(),
+            is_simple: false,
+            is_mixed: false,
             members: members.collect(),
         })
     }
@@ -232,6 +242,8 @@ impl Client {
             state: row.group_state.to_string(),
             group_type: "streams",
             assignor: String::new(),
+            is_simple: false,
+            is_mixed: false,
             members: members.collect(),
         })
     }
