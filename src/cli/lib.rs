@@ -11,7 +11,6 @@ mod config;
 pub mod config_import;
 mod connect;
 mod consume;
-mod credentials;
 mod dump;
 mod error;
 mod files;

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use klamm_base::ids::{Offset, ProducerId};
 use klamm_protocol::record::batch::BatchHeader;
+use klamm_protocol::record::batches::Batch;
 use klamm_protocol::record::control::{EndTransactionMarker, TransactionResult};
 use klamm_protocol::record::owned::DecodedBatch;
 
@@ -31,7 +32,18 @@ impl AbortedTransactions {
 
     /// Whether to skip the batch's records. Must be called for all batches in offset order.
     pub fn skips(&mut self, batch: &DecodedBatch) -> bool {
-        let header: &BatchHeader = &batch.header;
+        self.advance(&batch.header, || ends_in_abort(batch))
+    }
+
+    /// Like [`skips`](Self::skips), without decompressing the batch.
+    pub fn skips_raw(&mut self, batch: &Batch<'_>) -> bool {
+        self.advance(&batch.header, || {
+            let found = EndTransactionMarker::of_batch(&batch.header, batch.body());
+            matches!(found, Ok(Some(it)) if it.marker.result == TransactionResult::Abort)
+        })
+    }
+
+    fn advance(&mut self, header: &BatchHeader, is_abort: impl Fn() -> bool) -> bool {
         while let Some((_, producer)) = self
             .pending
             .pop_if(|(first, _)| *first <= header.last_offset())
@@ -39,7 +51,7 @@ impl AbortedTransactions {
             self.open.insert(producer);
         }
         if header.is_control() {
-            if ends_in_abort(batch) {
+            if is_abort() {
                 self.open.remove(&header.producer_id);
             }
             return true;

@@ -11,6 +11,7 @@
 //! of such work are therefore plain functions, which return a boxed future if they wait.
 
 pub mod aborted;
+pub mod acls;
 pub mod bounds;
 mod client_metrics;
 pub mod cluster;
@@ -18,6 +19,7 @@ pub mod configs;
 pub mod consumer;
 pub mod coordinator;
 pub mod copy;
+pub mod credentials;
 pub mod group;
 pub mod input;
 mod leaders;

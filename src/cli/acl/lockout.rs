@@ -8,11 +8,11 @@ use std::sync::Arc;
 use super::rules::CLUSTER;
 use super::{settings, wire};
 use crate::choice::is_confirmed;
-use crate::credentials;
 use crate::error::{CliError, Result};
 use klamm_base::ErrorCode;
 use klamm_base::metadata::access::{Acl, AclOperation, AclResourceType};
 use klamm_client::Client;
+use klamm_client::credentials;
 use klamm_network::security::Principal;
 use klamm_network::security::authorizer::Authorizer;
 

@@ -8,7 +8,6 @@ mod remove;
 mod rules;
 mod settings;
 mod why;
-mod wire;
 
 use clap::{Args, Subcommand};
 
@@ -17,6 +16,7 @@ use super::error::{CliError, Result};
 use super::output::Format;
 use super::runtime;
 use klamm_base::ErrorCode;
+use klamm_client::acls as wire;
 use klamm_network::connection::ClientError;
 
 #[derive(Args)]

@@ -61,13 +61,6 @@ pub fn readable(bytes: impl Iterator<Item = u8>) -> String {
     letters.take(LENGTH).collect()
 }
 
-/// A random salt for SCRAM.
-pub fn salt() -> Vec<u8> {
-    [Uuid::new_v4(), Uuid::new_v4()]
-        .map(Uuid::into_bytes)
-        .concat()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

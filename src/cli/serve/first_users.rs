@@ -7,11 +7,11 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use super::providers;
-use crate::connect::password::salt;
 use klamm_base::base64;
 use klamm_base::config::placeholder;
 use klamm_base::metadata::MetadataRecord;
 use klamm_base::metadata::access::{ScramCredential, ScramMechanism};
+use klamm_client::credentials::salt;
 use klamm_network::security::sasl::{credential_from, credential_of, salt_password};
 
 /// As in Kafka.

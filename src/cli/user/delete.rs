@@ -4,11 +4,11 @@ use clap::Args;
 use serde::Serialize;
 
 use crate::acl::lockout::{self, Change};
-use crate::credentials::{self, users};
 use crate::error::{CliError, Result};
 use crate::outcome::{Outcome, conclude};
 use crate::output::{Format, note};
 use klamm_client::Client;
+use klamm_client::credentials::{self, users};
 
 #[derive(Args)]
 #[command(

@@ -3,10 +3,10 @@
 use clap::Args;
 use serde::Serialize;
 
-use crate::credentials::{Mechanisms, users};
 use crate::error::Result;
 use crate::output::{Format, Table};
 use klamm_client::Client;
+use klamm_client::credentials::{Mechanisms, users};
 use klamm_client::words::list;
 
 #[derive(Args)]

@@ -4,10 +4,10 @@ use clap::Args;
 use serde::Serialize;
 
 use super::password::NewPassword;
-use crate::credentials::{set_password, users};
 use crate::error::{CliError, Result};
 use crate::output::{Format, note};
 use klamm_client::Client;
+use klamm_client::credentials::{set_password, users};
 
 #[derive(Args)]
 #[command(

@@ -8,6 +8,7 @@ pub mod lag;
 pub mod member;
 pub mod offsets;
 pub mod protocol;
+pub mod reset;
 pub mod share_offsets;
 
 use kafka_protocol::messages::GroupId;

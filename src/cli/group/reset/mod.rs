@@ -1,7 +1,6 @@
 //! `klamm group reset-offsets`: the function of `kafka-consumer-groups --reset-offsets`.
 
 mod csv;
-mod target;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -10,7 +9,6 @@ use clap::{ArgGroup, Args};
 use serde::Serialize;
 
 use self::csv::Plan;
-use self::target::{Facts, Target};
 use super::{chosen_groups, explain};
 use crate::connect::meant_partitions;
 use crate::error::{CliError, Result};
@@ -24,6 +22,7 @@ use klamm_base::time::Clock;
 use klamm_base::units;
 use klamm_client::bounds::{bounds, offsets_at};
 use klamm_client::group::offsets::{CommittedOffset, Membership};
+use klamm_client::group::reset::{Facts, Target};
 use klamm_client::name::NameOrPattern;
 use klamm_client::offsets::IsolationLevel;
 use klamm_client::{Client, PerPartition};

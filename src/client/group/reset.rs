@@ -1,7 +1,7 @@
 //! Computes the new offset of each partition (`ConsumerGroupCommand.prepareOffsetsToReset`). Pure.
 
+use crate::bounds::Bounds;
 use klamm_base::ids::{Offset, TimestampMs};
-use klamm_client::bounds::Bounds;
 
 /// The requested position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

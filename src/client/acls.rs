@@ -7,11 +7,11 @@ use kafka_protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
 use kafka_protocol::protocol::StrBytes;
 use serde::Serialize;
 
+use crate::Client;
 use klamm_base::ErrorCode;
 use klamm_base::metadata::access::{
     Acl, AclOperation, AclPermission, AclResource, AclResourceType, PatternType,
 };
-use klamm_client::Client;
 use klamm_network::connection::ClientError;
 
 /// The number of a filter that everything passes (`ANY`).

@@ -10,11 +10,11 @@ use kafka_protocol::messages::{
     AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest,
 };
 use kafka_protocol::protocol::StrBytes;
+use uuid::Uuid;
 
-use crate::connect::password::salt;
+use crate::Client;
 use klamm_base::ErrorCode;
 use klamm_base::metadata::access::ScramMechanism;
-use klamm_client::Client;
 use klamm_network::connection::ClientError;
 use klamm_network::security::sasl::salt_password;
 
@@ -32,9 +32,7 @@ pub async fn users(
     let name = |name: &String| UserName::default().with_name(StrBytes::from_string(name.clone()));
     let request = DescribeUserScramCredentialsRequest::default()
         .with_users(names.map(|names| names.iter().map(name).collect()));
-    let response = client
-        .retrying(async || client.send_any(&request).await)
-        .await?;
+    let response = client.retrying(|| client.send_any(&request)).await?;
     let failed = |subject: String, code: i16, message: Option<&str>| {
         let code = ErrorCode::try_from_code(code)?;
         Some(ClientError::refused_with(subject, code, message))
@@ -58,6 +56,13 @@ pub async fn users(
         users.insert(row.user.to_string(), known.collect());
     }
     Ok(users)
+}
+
+/// A random salt for SCRAM.
+pub fn salt() -> Vec<u8> {
+    [Uuid::new_v4(), Uuid::new_v4()]
+        .map(Uuid::into_bytes)
+        .concat()
 }
 
 /// Sets the password of a user for all mechanisms.
