@@ -21,7 +21,7 @@ pub use self::partitioner::partition_for_key;
 use self::accumulator::NewRecord;
 pub use self::delivery::{Delivered, Delivery};
 pub use self::options::{Acks, ProducerOptions};
-use self::request::init_producer_id;
+pub use self::request::init_producer_id;
 use self::sender::Sender;
 use super::cluster::Client;
 use super::metadata::Topic;

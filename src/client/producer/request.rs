@@ -20,7 +20,7 @@ use klamm_network::connection::error_explanation::OWN_TOPIC;
 const TOPIC_IDS: i16 = 13;
 
 /// Requests a producer id. `None` if the broker does not support them.
-pub(super) async fn init_producer_id(
+pub async fn init_producer_id(
     client: &Client,
 ) -> Result<Option<(ProducerId, ProducerEpoch)>, ClientError> {
     let request = InitProducerIdRequest::default()
