@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
@@ -29,6 +30,11 @@ pub struct ConsumerOptions {
     pub min_bytes: i32,
     pub max_bytes: i32,
     pub partition_max_bytes: i32,
+    /// Maximum decompressed size of a batch.
+    pub batch_max_bytes: usize,
+    /// Decoding of a response stops when its records take this much memory. The rest is fetched
+    /// again.
+    pub decoded_max_bytes: usize,
 }
 
 impl Default for ConsumerOptions {
@@ -39,6 +45,8 @@ impl Default for ConsumerOptions {
             min_bytes: 1,
             max_bytes: 50 << 20,
             partition_max_bytes: 1 << 20,
+            batch_max_bytes: DECOMPRESSED_LIMIT,
+            decoded_max_bytes: usize::MAX,
         }
     }
 }
@@ -136,17 +144,34 @@ pub(super) async fn fetch(
     Ok(rows)
 }
 
-fn records_from(position: Offset, batch: &owned::DecodedBatch) -> Result<Vec<Record>, String> {
-    let wanted = |record: &Result<Record, _>| {
-        record
-            .as_ref()
-            .map_or(true, |record: &Record| record.offset >= position)
-    };
-    batch
-        .records()
-        .filter(wanted)
-        .collect::<Result<_, _>>()
-        .map_err(|error| error.to_string())
+/// The approximate memory of a decoded record, in bytes.
+pub fn memory_of(record: &Record) -> usize {
+    let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+    let header = |it: &(Bytes, _)| size_of_val(it) + it.0.len() + length(&it.1);
+    let headers: usize = record.headers.iter().map(header).sum();
+    size_of::<Record>() + length(&record.key) + length(&record.value) + headers
+}
+
+/// Takes records until `room` is used up. Also returns the offset after them.
+fn records_from(
+    position: Offset,
+    batch: &owned::DecodedBatch,
+    room: &mut usize,
+) -> Result<(Vec<Record>, Offset), String> {
+    let mut records = Vec::new();
+    for record in batch.records() {
+        let record = record.map_err(|error| error.to_string())?;
+        let offset = record.offset;
+        if offset < position {
+            continue;
+        }
+        *room = room.saturating_sub(memory_of(&record));
+        records.push(record);
+        if *room == 0 {
+            return Ok((records, offset + 1));
+        }
+    }
+    Ok((records, batch.header.next_offset()))
 }
 
 /// Decodes the records of one partition from `position` on. `None` if there is nothing new.
@@ -154,11 +179,12 @@ pub(super) fn read(
     partition: &TopicPartition,
     position: Offset,
     data: PartitionData,
-    isolation: IsolationLevel,
+    options: &ConsumerOptions,
+    room: &mut usize,
 ) -> Result<Option<Fetched>, ClientError> {
     let bytes = data.records.unwrap_or_default();
     let mut aborted = AbortedTransactions::default();
-    if isolation == IsolationLevel::ReadCommitted {
+    if options.isolation == IsolationLevel::ReadCommitted {
         let transactions = data.aborted_transactions.unwrap_or_default();
         aborted = AbortedTransactions::new(
             transactions
@@ -172,14 +198,12 @@ pub(super) fn read(
     };
     let mut records = Vec::new();
     let mut next = position;
-    for batch in owned::decode(&bytes, DECOMPRESSED_LIMIT) {
+    for batch in owned::decode(&bytes, options.batch_max_bytes) {
         let taken = batch.map_err(|error| error.to_string()).and_then(|batch| {
-            let wanted = if aborted.skips(&batch) {
-                Vec::new()
-            } else {
-                records_from(position, &batch)?
-            };
-            Ok((wanted, batch.header.next_offset()))
+            match aborted.skips(&batch) {
+                true => Ok((Vec::new(), batch.header.next_offset())),
+                false => records_from(position, &batch, room),
+            }
         });
         match taken {
             Ok((wanted, end)) => {
@@ -190,6 +214,9 @@ pub(super) fn read(
             // damage and returns the error.
             Err(_) if next > position => break,
             Err(reason) => return Err(damaged(format!("at offset {next}: {reason}"))),
+        }
+        if *room == 0 {
+            break;
         }
     }
     Ok((next > position).then_some(Fetched {
@@ -207,6 +234,17 @@ mod tests {
     use klamm_protocol::record::compression::Codec;
 
     #[test]
+    fn decoding_stops_inside_a_batch_when_the_room_is_used_up() {
+        let mut builder = BatchBuilder::new(Codec::None);
+        (0..5).for_each(|_| builder.push_plain(0, None, Some(&[0; 1000])));
+        let data = PartitionData::default().with_records(Some(builder.build()));
+        let partition = TopicPartition::new("t", 0);
+        let fetched = read(&partition, 1, data, &Default::default(), &mut 1500);
+        let fetched = fetched.unwrap().unwrap();
+        assert_eq!((fetched.records.len(), fetched.position), (2, 3));
+    }
+
+    #[test]
     fn records_before_damage_are_returned() {
         let mut bytes = Vec::new();
         for offset in 0..3 {
@@ -220,7 +258,8 @@ mod tests {
         let at = |position: Offset| {
             let data = PartitionData::default()
                 .with_records(Some(bytes[position as usize..].concat().into()));
-            read(&partition, position, data, IsolationLevel::ReadUncommitted)
+            let mut room = usize::MAX;
+            read(&partition, position, data, &Default::default(), &mut room)
         };
         let fetched = at(0).unwrap().expect("two records precede the damage");
         assert_eq!((fetched.records.len(), fetched.position), (2, 2));

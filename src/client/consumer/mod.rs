@@ -17,7 +17,7 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-pub use self::fetch::{ConsumerOptions, DECOMPRESSED_LIMIT, Fetched};
+pub use self::fetch::{ConsumerOptions, DECOMPRESSED_LIMIT, Fetched, memory_of};
 use self::fetch::{fetch, read};
 use super::cluster::Client;
 use super::retry;
@@ -136,6 +136,11 @@ impl Consumer {
     /// Whether no partition is assigned.
     pub fn is_empty(&self) -> bool {
         self.partitions.is_empty()
+    }
+
+    /// The most bytes that its fetches in progress return, unless a single batch is larger.
+    pub fn expected_bytes(&self) -> usize {
+        self.busy.len() * self.options.max_bytes as usize
     }
 
     /// Returns the next result of any partition. Can be cancelled and called again. Without
@@ -266,6 +271,7 @@ impl Consumer {
             Err(error) => return self.try_again_after(error),
         };
         let mut passing = None;
+        let mut room = self.options.decoded_max_bytes;
         for (partition, data) in rows {
             let Some(reading) = self
                 .partitions
@@ -275,6 +281,7 @@ impl Consumer {
                 continue;
             };
             match data.error_code.err() {
+                None if room == 0 => continue,
                 None => {}
                 Some(ErrorCode::OffsetOutOfRange) => {
                     reading.out_of_range = true;
@@ -289,7 +296,8 @@ impl Consumer {
                     continue;
                 }
             }
-            if let Some(fetched) = read(&partition, reading.position, data, self.options.isolation)?
+            if let Some(fetched) =
+                read(&partition, reading.position, data, &self.options, &mut room)?
             {
                 self.turn += 1;
                 reading.served = self.turn;

@@ -71,6 +71,8 @@ pub struct Member {
     membership: Membership,
     /// Whether this member is the leader of the group and assigned its partitions.
     leads: bool,
+    /// See [`Self::assigned_topics`].
+    assigned_topics: BTreeMap<String, i32>,
     /// A single task while the group is stable. It returns the error that ends the generation.
     heartbeats: JoinSet<ClientError>,
 }
@@ -93,6 +95,7 @@ impl Member {
             options,
             membership,
             leads: false,
+            assigned_topics: BTreeMap::new(),
             heartbeats: JoinSet::new(),
         }
     }
@@ -105,6 +108,22 @@ impl Member {
     /// Whether this member is the leader of the group, which assigns the partitions.
     pub fn leads(&self) -> bool {
         self.leads
+    }
+
+    /// The topics of all members, with the number of partitions that this member has assigned as
+    /// the leader. It must rejoin when they change. Empty for other members.
+    pub fn assigned_topics(&self) -> &BTreeMap<String, i32> {
+        &self.assigned_topics
+    }
+
+    /// Identifies this member and its generation in commits.
+    pub fn membership(&self) -> &Membership {
+        &self.membership
+    }
+
+    /// Continues with another client. A cancelled join still blocks the connection of the old one.
+    pub fn reconnect(&mut self, client: Arc<Client>) {
+        self.client = client;
     }
 
     /// Joins or rejoins the group. Returns the assigned partitions.
@@ -199,6 +218,7 @@ impl Member {
         self.check(joined.error_code)?;
         let leads = joined.leader == joined.member_id && !joined.skip_assignment;
         self.leads = leads;
+        self.assigned_topics.clear();
         let assignments = if leads {
             self.assign(&joined).await?
         } else {
@@ -238,7 +258,7 @@ impl Member {
 
     /// Assigns partitions to all members. Only the leader of the group does this.
     async fn assign(
-        &self,
+        &mut self,
         joined: &JoinGroupResponse,
     ) -> Result<Vec<SyncGroupRequestAssignment>, ClientError> {
         let mut subscribers = Vec::new();
@@ -261,9 +281,11 @@ impl Member {
             .topics
             .into_iter()
             .filter(|(_, topic)| topic.error.is_none());
-        let counts = topics
+        let counts: BTreeMap<_, _> = topics
             .map(|(name, topic)| (name, topic.partitions.len() as i32))
             .collect();
+        let counted = |name: &&str| (name.to_string(), counts.get(*name).copied().unwrap_or(0));
+        self.assigned_topics = names.iter().map(counted).collect();
         let assignment = |(member, partitions): (String, Vec<TopicPartition>)| {
             SyncGroupRequestAssignment::default()
                 .with_member_id(StrBytes::from_string(member))

@@ -156,7 +156,17 @@ impl Client {
             (partition.clone(), (*offset, String::new()))
         };
         let offsets = offsets.iter().map(plain).collect();
-        self.commit(group, membership, &offsets, NAMES).await
+        self.commit_with_metadata(group, membership, &offsets).await
+    }
+
+    /// Like [`commit_offsets`](Self::commit_offsets), with a text for each offset.
+    pub async fn commit_with_metadata(
+        &self,
+        group: &str,
+        membership: &Membership,
+        offsets: &BTreeMap<TopicPartition, (Offset, String)>,
+    ) -> Result<PerPartition<()>, ClientError> {
+        self.commit(group, membership, offsets, NAMES).await
     }
 
     /// Stores the progress of a command as offsets with metadata. They do not expire with
