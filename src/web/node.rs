@@ -63,7 +63,18 @@ impl Node {
 
     /// A new client with the rights of this node. Never use it on behalf of a caller.
     pub fn privileged_client(&self) -> Client {
-        self.client(None)
+        Self::client(self.shared.clone(), None)
+    }
+
+    /// A new client of a caller that still works while the node stops. Use it only briefly, in one of
+    /// the [`tasks`](Self::tasks).
+    pub fn last_client(&self, origin: Origin) -> Client {
+        let shared = Shared {
+            stop: CancellationToken::new(),
+            connections: TaskTracker::new(),
+            ..self.shared.clone()
+        };
+        Self::client(shared, Some(origin))
     }
 
     /// The client that all requests from this principal and host share.
@@ -78,13 +89,12 @@ impl Node {
             let oldest = clients.values().map(|(_, used)| *used).min();
             clients.retain(|_, (_, used)| Some(*used) != oldest);
         }
-        let client = Arc::new(self.client(Some(origin.clone())));
+        let client = Arc::new(Self::client(self.shared.clone(), Some(origin.clone())));
         clients.insert(origin, (client.clone(), now));
         client
     }
 
-    fn client(&self, origin: Option<Origin>) -> Client {
-        let shared = self.shared.clone();
+    fn client(shared: Shared, origin: Option<Origin>) -> Client {
         let inside = Inside {
             own: shared.broker.id,
             connect: Arc::new(move |to, options| {
