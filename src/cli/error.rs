@@ -13,6 +13,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use klamm_base::ErrorCode;
+use klamm_client::registry::RegistryError;
 use klamm_client::words::plural;
 use klamm_network::connection::ClientError;
 
@@ -20,6 +21,8 @@ use klamm_network::connection::ClientError;
 pub enum CliError {
     #[error(transparent)]
     Client(#[from] ClientError),
+    #[error(transparent)]
+    Registry(#[from] RegistryError),
     #[error("{0}")]
     Usage(String),
     /// The requested item does not exist or is in the wrong state. `tip` says what to do.
@@ -123,6 +126,7 @@ impl CliError {
     pub fn tip(&self) -> Option<String> {
         match self {
             Self::Client(error) => client_tip(error),
+            Self::Registry(error) => super::tips::of_registry(error),
             Self::Failed { tip, .. } | Self::Several { tip, .. } => tip.clone(),
             Self::NoTopic {
                 name,

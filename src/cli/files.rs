@@ -1,6 +1,8 @@
 //! Reads files named on the command line as Windows, spreadsheets and editors save them: UTF-8 with
 //! or without a byte-order mark, UTF-16, and ISO 8859-1 if the format allows it.
 
+use std::fs::File;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use clap::builder::{PathBufValueParser, TypedValueParser};
@@ -21,6 +23,26 @@ pub fn path() -> impl TypedValueParser<Value = PathBuf> {
 /// Reads a text file.
 pub fn read_text(path: &Path) -> Result<String> {
     read(path, text_of)
+}
+
+/// Reads a text file of at most `limit` bytes, or the standard input for `-`. Returns a name for messages,
+/// and the text.
+pub fn read_input(path: &Path, limit: u64) -> Result<(String, String)> {
+    let (name, input): (String, Box<dyn Read>) = match path == Path::new("-") {
+        true => ("the standard input".into(), Box::new(io::stdin())),
+        false => {
+            let file = File::open(path).map_err(CliError::file("read", path))?;
+            (path.display().to_string(), Box::new(file))
+        }
+    };
+    let mut bytes = Vec::new();
+    let read = input.take(limit + 1).read_to_end(&mut bytes);
+    let text = match read.map_err(CliError::file("read", &name))? as u64 > limit {
+        true => Err(format!("this is larger than {} MiB", limit >> 20)),
+        false => text_of(&bytes),
+    };
+    let text = text.map_err(|why| CliError::Usage(format!("{name}: {why}")))?;
+    Ok((name, text))
 }
 
 /// Reads a Java properties file, which may be in ISO 8859-1.
@@ -58,8 +80,6 @@ fn text_of(bytes: &[u8]) -> Result<String, String> {
 
 #[cfg(test)]
 mod tests {
-    use std::io::Read;
-
     use super::*;
     use klamm_client::input::encoding::decoded;
 

@@ -1,5 +1,5 @@
 //! The command line, with one file or folder per noun. Commands that need a broker use only Kafka's
-//! protocol, so they work with any Kafka.
+//! protocol, so they work with any Kafka. Schemas come from a registry, over HTTP.
 
 mod acl;
 mod arguments;
@@ -25,6 +25,7 @@ mod quota;
 #[cfg(test)]
 mod reference;
 mod runtime;
+mod schema;
 pub mod serve;
 mod settings;
 mod share;
@@ -43,7 +44,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 pub use self::version::Source;
 
 const AFTER_HELP: &str = "\
-Commands that ask a broker speak Kafka's protocol, so they work with any Kafka. They ask 127.0.0.1:9092 unless --bootstrap-server or the variable KLAMM_BOOTSTRAP_SERVER names another. serve, dump, completion, man, version, config keys and config import ask none. --output json makes output for programs.
+Commands that ask a broker speak Kafka's protocol, so they work with any Kafka; schemas need a schema registry. They ask 127.0.0.1:9092 unless --bootstrap-server or the variable KLAMM_BOOTSTRAP_SERVER names another. serve, dump, completion, man, version, config keys and config import ask none. --output json makes output for programs.
 
 Topics, groups and transactional ids are arguments. The options of Kafka's tools do the same: --topic orders, --group billing, --transactional-id payments-1.
 
@@ -72,6 +73,8 @@ enum Command {
     Produce(produce::ProduceArgs),
     /// Read records from topics
     Consume(consume::ConsumeArgs),
+    /// Register, show, check and delete schemas
+    Schema(schema::SchemaArgs),
     /// Show groups, their lag and members, and reset their offsets
     Group(group::GroupArgs),
     /// Send the dead letters of a share group back
@@ -121,6 +124,7 @@ pub fn run(words: Vec<OsString>, source: Source) -> ExitCode {
         Command::Topic(args) => topic::run(args),
         Command::Produce(args) => produce::run(args),
         Command::Consume(args) => consume::run(args),
+        Command::Schema(args) => schema::run(args),
         Command::Group(args) => group::run(args),
         Command::Share(args) => share::run(args),
         Command::Transaction(args) => transaction::run(args),

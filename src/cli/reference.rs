@@ -15,7 +15,8 @@ This page is generated from the declarations in `src/cli`. After a change, run
 
 `klamm serve` runs a broker; the other commands manage, inspect and measure one. They speak Kafka's
 protocol and work with any Kafka broker. `serve`, `dump`, `completion`, `man`, `version`,
-`config keys` and `config import` need no broker.
+`config keys` and `config import` need no broker. `schema`, `produce --encode` and `consume --decode`
+use a [schema registry](schemas.md) over HTTP.
 
 ";
 
@@ -56,7 +57,7 @@ Colours and progress bars appear only on a terminal. `NO_COLOR` disables colours
 
 Text files can be UTF-8 or UTF-16, with or without a byte-order mark, with Windows line ends and empty lines. This applies to
 `klamm.toml`, `server.properties` (also ISO 8859-1), files of offsets (separated by commas, semicolons or tabs), and to `produce` with
-`--key-separator` or `--input json`. Otherwise `produce` does not change the bytes of a line.
+`--key-separator`, `--input json` or a schema, and to the files of schemas. Otherwise `produce` does not change the bytes of a line.
 ";
 
 /// The whole page.

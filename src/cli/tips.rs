@@ -3,6 +3,7 @@
 use std::sync::OnceLock;
 
 use klamm_base::ErrorCode;
+use klamm_client::registry::RegistryError;
 use klamm_network::connection::ClientError;
 
 /// The words of the running command, such as `topic create`, and its user. Errors do not have them.
@@ -61,6 +62,52 @@ fn tip(error: &ClientError, command: &str, user: &str) -> Option<String> {
         ),
         _ => None,
     }
+}
+
+pub fn of_registry(error: &RegistryError) -> Option<String> {
+    let tip = match error {
+        RegistryError::Unreachable { .. } => {
+            "every node of klamm is a registry: --bootstrap-server HOST:PORT names a node, and --registry URL another registry"
+        }
+        RegistryError::NoRegistry { .. } => {
+            "--registry URL names the registry of a Kafka cluster; klamm serves one unless schema.registry.enable is false; a port with TLS needs --ca FILE or an https URL"
+        }
+        RegistryError::Tls { why, .. } if why.contains("unknown authority") => {
+            "name the certificate authority with --ca FILE for the brokers, or with --registry-ca FILE for another registry"
+        }
+        RegistryError::Tls { why, .. } => of_tls(why)?,
+        RegistryError::Unauthorized { .. } => {
+            "the brokers get the login of --user; another registry gets that of --registry-user, or the same one with --registry-same-login"
+        }
+        RegistryError::PasswordWithheld { url } => {
+            return Some(format!(
+                "use a listener with TLS; --registry {url} sends the password without it"
+            ));
+        }
+        RegistryError::Refused {
+            code: 40301,
+            message,
+            ..
+        } => return subject_right(message),
+        RegistryError::Refused { code: 42206, .. } => "delete the schemas that refer to it first",
+        RegistryError::Refused { .. } | RegistryError::Unusable(_) => return None,
+    };
+    Some(tip.to_owned())
+}
+
+/// The command that grants the right which a refusal of klamm's registry names.
+fn subject_right(message: &str) -> Option<String> {
+    let (user, rest) = message.split_once(" lacks the right ")?;
+    let (operation, resource) = rest.rsplit_once(';')?.0.split_once(" on ")?;
+    let resource = match resource {
+        "the cluster" => "--cluster".into(),
+        other => format!("--subject {}", quoted(other.strip_prefix("subject ")?)),
+    };
+    Some(format!(
+        "an administrator can allow this: klamm acl allow {} {} {resource}",
+        quoted(user.strip_prefix("User:")?),
+        quoted(&operation.to_ascii_lowercase().replace('_', "-"))
+    ))
 }
 
 fn of_tls(reason: &str) -> Option<&'static str> {
@@ -132,7 +179,7 @@ fn after<'a>(subject: &'a str, mark: &str) -> Option<&'a str> {
 }
 
 /// An argument for a shell.
-fn quoted(text: &str) -> String {
+pub fn quoted(text: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-@:/".contains(c);
     match text.chars().all(is_plain) {
         true => text.to_owned(),

@@ -12,6 +12,7 @@ use klamm_base::ErrorCode;
 use klamm_base::metadata::access::{
     Acl, AclOperation, AclPermission, AclResource, AclResourceType, PatternType,
 };
+use klamm_base::metadata::features::KLAMM_VERSION;
 use klamm_network::connection::ClientError;
 
 /// The number of a filter that everything passes (`ANY`).
@@ -21,10 +22,27 @@ fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
+/// Whether the brokers know ACLs of subjects. Kafka and older versions of klamm do not.
+pub async fn knows_subjects(client: &Client) -> Result<bool, ClientError> {
+    let broker = client.retrying(async || client.any().await).await?;
+    let levels = broker.versions().supported_features.get(KLAMM_VERSION);
+    Ok(levels.is_some_and(|it| it.max >= 1))
+}
+
 /// All ACLs of the cluster, sorted.
 pub async fn all(client: &Client) -> Result<Vec<Acl>, ClientError> {
+    let mut acls = of_type(client, ANY).await?;
+    // ANY leaves these out, because Kafka's clients cannot read them.
+    if knows_subjects(client).await? {
+        acls.extend(of_type(client, AclResourceType::Subject as i8).await?);
+    }
+    acls.sort();
+    Ok(acls)
+}
+
+async fn of_type(client: &Client, kind: i8) -> Result<Vec<Acl>, ClientError> {
     let request = DescribeAclsRequest::default()
-        .with_resource_type_filter(ANY)
+        .with_resource_type_filter(kind)
         // The default is the empty name.
         .with_resource_name_filter(None)
         .with_principal_filter(None)
@@ -47,7 +65,6 @@ pub async fn all(client: &Client) -> Result<Vec<Acl>, ClientError> {
     for resource in &response.resources {
         read(resource, &mut acls)?;
     }
-    acls.sort();
     Ok(acls)
 }
 

@@ -36,6 +36,7 @@ pub mod reassignments;
 pub mod records;
 pub mod redrive;
 pub mod registered;
+pub mod registry;
 pub mod retry;
 pub mod share;
 pub mod status;

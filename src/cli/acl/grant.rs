@@ -1,29 +1,35 @@
 //! `klamm acl allow` and `klamm acl deny`.
 
+use std::io::{self, IsTerminal};
+
 use clap::Args;
 use kafka_protocol::messages::CreateAclsRequest;
 
 use super::lockout::{self, Change};
 use super::mistakes::mistake;
 use super::rules::{self, Operations, Resources, acls};
-use super::wire::{Row, creation};
+use super::wire::{Row, creation, knows_subjects};
 use super::{explained, settings};
 use crate::error::{CliError, Result};
 use crate::outcome::{Outcome, conclude};
 use crate::output::{Format, note};
+use crate::tips::quoted;
 use klamm_base::ErrorCode;
-use klamm_base::metadata::access::{Acl, AclPermission};
+use klamm_base::metadata::access::{
+    Acl, AclOperation, AclPermission, AclResourceType, PatternType,
+};
 use klamm_client::Client;
 use klamm_network::connection::ClientError;
 
 #[derive(Args)]
 #[command(
-    after_help = "A user who may read or write a topic may also describe it. A consumer needs 'read' on the topic and its group, a producer 'write' on the topic.
+    after_help = "A user who may read or write a topic may also describe it. A consumer needs 'read' on the topic and its group, a producer 'write' on the topic. If the records have schemas, both need 'read' on the subjects, and a producer that registers schemas needs 'write' on them, too.
 
 Examples:
   klamm acl allow alice read orders --group billing
   klamm acl allow alice read,write 'orders-*' --from 10.0.0.0/8
   klamm acl allow alice write orders --transactional-id payments-1
+  klamm acl allow alice read --subject 'orders-*'
   klamm acl allow alice create,alter --cluster
   klamm acl allow '*' describe '*'"
 )]
@@ -71,7 +77,14 @@ impl Allow {
         if let Some(mistake) = acls.iter().find_map(mistake) {
             note(format!("warning: {mistake}"));
         }
-        create(client, format, &acls).await
+        create(client, format, &acls).await?;
+        if let Some(tip) = tip_for_subjects(&acls)
+            && io::stdout().is_terminal()
+            && knows_subjects(client).await.unwrap_or_default()
+        {
+            note(tip);
+        }
+        Ok(())
     }
 }
 
@@ -113,7 +126,42 @@ impl Rules {
     }
 }
 
+fn is_of_subject(acl: &Acl) -> bool {
+    acl.resource.kind == AclResourceType::Subject
+}
+
+/// How a new producer or consumer gets the subjects of its topic.
+fn tip_for_subjects(acls: &[Acl]) -> Option<String> {
+    let is_on_topic = |acl: &&Acl| acl.resource.kind == AclResourceType::Topic;
+    let find = |operation| {
+        acls.iter()
+            .filter(is_on_topic)
+            .find(|it| it.operation == operation)
+    };
+    let (acl, operations) = match find(AclOperation::Write) {
+        _ if acls.iter().any(is_of_subject) => return None,
+        Some(acl) => (acl, "read,write"),
+        None => (find(AclOperation::Read)?, "read"),
+    };
+    // The prefix `orders-` would include the subjects of other topics.
+    let subjects = match (acl.resource.pattern, &*acl.resource.name) {
+        (PatternType::Literal, "*") => "'*'".into(),
+        (PatternType::Literal, topic) => format!("{topic}-key --subject {topic}-value"),
+        (PatternType::Prefixed, prefix) => quoted(&format!("{prefix}*")),
+    };
+    let user = quoted(acl.principal.strip_prefix("User:")?);
+    Some(format!(
+        "If the records have schemas, also run: klamm acl allow {user} {operations} --subject {subjects}"
+    ))
+}
+
 async fn create(client: &Client, format: Format, acls: &[Acl]) -> Result {
+    if acls.iter().any(is_of_subject) && !knows_subjects(client).await? {
+        return Err(CliError::failed_with_tip(
+            "these brokers do not know rules for subjects, so no rule was added",
+            "only versions of klamm with a schema registry have them",
+        ));
+    }
     let request = CreateAclsRequest::default().with_creations(acls.iter().map(creation).collect());
     let response = client.send_controller(&request).await?;
     let outcomes: Vec<Outcome<Row>> = acls

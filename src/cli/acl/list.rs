@@ -12,7 +12,7 @@ use klamm_client::Client;
 
 #[derive(Args)]
 #[command(
-    after_help = "With a topic or group, the command shows all rules that concern it, also those for 'orders-*' and '*'. Super users need no rules; 'klamm acl why' knows them.
+    after_help = "With a topic, group or subject, the command shows all rules that concern it, also those for 'orders-*' and '*'. Super users need no rules; 'klamm acl why' knows them.
 
 Examples:
   klamm acl list
@@ -30,6 +30,9 @@ pub struct List {
     /// Show only the rules that concern this group
     #[arg(long, short, value_name = "GROUP")]
     group: Vec<String>,
+    /// Show only the rules that concern this subject of the schema registry
+    #[arg(long, value_name = "SUBJECT")]
+    subject: Vec<String>,
 }
 
 impl List {
@@ -37,6 +40,7 @@ impl List {
         let resources = rules::Resources {
             topics: self.topic,
             group: self.group,
+            subject: self.subject,
             ..Default::default()
         }
         .all();

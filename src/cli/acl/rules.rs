@@ -30,6 +30,9 @@ pub struct Resources {
     /// Transactional id; can end in '*', too
     #[arg(long, value_name = "ID")]
     pub transactional_id: Vec<String>,
+    /// Subject of the schema registry, such as orders-value; can end in '*', too
+    #[arg(long, value_name = "SUBJECT")]
+    pub subject: Vec<String>,
     /// The cluster: creating topics, configuring brokers, changing rules and users
     #[arg(long)]
     pub cluster: bool,
@@ -57,6 +60,7 @@ impl Resources {
             AclResourceType::TransactionalId,
             &self.transactional_id,
         ));
+        all.extend(named(AclResourceType::Subject, &self.subject));
         if self.cluster {
             all.push(resource(AclResourceType::Cluster, CLUSTER));
         }
@@ -186,7 +190,7 @@ pub fn acls(
 ) -> Result<Vec<Acl>, String> {
     if resources.is_empty() {
         return Err(
-            "name what the rule is about: a TOPIC, --group GROUP, --transactional-id ID or --cluster"
+            "name what the rule is about: a TOPIC, --group GROUP, --transactional-id ID, --subject SUBJECT or --cluster"
                 .into(),
         );
     }

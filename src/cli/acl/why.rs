@@ -25,6 +25,7 @@ use klamm_network::security::authorizer::{Authorizer, Rule, Verdict};
 Examples:
   klamm acl why alice write orders
   klamm acl why alice read orders --group billing
+  klamm acl why alice read --subject orders-value
   klamm acl why alice read orders --from 10.0.0.7 --output json"
 )]
 pub struct Why {
@@ -59,7 +60,7 @@ impl Why {
         let resources = self.resources.all();
         if resources.is_empty() {
             return Err(CliError::Usage(
-                "name what the user wants to use: a TOPIC, --group GROUP, --transactional-id ID or --cluster".into(),
+                "name what the user wants to use: a TOPIC, --group GROUP, --transactional-id ID, --subject SUBJECT or --cluster".into(),
             ));
         }
         let acls = match wire::all(client).await {

@@ -107,6 +107,7 @@ impl Conversion<'_> {
         };
         let (name, value) = match name {
             "broker.id" => ("node.id", value),
+            "kafka.rest.enable" => ("rest.proxy.enable", value),
             "listeners" | "advertised.listeners" => {
                 let (usable, dropped) = listeners::usable(&value, self.given);
                 for (listener, why) in dropped {
@@ -165,6 +166,9 @@ fn without_use(name: &str, value: &str, given: &Given) -> Option<&'static str> {
         "broker.id" if given.contains_key("node.id") => "replaced by node.id, which is also set",
         "log.dirs" | "log.dir" => {
             "klamm cannot take over data of Kafka; choose new directories with log.dirs"
+        }
+        "confluent.schema.registry.url" => {
+            "klamm validates records with its own schema registry; copy the topic _schemas to it"
         }
         "controller.quorum.bootstrap.servers" => {
             "these are Kafka's controllers; list the listeners of the klamm nodes instead, if there will be several"

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use super::login::{Login, addresses};
+use super::login::{Identity, Login, addresses};
 use super::password::from_file;
 use super::stores;
 use crate::config_import::properties;
@@ -34,8 +34,8 @@ impl Properties {
         let protocol = self.protocol()?;
         Ok(Login {
             servers: addresses(self.get(&["bootstrap.servers"]).unwrap_or_default())?,
-            credentials: match protocol.sasl {
-                true => Some(self.credentials()?),
+            identity: match protocol.sasl {
+                true => Some(self.identity()?),
                 false => None,
             },
             tls: match protocol.tls {
@@ -98,13 +98,15 @@ impl Properties {
         Ok(Protocol { tls, sasl })
     }
 
-    fn credentials(&self) -> Result<Credentials> {
+    fn identity(&self) -> Result<Identity> {
         // Kafka's default is GSSAPI, which no listener of klamm has. Without this key, the broker and
         // the login decide.
         let name = self.get(&["sasl.mechanism", "sasl.mechanisms"]);
         let mechanism = name.map(str::parse).transpose().map_err(CliError::Usage)?;
         if name.is_some_and(|name| name.eq_ignore_ascii_case("OAUTHBEARER")) {
-            return self.token();
+            let token = self.token()?;
+            let sasl = Credentials::bearer_token(token.trim());
+            return Ok(Identity::new(sasl, &token, name));
         }
         let options = self.jaas_options()?;
         let option = |name: &str, key: &str| {
@@ -120,10 +122,11 @@ impl Properties {
         let is_token = options
             .get("tokenauth")
             .is_some_and(|value| value.eq_ignore_ascii_case("true"));
-        Ok(match is_token {
+        let sasl = match is_token {
             true => Credentials::delegation_token(user, password, mechanism),
             false => Credentials::password(user, password, mechanism),
-        })
+        };
+        Ok(Identity::new(sasl, password, name))
     }
 
     fn jaas_options(&self) -> Result<BTreeMap<String, String>> {
@@ -136,10 +139,10 @@ impl Properties {
     }
 
     /// Tokens come from files. klamm does not fetch them from a server.
-    fn token(&self) -> Result<Credentials> {
+    fn token(&self) -> Result<String> {
         let url = self.get(&["sasl.oauthbearer.token.endpoint.url"]);
         match url.and_then(file_of_url) {
-            Some(path) => Ok(Credentials::bearer_token(from_file(Path::new(&path))?.trim())),
+            Some(path) => from_file(Path::new(&path)),
             None => Err(CliError::Usage(
                 "klamm does not fetch OAUTHBEARER tokens from a server; write a token to a file, and set sasl.oauthbearer.token.endpoint.url=file:///PATH, or use --mechanism OAUTHBEARER --password-file FILE".into(),
             )),
@@ -154,7 +157,7 @@ mod tests {
     fn login(text: &str) -> Result<String, String> {
         let login = Properties(properties::read(text)).login();
         let login = login.map_err(|error| error.to_string())?;
-        Ok(format!("{:?} {:?}", login.servers, login.credentials))
+        Ok(format!("{:?} {:?}", login.servers, login.identity))
     }
 
     #[test]

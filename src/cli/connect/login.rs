@@ -9,6 +9,7 @@ use serde::Deserialize;
 
 use super::{password, stores};
 use crate::error::{CliError, Result};
+use klamm_client::registry::Authorization;
 use klamm_network::connection::{Address, Credentials};
 use klamm_network::security::tls::TlsClient;
 
@@ -23,8 +24,16 @@ const USER_IN_ADDRESS: &str =
 pub struct Login {
     /// The brokers that a profile or file names.
     pub servers: Vec<Address>,
-    pub credentials: Option<Credentials>,
+    pub identity: Option<Identity>,
     pub tls: Option<TlsClient>,
+}
+
+/// The same secret for Kafka's protocol and for HTTP.
+#[derive(Clone, Debug)]
+pub struct Identity {
+    pub sasl: Credentials,
+    /// HTTP has no login for delegation tokens.
+    pub http: Option<Authorization>,
 }
 
 /// The settings of a login, with the names of the options. Also the content of a profile.
@@ -42,9 +51,22 @@ pub(super) struct Chosen {
     pub cert_key: Option<PathBuf>,
 }
 
+impl Identity {
+    /// `mechanism` is the name of the mechanism in `sasl`. With OAUTHBEARER, the secret is a token.
+    pub(super) fn new(sasl: Credentials, secret: &str, mechanism: Option<&str>) -> Self {
+        let is = |name: &str| mechanism.is_some_and(|it| it.eq_ignore_ascii_case(name));
+        let http = match sasl.user().map(|user| Authorization::basic(user, secret)) {
+            _ if is("OAUTHBEARER") => Some(Authorization::bearer(secret)),
+            basic if is("PLAIN") => basic.map(Authorization::even_unencrypted),
+            basic => basic,
+        };
+        Self { sasl, http }
+    }
+}
+
 impl Login {
     pub fn is_empty(&self) -> bool {
-        self.servers.is_empty() && self.credentials.is_none() && self.tls.is_none()
+        self.servers.is_empty() && self.identity.is_none() && self.tls.is_none()
     }
 }
 
@@ -53,12 +75,12 @@ impl Chosen {
         let servers = self.bootstrap_server.as_deref().unwrap_or_default();
         Ok(Login {
             servers: addresses(servers)?,
-            credentials: self.credentials()?,
+            identity: self.identity()?,
             tls: self.tls_client()?,
         })
     }
 
-    fn credentials(&self) -> Result<Option<Credentials>> {
+    fn identity(&self) -> Result<Option<Identity>> {
         let mechanism = self.mechanism.as_deref();
         let takes_token = mechanism.is_some_and(|name| name.eq_ignore_ascii_case("OAUTHBEARER"));
         let (user, what) = match &self.user {
@@ -75,7 +97,12 @@ impl Chosen {
         let mechanism = mechanism.map(str::parse).transpose();
         let mechanism = mechanism.map_err(CliError::Usage)?;
         let secret = self.secret(&what)?;
-        Ok(Some(Credentials::password(user, &secret, mechanism)))
+        let sasl = Credentials::password(user, &secret, mechanism);
+        Ok(Some(Identity::new(
+            sasl,
+            &secret,
+            self.mechanism.as_deref(),
+        )))
     }
 
     /// The password or token.

@@ -5,6 +5,7 @@ mod login;
 mod options;
 pub mod password;
 pub mod profile;
+mod registry;
 mod stores;
 
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use clap::{ArgMatches, Args, FromArgMatches};
 
 use self::login::Login;
 use self::options::{LoginOptions, own_broker};
+pub use self::registry::RegistryOptions;
 use super::error::{CliError, Result};
 use super::partitions::TopicPartitions;
 use super::tips;
@@ -27,6 +29,7 @@ use klamm_base::nearest::nearest;
 use klamm_client::Client;
 use klamm_client::cluster::Topics;
 use klamm_client::metadata::Topic;
+use klamm_client::registry::Registry;
 use klamm_network::connection::{Address, ClientError, ClientOptions};
 
 /// The default broker.
@@ -84,7 +87,7 @@ impl Connect {
     pub fn client(&self) -> Arc<Client> {
         let options = ClientOptions {
             client_id: "klamm-cli".into(),
-            credentials: self.login.credentials.clone(),
+            credentials: self.login.identity.as_ref().map(|it| it.sasl.clone()),
             tls: self.login.tls.clone(),
             connect_timeout: self.timeout.min(CONNECT_TIMEOUT),
             request_timeout: self.timeout,
@@ -92,6 +95,11 @@ impl Connect {
             ..ClientOptions::default()
         };
         Arc::new(Client::new(self.servers.clone(), options))
+    }
+
+    /// Creates a client of the schema registry. It connects later.
+    pub fn registry(&self, options: &RegistryOptions) -> Result<Registry> {
+        options.open(&self.servers, &self.login, self.timeout)
     }
 }
 
@@ -119,9 +127,9 @@ impl FromArgMatches for Connect {
             }
         }
         let user = login
-            .credentials
+            .identity
             .as_ref()
-            .map(|known| known.user().unwrap_or("USER"));
+            .map(|known| known.sasl.user().unwrap_or("USER"));
         tips::remember_user(user);
         // A profile is more specific than the variable, but not than the option.
         let named = source == Some(ValueSource::CommandLine);

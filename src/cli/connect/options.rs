@@ -95,7 +95,7 @@ impl LoginOptions {
         .login()?;
         Ok(Login {
             servers: from_file.servers,
-            credentials: own.credentials.or(from_file.credentials),
+            identity: own.identity.or(from_file.identity),
             tls: own.tls.or(from_file.tls),
         })
     }
@@ -109,15 +109,13 @@ pub fn own_broker() -> Result<Login> {
     if data.is_empty() || !path.exists() {
         return Ok(Login::default());
     }
-    let Login {
-        credentials, tls, ..
-    } = client_properties::read(&path)?;
+    let Login { identity, tls, .. } = client_properties::read(&path)?;
     // Health checks ask for the versions. They must survive a new password.
     let needs_user = tips::command() != "cluster api-versions";
     Ok(Login {
         // Its addresses are for other machines.
         servers: Vec::new(),
-        credentials: credentials.filter(|_| needs_user),
+        identity: identity.filter(|_| needs_user),
         tls,
     })
 }

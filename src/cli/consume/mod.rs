@@ -1,5 +1,6 @@
 //! `klamm consume`: prints records of topics.
 
+mod decoding;
 mod membership;
 mod reading;
 mod start;
@@ -14,6 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
 
+use self::decoding::Decoding;
 use self::membership::Membership;
 use self::reading::Reading;
 use self::start::{Start, positions};
@@ -46,6 +48,9 @@ In a pattern, * matches any text and ? matches one character; a regular expressi
 In a share group, a record is acknowledged after it was printed. --exit-at-end exits when the group has completed the existing records, or
 when it has had none to deliver for 3 seconds.
 
+With --decode, a key or value that names no schema is shown as it is. So is one that cannot be decoded, but with a warning and the
+exit code 3. If keys are decoded, --key reads all partitions.
+
 Format: %t topic, %p partition, %o offset, %T timestamp (ms), %d date, %k key, %v value, %h headers, %K and %V lengths of key and value,
 %% percent sign; \\n, \\t, \\r, \\0, \\\\, \\xHH.
 
@@ -59,6 +64,7 @@ Examples:
   klamm consume jobs --share-group workers --max-messages 1
   klamm consume orders --key customer-42 --from-beginning --exit-at-end
   klamm consume 'orders-*' --grep 'error|timeout'
+  klamm consume orders --decode --last 10 --output json
   klamm consume orders --format '%d %p:%o %k=%v\\n'"
 )]
 pub struct ConsumeArgs {
@@ -87,6 +93,8 @@ pub struct ConsumeArgs {
     look: Look,
     #[command(flatten)]
     format: Format,
+    #[command(flatten)]
+    decoding: Decoding,
     #[command(flatten)]
     connect: Connect,
 }
@@ -218,7 +226,7 @@ impl ConsumeArgs {
             client,
             group: group.clone(),
             topics: self.topics.clone(),
-            writer: self.writer(),
+            writer: self.writer()?,
             answer: match self.membership {
                 MembershipArgs { release: true, .. } => RELEASE,
                 MembershipArgs { reject: true, .. } => REJECT,
@@ -231,7 +239,7 @@ impl ConsumeArgs {
         worker.run().await
     }
 
-    fn writer(&self) -> RecordWriter {
+    fn writer(&self) -> Result<RecordWriter> {
         let form = match (self.format.is_json(), &self.look.format_text) {
             (true, _) => Form::Json,
             (false, Some(format)) => Form::Text(format.clone()),
@@ -244,7 +252,9 @@ impl ConsumeArgs {
             null_marker: self.look.null_marker.clone(),
             escape: io::stdout().is_terminal(),
         };
-        RecordWriter::new(form, style, self.end.max_messages)
+        let mut writer = RecordWriter::new(form, style, self.end.max_messages);
+        self.decoding.set_up(&mut writer, &self.connect)?;
+        Ok(writer)
     }
 
     async fn prepare(&self, client: Arc<Client>) -> Result<Reading> {
@@ -252,6 +262,7 @@ impl ConsumeArgs {
         let choice = Choice {
             partitions: self.partition.clone().map(|partitions| partitions.0),
             key: self.key.clone().map(Bytes::from),
+            decodes_keys: self.decoding.has_keys(),
             grep: self.grep.clone(),
         };
         let partitions = self.partitions(&choice, &counts)?;
@@ -277,7 +288,7 @@ impl ConsumeArgs {
         let mut reading = Reading {
             client: client.clone(),
             consumer: Consumer::new(client.clone(), options),
-            writer: self.writer(),
+            writer: self.writer()?,
             isolation,
             topics: self.topics.clone(),
             choice,
@@ -354,7 +365,9 @@ impl ConsumeArgs {
                     "topic {topic} has no partition {missing}; its partitions are 0 to {last}"
                 ))
             })?;
-            if let (Some(key), None, [partition]) = (&self.key, &self.partition, &*partitions) {
+            if let (Some(key), None, [partition]) = (&self.key, &self.partition, &*partitions)
+                && !choice.decodes_keys
+            {
                 note(format!(
                     "Key {key:?} belongs to partition {} of {topic} by Kafka's default partitioner. \
                      If producers use another partitioner, --partition 0-{} searches all partitions.",

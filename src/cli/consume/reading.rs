@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, interval, sleep};
 
+use super::decoding;
 use super::membership::{Assigned, COMMIT_INTERVAL, Membership};
 use crate::error::{CliError, Result};
 use crate::output::{self, note};
@@ -66,7 +67,10 @@ impl Reading {
         };
         let written = self.write_latest();
         let left = self.leave(interrupted).await;
-        written.and(left).and(result)
+        written
+            .and(left)
+            .and(result)
+            .and(decoding::outcome(&self.writer))
     }
 
     /// This future may be dropped while it waits. Printed records can still be committed
@@ -97,7 +101,7 @@ impl Reading {
                         if !fetched.records.is_empty() {
                             last = Instant::now();
                         }
-                        self.on_records(fetched)?;
+                        self.on_records(fetched).await?;
                     }
                     Ok(Polled::OutOfRange { partition, offset }) => self.on_out_of_range(&partition, offset).await?,
                     Err(error) => self.on_error(error).await?,
@@ -161,7 +165,7 @@ impl Reading {
         self.writer.is_full() || self.stop_at.is_some() && self.consumer.is_empty()
     }
 
-    fn on_records(&mut self, fetched: Fetched) -> Result {
+    async fn on_records(&mut self, fetched: Fetched) -> Result {
         let Fetched {
             partition,
             mut records,
@@ -175,7 +179,12 @@ impl Reading {
             .copied()
             .unwrap_or(Offset::MAX);
         let mut done = position.min(stop);
-        self.choice.select(&mut records, self.times, stop);
+        Choice::keep_within(&mut records, self.times, stop);
+        if let Some(decoder) = &mut self.writer.decoder {
+            decoder.prepare(&partition.topic, &records).await?;
+        }
+        let decoder = self.writer.decoder.as_mut();
+        self.choice.select(&partition, &mut records, decoder);
         match &mut self.latest {
             Some(latest) => latest.keep(&partition, records),
             None => {

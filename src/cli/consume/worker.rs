@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 
+use super::decoding;
 use crate::choice::chosen_topics;
 use crate::error::{CliError, Result};
 use crate::output::{self, note};
@@ -60,8 +61,8 @@ impl Worker {
         let _ = timeout(LAST_STEP, consumer.leave()).await;
         let has_end = self.exit_at_end || self.idle.is_some() || self.writer.is_limited();
         match result {
-            Err(CliError::Interrupted) if !has_end => Ok(()),
-            result => result,
+            Err(CliError::Interrupted) if !has_end => decoding::outcome(&self.writer),
+            result => result.and(decoding::outcome(&self.writer)),
         }
     }
 
@@ -155,6 +156,11 @@ impl Worker {
         consumer: &mut ShareConsumer,
         jobs: Vec<Jobs>,
     ) -> Result {
+        if let Some(decoder) = &mut self.writer.decoder {
+            for it in &jobs {
+                decoder.prepare(&it.partition.topic, &it.records).await?;
+            }
+        }
         let (output, printed) = self.writer.output_of(&jobs).map_err(CliError::Output)?;
         let mut flush = pin!(print_in_background(output));
         loop {

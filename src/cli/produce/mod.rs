@@ -1,5 +1,6 @@
 //! `klamm produce`: writes lines, files or JSON to a topic.
 
+mod schemas;
 mod source;
 
 use std::collections::BTreeMap;
@@ -17,6 +18,7 @@ use serde::Serialize;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use self::schemas::Schemas;
 use super::connect::{Connect, missing_target};
 use super::error::{CliError, Result};
 use super::output::{Format, note};
@@ -41,6 +43,8 @@ use klamm_protocol::record::compression::{Codec, Compression};
   klamm produce orders -K : < keys-and-values.txt               # key:value
   klamm produce orders access.log --compression zstd --rate 1000
   klamm produce images photo.jpg --input whole --key photo -H type=image/jpeg
+  klamm produce orders orders.jsonl --encode                    # JSON, with the schema of orders-value
+  klamm produce orders -K : --encode=key,value --value-schema order.avsc
   klamm consume orders --from-beginning -e --output json | klamm produce copy --input json")]
 pub struct ProduceArgs {
     /// Topic to write to
@@ -100,6 +104,8 @@ pub struct ProduceArgs {
     allow_auto_topic_creation: bool,
     #[command(flatten)]
     format: Format,
+    #[command(flatten)]
+    schemas: Schemas,
     #[command(flatten)]
     connect: Connect,
 }
@@ -182,12 +188,14 @@ impl ProduceArgs {
                 self.topic
             )));
         }
+        let encoder = self.schemas.encoder(&self.connect, &self.topic);
+        let encoder = runtime::unless_interrupted(encoder).await?;
         if self.files.is_empty() && io::stdin().is_terminal() && io::stderr().is_terminal() {
             note("Each line is one record. Ctrl-D ends the input.");
         }
         let progress = self.progress()?;
         let stop = producer.stopper();
-        let feeder = Feeder::new(producer, self.template(), self.rate);
+        let feeder = Feeder::new(producer, self.template(), encoder, self.rate);
         let (files, bar) = (self.files.clone(), progress.clone());
         let feeding = thread::spawn(move || source::feed(feeder, &files, &bar));
 

@@ -7,10 +7,14 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use encoding_rs::UTF_8;
 
+use super::encoder::Encoder;
 use super::encoding::{decoded, encoding_of};
 use super::pieces::{Piece, Pieces};
 use super::template::{InputForm, Template};
 use crate::producer::Producer;
+use crate::producer::accumulator::NewRecord;
+use crate::registry::Part;
+use klamm_base::ids::TimestampMs;
 use klamm_base::time::Clock;
 
 /// Bytes read at once.
@@ -27,15 +31,22 @@ pub enum InputError {
 pub struct Feeder {
     producer: Producer,
     template: Template,
+    encoder: Encoder,
     pace: Pace,
 }
 
 impl Feeder {
     /// `rate` is the maximum number of records per second.
-    pub fn new(producer: Producer, template: Template, rate: Option<f64>) -> Self {
+    pub fn new(
+        producer: Producer,
+        template: Template,
+        encoder: Encoder,
+        rate: Option<f64>,
+    ) -> Self {
         Self {
             producer,
             template,
+            encoder,
             pace: Pace::new(rate),
         }
     }
@@ -52,7 +63,7 @@ impl Feeder {
         progress: &dyn Fn(u64),
     ) -> Result<bool, InputError> {
         let mut input = BufReader::with_capacity(BUFFER, input);
-        if self.template.is_text() {
+        if self.template.is_text() || self.encoder.encodes(Part::Value) {
             return self.feed_pieces(decoded(input, BUFFER)?, progress);
         }
         let start = input.fill_buf()?;
@@ -79,7 +90,7 @@ impl Feeder {
         while let Some(Piece { line, bytes }) = pieces.next()? {
             let invalid = |why| InputError::Invalid { line, why };
             progress(bytes.len() as u64);
-            let record = self.template.record(Bytes::from(bytes), clock.wall_ms());
+            let record = self.record(Bytes::from(bytes), clock.wall_ms());
             let Some((partition, record)) = record.map_err(invalid)? else {
                 continue;
             };
@@ -95,6 +106,32 @@ impl Feeder {
             }
         }
         Ok(true)
+    }
+
+    /// The record of a piece, and its partition if that is fixed. `None` for a line to skip.
+    fn record(
+        &mut self,
+        piece: Bytes,
+        now: TimestampMs,
+    ) -> Result<Option<(Option<i32>, NewRecord)>, String> {
+        let (template, encoder) = (&self.template, &mut self.encoder);
+        if template.form == InputForm::Json {
+            let mut made = template.record(piece.clone(), now)?;
+            if let Some((_, record)) = &mut made {
+                encoder.encode_object(record, &piece, template.key.is_none())?;
+            }
+            return Ok(made);
+        }
+        let is_blank = encoder.encodes(Part::Value)
+            && template.form == InputForm::Lines
+            && piece.trim_ascii().is_empty();
+        let mut made = template.record(piece, now)?;
+        // An empty line is not JSON, but it can be the marker for null.
+        made.take_if(|(_, record)| is_blank && record.value.is_some());
+        if let Some((_, record)) = &mut made {
+            encoder.encode_text(record)?;
+        }
+        Ok(made)
     }
 }
 

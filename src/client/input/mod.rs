@@ -1,5 +1,6 @@
 //! Converts a stream of lines, JSON objects or bytes to records, and sends them.
 
+pub mod encoder;
 pub mod encoding;
 pub mod feeder;
 mod pieces;

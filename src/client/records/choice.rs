@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::ops::{Bound, RangeBounds};
 
 use bytes::Bytes;
+use serde_json::Value;
 
+use super::decoder::{Decoded, Decoder, Outcome};
 use crate::producer::partition_for_key;
 use crate::watch::PartitionCounts;
 use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
@@ -15,6 +17,8 @@ pub struct Choice {
     /// `None`: all partitions, or the one of the key.
     pub partitions: Option<BTreeSet<i32>>,
     pub key: Option<Bytes>,
+    /// Whether keys are decoded. The partition of a key then depends on its schema, and is not known.
+    pub decodes_keys: bool,
     /// Matches the key or the value.
     pub grep: Option<regex::bytes::Regex>,
 }
@@ -27,8 +31,8 @@ impl Choice {
                 Some(missing) => return Err(*missing),
                 None => wanted.iter().copied().collect(),
             },
-            (None, Some(key)) => vec![partition_for_key(key, count)],
-            (None, None) => (0..count).collect(),
+            (None, Some(key)) if !self.decodes_keys => vec![partition_for_key(key, count)],
+            (None, _) => (0..count).collect(),
         };
         let named = numbers
             .into_iter()
@@ -44,9 +48,8 @@ impl Choice {
         each.flatten().collect()
     }
 
-    /// Keeps the selected records that are before the offset `stop` and have a timestamp in `times`.
-    pub fn select(
-        &self,
+    /// Keeps the records that are before the offset `stop` and have a timestamp in `times`.
+    pub fn keep_within(
         records: &mut Vec<Record>,
         times: (Bound<TimestampMs>, Bound<TimestampMs>),
         stop: Offset,
@@ -54,20 +57,59 @@ impl Choice {
         if let Some(end) = records.iter().position(|record| record.offset >= stop) {
             records.truncate(end);
         }
-        records.retain(|record| times.contains(&record.timestamp) && self.shows(record));
+        records.retain(|record| times.contains(&record.timestamp));
+    }
+
+    /// Keeps the selected records. With a decoder, it selects by their JSON.
+    pub fn select(
+        &self,
+        from: &TopicPartition,
+        records: &mut Vec<Record>,
+        decoder: Option<&mut Decoder>,
+    ) {
+        let Some(decoder) = decoder.filter(|_| self.key.is_some() || self.grep.is_some()) else {
+            return records.retain(|record| self.shows(record));
+        };
+        let key = self.key.as_deref();
+        let key_json = key.and_then(|key| serde_json::from_slice(key).ok());
+        records.retain(|record| {
+            let Decoded { record, outcomes } = decoder.decode(&from.topic, record);
+            let has_key = match (&outcomes[0], key.zip(record.key.as_deref())) {
+                (Outcome::Decoded(_), Some((key, json))) => is_same(json, key, key_json.as_ref()),
+                _ => self.has_key(&record),
+            };
+            let is_shown = has_key && self.has_text(&record);
+            // It might have matched. The writer reports the records that are shown.
+            if !is_shown {
+                decoder.report(from, record.offset, &outcomes);
+            }
+            is_shown
+        });
     }
 
     fn shows(&self, record: &Record) -> bool {
+        self.has_key(record) && self.has_text(record)
+    }
+
+    fn has_key(&self, record: &Record) -> bool {
+        self.key.is_none() || self.key == record.key
+    }
+
+    fn has_text(&self, record: &Record) -> bool {
         let matches = |regex: &regex::bytes::Regex| {
             let found =
                 |bytes: &Option<Bytes>| bytes.as_ref().is_some_and(|bytes| regex.is_match(bytes));
             found(&record.key) || found(&record.value)
         };
-        self.key
-            .as_ref()
-            .is_none_or(|key| record.key.as_ref() == Some(key))
-            && self.grep.as_ref().is_none_or(matches)
+        self.grep.as_ref().is_none_or(matches)
     }
+}
+
+/// Whether a decoded key is the typed one. That may be JSON in any layout, or a string without quotes.
+fn is_same(json: &[u8], typed: &[u8], typed_json: Option<&Value>) -> bool {
+    serde_json::from_slice(json).is_ok_and(|decoded: Value| {
+        typed_json == Some(&decoded) || decoded.as_str().map(str::as_bytes) == Some(typed)
+    })
 }
 
 #[cfg(test)]

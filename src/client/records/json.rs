@@ -2,17 +2,25 @@
 //!
 //! `key` and `value` are strings or null. Bytes that are not UTF-8 are in `key_base64` and
 //! `value_base64` instead. `produce` also accepts any other JSON as a value, and sends its text.
+//!
+//! A decoded key or value is JSON, with its `key_schema_id` or `value_schema_id`. One that could not be
+//! decoded has a `key_error` or `value_error`.
 
 use bytes::Bytes;
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::error::Category;
+use serde_json::value::RawValue;
 
+use super::decoder::Outcome;
 use crate::producer::accumulator::NewRecord;
+use crate::registry::Part;
 use crate::times;
 use klamm_base::base64;
 use klamm_base::ids::{Offset, TimestampMs};
 use klamm_protocol::record::owned::Record;
+use klamm_schema::framing::SchemaId;
 
 #[derive(Serialize)]
 pub struct OutputRecord<'a> {
@@ -20,13 +28,28 @@ pub struct OutputRecord<'a> {
     partition: i32,
     offset: Offset,
     timestamp: TimestampMs,
-    key: Option<&'a str>,
+    key: Option<Shown<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     key_base64: Option<String>,
-    value: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_schema_id: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_error: Option<&'a str>,
+    value: Option<Shown<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     value_base64: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_schema_id: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_error: Option<&'a str>,
     headers: Vec<OutputHeader<'a>>,
+}
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Shown<'a> {
+    Text(&'a str),
+    Json(&'a RawValue),
 }
 
 #[derive(Serialize)]
@@ -38,9 +61,16 @@ struct OutputHeader<'a> {
 }
 
 impl<'a> OutputRecord<'a> {
-    pub fn new(topic: &'a str, partition: i32, record: &'a Record) -> Self {
+    pub fn new(
+        topic: &'a str,
+        partition: i32,
+        record: &'a Record,
+        outcomes: &'a [Outcome; 2],
+    ) -> Self {
         let (key, key_base64) = text_or_base64(record.key.as_ref());
         let (value, value_base64) = text_or_base64(record.value.as_ref());
+        let (key, key_schema_id, key_error) = shown(key, &outcomes[0]);
+        let (value, value_schema_id, value_error) = shown(value, &outcomes[1]);
         let header = |(key, value): &'a (Bytes, Option<Bytes>)| {
             let (text, value_base64) = text_or_base64(value.as_ref());
             OutputHeader {
@@ -60,11 +90,30 @@ impl<'a> OutputRecord<'a> {
             timestamp,
             key,
             key_base64,
+            key_schema_id,
+            key_error,
             value,
             value_base64,
+            value_schema_id,
+            value_error,
             headers,
         }
     }
+}
+
+/// A key or value, the id of its schema, and why it was not decoded.
+fn shown<'a>(
+    text: Option<&'a str>,
+    outcome: &'a Outcome,
+) -> (Option<Shown<'a>>, Option<Value>, Option<&'a str>) {
+    let id = match outcome {
+        Outcome::Unchanged => return (text.map(Shown::Text), None, None),
+        Outcome::Failed(why) => return (text.map(Shown::Text), None, Some(why)),
+        Outcome::Decoded(SchemaId::Number(id)) => Value::from(*id),
+        Outcome::Decoded(guid) => Value::from(guid.to_string()),
+    };
+    let json = |text| serde_json::from_str(text).map_or(Shown::Text(text), Shown::Json);
+    (text.map(json), Some(id), None)
 }
 
 fn text_or_base64(bytes: Option<&Bytes>) -> (Option<&str>, Option<String>) {
@@ -91,6 +140,12 @@ struct InputRecord {
     key_base64: Option<String>,
     value: Option<Value>,
     value_base64: Option<String>,
+    key_schema_id: Option<IgnoredAny>,
+    value_schema_id: Option<IgnoredAny>,
+    #[serde(rename = "key_error")]
+    _key_error: Option<IgnoredAny>,
+    #[serde(rename = "value_error")]
+    _value_error: Option<IgnoredAny>,
     #[serde(default)]
     headers: InputHeaders,
 }
@@ -153,7 +208,7 @@ pub fn parse(line: &[u8], keep_partition: bool) -> Result<Parsed, String> {
         Some(_) => input.timestamp,
         None => input.timestamp.map(times::millis_of),
     };
-    let headers = match input.headers {
+    let mut headers = match input.headers {
         InputHeaders::Map(map) => map
             .into_iter()
             .map(|(key, value)| (Bytes::from(key), bytes(Some(value))))
@@ -170,6 +225,13 @@ pub fn parse(line: &[u8], keep_partition: bool) -> Result<Parsed, String> {
                 .collect::<Result<Vec<_>, String>>()?
         }
     };
+    // A decoded key or value no longer has the schema that its header names.
+    for (part, id) in [
+        (Part::Key, input.key_schema_id),
+        (Part::Value, input.value_schema_id),
+    ] {
+        headers.retain(|(name, _)| id.is_none() || name != part.header());
+    }
     let record = NewRecord {
         timestamp: timestamp.unwrap_or_default(),
         key: either(input.key, input.key_base64, "key")?,
@@ -222,7 +284,8 @@ mod tests {
                 (Bytes::from_static(b"h"), Some(Bytes::from_static(b"v"))),
             ],
         };
-        let line = serde_json::to_string(&OutputRecord::new("t", 3, &record)).unwrap();
+        let line = serde_json::to_string(&OutputRecord::new("t", 3, &record, &Default::default()))
+            .unwrap();
         assert!(line.starts_with(
             r#"{"topic":"t","partition":3,"offset":7,"timestamp":1000,"key":"k\"\n","value":null,"value_base64":"/wA=","#
         ));

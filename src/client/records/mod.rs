@@ -1,6 +1,7 @@
 //! Selects fetched records, and converts records to and from text and JSON.
 
 pub mod choice;
+pub mod decoder;
 pub mod escapes;
 pub mod format;
 pub mod json;

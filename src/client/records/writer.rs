@@ -2,6 +2,7 @@
 
 use std::io::{self, Write};
 
+use super::decoder::{Decoder, Outcome, names_schema};
 use super::format::{RecordFormat, Style};
 use super::json::OutputRecord;
 use super::latest::Latest;
@@ -26,6 +27,10 @@ pub struct RecordWriter {
     buffer: Vec<u8>,
     written: u64,
     limit: Option<u64>,
+    /// Without it, keys and values are written as they are.
+    pub decoder: Option<Decoder>,
+    /// Called before the first record that seems to have a schema.
+    pub on_schema: Option<fn()>,
 }
 
 impl RecordWriter {
@@ -36,6 +41,8 @@ impl RecordWriter {
             buffer: Vec::new(),
             written: 0,
             limit,
+            decoder: None,
+            on_schema: None,
         }
     }
 
@@ -97,13 +104,33 @@ impl RecordWriter {
             return Ok(false);
         }
         self.written += 1;
+        if let Some(on_schema) = self.on_schema.take_if(|_| names_schema(record)) {
+            on_schema();
+        }
+        match &mut self.decoder {
+            None => self.append(from, record, &Default::default())?,
+            Some(decoder) => {
+                let decoded = decoder.decode(&from.topic, record);
+                decoder.report(from, record.offset, &decoded.outcomes);
+                self.append(from, &decoded.record, &decoded.outcomes)?;
+            }
+        }
+        Ok(true)
+    }
+
+    fn append(
+        &mut self,
+        from: &TopicPartition,
+        record: &Record,
+        outcomes: &[Outcome; 2],
+    ) -> io::Result<()> {
         let (topic, partition) = (&*from.topic, from.partition);
         match &self.form {
             Form::Text(format) => {
                 format.write(&mut self.buffer, &self.style, topic, partition, record)
             }
             Form::Json => {
-                let record = OutputRecord::new(topic, partition, record);
+                let record = OutputRecord::new(topic, partition, record, outcomes);
                 if self.style.escape {
                     let json = serde_json::to_string(&record)?;
                     self.buffer.extend(visible::json(&json).bytes());
@@ -113,7 +140,7 @@ impl RecordWriter {
                 self.buffer.push(b'\n');
             }
         }
-        Ok(true)
+        Ok(())
     }
 
     /// Writes the buffer if it has at least `size` bytes.

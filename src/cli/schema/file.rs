@@ -1,0 +1,316 @@
+//! A schema in a file or in the standard input, with its references.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+
+use super::format::{FormatName, recognize};
+use super::{imports, lookup};
+use crate::error::{CliError, Result};
+use crate::files;
+use crate::output::note;
+use klamm_base::visible::escaped;
+use klamm_client::registry::{
+    Definition, Reference, Registry, RegistryError, Version, in_context_of,
+};
+use klamm_schema::{Format, limits};
+
+/// A file is larger than its schema because of comments, indentation and UTF-16.
+const FILE_BYTES: u64 = 8 * limits::SCHEMA_BYTES as u64;
+
+/// How a file is read and registered.
+#[derive(Args, Default)]
+pub struct FileOptions {
+    /// Format of the schema [default: by the extension .avsc or .proto, or by the content]
+    #[arg(
+        id = "schema_format",
+        long = "format",
+        alias = "type",
+        value_enum,
+        ignore_case = true,
+        value_name = "FORMAT"
+    )]
+    format: Option<FormatName>,
+    /// Schema that this one refers to. NAME is a full name of Avro, a $ref or the path of an import
+    #[arg(long, value_name = "NAME=SUBJECT[@VERSION]", value_parser = named)]
+    reference: Vec<Named>,
+    /// Look for the imports of a .proto file in this directory [default: the directory of the file, and
+    /// the current one]
+    #[arg(long, short = 'I', value_name = "DIR", value_parser = files::path())]
+    proto_path: Vec<PathBuf>,
+    /// Ignore differences that have no meaning, such as the order of keys
+    #[arg(long)]
+    pub normalize: bool,
+}
+
+/// A reference on the command line.
+#[derive(Clone)]
+struct Named {
+    name: String,
+    subject: String,
+    version: Version,
+}
+
+/// A schema that is ready for the registry.
+pub struct SchemaFile {
+    /// The file, for messages.
+    pub name: String,
+    pub definition: Definition,
+}
+
+/// A schema in its subject.
+pub struct Entry {
+    pub id: i32,
+    pub version: Option<i32>,
+    pub is_new: bool,
+}
+
+/// Resolves the references of a schema, and those of its imports.
+struct Linker<'a> {
+    registry: &'a Registry,
+    options: &'a FileOptions,
+    subject: &'a str,
+    directories: Vec<PathBuf>,
+    /// Whether imports may be registered.
+    registers: bool,
+    /// By the path of the import. `None` while its own imports are resolved.
+    imports: BTreeMap<String, Option<Reference>>,
+}
+
+impl FileOptions {
+    /// Reads a schema, and resolves its references. With `registers`, it registers the files that a
+    /// `.proto` file imports, each in a subject with the name of its path, as serializers do.
+    pub async fn load(
+        &self,
+        registry: &Registry,
+        subject: &str,
+        path: &Path,
+        registers: bool,
+    ) -> Result<SchemaFile> {
+        let format_of = |path: &Path, text: &str| match self.format {
+            Some(name) => Ok(name.into()),
+            None => recognize(path, text),
+        };
+        let mut file = read(path, format_of).await?;
+        let beside = path.parent().unwrap_or(path).to_owned();
+        let mut linker = Linker {
+            registry,
+            options: self,
+            subject,
+            directories: match self.proto_path.is_empty() {
+                true => vec![beside, PathBuf::new()],
+                false => self.proto_path.clone(),
+            },
+            registers,
+            imports: BTreeMap::new(),
+        };
+        linker.link(&mut file, 0).await?;
+        Ok(file)
+    }
+}
+
+/// Reads a schema without its references. `-` is the standard input.
+pub async fn read(
+    path: &Path,
+    format_of: impl Fn(&Path, &str) -> Result<Format, String>,
+) -> Result<SchemaFile> {
+    let owned = path.to_owned();
+    // On another thread, so that Ctrl-C ends the wait for a terminal or a pipe.
+    let reading = tokio::task::spawn_blocking(move || files::read_input(&owned, FILE_BYTES));
+    let (name, text) = reading.await.expect("reading does not panic")?;
+    if text.trim().is_empty() {
+        return Err(CliError::Usage(format!("{name} is empty")));
+    }
+    // A comment of Protobuf ends only at a line feed.
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    let format = format_of(path, &text).map_err(|why| {
+        CliError::failed_with_tip(
+            format!("{name}: {why}"),
+            "the extensions .avsc and .proto, the keyword $schema, and --format of 'klamm schema' name the format",
+        )
+    })?;
+    let definition = Definition {
+        format,
+        text,
+        references: Vec::new(),
+    };
+    Ok(SchemaFile { name, definition })
+}
+
+impl SchemaFile {
+    /// Finds the schema in a subject, or adds it. A user who may only read can thus use existing ones.
+    pub async fn register(
+        &self,
+        registry: &Registry,
+        subject: &str,
+        normalize: bool,
+    ) -> Result<Entry> {
+        let schema = &self.definition;
+        // The registration reports a refusal better, and may be allowed if the lookup is not.
+        let find = async || match registry.find(subject, schema, normalize).await {
+            Err(RegistryError::Refused { status: ..500, .. }) => Ok(None),
+            found => found,
+        };
+        if let Some(stored) = find().await? {
+            return Ok(Entry {
+                id: stored.id,
+                version: Some(stored.version),
+                is_new: false,
+            });
+        }
+        let added = registry.register(subject, schema, normalize).await;
+        let added = added.map_err(|error| self.refused(subject, error))?;
+        let version = match added.version {
+            Some(version) => Some(version),
+            None => find().await?.map(|stored| stored.version),
+        };
+        Ok(Entry {
+            id: added.id,
+            version,
+            is_new: true,
+        })
+    }
+
+    /// Names the file in an error about its content.
+    pub fn refused(&self, subject: &str, error: RegistryError) -> CliError {
+        let message = format!("{}: {error}", self.name);
+        match error {
+            RegistryError::Refused { status: 409, .. } => CliError::failed_with_tip(
+                message,
+                format!(
+                    "'klamm schema diff' shows the changes; 'klamm schema compatibility {subject}' shows the level"
+                ),
+            ),
+            RegistryError::Refused { code: 42201, .. }
+                if self.definition.format != Format::Protobuf =>
+            {
+                CliError::failed_with_tip(
+                    message,
+                    "if the schema uses one of another subject, 'klamm schema register --reference NAME=SUBJECT' names it",
+                )
+            }
+            RegistryError::Refused { code: 42201, .. } => CliError::failed(message),
+            other => other.into(),
+        }
+    }
+}
+
+impl Linker<'_> {
+    async fn link(&mut self, file: &mut SchemaFile, depth: usize) -> Result {
+        let named = self.options.reference.iter();
+        let names = match file.definition.format {
+            Format::Protobuf => imports::of(&file.definition.text),
+            _ => named.map(|it| it.name.clone()).collect(),
+        };
+        for name in names {
+            let reference = match self.options.reference.iter().find(|it| it.name == name) {
+                Some(named) => self.reference(&name, &named.subject, named.version).await?,
+                None => Box::pin(self.import(&file.name, &name, depth)).await?,
+            };
+            file.definition.references.push(reference);
+        }
+        Ok(())
+    }
+
+    async fn reference(&self, name: &str, subject: &str, version: Version) -> Result<Reference> {
+        let qualified = in_context_of(self.subject, subject);
+        let stored = lookup::existing(self.registry, &qualified, version).await?;
+        Ok(Reference {
+            name: name.to_owned(),
+            subject: subject.to_owned(),
+            version: stored.version,
+        })
+    }
+
+    async fn import(&mut self, parent: &str, path: &str, depth: usize) -> Result<Reference> {
+        let refused = |why| Err(CliError::failed(format!("{parent} imports {path}, {why}")));
+        match self.imports.get(path) {
+            Some(Some(reference)) => return Ok(reference.clone()),
+            Some(None) => return refused("so the imports form a circle"),
+            None if depth >= limits::DEPTH => return refused("which is nested too deeply"),
+            None => {}
+        }
+        self.imports.insert(path.to_owned(), None);
+        let subject = in_context_of(self.subject, path);
+        let mut places = self.directories.iter().map(|it| it.join(path));
+        let version = match places.find(|it| imports::stays_inside(path) && it.is_file()) {
+            Some(place) => self.version_of(&place, &subject, depth).await?,
+            None => match self.registry.version(&subject, Version::Latest).await {
+                Err(error) if error.is_not_found() => {
+                    return Err(CliError::failed_with_tip(
+                        format!(
+                            "{parent} imports {path}, which is neither a file in the searched directories nor a subject"
+                        ),
+                        format!(
+                            "'klamm schema register' takes its directory as --proto-path DIR, or its subject as --reference {path}=SUBJECT"
+                        ),
+                    ));
+                }
+                stored => stored?.version,
+            },
+        };
+        let reference = Reference {
+            name: path.to_owned(),
+            subject: path.to_owned(),
+            version,
+        };
+        self.imports
+            .insert(path.to_owned(), Some(reference.clone()));
+        Ok(reference)
+    }
+
+    /// The version that an imported file has in its subject.
+    async fn version_of(&mut self, place: &Path, subject: &str, depth: usize) -> Result<i32> {
+        let mut file = read(place, |_, _| Ok(Format::Protobuf)).await?;
+        self.link(&mut file, depth + 1).await?;
+        let (registry, normalize) = (self.registry, self.options.normalize);
+        let version = if self.registers {
+            let entry = file.register(registry, subject, normalize).await?;
+            if entry.is_new {
+                note(escaped(&entry.sentence(&file.name, subject)));
+            }
+            entry.version
+        } else {
+            let found = registry.find(subject, &file.definition, normalize).await;
+            let found = found.map_err(|error| file.refused(subject, error))?;
+            found.map(|stored| stored.version)
+        };
+        version.ok_or_else(|| {
+            CliError::failed_with_tip(
+                format!("the imported file {} is not a version of subject {subject}", file.name),
+                format!("the registry can check only with registered imports; 'klamm schema register {subject} {}' adds it", file.name),
+            )
+        })
+    }
+}
+
+impl Entry {
+    pub fn sentence(&self, file: &str, subject: &str) -> String {
+        let id = self.id;
+        let place = match self.version {
+            Some(version) => format!("version {version} of subject {subject}, with id {id}"),
+            None => format!("a version of subject {subject}, with id {id}"),
+        };
+        match self.is_new {
+            true => format!("Registered {file} as {place}."),
+            false => format!("Nothing changed: {file} is already {place}."),
+        }
+    }
+}
+
+/// A `$ref` can contain `=`, and a subject can contain `@`.
+fn named(text: &str) -> Result<Named, &'static str> {
+    let (name, rest) = text.rsplit_once('=').unwrap_or_default();
+    let with_version = rest.rsplit_once('@');
+    let with_version = with_version.and_then(|(subject, it)| Some((subject, it.parse().ok()?)));
+    let (subject, version) = with_version.unwrap_or((rest, Version::Latest));
+    if name.is_empty() || subject.is_empty() {
+        return Err("expected NAME=SUBJECT or NAME=SUBJECT@VERSION");
+    }
+    Ok(Named {
+        name: name.to_owned(),
+        subject: subject.to_owned(),
+        version,
+    })
+}

@@ -1,0 +1,95 @@
+//! `klamm schema show`.
+
+use clap::Args;
+use serde::Serialize;
+
+use super::layout::pretty;
+use super::lookup;
+use crate::error::Result;
+use crate::output::{self, Format, note};
+use klamm_base::visible::{self, escaped};
+use klamm_client::registry::{Reference, Registry, Version};
+use klamm_schema::framing::SchemaId;
+
+#[derive(Args)]
+#[command(
+    after_help = "The schema goes to the standard output, and its version, id and references to the standard error.
+
+Examples:
+  klamm schema show orders-value
+  klamm schema show orders-value --version 1 > order.avsc
+  klamm schema show --id 7
+  klamm schema show orders-value --example"
+)]
+pub struct Show {
+    /// Subject; with --id, it only selects the context
+    #[arg(value_name = "SUBJECT", value_parser = lookup::subject, required_unless_present = "id")]
+    subject: Option<String>,
+    /// Version of the subject
+    #[arg(long, value_name = "VERSION", default_value_t)]
+    version: Version,
+    /// Show the schema with this id
+    #[arg(long, value_name = "ID", conflicts_with = "version")]
+    id: Option<i32>,
+    /// Print a record of this schema as JSON, as a start for 'klamm produce --encode'
+    #[arg(long)]
+    example: bool,
+}
+
+#[derive(Serialize)]
+struct Answer<'a> {
+    subject: Option<&'a str>,
+    version: Option<i32>,
+    id: i32,
+    format: &'static str,
+    references: &'a [Reference],
+    schema: &'a str,
+}
+
+impl Show {
+    pub async fn run(self, registry: &Registry, format: Format) -> Result {
+        let subject = self.subject.unwrap_or_default();
+        let ((schema, subject), id, version) = match self.id {
+            Some(id) => (
+                registry.schema(SchemaId::Number(id), &subject).await?,
+                id,
+                None,
+            ),
+            None => {
+                let stored = lookup::existing(registry, &subject, self.version).await?;
+                (
+                    (stored.definition, subject),
+                    stored.id,
+                    Some(stored.version),
+                )
+            }
+        };
+        if self.example {
+            let example = registry.parse(&subject, &schema).await?.example();
+            return output::print(&format!("{}\n", visible::json(&example)));
+        }
+        let answer = Answer {
+            subject: version.map(|_| &*subject),
+            version,
+            id,
+            format: schema.format.name(),
+            references: &schema.references,
+            schema: &schema.text,
+        };
+        format.print(&answer, || {
+            describe(&answer);
+            pretty(schema.format, &schema.text)
+        })
+    }
+}
+
+fn describe(answer: &Answer<'_>) {
+    let Answer { id, format, .. } = answer;
+    note(escaped(&match answer.subject.zip(answer.version) {
+        Some((subject, version)) => format!("Version {version} of {subject}: id {id}, {format}."),
+        None => format!("Id {id}, {format}."),
+    }));
+    for reference in answer.references {
+        note(escaped(&format!("Reference: {reference}")));
+    }
+}

@@ -1,0 +1,231 @@
+//! Converts keys and values that name a schema to JSON.
+//!
+//! Invariants:
+//! - a schema is fetched once for the keys, and once for the values of a topic
+//! - a key or value that cannot be decoded stays as it is, and is reported
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+
+use crate::registry::{Part, Registry, RegistryError};
+use klamm_base::ids::{Offset, TopicPartition};
+use klamm_base::visible::escaped;
+use klamm_protocol::record::owned::Record;
+use klamm_schema::framing::{self, SchemaId};
+use klamm_schema::{Schema, Spelling};
+
+/// Most ids that are remembered as unknown. Binary data can look like any id.
+const MOST_UNKNOWN: usize = 10_000;
+/// Later failures are only counted.
+const MOST_WARNINGS: usize = 10;
+
+pub struct Decoder {
+    registry: Registry,
+    parts: Vec<Part>,
+    /// Comes before the name of each subject, as in `:.eu:`.
+    context: String,
+    /// Ids are counted per context, and the subject of a topic can decide the context.
+    topics: HashMap<Arc<str>, [Schemas; 2]>,
+    warn: fn(String),
+    /// The number of reported records that name a schema, and of those that were not decoded.
+    pub attempts: usize,
+    pub failures: usize,
+    payload: Vec<u8>,
+    json: Vec<u8>,
+    decoded: BytesMut,
+}
+
+#[derive(Default)]
+struct Schemas {
+    /// An error says why the schema cannot be used.
+    known: HashMap<SchemaId, Result<Schema, String>>,
+    unknown: HashSet<SchemaId>,
+}
+
+/// What has happened to a key or a value.
+#[derive(Default)]
+pub enum Outcome {
+    /// It names no schema, or was not to be decoded.
+    #[default]
+    Unchanged,
+    Decoded(SchemaId),
+    Failed(String),
+}
+
+/// A record in which JSON has replaced what could be decoded.
+pub struct Decoded {
+    pub record: Record,
+    /// Of the key and of the value.
+    pub outcomes: [Outcome; 2],
+}
+
+/// A key or a value with its schema.
+struct Framed<'a> {
+    id: SchemaId,
+    /// The position of a message of Protobuf, if it is in a header.
+    position: &'a [u8],
+    payload: &'a [u8],
+}
+
+/// Whether the key or the value seems to have a schema.
+pub fn names_schema(record: &Record) -> bool {
+    let is_framed = |part| framed(record, part).is_some();
+    Part::BOTH.into_iter().any(is_framed)
+}
+
+fn framed(record: &Record, part: Part) -> Option<Framed<'_>> {
+    let bytes = match part {
+        Part::Key => record.key.as_deref()?,
+        Part::Value => record.value.as_deref()?,
+    };
+    let header = record.headers.iter().rfind(|it| it.0 == part.header());
+    let (id, position, payload) = match header.and_then(|it| framing::split(it.1.as_deref()?)) {
+        Some((id, position)) => (id, position, bytes),
+        None => framing::split(bytes).map(|(id, payload)| (id, &[][..], payload))?,
+    };
+    // Ids begin at 1. Small binary numbers look like the id 0.
+    let is_id = !matches!(id, SchemaId::Number(..=0));
+    is_id.then_some(Framed {
+        id,
+        position,
+        payload,
+    })
+}
+
+impl Decoder {
+    /// `warn` gets a line about each of the first failures.
+    pub fn new(
+        registry: Registry,
+        parts: Vec<Part>,
+        context: Option<&str>,
+        warn: fn(String),
+    ) -> Self {
+        let context = context.map(|name| format!(":.{}:", name.trim_start_matches('.')));
+        Self {
+            registry,
+            parts,
+            context: context.unwrap_or_default(),
+            topics: HashMap::new(),
+            warn,
+            attempts: 0,
+            failures: 0,
+            payload: Vec::new(),
+            json: Vec::new(),
+            decoded: BytesMut::new(),
+        }
+    }
+
+    /// Fetches the schemas of these records. It must be called before they are decoded.
+    pub async fn prepare(
+        &mut self,
+        topic: &Arc<str>,
+        records: &[Record],
+    ) -> Result<(), RegistryError> {
+        for &part in &self.parts {
+            let schemas = &mut self.topics.entry(topic.clone()).or_default()[part as usize];
+            for id in schemas.missing(records, part) {
+                let subject = self.context.clone() + &part.subject(topic);
+                let (definition, subject) = match self.registry.schema(id, &subject).await {
+                    Err(error) if error.is_not_found() => {
+                        schemas.unknown.insert(id);
+                        continue;
+                    }
+                    found => found?,
+                };
+                let parsed = match self.registry.parse(&subject, &definition).await {
+                    Ok(schema) => Ok(schema),
+                    Err(RegistryError::Unusable(why)) => Err(why),
+                    Err(error) if error.is_not_found() => Err(error.to_string()),
+                    Err(error) => return Err(error),
+                };
+                schemas.known.insert(id, parsed);
+            }
+        }
+        Ok(())
+    }
+
+    pub fn decode(&mut self, topic: &str, record: &Record) -> Decoded {
+        let mut decoded = Decoded {
+            record: record.clone(),
+            outcomes: Default::default(),
+        };
+        for part in Part::BOTH {
+            let Some(framed) = framed(record, part).filter(|_| self.parts.contains(&part)) else {
+                continue;
+            };
+            decoded.outcomes[part as usize] = match self.json_of(topic, part, &framed) {
+                Ok(json) => {
+                    match part {
+                        Part::Key => decoded.record.key = Some(json),
+                        Part::Value => decoded.record.value = Some(json),
+                    }
+                    Outcome::Decoded(framed.id)
+                }
+                Err(why) => Outcome::Failed(why),
+            };
+        }
+        decoded
+    }
+
+    fn json_of(&mut self, topic: &str, part: Part, framed: &Framed<'_>) -> Result<Bytes, String> {
+        let (id, schemas) = (framed.id, self.topics.get(topic));
+        let schema = match schemas.and_then(|it| it[part as usize].known.get(&id)) {
+            Some(Ok(schema)) => schema,
+            Some(Err(why)) => return Err(format!("schema {id} cannot be used: {why}")),
+            None => return Err(format!("the registry has no schema {id}")),
+        };
+        let mut payload = framed.payload;
+        if !framed.position.is_empty() {
+            self.payload.clear();
+            self.payload.extend_from_slice(framed.position);
+            self.payload.extend_from_slice(payload);
+            payload = &self.payload;
+        }
+        self.json.clear();
+        let decoded = schema.decode(payload, Spelling::Plain, &mut self.json);
+        decoded.map_err(|why| format!("it does not fit schema {id}: {why}"))?;
+        self.decoded.extend_from_slice(&self.json);
+        Ok(self.decoded.split().freeze())
+    }
+
+    /// Counts a record, and warns if it was not decoded.
+    pub(super) fn report(
+        &mut self,
+        from: &TopicPartition,
+        offset: Offset,
+        outcomes: &[Outcome; 2],
+    ) {
+        self.attempts += usize::from(!matches!(
+            outcomes,
+            [Outcome::Unchanged, Outcome::Unchanged]
+        ));
+        let (part, why) = match outcomes {
+            [_, Outcome::Failed(why)] => (Part::Value, why),
+            [Outcome::Failed(why), _] => (Part::Key, why),
+            _ => return,
+        };
+        self.failures += 1;
+        if self.failures <= MOST_WARNINGS {
+            let why = escaped(why);
+            (self.warn)(format!(
+                "warning: cannot decode the {part} at offset {offset} of {from}: {why}"
+            ));
+        } else if self.failures == MOST_WARNINGS + 1 {
+            (self.warn)("warning: more records cannot be decoded; they are only counted".into());
+        }
+    }
+}
+
+impl Schemas {
+    /// The ids in these records that were not looked up yet.
+    fn missing(&mut self, records: &[Record], part: Part) -> HashSet<SchemaId> {
+        if self.unknown.len() > MOST_UNKNOWN {
+            self.unknown.clear();
+        }
+        let ids = records.iter().filter_map(|it| Some(framed(it, part)?.id));
+        ids.filter(|id| !self.known.contains_key(id) && !self.unknown.contains(id))
+            .collect()
+    }
+}

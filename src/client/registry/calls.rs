@@ -1,0 +1,201 @@
+//! The calls of a schema registry.
+
+use bytes::Bytes;
+use hyper::Method;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
+use serde::Deserialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::json;
+
+use super::error::RegistryError;
+use super::exchange::Call;
+use super::failover::Registry;
+use super::stored::{Definition, Registered, Stored, Verdict, Version};
+use klamm_schema::framing::SchemaId;
+
+type Result<T> = std::result::Result<T, RegistryError>;
+
+/// Schemas in one response of a list.
+const PAGE: usize = 100;
+const MOST_PAGES: usize = 10_000;
+
+#[derive(Deserialize)]
+struct Config {
+    #[serde(rename = "compatibilityLevel")]
+    level: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Identified {
+    subject: Option<String>,
+    #[serde(flatten)]
+    definition: Definition,
+}
+
+impl Registry {
+    /// The subjects of all contexts.
+    pub async fn subjects(&self, deleted: bool) -> Result<Vec<String>> {
+        self.get(&format!("/subjects?deleted={deleted}")).await
+    }
+
+    /// Passes the versions of all subjects, or only the latest ones, to `take`.
+    pub async fn each_version(
+        &self,
+        latest_only: bool,
+        deleted: bool,
+        take: &mut dyn FnMut(Stored),
+    ) -> Result<()> {
+        let query = format!("subjectPrefix=%3A*%3A&latestOnly={latest_only}&deleted={deleted}");
+        for offset in (0..MOST_PAGES).map(|page| page * PAGE) {
+            let target = format!("/schemas?{query}&offset={offset}&limit={PAGE}");
+            let page: Vec<Stored> = self.get(&target).await?;
+            // A registry without paging returns everything at once.
+            let is_last = page.len() != PAGE;
+            page.into_iter().for_each(&mut *take);
+            if is_last {
+                return Ok(());
+            }
+        }
+        Err(self.unexpected("its list of schemas does not end".into()))
+    }
+
+    pub async fn versions(&self, subject: &str, deleted: bool) -> Result<Vec<i32>> {
+        let target = format!("/subjects/{}/versions?deleted={deleted}", encoded(subject));
+        self.get(&target).await
+    }
+
+    /// A number also finds a soft-deleted version.
+    pub async fn version(&self, subject: &str, version: Version) -> Result<Stored> {
+        let (subject, deleted) = (encoded(subject), version != Version::Latest);
+        let target = format!("/subjects/{subject}/versions/{version}?deleted={deleted}");
+        self.get(&target).await
+    }
+
+    /// `subject` selects the context. Also returns a subject in whose context the references are.
+    pub async fn schema(&self, id: SchemaId, subject: &str) -> Result<(Definition, String)> {
+        let target = match id {
+            SchemaId::Number(id) if subject.is_empty() => format!("/schemas/ids/{id}"),
+            SchemaId::Number(id) => format!("/schemas/ids/{id}?subject={}", encoded(subject)),
+            SchemaId::Guid(guid) => format!("/schemas/guids/{guid}"),
+        };
+        let found: Identified = self.get(&target).await?;
+        let own = found.subject.filter(|it| it.starts_with(":."));
+        Ok((found.definition, own.unwrap_or_else(|| subject.into())))
+    }
+
+    /// The version of the subject that has this schema.
+    pub async fn find(
+        &self,
+        subject: &str,
+        schema: &Definition,
+        normalize: bool,
+    ) -> Result<Option<Stored>> {
+        let target = format!("/subjects/{}?normalize={normalize}", encoded(subject));
+        optional(self.post(&target, schema).await)
+    }
+
+    pub async fn register(
+        &self,
+        subject: &str,
+        schema: &Definition,
+        normalize: bool,
+    ) -> Result<Registered> {
+        let subject = encoded(subject);
+        let target = format!("/subjects/{subject}/versions?normalize={normalize}");
+        self.post(&target, schema).await
+    }
+
+    /// Without a version, it checks what a registration would check.
+    pub async fn check(
+        &self,
+        subject: &str,
+        version: Option<Version>,
+        schema: &Definition,
+        normalize: bool,
+    ) -> Result<Verdict> {
+        let version = version.map(|it| format!("/{it}")).unwrap_or_default();
+        let target = format!(
+            "/compatibility/subjects/{}/versions{version}?verbose=true&normalize={normalize}",
+            encoded(subject)
+        );
+        self.post(&target, schema).await
+    }
+
+    /// Deletes one version, or all. `latest` is not offered, because a retry would delete another one.
+    pub async fn delete(&self, subject: &str, version: Option<i32>, permanent: bool) -> Result<()> {
+        let version = version.map(|it| format!("/versions/{it}"));
+        let (subject, version) = (encoded(subject), version.unwrap_or_default());
+        let target = format!("/subjects/{subject}{version}?permanent={permanent}");
+        self.change(Method::DELETE, &target, Bytes::new()).await
+    }
+
+    /// The compatibility level of a subject, or the global one. Without `inherited`, a subject has a
+    /// level only if one was set for it.
+    pub async fn level(&self, subject: Option<&str>, inherited: bool) -> Result<Option<String>> {
+        let target = format!("{}?defaultToGlobal={inherited}", config_path(subject));
+        let config: Option<Config> = optional(self.get(&target).await)?;
+        Ok(config.and_then(|it| it.level))
+    }
+
+    pub async fn set_level(&self, subject: Option<&str>, level: &str) -> Result<()> {
+        let body = json!({ "compatibility": level }).to_string();
+        let target = config_path(subject);
+        self.change(Method::PUT, &target, body.into()).await
+    }
+
+    /// Removes all settings of a subject, or the global ones.
+    pub async fn delete_config(&self, subject: Option<&str>) -> Result<()> {
+        let target = config_path(subject);
+        optional(self.change(Method::DELETE, &target, Bytes::new()).await).map(drop)
+    }
+
+    async fn get<T: DeserializeOwned>(&self, target: &str) -> Result<T> {
+        self.call(Method::GET, target, Bytes::new()).await
+    }
+
+    async fn post<T: DeserializeOwned>(&self, target: &str, schema: &Definition) -> Result<T> {
+        let body = serde_json::to_vec(schema).expect("it has only texts and numbers");
+        self.call(Method::POST, target, body.into()).await
+    }
+
+    async fn change(&self, method: Method, target: &str, body: Bytes) -> Result<()> {
+        let answer: Result<IgnoredAny> = self.call(method, target, body).await;
+        answer.map(drop)
+    }
+
+    async fn call<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        target: &str,
+        body: Bytes,
+    ) -> Result<T> {
+        let call = Call {
+            method,
+            target,
+            body,
+        };
+        let answer = serde_json::from_slice(&self.send(&call).await?);
+        answer.map_err(|error| self.unexpected(format!("the answer is not as expected: {error}")))
+    }
+
+    fn unexpected(&self, why: String) -> RegistryError {
+        let url = self.url();
+        RegistryError::NoRegistry { url, why }
+    }
+}
+
+fn optional<T>(answer: Result<T>) -> Result<Option<T>> {
+    match answer {
+        Err(error) if error.is_not_found() => Ok(None),
+        answer => answer.map(Some),
+    }
+}
+
+fn encoded(subject: &str) -> PercentEncode<'_> {
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+    utf8_percent_encode(subject, RESERVED)
+}
+
+fn config_path(subject: Option<&str>) -> String {
+    subject.map_or("/config".into(), |it| format!("/config/{}", encoded(it)))
+}

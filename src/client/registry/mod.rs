@@ -1,0 +1,18 @@
+//! A client of a schema registry over HTTP. It works with klamm's registry and with Confluent's.
+
+mod calls;
+mod error;
+mod exchange;
+mod failover;
+mod login;
+mod part;
+mod references;
+mod server;
+mod stored;
+
+pub use error::RegistryError;
+pub use failover::Registry;
+pub use login::Authorization;
+pub use part::Part;
+pub use server::{Server, Url};
+pub use stored::{Definition, Reference, Registered, Stored, Verdict, Version, in_context_of};

@@ -1,0 +1,116 @@
+//! What a schema registry stores, in the JSON of its API. Pure.
+
+use std::fmt;
+use std::str::FromStr;
+
+use serde::de::Error;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use klamm_schema::Format;
+
+/// All that makes up a schema.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct Definition {
+    #[serde(
+        rename = "schemaType",
+        default,
+        deserialize_with = "read_format",
+        serialize_with = "write_format"
+    )]
+    pub format: Format,
+    #[serde(rename = "schema")]
+    pub text: String,
+    #[serde(default)]
+    pub references: Vec<Reference>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+pub struct Reference {
+    /// How the schema calls the other one: a full name, a `$ref`, or the path of an import.
+    pub name: String,
+    pub subject: String,
+    pub version: i32,
+}
+
+/// A version of a subject.
+#[derive(Deserialize)]
+pub struct Stored {
+    pub subject: String,
+    pub version: i32,
+    pub id: i32,
+    /// Older registries do not report it.
+    #[serde(default)]
+    pub deleted: bool,
+    #[serde(flatten)]
+    pub definition: Definition,
+}
+
+/// The result of a registration.
+#[derive(Deserialize)]
+pub struct Registered {
+    pub id: i32,
+    /// Older registries do not report it.
+    pub version: Option<i32>,
+}
+
+/// The result of a compatibility check.
+#[derive(Deserialize)]
+pub struct Verdict {
+    pub is_compatible: bool,
+    #[serde(default)]
+    pub messages: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Version {
+    #[default]
+    Latest,
+    Number(i32),
+}
+
+impl FromStr for Version {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text.parse() {
+            Ok(number @ 1..) => Ok(Self::Number(number)),
+            _ if text == "latest" => Ok(Self::Latest),
+            _ => Err("expected a version: a number from 1 on, or latest"),
+        }
+    }
+}
+
+impl fmt::Display for Version {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Latest => f.write_str("latest"),
+            Self::Number(number) => number.fmt(f),
+        }
+    }
+}
+
+impl fmt::Display for Reference {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}={}@{}", self.name, self.subject, self.version)
+    }
+}
+
+/// A subject that `parent` refers to is in the context of `parent`, unless it names its own.
+pub fn in_context_of(parent: &str, subject: &str) -> String {
+    let context = parent.strip_prefix(":.").and_then(|it| it.split_once(':'));
+    match context.filter(|_| !subject.starts_with(":.")) {
+        Some((context, _)) => format!(":.{context}:{subject}"),
+        None => subject.to_owned(),
+    }
+}
+
+fn read_format<'de, D: Deserializer<'de>>(input: D) -> Result<Format, D::Error> {
+    let name = Option::<String>::deserialize(input)?;
+    name.map_or(Ok(Format::Avro), |name| {
+        Format::from_name(&name).ok_or_else(|| Error::custom(format!("unknown schemaType {name}")))
+    })
+}
+
+fn write_format<S: Serializer>(format: &Format, output: S) -> Result<S::Ok, S::Error> {
+    output.serialize_str(format.name())
+}
