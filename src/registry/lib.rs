@@ -1,13 +1,32 @@
-//! PLACEHOLDER: the names and signatures here are the contract with the REST proxy and the console.
-//! The registry's author replaces the bodies, and may add to them.
-#![allow(unused)]
+//! The schema registry, with the API and the storage format of Confluent's.
+//!
+//! A request goes from `api` to `service`, which runs a function of `decide` on a snapshot of the
+//! `model`. The `store` reads that from the registry's topic, and appends the records of a change.
+
+mod api;
+mod decide;
+mod errors;
+mod model;
+mod service;
+mod store;
+
 use std::sync::Arc;
 
+use self::decide::draft::Submission;
+use self::decide::find::{self, LATEST};
+use self::decide::register::register;
+use self::decide::scene::{Decision, Scene};
+use self::model::content::Version;
+use self::model::names::{self, DEFAULT_CONTEXT};
+use self::service::{Need, Service};
+use klamm_base::metadata::access::AclOperation::Read;
 use klamm_schema::framing::SchemaId;
 use klamm_schema::{Format, Schema};
 use klamm_web::{Caller, Error, Node, Routes};
 
-pub struct Registry {}
+pub struct Registry {
+    service: Arc<Service>,
+}
 
 /// A parsed schema. Cheap to clone; the registry keeps a bounded number of parsed schemas.
 #[derive(Clone)]
@@ -23,11 +42,12 @@ pub struct ParsedVersion {
     pub parsed: Parsed,
 }
 
-/// All of them check the caller's rights, and fail with the errors of the registry's HTTP API.
+/// The methods with a caller check its rights, and fail with the errors of the registry's HTTP API.
 impl Registry {
     /// Does no work, and keeps no task busy, until it is used.
     pub fn start(node: &Arc<Node>) -> Arc<Self> {
-        Arc::new(Self {})
+        let service = Arc::new(Service::new(node));
+        Arc::new(Self { service })
     }
 
     /// `subject` selects the context, as the parameter of `GET /schemas/ids/{id}` does.
@@ -37,7 +57,10 @@ impl Registry {
         id: SchemaId,
         subject: Option<&str>,
     ) -> Result<Parsed, Error> {
-        Err(Error::new(40403, "PLACEHOLDER"))
+        let hint = qualified(subject.unwrap_or_default());
+        let work = move |scene: &Scene| parsed(scene, find::by_id(scene, id, &hint)?);
+        let found = self.service.run(&caller.session, Need::Any, Arc::new(work));
+        Ok(found.await?.parsed)
     }
 
     /// The latest version if `version` is `None`.
@@ -47,7 +70,12 @@ impl Registry {
         subject: &str,
         version: Option<i32>,
     ) -> Result<ParsedVersion, Error> {
-        Err(Error::new(40401, "PLACEHOLDER"))
+        let (subject, number) = (qualified(subject), version.unwrap_or(LATEST));
+        let work =
+            move |scene: &Scene| parsed(scene, find::version(scene, &subject, number, false)?);
+        self.service
+            .run(&caller.session, Need::Recent, Arc::new(work))
+            .await
     }
 
     /// The version under which a subject has the schema with this id.
@@ -57,7 +85,16 @@ impl Registry {
         subject: &str,
         id: i32,
     ) -> Result<ParsedVersion, Error> {
-        Err(Error::new(40401, "PLACEHOLDER"))
+        let name = qualified(subject);
+        let work = move |scene: &Scene| {
+            let (state, subject) = (scene.state, scene.subject(Read, &name)?);
+            let found = find::with_id_in(state, &subject, id).filter(|it| !it.is_deleted);
+            let missing = || find::missing(state, &subject, false, errors::no_id(&id));
+            parsed(scene, found.ok_or_else(missing)?)
+        };
+        self.service
+            .run(&caller.session, Need::Recent, Arc::new(work))
+            .await
     }
 
     /// Registers a schema without references, or finds it. Fast if the subject has this text already.
@@ -68,8 +105,65 @@ impl Registry {
         format: Format,
         text: &str,
     ) -> Result<ParsedVersion, Error> {
-        Err(Error::new(500, "PLACEHOLDER"))
+        let (subject, mut sent) = (qualified(subject), Submission::default());
+        (sent.definition.format, sent.definition.text) = (format, text.into());
+        if !sent.has_text() {
+            return Err(errors::invalid_schema("Empty schema"));
+        }
+        let work = move |scene: &Scene| {
+            scene.take_thread_for(sent.definition.text.len())?;
+            let decision = register(scene, &subject, &sent, false)?;
+            let answer = parsed(scene, &decision.answer)?.answer;
+            Ok(decision.with(answer))
+        };
+        self.service
+            .run(&caller.session, Need::Recent, Arc::new(work))
+            .await
+    }
+
+    /// Whether `visit` returns true for a subject that has this schema, also as a soft-deleted version.
+    /// A number is looked up in the context of `subject`, which is visited first. Checks no rights, and
+    /// uses only what this node has read: after a miss, call [`catch_up`](Self::catch_up) and ask again.
+    pub fn subjects_with(
+        &self,
+        id: SchemaId,
+        subject: &str,
+        mut visit: impl FnMut(&str) -> bool,
+    ) -> bool {
+        let Some(view) = self.service.reader.view() else {
+            return false;
+        };
+        let state = &view.state;
+        match id {
+            SchemaId::Guid(guid) => state.with_guid(guid).any(|it| visit(&it.subject)),
+            SchemaId::Number(id) => {
+                let own = state.with_id_in(subject, id).take(1);
+                let all = state.with_id(names::context_of(subject), id);
+                let others = all.filter(|it| *it.subject != *subject);
+                own.chain(others).any(|it| visit(&it.subject))
+            }
+        }
+    }
+
+    /// Waits until this node knows every change that was acknowledged before the call. Fails with a
+    /// retriable error after ten seconds.
+    pub async fn catch_up(&self) -> Result<(), Error> {
+        self.service.reader.catch_up().await.map(drop)
     }
 }
 
-pub fn add_routes(routes: &mut Routes, registry: &Arc<Registry>) {}
+fn qualified(subject: &str) -> String {
+    names::qualified(DEFAULT_CONTEXT, subject)
+}
+
+fn parsed(scene: &Scene, version: &Version) -> Result<Decision<ParsedVersion>, Error> {
+    let (id, schema) = (version.id, scene.parse(&version.subject, &version.content)?);
+    Ok(Decision::only(ParsedVersion {
+        version: version.number,
+        parsed: Parsed { id, schema },
+    }))
+}
+
+pub fn add_routes(routes: &mut Routes, registry: &Arc<Registry>) {
+    api::add_routes(routes, &registry.service);
+}

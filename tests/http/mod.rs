@@ -4,3 +4,4 @@ mod client;
 mod secured;
 
 mod entrance;
+mod registry;

@@ -1,0 +1,123 @@
+//! The routes of the registry. A handler is a plain function of the request and a snapshot.
+
+mod call;
+mod schemas;
+mod server;
+mod settings;
+mod shown;
+mod subjects;
+
+use std::sync::Arc;
+
+use self::call::{Answer, Call};
+use crate::decide::scene::Scene;
+use crate::service::Need::{self, Any, Current, Nothing, Recent};
+use crate::service::Service;
+use klamm_base::metrics::http::Part;
+use klamm_web::{Error, Method, Request, Response, Routes, Section, media, response};
+
+/// Bodies may have all of them; answers all but the last.
+const MEDIA_TYPES: [&str; 4] = [
+    "application/vnd.schemaregistry.v1+json",
+    "application/vnd.schemaregistry+json",
+    media::JSON,
+    "application/octet-stream",
+];
+const ONE_CONTEXT: &str = "/contexts/{context}";
+
+type Handler = fn(&Scene, &Call) -> Answer;
+
+#[rustfmt::skip]
+const ROUTES: &[(&str, &str, Need, Handler)] = &[
+    ("GET", "/schemas", Recent, schemas::list),
+    ("GET", "/schemas/types", Nothing, server::types),
+    ("GET", "/schemas/ids/{id}", Any, schemas::by_id),
+    ("GET", "/schemas/ids/{id}/schema", Any, schemas::text),
+    ("GET", "/schemas/ids/{id}/subjects", Recent, schemas::subjects),
+    ("GET", "/schemas/ids/{id}/versions", Recent, schemas::versions),
+    ("GET", "/schemas/guids/{guid}", Any, schemas::by_id),
+    ("GET", "/schemas/guids/{guid}/ids", Recent, schemas::ids),
+    ("GET", "/subjects", Recent, subjects::list),
+    ("POST", "/subjects/{subject}", Recent, subjects::look_up),
+    ("DELETE", "/subjects/{subject}", Current, subjects::delete_subject),
+    ("GET", "/subjects/{subject}/metadata", Recent, subjects::with_metadata),
+    ("GET", "/subjects/{subject}/versions", Recent, subjects::versions),
+    ("POST", "/subjects/{subject}/versions", Recent, subjects::register),
+    ("GET", "/subjects/{subject}/versions/{version}", Recent, subjects::version),
+    ("DELETE", "/subjects/{subject}/versions/{version}", Current, subjects::delete_version),
+    ("GET", "/subjects/{subject}/versions/{version}/schema", Recent, subjects::text),
+    ("GET", "/subjects/{subject}/versions/{version}/referencedby", Recent, subjects::referrers),
+    ("POST", "/subjects/{subject}/versions/{version}/tags", Current, subjects::change_contract),
+    ("POST", "/compatibility/subjects/{subject}/versions", Current, subjects::test),
+    ("POST", "/compatibility/subjects/{subject}/versions/{version}", Current, subjects::test),
+    ("GET", "/config", Recent, settings::config),
+    ("PUT", "/config", Current, settings::change_config),
+    ("DELETE", "/config", Current, settings::delete_config),
+    ("GET", "/config/{subject}", Recent, settings::config),
+    ("PUT", "/config/{subject}", Current, settings::change_config),
+    ("DELETE", "/config/{subject}", Current, settings::delete_config),
+    ("GET", "/mode", Recent, settings::mode),
+    ("PUT", "/mode", Current, settings::change_mode),
+    ("DELETE", "/mode", Current, settings::delete_mode),
+    ("GET", "/mode/{subject}", Recent, settings::mode),
+    ("PUT", "/mode/{subject}", Current, settings::change_mode),
+    ("DELETE", "/mode/{subject}", Current, settings::delete_mode),
+    ("GET", "/contexts", Recent, settings::contexts),
+    ("DELETE", ONE_CONTEXT, Current, settings::delete_context),
+    ("GET", "/v1/metadata/id", Nothing, server::id),
+    ("GET", "/v1/metadata/version", Nothing, server::version),
+    ("GET", "/v1/metadata/deployment", Nothing, server::deployment),
+    ("GET", "/associations/resources/{resource}", Nothing, server::associations),
+    ("GET", "/associations/resources/{resource}/{name}", Nothing, server::associations),
+    ("GET", "/associations/subjects/{subject}", Nothing, server::associations),
+];
+
+struct Endpoint {
+    service: Arc<Service>,
+    need: Need,
+    handler: Handler,
+}
+
+pub fn add_routes(routes: &mut Routes, service: &Arc<Service>) {
+    for &(method, path, need, handler) in ROUTES {
+        let service = service.clone();
+        let mut section = Section {
+            routes,
+            part: Part::Registry,
+            media_type: MEDIA_TYPES[0],
+            prefixes: if path == ONE_CONTEXT {
+                &[""]
+            } else {
+                &["", ONE_CONTEXT]
+            },
+            state: Arc::new(Endpoint {
+                service,
+                need,
+                handler,
+            }),
+        };
+        section.add(method.parse().expect("a method"), path, serve);
+    }
+}
+
+async fn serve(endpoint: Arc<Endpoint>, mut request: Request) -> Result<Response, Error> {
+    let media_type = request.accepted(&MEDIA_TYPES[..3])?;
+    let mut body = bytes::Bytes::new();
+    if matches!(request.head.method, Method::POST | Method::PUT) {
+        request.content_type(&MEDIA_TYPES)?;
+        body = request.bytes().await?;
+    }
+    // The highest id changes, unlike the rest of an answer by id.
+    let need = match endpoint.need {
+        Any if request.flag("fetchMaxId") => Recent,
+        need => need,
+    };
+    let (session, handler) = (request.caller.session.clone(), endpoint.handler);
+    let call = Call::new(request, body)?;
+    let work = Arc::new(move |scene: &Scene| handler(scene, &call));
+    let answer = endpoint.service.run(&session, need, work).await?;
+    match answer.status() == 204 {
+        true => Ok(answer),
+        false => Ok(response::with_type(media_type, answer)),
+    }
+}

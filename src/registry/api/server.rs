@@ -1,0 +1,33 @@
+//! The calls about the registry itself.
+
+use serde_json::json;
+
+use super::call::{Answer, Call, reply};
+use crate::decide::scene::Scene;
+use klamm_schema::Format;
+
+pub fn types(_: &Scene, _: &Call) -> Answer {
+    reply(&json!(
+        [Format::Json, Format::Protobuf, Format::Avro].map(Format::name)
+    ))
+}
+
+pub fn id(_: &Scene, call: &Call) -> Answer {
+    let image = call.request.caller.node.broker().metadata.image();
+    let cluster = image.cluster().map(|it| &*it.cluster_id);
+    let clusters = json!({"kafka-cluster": cluster, "schema-registry-cluster": "schema-registry"});
+    reply(&json!({"scope": {"path": [], "clusters": clusters}}))
+}
+
+pub fn version(_: &Scene, _: &Call) -> Answer {
+    reply(&json!({"version": env!("CARGO_PKG_VERSION"), "commitId": "klamm"}))
+}
+
+pub fn deployment(_: &Scene, _: &Call) -> Answer {
+    reply(&json!({"attributes": []}))
+}
+
+/// Serializers ask for the subjects that are tied to a topic. Without any, they use the topic's name.
+pub fn associations(_: &Scene, _: &Call) -> Answer {
+    reply(&json!([]))
+}

@@ -1,0 +1,223 @@
+//! A schema that a client has sent: its canonical form, and the version that has it already.
+
+use std::sync::Arc;
+
+use super::find::{self, LATEST};
+use super::scene::{Scene, no_reference, too_many_references};
+use crate::errors;
+use crate::model::content::{Content, Definition, Spellings, Version, digest};
+use crate::model::contract::{Metadata, RuleSet, VERSION_PROPERTY};
+use crate::model::settings::Config;
+use klamm_base::metadata::access::AclOperation::Read;
+use klamm_schema::{Format, Schema, limits};
+use klamm_web::Error;
+
+#[derive(Clone, Default)]
+pub struct Submission {
+    /// An empty text stands for that of the latest version.
+    pub definition: Definition,
+    pub id: Option<i32>,
+    /// 0 if the client does not care, and [`LATEST`] for the next one.
+    pub version: i32,
+    pub normalize: bool,
+}
+
+impl Submission {
+    pub fn has_text(&self) -> bool {
+        !self.definition.text.trim().is_empty()
+    }
+}
+
+#[derive(Clone)]
+pub struct Draft {
+    /// With the canonical text, and with a number in every reference.
+    pub definition: Definition,
+    pub schema: Arc<Schema>,
+}
+
+/// A version whose stored text is exactly the submitted one. Needs no parser.
+pub fn find_verbatim<'a>(
+    scene: &Scene<'a>,
+    subject: &str,
+    config: &Config,
+    sent: &Submission,
+) -> Option<&'a Arc<Version>> {
+    if sent.normalize || config.normalize == Some(true) {
+        return None;
+    }
+    let content = Content::new(sent.definition.clone());
+    let id = scene
+        .state
+        .id_of(crate::model::names::context_of(subject), &content)?;
+    find::with_id_in(scene.state, subject, id).filter(|it| !it.is_deleted)
+}
+
+impl Draft {
+    pub fn new(
+        scene: &Scene,
+        subject: &str,
+        config: &Config,
+        sent: &Submission,
+    ) -> Result<Self, Error> {
+        scene.take_thread()?;
+        let mut definition = sent.definition.clone();
+        if !sent.has_text() {
+            return Err(errors::invalid_schema("Empty schema"));
+        }
+        check_size(&definition)?;
+        for reference in &mut definition.references {
+            if reference.name.is_empty() || reference.subject.is_empty() {
+                let problem = "Invalid reference: it needs a name, a subject and a version";
+                return Err(errors::invalid_schema(problem));
+            }
+            let (target, number) = (reference.subject_in(subject), reference.version);
+            scene.check(Read, &target)?;
+            let found = find::numbered(scene.state, &target, number, true);
+            reference.version = found.ok_or_else(|| no_reference(&target, number))?.number;
+        }
+        // Without metadata and rules, which the cache would keep but not count.
+        let bare = Definition {
+            metadata: None,
+            rules: None,
+            ..definition.clone()
+        };
+        let schema = scene.parse(subject, &Content::new(bare))?;
+        let is_normalized = sent.normalize || config.normalize == Some(true);
+        if is_normalized && !scene.state.mode(subject).imports() {
+            definition.text = schema.normalized().into();
+            definition.references.sort();
+            definition.references.dedup();
+        } else {
+            definition.text = schema.canonical().into();
+        }
+        check_size(&definition)?;
+        Ok(Self { definition, schema })
+    }
+
+    /// Adds what the configuration and the latest version contribute to metadata and rules.
+    pub fn completed(&self, config: &Config, latest: Option<&Arc<Version>>) -> Self {
+        let (own, latest) = (&self.definition, latest.map(|it| it.definition()));
+        let mut completed = self.clone();
+        completed.definition.metadata = Metadata::merged(&[
+            config.default_metadata.as_ref(),
+            own.metadata
+                .as_ref()
+                .or(latest.and_then(|it| it.metadata.as_ref())),
+            config.override_metadata.as_ref(),
+        ]);
+        completed.definition.rules = RuleSet::merged(&[
+            config.default_rule_set.as_ref(),
+            own.rules
+                .as_ref()
+                .or(latest.and_then(|it| it.rules.as_ref())),
+            config.override_rule_set.as_ref(),
+        ]);
+        completed
+    }
+
+    /// The newest candidate that is this schema. One with the same text is preferred.
+    pub fn find_in<'a>(
+        &self,
+        scene: &Scene,
+        candidates: &[&'a Arc<Version>],
+    ) -> Option<&'a Arc<Version>> {
+        let (own, text) = (&self.definition, digest(&self.definition.text));
+        let is_same = |it: &Version| it.definition() == own;
+        let is_equivalent = |it: &Version| {
+            let other = it.definition();
+            if own.format != other.format || own.rules != other.rules || !self.has_metadata_of(it) {
+                return false;
+            }
+            let has_same_references = own.references == other.references;
+            if has_same_references && own.text == other.text {
+                return true;
+            }
+            (has_same_references || own.references.is_empty())
+                && spellings(scene, it).is_some_and(|it| match has_same_references {
+                    true => it.canonical == text,
+                    false => it.resolved == Some(text),
+                })
+        };
+        let same = candidates.iter().find(|it| is_same(it));
+        same.or_else(|| candidates.iter().find(|it| is_equivalent(it)))
+            .copied()
+    }
+
+    /// Only one side needs to state the version in its metadata.
+    fn has_metadata_of(&self, version: &Version) -> bool {
+        let (own, other) = (&self.definition, version.definition());
+        let is_version_ignored = match [own, other].map(|it| it.property(VERSION_PROPERTY)) {
+            [None, Some(_)] => true,
+            [Some(stated), None] => stated.parse() == Ok(version.number),
+            _ => false,
+        };
+        if !is_version_ignored {
+            return own.metadata == other.metadata;
+        }
+        let [own, other] = [own, other].map(|it| {
+            let mut metadata = it.metadata.clone().unwrap_or_default();
+            metadata.properties.remove(VERSION_PROPERTY);
+            metadata
+        });
+        own == other
+    }
+}
+
+/// `None` if the stored schema cannot be parsed.
+fn spellings<'a>(scene: &Scene, version: &'a Version) -> Option<&'a Spellings> {
+    let known = &version.content.spellings;
+    if let Some(known) = known.get() {
+        return Some(known);
+    }
+    let (schema, definition) = (scene.parse_stored(version).ok()?, version.definition());
+    let can_resolve = definition.format == Format::Avro && !definition.references.is_empty();
+    let resolved = can_resolve.then(|| schema.formatted("resolved")).flatten();
+    Some(known.get_or_init(|| Spellings {
+        canonical: digest(&schema.canonical()),
+        resolved: resolved.as_deref().map(digest),
+    }))
+}
+
+fn check_size(definition: &Definition) -> Result<(), Error> {
+    let (bytes, limit) = (definition.text.len(), limits::SCHEMA_BYTES);
+    if bytes > limit {
+        return Err(errors::too_large(format!(
+            "The schema is too large: it has {bytes} bytes, and the limit is {limit}. Move parts of it into references."
+        )));
+    }
+    match definition.references.len() > limits::REFERENCES {
+        true => Err(too_many_references()),
+        false => Ok(()),
+    }
+}
+
+/// The version of a subject that has this schema.
+pub fn look_up<'a>(
+    scene: &Scene<'a>,
+    name: &str,
+    sent: &Submission,
+    with_deleted: bool,
+) -> Result<&'a Arc<Version>, Error> {
+    let (state, subject) = (scene.state, scene.subject(Read, name)?);
+    let search = |subject: &str| -> Result<Option<&'a Arc<Version>>, Error> {
+        let config = state.config(subject);
+        if let Some(found) = find_verbatim(scene, subject, &config, sent) {
+            return Ok(Some(found));
+        }
+        if !sent.has_text() || state.versions(subject).next().is_none() {
+            return Ok(None);
+        }
+        let draft = Draft::new(scene, subject, &config, sent)?;
+        let candidates = state.newest_first(subject);
+        let mut candidates: Vec<_> = candidates
+            .filter(|it| with_deleted || !it.is_deleted)
+            .collect();
+        candidates.sort_by_key(|it| it.is_deleted);
+        let completed = || draft.completed(&config, find::numbered(state, subject, LATEST, false));
+        let found = draft.find_in(scene, &candidates);
+        Ok(found.or_else(|| completed().find_in(scene, &candidates)))
+    };
+    let elsewhere = || find::namesakes(scene, &subject).find_map(|it| search(&it).ok()?);
+    let found = search(&subject)?.or_else(elsewhere);
+    found.ok_or_else(|| find::missing(state, &subject, with_deleted, errors::no_schema()))
+}

@@ -1,0 +1,12 @@
+//! Answers requests from a snapshot of the state, and decides which records a change needs. Pure.
+
+pub mod cache;
+pub mod compatibility;
+pub mod delete;
+pub mod draft;
+pub mod find;
+pub mod register;
+pub mod scene;
+pub mod settings;
+#[cfg(test)]
+mod tests;

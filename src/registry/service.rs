@@ -1,0 +1,185 @@
+//! Runs decisions: chooses the state for them, gives them a thread if they need one, and writes their
+//! records.
+
+use std::cell::Cell;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{Mutex, Semaphore};
+use tokio::time::{Instant, timeout_at};
+
+use crate::decide::cache::Cache;
+use crate::decide::scene::{Age, Decision, Scene};
+use crate::store::reader::{Reader, View};
+use crate::store::writer::Writer;
+use klamm_broker::api::session::Session;
+use klamm_web::{Error, Node};
+
+/// Most decisions that do long work at the same time.
+const THREADS: usize = 4;
+/// Long enough for an election, and shorter than the timeout of usual HTTP clients.
+const WRITE_PATIENCE: Duration = Duration::from_secs(20);
+
+/// How recent the state must be for a success without records. Errors and changes always need the
+/// current state.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Need {
+    /// The answer does not depend on the state.
+    Nothing,
+    /// An answer never changes, so any state will do.
+    Any,
+    /// The current state, unless the leader does not respond.
+    Recent,
+    Current,
+}
+
+/// May run several times.
+pub type Work<T> = Arc<dyn Fn(&Scene) -> Result<Decision<T>, Error> + Send + Sync>;
+
+pub struct Service {
+    pub reader: Reader,
+    writer: Mutex<Writer>,
+    cache: Arc<Cache>,
+    threads: Arc<Semaphore>,
+}
+
+struct Job<T> {
+    session: Arc<Session>,
+    work: Work<T>,
+}
+
+impl Service {
+    pub fn new(node: &Arc<Node>) -> Self {
+        Self {
+            reader: Reader::new(node),
+            writer: Mutex::new(Writer::new(node)),
+            cache: Arc::default(),
+            threads: Arc::new(Semaphore::new(THREADS)),
+        }
+    }
+
+    pub async fn run<T: Send + 'static>(
+        &self,
+        session: &Arc<Session>,
+        need: Need,
+        work: Work<T>,
+    ) -> Result<T, Error> {
+        let session = session.clone();
+        let job = Arc::new(Job { session, work });
+        if need == Need::Nothing {
+            return Ok(self
+                .decide(&job, &Arc::default(), Age::Current)
+                .await?
+                .answer);
+        }
+        if need == Need::Any
+            && let Some(answer) = self.answer_from_memory(&job, Age::Unchecked).await
+        {
+            return Ok(answer);
+        }
+        let view = match self.reader.try_catch_up().await {
+            Ok(view) => view,
+            Err(_) => {
+                if need != Need::Current
+                    && let Some(answer) = self.answer_from_memory(&job, Age::Outdated).await
+                {
+                    return Ok(answer);
+                }
+                self.reader.catch_up().await?
+            }
+        };
+        let decision = self.decide(&job, &view, Age::Current).await?;
+        match decision.records.is_empty() {
+            true => Ok(decision.answer),
+            // Boxed, so that reads do not carry the large future of a write.
+            false => Box::pin(self.write(&job, view, decision)).await,
+        }
+    }
+
+    async fn answer_from_memory<T: Send + 'static>(
+        &self,
+        job: &Arc<Job<T>>,
+        age: Age,
+    ) -> Option<T> {
+        let decision = self.decide(job, &self.reader.view()?, age).await.ok()?;
+        decision.records.is_empty().then_some(decision.answer)
+    }
+
+    async fn write<T: Send + 'static>(
+        &self,
+        job: &Arc<Job<T>>,
+        mut view: Arc<View>,
+        mut decision: Decision<T>,
+    ) -> Result<T, Error> {
+        let deadline = Instant::now() + WRITE_PATIENCE;
+        let writer = timeout_at(deadline, self.writer.lock()).await;
+        let mut writer = writer.map_err(|_| timed_out(None))?;
+        writer.obstacle = None;
+        let attempts = async {
+            while !decision.records.is_empty()
+                && let Some(newer) = writer.write(&self.reader, &view, &decision.records).await?
+            {
+                view = newer;
+                decision = self.decide(job, &view, Age::Current).await?;
+            }
+            Ok(decision.answer)
+        };
+        let attempts = self.reader.node.stop().run_until_cancelled(attempts);
+        let result = timeout_at(deadline, attempts).await.ok().flatten();
+        result.unwrap_or_else(|| Err(timed_out(writer.obstacle.take())))
+    }
+
+    async fn decide<T: Send + 'static>(
+        &self,
+        job: &Arc<Job<T>>,
+        view: &Arc<View>,
+        age: Age,
+    ) -> Result<Decision<T>, Error> {
+        if let Some(result) = job.run(view, &self.cache, age, false) {
+            return result;
+        }
+        let permit = self.threads.clone().acquire_owned().await;
+        let (job, view, cache) = (job.clone(), view.clone(), self.cache.clone());
+        let running = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            job.run(&view, &cache, age, true)
+        });
+        let bug = || {
+            Err(Error::new(
+                500,
+                "an internal error; the node's log has details",
+            ))
+        };
+        running.await.ok().flatten().unwrap_or_else(bug)
+    }
+}
+
+impl<T> Job<T> {
+    /// `None` if the work needs a thread.
+    fn run(
+        &self,
+        view: &View,
+        cache: &Cache,
+        age: Age,
+        has_thread: bool,
+    ) -> Option<Result<Decision<T>, Error>> {
+        let scene = Scene {
+            state: &view.state,
+            age,
+            session: Some(&self.session),
+            cache,
+            has_thread,
+            needs_thread: Cell::new(false),
+        };
+        let result = (self.work)(&scene);
+        (!scene.needs_thread.get()).then_some(result)
+    }
+}
+
+fn timed_out(obstacle: Option<String>) -> Error {
+    let obstacle = obstacle.unwrap_or_else(|| "earlier changes or the leader are too slow".into());
+    let message = format!(
+        "The change was not confirmed in time: {obstacle}. It may still take effect. A registration can be repeated safely."
+    );
+    Error::new(50002, message)
+}

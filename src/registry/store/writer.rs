@@ -1,0 +1,292 @@
+//! Creates the topic, and appends the records of a decision.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kafka_protocol::error::ParseResponseErrorCode;
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::{CreateTopicsRequest, ListGroupsRequest};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::follower::{DECOMPRESSED_LIMIT, View};
+use super::reader::{PATIENCE, Reader};
+use crate::errors;
+use crate::model::record::Record;
+use klamm_base::ErrorCode;
+use klamm_base::coordinator_topics::CONSUMER_OFFSETS;
+use klamm_base::ids::{BrokerId, NO_LEADER_EPOCH};
+use klamm_client::cluster::topic_name;
+use klamm_client::{Client, retry};
+use klamm_network::connection::ClientError;
+use klamm_protocol::record::builder::BatchBuilder;
+use klamm_protocol::record::compression::Codec;
+use klamm_protocol::record::owned;
+use klamm_web::{Error, Node};
+
+/// The topic of Confluent's registry, unless it is configured otherwise.
+const USUAL_NAME: &str = "_schemas";
+/// The protocol type of the group in which Confluent's registries elect their leader.
+const FOREIGN_PROTOCOL: &str = "sr";
+/// Listing the groups is too expensive for every write.
+const FOREIGN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const GROUPS_PATIENCE: Duration = Duration::from_secs(2);
+/// The largest schema fits, even if JSON doubles its size.
+const BATCH_BYTES: &str = "4194304";
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// A node has one, so that its own writes do not compete.
+pub struct Writer {
+    client: Client,
+    /// When no foreign registry was found.
+    alone_at: Option<Instant>,
+    /// Why the current write has not succeeded yet.
+    pub obstacle: Option<String>,
+}
+
+impl Writer {
+    pub fn new(node: &Node) -> Self {
+        Self {
+            client: node.privileged_client(),
+            alone_at: None,
+            obstacle: None,
+        }
+    }
+
+    /// Appends records at the position of `view`. If the topic has changed meanwhile, nothing is
+    /// written, and the result is a newer view from which to decide again. The caller limits the time.
+    pub async fn write(
+        &mut self,
+        reader: &Reader,
+        view: &View,
+        records: &[Record],
+    ) -> Result<Option<Arc<View>>, Error> {
+        let broker = reader.node.broker();
+        if broker.metadata.image().klamm_version() < 1 {
+            return Err(errors::storage(
+                "The schema registry is read-only until every node of the cluster is upgraded.",
+            ));
+        }
+        self.check_alone(reader).await?;
+        if view.topic.is_none() {
+            create_topic(reader).await?;
+            return reader.catch_up().await.map(Some);
+        }
+        check_topic(reader)?;
+        let mut builder = BatchBuilder::new(Codec::None);
+        for (key, value) in records.iter().map(Record::encode) {
+            builder.push_plain(broker.record_time(), Some(&key), value.as_deref());
+        }
+        let newer = self.append(reader, view, builder.build()).await?;
+        if newer.is_none() {
+            // The next decision needs these records. They are safe even if this wait fails.
+            let end = view.position + records.len() as i64;
+            reader.reach((view.topic, end), retry::LONGEST_PAUSE).await;
+        }
+        Ok(newer)
+    }
+
+    /// Repeats the batch until it or another one is committed at the position of `view`.
+    async fn append(
+        &mut self,
+        reader: &Reader,
+        view: &View,
+        batch: Bytes,
+    ) -> Result<Option<Arc<View>>, Error> {
+        // Whether an attempt may have appended the batch without an acknowledgement.
+        let mut is_uncertain = false;
+        loop {
+            let Some(leader) = reader.leader().filter(|it| Some(it.topic) == view.topic) else {
+                return reader.catch_up().await.map(Some);
+            };
+            let attempt = async {
+                let newer = reader.view().filter(|it| it.topic == view.topic);
+                let Some(newer) = newer.filter(|it| it.position != view.position) else {
+                    let appended = leader.append(&self.client, view.position, batch.clone());
+                    return appended.await.map(|()| None);
+                };
+                if !is_uncertain {
+                    return Ok(Some(newer));
+                }
+                let stored =
+                    leader.fetch(&self.client, view.position, NO_LEADER_EPOCH, Duration::ZERO);
+                let stored = stored.await?.records.unwrap_or_default();
+                match stored.is_empty() && newer.position > view.position {
+                    true => Err(leader.error(ErrorCode::OffsetNotAvailable)),
+                    false => Ok((contents(&stored) != contents(&batch)).then_some(newer)),
+                }
+            };
+            let result = tokio::select! {
+                result = attempt => result,
+                error = leader.replaced(reader.node.broker()) => Err(error),
+            };
+            let error = match result {
+                Ok(newer) => return Ok(newer),
+                Err(error) => error,
+            };
+            self.obstacle = Some(error.to_string());
+            if error.code() == Some(ErrorCode::OffsetOutOfRange) {
+                reader.reach((view.topic, view.position + 1), PAUSE).await;
+            } else {
+                check_temporary(&reader.name, &error)?;
+                is_uncertain = true;
+                sleep(PAUSE).await;
+            }
+        }
+    }
+
+    /// Two registries that write to one topic would give the same id to different schemas.
+    async fn check_alone(&mut self, reader: &Reader) -> Result<(), Error> {
+        let is_known = self
+            .alone_at
+            .is_some_and(|at| at.elapsed() < FOREIGN_CHECK_INTERVAL);
+        if is_known || *reader.name != *USUAL_NAME {
+            return Ok(());
+        }
+        let group = loop {
+            match self.foreign_group(&reader.node).await {
+                Ok(group) => break group,
+                Err(why) => self.obstacle = Some(format!("cannot list the groups: {why}")),
+            }
+            sleep(PAUSE).await;
+        };
+        let Some(group) = group else {
+            self.alone_at = Some(Instant::now());
+            return Ok(());
+        };
+        Err(errors::not_permitted(format!(
+            "Another schema registry is running on this cluster (group {group}), so klamm only reads the topic {USUAL_NAME}. Send changes to that registry, or stop it. To run both, set schema.registry.topic to another topic."
+        )))
+    }
+
+    /// Asks every node that coordinates groups.
+    async fn foreign_group(&self, node: &Node) -> Result<Option<String>, String> {
+        let topic = node
+            .broker()
+            .metadata
+            .image()
+            .topic(CONSUMER_OFFSETS)
+            .cloned();
+        let partitions = topic.iter().flat_map(|it| &it.partitions);
+        let mut coordinators: Vec<BrokerId> = partitions
+            .filter(|it| it.has_leader())
+            .map(|it| it.leader)
+            .collect();
+        coordinators.sort_unstable();
+        coordinators.dedup();
+        let with_members = ["Stable", "PreparingRebalance", "CompletingRebalance"];
+        let request = ListGroupsRequest::default()
+            .with_states_filter(with_members.map(Into::into).into())
+            .with_types_filter(vec!["classic".into()]);
+        for id in coordinators {
+            let listing = async { self.client.broker(id).await?.send(&request).await };
+            let listed = timeout(GROUPS_PATIENCE, listing).await;
+            let listed = listed.map_err(|_| format!("node {id} does not respond"))?;
+            let listed = listed.map_err(|error| error.to_string())?;
+            if let Some(code) = listed.error_code.err() {
+                return Err(ClientError::refused(format!("node {id}"), code).to_string());
+            }
+            let mut groups = listed.groups.iter();
+            if let Some(group) = groups.find(|it| *it.protocol_type == *FOREIGN_PROTOCOL) {
+                return Ok(Some(group.group_id.to_string()));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// The keys and values of the first batch.
+fn contents(batches: &Bytes) -> Option<Vec<(Option<Bytes>, Option<Bytes>)>> {
+    let batch = owned::decode(batches, DECOMPRESSED_LIMIT).next()?.ok()?;
+    Some(
+        batch
+            .records()
+            .flatten()
+            .map(|it| (it.key, it.value))
+            .collect(),
+    )
+}
+
+fn check_temporary(name: &str, error: &ClientError) -> Result<(), Error> {
+    match error.code() {
+        Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge) => Err(errors::too_large(
+            format!("The change is too large for the topic {name}. Raise its max.message.bytes."),
+        )),
+        Some(code) if !code.is_retriable() => Err(errors::storage(format!(
+            "The schema registry cannot write to its {error}"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Another tool may have created the topic.
+fn check_topic(reader: &Reader) -> Result<(), Error> {
+    let (broker, name) = (reader.node.broker(), &reader.name);
+    let image = broker.metadata.image();
+    let partitions = image.topic(name).map_or(1, |it| it.partitions.len());
+    if partitions > 1 {
+        return Err(errors::storage(format!(
+            "The topic {name} has {partitions} partitions, but the schema registry needs exactly one. If it holds no schemas, delete it. Otherwise copy it to a compacted topic with one partition, and set schema.registry.topic to that."
+        )));
+    }
+    let config = broker.effective.topic(&image, name);
+    if config.cleanup_delete || !config.cleanup_compact {
+        return Err(errors::storage(format!(
+            "The topic {name} must only be compacted, or it would lose schemas. Run `klamm topic alter {name} --config cleanup.policy=compact`."
+        )));
+    }
+    Ok(())
+}
+
+async fn create_topic(reader: &Reader) -> Result<(), Error> {
+    let (broker, name) = (reader.node.broker(), &reader.name);
+    let active = broker
+        .metadata
+        .image()
+        .brokers()
+        .values()
+        .filter(|it| it.is_active())
+        .count();
+    let wanted = broker.config().group.offsets_topic_replication_factor;
+    let configs = [
+        ("cleanup.policy", "compact"),
+        ("max.message.bytes", BATCH_BYTES),
+        ("unclean.leader.election.enable", "false"),
+        // A lost record would let its id be given again.
+        ("flush", "on-ack"),
+    ];
+    let configs = configs.map(|(key, value)| {
+        CreatableTopicConfig::default()
+            .with_name(key.into())
+            .with_value(Some(value.into()))
+    });
+    let topic = CreatableTopic::default()
+        .with_name(topic_name(name))
+        .with_num_partitions(1)
+        .with_replication_factor(wanted.min(active as i16).max(1))
+        .with_configs(configs.into());
+    let request = CreateTopicsRequest::default()
+        .with_topics(vec![topic])
+        .with_timeout_ms(PATIENCE.as_millis() as i32);
+    let failed = |why: &dyn std::fmt::Display| {
+        errors::storage(format!(
+            "The schema registry cannot create its topic {name}: {why}"
+        ))
+    };
+    let response = broker.controller.create_topics(request).await;
+    for topic in response.map_err(|error| failed(&error))?.topics {
+        if let Some(code) = topic
+            .error_code
+            .err()
+            .filter(|it| *it != ErrorCode::TopicAlreadyExists)
+        {
+            return Err(failed(
+                &topic
+                    .error_message
+                    .map_or(code.to_string(), |it| it.to_string()),
+            ));
+        }
+    }
+    broker.catch_up().await;
+    Ok(())
+}
