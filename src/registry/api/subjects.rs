@@ -15,7 +15,7 @@ use crate::decide::{self, compatibility, delete};
 use crate::errors;
 use crate::model::content::Version;
 use crate::model::contract::{Metadata, RuleSet, or_empty};
-use crate::model::names::{ANY_CONTEXT, DEFAULT_CONTEXT};
+use crate::model::names::ANY_CONTEXT;
 use klamm_base::metadata::access::AclOperation::{Describe, Read};
 use klamm_web::response;
 
@@ -34,7 +34,7 @@ fn by_deletion(call: &Call) -> impl Fn(bool) -> bool {
 pub fn list(scene: &Scene, call: &Call) -> Answer {
     scene.take_thread()?;
     let prefix = match call.request.query("subjectPrefix") {
-        None if call.context == DEFAULT_CONTEXT => ANY_CONTEXT.into(),
+        None if call.request.optional_param("context").is_none() => ANY_CONTEXT.into(),
         _ => call.subject_in_query("subjectPrefix"),
     };
     let versions: Vec<_> = find::listed(scene.state, &prefix).collect();

@@ -1,17 +1,22 @@
 //! Compares a new schema with the earlier versions of its subject.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
+
+use serde_json::Value;
 
 use super::draft::{Draft, Submission};
 use super::find::{self, LATEST};
 use super::scene::{Scene, no_reference};
 use crate::errors;
-use crate::model::content::Version;
+use crate::model::content::{Definition, Version};
 use crate::model::settings::Config;
 use klamm_base::metadata::access::AclOperation::Read;
 use klamm_schema::{Policy, Schema};
 use klamm_web::Error;
 
+/// The property of the metadata that lists the names which no field may have.
+const RESERVED_PROPERTY: &str = "confluent:reserved";
 /// Most conflicts that an answer lists.
 const SHOWN_CONFLICTS: usize = 100;
 /// Most characters of the old schema that an answer quotes.
@@ -32,6 +37,59 @@ pub fn validate(scene: &Scene, subject: &str, config: &Config, draft: &Draft) ->
 
 /// The reasons against a new schema; none if it is compatible. `earlier` begins with the newest version.
 pub fn reasons(
+    scene: &Scene,
+    config: &Config,
+    draft: &Draft,
+    earlier: &[&Arc<Version>],
+) -> Result<Vec<String>, Error> {
+    let (checks_fields, level) = (config.validate_fields == Some(true), config.level());
+    let mut reasons = match checks_fields {
+        true => misuses_of_reserved_fields(&draft.definition, earlier.first().copied()),
+        false => Vec::new(),
+    };
+    reasons.extend(first_conflicts(scene, config, draft, earlier)?);
+    if !reasons.is_empty() {
+        reasons.push(format!(
+            "{{validateFields: '{checks_fields}', compatibility: '{level}'}}"
+        ));
+    }
+    Ok(reasons)
+}
+
+fn reserved_fields(definition: &Definition) -> BTreeSet<&str> {
+    let names = definition
+        .property(RESERVED_PROPERTY)
+        .unwrap_or_default()
+        .split(',');
+    names.map(str::trim).filter(|it| !it.is_empty()).collect()
+}
+
+/// Protobuf reserves names in the schema itself, so its fields are not looked at.
+fn misuses_of_reserved_fields(new: &Definition, latest: Option<&Arc<Version>>) -> Vec<String> {
+    let reserved = reserved_fields(new);
+    let earlier = latest
+        .map(|it| reserved_fields(it.definition()))
+        .unwrap_or_default();
+    let removed = earlier.difference(&reserved).map(|name| {
+        format!("The new schema has reserved field {name} removed from its metadata which is present in the old schema's metadata.")
+    });
+    let tree: Value = serde_json::from_slice(new.text.as_bytes()).unwrap_or_default();
+    let fields = tree["fields"].as_array().into_iter().flatten();
+    let properties = tree["properties"]
+        .as_object()
+        .into_iter()
+        .flat_map(|it| it.keys());
+    let names = fields
+        .filter_map(|it| it["name"].as_str())
+        .chain(properties.map(String::as_str));
+    let used = names.filter(|name| reserved.contains(name)).map(|name| {
+        format!("The new schema has field that conflicts with the reserved field {name}.")
+    });
+    removed.chain(used).take(SHOWN_CONFLICTS).collect()
+}
+
+/// The conflicts with the newest version that has any.
+fn first_conflicts(
     scene: &Scene,
     config: &Config,
     draft: &Draft,
@@ -65,9 +123,6 @@ pub fn reasons(
             let rest = text.chars().nth(SHOWN_TEXT).map_or("", |_| "...");
             reasons.push(format!("{{oldSchema: '{text:.SHOWN_TEXT$}{rest}'}}"));
         }
-        reasons.push(format!(
-            "{{validateFields: 'false', compatibility: '{level}'}}"
-        ));
         return Ok(reasons);
     }
     Ok(Vec::new())

@@ -7,6 +7,7 @@ use super::scene::{Scene, no_reference, too_many_references};
 use crate::errors;
 use crate::model::content::{Content, Definition, Spellings, Version, digest};
 use crate::model::contract::{Metadata, RuleSet, VERSION_PROPERTY};
+use crate::model::names;
 use crate::model::settings::Config;
 use klamm_base::metadata::access::AclOperation::Read;
 use klamm_schema::{Format, Schema, limits};
@@ -46,9 +47,7 @@ pub fn find_verbatim<'a>(
         return None;
     }
     let content = Content::new(sent.definition.clone());
-    let id = scene
-        .state
-        .id_of(crate::model::names::context_of(subject), &content)?;
+    let id = scene.state.id_of(names::context_of(subject), &content)?;
     find::with_id_in(scene.state, subject, id).filter(|it| !it.is_deleted)
 }
 

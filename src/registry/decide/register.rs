@@ -49,6 +49,7 @@ pub fn register(
         .filter(|it| !it.is_deleted)
         .collect();
     let imports = state.mode(&subject).imports();
+    let is_as_sent = sent.has_text() && !config.has_defaults_or_overrides();
     let mut sent = sent.clone();
     if let Some(latest) = live.first().filter(|_| !sent.has_text() && !imports) {
         scene.check(Read, &subject)?;
@@ -62,9 +63,13 @@ pub fn register(
         false => plain.completed(&config, live.first().copied()),
     };
     let candidates = candidates(&live, &sent);
-    let as_sent = (!config.has_defaults_or_overrides()).then_some(&plain);
-    let found = as_sent.and_then(|it| it.find_in(scene, &candidates));
-    if let Some(found) = found.or_else(|| draft.find_in(scene, &candidates)) {
+    // A client that asks for the next version gets one, unless it has sent exactly the latest.
+    let forms = [(&plain, is_as_sent), (&draft, sent.version == 0 || imports)];
+    if let Some(found) = forms
+        .iter()
+        .filter(|it| it.1)
+        .find_map(|it| it.0.find_in(scene, &candidates))
+    {
         return Ok(Decision::only(Version::clone(found)));
     }
 

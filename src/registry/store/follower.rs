@@ -12,15 +12,20 @@ use super::leader::Leader;
 use crate::model::record::Record;
 use crate::model::state::State;
 use klamm_base::ErrorCode;
-use klamm_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset, TopicId};
+use klamm_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset, TopicId, TopicPartition};
 use klamm_client::offsets::OffsetSpec;
 use klamm_client::retry;
 use klamm_network::connection::ClientError;
 use klamm_protocol::record::owned;
+use klamm_replica::isolation::Isolation;
+use klamm_replica::partition::Partition;
+use klamm_replica::waiters::Signal;
 use klamm_web::Node;
 
-/// How long the leader holds a fetch while there are no new records.
-const FETCH_WAIT: Duration = Duration::from_secs(30);
+/// How long another node holds a fetch while there are no new records. It cannot stop meanwhile.
+const FETCH_WAIT: Duration = Duration::from_secs(1);
+/// An interruption shorter than this never makes the node read the topic again.
+const HARMLESS_GAP: Duration = Duration::from_secs(60);
 pub const DECOMPRESSED_LIMIT: usize = 128 << 20;
 
 #[derive(Clone, Default)]
@@ -98,7 +103,7 @@ async fn read(
             .effective
             .topic(&broker.metadata.image(), &leader.name);
         let kept = Duration::from_millis(config.delete_retention_ms.max(0) as u64);
-        let longest_gap = (kept / 2).max(FETCH_WAIT * 2);
+        let longest_gap = (kept / 2).max(HARMLESS_GAP);
         progress.take_if(|it| it.complete_at.is_some_and(|at| at.elapsed() > longest_gap));
         let mut next = match progress {
             Some(progress) => progress.clone(),
@@ -107,7 +112,13 @@ async fn read(
                 leader.offset(&client, OffsetSpec::Earliest).await?,
             ),
         };
-        let wait = next.complete_at.map_or(Duration::ZERO, |_| FETCH_WAIT);
+        let mut wait = Duration::ZERO;
+        if next.complete_at.is_some() {
+            match leader.here(broker) {
+                Some(partition) => wait_for_records(&partition, next.view.position).await,
+                None => wait = FETCH_WAIT,
+            }
+        }
         let data = leader
             .fetch(&client, next.view.position, next.last_epoch, wait)
             .await?;
@@ -117,7 +128,7 @@ async fn read(
                 .await
                 .unwrap_or_else(|error| Err(error.to_string()));
             next = applied.map_err(|reason| ClientError::Records {
-                partition: klamm_base::ids::TopicPartition::new(leader.name.clone(), 0),
+                partition: TopicPartition::new(leader.name.clone(), 0),
                 reason,
             })?;
         }
@@ -129,6 +140,17 @@ async fn read(
         }
         (*progress, *failures) = (Some(next), 0);
     }
+}
+
+/// Waits without a request or a timer, so that an idle node stays idle.
+async fn wait_for_records(partition: &Partition, position: Offset) {
+    let signal = Arc::new(Signal::default());
+    let ticket = partition.watch_readable(Isolation::ReadUncommitted, signal.clone());
+    // The ticket is for the offset after the high watermark. A change of the leader also raises it.
+    if ticket.offset() <= position + 1 && partition.leads_in().is_some() {
+        signal.raised().await;
+    }
+    partition.unwatch_readable(Isolation::ReadUncommitted, ticket);
 }
 
 impl Progress {

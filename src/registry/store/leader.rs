@@ -1,5 +1,6 @@
 //! Requests to the leader of the registry's partition.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,7 +9,6 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest};
-use std::sync::Arc;
 
 use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId, LeaderEpoch, NO_LEADER, Offset, TopicId};
@@ -19,6 +19,7 @@ use klamm_client::cluster::topic_name;
 use klamm_client::offsets::OffsetSpec;
 use klamm_network::connection::{ClientError, Connection};
 use klamm_protocol::front::AppendAtRequest;
+use klamm_replica::partition::Partition;
 
 const FETCH_VERSION: i16 = 13;
 const FETCH_BYTES: i32 = 1 << 20;
@@ -51,6 +52,15 @@ impl Leader {
         let is_other = |image: &MetadataImage| Self::of(image, &self.name).as_ref() != Some(self);
         broker.metadata.wait_until(is_other).await;
         self.error(ErrorCode::NotLeaderOrFollower)
+    }
+
+    /// The partition, if this node is the leader.
+    pub fn here(&self, broker: &Broker) -> Option<Arc<Partition>> {
+        let topic = broker.replicas.topic_by_id(self.topic);
+        topic
+            .filter(|_| self.id == broker.id)?
+            .partition_or_error(0)
+            .ok()
     }
 
     pub fn error(&self, code: ErrorCode) -> ClientError {

@@ -159,11 +159,8 @@ impl Reader {
         let Some(leader) = self.leader() else {
             return (broker.metadata.image().brokers().len() == 1).then_some((None, 0));
         };
-        if leader.id != broker.id || broker.may_be_replaced() {
-            return None;
-        }
-        let partition = broker.replicas.topic_by_id(leader.topic)?;
-        let end = partition.partition_or_error(0).ok()?.list_offset(&LATEST);
+        let partition = leader.here(broker).filter(|_| !broker.may_be_replaced())?;
+        let end = partition.list_offset(&LATEST);
         Some((Some(leader.topic), end.ok()??.offset))
     }
 
