@@ -1,0 +1,189 @@
+//! Lists, creates, extends and deletes topics.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use kafka_protocol::messages::create_topics_request::{
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
+};
+use kafka_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+use super::call::{Answer, Call, check, config_value, invalid_payload, only};
+use super::resource::{List, Object, with_location};
+use klamm_base::ids::BrokerId;
+use klamm_base::metadata::access::{AclOperation, AclResourceType};
+use klamm_base::topic_name::validate_topic_name;
+use klamm_client::cluster::topic_name;
+use klamm_client::metadata::Topic;
+use klamm_web::{Error, Request, StatusCode, response};
+
+const KIND: &str = "KafkaTopic";
+/// How long the controller may take.
+const TIMEOUT_MS: i32 = 20_000;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewTopic {
+    topic_name: String,
+    partitions_count: Option<i32>,
+    replication_factor: Option<i16>,
+    replicas_assignments: Option<BTreeMap<i32, Vec<BrokerId>>>,
+    configs: Option<Vec<NewConfig>>,
+    validate_only: Option<bool>,
+}
+
+#[derive(Deserialize)]
+struct NewConfig {
+    name: String,
+    value: Option<Box<RawValue>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewCount {
+    partitions_count: i32,
+}
+
+pub async fn get(_: Arc<()>, request: Request) -> Answer {
+    let call = Call::new(request)?;
+    if call.request.optional_param("topic_name").is_some() {
+        return Ok(existing(&call, &call.topic().await?).response());
+    }
+    let topics = call.topics().await?.filter(|topic| !topic.internal);
+    let list = List::new(KIND, call.cluster.below("topics"));
+    Ok(list.response(topics.map(|topic| existing(&call, &topic))))
+}
+
+pub async fn create(_: Arc<()>, request: Request) -> Answer {
+    let mut call = Call::new(request)?;
+    let new: NewTopic = call.body().await?;
+    let (name, validate_only) = (new.topic_name.clone(), new.validate_only == Some(true));
+    let invalid = |why| invalid_payload(&format!("Invalid topic name. {why}"));
+    validate_topic_name(&name).map_err(invalid)?;
+    let topic = new.creatable()?;
+    let asked = match &topic.assignments[..] {
+        [] => (topic.num_partitions, topic.replication_factor),
+        all => (all.len() as i32, all[0].broker_ids.len() as i16),
+    };
+    let request = CreateTopicsRequest::default()
+        .with_topics(vec![topic])
+        .with_timeout_ms(TIMEOUT_MS)
+        .with_validate_only(validate_only);
+    let row = only(call.client.send_controller(&request).await?.topics)?;
+    check(&format!("topic {name}"), row.error_code, &row.error_message)?;
+    // The response lacks the numbers if the caller may not describe the configuration.
+    let partitions = row.num_partitions.max(asked.0).max(0) as usize;
+    let replicas = row.replication_factor.max(asked.1).max(0) as usize;
+    let created = shown(&call, &name, false, partitions, replicas).response();
+    let status = match validate_only {
+        true => StatusCode::OK,
+        false => StatusCode::CREATED,
+    };
+    let url = call.cluster.topic(&name).url;
+    Ok(with_location(&url, response::with_status(status, created)))
+}
+
+pub async fn add_partitions(_: Arc<()>, request: Request) -> Answer {
+    let mut call = Call::new(request)?;
+    let NewCount { partitions_count } = call.body().await?;
+    let name = call.request.param("topic_name");
+    let topic = CreatePartitionsTopic::default()
+        .with_name(topic_name(name))
+        .with_count(partitions_count)
+        .with_assignments(None);
+    let request = CreatePartitionsRequest::default()
+        .with_topics(vec![topic])
+        .with_timeout_ms(TIMEOUT_MS);
+    let row = only(call.client.send_controller(&request).await?.results)?;
+    check(&format!("topic {name}"), row.error_code, &row.error_message)?;
+    Ok(existing(&call, &call.topic().await?).response())
+}
+
+pub async fn delete(_: Arc<()>, request: Request) -> Answer {
+    let call = Call::new(request)?;
+    let name = call.request.param("topic_name");
+    let request = DeleteTopicsRequest::default()
+        .with_topic_names(vec![topic_name(name)])
+        .with_timeout_ms(TIMEOUT_MS);
+    // The last version that takes a list of names.
+    let deleted = call
+        .client
+        .controller()
+        .await?
+        .send_version(&request, 5)
+        .await?;
+    let row = only(deleted.responses)?;
+    check(&format!("topic {name}"), row.error_code, &row.error_message)?;
+    Ok(response::no_content())
+}
+
+impl NewTopic {
+    /// Assignments win over the numbers, as in Confluent's proxy.
+    fn creatable(self) -> Result<CreatableTopic, Error> {
+        let mut topic = CreatableTopic::default().with_name(topic_name(&self.topic_name));
+        for (partition, brokers) in self.replicas_assignments.unwrap_or_default() {
+            let assignment = CreatableReplicaAssignment::default()
+                .with_partition_index(partition)
+                .with_broker_ids(brokers.into_iter().map(Into::into).collect());
+            topic.assignments.push(assignment);
+        }
+        let has_numbers = topic.assignments.is_empty();
+        topic.num_partitions = self.partitions_count.filter(|_| has_numbers).unwrap_or(-1);
+        topic.replication_factor = self
+            .replication_factor
+            .filter(|_| has_numbers)
+            .unwrap_or(-1);
+        for NewConfig { name, value } in self.configs.unwrap_or_default() {
+            let value = config_value(&name, value.as_deref())?;
+            let config = CreatableTopicConfig::default().with_name(name.into());
+            topic.configs.push(config.with_value(Some(value.into())));
+        }
+        Ok(topic)
+    }
+}
+
+fn existing(call: &Call, topic: &Topic) -> Object {
+    let replicas = topic.partitions.first().map_or(0, |it| it.replicas.len());
+    shown(
+        call,
+        &topic.name,
+        topic.internal,
+        topic.partitions.len(),
+        replicas,
+    )
+}
+
+fn shown(call: &Call, name: &str, is_internal: bool, partitions: usize, replicas: usize) -> Object {
+    let (request, place) = (&call.request, call.cluster.topic(name));
+    // Confluent spells it differently for a list and for one topic.
+    let flags = [
+        "includeAuthorizedOperations",
+        "include_authorized_operations",
+    ];
+    let bits = match flags.iter().any(|flag| request.flag(flag)) {
+        true => request
+            .caller
+            .session
+            .operations_on(AclResourceType::Topic, name),
+        false => 0,
+    };
+    let operations = AclOperation::ALL
+        .iter()
+        .filter(|it| bits >> **it as i8 & 1 == 1);
+    let operations: Vec<_> = operations.map(|it| it.name()).collect();
+    place
+        .object(KIND)
+        .with("is_internal", is_internal)
+        .with("replication_factor", replicas)
+        .with("partitions_count", partitions)
+        .link("partitions", place.below("partitions"))
+        .link("configs", place.below("configs"))
+        .link(
+            "partition_reassignments",
+            place.below("partitions/-/reassignment"),
+        )
+        .with("authorized_operations", operations)
+}
