@@ -1,0 +1,76 @@
+//! The consumer instances of this node.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use super::state::{Instance, Key};
+use super::task::Task;
+use klamm_web::{Error, Node};
+
+pub struct Table {
+    instances: Mutex<HashMap<Key, Arc<Instance>>>,
+    limit: usize,
+    idle_limit: Duration,
+}
+
+impl Table {
+    pub fn new(node: &Node) -> Arc<Self> {
+        let config = node.broker().config();
+        Arc::new(Self {
+            instances: Mutex::default(),
+            limit: config.http.consumer_instances_max as usize,
+            idle_limit: Duration::from_millis(config.http.consumer_instance_timeout_ms as u64),
+        })
+    }
+
+    pub fn get(&self, key: &Key) -> Option<Arc<Instance>> {
+        let instance = self.instances.lock().get(key).cloned();
+        instance.filter(|it| !it.ending.is_cancelled())
+    }
+
+    /// Adds an instance and starts its task, which removes it again.
+    pub fn start(self: &Arc<Self>, instance: &Arc<Instance>) -> Result<(), Error> {
+        let mut instances = self.instances.lock();
+        match instances.get(&instance.key) {
+            Some(other) if !other.ending.is_cancelled() => return Err(exists()),
+            None if instances.len() >= self.limit => return Err(self.full()),
+            _ => instances.insert(instance.key.clone(), instance.clone()),
+        };
+        drop(instances);
+        let (table, own) = (self.clone(), instance.clone());
+        instance.creator.node.tasks().spawn(async move {
+            let mut task = Task::new(own.clone());
+            task.run(table.idle_limit).await;
+            table.remove(&own);
+            task.finish().await;
+        });
+        Ok(())
+    }
+
+    fn remove(&self, instance: &Arc<Instance>) {
+        let (mut instances, key) = (self.instances.lock(), &instance.key);
+        if instances
+            .get(key)
+            .is_some_and(|it| Arc::ptr_eq(it, instance))
+        {
+            instances.remove(key);
+        }
+    }
+
+    fn full(&self) -> Error {
+        let message = format!(
+            "this node has reached its limit of {} consumer instances; delete unused ones, or raise rest.proxy.consumer.instances.max",
+            self.limit
+        );
+        Error::new(429, message)
+    }
+}
+
+pub fn exists() -> Error {
+    let message =
+        "Consumer with specified consumer ID already exists in the specified consumer group.";
+    Error::new(40902, message)
+}

@@ -1,0 +1,250 @@
+//! Fetches records with the rights of a caller and fills pages with them, within the memory that all
+//! readers of a node share.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, timeout_at};
+
+use super::page::{Chunk, Page, Pause};
+use crate::v2::common::{kafka_error, try_again};
+use klamm_base::ids::{Offset, TopicPartition};
+use klamm_base::metadata::access::{AclOperation, AclResourceType};
+use klamm_client::Consumer;
+use klamm_client::consumer::{ConsumerOptions, Polled, memory_of};
+use klamm_client::offsets::IsolationLevel;
+use klamm_registry::{Parsed, Registry};
+use klamm_schema::framing::SchemaId;
+use klamm_web::{Caller, Error};
+
+/// Longest time for which a call waits for records.
+pub const LONGEST_WAIT: Duration = Duration::from_secs(20);
+/// How long a page that has enough records waits for those of other brokers.
+const LINGER: Duration = Duration::from_millis(10);
+/// Size of a fetch from one broker, and of its decoded records.
+const FETCH_BYTES: usize = 1 << 20;
+/// Largest decompressed batch.
+const BATCH_BYTES: usize = 32 << 20;
+/// Memory for all responses, until their clients have received them.
+const RESPONSES_BYTES: usize = 256 << 20;
+/// Responses up to this size are not counted, so large ones cannot keep them waiting.
+const UNCOUNTED: usize = 64 << 10;
+/// Memory for all readers between two calls.
+const IDLE_BYTES: usize = 128 << 20;
+/// Most chunks that are converted at the same time.
+const CONVERSIONS: usize = 4;
+
+/// The offset of the next record in each partition.
+pub type Positions = BTreeMap<TopicPartition, Offset>;
+
+/// What all readers of a node share.
+pub struct Resources {
+    pub registry: Option<Arc<Registry>>,
+    /// Both have one permit for each byte.
+    responses: Arc<Semaphore>,
+    idle: Arc<Semaphore>,
+    conversions: Arc<Semaphore>,
+}
+
+/// After an error or a cancelled read, it must not be used again.
+pub struct Reader {
+    consumer: Consumer,
+    /// After the records that are in pages.
+    pub positions: Positions,
+    /// Records that did not fit into the last page.
+    rest: Option<Chunk>,
+}
+
+/// When a page that is not full is returned.
+pub struct Wait {
+    pub deadline: Instant,
+    /// Earlier, if its keys and values have this size.
+    pub min_bytes: usize,
+    /// Earlier, if all partitions are read up to this offset.
+    pub end: Offset,
+}
+
+pub enum Read {
+    /// A JSON array.
+    Records(Bytes),
+    /// A position is outside the log.
+    OutOfRange(TopicPartition),
+}
+
+/// The memory of one response.
+struct Held {
+    json: Vec<u8>,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Resources {
+    pub fn new(registry: Option<Arc<Registry>>) -> Arc<Self> {
+        Arc::new(Self {
+            registry,
+            responses: Arc::new(Semaphore::new(RESPONSES_BYTES)),
+            idle: Arc::new(Semaphore::new(IDLE_BYTES)),
+            conversions: Arc::new(Semaphore::new(CONVERSIONS)),
+        })
+    }
+
+    /// The memory to keep a reader until the next call; `None` if too many others are kept.
+    pub fn admit_idle(&self, reader: &Reader) -> Option<OwnedSemaphorePermit> {
+        let rest = reader.rest.as_ref().map_or(0, memory_of_chunk);
+        let bytes = rest.max(FETCH_BYTES) + reader.consumer.expected_bytes();
+        take(&self.idle, bytes)
+    }
+
+    /// Resizes the share of one response.
+    fn hold(&self, permit: &mut OwnedSemaphorePermit, bytes: usize) -> Result<(), Error> {
+        let (held, needed) = (permit.num_permits(), bytes.saturating_sub(UNCOUNTED));
+        drop(permit.split(held.saturating_sub(needed)));
+        let busy = || try_again("this node is sending too many large responses");
+        permit.merge(take(&self.responses, needed.saturating_sub(held)).ok_or_else(busy)?);
+        Ok(())
+    }
+
+    /// The inner error is one that another attempt would meet again.
+    async fn schema(&self, caller: &Caller, id: SchemaId) -> Result<Result<Parsed, Error>, Error> {
+        let Some(registry) = &self.registry else {
+            return Ok(Err(Error::new(404, "schema.registry.enable is false")));
+        };
+        match registry.schema(caller, id, None).await {
+            Err(error) if error.status().is_server_error() => Err(try_again(format!(
+                "cannot look up the schema {id}: {}",
+                error.message
+            ))),
+            found => Ok(found),
+        }
+    }
+
+    /// Moves records from the chunk to the page until a pause other than for a schema.
+    async fn convert(
+        &self,
+        caller: &Caller,
+        mut page: Page,
+        mut chunk: Chunk,
+    ) -> Result<(Page, Chunk, Option<Pause>), Error> {
+        loop {
+            let turn = self.conversions.clone().acquire_owned().await;
+            let converting = spawn_blocking(move || {
+                let _turn = turn;
+                let pause = page.append(&mut chunk).err();
+                (page, chunk, pause)
+            });
+            let bug = |_| Error::new(500, "an internal error; the node's log has details");
+            let pause;
+            (page, chunk, pause) = converting.await.map_err(bug)?;
+            let Some(Pause::Needs(id)) = pause else {
+                return Ok((page, chunk, pause));
+            };
+            page.schemas.insert(id, self.schema(caller, id).await?);
+        }
+    }
+}
+
+impl Reader {
+    pub fn new(caller: &Caller, positions: Positions, isolation: IsolationLevel) -> Self {
+        let options = ConsumerOptions {
+            isolation,
+            max_bytes: FETCH_BYTES as i32,
+            batch_max_bytes: BATCH_BYTES,
+            decoded_max_bytes: FETCH_BYTES,
+            ..ConsumerOptions::default()
+        };
+        let mut consumer = Consumer::new(Arc::new(caller.client().another()), options);
+        consumer.assign(positions.clone());
+        Self {
+            consumer,
+            positions,
+            rest: None,
+        }
+    }
+
+    /// A record that cannot be converted ends the page. If it is the first, the error has `advice` about it.
+    pub async fn read(
+        &mut self,
+        resources: &Resources,
+        caller: &Caller,
+        mut page: Page,
+        mut wait: Wait,
+        advice: fn(&TopicPartition, Offset) -> String,
+    ) -> Result<Read, Error> {
+        let mut permit = take(&resources.responses, 0).expect("no bytes are always available");
+        while !page.is_full() {
+            let chunk = match self.rest.take() {
+                Some(rest) => rest,
+                None => match timeout_at(wait.deadline, self.consumer.poll()).await {
+                    Err(_) => break,
+                    Ok(polled) => match polled.map_err(kafka_error)? {
+                        Polled::Records(fetched) => Chunk {
+                            partition: fetched.partition,
+                            records: fetched.records.into(),
+                            end: fetched.position,
+                        },
+                        Polled::OutOfRange { partition, .. } => {
+                            return Ok(Read::OutOfRange(partition));
+                        }
+                    },
+                },
+            };
+            // The records may have been fetched before the right was taken away.
+            let topic = &chunk.partition.topic;
+            caller.check(AclOperation::Read, AclResourceType::Topic, topic)?;
+            resources.hold(&mut permit, page.json_len() + memory_of_chunk(&chunk))?;
+            let (filled, chunk, pause) = resources.convert(caller, page, chunk).await?;
+            page = filled;
+            resources.hold(&mut permit, page.json_len())?;
+            let next = chunk.records.front().map_or(chunk.end, |it| it.offset);
+            self.positions.insert(chunk.partition.clone(), next);
+            match pause {
+                Some(Pause::Unfit(reason)) if page.count == 0 => {
+                    let advice = advice(&chunk.partition, next);
+                    return Err(unfit(&chunk.partition, next, &reason, &advice));
+                }
+                Some(_) => {
+                    self.rest = Some(chunk);
+                    break;
+                }
+                None if next >= wait.end => break,
+                None if page.count > 0 && page.bytes >= wait.min_bytes => {
+                    wait.deadline = wait.deadline.min(Instant::now() + LINGER);
+                }
+                None => {}
+            }
+        }
+        caller.check_login()?;
+        let json = page.into_json();
+        Ok(Read::Records(Bytes::from_owner(Held {
+            json,
+            _permit: permit,
+        })))
+    }
+}
+
+impl AsRef<[u8]> for Held {
+    fn as_ref(&self) -> &[u8] {
+        &self.json
+    }
+}
+
+fn take(bytes: &Arc<Semaphore>, count: usize) -> Option<OwnedSemaphorePermit> {
+    let count = u32::try_from(count).ok()?;
+    bytes.clone().try_acquire_many_owned(count).ok()
+}
+
+fn memory_of_chunk(chunk: &Chunk) -> usize {
+    chunk.records.iter().map(memory_of).sum()
+}
+
+fn unfit(at: &TopicPartition, offset: Offset, reason: &str, advice: &str) -> Error {
+    let TopicPartition { topic, partition } = at;
+    let record = format!("the record at offset {offset} in partition {partition} of {topic}");
+    Error::new(
+        42203,
+        format!("cannot convert {record}: {reason}. {advice}"),
+    )
+}
