@@ -3,5 +3,6 @@
 mod client;
 mod secured;
 
+mod consumers;
 mod entrance;
 mod registry;
