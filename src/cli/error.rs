@@ -142,7 +142,9 @@ impl CliError {
                     false => others,
                 })
             }
-            Self::Partly { .. } => Some("see the errors above; the others were successful".into()),
+            Self::Partly { failed, all, .. } => {
+                (failed < all).then(|| "see the errors above; the others were successful".into())
+            }
             Self::Stopped { .. }
             | Self::Bench(_)
             | Self::Usage(_)

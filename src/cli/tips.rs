@@ -99,9 +99,11 @@ pub fn of_registry(error: &RegistryError) -> Option<String> {
 fn subject_right(message: &str) -> Option<String> {
     let (user, rest) = message.split_once(" lacks the right ")?;
     let (operation, resource) = rest.rsplit_once(';')?.0.split_once(" on ")?;
-    let resource = match resource {
-        "the cluster" => "--cluster".into(),
-        other => format!("--subject {}", quoted(other.strip_prefix("subject ")?)),
+    let resource = match resource.strip_prefix("subject ") {
+        Some(subject) => format!("--subject {}", quoted(subject)),
+        None if resource == "the cluster" => "--cluster".into(),
+        // The refusal of an id does not reveal its subjects.
+        None => "--subject SUBJECT".into(),
     };
     Some(format!(
         "an administrator can allow this: klamm acl allow {} {} {resource}",

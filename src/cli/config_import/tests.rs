@@ -118,6 +118,13 @@ fn unsupported_keys_become_notes() {
 }
 
 #[test]
+fn keys_of_confluents_http_services_are_understood() {
+    let toml = import("kafka.rest.enable=false\nconfluent.schema.registry.url=http://sr:8081").toml;
+    assert!(toml.contains("\nrest.proxy.enable = false\n"), "{toml}");
+    assert!(toml.contains("its own schema registry"), "{toml}");
+}
+
+#[test]
 fn secured_nodes_stay_secured() {
     let text = "\
 listeners=INTERNAL://:9092,EXTERNAL://:9093,CONTROLLER://:9094

@@ -124,7 +124,11 @@ impl Chosen {
         } else {
             let version = self.version.unwrap_or_default();
             let stored = lookup::existing(registry, &subject, version).await?;
-            (stored.id, (stored.definition, subject))
+            if stored.deleted {
+                let deleted = format!("version {version} of subject {subject} was deleted");
+                return Err(CliError::failed(deleted));
+            }
+            (stored.id, (stored.definition, stored.subject))
         };
         if self.message.is_some() && definition.format != Format::Protobuf {
             return Err(CliError::Usage(format!(

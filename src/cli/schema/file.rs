@@ -150,7 +150,8 @@ impl SchemaFile {
         // The registration reports a refusal better, and may be allowed if the lookup is not.
         let find = async || match registry.find(subject, schema, normalize).await {
             Err(RegistryError::Refused { status: ..500, .. }) => Ok(None),
-            found => found,
+            // A lookup also finds subjects of this name in other contexts.
+            found => found.map(|it| it.filter(|stored| stored.subject == subject)),
         };
         if let Some(stored) = find().await? {
             return Ok(Entry {

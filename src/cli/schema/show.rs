@@ -49,18 +49,21 @@ struct Answer<'a> {
 impl Show {
     pub async fn run(self, registry: &Registry, format: Format) -> Result {
         let subject = self.subject.unwrap_or_default();
-        let ((schema, subject), id, version) = match self.id {
+        let (id, version, (schema, subject)) = match self.id {
             Some(id) => (
-                registry.schema(SchemaId::Number(id), &subject).await?,
                 id,
                 None,
+                registry.schema(SchemaId::Number(id), &subject).await?,
             ),
             None => {
                 let stored = lookup::existing(registry, &subject, self.version).await?;
+                if stored.deleted {
+                    note("warning: this version was deleted");
+                }
                 (
-                    (stored.definition, subject),
                     stored.id,
                     Some(stored.version),
+                    (stored.definition, stored.subject),
                 )
             }
         };
