@@ -18,7 +18,7 @@ mod records;
 mod restarts;
 mod secured_clusters;
 mod security;
-mod served;
+pub mod served;
 mod signals;
 pub mod terminal;
 mod topics;

@@ -3,3 +3,8 @@
 mod support;
 #[path = "mod.rs"]
 mod http;
+#[path = "../cli"]
+mod cli {
+    pub mod served;
+    pub mod terminal;
+}

@@ -6,3 +6,4 @@ mod secured;
 mod consumers;
 mod entrance;
 mod registry;
+mod commands;

@@ -1,0 +1,167 @@
+//! `klamm schema`.
+
+use serde_json::json;
+
+use super::{ORDER, start};
+
+#[test]
+fn versions_are_registered_shown_compared_and_deleted() {
+    let (_node, at) = start();
+    assert_eq!(at.ok("schema list"), "No subjects.\n");
+    assert_eq!(
+        at.ok("schema register orders-value 1.avsc"),
+        "Registered 1.avsc as version 1 of subject orders-value, with id 1.\n"
+    );
+    assert_eq!(
+        at.json("schema register orders-value 1.avsc"),
+        json!({"subject": "orders-value", "version": 1, "id": 1, "created": false})
+    );
+    at.ok("schema register orders-value 2.avsc");
+    at.ok_with("\"string\"", "schema register 'a/b c%' -");
+    assert_eq!(
+        at.ok("schema list"),
+        "SUBJECT       VERSION  ID  FORMAT\na/b c%              1   3  AVRO\norders-value        2   2  AVRO\n"
+    );
+    assert_eq!(at.json("schema list 'ord*' --all-versions")[0]["id"], 1);
+
+    let shown = at.ok("schema show orders-value --version 1");
+    assert!(shown.starts_with("{\n  \"type\": \"record\",\n"), "{shown}");
+    assert_eq!(at.ok("schema show --id 1"), shown);
+    assert!(
+        at.ok("schema show orders-value --example")
+            .contains("\"note\"")
+    );
+    at.fails(1, "schema show orders", &["did you mean \"orders-value\""]);
+    at.fails(
+        1,
+        "schema show orders-value --version 7",
+        &["versions are 1,2"],
+    );
+
+    let diff = at.ok("schema diff orders-value");
+    assert!(
+        diff.starts_with("--- orders-value@1\n+++ orders-value@2\n"),
+        "{diff}"
+    );
+    assert!(diff.contains("\n+      \"name\": \"note\",\n"), "{diff}");
+    assert_eq!(at.ok("schema diff orders-value 2.avsc --exit-code"), "");
+    let backwards = at.run("schema diff orders-value 1.avsc --exit-code");
+    assert_eq!(backwards.code, Some(1));
+    assert!(backwards.stdout.contains("\n-      \"name\": \"note\",\n"));
+
+    at.ok("schema delete orders-value --version latest");
+    assert_eq!(at.json("schema show orders-value")["version"], 1);
+    let permanently = "schema delete orders-value --permanent";
+    at.fails(1, permanently, &["orders-value@1, orders-value@2", "--yes"]);
+    at.ok("schema delete orders-value");
+    assert_eq!(at.ok("schema list --names"), "a/b c%\n");
+    assert_eq!(
+        at.json("schema list orders-value --deleted")[0]["deleted"],
+        true
+    );
+    at.ok("schema show --id 2");
+    at.ok(&format!("{permanently} --yes"));
+    at.fails(1, "schema show --id 2", &["not found"]);
+    at.ok("schema delete 'a/b c%' --version 1 --permanent --yes");
+    assert_eq!(at.ok("schema list --deleted"), "No subjects.\n");
+}
+
+#[test]
+fn check_follows_the_level_and_prints_the_reasons() {
+    let (_node, at) = start();
+    at.file("bad.avsc", ORDER.replace("\"id\"", "\"number\""));
+    at.file("broken.avsc", ORDER.replace("long", "lnog"));
+    at.fails(0, "schema check s 1.avsc", &["nothing was compared"]);
+    at.fails(1, "schema check s broken.avsc", &["broken.avsc", "lnog"]);
+    at.ok("schema register s 1.avsc");
+    assert_eq!(at.json("schema check s 2.avsc")["compatible"], true);
+    at.fails(1, "schema check s bad.avsc", &["does not accept", "number"]);
+    at.fails(1, "schema check s 2.avsc --version 2", &["no version 2"]);
+    at.fails(1, "schema register s bad.avsc", &["incompatible", "number"]);
+
+    let level = |arguments: &str| at.ok(&format!("schema compatibility {arguments}"));
+    assert_eq!(level("s --set none"), "Subject s has the level NONE.\n");
+    at.ok("schema check s bad.avsc");
+    assert_eq!(
+        level("--set FULL_TRANSITIVE"),
+        "The default level is FULL_TRANSITIVE.\n"
+    );
+    assert_eq!(
+        level("s --reset"),
+        "Subject s has the default level, FULL_TRANSITIVE.\n"
+    );
+    at.fails(
+        2,
+        "schema compatibility '' --set none",
+        &["name of a subject"],
+    );
+    assert_eq!(at.json("schema show s")["version"], 1);
+}
+
+#[test]
+fn files_are_read_as_people_save_them() {
+    let (_node, at) = start();
+    let proto = "// Größe\nsyntax = \"proto3\";\nmessage A { int32 a = 1; }\n";
+    let json = "{\"type\": \"object\",\n\"title\": \"Größe\"}";
+    for (id, text) in [(1, ORDER), (2, proto), (3, json)] {
+        let windows = text.replace('\n', "\r\n");
+        let marked = format!("\u{feff}{windows}");
+        for bytes in [
+            text.as_bytes().to_vec(),
+            text.replace('\n', "\r").into_bytes(),
+            marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            windows.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            marked.into_bytes(),
+        ] {
+            at.file("saved", bytes);
+            assert_eq!(at.json(&format!("schema register s{id} saved"))["id"], id);
+        }
+    }
+    at.file("latin", ORDER.chars().map(|c| c as u8).collect::<Vec<_>>());
+    at.fails(
+        2,
+        "schema register s latin",
+        &["latin: line 1 is not UTF-8"],
+    );
+    at.fails(2, "schema register s -", &["standard input is empty"]);
+    at.file("both.json", r#"{"type": "string"}"#);
+    at.fails(
+        1,
+        "schema register s both.json",
+        &["cannot tell", "--format"],
+    );
+    at.ok("schema register s both.json --format json");
+    assert_eq!(at.json("schema show s")["format"], "JSON");
+}
+
+#[test]
+fn imports_are_registered_or_explained() {
+    let (_node, at) = start();
+    let proto = |name: &str, import: &str, message: &str| {
+        let text = format!("syntax = \"proto3\"; import \"{import}\"; message {message}");
+        at.file(name, text);
+    };
+    proto("a.proto", "b.proto", "A { B b = 1; }");
+    let register = "schema register a a.proto";
+    at.fails(1, register, &["a.proto imports b.proto", "--proto-path"]);
+    proto("b.proto", "a.proto", "B {}");
+    at.fails(1, register, &["circle"]);
+    proto("b.proto", "google/protobuf/empty.proto", "B {}");
+    at.fails(
+        1,
+        "schema check a a.proto",
+        &["klamm schema register b.proto"],
+    );
+    assert_eq!(at.ok("schema list --names"), "");
+
+    at.fails(0, register, &["Registered b.proto as version 1"]);
+    let references = json!([{"name": "b.proto", "subject": "b.proto", "version": 1}]);
+    assert_eq!(at.json("schema show a")["references"], references);
+    at.ok("schema check a a.proto");
+    assert_eq!(at.ok("schema diff a a.proto"), "");
+    at.fails(1, "schema delete b.proto", &["refer to it first"]);
+
+    let outside = at.dir().join("b.proto");
+    proto("c.proto", outside.to_str().unwrap(), "C {}");
+    at.fails(1, "schema register c c.proto", &["neither a file"]);
+}
