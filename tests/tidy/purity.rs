@@ -24,6 +24,7 @@ const PURE: &[&str] = &[
     "cli/schema/format.rs",
     "cli/schema/imports.rs",
     "cli/schema/layout.rs",
+    "cli/schema/reasons.rs",
     "cli/serve/given.rs",
     "client/input/encoder.rs",
     "client/redrive/progress.rs",

@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::file::FileOptions;
 use super::lookup;
+use super::reasons::readable;
 use crate::error::{CliError, Result};
 use crate::output::{Format, lines, note};
 use klamm_base::visible::escaped;
@@ -46,10 +47,15 @@ impl Check {
             (verdict, _) => verdict.map_err(|error| file.refused(subject, error))?,
         };
         let name = &file.name;
+        let reasons: Vec<_> = verdict
+            .messages
+            .iter()
+            .filter_map(|it| readable(it))
+            .collect();
         let answer = json!({
             "subject": subject,
             "compatible": verdict.is_compatible,
-            "reasons": verdict.messages,
+            "reasons": reasons,
         });
         format.print(&answer, || match verdict.is_compatible {
             true => lines(&[format!("Compatible: subject {subject} accepts {name}.")]),
@@ -58,7 +64,7 @@ impl Check {
         if !verdict.is_compatible {
             return Err(CliError::Several {
                 message: format!("subject {subject} does not accept {name}"),
-                items: verdict.messages,
+                items: reasons,
                 tip: Some("'klamm schema diff' shows the changes".into()),
             });
         }

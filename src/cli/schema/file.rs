@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use super::format::{FormatName, recognize};
-use super::{imports, lookup};
+use super::{imports, lookup, reasons};
 use crate::error::{CliError, Result};
 use crate::files;
 use crate::output::note;
@@ -175,23 +175,23 @@ impl SchemaFile {
 
     /// Names the file in an error about its content.
     pub fn refused(&self, subject: &str, error: RegistryError) -> CliError {
-        let message = format!("{}: {error}", self.name);
+        let named = format!("{}: {error}", self.name);
         match error {
-            RegistryError::Refused { status: 409, .. } => CliError::failed_with_tip(
+            RegistryError::Refused {
+                status: 409,
                 message,
-                format!(
-                    "'klamm schema diff' shows the changes; 'klamm schema compatibility {subject}' shows the level"
-                ),
-            ),
-            RegistryError::Refused { code: 42201, .. }
-                if self.definition.format != Format::Protobuf =>
-            {
-                CliError::failed_with_tip(
-                    message,
-                    "if the schema uses one of another subject, 'klamm schema register --reference NAME=SUBJECT' names it",
-                )
+                ..
+            } => {
+                let (first, items) = reasons::split(&message);
+                CliError::Several {
+                    message: format!("{}: {first}", self.name),
+                    items,
+                    tip: Some(format!(
+                        "'klamm schema diff' shows the changes; 'klamm schema compatibility {subject}' shows the level"
+                    )),
+                }
             }
-            RegistryError::Refused { code: 42201, .. } => CliError::failed(message),
+            RegistryError::Refused { code: 42201, .. } => CliError::failed(named),
             other => other.into(),
         }
     }

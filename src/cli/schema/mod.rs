@@ -10,6 +10,7 @@ mod imports;
 mod layout;
 mod list;
 pub(super) mod lookup;
+mod reasons;
 mod register;
 mod show;
 

@@ -124,8 +124,15 @@ fn refusal(url: String, status: StatusCode, body: &[u8]) -> RegistryError {
     let code = told.as_ref().map(|it| it.error_code);
     let message = told.and_then(|it| it.message);
     let message = message.unwrap_or_else(|| format!("HTTP {status}"));
+    // A port with TLS can explain itself in a line of text.
+    let line = str::from_utf8(body).unwrap_or_default().trim();
+    let is_line = (1..200).contains(&line.len()) && !line.contains(['<', '{', '\n']);
     match (status.as_u16(), code) {
         (401, _) => RegistryError::Unauthorized { url, message },
+        (400, None) if is_line => RegistryError::NoRegistry {
+            url,
+            why: format!("the server answered {line:?}"),
+        },
         // A registry adds two digits if a subject or a schema is missing.
         (404, None | Some(404)) | (..=399, _) => RegistryError::NoRegistry {
             url,
