@@ -1,9 +1,18 @@
 // The recommended rules that matter for small scripts, without a package to install beside eslint.
 const globals = ["process", "console", "Buffer", "setTimeout", "clearTimeout", "setInterval",
   "clearInterval", "setImmediate", "fetch", "URL", "performance", "AbortController"];
+const browser = ["addEventListener", "Blob", "btoa", "crypto", "document", "getComputedStyle", "getSelection",
+  "history", "isSecureContext", "localStorage", "location", "matchMedia", "navigator", "ReadableStream",
+  "removeEventListener", "Response", "sessionStorage", "TextDecoderStream", "TextEncoder", "URLSearchParams"];
+const readonly = (names) => Object.fromEntries(names.map((name) => [name, "readonly"]));
 
 export default [{
-  languageOptions: { globals: Object.fromEntries(globals.map((name) => [name, "readonly"])) },
+  ignores: ["**/vendor/"],
+}, {
+  files: ["**/console/**/*.js"],
+  languageOptions: { globals: readonly(browser) },
+}, {
+  languageOptions: { globals: readonly(globals) },
   linterOptions: { reportUnusedDisableDirectives: "error" },
   rules: {
     "constructor-super": "error",

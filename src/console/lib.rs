@@ -1,25 +1,75 @@
-//! PLACEHOLDER
-#![allow(unused)]
+//! The web console: its pages in `assets/`, and the JSON API that they call.
+//!
+//! The API belongs to the pages, and changes with them. Every call has the rights of its caller. Nothing
+//! here runs between requests.
+
+mod access;
+mod assets;
+mod cluster;
+mod groups;
+mod messages;
+mod produce;
+mod reset;
+mod settings;
+mod state;
+mod throughput;
+mod topics;
+
+use std::sync::Arc;
+
+use self::state::Console;
 use klamm_base::metrics::http::Part;
 use klamm_registry::Registry;
-use klamm_web::{Error, Method, Request, Response, Section, media, response};
-use klamm_web::{Node, Routes};
-use std::sync::Arc;
+use klamm_web::{Method, Node, Routes, Section, media};
+
 pub fn add_routes(routes: &mut Routes, node: &Arc<Node>, registry: Option<Arc<Registry>>) {
-    let mut section = Section {
+    let mut all = Section {
         routes,
         part: Part::Console,
         media_type: media::JSON,
-        prefixes: &["/console/api"],
-        state: node.clone(),
+        prefixes: &[""],
+        state: Arc::new(Console::new(node.clone(), registry)),
     };
-    section.add(Method::GET, "/topics", topics);
-}
-async fn topics(_: Arc<Node>, request: Request) -> Result<Response, Error> {
-    let metadata = request
-        .caller
-        .client()
-        .metadata(klamm_client::cluster::Topics::All, false)
-        .await?;
-    Ok(response::json(&metadata.topics.keys().collect::<Vec<_>>()))
+    all.add(Method::GET, "/", assets::get).is_public = true;
+    all.add(Method::GET, "/console/assets/{*path}", assets::get)
+        .is_public = true;
+
+    all.prefixes = &["/console/api"];
+    all.add(Method::GET, "/session", cluster::session);
+    all.add(Method::GET, "/status", cluster::status);
+    all.add(Method::GET, "/throughput", throughput::get);
+
+    all.add(Method::GET, "/topics", topics::list);
+    all.add(Method::POST, "/topics", topics::create);
+    all.add(Method::POST, "/topic-sizes", topics::sizes);
+    all.add(Method::GET, "/topic-defaults", settings::defaults);
+    all.add(Method::GET, "/topics/{topic}", topics::describe);
+    all.add(Method::DELETE, "/topics/{topic}", topics::delete);
+    all.add(Method::PUT, "/topics/{topic}/partitions", topics::grow);
+    all.add(Method::GET, "/topics/{topic}/settings", settings::get);
+    all.add(Method::PUT, "/topics/{topic}/settings", settings::alter);
+
+    all.add(Method::POST, "/topics/{topic}/read", messages::read);
+    all.add(
+        Method::GET,
+        "/topics/{topic}/messages/{partition}/{offset}",
+        messages::one,
+    );
+    all.add(Method::POST, "/topics/{topic}/messages", produce::send);
+    all.add(Method::GET, "/example", produce::example);
+
+    // Groups and users are named in the query, because browsers remove `..` from a path.
+    all.add(Method::GET, "/groups", groups::list);
+    all.add(Method::POST, "/group-lags", groups::lags);
+    all.add(Method::GET, "/group", groups::describe);
+    all.add(Method::DELETE, "/group", groups::delete);
+    all.add(Method::POST, "/group/preview", reset::preview);
+    all.add(Method::PUT, "/group/offsets", reset::apply);
+
+    all.add(Method::GET, "/users", access::users);
+    all.add(Method::PUT, "/user", access::set_password);
+    all.add(Method::DELETE, "/user", access::delete_user);
+    all.add(Method::GET, "/acls", access::rules);
+    all.add(Method::POST, "/acls", access::add_rules);
+    all.add(Method::DELETE, "/acls", access::remove_rules);
 }

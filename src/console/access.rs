@@ -1,0 +1,159 @@
+//! Users with passwords, and ACLs.
+
+use std::sync::Arc;
+
+use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest};
+use serde::Deserialize;
+use serde_json::json;
+use tokio::runtime::Handle;
+
+use crate::state::{Console, compute, outcome, required};
+use klamm_base::metadata::access::{
+    Acl, AclOperation, AclPermission, AclResource, AclResourceType, PatternType,
+};
+use klamm_client::{acls, credentials};
+use klamm_web::{Caller, Error, Request, Response, response};
+
+const CLUSTER: &str = "kafka-cluster";
+
+pub async fn users(_: Arc<Console>, request: Request) -> Result<Response, Error> {
+    let users = credentials::users(request.caller.client(), None).await?;
+    let rows = users.iter().map(|(name, mechanisms)| {
+        let mechanisms: Vec<_> = mechanisms.iter().map(|it| it.0.name()).collect();
+        json!({ "name": name, "mechanisms": mechanisms })
+    });
+    Ok(response::json(&rows.collect::<Vec<_>>()))
+}
+
+/// The body is the password. With `new=true`, the user must not exist.
+pub async fn set_password(_: Arc<Console>, mut request: Request) -> Result<Response, Error> {
+    // Checked here, too, because salting takes milliseconds.
+    check_cluster(&request.caller, AclOperation::Alter)?;
+    let password: String = request.json().await?;
+    let (client, name) = (request.caller.client().clone(), required(&request, "name")?);
+    if name.is_empty() || name.contains(char::is_control) || password.is_empty() {
+        return Err(Error::new(
+            400,
+            "a user needs a name without control characters, and a password",
+        ));
+    }
+    let names = std::slice::from_ref(&name);
+    if request.flag("new") && !credentials::users(&client, Some(names)).await?.is_empty() {
+        return Err(Error::new(409, format!("user {name} exists")));
+    }
+    let runtime = Handle::current();
+    compute(move || runtime.block_on(credentials::set_password(&client, &name, &password)))
+        .await??;
+    Ok(response::no_content())
+}
+
+pub async fn delete_user(_: Arc<Console>, request: Request) -> Result<Response, Error> {
+    let (client, name) = (request.caller.client(), required(&request, "name")?);
+    let users = credentials::users(client, Some(std::slice::from_ref(&name))).await?;
+    let unknown = || Error::new(404, format!("user {name} does not exist"));
+    credentials::delete(client, &name, users.get(&name).ok_or_else(unknown)?).await?;
+    Ok(response::no_content())
+}
+
+/// From this node's metadata, because no single Kafka request returns the rules of subjects, too.
+pub async fn rules(console: Arc<Console>, request: Request) -> Result<Response, Error> {
+    check_cluster(&request.caller, AclOperation::Describe)?;
+    compute(move || {
+        let image = console.node.broker().metadata.image();
+        let rows = image
+            .access()
+            .acls()
+            .map(|(_, acl)| acls::Row::from(&**acl));
+        response::json(&rows.collect::<Vec<_>>())
+    })
+    .await
+}
+
+pub async fn add_rules(_: Arc<Console>, mut request: Request) -> Result<Response, Error> {
+    let creations = given_rules(&mut request)
+        .await?
+        .iter()
+        .map(acls::creation)
+        .collect();
+    let create = CreateAclsRequest::default().with_creations(creations);
+    for row in request
+        .caller
+        .client()
+        .send_controller(&create)
+        .await?
+        .results
+    {
+        outcome("the rule", row.error_code, row.error_message.as_deref())?;
+    }
+    Ok(response::no_content())
+}
+
+pub async fn remove_rules(_: Arc<Console>, mut request: Request) -> Result<Response, Error> {
+    let filters = given_rules(&mut request)
+        .await?
+        .iter()
+        .map(acls::exactly)
+        .collect();
+    let delete = DeleteAclsRequest::default().with_filters(filters);
+    for row in request
+        .caller
+        .client()
+        .send_controller(&delete)
+        .await?
+        .filter_results
+    {
+        outcome("the rule", row.error_code, row.error_message.as_deref())?;
+        for acl in row.matching_acls {
+            outcome("the rule", acl.error_code, acl.error_message.as_deref())?;
+        }
+    }
+    Ok(response::no_content())
+}
+
+fn check_cluster(caller: &Caller, operation: AclOperation) -> Result<(), Error> {
+    caller.check(operation, AclResourceType::Cluster, CLUSTER)
+}
+
+/// As in [`acls::Row`].
+#[derive(Deserialize)]
+struct Rule {
+    principal: String,
+    permission: String,
+    operation: String,
+    resource_type: String,
+    resource_name: String,
+    pattern_type: String,
+    host: String,
+}
+
+async fn given_rules(request: &mut Request) -> Result<Vec<Acl>, Error> {
+    let rules: Vec<Rule> = request.json().await?;
+    let acl = |rule: Rule| {
+        Ok(Acl {
+            resource: AclResource {
+                kind: named(
+                    AclResourceType::ALL,
+                    AclResourceType::name,
+                    &rule.resource_type,
+                )?,
+                name: rule.resource_name.into(),
+                pattern: named(PatternType::ALL, PatternType::name, &rule.pattern_type)?,
+            },
+            principal: rule.principal.into(),
+            host: rule.host.into(),
+            operation: named(AclOperation::ALL, AclOperation::name, &rule.operation)?,
+            permission: named(AclPermission::ALL, AclPermission::name, &rule.permission)?,
+        })
+    };
+    rules.into_iter().map(acl).collect()
+}
+
+fn named<T: Copy>(all: &[T], name: fn(T) -> &'static str, wanted: &str) -> Result<T, Error> {
+    let found = all.iter().copied().find(|it| name(*it) == wanted);
+    found.ok_or_else(|| {
+        Error::new(
+            400,
+            format!("`{wanted}` is not known in this part of a rule"),
+        )
+    })
+}

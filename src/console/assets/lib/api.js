@@ -1,0 +1,87 @@
+// Calls to the node, and the login that they carry. All addresses are relative, so that a reverse proxy can add a prefix.
+
+import { store } from "./store.js";
+
+const LOGIN = "klamm.authorization";
+
+/** What the node says about the caller. Undefined at first, and null while a login is needed. */
+export const session = store(undefined);
+
+export const hasLogin = () => sessionStorage.getItem(LOGIN) !== null;
+
+export async function logIn(authorization) {
+  if (authorization) sessionStorage.setItem(LOGIN, authorization);
+  session.set(await api("session"));
+}
+
+export function logOut() {
+  sessionStorage.removeItem(LOGIN);
+  // Nothing that the last user has seen may stay in memory.
+  location.reload();
+}
+
+/** A tag for paths, which escapes the values. */
+export const path = (parts, ...values) => String.raw(parts, ...values.map(encodeURIComponent));
+
+const failure = (code, message) =>
+  Object.assign(new Error(message), { code, status: code > 999 ? Math.floor(code / 100) : code });
+
+/** Integers that a number cannot hold stay text. */
+const exactly = (_, value, context) =>
+  (Number.isInteger(value) && !Number.isSafeInteger(value) && context?.source) || value;
+
+async function request(address, { method, body, signal } = {}) {
+  const headers = { accept: "application/json", "content-type": "application/json", "x-klamm-console": "1" };
+  if (hasLogin()) headers.authorization = sessionStorage.getItem(LOGIN);
+  method ??= body === undefined ? "GET" : "POST";
+  const response = await fetch(address, { method, headers, body: JSON.stringify(body), signal }).catch((error) => {
+    throw signal?.aborted
+      ? error
+      : failure(0, "The node does not answer. Check that it runs and that you can reach it.");
+  });
+  if (response.ok) return response;
+  if (response.status === 401) {
+    sessionStorage.removeItem(LOGIN);
+    session.set(null);
+  }
+  const error = await response.json().catch(() => ({}));
+  throw failure(error.error_code ?? response.status, error.message ?? `The answer was HTTP ${response.status}.`);
+}
+
+/** Calls the schema registry. */
+export async function registry(address, options) {
+  const text = await (await request(address, options)).text();
+  return text ? JSON.parse(text, /\d{16}/.test(text) ? exactly : undefined) : null;
+}
+
+/** Calls the console's own API. */
+export const api = (address, options) => registry(`console/api/${address}`, options);
+
+/** Sends a long list of names in portions, and joins the answers. */
+export async function inPortions(address, names, size, signal) {
+  const rows = [];
+  for (let at = 0; at < names.length; at += size) {
+    rows.push(...(await api(address, { body: names.slice(at, at + size), signal })));
+  }
+  return rows;
+}
+
+/** Reads a page of messages, and passes each line of the answer to `onLine` as it arrives. */
+export async function readMessages(topic, query, signal, onLine) {
+  const response = await request(path`console/api/topics/${topic}/read`, { body: query, signal });
+  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
+  let [rest, isDone] = ["", false];
+  for (;;) {
+    const { value } = await reader.read().catch(() => ({}));
+    signal.throwIfAborted();
+    if (value === undefined) break;
+    const lines = (rest + value).split("\n");
+    rest = lines.pop();
+    for (const line of lines.map((text) => JSON.parse(text, exactly))) {
+      onLine(line);
+      if (line.error) throw failure(line.error.error_code, line.error.message);
+      isDone = line.done;
+    }
+  }
+  if (!isDone) throw failure(0, "The connection to the node was lost.");
+}

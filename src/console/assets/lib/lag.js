@@ -1,0 +1,17 @@
+// The lag of groups over time. It is recorded only while a screen shows them.
+
+const KEPT_MS = 30 * 60_000;
+/** Consumers commit every five seconds by default, so shorter pauses mean nothing. */
+const STILL_MS = 30_000;
+
+const histories = new Map();
+
+export const lagHistory = (name) => histories.get(name) ?? [];
+
+export function recordLag({ name, at, lag }) {
+  if (lag != null)
+    histories.set(name, [...lagHistory(name).filter(([time]) => time > at - KEPT_MS && time < at), [at, Number(lag)]]);
+}
+
+/** For how long a group with lag has not moved; 0 if it has moved lately. */
+export const stillFor = ({ lag, at, still_since }) => (lag > 0 && at - still_since >= STILL_MS ? at - still_since : 0);

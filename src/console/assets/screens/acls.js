@@ -1,0 +1,166 @@
+// The rules that say who may do what.
+
+import { api, session } from "../lib/api.js";
+import { matcher, plural, visible, words } from "../lib/format.js";
+import { useForm, useLoad } from "../lib/hooks.js";
+import { html } from "../lib/html.js";
+import { klamm } from "../lib/shell.js";
+import { Check, Field, FilterBox, Select } from "../ui/controls.js";
+import { Ask, Opener } from "../ui/dialog.js";
+import { Card, Content, Page } from "../ui/page.js";
+import { Badge, Empty, Loaded, Notice } from "../ui/states.js";
+import { Table } from "../ui/table.js";
+import { toast } from "../ui/toast.js";
+
+const CONFIGS = ["DESCRIBE_CONFIGS", "ALTER_CONFIGS"];
+
+/** For each type of resource: its option on the command line, and its operations. */
+const TYPES = {
+  TOPIC: ["topic", ["READ", "WRITE", "CREATE", "DELETE", "ALTER", "DESCRIBE", ...CONFIGS]],
+  GROUP: ["group", ["READ", "DELETE", "DESCRIBE", ...CONFIGS]],
+  SUBJECT: ["subject", ["READ", "WRITE", "DELETE", "DESCRIBE", ...CONFIGS]],
+  TRANSACTIONAL_ID: ["transactional-id", ["WRITE", "DESCRIBE", "TWO_PHASE_COMMIT"]],
+  CLUSTER: ["cluster", ["CREATE", "ALTER", "DESCRIBE", "CLUSTER_ACTION", "IDEMPOTENT_WRITE", ...CONFIGS]],
+  DELEGATION_TOKEN: ["delegation-token", ["DESCRIBE"]],
+  USER: ["tokens-of", ["CREATE_TOKENS", "DESCRIBE_TOKENS"]],
+};
+
+const pattern = (rule) => rule.resource_name + (rule.pattern_type === "PREFIXED" ? "*" : "");
+const userOf = (rule) => rule.principal.replace(/^User:/, "");
+
+function commandOf(verb, rule, operations) {
+  const resource = { [TYPES[rule.resource_type][0]]: rule.resource_type === "CLUSTER" || pattern(rule) || "NAME" };
+  const names = operations.join(",").toLowerCase().replaceAll("_", "-");
+  return klamm(`acl ${verb}`, [userOf(rule) || "USER", names || "OPERATION"], {
+    ...resource,
+    from: verb !== "remove" && rule.host !== "*" && rule.host,
+  });
+}
+
+/** The rule of a form, without its operation. */
+function ruleOf({ user, permission, type, name, host }) {
+  const principal = (text) => (text.startsWith("User:") ? text : `User:${text}`);
+  const full =
+    type === "CLUSTER" ? "kafka-cluster" : type === "USER" && name !== "*" ? principal(name.trim()) : name.trim();
+  const isPrefix = full.length > 1 && full.endsWith("*");
+  return {
+    principal: principal(user.trim()),
+    permission,
+    resource_type: type,
+    resource_name: isPrefix ? full.slice(0, -1) : full,
+    pattern_type: isPrefix ? "PREFIXED" : "LITERAL",
+    host: host.trim() || "*",
+  };
+}
+
+const LockOut = () =>
+  html`<${Notice} tone="warn">Rules on the cluster decide who may change users and rules. Make sure that an administrator remains.<//>`;
+
+function Add({ reload, onClose }) {
+  const { values, set, bind } = useForm({
+    user: "",
+    permission: "ALLOW",
+    type: "TOPIC",
+    name: "",
+    host: "",
+    chosen: {},
+  });
+  const offered = [...TYPES[values.type][1], "ALL"];
+  const operations = offered.filter((it) => values.chosen[it]);
+  const rule = ruleOf(values);
+  async function action() {
+    await api("acls", { body: operations.map((operation) => ({ ...rule, operation })) });
+    toast(`Added ${plural(operations.length, "rule")}`);
+    reload();
+  }
+  return html`<${Ask} title="New rule" verb="Add rule" disabled=${!operations.length} command=${commandOf(values.permission.toLowerCase(), rule, operations)} action=${action} onClose=${onClose}>
+    <div class="columns">
+      <${Field} label="User" required hint="* is everybody." ...${bind("user")} />
+      <${Field} label="Permission" control=${Select} options=${[
+        ["ALLOW", "Allow"],
+        ["DENY", "Deny"],
+      ]} ...${bind("permission")} />
+      <${Field} label="Resource" control=${Select} options=${Object.keys(TYPES).map((it) => [it, words(it)])} ...${bind("type")} />
+      ${values.type !== "CLUSTER" && html`<${Field} label="Name" required hint="orders-* is a prefix, and * is all." ...${bind("name")} />`}
+    </div>
+    <fieldset>
+      <legend>Operations</legend>
+      ${offered.map((it) => html`<${Check} key=${it} checked=${values.chosen[it]} onChange=${(is) => set({ chosen: { ...values.chosen, [it]: is } })}>${words(it)}<//>`)}
+    </fieldset>
+    <${Field} label="From" placeholder="Any address" hint="An IP address, or a network such as 10.0.0.0/8." ...${bind("host")} />
+    ${values.type === "CLUSTER" && html`<${LockOut} />`}
+  <//>`;
+}
+
+function Remove({ rule, reload, onClose }) {
+  async function action() {
+    await api("acls", { method: "DELETE", body: [rule] });
+    toast("Removed the rule");
+    reload();
+  }
+  const resource =
+    rule.resource_type === "CLUSTER" ? "the cluster" : `${words(rule.resource_type).toLowerCase()} ${pattern(rule)}`;
+  return html`<${Ask} title="Remove this rule?" verb="Remove rule" danger command=${commandOf("remove", rule, [rule.operation])} action=${action} onClose=${onClose}>
+    <p>${words(rule.permission)} <b>${visible(userOf(rule))}</b> the operation <b>${words(rule.operation)}</b> on <b>${visible(resource)}</b>.</p>
+    ${rule.resource_type === "CLUSTER" && html`<${LockOut} />`}
+  <//>`;
+}
+
+function Rules({ rules, filter, reload }) {
+  if (!rules.length)
+    return html`<${Empty} icon="acls" title="No rules">Without rules only super users have rights, unless <code>allow.everyone.if.no.acl.found</code> is set.<//>`;
+  const text = (it) => [it.principal, it.resource_type, pattern(it), it.operation, it.permission, it.host].join(" ");
+  const matches = matcher(filter);
+  const rows = rules
+    .map((rule) => ({ rule, ...rule, text: text(rule) }))
+    .filter((it) => matches(it.text))
+    .sort((a, b) => (a.text < b.text ? -1 : 1));
+  const remove = ({ rule, text }) => html`<${Opener} key=${text} kind="quiet" icon="trash" label="Remove the rule"
+    dialog=${(close) => html`<${Remove} rule=${rule} reload=${reload} onClose=${close} />`} />`;
+  const columns = [
+    {
+      title: "User",
+      by: userOf,
+      cell: (it) => html`<b class="clipped">${userOf(it) === "*" ? "Everybody" : visible(userOf(it))}</b>`,
+    },
+    {
+      title: "Permission",
+      by: (it) => it.permission,
+      cell: (it) => html`<${Badge} tone=${it.permission === "DENY" ? "bad" : "good"}>${words(it.permission)}<//>`,
+    },
+    { title: "Operation", by: (it) => it.operation, cell: (it) => words(it.operation) },
+    {
+      title: "Resource",
+      main: true,
+      wrap: true,
+      by: (it) => it.resource_type + pattern(it),
+      cell: (it) =>
+        html`<span class="muted">${words(it.resource_type)}</span> ${it.resource_type !== "CLUSTER" && visible(pattern(it))}`,
+    },
+    {
+      title: "From",
+      extra: true,
+      cell: (it) => (it.host === "*" ? html`<span class="muted">Any address</span>` : it.host),
+    },
+    session.get().may_administer && { title: "Actions", untitled: true, cell: remove },
+  ];
+  return html`<div class="toolbar"><${FilterBox} label="Filter rules" /></div>
+    ${rows.length ? html`<${Card}><${Table} label="Rules" columns=${columns} rows=${rows} /><//>` : html`<${Empty} icon="search" title="No rule matches">No rule contains “${filter}”.<//>`}`;
+}
+
+export function Acls({ query }) {
+  const { has_authorizer, may_administer } = session.get();
+  const loaded = useLoad((signal) => api("acls", { signal }), []);
+  const add = html`<${Opener} kind="primary" icon="plus" dialog=${(close) => html`<${Add} reload=${loaded.reload} onClose=${close} />`}>Add rule<//>`;
+  return html`<${Page} title="ACLs" facts=${has_authorizer && loaded.data && plural(loaded.data.length, "rule")} actions=${has_authorizer && may_administer && add}>
+    <${Content} command=${klamm("acl list")}>
+      ${
+        has_authorizer
+          ? html`<${Loaded} from=${loaded}>${(rules) => html`<${Rules} rules=${rules} filter=${query.q} reload=${loaded.reload} />`}<//>`
+          : html`<${Empty} icon="acls" title="Access control is off">
+            Every client may do everything. <code>klamm serve --secure</code> starts a node with TLS, logins and rules.
+          <//>`
+      }
+    <//>
+  <//>`;
+}

@@ -1,0 +1,97 @@
+// Lists of consumer groups and share groups, with their lag.
+
+import { api, inPortions } from "../lib/api.js";
+import { count, duration, matcher, visible, words } from "../lib/format.js";
+import { useLoad } from "../lib/hooks.js";
+import { html, useRef, useState } from "../lib/html.js";
+import { recordLag, stillFor } from "../lib/lag.js";
+import { link } from "../lib/route.js";
+import { klamm } from "../lib/shell.js";
+import { FilterBox } from "../ui/controls.js";
+import { Card, Content, Page } from "../ui/page.js";
+import { Badge, Empty, Failure, Loaded, Loading, State } from "../ui/states.js";
+import { Table, numbers } from "../ui/table.js";
+
+const TONES = { Stable: "good", Empty: "", Dead: "bad" };
+
+export const GroupState = ({ state }) => html`<${State} tone=${TONES[state] ?? "warn"}>${words(state)}<//>`;
+
+/** The details by name, of the groups in `names`. */
+function useLags(names) {
+  const known = useRef(new Map()).current;
+  async function load(signal) {
+    for (const group of await inPortions("group-lags", names, 100, signal)) {
+      known.set(group.name, group);
+      recordLag(group);
+    }
+    return true;
+  }
+  return { known, ...useLoad(load, names, 3000) };
+}
+
+function List({ groups, topic }) {
+  // Only the drawn groups are described, unless the choice or the order of the rows depends on their details.
+  const [view, setView] = useState("[]");
+  const { known, data, error } = useLags(topic || view === "all" ? groups.map((it) => it.name) : JSON.parse(view));
+  const onView = (rows, sorted) =>
+    setView(["Members", "Lag"].includes(sorted) ? "all" : JSON.stringify(rows.map((it) => it.name).sort()));
+  const rows = groups
+    .map((it) => ({ ...it, ...known.get(it.name) }))
+    .filter((it) => !topic || Object.hasOwn(it.topics ?? {}, topic));
+  if (!rows.length && !error) {
+    return data
+      ? html`<${Empty} icon="groups" title="No group reads this topic">A group appears when it joins or commits an offset.<//>`
+      : html`<${Loading} />`;
+  }
+  const href = (it) => link([it.type === "share" ? "queues" : "groups", it.name]);
+  const name = (it) => html`<a href=${href(it)}>${visible(it.name)}</a>
+    ${topic && it.type === "share" && html`<${Badge}>share group<//>`}
+    ${stillFor(it) > 0 && html`<${Badge} tone="warn">still for ${duration(stillFor(it))}<//>`}`;
+  const columns = [
+    { title: "Group", main: true, by: (it) => it.name, cell: name },
+    { title: "State", by: (it) => it.state, cell: GroupState },
+    !topic && {
+      title: "Topics",
+      extra: true,
+      cell: (it) => html`<span class="clipped muted">${Object.keys(it.topics ?? {}).join(", ")}</span>`,
+    },
+    numbers("Members", (it) => it.member_count, count, { extra: true }),
+    numbers("Lag", (it) => (topic ? it.topics[topic] : it.lag)),
+  ];
+  return html`<${Failure} error=${error} /><${Card}><${Table} label="Groups" columns=${columns} rows=${rows} href=${href} onView=${onView} /><//>`;
+}
+
+function None({ isShare }) {
+  return isShare
+    ? html`<${Empty} icon="queues" title="No share groups">
+        A share group uses a topic as a work queue, with retries and dead letters. Start a worker: <code>${klamm("consume", ["TOPIC"], { "share-group": "workers" })}</code>
+      <//>`
+    : html`<${Empty} icon="groups" title="No consumer groups">
+        A group appears when a consumer joins it: <code>${klamm("consume", ["TOPIC"], { group: "billing" })}</code>
+      <//>`;
+}
+
+/** The groups that read `topic`, or those of one kind. */
+export function GroupList({ topic, isShare, filter }) {
+  const loaded = useLoad((signal) => api("groups", { signal }), [], 5000);
+  function list(all) {
+    const matches = matcher(filter);
+    const offered = all.filter((it) => topic || (it.type === "share") === isShare);
+    const groups = offered.filter((it) => matches(it.name));
+    if (groups.length) return html`<${List} groups=${groups} topic=${topic} />`;
+    return offered.length
+      ? html`<${Empty} icon="search" title="No group matches">No name contains “${filter}”.<//>`
+      : html`<${None} isShare=${isShare} />`;
+  }
+  return html`<${Loaded} from=${loaded}>${list}<//>`;
+}
+
+export function Groups({ section, query }) {
+  const isShare = section === "queues";
+  return html`<${Page} title=${isShare ? "Share groups" : "Consumer groups"}>
+    <${Content} command=${klamm("group list", [], { type: isShare && "share" })}>
+      <div class="toolbar"><${FilterBox} label="Filter groups" /></div>
+      <${GroupList} isShare=${isShare} filter=${query.q} />
+    <//>
+  <//>`;
+}

@@ -1,0 +1,43 @@
+// The form for a password or a token.
+
+import { logIn } from "../lib/api.js";
+import { submitting, useAction, useForm } from "../lib/hooks.js";
+import { html, useEffect } from "../lib/html.js";
+import { Button, Field, Segments } from "../ui/controls.js";
+import { Failure } from "../ui/states.js";
+
+function authorization({ kind, user = "", password = "", token = "" }) {
+  if (kind === "password")
+    return `Basic ${btoa(String.fromCharCode(...new TextEncoder().encode(`${user}:${password}`)))}`;
+  if (!/^[!-~]+$/.test(token.trim())) throw new Error("A token has only ASCII characters, and no spaces.");
+  return `Bearer ${token.trim()}`;
+}
+
+export function Login() {
+  const { values, set, bind } = useForm({ kind: "password" });
+  const { busy, error, run } = useAction();
+  useEffect(() => {
+    document.title = "Log in · klamm";
+    document.querySelector("input").focus();
+  }, [values.kind]);
+  const isExposed = location.protocol === "http:" && !isSecureContext;
+  return html`<main class="alone">
+    <form class="card stack padded login" onSubmit=${submitting(() => run(() => logIn(authorization(values))))}>
+      <span class="brand"><img src="console/assets/icon.svg" alt="" />klamm</span>
+      <div><h1>Log in</h1><p class="muted">Use the same account as your Kafka clients.</p></div>
+      <${Segments} label="Kind of login" options=${[
+        ["password", "Password"],
+        ["token", "Token"],
+      ]} value=${values.kind} onChange=${(kind) => set({ kind })} />
+      ${
+        values.kind === "password"
+          ? html`<${Field} label="User" required autocomplete="username" ...${bind("user")} />
+            <${Field} label="Password" required type="password" autocomplete="current-password" ...${bind("password")} />`
+          : html`<${Field} label="Token" required type="password" hint="A token for OAUTHBEARER, from your identity provider." ...${bind("token")} />`
+      }
+      <${Failure} error=${error} />
+      <${Button} type="submit" kind="primary" busy=${busy}>Log in<//>
+      ${isExposed && html`<p class="hint">This connection has no TLS, so others on the network can read your login.</p>`}
+    </form>
+  </main>`;
+}

@@ -1,0 +1,105 @@
+// One message, complete, beside the list.
+
+import { api, path } from "../lib/api.js";
+import { count, localTime, size, utc, visible } from "../lib/format.js";
+import { useKeys, useLoad } from "../lib/hooks.js";
+import { html, useState } from "../lib/html.js";
+import { isJson } from "../lib/json.js";
+import { link, messageLink } from "../lib/route.js";
+import { Datum, Preview } from "../ui/code.js";
+import { Button, Copy } from "../ui/controls.js";
+import { Badge, Loaded, Notice } from "../ui/states.js";
+
+const FORMATS = { text: "Text", json: "JSON", hex: "Binary", AVRO: "Avro", JSON: "JSON Schema", PROTOBUF: "Protobuf" };
+/** More characters are shown on request, because the browser needs seconds for them. */
+const LONG = 200_000;
+
+/** A header that the broker adds to a dead letter. */
+export const letterHeader = (message, name) =>
+  message.headers.find(([key]) => key === `__dlq.errors.${name}`)?.[1]?.text;
+
+/** A dead letter goes back to the topic that it came from. */
+export function againLink(topic, message) {
+  return link(["topics", letterHeader(message, "topic") ?? topic, "produce"], {
+    like: `${topic}:${message.partition}:${message.offset}`,
+  });
+}
+
+function Part({ title, datum, found, action }) {
+  const [raw, setRaw] = useState(false);
+  const [isWhole, setWhole] = useState(false);
+  const isCut = !isWhole && datum?.text.length > LONG;
+  const hasSchema = datum?.schema && !datum.problem;
+  return html`<section>
+    <header>
+      <h3>${title}</h3>
+      ${
+        datum &&
+        html`
+        ${
+          hasSchema
+            ? html`<a class="badge accent" href=${link(["schemas"], { id: datum.schema })}>${FORMATS[datum.format]} · schema ${datum.schema.slice(0, 10)}</a>`
+            : html`<${Badge}>${FORMATS[datum.format]}<//>`
+        }
+        <span class="muted">${size(datum.size)}</span>
+        <span class="gap" />
+        ${isJson(datum) && html`<${Button} kind="quiet" aria-pressed=${raw} onClick=${() => setRaw(!raw)}>Raw<//>`}
+        ${action}
+        <${Copy} text=${datum.text} label="Copy the ${title.toLowerCase()}" />`
+      }
+    </header>
+    ${datum?.problem && html`<${Notice}>It looks like a record with schema ${datum.schema}, but was not decoded: ${datum.problem}<//>`}
+    <${Datum} datum=${isCut ? { ...datum, text: datum.text.slice(0, LONG), hex: datum.hex?.slice(0, LONG) } : datum} found=${found} raw=${raw} />
+    ${isCut && html`<button type="button" class="plain" onClick=${() => setWhole(true)}>Show all ${size(datum.size)}</button>`}
+  </section>`;
+}
+
+function Body({ topic, message, found }) {
+  const { timestamp, key, value, headers, transactional, compression } = message;
+  const origin = ["topic", "partition", "offset"].map((name) => letterHeader(message, name));
+  const sameKey =
+    key &&
+    link(["topics", topic.name], {
+      by: "key",
+      find: key.format === "hex" ? `0x${key.text}` : key.text,
+      partition: message.partition,
+    });
+  return html`
+    <dl class="pairs">
+      <dt>Partition</dt><dd>${message.partition}</dd>
+      <dt>Time</dt><dd title=${utc(timestamp)}>${localTime(timestamp)} <span class="muted extra">${timestamp}</span></dd>
+      ${(transactional || compression) && html`<dt>Batch</dt><dd>${[compression, transactional && "transactional"].filter(Boolean).join(", ")}</dd>`}
+      ${origin.every(Boolean) && html`<dt>Dead letter of</dt><dd><a href=${messageLink(...origin)}>${origin[0]}, partition ${origin[1]}, offset ${origin[2]}</a></dd>`}
+    </dl>
+    <${Part} title="Key" datum=${key} found=${found} action=${key?.text && html`<${Button} kind="quiet" icon="search" label="Find all with this key" href=${sameKey} />`} />
+    <${Part} title="Value" datum=${value} found=${found} />
+    ${
+      headers.length > 0 &&
+      html`<section>
+      <header><h3>${message.cut ? `The first ${count(headers.length)} headers` : "Headers"}</h3></header>
+      <dl class="pairs code">
+        ${headers.map(([name, datum]) => html`<dt>${visible(name)}</dt><dd>${datum?.text ? visible(datum.format === "hex" ? `0x${datum.text}` : datum.text) : html`<${Preview} datum=${datum} />`}</dd>`)}
+      </dl>
+    </section>`
+    }`;
+}
+
+export function Message({ topic, id, found, onClose }) {
+  const [partition, offset] = id.split(":");
+  const loaded = useLoad((signal) => api(path`topics/${topic.name}/messages/${partition}/${offset}`, { signal }), [id]);
+  const message = loaded.data;
+  useKeys({ Escape: onClose });
+  const mayRepeat = message && !topic.internal && (topic.rights.includes("WRITE") || letterHeader(message, "topic"));
+  return html`<aside class="panel" aria-label="Message">
+    <header>
+      <h2>Offset ${offset}</h2>
+      <span class="gap" />
+      ${mayRepeat && html`<${Button} kind="quiet" icon="again" href=${againLink(topic.name, message)}>Produce again<//>`}
+      <${Copy} icon="link" label="Copy the link" text=${new URL(messageLink(topic.name, partition, offset), location).href} />
+      <${Button} kind="quiet" icon="close" label="Close" onClick=${onClose} />
+    </header>
+    <div class="stack padded" tabindex="0">
+      <${Loaded} from=${loaded}>${() => html`<${Body} key=${id} topic=${topic} message=${message} found=${found} />`}<//>
+    </div>
+  </aside>`;
+}

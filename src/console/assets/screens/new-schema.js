@@ -1,0 +1,101 @@
+// The form that checks and registers a schema.
+
+import { path, registry } from "../lib/api.js";
+import { submitting, useAction, useForm, useLoad } from "../lib/hooks.js";
+import { html, useState } from "../lib/html.js";
+import { go, link } from "../lib/route.js";
+import { klamm } from "../lib/shell.js";
+import { Button, Field, Select } from "../ui/controls.js";
+import { Card, Content, Page } from "../ui/page.js";
+import { Differences } from "../ui/schema.js";
+import { Failure, Loaded, Notice } from "../ui/states.js";
+import { toast } from "../ui/toast.js";
+import { TYPES, readable } from "./subjects.js";
+
+const FILES = { AVRO: "schema.avsc", PROTOBUF: "schema.proto", JSON: "schema.json" };
+const EXAMPLES = {
+  AVRO: '{\n  "type": "record",\n  "name": "Order",\n  "fields": [{"name": "id", "type": "long"}]\n}',
+  PROTOBUF: 'syntax = "proto3";\n\nmessage Order {\n  int64 id = 1;\n}',
+  JSON: '{\n  "type": "object",\n  "properties": {"id": {"type": "integer"}},\n  "additionalProperties": false\n}',
+};
+
+/** Lines of the form `NAME=SUBJECT@VERSION`, as on the command line. */
+function references(lines) {
+  return lines.map((line) => {
+    const [, name, subject, version] = line.match(/^([^=]+)=(.+)@(\d+)$/) ?? [];
+    if (!name) throw new Error(`The reference “${line}” must look like shop.Address=address@2.`);
+    return { name, subject, version: Number(version) };
+  });
+}
+
+/** The registry's messages have the form of Confluent's. These are the parts for people. */
+function reasons(messages = []) {
+  const parts = messages.map((it) => it.match(/description:'(.*)', additionalInfo:'(.*)'}$/s)).filter(Boolean);
+  const explained = parts.map(([, problem, advice]) => html`${problem}.<p class="muted">${advice}.</p>`);
+  return explained.length ? explained : messages;
+}
+
+function Verdict({ is_compatible, messages }) {
+  if (is_compatible) return html`<${Notice} tone="good"><b>Compatible.</b> The subject accepts this schema.<//>`;
+  return html`<${Notice} tone="bad"><b>Not compatible.</b><ul class="findings">${reasons(messages).map((it) => html`<li>${it}</li>`)}</ul><//>`;
+}
+
+function Form({ latest }) {
+  const { values, bind } = useForm({
+    subject: latest?.subject ?? "",
+    schemaType: latest?.schemaType ?? "AVRO",
+    schema: latest ? readable(latest) : "",
+    references: (latest?.references ?? []).map((it) => `${it.name}=${it.subject}@${it.version}`).join("\n"),
+  });
+  const [checked, setChecked] = useState({});
+  const { busy, error, run } = useAction();
+  const { subject, schema, schemaType } = values;
+  const lines = values.references
+    .split("\n")
+    .map((it) => it.trim())
+    .filter(Boolean);
+  const post = (address) => registry(address, { body: { schema, schemaType, references: references(lines) } });
+  async function check() {
+    const verdict = await post(path`compatibility/subjects/${subject}/versions?verbose=true`);
+    setChecked({ values, verdict });
+    return verdict.is_compatible;
+  }
+  async function register() {
+    // The check explains a refusal better. It needs another right, so the registration decides if it fails.
+    if (!(await check().catch(() => true))) return;
+    const { id } = await post(path`subjects/${subject}/versions`);
+    toast(`Registered with id ${id}`);
+    go(link(["schemas", subject]));
+  }
+  const verdict = checked.values === values && checked.verdict;
+  return html`<${Content} narrow command=${klamm("schema register", [subject || "SUBJECT", FILES[schemaType]], { reference: lines })}>
+    <form class="stack" onSubmit=${submitting(() => run(register))}>
+      <${Card} padded>
+        <div class="columns">
+          <${Field} label="Subject" required readonly=${Boolean(latest)} placeholder="orders-value" hint="Usually the topic’s name with -value or -key." ...${bind("subject")} />
+          <${Field} label="Type" control=${Select} options=${Object.entries(TYPES)} ...${bind("schemaType")} />
+        </div>
+        <${Field} label="Schema" as="textarea" required rows="16" placeholder=${EXAMPLES[schemaType]} ...${bind("schema")} />
+        <${Field} label="References" as="textarea" rows=${Math.max(1, lines.length)} placeholder="shop.Address=address@2"
+          hint="Other schemas that this one uses, one in each line: NAME=SUBJECT@VERSION." ...${bind("references")} />
+      <//>
+      <${Failure} error=${error} />
+      ${verdict && html`<${Verdict} ...${verdict} />`}
+      <div class="actions">
+        <${Button} type="submit" kind="primary" busy=${busy}>Register<//>
+        <${Button} onClick=${(event) => event.target.form.reportValidity() && run(check)}>Check compatibility<//>
+      </div>
+    </form>
+    ${verdict && latest && html`<${Card}><${Differences} before=${[`Version ${latest.version}`, readable(latest)]} after=${["New", readable(values)]} /><//>`}
+  <//>`;
+}
+
+export function NewSchema({ query: { subject } }) {
+  const loaded = useLoad(
+    (signal) => (subject ? registry(path`subjects/${subject}/versions/latest`, { signal }) : null),
+    [subject],
+  );
+  return html`<${Page} title=${subject ? "New version" : "New schema"} parent=${subject ? [link(["schemas", subject]), subject] : ["#/schemas", "Schemas"]}>
+    ${loaded.data === undefined ? html`<${Content} narrow><${Loaded} from=${loaded} /><//>` : html`<${Form} key=${subject} latest=${loaded.data} />`}
+  <//>`;
+}

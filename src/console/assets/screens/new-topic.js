@@ -1,0 +1,66 @@
+// The form that creates a topic.
+
+import { api } from "../lib/api.js";
+import { submitting, useAction, useForm, useLoad } from "../lib/hooks.js";
+import { html, useEffect } from "../lib/html.js";
+import { go, link } from "../lib/route.js";
+import { klamm } from "../lib/shell.js";
+import { Button, Field } from "../ui/controls.js";
+import { Card, Content, Page } from "../ui/page.js";
+import { Failure } from "../ui/states.js";
+import { toast } from "../ui/toast.js";
+import { COMMON, Setting } from "./settings.js";
+
+export function NewTopic({ query }) {
+  const defaults = useLoad((signal) => api("topic-defaults", { signal }), []).data ?? { settings: [] };
+  const { values, bind } = useForm({ name: query.name ?? "" });
+  const chosen = useForm({});
+  const { busy, error, run } = useAction();
+  useEffect(() => document.querySelector("main input").focus(), []);
+  const name = values.name.trim();
+  const settings = Object.entries(chosen.values)
+    .map(([key, value]) => [key, value.trim()])
+    .filter(([, value]) => value);
+  async function create() {
+    const [partitions, replicas] = [values.partitions, values.replicas].map((it) => (it ? Number(it) : null));
+    await api("topics", { body: { name, partitions, replicas, settings: Object.fromEntries(settings) } });
+    toast(`Created topic ${name}`);
+    go(link(["topics", name]));
+  }
+  const rows = (isCommon) =>
+    defaults.settings
+      .filter((it) => COMMON.includes(it.name) === isCommon)
+      .map(
+        (it) =>
+          html`<${Setting} key=${it.name} setting=${it} value=${chosen.values[it.name] ?? ""} onChange=${(value) => chosen.set({ [it.name]: value })} />`,
+      );
+  const options = {
+    partitions: values.partitions,
+    "replication-factor": values.replicas,
+    config: settings.map((pair) => pair.join("=")),
+  };
+  return html`<${Page} title="New topic" parent=${["#/topics", "Topics"]}>
+    <${Content} narrow command=${klamm("topic create", [name || "NAME"], options)}>
+      <form class="stack" onSubmit=${submitting(() => run(create))}>
+        <${Card} padded>
+          <${Field} label="Name" required maxlength="249" hint="Letters, digits, dots, underscores and hyphens." ...${bind("name")} />
+          <div class="columns">
+            <${Field} label="Partitions" type="number" min="1" max="2147483647" placeholder=${defaults.partitions ?? "default"}
+              hint="The most consumers of one group that can work at the same time." ...${bind("partitions")} />
+            <${Field} label="Replicas" type="number" min="1" max="32767" placeholder=${defaults.replicas ?? "default"}
+              hint="Copies of each partition, on different nodes." ...${bind("replicas")} />
+          </div>
+        <//>
+        <${Card} title="Settings" actions=${html`<span class="muted extra">Sizes and times take units: 10GiB, 7d.</span>`}>
+          ${rows(true)}
+          <details><summary>All other settings</summary>${rows(false)}</details>
+        <//>
+        <${Failure} error=${error} />
+        <div class="actions">
+          <${Button} type="submit" kind="primary" busy=${busy}>Create topic<//>
+          <${Button} href="#/topics">Cancel<//>
+        </div>
+      </form>
+    <//>
+  <//>`;
+}

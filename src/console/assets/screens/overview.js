@@ -1,0 +1,108 @@
+// The state of the cluster, in the words of `klamm cluster status`.
+
+import { api, session } from "../lib/api.js";
+import { count, sentence, size, sum } from "../lib/format.js";
+import { useLoad } from "../lib/hooks.js";
+import { html } from "../lib/html.js";
+import { klamm } from "../lib/shell.js";
+import { Button } from "../ui/controls.js";
+import { Card, Content, Figures, Page } from "../ui/page.js";
+import { Badge, Empty, Failure, Loading, Notice, State } from "../ui/states.js";
+import { Meter, Table, numbers } from "../ui/table.js";
+import { Throughput } from "../ui/throughput.js";
+
+const TONES = { ok: "good", behind: "warn", down: "bad", unreachable: "bad" };
+
+/** The status puts commands between backticks. */
+const withCode = (text) => text.split("`").map((part, at) => (at % 2 ? html`<code>${part}</code>` : part));
+
+const findings = (all) => html`<ul class="findings">
+  ${all.map((it) => html`<li>${withCode(sentence(it.message))}${it.advice && html`<p class="muted">${withCode(it.advice)}</p>`}</li>`)}
+</ul>`;
+
+function Health({ status, leaderless }) {
+  const tone = leaderless ? "bad" : status.problems.length ? "warn" : "good";
+  return html`<${Notice} tone=${tone}>
+    <b>${withCode(status.summary)}</b>
+    ${status.problems.length > 0 && findings(status.problems)}
+    ${status.next_step && html`<p class="muted">Next step: ${withCode(status.next_step)}.</p>`}
+  <//>`;
+}
+
+function Nodes({ status: { nodes }, sizes }) {
+  const mayStop = (it) => (it.may_stop ? "Yes" : html`No<span class="muted">: ${it.stops_with_it.join("; ")}</span>`);
+  const columns = [
+    { title: "Node", cell: (it) => html`<b>${it.id}</b>` },
+    { title: "State", cell: (it) => html`<${State} tone=${TONES[it.state]}>${it.state}<//>` },
+    { title: "Address", main: nodes.length === 1, cell: (it) => `${it.host}:${it.port}` },
+    nodes.some((it) => it.rack) && { title: "Rack", extra: true, cell: (it) => it.rack },
+    { title: "Role", extra: true, cell: (it) => it.role },
+    numbers("Leads", (it) => it.leads, count, { extra: true }),
+    numbers("Replicas", (it) => it.replicas, count, { extra: true }),
+    numbers("Out of sync", (it) => it.out_of_sync, count, { extra: true }),
+    nodes.some((it) => it.bytes_behind) && numbers("Behind", (it) => it.bytes_behind, size, { extra: true }),
+    numbers("Size", (it) => sizes[it.id], size),
+    nodes.length > 1 && { title: "May stop", main: true, wrap: true, cell: mayStop },
+  ];
+  return html`<${Card} title="Nodes"><${Table} label="Nodes" columns=${columns} rows=${nodes} /><//>`;
+}
+
+function Disks({ disks }) {
+  const used = (it) => 1 - it.usable_bytes / it.total_bytes;
+  const remark = (it) => it.error?.message ?? (it.full ? "full" : it.cordoned && "cordoned");
+  const columns = [
+    { title: "Node", cell: (it) => html`<b>${it.broker}</b>` },
+    {
+      title: "Directory",
+      main: true,
+      cell: (it) => html`${it.log_dir} ${remark(it) && html`<${Badge} tone="bad">${remark(it)}<//>`}`,
+    },
+    {
+      title: "Used",
+      number: true,
+      cell: (it) =>
+        it.total_bytes > 0 &&
+        html`<${Meter} share=${used(it)} tone=${used(it) > 0.9 && "bad"} />${Math.round(100 * used(it))}%`,
+    },
+    numbers("Free", (it) => it.usable_bytes, size),
+    numbers("Volume", (it) => it.total_bytes, size, { extra: true }),
+  ];
+  return (
+    disks.length > 0 && html`<${Card} title="Disks"><${Table} label="Disks" columns=${columns} rows=${disks} /><//>`
+  );
+}
+
+function figures({ status, sizes, under_replicated, leaderless }, topics) {
+  const up = status.nodes.filter((it) => TONES[it.state] !== "bad").length;
+  return [
+    ["Nodes up", `${up} of ${status.nodes.length}`, up < status.nodes.length && "bad"],
+    ["Topics", count(topics?.length)],
+    ["Partitions", count(topics && sum(topics.map((it) => it.partitions)))],
+    ["Under-replicated", count(under_replicated), under_replicated > 0 && "warn"],
+    ["Without a leader", count(leaderless), leaderless > 0 && "bad"],
+    ["On disk", size(sum(Object.values(sizes)))],
+  ];
+}
+
+export function Overview() {
+  const { data, error, reload } = useLoad((signal) => api("status", { signal }), [], 5000);
+  const topics = useLoad((signal) => api("topics", { signal }), [], 15_000).data?.filter((it) => !it.internal);
+  const isDenied = error?.status === 403;
+  const start = html`<${Card}><${Empty} icon="topics" title="Ready for the first topic" action=${html`<${Button} kind="primary" icon="plus" href="#/new-topic">Create topic<//>`}>
+    Kafka clients connect to <code>${session.get().address}</code>. Their messages appear here.
+  <//><//>`;
+  return html`<${Page} title="Overview" facts=${html`<span class="extra">Cluster ${session.get().cluster_id}</span>`}>
+    <${Content} command=${klamm("cluster status")}>
+      ${
+        isDenied
+          ? html`<${Notice}>The status needs the right to describe the cluster. You see only the topics that you may describe.<//>`
+          : html`<${Failure} error=${error} retry=${reload} />`
+      }
+      ${!data && !error && html`<${Loading} />`}
+      ${data && html`<${Health} ...${data} /><${Figures} items=${figures(data, topics)} />`}
+      ${(data || error) && (topics?.length === 0 && !isDenied ? start : html`<${Throughput} />`)}
+      ${data && html`<${Nodes} ...${data} /><${Disks} ...${data} />`}
+      ${data?.status.events.length > 0 && html`<${Card} title="Events" padded>${findings(data.status.events)}<//>`}
+    <//>
+  <//>`;
+}

@@ -1,0 +1,57 @@
+// The throughput and the partitions of a topic.
+
+import { api, path } from "../lib/api.js";
+import { count, plural, size } from "../lib/format.js";
+import { useForm } from "../lib/hooks.js";
+import { html } from "../lib/html.js";
+import { link } from "../lib/route.js";
+import { klamm } from "../lib/shell.js";
+import { Field } from "../ui/controls.js";
+import { Ask, Opener } from "../ui/dialog.js";
+import { Card, Content } from "../ui/page.js";
+import { Badge, Notice, State } from "../ui/states.js";
+import { Meter, Table, numbers } from "../ui/table.js";
+import { Throughput } from "../ui/throughput.js";
+import { toast } from "../ui/toast.js";
+
+function Grow({ topic: { name, partitions }, reload, onClose }) {
+  const { values, bind } = useForm({ total: partitions.length + 1 });
+  async function action() {
+    await api(path`topics/${name}/partitions`, { method: "PUT", body: Number(values.total) });
+    toast(`${name} has ${plural(Number(values.total), "partition")}`);
+    reload();
+  }
+  return html`<${Ask} title="Add partitions" verb="Add" command=${klamm("topic alter", [name], { partitions: values.total })} action=${action} onClose=${onClose}>
+    <${Field} label="New total" type="number" required min=${partitions.length + 1} max="2147483647" hint="Now: ${partitions.length}" ...${bind("total")} />
+    <${Notice} tone="warn">Partitions cannot be removed again. Producers will send many keys to other partitions than before.<//>
+  <//>`;
+}
+
+export function Partitions({ topic, reload }) {
+  const messages = (it) => (it.end == null ? null : it.end - it.start);
+  const most = topic.partitions.reduce((largest, it) => Math.max(largest, messages(it)), 0);
+  const href = (it) => link(["topics", topic.name], { partition: it.partition });
+  const replica = (it) => (node) =>
+    it.isr.includes(node) ? html`<${Badge}>${node}<//>` : html`<${Badge} tone="warn">${node} out of sync<//>`;
+  const columns = [
+    { title: "Partition", cell: (it) => html`<a href=${href(it)}>${it.partition}</a>` },
+    { title: "Leader", cell: (it) => it.leader ?? html`<${State} tone="bad">none<//>` },
+    { title: "Replicas", main: true, cell: (it) => it.replicas.map(replica(it)) },
+    numbers("First offset", (it) => it.start, count, { extra: true }),
+    numbers("End offset", (it) => it.end, count, { extra: true }),
+    numbers(
+      "Messages",
+      messages,
+      (number) => html`<${Meter} share=${number / most} /><span class="figure">${count(number)}</span>`,
+    ),
+    numbers("Size", (it) => it.bytes, size, { extra: true }),
+  ];
+  const grow = (close) => html`<${Grow} topic=${topic} reload=${reload} onClose=${close} />`;
+  const mayGrow = topic.rights.includes("ALTER") && !topic.internal;
+  return html`<${Content} command=${klamm("topic describe", [topic.name])}>
+    <${Throughput} topic=${topic.name} />
+    <${Card} title="Partitions" actions=${mayGrow && html`<${Opener} icon="plus" dialog=${grow}>Add partitions<//>`}>
+      <${Table} label="Partitions" columns=${columns} rows=${topic.partitions} href=${href} />
+    <//>
+  <//>`;
+}

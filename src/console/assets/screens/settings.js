@@ -1,0 +1,116 @@
+// The settings of a topic, with their defaults and meanings.
+
+import { api, path } from "../lib/api.js";
+import { matcher, plural } from "../lib/format.js";
+import { useLoad } from "../lib/hooks.js";
+import { classes, html, useState } from "../lib/html.js";
+import { go } from "../lib/route.js";
+import { klamm } from "../lib/shell.js";
+import { Button, FilterBox, Input } from "../ui/controls.js";
+import { Ask, Opener } from "../ui/dialog.js";
+import { Card, Content } from "../ui/page.js";
+import { Badge, Loaded, Notice } from "../ui/states.js";
+import { toast } from "../ui/toast.js";
+
+/** The keys that people change most often. They also decide which messages are deleted. */
+export const COMMON = ["cleanup.policy", "retention.ms", "retention.bytes"];
+
+/** `value` is empty for the default. */
+export function Setting({ setting, value, isEdited, disabled, onChange }) {
+  const { name, meaning, choices } = setting;
+  return html`<div class=${classes("setting", isEdited && "edited")}>
+    <div>
+      <label for=${name}>${name}</label>
+      ${setting.value != null && html`<${Badge} tone="accent">changed<//>`}
+      <p class="hint" id="${name}-hint">${meaning.split("`").map((part, at) => (at % 2 ? html`<code>${part}</code>` : part))}</p>
+    </div>
+    <div>
+      <${Input} id=${name} aria-describedby="${name}-hint" list=${choices.length ? `${name}-choices` : undefined} title=${setting.allowed}
+        placeholder=${setting.default ?? "default"} value=${value} disabled=${disabled} onInput=${(event) => onChange(event.target.value)} />
+      <datalist id="${name}-choices">${choices.map((choice) => html`<option value=${choice} />`)}</datalist>
+      ${value && !disabled && html`<button type="button" class="plain" onClick=${() => onChange("")}>Use the default${setting.default && ` (${setting.default})`}</button>`}
+    </div>
+  </div>`;
+}
+
+function Save({ topic, settings, changes, onSaved, onClose }) {
+  const pairs = Object.entries(changes);
+  const command = klamm("topic alter", [topic], {
+    config: pairs.filter(([, value]) => value).map((pair) => pair.join("=")),
+    "delete-config": pairs.filter(([, value]) => !value).map(([name]) => name),
+  });
+  async function action() {
+    await api(path`topics/${topic}/settings`, {
+      method: "PUT",
+      body: Object.fromEntries(pairs.map(([name, value]) => [name, value || null])),
+    });
+    toast(`Changed ${plural(pairs.length, "setting")}`);
+    onSaved();
+  }
+  const line = (it) =>
+    html`<li><code>${it.name}</code>: ${it.value ?? it.default} → <b>${changes[it.name] || `${it.default} (default)`}</b></li>`;
+  return html`<${Ask} title="Change ${plural(pairs.length, "setting")}?" verb="Change" command=${command} action=${action} onClose=${onClose}>
+    <ul class="findings">${settings.filter((it) => it.name in changes).map(line)}</ul>
+    ${COMMON.some((name) => name in changes) && html`<${Notice} tone="warn">A shorter retention, or another cleanup policy, deletes messages for good.<//>`}
+  <//>`;
+}
+
+function Delete({ topic }) {
+  async function action() {
+    await api(path`topics/${topic.name}`, { method: "DELETE" });
+    toast(`Deleted topic ${topic.name}`);
+    go("#/topics");
+  }
+  const dialog = (
+    close,
+  ) => html`<${Ask} title="Delete topic ${topic.name}?" verb="Delete topic" danger typed=${topic.name}
+    command=${klamm("topic delete", [topic.name])} action=${action} onClose=${close}>
+    <p>All its messages are deleted. They cannot be restored.</p>
+  <//>`;
+  return html`<${Opener} kind="risky" icon="trash" dialog=${dialog}>Delete topic<//>`;
+}
+
+export function Settings({ topic, query }) {
+  const loaded = useLoad((signal) => api(path`topics/${topic.name}/settings`, { signal }), [topic.name]);
+  const [typed, setTyped] = useState({});
+  const settings = loaded.data ?? [];
+  const edited = settings.filter((it) => it.name in typed && typed[it.name].trim() !== (it.value ?? ""));
+  const changes = Object.fromEntries(edited.map((it) => [it.name, typed[it.name].trim()]));
+  function onSaved() {
+    setTyped({});
+    loaded.reload();
+  }
+  function list() {
+    const matches = matcher(query.q);
+    const rank = (it) => (it.value != null ? 0 : COMMON.includes(it.name) ? 1 : 2);
+    const shown = settings.filter((it) => matches(`${it.name} ${it.meaning}`)).sort((a, b) => rank(a) - rank(b));
+    return html`<${Card}>
+      ${shown.map(
+        (
+          it,
+        ) => html`<${Setting} key=${it.name} setting=${it} value=${typed[it.name] ?? it.value ?? ""} isEdited=${it.name in changes}
+        disabled=${!topic.rights.includes("ALTER_CONFIGS")} onChange=${(value) => setTyped((old) => ({ ...old, [it.name]: value }))} />`,
+      )}
+      ${!shown.length && html`<p class="padded muted">No setting matches.</p>`}
+    <//>`;
+  }
+  const save = (close) =>
+    html`<${Save} topic=${topic.name} settings=${settings} changes=${changes} onSaved=${onSaved} onClose=${close} />`;
+  return html`<${Content} narrow command=${klamm("config describe", [], { topic: topic.name, all: true, documentation: true })}>
+    <div class="toolbar">
+      <${FilterBox} label="Filter settings" />
+      <span class="muted extra">Sizes and times take units: 10GiB, 7d.</span>
+      <span class="gap" />
+      ${topic.rights.includes("DELETE") && !topic.internal && html`<${Delete} topic=${topic} />`}
+    </div>
+    <${Loaded} from=${loaded}>${list}<//>
+    ${
+      edited.length > 0 &&
+      html`<div class="pending">
+      <span>${plural(edited.length, "unsaved change")}</span>
+      <${Button} onClick=${() => setTyped({})}>Discard<//>
+      <${Opener} kind="primary" dialog=${save}>Save<//>
+    </div>`
+    }
+  <//>`;
+}

@@ -1,0 +1,50 @@
+// A topic with its tabs.
+
+import { api, path } from "../lib/api.js";
+import { plural, size, sum } from "../lib/format.js";
+import { useLoad } from "../lib/hooks.js";
+import { html } from "../lib/html.js";
+import { link } from "../lib/route.js";
+import { klamm } from "../lib/shell.js";
+import { Button } from "../ui/controls.js";
+import { Content, Page } from "../ui/page.js";
+import { Loaded } from "../ui/states.js";
+import { GroupList } from "./groups.js";
+import { Messages } from "./messages.js";
+import { Partitions } from "./partitions.js";
+import { Produce } from "./produce.js";
+import { Settings } from "./settings.js";
+
+function Consumers({ topic }) {
+  return html`<${Content} command=${klamm("group describe", [], { "all-groups": true })}><${GroupList} topic=${topic.name} /><//>`;
+}
+
+const TABS = new Map([
+  ["", ["Messages", Messages]],
+  ["partitions", ["Partitions", Partitions]],
+  ["consumers", ["Consumers", Consumers]],
+  ["settings", ["Settings", Settings]],
+]);
+
+function facts({ partitions }) {
+  const hasSizes = partitions.some((it) => it.bytes != null);
+  return [
+    plural(sum(partitions.map((it) => it.end - it.start)), "message"),
+    plural(partitions.length, "partition"),
+    ...(hasSizes ? [size(sum(partitions.map((it) => it.bytes)))] : []),
+  ].join(" · ");
+}
+
+export function Topic({ name, tab = "", query }) {
+  const loaded = useLoad((signal) => api(path`topics/${name}`, { signal }), [name], 3000);
+  const topic = loaded.data;
+  const address = (part) => link(["topics", name, part].filter(Boolean));
+  const tabs = [...TABS].map(([part, [title]]) => [address(part), title, part === tab]);
+  if (tab === "produce") tabs.push([address(tab), "Produce", true]);
+  const mayProduce = topic?.rights.includes("WRITE") && !topic.internal && tab !== "produce";
+  const screen = tab === "produce" ? Produce : (TABS.get(tab)?.[1] ?? Messages);
+  return html`<${Page} title=${name} parent=${["#/topics", "Topics"]} facts=${topic && facts(topic)} tabs=${tabs}
+    actions=${mayProduce && html`<${Button} kind="primary" icon="send" href=${address("produce")}>Produce<//>`}>
+    ${topic ? html`<${screen} topic=${topic} query=${query} reload=${loaded.reload} />` : html`<${Content}><${Loaded} from=${loaded} /><//>`}
+  <//>`;
+}

@@ -1,0 +1,88 @@
+// The users whose passwords the cluster stores.
+
+import { api, path, session } from "../lib/api.js";
+import { matcher, plural, visible } from "../lib/format.js";
+import { useForm, useLoad } from "../lib/hooks.js";
+import { html } from "../lib/html.js";
+import { link } from "../lib/route.js";
+import { klamm } from "../lib/shell.js";
+import { Copy, Field, FilterBox } from "../ui/controls.js";
+import { Ask, Opener } from "../ui/dialog.js";
+import { Card, Content, Page } from "../ui/page.js";
+import { Badge, Empty, Loaded, Notice } from "../ui/states.js";
+import { Table } from "../ui/table.js";
+import { toast } from "../ui/toast.js";
+
+const isOwn = (name) => session.get().principal === `User:${name}`;
+
+/** 120 random bits, without letters that look alike. */
+const randomPassword = () =>
+  [...crypto.getRandomValues(new Uint8Array(24))].map((byte) => "abcdefghijkmnpqrstuvwxyz23456789"[byte % 32]).join("");
+
+/** Without `user`, it creates one. */
+function Password({ user, reload, onClose }) {
+  const { values, bind } = useForm(() => ({ name: user ?? "", password: randomPassword() }));
+  const name = user ?? values.name.trim().replace(/^User:/, "");
+  async function action() {
+    await api(path`user?name=${name}&new=${!user}`, { method: "PUT", body: values.password });
+    toast(user ? `Changed the password of ${name}` : `Created user ${name}`);
+    reload();
+  }
+  return html`<${Ask} title=${user ? `New password for ${visible(user)}` : "New user"} verb=${user ? "Change password" : "Create user"}
+    command=${klamm(user ? "user set-password" : "user create", [name || "NAME"])} action=${action} onClose=${onClose}>
+    ${!user && html`<${Field} label="Name" required ...${bind("name")} />`}
+    <div class="with-button">
+      <${Field} label="Password" required class="mono" hint="Copy it now. The cluster cannot show it again." ...${bind("password")} />
+      <${Copy} text=${values.password} label="Copy the password" />
+    </div>
+    ${user && html`<p>The next login needs the new password. Open connections stay open.</p>`}
+  <//>`;
+}
+
+function Delete({ user, reload, onClose }) {
+  async function action() {
+    await api(path`user?name=${user}`, { method: "DELETE" });
+    toast(`Deleted user ${user}`);
+    reload();
+  }
+  return html`<${Ask} title="Delete user ${visible(user)}?" verb="Delete user" danger typed=${isOwn(user) && user}
+    command=${klamm("user delete", [user])} action=${action} onClose=${onClose}>
+    <p>The user can no longer log in. Its ACLs remain, and would apply to a new user of the same name.</p>
+    ${isOwn(user) && html`<${Notice} tone="warn">This is your own user. Make sure that another administrator can log in.<//>`}
+  <//>`;
+}
+
+export function Users({ query }) {
+  const loaded = useLoad((signal) => api("users", { signal }), []);
+  const { may_administer } = session.get();
+  const dialog = (screen, user) => (close) => html`<${screen} user=${user} reload=${loaded.reload} onClose=${close} />`;
+  const create =
+    may_administer && html`<${Opener} kind="primary" icon="plus" dialog=${dialog(Password)}>Create user<//>`;
+  const actions = ({ name }) => html`<div class="actions" key=${name}>
+    <${Opener} kind="quiet" icon="lock" label="Change the password of ${name}" dialog=${dialog(Password, name)} />
+    <${Opener} kind="quiet" icon="trash" label="Delete ${name}" dialog=${dialog(Delete, name)} />
+  </div>`;
+  const columns = [
+    {
+      title: "User",
+      main: true,
+      by: (it) => it.name,
+      cell: (it) => html`<b>${visible(it.name)}</b>${isOwn(it.name) && html`<${Badge} tone="accent">you<//>`}`,
+    },
+    { title: "Mechanisms", extra: true, cell: (it) => html`<span class="muted">${it.mechanisms.join(", ")}</span>` },
+    { title: "Rights", cell: (it) => html`<a href=${link(["acls"], { q: `User:${it.name}` })}>ACLs</a>` },
+    may_administer && { title: "Actions", untitled: true, cell: actions },
+  ];
+  const others = "Users with certificates, with tokens, or in sasl.jaas.config are not listed.";
+  function list(all) {
+    const matches = matcher(query.q);
+    if (!all.length)
+      return html`<${Empty} icon="users" title="No users">These are the users whose passwords the cluster stores. ${others}<//>`;
+    return html`<div class="toolbar"><${FilterBox} label="Filter users" /></div>
+      <${Card}><${Table} label="Users" columns=${columns} rows=${all.filter((it) => matches(it.name))} /><//>
+      <p class="muted">${others}</p>`;
+  }
+  return html`<${Page} title="Users" facts=${loaded.data && plural(loaded.data.length, "user")} actions=${create}>
+    <${Content} command=${klamm("user list")}><${Loaded} from=${loaded}>${list}<//><//>
+  <//>`;
+}

@@ -1,0 +1,128 @@
+// What surrounds every screen: the navigation, the theme and the keyboard.
+
+import { hasLogin, logOut, session } from "../lib/api.js";
+import { isShortcut, useKeys } from "../lib/hooks.js";
+import { html, useEffect, useRef, useState } from "../lib/html.js";
+import { go, link, route } from "../lib/route.js";
+import { Button } from "./controls.js";
+import { Dialog } from "./dialog.js";
+import { Icon } from "./icon.js";
+import { Jump } from "./jump.js";
+import { Toast } from "./toast.js";
+
+const SECTIONS = [
+  { part: "", icon: "overview", name: "Overview", key: "o" },
+  { part: "topics", icon: "topics", name: "Topics", key: "t", also: "new-topic" },
+  { part: "groups", icon: "groups", name: "Consumer groups", key: "c" },
+  { part: "queues", icon: "queues", name: "Share groups", key: "q" },
+  { part: "schemas", icon: "schemas", name: "Schemas", key: "s", also: "new-schema" },
+  { part: "users", icon: "users", name: "Users", key: "u" },
+  { part: "acls", icon: "acls", name: "ACLs", key: "a" },
+];
+const MODIFIER = /Mac|iPhone|iPad/.test(navigator.platform) ? "⌘" : "Ctrl";
+const SHORTCUTS = [
+  [`${MODIFIER} K`, "Jump to a topic, group or subject"],
+  ["/", "Search or filter"],
+  ["j k", "Next or previous row"],
+  ["l", "Follow new messages live"],
+  ["Esc", "Close a message or a dialog"],
+  ...SECTIONS.map(({ key, name }) => [`g ${key}`, `Go to ${name}`]),
+];
+
+document.documentElement.dataset.theme = localStorage.getItem("klamm.theme") ?? "";
+
+/** Only a choice against the system's theme is stored. */
+function switchTheme() {
+  const { dataset } = document.documentElement;
+  const system = matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light";
+  const next = (dataset.theme || system) === "dark" ? "light" : "dark";
+  dataset.theme = next === system ? "" : next;
+  localStorage.setItem("klamm.theme", dataset.theme);
+}
+
+/** Moves the focus to the link of another row. An open message follows it. */
+function moveInList(step) {
+  const links = [...document.querySelectorAll("main tr.linked")].map((row) => row.querySelector("a"));
+  const focused = links.indexOf(document.activeElement);
+  const open = links.findIndex((it) => it.closest(".selected"));
+  const next = links[Math.max(0, (open < 0 ? focused : open) + step)];
+  next?.focus();
+  if (open >= 0) next?.click();
+}
+
+/** Ctrl-K, and `g` followed by the key of a section. */
+function useNavigationKeys(onJump) {
+  useEffect(() => {
+    let last;
+    const listener = (event) => {
+      const section = last === "g" && isShortcut(event) && SECTIONS.find((it) => it.key === event.key);
+      last = isShortcut(event) && event.key;
+      if (section) go(link([section.part]));
+      if (event.key === "k" && (event.ctrlKey || event.metaKey)) {
+        event.preventDefault();
+        onJump();
+      }
+    };
+    addEventListener("keydown", listener);
+    return () => removeEventListener("keydown", listener);
+  }, []);
+}
+
+function Shortcuts({ onClose }) {
+  return html`<${Dialog} label="Keyboard shortcuts" onClose=${onClose}>
+    <div class="stack padded">
+      <h2>Keyboard shortcuts</h2>
+      <dl class="shortcuts">
+        ${SHORTCUTS.map(([keys, meaning]) => html`<dt>${meaning}</dt><dd>${keys.split(" ").map((key) => html`<kbd>${key}</kbd>`)}</dd>`)}
+      </dl>
+      <div class="actions end"><${Button} onClick=${onClose}>Close<//></div>
+    </div>
+  <//>`;
+}
+
+export function Frame({ children }) {
+  const { principal, is_authenticated, node, version } = session.get();
+  const [part, name] = route.use().parts;
+  const [open, setOpen] = useState(null);
+  const main = useRef();
+  const close = () => setOpen(null);
+  useNavigationKeys(() => setOpen("jump"));
+  useKeys({
+    "/": () => document.querySelector("[data-search]")?.select(),
+    "?": () => setOpen("keys"),
+    j: () => moveInList(1),
+    k: () => moveInList(-1),
+  });
+  // Screen readers and the Tab key continue in the new screen.
+  useEffect(() => {
+    if (!main.current.contains(document.activeElement) && !open) main.current.focus();
+  }, [part, name]);
+  return html`<div class="frame">
+    <button type="button" class="skip button" onClick=${() => main.current.focus()}>Skip to the content</button>
+    <aside class="side">
+      <a class="brand" href="#/"><img src="console/assets/icon.svg" alt="" />klamm</a>
+      <button type="button" class="jump-button" onClick=${() => setOpen("jump")}>
+        <${Icon} name="search" /><span>Jump to…</span><kbd aria-hidden="true">${MODIFIER} K</kbd>
+      </button>
+      <nav aria-label="Main">
+        ${SECTIONS.map(
+          (
+            it,
+          ) => html`<a href=${link([it.part])} aria-current=${[it.part, it.also].includes(part) ? "page" : undefined}>
+          <${Icon} name=${it.icon} /><span>${it.name}</span>
+        </a>`,
+        )}
+      </nav>
+      <footer>
+        <p>${is_authenticated && html`<b>${principal.replace(/^User:/, "")}</b>`}<span>Node ${node} · ${version}</span></p>
+        <${Button} kind="quiet extra" icon="keys" label="Keyboard shortcuts" onClick=${() => setOpen("keys")} />
+        <${Button} kind="quiet" icon="theme" label="Switch between light and dark" onClick=${switchTheme} />
+        ${hasLogin() && html`<${Button} kind="quiet" icon="out" label="Log out" onClick=${logOut} />`}
+      </footer>
+    </aside>
+    <main ref=${main} tabindex="-1">${children}</main>
+    ${open === "jump" && html`<${Jump} sections=${SECTIONS} onClose=${close} />`}
+    ${open === "keys" && html`<${Shortcuts} onClose=${close} />`}
+    <${Toast} />
+  </div>`;
+}

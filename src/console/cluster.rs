@@ -1,0 +1,76 @@
+//! The caller's session, and the status of the cluster.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use serde_json::json;
+use tokio::time::timeout;
+
+use crate::state::{Console, compute};
+use klamm_base::ids::BrokerId;
+use klamm_base::metadata::access::AclOperation;
+use klamm_client::Client;
+use klamm_client::cluster::Topics;
+use klamm_client::log_dirs::{Dir, dirs_of};
+use klamm_client::status::facts::Facts;
+use klamm_client::status::judgement::judge;
+use klamm_web::{Error, Request, Response, response};
+
+/// Longest time to wait for the disks of a node.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+pub async fn session(console: Arc<Console>, request: Request) -> Result<Response, Error> {
+    let (session, broker) = (&request.caller.session, console.node.broker());
+    let metadata = request
+        .caller
+        .client()
+        .metadata(Topics::None, false)
+        .await?;
+    let config = broker.config();
+    let listener = config.listener(&session.listener);
+    Ok(response::json(&json!({
+        "principal": session.principal().to_string(),
+        "is_authenticated": session.is_authenticated(),
+        "may_administer": session.may_on_cluster(AclOperation::Alter),
+        "has_authorizer": broker.access.authorizer().is_some(),
+        "has_registry": console.registry.is_some(),
+        "cluster_id": metadata.cluster_id,
+        "address": metadata.brokers.get(&broker.id).map(|it| it.address.to_string()),
+        "has_tls": listener.is_some_and(|it| it.protocol.has_tls()),
+        "node": broker.id,
+        "version": env!("CARGO_PKG_VERSION"),
+    })))
+}
+
+pub async fn status(_: Arc<Console>, request: Request) -> Result<Response, Error> {
+    // Without a controller some answers take long, and would delay the caller's other requests.
+    let client = request.caller.client().another();
+    let facts = Facts::collect(&client).await?;
+    let serving = facts.nodes.iter().filter(|(_, node)| node.answers);
+    let asked: Vec<_> = serving.map(|(id, _)| disks(&client, *id)).collect();
+    let disks: Vec<Dir> = join_all(asked).await.into_iter().flatten().collect();
+    compute(move || {
+        let sizes = facts.nodes.iter().filter_map(|(id, node)| {
+            Some((
+                id.to_string(),
+                json!(node.sizes.as_ref()?.values().sum::<i64>()),
+            ))
+        });
+        let partitions = || facts.partitions.iter();
+        response::json(&json!({
+            "status": judge(&facts),
+            "disks": disks,
+            "sizes": sizes.collect::<serde_json::Map<_, _>>(),
+            "under_replicated": partitions().filter(|it| it.isr.len() < it.replicas.len()).count(),
+            "leaderless": partitions().filter(|it| it.leader.is_none()).count(),
+        }))
+    })
+    .await
+}
+
+/// None if the node does not answer; the status reports that.
+async fn disks(client: &Client, node: BrokerId) -> Vec<Dir> {
+    let answer = timeout(PATIENCE, dirs_of(client, node, Some(Vec::new()))).await;
+    answer.ok().and_then(Result::ok).unwrap_or_default()
+}

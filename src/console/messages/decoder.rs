@@ -1,0 +1,241 @@
+//! Turns the bytes of a record into text: by its schema, as JSON, as text, or as hex. Pure.
+
+use std::borrow::Cow;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use serde::Serialize;
+use serde::de::IgnoredAny;
+
+use super::hex;
+use klamm_base::ids::{Offset, TimestampMs};
+use klamm_protocol::record::batch::BatchHeader;
+use klamm_protocol::record::compression::Codec;
+use klamm_protocol::record::records::RecordRef;
+use klamm_schema::framing::{self, KEY_HEADER, SchemaId, VALUE_HEADER};
+use klamm_schema::{Schema, Spelling};
+
+/// Most schemas that one request looks up. Binary data can look like many different ids.
+const SCHEMAS_MAX: usize = 256;
+/// In a list, keys and values are cut to this many bytes.
+const SHORT_BYTES: usize = 4096;
+const SHORT_HEADER_BYTES: usize = 256;
+const SHORT_HEADERS: usize = 32;
+/// Even a complete message shows no more, because a small compressed record can have millions.
+const HEADERS_MAX: usize = 10_000;
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Side {
+    Key,
+    Value,
+}
+
+#[derive(Default)]
+pub struct Decoder {
+    pub has_registry: bool,
+    /// Whether to show everything, and the bytes of what has a schema.
+    pub is_complete: bool,
+    /// Each schema, or why it is not available.
+    pub schemas: HashMap<(Side, SchemaId), Result<Arc<Schema>, String>>,
+    /// Schemas that must be looked up. Until then, results are not valid.
+    pub missing: Vec<(Side, SchemaId)>,
+}
+
+#[derive(Serialize)]
+struct Message<'a> {
+    partition: i32,
+    offset: Offset,
+    timestamp: TimestampMs,
+    key: Option<Datum<'a>>,
+    value: Option<Datum<'a>>,
+    headers: Vec<(Cow<'a, str>, Option<Datum<'a>>)>,
+    /// Whether some of it is left out.
+    cut: bool,
+    transactional: bool,
+    compression: Option<&'static str>,
+}
+
+#[derive(Default, Serialize)]
+struct Datum<'a> {
+    /// `text`, `json`, `hex`, or the type of the schema.
+    format: &'static str,
+    text: Cow<'a, str>,
+    size: usize,
+    cut: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schema: Option<String>,
+    /// Why the schema was not used.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    problem: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    hex: Option<String>,
+}
+
+/// The schema id of a key or value, and the two parts of what it describes.
+type Framed<'a> = (SchemaId, &'a [u8], &'a [u8]);
+
+impl Side {
+    pub fn of<'a>(self, record: &RecordRef<'a>) -> Option<&'a [u8]> {
+        match self {
+            Self::Key => record.key,
+            Self::Value => record.value,
+        }
+    }
+
+    pub fn subject(self, topic: &str) -> String {
+        match self {
+            Self::Key => format!("{topic}-key"),
+            Self::Value => format!("{topic}-value"),
+        }
+    }
+
+    fn framed<'a>(self, record: &RecordRef<'a>) -> Option<Framed<'a>> {
+        let bytes = self.of(record)?;
+        let name = if self == Self::Key {
+            KEY_HEADER
+        } else {
+            VALUE_HEADER
+        };
+        let header = record
+            .headers
+            .iter()
+            .filter(|it| it.0 == name.as_bytes())
+            .last();
+        let framed = match header.and_then(|(_, value)| framing::split(value?)) {
+            Some((id, indexes)) => (id, indexes, bytes),
+            None => framing::split(bytes).map(|(id, payload)| (id, &[][..], payload))?,
+        };
+        // Small big-endian numbers begin with zeros, too.
+        Some(framed).filter(|it| !matches!(it.0, SchemaId::Number(..=0)))
+    }
+}
+
+impl Decoder {
+    /// Replaces `out` with the JSON of a key or value. False if it has no schema that fits.
+    pub fn decode(&mut self, record: &RecordRef<'_>, side: Side, out: &mut Vec<u8>) -> bool {
+        let framed = side.framed(record).filter(|_| self.has_registry);
+        framed.is_some_and(|it| self.apply(side, it, out).is_ok())
+    }
+
+    /// Returns the name of the schema's type.
+    fn apply(
+        &mut self,
+        side: Side,
+        framed: Framed<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<&'static str, Cow<'_, str>> {
+        let (id, indexes, payload) = framed;
+        let Some(schema) = self.schemas.get(&(side, id)) else {
+            if self.schemas.len() + self.missing.len() < SCHEMAS_MAX
+                && !self.missing.contains(&(side, id))
+            {
+                self.missing.push((side, id));
+            }
+            return Err("these records name too many different schemas".into());
+        };
+        let schema = schema.as_ref().map_err(|why| &**why)?;
+        out.clear();
+        let decoded = match indexes {
+            [] => schema.decode(payload, Spelling::Plain, out),
+            _ => schema.decode(&[indexes, payload].concat(), Spelling::Plain, out),
+        };
+        decoded.map_err(|why| why.0)?;
+        Ok(schema.format().name())
+    }
+
+    /// A record as JSON for the pages.
+    pub fn render(
+        &mut self,
+        partition: i32,
+        batch: &BatchHeader,
+        record: &RecordRef<'_>,
+    ) -> String {
+        let limit = |short| if self.is_complete { usize::MAX } else { short };
+        let header_bytes = limit(SHORT_HEADER_BYTES);
+        let header_count = limit(SHORT_HEADERS).min(HEADERS_MAX);
+        let mut cut = record.headers.len() > header_count;
+        let mut headers = Vec::new();
+        for (name, value) in record.headers.iter().take(header_count) {
+            let value = value.map(|it| Datum::plain(it, header_bytes));
+            cut |= name.len() > header_bytes || value.as_ref().is_some_and(|it| it.cut);
+            headers.push((
+                String::from_utf8_lossy(&name[..name.len().min(header_bytes)]),
+                value,
+            ));
+        }
+        let bytes = limit(SHORT_BYTES);
+        let [key, value] = [Side::Key, Side::Value].map(|side| self.datum(record, side, bytes));
+        let message = Message {
+            partition,
+            offset: record.offset,
+            timestamp: record.timestamp,
+            cut: cut || key.iter().chain(&value).any(|it| it.cut),
+            key,
+            value,
+            headers,
+            transactional: batch.is_transactional(),
+            compression: Codec::from_id(batch.compression_id())
+                .filter(|it| *it != Codec::None)
+                .map(Codec::name),
+        };
+        serde_json::to_string(&message).expect("a message has no maps")
+    }
+
+    fn datum<'a>(&mut self, record: &RecordRef<'a>, side: Side, limit: usize) -> Option<Datum<'a>> {
+        let bytes = side.of(record)?;
+        let Some(framed) = side.framed(record).filter(|_| self.has_registry) else {
+            return Some(Datum::plain(bytes, limit));
+        };
+        let (mut json, is_complete) = (Vec::new(), self.is_complete);
+        let datum = match self.apply(side, framed, &mut json) {
+            Ok(format) => {
+                let text = String::from_utf8_lossy(&json);
+                Datum {
+                    format,
+                    text: text[..text.floor_char_boundary(limit)].to_owned().into(),
+                    size: bytes.len(),
+                    cut: text.len() > limit,
+                    hex: is_complete.then(|| hex::encode(bytes)),
+                    ..Datum::default()
+                }
+            }
+            Err(why) => Datum {
+                problem: Some(why.into_owned()),
+                ..Datum::plain(bytes, limit)
+            },
+        };
+        Some(Datum {
+            schema: Some(framed.0.to_string()),
+            ..datum
+        })
+    }
+}
+
+impl<'a> Datum<'a> {
+    fn plain(bytes: &'a [u8], limit: usize) -> Self {
+        let is_binary = |byte: &u8| *byte < b' ' && !b"\t\n\r\x1b".contains(byte);
+        let size = bytes.len();
+        let Some(text) = str::from_utf8(bytes)
+            .ok()
+            .filter(|_| !bytes.iter().any(is_binary))
+        else {
+            let text = hex::encode(&bytes[..size.min(limit / 2)]).into();
+            return Self {
+                format: "hex",
+                text,
+                size,
+                cut: size > limit / 2,
+                ..Self::default()
+            };
+        };
+        let is_json = text.trim_start().starts_with(['{', '['])
+            && serde_json::from_str::<IgnoredAny>(text).is_ok();
+        Self {
+            format: if is_json { "json" } else { "text" },
+            text: text[..text.floor_char_boundary(limit)].into(),
+            size,
+            cut: size > limit,
+            ..Self::default()
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! Fetches batches from the leader of a partition, without decoding them.
+
+use kafka_protocol::messages::FetchRequest;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+
+use super::scan::Chunk;
+use crate::state::outcome;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{BrokerId, Offset, TimestampMs, TopicPartition};
+use klamm_client::Client;
+use klamm_client::aborted::AbortedTransactions;
+use klamm_client::cluster::topic_name;
+use klamm_client::offsets::IsolationLevel;
+use klamm_network::connection::ClientError;
+use klamm_protocol::record::batches::batches;
+
+/// The last version with topic names.
+const VERSION: i16 = 12;
+
+pub struct Fetch {
+    pub partition: TopicPartition,
+    pub from: Offset,
+    /// The first batch is returned even if it is larger.
+    pub bytes: usize,
+    pub isolation: IsolationLevel,
+}
+
+impl Fetch {
+    /// Looks up the leader if `leader` is missing or fails.
+    pub async fn send(
+        self,
+        client: &Client,
+        mut leader: Option<BrokerId>,
+    ) -> Result<Chunk, ClientError> {
+        let mut retry = client.retry();
+        loop {
+            match self.attempt(client, leader).await {
+                Ok(Some(chunk)) => return Ok(chunk),
+                Ok(None) => retry = client.retry(),
+                Err(error) => {
+                    leader = None;
+                    retry.after(error).await?;
+                }
+            }
+        }
+    }
+
+    /// `None` if a quota held the records back. The broker then delays the next request.
+    async fn attempt(
+        &self,
+        client: &Client,
+        leader: Option<BrokerId>,
+    ) -> Result<Option<Chunk>, ClientError> {
+        let name = format!("reading {}", self.partition);
+        let refused = |code| ClientError::refused(&name, code);
+        let leader = match leader {
+            Some(leader) => leader,
+            None => {
+                let topic = client.topic(&self.partition.topic, false).await?;
+                let found = topic.partitions.get(self.partition.partition as usize);
+                found
+                    .and_then(|it| it.leader)
+                    .ok_or_else(|| refused(ErrorCode::LeaderNotAvailable))?
+            }
+        };
+        let response = client
+            .broker(leader)
+            .await?
+            .send_version(&self.request(), VERSION)
+            .await?;
+        outcome(&name, response.error_code, None)?;
+        let row = response
+            .responses
+            .into_iter()
+            .flat_map(|it| it.partitions)
+            .next();
+        let row = row.unwrap_or_default();
+        outcome(&name, row.error_code, None)?;
+        let batches = row.records.unwrap_or_default();
+        if batches.is_empty() && response.throttle_time_ms > 0 {
+            return Ok(None);
+        }
+        // A new leader learns the high watermark a moment later.
+        if batches.is_empty() && row.high_watermark <= self.from {
+            return Err(refused(ErrorCode::OffsetNotAvailable));
+        }
+        let aborted = row.aborted_transactions.iter().flatten();
+        let aborted =
+            AbortedTransactions::new(aborted.map(|it| (it.first_offset, it.producer_id.0)));
+        Ok(Some(Chunk {
+            from: self.from,
+            batches,
+            aborted,
+        }))
+    }
+
+    fn request(&self) -> FetchRequest {
+        let partition = FetchPartition::default()
+            .with_partition(self.partition.partition)
+            .with_fetch_offset(self.from)
+            .with_partition_max_bytes(self.bytes as i32);
+        let topic = FetchTopic::default()
+            .with_topic(topic_name(&self.partition.topic))
+            .with_partitions(vec![partition]);
+        FetchRequest::default()
+            .with_max_bytes(self.bytes as i32)
+            .with_isolation_level(self.isolation as i8)
+            .with_topics(vec![topic])
+    }
+}
+
+/// The newest timestamp in the batch at an offset. `None` if one attempt fails.
+pub async fn first_timestamp(
+    client: &Client,
+    partition: TopicPartition,
+    from: Offset,
+) -> Option<TimestampMs> {
+    let fetch = Fetch {
+        partition,
+        from,
+        bytes: 1,
+        isolation: IsolationLevel::ReadUncommitted,
+    };
+    let chunk = fetch.attempt(client, None).await.ok()??;
+    let header = batches(&chunk.batches).next()?.ok()?.header;
+    Some(header.max_timestamp).filter(|it| *it >= 0 && !header.is_control())
+}

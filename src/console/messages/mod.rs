@@ -1,0 +1,128 @@
+//! Reads and finds the messages of a topic.
+//!
+//! A page, a search and a step of a live view are the same call: a [`query`] becomes ranges of offsets, the
+//! [`reader`] fetches them, [`scan`] picks records with [`filter`] and [`decoder`], and [`page`] merges them.
+//! The node keeps nothing between calls.
+
+mod decoder;
+mod fetch;
+mod filter;
+pub mod hex;
+mod page;
+mod query;
+mod reader;
+mod scan;
+#[cfg(test)]
+mod tests;
+
+pub use self::fetch::first_timestamp;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use self::query::Query;
+use self::reader::Reader;
+use crate::state::Console;
+use klamm_web::response::{self, Sink};
+use klamm_web::{Error, Request, Response, header};
+
+const REPORT_INTERVAL: Duration = Duration::from_millis(150);
+
+/// Answers with lines of JSON. The first describes what is read. Each further one has messages, the progress
+/// and a cursor. The last one has `done` or `error`. A search ends when the caller disconnects.
+pub async fn read(console: Arc<Console>, mut request: Request) -> Result<Response, Error> {
+    let query = request.json().await?;
+    let stop = console.node.stop().clone();
+    let reader = Reader::open(
+        console,
+        request.caller.clone(),
+        request.param("topic"),
+        query,
+    )
+    .await?;
+    let mut lines = response::stream(move |sink| async move {
+        stop.run_until_cancelled(report(reader, sink)).await;
+    });
+    // Otherwise nginx holds back the progress.
+    lines
+        .headers_mut()
+        .insert("x-accel-buffering", header::HeaderValue::from_static("no"));
+    Ok(response::with_type("application/x-ndjson", lines))
+}
+
+async fn report(mut reader: Reader, sink: Sink) {
+    let head = json!({
+        "partitions": reader.partitions,
+        "ends": reader.extent.ends,
+        "held_back": reader.extent.held_back,
+        "total": reader.page.unread(),
+    });
+    sink.send(format!("{head}\n")).await;
+    let mut reported = Instant::now();
+    loop {
+        let end = match reader.step().await {
+            Ok(true) if reported.elapsed() < REPORT_INTERVAL => continue,
+            Ok(true) => None,
+            Ok(false) => Some(("done", json!(true))),
+            Err(error) => Some(("error", json!(error))),
+        };
+        sink.send(progress(&mut reader, end.as_ref())).await;
+        reported = Instant::now();
+        if end.is_some() {
+            return;
+        }
+    }
+}
+
+fn progress(reader: &mut Reader, end: Option<&(&str, Value)>) -> String {
+    let messages = reader.page.release().join(",");
+    let (cursor, unread, bytes) = (
+        json!(reader.page.cursor()),
+        reader.page.unread(),
+        reader.bytes,
+    );
+    let end = end
+        .map(|(name, value)| format!(r#","{name}":{value}"#))
+        .unwrap_or_default();
+    format!(
+        r#"{{"messages":[{messages}],"cursor":{cursor},"unread":{unread},"bytes":{bytes}{end}}}"#
+    ) + "\n"
+}
+
+/// One message, complete.
+pub async fn one(console: Arc<Console>, request: Request) -> Result<Response, Error> {
+    let [topic, partition, offset] = ["topic", "partition", "offset"].map(|it| request.param(it));
+    let unknown = || {
+        let why = "retention or compaction may have removed it";
+        Error::new(
+            404,
+            format!("{topic} has no message at offset {offset} of partition {partition}; {why}"),
+        )
+    };
+    let (partition, offset): (i32, i64) = partition
+        .parse()
+        .ok()
+        .zip(offset.parse().ok())
+        .ok_or_else(unknown)?;
+    let query = Query {
+        partition: Some(partition),
+        cursor: Some(vec![(partition, offset, offset.saturating_add(1))]),
+        uncommitted: true,
+        ..Query::default()
+    };
+    let mut reader = Reader::open(console, request.caller.clone(), topic, query).await?;
+    reader.show_everything();
+    while reader.step().await? {}
+    if reader.extent.ends.is_empty() {
+        return Err(Error::new(
+            503,
+            format!("partition {partition} of {topic} has no leader"),
+        ));
+    }
+    Ok(response::bytes(
+        reader.page.release().pop().ok_or_else(unknown)?,
+    ))
+}

@@ -1,0 +1,136 @@
+//! What a caller wants to read, and the offsets that this means now.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+
+use super::filter::Search;
+use super::page::{Order, Span};
+use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
+use klamm_client::Client;
+use klamm_client::bounds::{known_bounds, offsets_at};
+use klamm_client::offsets::{IsolationLevel, OffsetSpec, all_found};
+use klamm_web::Error;
+
+const LIMIT_MAX: usize = 1000;
+const SEARCH_BYTES_MAX: usize = 16 << 10;
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Query {
+    pub order: Order,
+    pub limit: Option<usize>,
+    pub partition: Option<i32>,
+    /// The first offset in the order of reading.
+    pub offset: Option<Offset>,
+    /// Both ends are included.
+    pub since: Option<TimestampMs>,
+    pub until: Option<TimestampMs>,
+    pub search: Option<Search>,
+    /// Looks for a key in all partitions. Some producers do not choose the partition as Java's does.
+    pub everywhere: bool,
+    /// Includes the records of open and aborted transactions.
+    pub uncommitted: bool,
+    /// Reads only these offsets: the rest after an earlier page.
+    pub cursor: Option<Vec<Span>>,
+    /// Reads only what was written after these ends of an earlier page.
+    pub after: Option<BTreeMap<i32, Offset>>,
+}
+
+pub struct Extent {
+    pub spans: Vec<Span>,
+    /// The end of each partition that has a leader.
+    pub ends: BTreeMap<i32, Offset>,
+    /// The number of offsets from the first open transaction on.
+    pub held_back: i64,
+}
+
+impl Query {
+    pub fn check(&self) -> Result<(), Error> {
+        if !(1..=LIMIT_MAX).contains(&self.limit()) {
+            return Err(Error::new(
+                400,
+                format!("the limit must be between 1 and {LIMIT_MAX}"),
+            ));
+        }
+        match self
+            .search
+            .as_ref()
+            .is_some_and(|it| it.size() > SEARCH_BYTES_MAX)
+        {
+            true => Err(Error::new(
+                400,
+                format!("search for at most {SEARCH_BYTES_MAX} bytes"),
+            )),
+            false => Ok(()),
+        }
+    }
+
+    pub fn limit(&self) -> usize {
+        self.limit.unwrap_or(50)
+    }
+
+    pub fn isolation(&self) -> IsolationLevel {
+        match self.uncommitted {
+            true => IsolationLevel::ReadUncommitted,
+            false => IsolationLevel::ReadCommitted,
+        }
+    }
+
+    /// Leaves out the partitions without a leader.
+    pub async fn extent(
+        &self,
+        client: &Client,
+        partitions: Vec<TopicPartition>,
+    ) -> Result<Extent, Error> {
+        let bounds = known_bounds(client, partitions).await?;
+        let led: Vec<_> = bounds.keys().cloned().collect();
+        let latest = led
+            .iter()
+            .map(|it| (it.clone(), OffsetSpec::Latest))
+            .collect();
+        let readable = all_found(client.list_offsets(latest, self.isolation()).await?)?;
+        let firsts = match self.since {
+            Some(since) => offsets_at(client, &led, since, self.isolation()).await?,
+            None => BTreeMap::new(),
+        };
+        let cursor = self
+            .cursor
+            .as_ref()
+            .map(|all| BTreeMap::from_iter(all.iter().map(|it| (it.0, (it.1, it.2)))));
+        let mut extent = Extent {
+            spans: Vec::new(),
+            ends: BTreeMap::new(),
+            held_back: 0,
+        };
+        for (name, log) in bounds {
+            let (id, mut start, mut end) = (name.partition, log.earliest, readable[&name]);
+            extent.ends.insert(id, end);
+            extent.held_back += (log.latest - end).max(0);
+            let mut narrow =
+                |from: Offset, to: Offset| (start, end) = (start.max(from), end.min(to));
+            match (self.offset, self.order) {
+                (Some(offset), Order::Newest) => narrow(0, offset.saturating_add(1)),
+                (Some(offset), Order::Oldest) => narrow(offset, Offset::MAX),
+                (None, _) => {}
+            }
+            // `until` cannot narrow the range, because later offsets may have earlier timestamps.
+            match firsts.get(&name) {
+                Some(..0) => continue,
+                Some(first) => narrow(*first, Offset::MAX),
+                None => {}
+            }
+            if let Some(seen) = self.after.as_ref().and_then(|all| all.get(&id)) {
+                narrow(*seen, Offset::MAX);
+            }
+            if let Some(cursor) = &cursor {
+                let (from, to) = cursor.get(&id).copied().unwrap_or_default();
+                narrow(from, to);
+            }
+            extent
+                .spans
+                .extend((start < end).then_some((id, start, end)));
+        }
+        Ok(extent)
+    }
+}

@@ -1,0 +1,242 @@
+//! Reads one page in steps. Each step fetches from some partitions, and scans beside the runtime's threads.
+
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::decoder::{Decoder, Side};
+use super::fetch::Fetch;
+use super::filter::Filter;
+use super::page::{Lane, Order, Page};
+use super::query::{Extent, Query};
+use super::scan::{Chunk, Scan, Scanner};
+use crate::state::{Console, compute};
+use klamm_base::ErrorCode;
+use klamm_base::ids::{TimestampMs, TopicPartition};
+use klamm_base::metadata::access::{AclOperation, AclResourceType};
+use klamm_client::Client;
+use klamm_client::bounds::bounds;
+use klamm_client::metadata::Topic;
+use klamm_client::offsets::IsolationLevel;
+use klamm_client::producer::partition_for_key;
+use klamm_web::{Caller, Error};
+
+/// Partitions that are fetched at the same time.
+const LANES_PER_STEP: usize = 8;
+
+pub struct Reader {
+    console: Arc<Console>,
+    caller: Arc<Caller>,
+    client: Arc<Client>,
+    topic: Topic,
+    order: Order,
+    isolation: IsolationLevel,
+    /// Locked by one step at a time.
+    scanner: Arc<Mutex<Scanner>>,
+    threads: Arc<Semaphore>,
+    _counted: OwnedSemaphorePermit,
+    pub page: Page,
+    /// The partitions in which the query looks.
+    pub partitions: Vec<i32>,
+    pub extent: Extent,
+    /// Bytes of records that were scanned.
+    pub bytes: usize,
+}
+
+impl Reader {
+    pub async fn open(
+        console: Arc<Console>,
+        caller: Arc<Caller>,
+        name: &str,
+        mut query: Query,
+    ) -> Result<Self, Error> {
+        caller.check(AclOperation::Read, AclResourceType::Topic, name)?;
+        query.check()?;
+        let busy = "this node is reading too many pages of messages; try again in a moment";
+        let counted = console
+            .reads
+            .clone()
+            .try_acquire_owned()
+            .map_err(|_| Error::new(429, busy))?;
+        let filter = query.search.take().map(Filter::new);
+        let (client, threads) = match filter {
+            // The fetches of a long search would delay the caller's other requests.
+            Some(_) => (
+                Arc::new(caller.client().another()),
+                console.search_threads.clone(),
+            ),
+            None => (caller.client().clone(), console.page_threads.clone()),
+        };
+        let topic = client.topic(name, false).await?;
+        let count = topic.partitions.len() as i32;
+        let keys = filter.as_ref().map_or(&[][..], |it| &it.keys);
+        let mut partitions: Vec<i32> = (0..count).collect();
+        if let Some(chosen) = query.partition {
+            if !partitions.contains(&chosen) {
+                return Err(Error::new(
+                    404,
+                    format!("topic {name} has no partition {chosen}"),
+                ));
+            }
+            partitions = vec![chosen];
+        } else if !keys.is_empty()
+            && !query.everywhere
+            && !has_key_schema(&console, &caller, name).await
+        {
+            partitions.retain(|it| keys.iter().any(|key| partition_for_key(key, count) == *it));
+        }
+        let named = partitions
+            .iter()
+            .map(|it| TopicPartition::new(name, *it))
+            .collect();
+        let extent = query.extent(&client, named).await?;
+        let scanner = Scanner {
+            order: query.order,
+            times: query.since.unwrap_or(TimestampMs::MIN)
+                ..=query.until.unwrap_or(TimestampMs::MAX),
+            filter,
+            decoder: Decoder {
+                has_registry: console.registry.is_some(),
+                ..Decoder::default()
+            },
+            buffers: Default::default(),
+        };
+        Ok(Self {
+            page: Page::new(query.order, &extent.spans, query.limit()),
+            order: query.order,
+            isolation: query.isolation(),
+            scanner: Arc::new(Mutex::new(scanner)),
+            _counted: counted,
+            bytes: 0,
+            console,
+            caller,
+            client,
+            topic,
+            threads,
+            partitions,
+            extent,
+        })
+    }
+
+    /// Messages are not cut from now on.
+    pub fn show_everything(&self) {
+        self.scanner.lock().decoder.is_complete = true;
+    }
+
+    /// Returns false if the page is complete.
+    pub async fn step(&mut self) -> Result<bool, Error> {
+        self.caller.check_login()?;
+        let lanes = self.page.next_lanes(LANES_PER_STEP);
+        if lanes.is_empty() {
+            return Ok(false);
+        }
+        let mut fetches = Vec::new();
+        for lane in &lanes {
+            let fetch = Fetch {
+                partition: self.name_of(lane),
+                from: lane.fetch_offset(self.order),
+                bytes: lane.fetch_bytes,
+                isolation: self.isolation,
+            };
+            fetches.push(fetch.send(
+                &self.client,
+                self.topic.partitions[lane.partition as usize].leader,
+            ));
+        }
+        let mut chunks = Vec::new();
+        for (lane, fetched) in lanes.into_iter().zip(join_all(fetches).await) {
+            match fetched {
+                Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {
+                    if !self.leave_out_deleted(lane).await? {
+                        return Err(error.into());
+                    }
+                }
+                other => chunks.push((lane, other?)),
+            }
+        }
+        for scan in self.scan(chunks.into()).await? {
+            self.bytes += scan.bytes;
+            self.page.add(scan.lane, scan.found);
+        }
+        Ok(true)
+    }
+
+    /// Retention may remove records during a search. Returns whether it has.
+    async fn leave_out_deleted(&mut self, mut lane: Lane) -> Result<bool, Error> {
+        let before = lane.unread.clone();
+        for log in bounds(&self.client, &[self.name_of(&lane)], self.isolation)
+            .await?
+            .values()
+        {
+            lane.unread = before.start.max(log.earliest)..before.end.min(log.latest);
+        }
+        let is_changed = lane.unread != before;
+        self.page.add(lane, Vec::new());
+        Ok(is_changed)
+    }
+
+    /// Scans again if the records name schemas that were not looked up yet.
+    async fn scan(&self, chunks: Arc<[(Lane, Chunk)]>) -> Result<Vec<Scan>, Error> {
+        let (room, bar) = (self.page.room(), self.page.bar());
+        loop {
+            let thread = self.threads.clone().acquire_owned().await;
+            let (scanner, chunks) = (self.scanner.clone(), chunks.clone());
+            let scans = compute(move || {
+                let (_thread, mut scanner) = (thread, scanner.lock());
+                let scan = |(lane, chunk): &(Lane, Chunk)| {
+                    let damaged =
+                        |why| Error::new(500, format!("partition {}: {why}", lane.partition));
+                    scanner.scan(lane, chunk, room, bar).map_err(damaged)
+                };
+                chunks.iter().map(scan).collect()
+            });
+            let scans = scans.await?;
+            if !self.look_up_schemas().await {
+                return scans;
+            }
+        }
+    }
+
+    /// Returns whether any were missing.
+    async fn look_up_schemas(&self) -> bool {
+        let missing = std::mem::take(&mut self.scanner.lock().decoder.missing);
+        let Some(registry) = &self.console.registry else {
+            return false;
+        };
+        for &(side, id) in &missing {
+            let subject = side.subject(&self.topic.name);
+            let mut found = registry.schema(&self.caller, id, Some(&subject)).await;
+            // The subject may be named after the record instead of the topic.
+            if found
+                .as_ref()
+                .is_err_and(|it| it.status().is_client_error())
+            {
+                found = registry.schema(&self.caller, id, None).await;
+            }
+            let found = found.map(|it| it.schema).map_err(|it| it.message);
+            self.scanner
+                .lock()
+                .decoder
+                .schemas
+                .insert((side, id), found);
+        }
+        !missing.is_empty()
+    }
+
+    fn name_of(&self, lane: &Lane) -> TopicPartition {
+        TopicPartition::new(&*self.topic.name, lane.partition)
+    }
+}
+
+/// The partition of such a key depends on the id of its schema, so the text does not tell it.
+async fn has_key_schema(console: &Console, caller: &Caller, topic: &str) -> bool {
+    match &console.registry {
+        Some(registry) => registry
+            .version(caller, &Side::Key.subject(topic), None)
+            .await
+            .is_ok(),
+        None => false,
+    }
+}

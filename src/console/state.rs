@@ -1,0 +1,71 @@
+//! What the handlers of the console share.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::thread::available_parallelism;
+
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+
+use klamm_base::ErrorCode;
+use klamm_base::ids::TimestampMs;
+use klamm_network::connection::ClientError;
+use klamm_registry::Registry;
+use klamm_web::{Error, Node, Request};
+
+/// Most reads of messages at the same time. Each holds up to 16 MiB of batches.
+const READS: usize = 32;
+/// Searches use at most one of this many cores, so that producers keep the others.
+const CORES_PER_SEARCH: usize = 4;
+/// Threads that decode pages without a filter. They do not wait for searches.
+const PAGE_THREADS: usize = 2;
+
+pub struct Console {
+    pub node: Arc<Node>,
+    pub registry: Option<Arc<Registry>>,
+    pub reads: Arc<Semaphore>,
+    pub search_threads: Arc<Semaphore>,
+    pub page_threads: Arc<Semaphore>,
+    /// By a hash of a group and its partitions: a hash of its offsets, and when they were first seen.
+    pub seen_offsets: Mutex<HashMap<u64, (u64, TimestampMs)>>,
+}
+
+impl Console {
+    pub fn new(node: Arc<Node>, registry: Option<Arc<Registry>>) -> Self {
+        let cores = available_parallelism().map_or(1, usize::from);
+        Self {
+            node,
+            registry,
+            reads: Arc::new(Semaphore::new(READS)),
+            search_threads: Arc::new(Semaphore::new((cores / CORES_PER_SEARCH).max(1))),
+            page_threads: Arc::new(Semaphore::new(PAGE_THREADS)),
+            seen_offsets: Mutex::default(),
+        }
+    }
+
+    pub fn now(&self) -> TimestampMs {
+        self.node.broker().clock.wall_ms()
+    }
+}
+
+/// Runs a computation beside the runtime's threads.
+pub async fn compute<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Error> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(|_| Error::new(500, "an internal error; the node's log has details"))
+}
+
+/// A parameter of the query that must exist.
+pub fn required(request: &Request, name: &str) -> Result<String, Error> {
+    let missing = || Error::new(400, format!("the parameter {name} is missing"));
+    Ok(request.query(name).ok_or_else(missing)?.into_owned())
+}
+
+/// The result in a row of a Kafka response.
+pub fn outcome(subject: &str, code: i16, message: Option<&str>) -> Result<(), ClientError> {
+    match ErrorCode::try_from_code(code) {
+        Some(code) => Err(ClientError::refused_with(subject, code, message)),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,271 @@
+//! Lists, describes, creates and deletes topics.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures_util::future::{join, join_all};
+use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
+use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
+use kafka_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::settings::plain;
+use crate::state::{Console, compute, outcome};
+use klamm_base::ids::{BrokerId, TopicPartition};
+use klamm_base::metadata::access::{AclOperation, AclResourceType};
+use klamm_broker::Broker;
+use klamm_broker::cluster_view::topics::is_internal;
+use klamm_client::Client;
+use klamm_client::bounds::{Bounds, known_bounds};
+use klamm_client::cluster::{Topics, topic_name};
+use klamm_client::log_dirs::{Dir, dirs_of};
+use klamm_client::metadata::Topic;
+use klamm_web::{Error, Request, Response, response};
+
+/// Time for the controller to apply a change.
+const TIMEOUT_MS: i32 = 15_000;
+/// Most topics in one request for sizes.
+const SIZES_MAX: usize = 1000;
+
+#[derive(Serialize)]
+struct Row<'a> {
+    name: &'a str,
+    internal: bool,
+    partitions: usize,
+    replicas: usize,
+    under_replicated: usize,
+    leaderless: usize,
+}
+
+/// Whether the cluster itself keeps its state in the topic.
+pub fn is_own(broker: &Broker, topic: &str) -> bool {
+    is_internal(topic) || broker.config().http.registry_topic == topic
+}
+
+/// Uses only this node's memory. [`sizes`] has what other nodes must be asked for.
+pub async fn list(_: Arc<Console>, request: Request) -> Result<Response, Error> {
+    let session = request.caller.session.clone();
+    compute(move || {
+        let image = session.broker.metadata.image();
+        let topics = image.topics().iter().filter(|topic| {
+            session.may_quietly(AclOperation::Describe, AclResourceType::Topic, &topic.name)
+        });
+        let rows = topics.map(|topic| {
+            let all = || topic.partitions.iter();
+            Row {
+                name: &topic.name,
+                internal: is_own(&session.broker, &topic.name),
+                partitions: all().count(),
+                replicas: all().next().map_or(0, |it| it.replicas.len()),
+                under_replicated: all().filter(|it| it.isr.len() < it.replicas.len()).count(),
+                leaderless: all().filter(|it| !it.has_leader()).count(),
+            }
+        });
+        response::json(&rows.collect::<Vec<_>>())
+    })
+    .await
+}
+
+/// The body is a list of names. Topics that are unknown or hidden are left out.
+pub async fn sizes(console: Arc<Console>, mut request: Request) -> Result<Response, Error> {
+    let names: Vec<String> = request.json().await?;
+    if names.len() > SIZES_MAX {
+        return Err(Error::new(400, format!("name at most {SIZES_MAX} topics")));
+    }
+    let (client, names) = (
+        request.caller.client(),
+        Vec::from_iter(names.iter().map(|it| &**it)),
+    );
+    let metadata = client.metadata(Topics::Named(&names), false).await?;
+    let topics: Vec<_> = metadata
+        .topics
+        .values()
+        .filter(|it| it.error.is_none())
+        .collect();
+    let contents = Contents::of(client, &topics).await?;
+    let rows = topics.iter().map(|topic| {
+        let all = partitions_of(topic);
+        let bounds = || all.iter().map(|it| contents.bounds.get(it));
+        let bytes = all.iter().map(|it| contents.bytes.get(it));
+        json!({
+            "name": topic.name,
+            "records": bounds().map(|it| it.map(|it| it.latest - it.earliest)).sum::<Option<i64>>(),
+            "written": bounds().map(|it| Some(it?.latest)).sum::<Option<i64>>(),
+            "bytes": bytes.sum::<Option<i64>>(),
+            "at": console.now(),
+        })
+    });
+    Ok(response::json(&rows.collect::<Vec<_>>()))
+}
+
+pub async fn describe(console: Arc<Console>, request: Request) -> Result<Response, Error> {
+    let (caller, name) = (&request.caller, request.param("topic"));
+    let topic = caller.client().topic(name, false).await?;
+    let contents = Contents::of(caller.client(), &[&topic]).await?;
+    let partitions = topic
+        .partitions
+        .iter()
+        .zip(partitions_of(&topic))
+        .map(|(it, name)| {
+            let bounds = contents.bounds.get(&name);
+            json!({
+                "partition": it.partition,
+                "leader": it.leader,
+                "replicas": it.replicas,
+                "isr": it.isr,
+                "start": bounds.map(|it| it.earliest),
+                "end": bounds.map(|it| it.latest),
+                "bytes": contents.bytes.get(&name),
+            })
+        });
+    let rights = AclOperation::ALL.iter();
+    let rights = rights.filter(|it| {
+        caller
+            .session
+            .may_quietly(**it, AclResourceType::Topic, name)
+    });
+    Ok(response::json(&json!({
+        "name": name,
+        "internal": is_own(console.node.broker(), name),
+        "rights": rights.map(|it| it.name()).collect::<Vec<_>>(),
+        "partitions": partitions.collect::<Vec<_>>(),
+    })))
+}
+
+pub fn partitions_of(topic: &Topic) -> Vec<TopicPartition> {
+    let name: Arc<str> = topic.name.as_str().into();
+    let all = topic.partitions.iter();
+    all.map(|it| TopicPartition::new(name.clone(), it.partition))
+        .collect()
+}
+
+/// What the leaders report. Sizes need the right to describe the cluster.
+struct Contents {
+    bounds: BTreeMap<TopicPartition, Bounds>,
+    bytes: BTreeMap<TopicPartition, i64>,
+}
+
+impl Contents {
+    async fn of(client: &Client, topics: &[&Topic]) -> Result<Self, Error> {
+        let mut led = BTreeMap::<BrokerId, BTreeMap<&str, Vec<i32>>>::new();
+        let mut all = Vec::new();
+        for topic in topics {
+            all.extend(partitions_of(topic));
+            for it in &topic.partitions {
+                if let Some(leader) = it.leader {
+                    let topics = led.entry(leader).or_default();
+                    topics.entry(&topic.name).or_default().push(it.partition);
+                }
+            }
+        }
+        let mut asked = Vec::new();
+        for (leader, topics) in led {
+            let topics = topics.into_iter().map(|(name, partitions)| {
+                let topic = DescribableLogDirTopic::default().with_topic(topic_name(name));
+                topic.with_partitions(partitions)
+            });
+            asked.push(dirs_of(client, leader, Some(topics.collect())));
+        }
+        let (bounds, dirs) = join(known_bounds(client, all), join_all(asked)).await;
+        let dirs = dirs.iter().flatten().flatten();
+        Ok(Self {
+            bounds: bounds?,
+            bytes: dirs.flat_map(Dir::replicas).collect(),
+        })
+    }
+}
+
+#[derive(Deserialize)]
+struct NewTopic {
+    name: String,
+    partitions: Option<i32>,
+    replicas: Option<i16>,
+    #[serde(default)]
+    settings: BTreeMap<String, String>,
+}
+
+pub async fn create(_: Arc<Console>, mut request: Request) -> Result<Response, Error> {
+    let new: NewTopic = request.json().await?;
+    let mut topic = CreatableTopic::default()
+        .with_name(topic_name(&new.name))
+        .with_num_partitions(new.partitions.unwrap_or(-1))
+        .with_replication_factor(new.replicas.unwrap_or(-1));
+    for (name, value) in new.settings {
+        let config = CreatableTopicConfig::default().with_value(Some(plain(&name, &value)?.into()));
+        topic.configs.push(config.with_name(name.into()));
+    }
+    let create = CreateTopicsRequest::default()
+        .with_topics(vec![topic])
+        .with_timeout_ms(TIMEOUT_MS);
+    for row in request
+        .caller
+        .client()
+        .send_controller(&create)
+        .await?
+        .topics
+    {
+        outcome(
+            &format!("topic {}", new.name),
+            row.error_code,
+            row.error_message.as_deref(),
+        )?;
+    }
+    Ok(response::no_content())
+}
+
+/// The body is the new number of partitions.
+pub async fn grow(_: Arc<Console>, mut request: Request) -> Result<Response, Error> {
+    let count = request.json().await?;
+    let name = request.param("topic");
+    let topic = CreatePartitionsTopic::default()
+        .with_name(topic_name(name))
+        .with_count(count)
+        .with_assignments(None);
+    let grow = CreatePartitionsRequest::default()
+        .with_topics(vec![topic])
+        .with_timeout_ms(TIMEOUT_MS);
+    for row in request
+        .caller
+        .client()
+        .send_controller(&grow)
+        .await?
+        .results
+    {
+        outcome(
+            &format!("topic {name}"),
+            row.error_code,
+            row.error_message.as_deref(),
+        )?;
+    }
+    Ok(response::no_content())
+}
+
+pub async fn delete(console: Arc<Console>, request: Request) -> Result<Response, Error> {
+    let name = request.param("topic");
+    if is_own(console.node.broker(), name) {
+        let why =
+            format!("the cluster keeps its own state in {name}, so the console does not delete it");
+        return Err(Error::new(400, why));
+    }
+    let topic = DeleteTopicState::default().with_name(Some(topic_name(name)));
+    let delete = DeleteTopicsRequest::default()
+        .with_topics(vec![topic])
+        .with_timeout_ms(TIMEOUT_MS);
+    for row in request
+        .caller
+        .client()
+        .send_controller(&delete)
+        .await?
+        .responses
+    {
+        outcome(
+            &format!("topic {name}"),
+            row.error_code,
+            row.error_message.as_deref(),
+        )?;
+    }
+    Ok(response::no_content())
+}
