@@ -4,6 +4,7 @@ mod client;
 mod secured;
 
 mod consumers;
+mod console;
 mod entrance;
 mod registry;
 mod commands;

@@ -1,0 +1,105 @@
+// A node in a process of its own, and the ways to reach it without a browser.
+
+import assert from "node:assert/strict";
+import { execFileSync, spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, rmSync, symlinkSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+
+const SETTINGS = [
+  "offsets.topic.num.partitions=1",
+  "share.coordinator.state.topic.num.partitions=1",
+  "group.initial.rebalance.delay.ms=0",
+];
+
+export class Broker {
+  #children = [];
+  directory = mkdtempSync(join(tmpdir(), "klamm-console-"));
+
+  /** `settings` override the listener, too. */
+  async start(settings = []) {
+    symlinkSync(process.env.KLAMM, join(this.directory, "klamm"));
+    const all = ["listeners=PLAINTEXT://127.0.0.1:0", ...SETTINGS, ...settings].flatMap((it) => ["--set", it]);
+    const node = this.#spawn(["serve", "--data", join(this.directory, "data"), ...all]);
+    let said = "";
+    this.address = await new Promise((resolve, reject) => {
+      const listen = (text) => {
+        said += text;
+        const found = said.match(/bootstrap\.servers=(127\.0\.0\.1:\d+)\D/);
+        if (found) resolve(found[1]);
+      };
+      node.stdout.on("data", listen);
+      node.stderr.on("data", listen);
+      node.on("exit", () => reject(new Error(`the node has stopped:\n${said}`)));
+    });
+    this.url = `http://${this.address}/`;
+    return this;
+  }
+
+  #spawn(words) {
+    const child = spawn(process.env.KLAMM, words, { cwd: this.directory });
+    this.#children.push(child);
+    return child;
+  }
+
+  async stop() {
+    const running = this.#children.filter((it) => it.exitCode === null && it.signalCode === null);
+    await Promise.all(running.map((it) => (it.kill("SIGKILL"), once(it, "exit"))));
+    rmSync(this.directory, { recursive: true, force: true });
+  }
+
+  /** Runs a line in bash, as a user who pastes it does. */
+  shell(line, input = "") {
+    const env = {
+      PATH: `${this.directory}:${process.env.PATH}`,
+      KLAMM_BOOTSTRAP_SERVER: this.address,
+      KLAMM_PASSWORD: "secret",
+      HOME: this.directory,
+    };
+    return execFileSync("bash", ["-c", line], {
+      cwd: this.directory,
+      env,
+      input,
+      encoding: "utf8",
+      stdio: "pipe",
+      timeout: 30_000,
+    });
+  }
+
+  /** Starts a consumer that runs until it is killed. */
+  consumer(...words) {
+    const child = this.#spawn(["consume", "--bootstrap-server", this.address, ...words]);
+    child.stdout.resume();
+    return child;
+  }
+
+  /** Creates a topic with records in the format of `klamm produce --input json`. */
+  fill(topic, records, partitions = 1) {
+    this.shell(`klamm topic create ${topic} --partitions ${partitions}`);
+    this.produce(topic, records);
+  }
+
+  produce(topic, records) {
+    this.shell(`klamm produce ${topic} --input json`, records.map((it) => JSON.stringify(it)).join("\n"));
+  }
+
+  records(topic) {
+    const lines = this.shell(`klamm consume ${topic} --from-beginning --exit-at-end --output json`);
+    return lines
+      .split("\n")
+      .filter(Boolean)
+      .map((it) => JSON.parse(it));
+  }
+
+  async http(method, path, body) {
+    const answer = await fetch(this.url + path, {
+      method,
+      body: JSON.stringify(body),
+      headers: { "content-type": "application/json" },
+    });
+    const text = await answer.text();
+    assert.ok(answer.ok, text);
+    return text && JSON.parse(text);
+  }
+}

@@ -1,0 +1,72 @@
+// Consumer groups and share groups.
+
+import assert from "node:assert/strict";
+import { HOSTILE, eventually, node, range, scenario } from "./harness.js";
+
+scenario("a group shows its lag, is reset after a preview, and is deleted", async (user, page) => {
+  node.fill(
+    "lagging",
+    range(10).map((n) => ({ value: `v${n}` })),
+  );
+  const consumer = node.consumer("lagging", `--group=${HOSTILE}`, "--from-beginning");
+  await user.open("topics/lagging/consumers");
+  await user.click(HOSTILE, "link");
+  await user.click("Members", "link");
+  await user.seesColumn("Members", "Partitions", ["lagging 0"]);
+  await user.click("Reset offsets", "link");
+  await user.sees("Stop the 1 member");
+  assert.ok(await page.getByRole("button", { name: "Reset offsets" }).isDisabled());
+  consumer.kill();
+
+  await user.field("Move to").selectOption("shift");
+  await user.field("Messages").fill("-4");
+  await user.seesColumn("Preview", "Change", ["Repeats 4"]);
+  await user.click("Reset offsets");
+  await user.sees("4 messages");
+  await user.confirm("Reset");
+  await user.seesColumn("Preview", "Now", ["6"]);
+  assert.match(node.shell(await user.command()), /lagging +0 +6 +2/);
+
+  await user.click("Lag", "link");
+  await user.seesColumn("Partitions", "Lag", ["4"]);
+  await page.getByRole("img", { name: /^Lag: now 4/ }).waitFor();
+  // A minute passes.
+  await page.route(/api\/group\?/, async (route) => {
+    const group = await (await route.fetch()).json();
+    await route.fulfill({ json: { ...group, at: group.at + 60_000 } });
+  });
+  await user.sees("This group stands still");
+  await page.unrouteAll({ behavior: "wait" });
+  await user.click("lagging", "link");
+  await user.seesColumn("Messages", "Value", ["v6", "v7", "v8", "v9"]);
+
+  await user.open("groups");
+  await user.seesColumn("Groups", "Lag", ["4"]);
+  await user.click(HOSTILE, "link");
+  user.expected.push("404");
+  await user.click("Delete");
+  await user.confirm("Delete group");
+  await user.sees("No consumer groups");
+});
+
+scenario("the dead letters of a share group are listed and produced again", async (user, page) => {
+  node.fill("jobs", [{ key: "job", value: HOSTILE }]);
+  node.shell(`klamm topic create dlq.jobs --config errors.deadletterqueue.group.enable=true &&
+    klamm config alter --group workers -a share.auto.offset.reset=earliest -a errors.deadletterqueue.topic.name=dlq.jobs &&
+    klamm consume jobs --share-group workers --reject --max-messages 1`);
+  await eventually(() => assert.equal(node.records("dlq.jobs").length, 1));
+  await user.open("queues");
+  await user.click("workers", "link");
+  await user.click("Dead letters", "link");
+  await user.seesColumn("Dead letters", "From", ["jobs 0:0"]);
+  const redrive = await user.command();
+  await user.click("Produce again", "link");
+  assert.equal(await user.field("Value").inputValue(), HOSTILE);
+  await page.getByRole("button", { name: "Produce" }).click();
+  await user.sees("at offset 1");
+  node.shell(redrive);
+  assert.deepEqual(
+    node.records("jobs").map((it) => it.value),
+    [HOSTILE, HOSTILE, HOSTILE],
+  );
+});

@@ -1,0 +1,72 @@
+// Subjects, their versions, and messages with a schema.
+
+import assert from "node:assert/strict";
+import { HOSTILE, eventually, node, scenario } from "./harness.js";
+
+const record = (...fields) =>
+  JSON.stringify({ type: "record", name: "Order", fields: [{ name: "id", type: "long" }, ...fields] });
+
+scenario("a schema is checked, registered, compared and deleted", async (user, page) => {
+  await user.open("schemas");
+  await user.sees("No schemas");
+  await user.open("new-schema");
+  await user.field("Subject").fill(HOSTILE);
+  await user.field("Schema").fill(record());
+  await user.click("Register");
+  await user.click("New version", "link");
+  await user.field("Schema").fill(record({ name: "note", type: "string" }));
+  await user.click("Check compatibility");
+  await page.getByRole("alert").getByText(/note/).first().waitFor();
+  await user.field("Schema").fill(record({ name: "note", type: "string", default: "", doc: HOSTILE }));
+  await user.click("Check compatibility");
+  await user.sees("The subject accepts this schema");
+  await user.click("Register");
+
+  await user.field("Compare with").selectOption("1");
+  await page.locator("ins").getByText('"name": "note"').waitFor();
+  assert.equal(await page.locator("del").count(), 0);
+  assert.match(node.shell(await user.command()), /^\+.*note/m);
+  await user.click("Change");
+  await user.field("Level").selectOption("FULL_TRANSITIVE");
+  await user.confirm("Change");
+  await user.sees("Full transitive.");
+
+  user.expected.push("404");
+  await user.click("Delete");
+  await user.confirm("Delete");
+  await user.sees("1 version");
+  await user.click("Delete");
+  await user.confirm("Delete");
+  await user.sees("No schemas");
+});
+
+scenario("a message is produced with a schema, and leads to it", async (user, page) => {
+  node.fill("typed", []);
+  await node.http("POST", "subjects/typed-value/versions", {
+    schema: record({ name: "city", type: ["null", "string"] }),
+  });
+  await user.open("topics/typed/produce");
+  assert.match(await user.field("Value").inputValue(), /"id"[^]*"city"/);
+  await user.field("Value").fill('{"id": "text"}');
+  user.expected.push("422");
+  await user.click("Produce");
+  await user.sees("does not fit typed-value");
+  await user.field("Value").fill('{\n  "id": 9007199254740993,\n  "city": "Graz"\n}');
+  await user.click("Produce");
+  await user.sees("at offset 0");
+  node.shell(await user.command());
+
+  await user.open("topics/typed?find=40993&message=0:0");
+  const shown = '{"id": 9007199254740993, "city": "Graz"}';
+  await user.seesColumn("Messages", "Value", [shown, shown]);
+  assert.equal(node.shell(await user.command()).match(/9007199254740993/g).length, 2);
+  await user.click("Produce again", "link");
+  await user.sees("the original bytes are sent");
+  await user.click("Produce");
+  await user.click("Show it", "link");
+  await page.getByRole("link", { name: /^Avro · schema/ }).click();
+  await user.click("typed", "link");
+  await eventually(async () => assert.deepEqual(await user.column("Messages", "Value"), [shown, shown, shown]));
+  await user.open("schemas");
+  await user.seesColumn("Subjects", "Type", ["Avro"]);
+});

@@ -1,0 +1,111 @@
+// Logins, users, ACLs, and the console of a user with few rights.
+
+import assert from "node:assert/strict";
+import { generateKeyPairSync, sign } from "node:crypto";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { Broker } from "./broker.js";
+import { HOSTILE, scenario } from "./harness.js";
+
+const { publicKey, privateKey } = generateKeyPairSync("rsa", { modulusLength: 2048 });
+
+function tokenOf(sub) {
+  const iat = Math.floor(Date.now() / 1000);
+  const claims = { sub, iss: "tests", aud: "klamm", iat, exp: iat + 600 };
+  const signed = [{ alg: "RS256", kid: "1" }, claims]
+    .map((it) => Buffer.from(JSON.stringify(it)).toString("base64url"))
+    .join(".");
+  return `${signed}.${sign("sha256", Buffer.from(signed), privateKey).toString("base64url")}`;
+}
+
+function start(node) {
+  const keys = join(node.directory, "keys.json");
+  writeFileSync(
+    keys,
+    JSON.stringify({ keys: [{ ...publicKey.export({ format: "jwk" }), kid: "1", alg: "RS256", use: "sig" }] }),
+  );
+  return node.start([
+    "listeners=SASL_PLAINTEXT://127.0.0.1:0",
+    "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,OAUTHBEARER",
+    'sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_admin="secret";',
+    `sasl.oauthbearer.jwks.endpoint.url=file://${keys}`,
+    "sasl.oauthbearer.expected.audience=klamm",
+    "sasl.oauthbearer.expected.issuer=tests",
+    "authorizer.class.name=StandardAuthorizer",
+    "super.users=User:admin",
+    "connection.failed.authentication.delay.ms=0",
+  ]);
+}
+
+async function logIn(user, name, password) {
+  await user.field("User").fill(name);
+  await user.field("Password").fill(password);
+  await user.click("Log in");
+}
+
+async function administer(user, page) {
+  await logIn(user, "admin", "wrong");
+  await page.getByRole("alert").waitFor();
+  await logIn(user, "admin", "secret");
+  await user.click("Create user");
+  await user.field("Name").fill(HOSTILE);
+  await user.field("Password").fill("pä:ss");
+  await user.confirm("Create user");
+  await user.seesColumn("Users", "User", [HOSTILE]);
+  await page.getByRole("navigation", { name: "Main" }).getByText("ACLs").click();
+  for (const type of ["TOPIC", "SUBJECT", "GROUP"]) {
+    await user.click("Add rule");
+    await user.field("User").fill(HOSTILE);
+    await user.field("Resource").selectOption(type);
+    await user.field("Name").fill("ord*");
+    await user.field("Read").check();
+    await user.confirm("Add rule");
+    await page.getByRole("dialog").waitFor({ state: "detached" });
+  }
+  await user.seesColumn("Rules", "Resource", ["Group ord*", "Subject ord*", "Topic ord*"]);
+  await page.getByRole("button", { name: "Remove the rule" }).first().click();
+  await user.confirm("Remove rule");
+  await user.seesColumn("Rules", "Resource", ["Subject ord*", "Topic ord*"]);
+  assert.deepEqual(await page.context().cookies(), []);
+}
+
+async function lookAround(user, page) {
+  await logIn(user, HOSTILE, "pä:ss");
+  await user.sees("You may not see this");
+  await user.click("Overview", "link");
+  await user.sees("You see only the topics that you may describe");
+  await user.click("Topics", "link");
+  await user.seesColumn("Topics", "Name", ["orders"]);
+  await user.click("orders", "link");
+  await user.seesColumn("Messages", "Value", ["visible"]);
+  assert.equal(await page.getByRole("link", { name: "Produce" }).count(), 0);
+  await user.click("Settings", "link");
+  await user.sees("You may not see this");
+}
+
+scenario("an administrator creates a user, who sees only what the rules allow", async (user, page) => {
+  const node = new Broker();
+  try {
+    await start(node);
+    const admin = "--user admin --mechanism PLAIN";
+    node.shell(`klamm topic create orders salaries ${admin} && echo visible | klamm produce orders ${admin}`);
+    user.expected.push("401", "403");
+    await user.open("users", node.url);
+    await administer(user, page);
+    await user.click("Log out");
+    await page.getByRole("heading", { name: "Log in" }).waitFor();
+    await lookAround(user, page);
+
+    await user.click("Log out");
+    await user.click("Token");
+    await user.page.getByRole("textbox", { name: "Token" }).fill(tokenOf("admin"));
+    await user.click("Log in");
+    await user.click("Users", "link");
+    await user.click(`Delete ${HOSTILE}`);
+    await user.confirm("Delete user");
+    await user.sees("No users");
+    await page.goto("about:blank");
+  } finally {
+    await node.stop();
+  }
+});

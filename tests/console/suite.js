@@ -1,0 +1,8 @@
+// All tests run in one process, so that they share a browser and a node.
+
+import "./messages.js";
+import "./topics.js";
+import "./groups.js";
+import "./schemas.js";
+import "./frame.js";
+import "./secured.js";

@@ -1,0 +1,141 @@
+//! Every route of the console, without a login, without rights, and with all rights.
+
+use klamm_base::ids::TopicPartition;
+use klamm_base::metadata::access::{AclOperation, AclResourceType};
+use klamm_base::metrics::http::Part;
+use klamm_client::Client;
+use klamm_client::group::offsets::Membership;
+use klamm_network::connection::{Address, ClientOptions, Credentials};
+use serde_json::json;
+
+use super::Api;
+use crate::http::secured::Denied::{Hidden, Open, Refused};
+use crate::http::secured::{self, Rights};
+use crate::support::TestNode;
+
+/// Commits offset 0 as `admin`, which creates the group.
+fn commit(node: &TestNode, group: &str, topic: &str) {
+    let credentials = Some(Credentials::password(
+        "admin",
+        "secret",
+        "PLAIN".parse().ok(),
+    ));
+    let options = ClientOptions {
+        credentials,
+        ..ClientOptions::default()
+    };
+    let client = Client::new(
+        vec![Address::new("127.0.0.1", node.address().port())],
+        options,
+    );
+    let offsets = [(TopicPartition::new(topic, 0), 0)].into();
+    let results = node.block_on(client.commit_offsets(group, &Membership::default(), &offsets));
+    assert!(results.unwrap().values().all(Result::is_ok));
+}
+
+#[test]
+fn every_route_checks_rights() {
+    let node = secured::node(&["offsets.topic.num.partitions=1"]);
+    let admin = Api(secured::user(&node, "admin"));
+    admin.create("salaries", 1);
+    admin.produce("salaries", json!({ "value": { "text": "1" } }));
+    admin
+        .0
+        .post("/subjects/s/versions", json!({ "schema": "\"int\"" }))
+        .ok();
+    commit(&node, "payroll", "salaries");
+    let offsets = r#"[{"topic":"salaries","partition":0,"new":1}]"#;
+    let rules = r#"[{"principal":"User:x","permission":"ALLOW","operation":"READ","host":"*",
+        "resource_type":"TOPIC","resource_name":"x","pattern_type":"LITERAL"}]"#;
+
+    let mut rights = Rights::new(&node);
+    for (method, path, body, denied) in [
+        ("GET", "session", "", Open),
+        ("GET", "status", "", Refused),
+        ("GET", "throughput?topic=salaries", "", Refused),
+        ("GET", "throughput", "", Hidden(",1]")),
+        ("GET", "topics", "", Hidden("salaries")),
+        ("POST", "topics", r#"{"name":"new"}"#, Refused),
+        ("POST", "topic-sizes", r#"["salaries"]"#, Hidden("salaries")),
+        ("GET", "topic-defaults", "", Hidden(r#""default":"7d""#)),
+        ("GET", "topics/salaries", "", Refused),
+        ("PUT", "topics/new/partitions", "2", Refused),
+        ("GET", "topics/new/settings", "", Refused),
+        (
+            "PUT",
+            "topics/new/settings",
+            r#"{"retention.ms":"1d"}"#,
+            Refused,
+        ),
+        ("DELETE", "topics/new", "", Refused),
+        ("POST", "topics/salaries/read", "", Refused),
+        ("GET", "topics/salaries/messages/0/0", "", Refused),
+        ("POST", "topics/salaries/messages", "", Refused),
+        ("GET", "example?subject=s", "", Refused),
+        ("GET", "groups", "", Hidden("payroll")),
+        ("POST", "group-lags", r#"["payroll"]"#, Hidden("payroll")),
+        ("GET", "group?name=payroll", "", Refused),
+        (
+            "POST",
+            "group/preview?name=payroll",
+            r#"{"to":"latest"}"#,
+            Refused,
+        ),
+        ("PUT", "group/offsets?name=payroll", offsets, Refused),
+        ("DELETE", "group?name=payroll", "", Refused),
+        ("PUT", "user?name=x", r#""secret""#, Refused),
+        ("GET", "users", "", Refused),
+        ("DELETE", "user?name=x", "", Refused),
+        ("POST", "acls", rules, Refused),
+        ("GET", "acls", "", Refused),
+        ("DELETE", "acls", rules, Refused),
+    ] {
+        rights.check(method, &format!("/console/api/{path}"), body, denied);
+    }
+    rights.headers.push(("accept", "text/html"));
+    rights.check("GET", "/", "", Open);
+    rights.check("GET", "/console/assets/app.js", "", Open);
+    rights.assert_complete(Part::Console, |_, _| true);
+}
+
+#[test]
+fn the_right_to_describe_shows_no_contents_and_changes_nothing() {
+    let node = secured::node(&["offsets.topic.num.partitions=1"]);
+    let (admin, alice) = (
+        Api(secured::user(&node, "admin")),
+        Api(secured::user(&node, "alice")),
+    );
+    admin.create("salaries", 1);
+    admin.produce("salaries", json!({ "value": { "text": "1" } }));
+    commit(&node, "payroll", "salaries");
+    secured::allow(
+        &node,
+        "alice",
+        AclOperation::Describe,
+        AclResourceType::Topic,
+        "salaries",
+    );
+    secured::allow(
+        &node,
+        "alice",
+        AclOperation::Describe,
+        AclResourceType::Group,
+        "payroll",
+    );
+
+    let group = alice.get("group?name=payroll");
+    assert_eq!(
+        (&group["lag"], &group["oldest_unread"]),
+        (&json!(1), &json!(null))
+    );
+    alice
+        .call("POST", "topics/salaries/read", json!({}))
+        .error(40301);
+    alice
+        .call("POST", "topics/salaries/messages", json!({}))
+        .error(40301);
+    let preview = alice.post("group/preview?name=payroll", json!({ "to": "latest" }));
+    alice
+        .call("PUT", "group/offsets?name=payroll", preview)
+        .error(40301);
+}
