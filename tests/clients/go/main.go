@@ -26,6 +26,11 @@ func main() {
 		for _, promise := range promises {
 			suite.run(promise, client)
 		}
+		if client.Name() == "franz-go" {
+			for _, promise := range schemas() {
+				suite.run(promise, client)
+			}
+		}
 		client.Close()
 	}
 }

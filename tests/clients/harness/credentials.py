@@ -3,6 +3,9 @@
 Suites find the logins in the variable `LOGINS`, one per line, with tabs between the name of the test, the address,
 `security.protocol`, the SASL mechanism, the right secret and a wrong one. Without a mechanism, a secret is the path of
 a PEM file with a key and a certificate. `AUTHORITY` is the path of the certificate that clients must trust.
+
+`HTTP_LOGINS` has the logins to the schema registry: on each line the kind (basic, bearer or certificate), the URL, the
+right secret and a wrong one.
 """
 
 import base64
@@ -112,4 +115,16 @@ class Credentials:
             f"login-{name}\t127.0.0.1:{port + PORTS[protocol]}\t{protocol}\t{mechanism}\t{right}\t{wrong}"
             for name, protocol, mechanism, right, wrong in logins
         ]
-        return {"LOGINS": "\n".join(lines), "AUTHORITY": str(self.authority)}
+        http = [
+            f"{kind}\thttps://127.0.0.1:{port + PORTS[protocol]}\t{right}\t{wrong}"
+            for kind, protocol, right, wrong in (
+                ("basic", "SASL_SSL", PASSWORD, "guess"),
+                ("bearer", "SASL_SSL", *tokens),
+                ("certificate", "SSL", self.alice, self.stranger),
+            )
+        ]
+        return {
+            "LOGINS": "\n".join(lines),
+            "HTTP_LOGINS": "\n".join(http),
+            "AUTHORITY": str(self.authority),
+        }

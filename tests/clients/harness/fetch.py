@@ -53,6 +53,14 @@ def java(version: str) -> str:
     return f"{target / 'classes'}:{target / 'lib'}/*"
 
 
+def java_serializers() -> str:
+    """The class path of `java` with the bundles that contain Confluent's serializers.
+
+    The bundles come last, because they also contain old versions of kafka-clients' libraries.
+    """
+    return f"{java(KAFKA)}:{CACHE / f'java-{KAFKA}' / 'bundles'}/*"
+
+
 def frameworks() -> str:
     """Kafka's frameworks and the programs of `tests/frameworks` compiled against them; returns their class path."""
     folder, target = HERE.parent / "frameworks" / "java", CACHE / "frameworks"
@@ -91,7 +99,7 @@ def go() -> Path:
     def build():
         _retried(["go", "build", "-o", str(target / "suite"), "."], cwd=HERE / "go")
 
-    _stamped("franz-go and sarama", target, sorted((HERE / "go").glob("*")), build)
+    _stamped("Go's clients", target, sorted((HERE / "go").glob("*")), build)
     return target / "suite"
 
 

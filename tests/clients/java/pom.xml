@@ -59,9 +59,65 @@
           <artifactId>jose4j</artifactId>
           <version>0.9.6</version>
         </dependency>
+        <!-- The validator that Confluent's serializer for JSON Schema uses. -->
+        <dependency>
+          <groupId>com.github.erosb</groupId>
+          <artifactId>everit-json-schema</artifactId>
+          <version>1.14.6</version>
+        </dependency>
+        <!-- These bundles contain Confluent's registry client and serializers 5.5.3. -->
+        <dependency>
+          <groupId>org.apache.pinot</groupId>
+          <artifactId>pinot-confluent-avro</artifactId>
+          <version>0.11.0</version>
+          <classifier>shaded</classifier>
+          <scope>provided</scope>
+          <exclusions>
+            <exclusion>
+              <groupId>*</groupId>
+              <artifactId>*</artifactId>
+            </exclusion>
+          </exclusions>
+        </dependency>
+        <dependency>
+          <groupId>org.apache.pinot</groupId>
+          <artifactId>pinot-protobuf</artifactId>
+          <version>0.11.0</version>
+          <classifier>shaded</classifier>
+          <scope>provided</scope>
+          <exclusions>
+            <exclusion>
+              <groupId>*</groupId>
+              <artifactId>*</artifactId>
+            </exclusion>
+          </exclusions>
+        </dependency>
       </dependencies>
       <build>
         <plugins>
+          <plugin>
+            <groupId>org.apache.maven.plugins</groupId>
+            <artifactId>maven-dependency-plugin</artifactId>
+            <executions>
+              <execution>
+                <id>default-cli</id>
+                <configuration>
+                  <includeScope>runtime</includeScope>
+                </configuration>
+              </execution>
+              <execution>
+                <id>bundles</id>
+                <phase>compile</phase>
+                <goals>
+                  <goal>copy-dependencies</goal>
+                </goals>
+                <configuration>
+                  <includeScope>provided</includeScope>
+                  <outputDirectory>${output}/bundles</outputDirectory>
+                </configuration>
+              </execution>
+            </executions>
+          </plugin>
           <plugin>
             <groupId>org.codehaus.mojo</groupId>
             <artifactId>build-helper-maven-plugin</artifactId>

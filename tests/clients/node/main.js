@@ -3,7 +3,9 @@
 // Each test is written once, against the adapters. An adapter lists what its client does not support.
 
 import { admins } from './admins.js'
+import { ConfluentRegistry } from './adapters/confluent-registry.js'
 import { Kafkajs } from './adapters/kafkajs.js'
+import { KafkajsRegistry } from './adapters/kafkajs-registry.js'
 import { Platformatic } from './adapters/platformatic.js'
 import { durability } from './durability.js'
 import { errors } from './errors.js'
@@ -11,6 +13,7 @@ import { groups } from './groups.js'
 import { logins } from './logins.js'
 import { offsets } from './offsets.js'
 import { records } from './records.js'
+import { schemas } from './schemas.js'
 import { Suite } from './suite.js'
 import { text } from './text.js'
 import { transactions } from './transactions.js'
@@ -30,9 +33,17 @@ for (const adapter of [Kafkajs, Platformatic]) {
   await client.close()
 }
 
-// Report Confluent's client as skipped, so that the results show why it is not tested.
-new Suite({ name: 'confluent-javascript', lacks: {} }).skip(
-  'all',
+// kafkajs transfers the records of both serializer libraries.
+const kafka = new Kafkajs(process.env.BOOTSTRAP)
+for (const Registry of [KafkajsRegistry, ConfluentRegistry]) {
+  const suite = new Suite(Registry.client)
+  for (const [name, needs, check] of schemas) await suite.promise(name, () => check(Registry, kafka), needs)
+}
+await kafka.close()
+
+// Report Confluent's Kafka client as skipped, so that the results show why it is not tested.
+new Suite(ConfluentRegistry.client).skip(
+  'kafka-protocol',
   'its install downloads a binary or builds librdkafka, which Python and Rust exercise'
 )
 process.exit(0)

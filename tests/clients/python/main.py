@@ -17,6 +17,7 @@ import logins
 import modern_groups
 import offsets
 import records
+import schemas
 import text
 import transactions
 from adapters import aio, confluent, kafkapython
@@ -28,7 +29,7 @@ PROMISES = {
     for name, check in module.PROMISES.items()
 }
 
-NEEDS = transactions.NEEDS | logins.NEEDS | modern_groups.NEEDS
+NEEDS = transactions.NEEDS | logins.NEEDS | modern_groups.NEEDS | schemas.NEEDS
 
 
 def main() -> None:
@@ -36,7 +37,7 @@ def main() -> None:
     for adapter in (confluent.Client, kafkapython.Client, aio.Client):
         suite = Suite(adapter.name)
         client = adapter(os.environ["BOOTSTRAP"])
-        own = modern_groups.PROMISES if adapter is confluent.Client else {}
+        own = modern_groups.PROMISES | schemas.PROMISES if adapter is confluent.Client else {}
         for name, check in (PROMISES | own).items():
             if name in adapter.lacks:
                 suite.skip(name, adapter.lacks[name])
