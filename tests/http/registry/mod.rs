@@ -1,6 +1,10 @@
 //! The schema registry.
 
 mod calls;
+mod cluster;
+mod rights;
+mod settings;
+mod storage;
 
 use serde_json::{Value, json};
 
