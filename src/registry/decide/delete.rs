@@ -110,6 +110,10 @@ pub fn change_mode(
     is_forced: bool,
 ) -> Result<Vec<Record>, Error> {
     check_alterable(scene, scope)?;
+    if mode == Some(Mode::Import) {
+        // An import can use up the ids that all subjects of the context share.
+        scene.check(AlterConfigs, &names::join(names::context_of(scope), ""))?;
+    }
     let (state, mut records) = (scene.state, Vec::new());
     if mode == Some(Mode::Import) && state.mode(scope) != Mode::Import && !is_forced {
         scene.take_thread()?;

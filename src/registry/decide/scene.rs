@@ -111,7 +111,7 @@ impl Scene<'_> {
         }
         let (principal, operation) = (session.principal(), operation.name());
         Err(Error::forbidden(format!(
-            "{principal} lacks the right {operation} on {shown}; `klamm acl grant` gives it"
+            "{principal} lacks the right {operation} on {shown}; `klamm acl allow` gives it"
         )))
     }
 

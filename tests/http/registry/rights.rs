@@ -148,10 +148,17 @@ fn each_right_allows_only_its_calls() {
         .post("/subjects/write/versions", referring("private", 1))
         .error(40301);
     register(&alice, "write", referring("read", 1));
-    admin.delete("/subjects/write").ok();
-    alice
-        .put("/mode/write", json!({"mode": "IMPORT"}))
-        .error(40301);
+
+    let import = |path: &str| alice.put(path, json!({"mode": "IMPORT"}));
+    assert!(
+        import("/mode/write?force=true")
+            .error(40301)
+            .contains("the cluster")
+    );
+    allow(AlterConfigs, ":.c:");
+    admin.delete("/subjects/:.c:read").ok();
+    assert!(import("/mode/:.c:").error(40301).contains("DELETE"));
+    import("/mode/:.c:?force=true").ok();
 }
 
 #[test]
