@@ -11,7 +11,7 @@ use crate::support::everyday::text;
 use crate::support::process::Launch;
 
 /// The number of members of `g`, once its coordinator answers.
-pub fn members(kafka: &mut Client) -> usize {
+fn members(kafka: &mut Client) -> usize {
     let request = DescribeGroupsRequest::default().with_groups(vec![GroupId(text("g"))]);
     eventually("a description of the group", || {
         let group = kafka.call(4, &request).groups.pop()?;

@@ -84,6 +84,20 @@ fn auto_offset_reset_decides_without_a_usable_offset() {
 }
 
 #[test]
+fn a_call_waits_for_fetch_min_bytes_and_does_not_block_other_calls() {
+    let (_node, http, mut kafka) = node(&[]);
+    let instance = Instance::assigned(&http, json!({"fetch.min.bytes": 3}));
+    std::thread::scope(|scope| {
+        let waiting = scope.spawn(|| instance.read());
+        for value in ["1", "2", "3"] {
+            assert_eq!(instance.get("/assignments").ok(), partitions(&[0]));
+            produce(&mut kafka, 0, &[value]);
+        }
+        assert_eq!(waiting.join().unwrap(), json!([1, 2, 3]));
+    });
+}
+
+#[test]
 fn a_dropped_call_skips_no_record() {
     let (_node, http, mut kafka) = node(&[]);
     let instance = Instance::assigned(&http, json!({}));

@@ -91,6 +91,26 @@ fn an_instance_belongs_to_its_creator() {
 }
 
 #[test]
+fn records_are_decoded_only_with_the_right_to_their_schema() {
+    let (node, mut kafka) = secured_node();
+    allow(&node, "alice", Read, Topic, "t");
+    let schema = json!({"schema": r#""int""#});
+    user(&node, "admin")
+        .post("/subjects/s/versions", schema)
+        .ok();
+    kafka.produce("t", &[&[0, 0, 0, 0, 1, 10]]);
+    let (alice, path) = (
+        user(&node, "alice"),
+        "/topics/t/partitions/0/records?offset=2",
+    );
+    let avro = alice.with("accept", &media_type("avro"));
+    assert_eq!(avro.get(path).status, 403);
+    assert_eq!(alice.get(path).ok()[0]["value_format"], "binary");
+    allow(&node, "alice", Read, AclResourceType::Subject, "s");
+    assert_eq!(values(&avro.get(path).ok()), json!([5]));
+}
+
+#[test]
 fn revoked_rights_stop_an_instance() {
     let (node, mut kafka) = secured_node();
     allow(&node, "alice", Read, Group, "g");

@@ -31,7 +31,7 @@ pub struct Chunk {
 }
 
 pub struct Page {
-    format: Format,
+    pub format: Format,
     max_bytes: usize,
     max_count: usize,
     json: Vec<u8>,

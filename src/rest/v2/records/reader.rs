@@ -94,7 +94,8 @@ impl Resources {
     /// The memory to keep a reader until the next call; `None` if too many others are kept.
     pub fn admit_idle(&self, reader: &Reader) -> Option<OwnedSemaphorePermit> {
         let rest = reader.rest.as_ref().map_or(0, memory_of_chunk);
-        let bytes = rest.max(FETCH_BYTES) + reader.consumer.expected_bytes();
+        // Its connections keep the buffers of the last response, too.
+        let bytes = rest.max(FETCH_BYTES) + FETCH_BYTES + reader.consumer.expected_bytes();
         take(&self.idle, bytes)
     }
 
@@ -141,7 +142,13 @@ impl Resources {
             let Some(Pause::Needs(id)) = pause else {
                 return Ok((page, chunk, pause));
             };
-            page.schemas.insert(id, self.schema(caller, id).await?);
+            match self.schema(caller, id).await? {
+                // The record is not at fault, so the error must not advise to skip it.
+                Err(error) if error.status() == 403 && page.format.needs_schemas() => {
+                    return Err(error);
+                }
+                found => page.schemas.insert(id, found),
+            };
         }
     }
 }
