@@ -3,6 +3,7 @@
 //! Invariant: a record leaves its chunk only when it is completely in the page.
 
 use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -30,6 +31,31 @@ pub struct Chunk {
     pub end: Offset,
 }
 
+/// An id can mean another schema in the subject of another topic, if that is in another context.
+#[derive(PartialEq, Eq, Hash)]
+pub struct Wanted {
+    pub id: SchemaId,
+    topic: Arc<str>,
+    /// `key` or `value`.
+    part: &'static str,
+}
+
+impl Wanted {
+    /// The subject that Confluent's deserializers send with the id.
+    pub fn subject(&self) -> String {
+        format!("{}-{}", self.topic, self.part)
+    }
+}
+
+/// A key or a value.
+struct Part<'a> {
+    topic: &'a Arc<str>,
+    name: &'static str,
+    bytes: &'a [u8],
+    /// The header that names its schema.
+    header: Option<&'a [u8]>,
+}
+
 pub struct Page {
     pub format: Format,
     max_bytes: usize,
@@ -38,14 +64,14 @@ pub struct Page {
     pub count: usize,
     /// The size of the keys and values as they are stored.
     pub bytes: usize,
-    pub schemas: HashMap<SchemaId, Result<Parsed, Error>>,
+    pub schemas: HashMap<Wanted, Result<Parsed, Error>>,
 }
 
 /// Why [`Page::append`] has stopped before the end of a chunk.
 pub enum Pause {
     Full,
     /// Add it to [`Page::schemas`] and continue.
-    Needs(SchemaId),
+    Needs(Wanted),
     /// The reason why the next record cannot be converted.
     Unfit(String),
 }
@@ -108,7 +134,12 @@ impl Page {
             };
             let header = record.headers.iter().rfind(|(key, _)| key == header);
             let header = header.and_then(|(_, value)| value.as_deref());
-            let written = self.write_part(name, bytes, header);
+            let written = self.write_part(&Part {
+                topic: &partition.topic,
+                name,
+                bytes,
+                header,
+            });
             written.map_err(|pause| match pause {
                 Pause::Unfit(reason) => Pause::Unfit(format!("its {name} {reason}")),
                 other => other,
@@ -124,15 +155,16 @@ impl Page {
         Ok(())
     }
 
-    fn write_part(&mut self, name: &str, bytes: &[u8], header: Option<&[u8]>) -> Result<(), Pause> {
+    fn write_part(&mut self, part: &Part<'_>) -> Result<(), Pause> {
+        let Part { name, bytes, .. } = *part;
         match self.format {
             Format::Binary => self.write_base64(bytes),
             Format::Json => self.write_json(bytes)?,
             Format::Avro | Format::JsonSchema | Format::Protobuf => {
-                self.write_decoded(bytes, header, Spelling::Avro)?;
+                self.write_decoded(part, Spelling::Avro)?;
             }
             Format::Readable => {
-                let format = match self.write_decoded(bytes, header, Spelling::Plain) {
+                let format = match self.write_decoded(part, Spelling::Plain) {
                     Ok((id, format)) => {
                         self.name(name, "_schema_id");
                         self.field("", &id);
@@ -170,13 +202,22 @@ impl Page {
     /// Returns the id and the format of the schema.
     fn write_decoded(
         &mut self,
-        bytes: &[u8],
-        header: Option<&[u8]>,
+        part: &Part<'_>,
         spelling: Spelling,
     ) -> Result<(i32, Format), Pause> {
+        let Part { bytes, header, .. } = *part;
         let no_id = || Pause::Unfit("does not begin with the id of a schema".into());
         let (id, rest) = framing::split(header.unwrap_or(bytes)).ok_or_else(no_id)?;
-        let parsed = self.schemas.get(&id).ok_or(Pause::Needs(id))?.as_ref();
+        let wanted = Wanted {
+            id,
+            topic: part.topic.clone(),
+            part: part.name,
+        };
+        let parsed = self
+            .schemas
+            .get(&wanted)
+            .ok_or(Pause::Needs(wanted))?
+            .as_ref();
         let Parsed { id, schema } = parsed.map_err(|Error { message, .. }| {
             Pause::Unfit(format!("needs the schema {id} ({message})"))
         })?;

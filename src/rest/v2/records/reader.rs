@@ -10,7 +10,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout_at};
 
-use super::page::{Chunk, Page, Pause};
+use super::page::{Chunk, Page, Pause, Wanted};
 use crate::v2::common::{kafka_error, try_again};
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
@@ -18,7 +18,6 @@ use klamm_client::Consumer;
 use klamm_client::consumer::{ConsumerOptions, Polled, memory_of};
 use klamm_client::offsets::IsolationLevel;
 use klamm_registry::{Parsed, Registry};
-use klamm_schema::framing::SchemaId;
 use klamm_web::{Caller, Error};
 
 /// Longest time for which a call waits for records.
@@ -109,11 +108,16 @@ impl Resources {
     }
 
     /// The inner error is one that another attempt would meet again.
-    async fn schema(&self, caller: &Caller, id: SchemaId) -> Result<Result<Parsed, Error>, Error> {
+    async fn schema(
+        &self,
+        caller: &Caller,
+        wanted: &Wanted,
+    ) -> Result<Result<Parsed, Error>, Error> {
         let Some(registry) = &self.registry else {
             return Ok(Err(Error::new(404, "schema.registry.enable is false")));
         };
-        match registry.schema(caller, id, None).await {
+        let (id, subject) = (wanted.id, wanted.subject());
+        match registry.schema(caller, id, Some(&subject)).await {
             Err(error) if error.status().is_server_error() => Err(try_again(format!(
                 "cannot look up the schema {id}: {}",
                 error.message
@@ -139,15 +143,15 @@ impl Resources {
             let bug = |_| Error::new(500, "an internal error; the node's log has details");
             let pause;
             (page, chunk, pause) = converting.await.map_err(bug)?;
-            let Some(Pause::Needs(id)) = pause else {
+            let Some(Pause::Needs(wanted)) = pause else {
                 return Ok((page, chunk, pause));
             };
-            match self.schema(caller, id).await? {
+            match self.schema(caller, &wanted).await? {
                 // The record is not at fault, so the error must not advise to skip it.
                 Err(error) if error.status() == 403 && page.format.needs_schemas() => {
                     return Err(error);
                 }
-                found => page.schemas.insert(id, found),
+                found => page.schemas.insert(wanted, found),
             };
         }
     }
