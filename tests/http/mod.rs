@@ -8,3 +8,5 @@ mod console;
 mod entrance;
 mod registry;
 mod commands;
+mod produce;
+mod v3;
