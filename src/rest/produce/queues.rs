@@ -279,7 +279,7 @@ mod tests {
     use super::super::identities::Pool;
     use super::super::records::Record;
     use super::*;
-    use klamm_base::metadata::partition::PartitionRegistration;
+    use klamm_base::metadata::PartitionRegistration;
     use klamm_protocol::record::batches::Batch as Parsed;
     use klamm_protocol::record::records::records;
 
@@ -322,7 +322,8 @@ mod tests {
 
     fn topic() -> TopicImage {
         let one = || [1].into_iter().collect();
-        let partition = PartitionRegistration::new(one(), Default::default(), one());
+        let directories = [uuid::Uuid::nil()].into_iter().collect();
+        let partition = PartitionRegistration::new(one(), directories, one());
         TopicImage {
             id: Default::default(),
             name: "t".into(),
