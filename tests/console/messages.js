@@ -107,13 +107,19 @@ scenario("the live view loses nothing in a burst or an interruption", async (use
   await page.keyboard.press("l");
   await user.sees("Waiting for messages");
   user.expected.push("net::");
-  await page.route("**/read", (route) => route.abort());
-  await user.sees("interrupted");
-  node.produce("burst", numbered(range(250)));
-  await page.unroute("**/read");
-  await user.sees("Up to 150 more messages");
-  await user.click("Show them");
-  await user.seesColumn("Messages", "Key", keys(range(250).reverse()));
+  for (const first of [0, 260]) {
+    await page.route("**/read", (route) => route.abort());
+    await user.sees("interrupted");
+    node.produce("burst", numbered(range(260).map((n) => first + n)));
+    await page.unroute("**/read");
+    await user.sees("Up to 160 more messages");
+    await user.click("Show them");
+    await user.seesColumn("Messages", "Key", keys(range(first + 260).reverse()));
+  }
+  // The list is full, so its oldest rows make room.
+  node.produce("burst", numbered([520]));
+  await user.click("Show older");
+  await user.seesColumn("Messages", "Key", keys(range(521).reverse()));
 });
 
 scenario("hostile text stays text on the screen, in downloads and in commands", async (user, page) => {
