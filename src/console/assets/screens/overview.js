@@ -30,11 +30,13 @@ function Health({ status, leaderless }) {
 }
 
 function Nodes({ status: { nodes }, sizes }) {
-  const mayStop = (it) => (it.may_stop ? "Yes" : html`No<span class="muted">: ${it.stops_with_it.join("; ")}</span>`);
+  // With a single node, this is obvious.
+  const needed = nodes.length > 1 ? nodes.filter((it) => !it.may_stop) : [];
+  const reasons = needed.map((it) => ({ message: `Node ${it.id}: ${it.stops_with_it.join("; ")}` }));
   const columns = [
     { title: "Node", cell: (it) => html`<b>${it.id}</b>` },
     { title: "State", cell: (it) => html`<${State} tone=${TONES[it.state]}>${it.state}<//>` },
-    { title: "Address", main: nodes.length === 1, cell: (it) => `${it.host}:${it.port}` },
+    { title: "Address", main: true, cell: (it) => `${it.host}:${it.port}` },
     nodes.some((it) => it.rack) && { title: "Rack", extra: true, cell: (it) => it.rack },
     { title: "Role", extra: true, cell: (it) => it.role },
     numbers("Leads", (it) => it.leads, count, { extra: true }),
@@ -42,9 +44,10 @@ function Nodes({ status: { nodes }, sizes }) {
     numbers("Out of sync", (it) => it.out_of_sync, count, { extra: true }),
     nodes.some((it) => it.bytes_behind) && numbers("Behind", (it) => it.bytes_behind, size, { extra: true }),
     numbers("Size", (it) => sizes[it.id], size),
-    nodes.length > 1 && { title: "May stop", main: true, wrap: true, cell: mayStop },
+    nodes.length > 1 && { title: "May stop", cell: (it) => (it.may_stop ? "yes" : "no") },
   ];
-  return html`<${Card} title="Nodes"><${Table} label="Nodes" columns=${columns} rows=${nodes} /><//>`;
+  return html`<${Card} title="Nodes"><${Table} label="Nodes" columns=${columns} rows=${nodes} /><//>
+    ${needed.length > 0 && html`<${Card} title="Nodes that should not stop now" padded>${findings(reasons)}<//>`}`;
 }
 
 function Disks({ disks }) {

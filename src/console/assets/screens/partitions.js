@@ -32,7 +32,7 @@ export function Partitions({ topic, reload }) {
   const most = topic.partitions.reduce((largest, it) => Math.max(largest, messages(it)), 0);
   const href = (it) => link(["topics", topic.name], { partition: it.partition });
   const replica = (it) => (node) =>
-    it.isr.includes(node) ? html`<${Badge}>${node}<//>` : html`<${Badge} tone="warn">${node} out of sync<//>`;
+    it.isr.includes(node) ? html`<${Badge}>${node}<//>` : html`<${Badge} tone="warn">${node} (not in sync)<//>`;
   const columns = [
     { title: "Partition", cell: (it) => html`<a href=${href(it)}>${it.partition}</a>` },
     { title: "Leader", cell: (it) => it.leader ?? html`<${State} tone="bad">none<//>` },
