@@ -144,13 +144,16 @@ impl Page {
         open.into_iter().take(most).cloned().collect()
     }
 
-    /// Stores the new state of a lane, and what was found in it.
-    pub fn add(&mut self, lane: Lane, found: Vec<Found>) {
-        for it in found {
-            let key = ((it.rank, lane.partition), self.order.turned(it.offset));
-            self.held.insert(key, it.json);
+    /// Stores the new states of lanes, and what was found in them. All lanes of a step must come together:
+    /// a message that is dropped moves its lane back, and a state that is stored later would undo that.
+    pub fn add(&mut self, step: Vec<(Lane, Vec<Found>)>) {
+        for (lane, found) in step {
+            for it in found {
+                let key = ((it.rank, lane.partition), self.order.turned(it.offset));
+                self.held.insert(key, it.json);
+            }
+            self.lanes.insert(lane.partition, lane);
         }
-        self.lanes.insert(lane.partition, lane);
         while self.held.len() > self.room {
             let (((_, partition), turned), _) = self.held.pop_last().expect("it is not empty");
             let lane = self

@@ -156,10 +156,10 @@ impl Reader {
                 other => chunks.push((lane, other?)),
             }
         }
-        for scan in self.scan(chunks.into()).await? {
-            self.bytes += scan.bytes;
-            self.page.add(scan.lane, scan.found);
-        }
+        let scans = self.scan(chunks.into()).await?;
+        self.bytes += scans.iter().map(|it| it.bytes).sum::<usize>();
+        self.page
+            .add(scans.into_iter().map(|it| (it.lane, it.found)).collect());
         Ok(true)
     }
 
@@ -173,7 +173,7 @@ impl Reader {
             lane.unread = before.start.max(log.earliest)..before.end.min(log.latest);
         }
         let is_changed = lane.unread != before;
-        self.page.add(lane, Vec::new());
+        self.page.add(vec![(lane, Vec::new())]);
         Ok(is_changed)
     }
 

@@ -55,6 +55,7 @@ fn read(logs: &[Log], order: Order, limit: usize, per_fetch: usize) -> Vec<Value
         for step in 0.. {
             assert!(step < 1000, "a page does not end");
             let (lanes, room, bar) = (page.next_lanes(2), page.room(), page.bar());
+            let mut results = Vec::new();
             for lane in &lanes {
                 let from = lane.fetch_offset(order);
                 let rest = logs[lane.partition as usize]
@@ -67,8 +68,9 @@ fn read(logs: &[Log], order: Order, limit: usize, per_fetch: usize) -> Vec<Value
                     aborted: Default::default(),
                 };
                 let scan = scanner.scan(lane, &chunk, room, bar).unwrap();
-                page.add(scan.lane, scan.found);
+                results.push((scan.lane, scan.found));
             }
+            page.add(results);
             all.extend(page.release());
             if lanes.is_empty() || (number % 3 == 1 && step == 1) {
                 break;
@@ -86,7 +88,7 @@ fn read(logs: &[Log], order: Order, limit: usize, per_fetch: usize) -> Vec<Value
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 200, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 500, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn pages_return_every_match_once_and_in_order(
