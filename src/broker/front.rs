@@ -6,7 +6,9 @@ use std::sync::{Arc, OnceLock};
 use futures_util::future::BoxFuture;
 
 use crate::api::session::Session;
+use klamm_base::config::TopicConfig;
 use klamm_protocol::front::{ForwardHttpRequest, ForwardHttpResponse};
+use klamm_protocol::record::validate::{Refusal, Validated};
 
 pub type AnswerForwarded = Box<
     dyn Fn(Arc<Session>, ForwardHttpRequest) -> BoxFuture<'static, ForwardHttpResponse>
@@ -14,8 +16,20 @@ pub type AnswerForwarded = Box<
         + Sync,
 >;
 
+type CheckBatch = dyn Fn(&str, &TopicConfig, &Validated) -> Result<(), Refusal> + Send + Sync;
+type CatchUp = dyn Fn() -> BoxFuture<'static, Result<(), Refusal>> + Send + Sync;
+
+/// The schema registry, for topics that validate the schemas of their records.
+pub struct Schemas {
+    /// Checks a batch for a topic against what this node knows now.
+    pub check: Box<CheckBatch>,
+    /// Waits until this node knows every schema that was registered before.
+    pub catch_up: Box<CatchUp>,
+}
+
 /// The functions must not keep the broker alive.
 #[derive(Default)]
 pub struct Front {
     pub forwarded: OnceLock<AnswerForwarded>,
+    pub schemas: OnceLock<Schemas>,
 }

@@ -108,12 +108,9 @@ fn run<R: Served>(
     match reply {
         Reply::Now(response) => answer::<R>(&charge, correlation_id, version, response, outbox)
             .map_or_else(Handled::Close, Handled::Done),
-        Reply::Later(future) => wait::<R>(charge, header, future, false),
-        Reply::Alone(future) => wait::<R>(charge, header, future, true),
-        Reply::Silent => Handled::Done(Answered {
-            error_code: 0,
-            mute: charge.silent(),
-        }),
+        Reply::Later(_) => wait::<R>(charge, header, reply, false),
+        Reply::Alone(_) | Reply::Postponed(_) => wait::<R>(charge, header, reply, true),
+        Reply::Silent => Handled::Done(unanswered(&charge)),
         Reply::Close(reason) => Handled::Close(reason.into()),
     }
 }
@@ -121,17 +118,32 @@ fn run<R: Served>(
 fn wait<R: Served>(
     charge: Charge,
     header: &RequestHeader,
-    response: Pending<R::Response>,
+    mut reply: Reply<R::Response>,
     alone: bool,
 ) -> Handled {
     let (correlation_id, version) = (header.correlation_id, header.api.version);
     let future = Box::pin(async move {
-        let response = response.await;
         let mut outbox = Outbox::default();
+        let response = loop {
+            reply = match reply {
+                Reply::Now(response) => break response,
+                Reply::Later(response) | Reply::Alone(response) => break response.await,
+                Reply::Postponed(reply) => reply.await,
+                Reply::Silent => return Ok((outbox, unanswered(&charge))),
+                Reply::Close(reason) => return Err(reason.into()),
+            }
+        };
         let answered = answer::<R>(&charge, correlation_id, version, response, &mut outbox)?;
         Ok((outbox, answered))
     });
     Handled::Waiting { future, alone }
+}
+
+fn unanswered(charge: &Charge) -> Answered {
+    Answered {
+        error_code: 0,
+        mute: charge.silent(),
+    }
 }
 
 /// Charges a request to the client, and encodes its response.

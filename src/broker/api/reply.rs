@@ -17,6 +17,9 @@ pub enum Reply<T> {
     /// The response must wait, and the connection's next request is not handled before it is
     /// complete. For requests whose effect the next one may need, such as topic creation.
     Alone(Pending<T>),
+    /// The ordered phase continues after a wait. The connection's next request is not handled before the
+    /// response is complete.
+    Postponed(Pending<Reply<T>>),
     /// No response: a successful produce request with acks=0.
     Silent,
     /// Close the connection. This is the only way to report an error to a producer with acks=0, and

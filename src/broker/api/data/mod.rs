@@ -9,6 +9,7 @@ mod follower_fetch;
 pub mod list_offsets;
 pub mod offset_for_leader_epoch;
 pub mod produce;
+mod produce_response;
 mod verification;
 
 use super::session::Session;

@@ -13,31 +13,31 @@
 //! Steps:
 //! 1. Verify transactional batches ([`verification`](super::verification)). The connection's next
 //!    request waits for this.
-//! 2. Validate the batches, without a lock.
+//! 2. Validate the batches, without a lock. One with a schema that this node does not know is tried again
+//!    after the registry has caught up. The connection's next request waits for this, too.
 //! 3. Append them under the lock of the partition.
 //! 4. Respond: immediately (acks=1), never (acks=0), or after all appends are committed (acks=all).
 //!
 //! The order of appends is fixed before the connection's next request is handled.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::produce_response::{
-    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
-    TopicProduceResponse,
-};
-use kafka_protocol::messages::{BrokerId, ProduceRequest, ProduceResponse, TopicName};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
+use kafka_protocol::messages::{ProduceRequest, ProduceResponse, TopicName};
 
+use super::produce_response::{add_leader_hints, refuse, refuse_all};
 use super::verification::{self, Place, Proofs};
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
 use klamm_base::ErrorCode;
+use klamm_base::config::TopicConfig;
 use klamm_base::ids::{TimestampMs, TopicId};
 use klamm_base::metadata::access::AclOperation::Write;
 use klamm_base::metadata::access::AclResourceType::{Topic, TransactionalId};
 use klamm_protocol::record::batches::batches;
-use klamm_protocol::record::validate::{self, Refusal};
+use klamm_protocol::record::validate::{self, Refusal, Validated};
 use klamm_replica::acknowledgement::{AcknowledgementWait, Unacknowledged};
 use klamm_replica::manager::HostedTopic;
 use klamm_replica::partition::{Acks, PartitionAppend};
@@ -71,28 +71,17 @@ pub fn handle(cx: &Context, request: ProduceRequest) -> Reply<ProduceResponse> {
         return refuse(request, code);
     }
     match verification::needed(cx, &request) {
-        Ok(None) => append(cx, request, acks, &Proofs::new()),
+        Ok(None) => append(cx, request, acks, Proofs::new()),
         Ok(Some(_)) if acks == Acks::None => {
             Reply::Close("a transaction cannot be produced with acks=0")
         }
         Ok(Some(unverified)) => {
             let (session, header) = (cx.session.clone(), cx.header.clone());
-            Reply::alone(async move {
+            Reply::Postponed(Box::pin(async move {
                 let proofs = unverified.ask(&session.broker).await;
-                match append(
-                    &Context {
-                        session: &session,
-                        header: &header,
-                    },
-                    request,
-                    acks,
-                    &proofs,
-                ) {
-                    Reply::Now(response) => response,
-                    Reply::Later(waiting) | Reply::Alone(waiting) => waiting.await,
-                    Reply::Silent | Reply::Close(_) => unreachable!("only acks=0 ends so"),
-                }
-            })
+                let (session, header) = (&session, &header);
+                append(&Context { session, header }, request, acks, proofs)
+            }))
         }
         Err(code) => refuse(request, code),
     }
@@ -102,30 +91,53 @@ fn append(
     cx: &Context,
     request: ProduceRequest,
     acks: Acks,
-    proofs: &Proofs,
+    proofs: Proofs,
 ) -> Reply<ProduceResponse> {
-    let is_transactional = request.transactional_id.is_some();
-    let now = cx.broker().record_time();
     let mut walk = Walk {
-        cx,
         acks,
-        is_transactional,
+        timeout: Duration::from_millis(request.timeout_ms.max(0) as u64),
+        is_transactional: request.transactional_id.is_some(),
         proofs,
-        now,
+        now: cx.broker().record_time(),
         waiting: Vec::new(),
         failed: false,
         work_bytes: 0,
+        caught_up: None,
+        has_doubts: false,
+        doubted: Vec::new(),
     };
-    let topics = request
-        .topic_data
-        .into_iter()
-        .enumerate()
-        .map(|(place, topic)| walk.append_topic(place, topic))
-        .collect();
+    let topics = request.topic_data.into_iter().enumerate();
+    let topics = topics.map(|(place, topic)| walk.append_topic(cx, place, topic));
+    let mut response = ProduceResponse::default().with_responses(topics.collect());
+    if walk.doubted.is_empty() {
+        return respond(cx, walk, response);
+    }
+    let (session, header) = (cx.session.clone(), cx.header.clone());
+    Reply::Postponed(Box::pin(async move {
+        let schemas = session.broker.front.schemas.get();
+        let schemas = schemas.expect("only a registry has doubts");
+        walk.caught_up = Some((schemas.catch_up)().await);
+        walk.work_bytes = 0;
+        let (session, header) = (&session, &header);
+        let cx = &Context { session, header };
+        for (place, topic, data) in std::mem::take(&mut walk.doubted) {
+            let rows = &mut response.responses[place.0];
+            let named = (rows.topic_id, &rows.name);
+            rows.partition_responses[place.1] =
+                walk.append_partition(cx, place, named, Some(&topic), data);
+        }
+        respond(cx, walk, response)
+    }))
+}
+
+fn respond(cx: &Context, walk: Walk, mut response: ProduceResponse) -> Reply<ProduceResponse> {
     let Walk {
-        waiting, failed, ..
+        acks,
+        timeout,
+        waiting,
+        failed,
+        ..
     } = walk;
-    let mut response = ProduceResponse::default().with_responses(topics);
     if acks == Acks::None {
         return match failed {
             false => Reply::Silent,
@@ -140,7 +152,6 @@ fn append(
     if waiting.is_empty() {
         return Reply::Now(response);
     }
-    let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
     let (session, version) = (cx.session.clone(), cx.version());
     let wait = AcknowledgementWait::new(waiting);
     Reply::later(async move {
@@ -161,24 +172,34 @@ fn append(
     })
 }
 
-struct Walk<'a> {
-    cx: &'a Context<'a>,
+struct Walk {
     acks: Acks,
+    timeout: Duration,
     /// Whether the request has a transactional id.
     is_transactional: bool,
-    proofs: &'a Proofs,
+    proofs: Proofs,
     now: TimestampMs,
     /// Appends that must be acknowledged before the response.
     waiting: Vec<(Place, Unacknowledged)>,
     failed: bool,
     /// See [`WORK_MAX_BYTES`].
     work_bytes: usize,
+    /// Set after the schema registry was asked to catch up.
+    caught_up: Option<Result<(), Refusal>>,
+    /// Whether the current batch may only have been rejected because the registry is behind.
+    has_doubts: bool,
+    doubted: Vec<(Place, Arc<HostedTopic>, PartitionProduceData)>,
 }
 
-impl Walk<'_> {
-    fn append_topic(&mut self, place: usize, topic: TopicProduceData) -> TopicProduceResponse {
-        let by_id = self.cx.version() >= 13;
-        let replicas = &self.cx.broker().replicas;
+impl Walk {
+    fn append_topic(
+        &mut self,
+        cx: &Context,
+        place: usize,
+        topic: TopicProduceData,
+    ) -> TopicProduceResponse {
+        let by_id = cx.version() >= 13;
+        let replicas = &cx.broker().replicas;
         let hosted = if by_id {
             replicas.topic_by_id(topic.topic_id)
         } else {
@@ -189,43 +210,16 @@ impl Walk<'_> {
             None if by_id => None,
             None => Some(&**topic.name),
         };
-        let is_denied = name.is_some_and(|name| !self.cx.session.may(Write, Topic, name));
-        let partitions = topic
-            .partition_data
-            .into_iter()
-            .enumerate()
-            .map(|(at, data)| {
-                let mut response = PartitionProduceResponse::default()
-                    .with_index(data.index)
-                    .with_base_offset(-1);
-                let appended = match is_denied {
-                    true => Err(Refusal::of(ErrorCode::TopicAuthorizationFailed)),
-                    false => in_order(
-                        self.cx.session,
-                        (topic.topic_id, &topic.name),
-                        &data,
-                        || self.append((place, at), hosted.as_deref(), &data),
-                    ),
-                };
-                match appended {
-                    Ok(appended) => {
-                        response.base_offset = appended.first_offset;
-                        response.log_append_time_ms = appended.log_append_time;
-                        response.log_start_offset = appended.log_start_offset;
-                    }
-                    Err(refusal) => {
-                        self.failed = true;
-                        // Only versions from 8 on have fields for the details. Older clients get
-                        // only the code.
-                        refuse(
-                            &mut response,
-                            refusal.code,
-                            (self.cx.version() >= 8).then_some(refusal),
-                        );
-                    }
-                }
-                response
-            });
+        let is_denied = name.is_some_and(|name| !cx.session.may(Write, Topic, name));
+        let partitions = topic.partition_data.into_iter().enumerate();
+        let partitions = partitions.map(|(at, data)| {
+            if !is_denied {
+                let named = (topic.topic_id, &topic.name);
+                return self.append_partition(cx, (place, at), named, hosted.as_ref(), data);
+            }
+            let denial = Refusal::of(ErrorCode::TopicAuthorizationFailed);
+            self.row(cx, data.index, Err(denial))
+        });
         let response =
             TopicProduceResponse::default().with_partition_responses(partitions.collect());
         if by_id {
@@ -235,16 +229,60 @@ impl Walk<'_> {
         }
     }
 
+    fn append_partition(
+        &mut self,
+        cx: &Context,
+        place: Place,
+        named: (TopicId, &TopicName),
+        topic: Option<&Arc<HostedTopic>>,
+        data: PartitionProduceData,
+    ) -> PartitionProduceResponse {
+        let append = || self.append(cx, place, topic.map(|it| &**it), &data);
+        let appended = in_order(cx.session, named, &data, append);
+        if let (true, Some(topic)) = (std::mem::take(&mut self.has_doubts), topic) {
+            self.doubted.push((place, topic.clone(), data));
+            return PartitionProduceResponse::default();
+        }
+        self.row(cx, data.index, appended)
+    }
+
+    fn row(
+        &mut self,
+        cx: &Context,
+        index: i32,
+        appended: Result<PartitionAppend, Refusal>,
+    ) -> PartitionProduceResponse {
+        let mut response = PartitionProduceResponse::default().with_index(index);
+        match appended {
+            Ok(appended) => {
+                response.base_offset = appended.first_offset;
+                response.log_append_time_ms = appended.log_append_time;
+                response.log_start_offset = appended.log_start_offset;
+            }
+            Err(refusal) => {
+                self.failed = true;
+                // Only versions from 8 on have fields for the details. Older clients get only the code.
+                refuse(
+                    &mut response,
+                    refusal.code,
+                    (cx.version() >= 8).then_some(refusal),
+                );
+            }
+        }
+        response
+    }
+
     fn append(
         &mut self,
+        cx: &Context,
         place: Place,
         topic: Option<&HostedTopic>,
         data: &PartitionProduceData,
     ) -> Result<PartitionAppend, Refusal> {
         let size = data.records.as_ref().map_or(0, |records| records.len());
-        let appended = self.append_to(place, topic, data);
+        let appended = self.append_to(cx, place, topic, data);
         let metrics = topic.map_or_else(
-            || self.cx.broker().metrics.topics.unknown(),
+            || cx.broker().metrics.topics.unknown(),
             HostedTopic::metrics,
         );
         match &appended {
@@ -252,9 +290,36 @@ impl Walk<'_> {
             Err(refusal) if refusal.code == ErrorCode::MessageTooLarge => {
                 metrics.produce_too_large(size as u64)
             }
+            Err(_) if self.has_doubts => {}
             Err(_) => metrics.produce_failed(),
         }
         appended.map(|(appended, _)| appended)
+    }
+
+    /// A registration that another node has acknowledged may not have arrived here yet.
+    fn check_schemas(
+        &mut self,
+        cx: &Context,
+        topic: &str,
+        config: &TopicConfig,
+        batch: &Validated,
+    ) -> Result<(), Refusal> {
+        // Dead letters must not wait for ever.
+        if cx.session.node().is_some() {
+            return Ok(());
+        }
+        let Some(schemas) = cx.broker().front.schemas.get() else {
+            let message =
+                "the topic validates schemas, but schema.registry.enable is false on its leader";
+            return Err(Refusal::new(ErrorCode::InvalidRecord, message));
+        };
+        (schemas.check)(topic, config, batch).map_err(|refusal| {
+            self.has_doubts = self.caught_up.is_none();
+            self.caught_up
+                .clone()
+                .and_then(Result::err)
+                .unwrap_or(refusal)
+        })
     }
 
     /// Returns the verification of a transactional batch. `None` if its transaction is already open
@@ -269,20 +334,21 @@ impl Walk<'_> {
     /// Appends a batch. Returns the result and the number of records.
     fn append_to(
         &mut self,
+        cx: &Context,
         place: Place,
         topic: Option<&HostedTopic>,
         data: &PartitionProduceData,
     ) -> Result<(PartitionAppend, u64), Refusal> {
-        let unknown = match self.cx.version() {
+        let unknown = match cx.version() {
             13.. => ErrorCode::UnknownTopicId,
             _ => ErrorCode::UnknownTopicOrPartition,
         };
         let topic = topic.ok_or(unknown).map_err(Refusal::of)?;
         let partition = topic.partition_or_error(data.index).map_err(Refusal::of)?;
-        if self.cx.session.sent_away.must_leave(self.cx.broker()) {
+        if cx.session.sent_away.must_leave(cx.broker()) {
             return Err(Refusal::of(ErrorCode::NotLeaderOrFollower));
         }
-        if topic.is_internal() && self.cx.client_id() != ADMIN_CLIENT_ID {
+        if topic.is_internal() && cx.client_id() != ADMIN_CLIENT_ID {
             return Err(Refusal::new(
                 ErrorCode::InvalidTopicException,
                 "this topic is the cluster's own, which clients cannot write to",
@@ -294,14 +360,18 @@ impl Walk<'_> {
             );
             return Err(Refusal::new(ErrorCode::RequestTimedOut, message));
         }
+        let config = topic.config();
         let batch = validate::validate_counting(
             data.records.as_ref(),
-            &topic.config(),
-            self.cx.version(),
+            &config,
+            cx.version(),
             self.now,
             &mut self.work_bytes,
         )
         .inspect_err(|it| self.work_bytes += it.record_errors.len() * RECORD_ERROR_BYTES)?;
+        if config.validates_keys || config.validates_values {
+            self.check_schemas(cx, topic.name(), &config, &batch)?;
+        }
         let guard = if batch.header().is_transactional() {
             self.proof(place).map_err(Refusal::of)?
         } else {
@@ -346,91 +416,4 @@ fn in_order(
             .add(partition, &header, refusal.code);
     }
     appended
-}
-
-fn refuse_all(request: ProduceRequest, code: ErrorCode) -> ProduceResponse {
-    let topics = request.topic_data.into_iter().map(|topic| {
-        let partitions = topic.partition_data.iter().map(|data| {
-            let mut response = PartitionProduceResponse::default().with_index(data.index);
-            refuse(&mut response, code, None);
-            response
-        });
-        let partitions = partitions.collect();
-        TopicProduceResponse::default()
-            .with_name(topic.name)
-            .with_topic_id(topic.topic_id)
-            .with_partition_responses(partitions)
-    });
-    ProduceResponse::default().with_responses(topics.collect())
-}
-
-/// Converts the response of a partition to an error (`ProduceResponse.PartitionResponse` with an
-/// error).
-fn refuse(response: &mut PartitionProduceResponse, code: ErrorCode, refusal: Option<Refusal>) {
-    response.error_code = code.code();
-    response.base_offset = -1;
-    response.log_append_time_ms = -1;
-    response.log_start_offset = -1;
-    let Some(refusal) = refusal else { return };
-    let text =
-        |message: std::borrow::Cow<'static, str>| Some(StrBytes::from_string(message.into_owned()));
-    response.record_errors = refusal
-        .record_errors
-        .into_iter()
-        .map(|e| {
-            BatchIndexAndErrorMessage::default()
-                .with_batch_index(e.batch_index)
-                .with_batch_index_error_message(text(e.message))
-        })
-        .collect();
-    // Kafka sends no message with this code, and the clients' own text says what is wrong.
-    let is_known = code == ErrorCode::MessageTooLarge;
-    response.error_message = text(refusal.message).filter(|t| !is_known && !t.is_empty());
-}
-
-/// Adds the current leaders to the response for clients that used the wrong broker. This saves them
-/// a metadata request (KIP-951).
-fn add_leader_hints(response: &mut ProduceResponse, session: &Session, version: i16) {
-    let wrong = ErrorCode::NotLeaderOrFollower.code();
-    let mut all = response
-        .responses
-        .iter()
-        .flat_map(|t| &t.partition_responses);
-    if !all.any(|p| p.error_code == wrong)
-        || session.sent_away.note_wrong_leader(&session.broker)
-        || version < 10
-    {
-        return;
-    }
-    let image = session.broker.metadata.image();
-    let mut leaders = Vec::new();
-    for topic in &mut response.responses {
-        let found = if version >= 13 {
-            image.topic_by_id(topic.topic_id)
-        } else {
-            image.topic(&topic.name)
-        };
-        for response in topic
-            .partition_responses
-            .iter_mut()
-            .filter(|p| p.error_code == wrong)
-        {
-            let Some(partition) = found.and_then(|t| t.partition(response.index)) else {
-                continue;
-            };
-            response.current_leader = LeaderIdAndEpoch::default()
-                .with_leader_id(BrokerId(partition.leader))
-                .with_leader_epoch(partition.leader_epoch);
-            leaders.push(partition.leader);
-        }
-    }
-    response.node_endpoints = super::leaders(session, &image, leaders)
-        .map(|leader| {
-            NodeEndpoint::default()
-                .with_node_id(BrokerId(leader.id))
-                .with_host(leader.host)
-                .with_port(leader.port)
-                .with_rack(leader.rack)
-        })
-        .collect();
 }

@@ -119,7 +119,7 @@ async fn create(
     ) {
         Reply::Now(response) => response,
         Reply::Later(response) | Reply::Alone(response) => response.await,
-        Reply::Silent | Reply::Close(_) => return None,
+        Reply::Postponed(_) | Reply::Silent | Reply::Close(_) => return None,
     };
     response.topics.iter().find_map(|topic| {
         let code = ErrorCode::try_from_code(topic.error_code)
