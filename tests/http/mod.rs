@@ -1,6 +1,6 @@
 //! The schema registry, the REST proxy and the console, as HTTP clients see them.
 
-mod client;
+pub mod client;
 mod secured;
 
 mod consumers;

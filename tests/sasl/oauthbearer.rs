@@ -13,6 +13,7 @@ use rustls::pki_types::PrivateKeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use serde_json::{Value, json};
 
+use crate::http::client::Http;
 use crate::sasl::login::{assert_refused, handshake, is_served, launch, send};
 use crate::support::Client;
 use crate::support::process::BrokerProcess;
@@ -235,4 +236,24 @@ fn keys_can_be_in_a_file() {
     file.close().unwrap();
     let outcome = log_in(&broker, &issuer.token(json!({})));
     assert!(outcome.is_err(), "a removed file");
+}
+
+#[test]
+fn tokens_log_in_over_http() {
+    let issuer = Issuer::new("a");
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), issuer.keys()).unwrap();
+    let url = format!(
+        "sasl.oauthbearer.jwks.endpoint.url=file://{}",
+        file.path().display()
+    );
+    let broker = launch(&[&url, AUDIENCE]).start();
+    let status = |token: String| {
+        let http = Http::to(broker.address()).with("authorization", &format!("Bearer {token}"));
+        http.get("/topics").status
+    };
+    assert_eq!(status(issuer.token(json!({}))), 200);
+    assert_eq!(status(issuer.token(json!({"iat": -900, "exp": -600}))), 401);
+    assert_eq!(status(issuer.token(json!({"aud": "other"}))), 401);
+    assert_eq!(status(Issuer::new("a").token(json!({}))), 401);
 }

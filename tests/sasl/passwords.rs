@@ -17,6 +17,7 @@ use crate::support::everyday::text;
 
 const SCRAM_FAILURE: &str = "Authentication failed during authentication due to invalid credentials with SASL mechanism SCRAM-SHA-256";
 const PLAIN_FAILURE: &str = "Authentication failed: Invalid username or password";
+use crate::http::client::Http;
 
 #[test]
 fn users_log_in_and_others_learn_nothing() {
@@ -88,7 +89,13 @@ fn users_are_changed_by_requests() {
     };
     let code = |password| {
         let mut client = Client::connect(broker.address());
-        scram(&mut client, "dave", password, "").error_code
+        let code = scram(&mut client, "dave", password, "").error_code;
+        let http = Http::to(broker.address()).as_user("dave", password);
+        assert_eq!(
+            http.get("/topics").status,
+            if code == 0 { 200 } else { 401 }
+        );
+        code
     };
     set("one");
     assert_eq!((code("one"), code("two")), (0, 58));

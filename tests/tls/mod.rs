@@ -1,6 +1,7 @@
 //! Listeners with TLS of the real binary: clients with certificates, new certificates while clients
 //! are connected, mistakes that the log explains, and a cluster whose nodes use TLS only.
 
+use crate::http::client::{Answer, Http};
 use crate::support;
 
 use std::fs;
@@ -23,6 +24,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType, IsCa, KeyPair,
 };
 use tempfile::TempDir;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::sleep;
 
 use support::everyday::{batch, fetch_request, produce_request, topic_name};
@@ -396,4 +398,40 @@ async fn cluster_starts_again_with_a_dynamic_trust_store() {
     nodes
         .iter_mut()
         .for_each(BrokerProcess::wait_until_it_serves);
+}
+
+#[test]
+fn https_has_the_principal_of_the_certificate() {
+    let certificates = Certificates::new();
+    for name in ["admin", "bob"] {
+        certificates.issue(name, "client");
+    }
+    let own = certificates.settings();
+    let more = [
+        "ssl.client.auth=required",
+        "authorizer.class.name=StandardAuthorizer",
+        "super.users=User:CN=admin",
+        "schema.registry.listener=127.0.0.1:0",
+    ];
+    let node = TestNode::start(&[&own.each_ref().map(|it| &**it)[..], &more].concat());
+    let register = |address: SocketAddr, name: Option<&str>| {
+        let body = r#"{"schema":"\"int\""}"#;
+        let http = Http::to(address).with("connection", "close");
+        let request = http.request("POST", "/subjects/s/versions", body);
+        let tls = certificates.client(name).tls.unwrap();
+        node.block_on(async {
+            let socket = tokio::net::TcpStream::connect(address).await.unwrap();
+            let mut stream = tls.connect("localhost", socket).await.ok()?;
+            stream.write_all(request.as_bytes()).await.ok()?;
+            let mut response = Vec::new();
+            stream.read_to_end(&mut response).await.ok()?;
+            Some(Answer::read(&mut &response[..]).ok()?.status)
+        })
+    };
+    for address in [node.address(), node.node().parts()[0].1] {
+        assert_eq!(register(address, None), None);
+        assert_eq!(register(address, Some("bob")), Some(403));
+        assert_eq!(register(address, Some("admin")), Some(200));
+        assert_eq!(Http::to(address).get("/").status, 400, "without TLS");
+    }
 }

@@ -39,8 +39,11 @@ pub(super) async fn serve(entrance: Arc<Entrance>, connection: HttpConnection) {
         .serve_connection(TokioIo::new(Socket::new(connection)), answer);
     let until_end = std::future::poll_fn(|cx| serving.poll_without_shutdown(cx));
     match stop.run_until_cancelled(until_end).await {
-        Some(Ok(())) => linger(serving.into_parts().io.into_inner()).await,
-        Some(Err(error)) => debug!(%peer, %error, "HTTP connection lost"),
+        Some(Err(error)) if !error.is_parse() => debug!(%peer, %error, "HTTP connection lost"),
+        Some(_) => {
+            let lingering = linger(serving.into_parts().io.into_inner());
+            stop.run_until_cancelled(lingering).await;
+        }
         None => {
             std::pin::Pin::new(&mut serving).graceful_shutdown();
             let _ = timeout(STOP_TIMEOUT, serving).await;

@@ -48,7 +48,7 @@ pub(super) fn page(head: &Parts, config: &HttpConfig) -> Result<Page, Error> {
     } else if is_allowed(origin) {
         Ok(Page::Named)
     } else if is_allowed("*") {
-        Ok(Page::Any)
+        check_preflighted(head).map(|()| Page::Any)
     } else {
         let page = if origin.is_empty() {
             "another origin"
@@ -59,6 +59,18 @@ pub(super) fn page(head: &Parts, config: &HttpConfig) -> Result<Page, Error> {
             403,
             format!("a web page of {page} may not call this node; http.allowed.origins allows it"),
         ))
+    }
+}
+
+/// Browsers send the POST of a form without asking first, and with their saved logins.
+fn check_preflighted(head: &Parts) -> Result<(), Error> {
+    let media_type = text(head, "content-type").split(';').next();
+    match head.method != Method::POST || media_type.is_some_and(|it| it.trim().ends_with("json")) {
+        true => Ok(()),
+        false => Err(Error::new(
+            403,
+            "a web page that http.allowed.origins does not name must send JSON as its Content-Type",
+        )),
     }
 }
 
