@@ -42,7 +42,12 @@ impl Session {
         kind: AclResourceType,
         name: &str,
     ) -> Verdict<'a> {
-        authorizer.decide(self.principal(), self.peer.ip(), operation, kind, name)
+        let (who, host) = (self.principal(), self.peer.ip());
+        if kind == Subject {
+            let topic = &self.broker.config().http.registry_topic;
+            return authorizer.decide_on_subject(who, host, operation, name, topic);
+        }
+        authorizer.decide(who, host, operation, kind, name)
     }
 
     /// Whether the client may do an operation on a resource. Denials are logged and counted.

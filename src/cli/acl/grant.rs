@@ -104,7 +104,7 @@ impl Deny {
         }
         let user = &self.rules.user;
         match settings::of_authorizer(client).await {
-            Ok(config) if config.super_users().any(|it| it == user) => {
+            Ok(config) if config.authorizer.super_users().any(|it| it == user) => {
                 return refused(format!("no rule applies to {user}, who is in super.users"));
             }
             Ok(_) => {}

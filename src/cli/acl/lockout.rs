@@ -70,7 +70,8 @@ async fn locks_out(client: &Client, change: &Change<'_>) -> Result<bool> {
     };
     let config = settings::of_authorizer(client)
         .await
-        .unwrap_or_else(|_| settings::default());
+        .unwrap_or_default()
+        .authorizer;
     match own {
         Some(own) => drop(users.insert(own.to_owned())),
         // The name in a certificate or a token is not known here, and may be any of these.

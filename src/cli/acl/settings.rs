@@ -1,19 +1,22 @@
 //! The settings with which the brokers decide where no rule does.
 
 use crate::error::{CliError, Result};
-use klamm_base::config::def::authorizer::AuthorizerConfig;
 use klamm_base::config::{BrokerConfig, Inputs, load};
 use klamm_client::Client;
 use klamm_client::cluster::Topics;
 use klamm_client::configs::ConfigResource;
 
-const KEYS: [&str; 2] = ["super.users", "allow.everyone.if.no.acl.found"];
+const KEYS: [&str; 3] = [
+    "super.users",
+    "allow.everyone.if.no.acl.found",
+    "schema.registry.topic",
+];
 
 /// Asks a broker. That needs the right to describe its configuration.
-pub async fn of_authorizer(client: &Client) -> Result<AuthorizerConfig> {
+pub async fn of_authorizer(client: &Client) -> Result<BrokerConfig> {
     let metadata = client.metadata(Topics::None, false).await?;
     let Some(broker) = metadata.brokers.keys().next() else {
-        return Ok(default());
+        return Ok(BrokerConfig::default());
     };
     let entries = client
         .describe_configs(&ConfigResource::Broker(*broker), false)
@@ -27,10 +30,5 @@ pub async fn of_authorizer(client: &Client) -> Result<AuthorizerConfig> {
         ..Inputs::default()
     });
     let settings = settings.map_err(|problems| CliError::failed(problems.to_string()))?;
-    Ok(BrokerConfig::of(&settings).authorizer)
-}
-
-/// Without super users.
-pub fn default() -> AuthorizerConfig {
-    BrokerConfig::default().authorizer
+    Ok(BrokerConfig::of(&settings))
 }

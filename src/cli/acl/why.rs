@@ -12,6 +12,7 @@ use super::wire::{self, Row};
 use crate::error::{CliError, Result};
 use crate::output::{Format, note};
 use klamm_base::ErrorCode;
+use klamm_base::config::BrokerConfig;
 use klamm_base::metadata::access::{Acl, AclOperation, AclResource, AclResourceType};
 use klamm_base::visible::escaped;
 use klamm_client::Client;
@@ -93,11 +94,15 @@ impl Why {
         })
     }
 
-    fn answer(&self, authorizer: Option<&Authorizer>, resource: &AclResource) -> Answer {
+    fn answer(&self, authorizer: Option<&(Authorizer, String)>, resource: &AclResource) -> Answer {
         let name = self.user.strip_prefix("User:").unwrap_or(&self.user);
-        let verdict = authorizer.map(|authorizer| {
-            let decide = |kind: AclResourceType, on: &str| {
-                authorizer.decide(&Principal::user(name), self.from, self.operation, kind, on)
+        let verdict = authorizer.map(|(authorizer, registry_topic)| {
+            let (who, host, operation) = (&Principal::user(name), self.from, self.operation);
+            let decide = |kind: AclResourceType, on: &str| match kind {
+                AclResourceType::Subject => {
+                    authorizer.decide_on_subject(who, host, operation, on, registry_topic)
+                }
+                _ => authorizer.decide(who, host, operation, kind, on),
             };
             // A user who may create topics in the cluster needs no right on the topic.
             let creates =
@@ -154,15 +159,16 @@ impl Why {
     }
 }
 
-/// An authorizer like that of the brokers.
-async fn authorizer(client: &Client, acls: Vec<Acl>) -> Authorizer {
+/// An authorizer like that of the brokers, and the topic of their schema registry.
+async fn authorizer(client: &Client, acls: Vec<Acl>) -> (Authorizer, String) {
     let config = settings::of_authorizer(client)
         .await
         .unwrap_or_else(|error| {
             note(format!(
                 "cannot read the super users, so the answer is for a user who is none: {error}"
             ));
-            settings::default()
+            BrokerConfig::default()
         });
-    Authorizer::new(&config, acls.into_iter().map(Arc::new))
+    let authorizer = Authorizer::new(&config.authorizer, acls.into_iter().map(Arc::new));
+    (authorizer, config.http.registry_topic)
 }

@@ -110,6 +110,28 @@ impl Authorizer {
         }
     }
 
+    /// Like [`decide`](Self::decide), for a subject of the registry that is stored in `topic`.
+    /// `allow.everyone.if.no.acl.found` must not open a registry whose topic is protected.
+    pub fn decide_on_subject(
+        &self,
+        who: &Principal,
+        host: IpAddr,
+        operation: AclOperation,
+        subject: &str,
+        topic: &str,
+    ) -> Verdict<'_> {
+        use AclOperation::{Describe, DescribeConfigs, Read, Write};
+        let verdict = self.decide(who, host, operation, AclResourceType::Subject, subject);
+        if !verdict.allowed || verdict.by != Rule::NoAcl {
+            return verdict;
+        }
+        let operation = match operation {
+            Read | Describe | DescribeConfigs => Read,
+            _ => Write,
+        };
+        self.decide(who, host, operation, AclResourceType::Topic, topic)
+    }
+
     /// Decides whether a principal may do an operation on at least one resource of a type, existing
     /// or not (KIP-679). Takes time in proportion to the number of its ACLs.
     pub fn may_somewhere(

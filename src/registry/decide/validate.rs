@@ -1,0 +1,140 @@
+//! Checks that the records for a topic name schemas of its subjects. Their contents are not decoded.
+
+use std::collections::HashMap;
+
+use super::scene::Scene;
+use crate::model::names::DEFAULT_CONTEXT;
+use klamm_base::ErrorCode;
+use klamm_base::config::topic::{SubjectStrategy, TopicConfig};
+use klamm_protocol::record::compression::{self, Codec};
+use klamm_protocol::record::records::{Headers, records};
+use klamm_protocol::record::validate::{RecordError, Refusal, Validated};
+use klamm_schema::framing::{self, KEY_HEADER, SchemaId, VALUE_HEADER};
+
+/// Most records that a refusal lists, as for other invalid records.
+const LISTED: usize = 1000;
+/// Most bytes of different schemas that are parsed for one batch. Producers split a batch with more.
+const PARSED_BYTES: usize = 4 << 20;
+
+/// The check of the keys, or of the values.
+struct Side<'a> {
+    scene: &'a Scene<'a>,
+    topic: &'a str,
+    name: &'static str,
+    header: &'static str,
+    strategy: SubjectStrategy,
+    verdicts: HashMap<SchemaId, Result<(), String>>,
+    parsed_bytes: usize,
+}
+
+pub fn check(scene: &Scene, topic: &str, config: &TopicConfig, batch: &Validated) -> Result<(), Refusal> {
+    let side = |is_validated: bool, name, header, strategy| {
+        is_validated.then(|| Side {
+            scene,
+            topic,
+            name,
+            header,
+            strategy,
+            verdicts: HashMap::new(),
+            parsed_bytes: 0,
+        })
+    };
+    let mut sides = [
+        side(config.validates_keys, "key", KEY_HEADER, config.key_subjects),
+        side(config.validates_values, "value", VALUE_HEADER, config.value_subjects),
+    ];
+    let mut check_all = |body: &[u8]| {
+        let mut errors = Vec::new();
+        for (batch_index, record) in (0..).zip(records(batch.header(), body)) {
+            let record = record?;
+            for (side, bytes) in sides.iter_mut().zip([record.key, record.value]) {
+                if let (Some(side), Some(bytes)) = (side, bytes)
+                    && let Some(message) = side.problem(bytes, record.headers)?
+                {
+                    let message = message.into();
+                    errors.push(RecordError { batch_index, message });
+                    break;
+                }
+            }
+            if errors.len() == LISTED {
+                break;
+            }
+        }
+        refusal(errors)
+    };
+    match Codec::from_id(batch.header().compression_id()) {
+        None | Some(Codec::None) => check_all(&batch.body()),
+        Some(codec) => compression::with_buffer(|buffer| {
+            // The size was checked when the batch was validated.
+            compression::decompress(codec, &batch.body(), buffer, i32::MAX as usize)?;
+            check_all(buffer)
+        }),
+    }
+}
+
+fn refusal(record_errors: Vec<RecordError>) -> Result<(), Refusal> {
+    let Some(first) = record_errors.first() else {
+        return Ok(());
+    };
+    Err(Refusal {
+        code: ErrorCode::InvalidRecord,
+        message: first.message.clone(),
+        record_errors,
+    })
+}
+
+impl Side<'_> {
+    fn problem(&mut self, bytes: &[u8], headers: Headers<'_>) -> Result<Option<String>, Refusal> {
+        let named = headers.iter().filter(|(name, _)| *name == self.header.as_bytes());
+        let in_header = named.last().and_then(|(_, value)| value);
+        let Some((id, _)) = framing::split(in_header.unwrap_or(bytes)) else {
+            return Ok(Some(self.explained("has no schema id; write it with a serializer of the schema registry")));
+        };
+        if !self.verdicts.contains_key(&id) {
+            let verdict = self.judge(id);
+            self.verdicts.insert(id, verdict);
+        }
+        if self.parsed_bytes > PARSED_BYTES {
+            let message = "the batch has too many different schemas; send smaller batches";
+            return Err(Refusal::new(ErrorCode::MessageTooLarge, message));
+        }
+        Ok(self.verdicts[&id].as_ref().err().map(|it| self.explained(it)))
+    }
+
+    fn explained(&self, problem: &str) -> String {
+        let name = self.name;
+        format!("the {name} {problem} (confluent.{name}.schema.validation)")
+    }
+
+    fn judge(&mut self, id: SchemaId) -> Result<(), String> {
+        let (state, topic) = (self.scene.state, self.topic);
+        let known = match id {
+            SchemaId::Number(id) => state.with_id(DEFAULT_CONTEXT, id).next(),
+            SchemaId::Guid(guid) => state.with_guid(guid).next(),
+        };
+        let known = known.ok_or_else(|| format!("has schema {id}, which is not in the registry"))?;
+        let mut names = || {
+            self.parsed_bytes += known.definition().text.len();
+            let schema = self.scene.parse_stored(known);
+            schema.map(|it| it.record_names()).unwrap_or_default()
+        };
+        let subjects = match self.strategy {
+            SubjectStrategy::Topic => vec![format!("{topic}-{}", self.name)],
+            SubjectStrategy::Record => names(),
+            SubjectStrategy::TopicRecord => names().iter().map(|it| format!("{topic}-{it}")).collect(),
+        };
+        let number = match id {
+            SchemaId::Number(id) => Some(id),
+            SchemaId::Guid(_) => state.id_of(DEFAULT_CONTEXT, &known.content),
+        };
+        let has_it = |subject: &String| {
+            let subject = state.alias(subject).unwrap_or_else(|| subject.clone());
+            number.is_some_and(|id| state.with_id_in(&subject, id).any(|it| it.content.guid == known.content.guid))
+        };
+        match subjects.first() {
+            _ if subjects.iter().any(has_it) => Ok(()),
+            Some(subject) => Err(format!("has schema {id}, which is not a version of subject {subject}")),
+            None => Err(format!("has schema {id}, which has no record name")),
+        }
+    }
+}
