@@ -9,6 +9,7 @@ mod errors;
 mod model;
 mod service;
 mod store;
+mod validation;
 
 use std::sync::Arc;
 
@@ -47,6 +48,7 @@ impl Registry {
     /// Does no work, and keeps no task busy, until it is used.
     pub fn start(node: &Arc<Node>) -> Arc<Self> {
         let service = Arc::new(Service::new(node));
+        validation::attach(&service);
         Arc::new(Self { service })
     }
 
@@ -119,36 +121,6 @@ impl Registry {
         self.service
             .run(&caller.session, Need::Recent, Arc::new(work))
             .await
-    }
-
-    /// Whether `visit` returns true for a subject that has this schema, also as a soft-deleted version.
-    /// A number is looked up in the context of `subject`, which is visited first. Checks no rights, and
-    /// uses only what this node has read: after a miss, call [`catch_up`](Self::catch_up) and ask again.
-    pub fn subjects_with(
-        &self,
-        id: SchemaId,
-        subject: &str,
-        mut visit: impl FnMut(&str) -> bool,
-    ) -> bool {
-        let Some(view) = self.service.reader.view() else {
-            return false;
-        };
-        let state = &view.state;
-        match id {
-            SchemaId::Guid(guid) => state.with_guid(guid).any(|it| visit(&it.subject)),
-            SchemaId::Number(id) => {
-                let own = state.with_id_in(subject, id).take(1);
-                let all = state.with_id(names::context_of(subject), id);
-                let others = all.filter(|it| *it.subject != *subject);
-                own.chain(others).any(|it| visit(&it.subject))
-            }
-        }
-    }
-
-    /// Waits until this node knows every change that was acknowledged before the call. Fails with a
-    /// retriable error after ten seconds.
-    pub async fn catch_up(&self) -> Result<(), Error> {
-        self.service.reader.catch_up().await.map(drop)
     }
 }
 

@@ -39,7 +39,7 @@ pub type Work<T> = Arc<dyn Fn(&Scene) -> Result<Decision<T>, Error> + Send + Syn
 pub struct Service {
     pub reader: Reader,
     writer: Mutex<Writer>,
-    cache: Arc<Cache>,
+    pub cache: Arc<Cache>,
     threads: Arc<Semaphore>,
 }
 

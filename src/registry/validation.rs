@@ -38,7 +38,9 @@ pub fn attach(service: &Arc<Service>) {
 }
 
 fn running(service: &Weak<Service>) -> Result<Arc<Service>, Refusal> {
-    service.upgrade().ok_or_else(|| for_now("the node is stopping".into()))
+    service
+        .upgrade()
+        .ok_or_else(|| for_now("the node is stopping".into()))
 }
 
 /// Producers retry this error.

@@ -54,7 +54,7 @@ impl Caller {
             kind => format!("{} {name}", kind.name().to_lowercase()),
         };
         Err(Error::forbidden(format!(
-            "{principal} lacks the right {operation} on {resource}; `klamm acl grant` gives it"
+            "{principal} lacks the right {operation} on {resource}; `klamm acl allow` gives it"
         )))
     }
 

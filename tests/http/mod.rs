@@ -6,6 +6,8 @@ mod secured;
 mod consumers;
 mod console;
 mod entrance;
+mod openapi;
+mod validation;
 mod registry;
 mod commands;
 mod produce;

@@ -16,18 +16,25 @@ fn document() -> Value {
 fn the_document_has_the_routes_of_the_router() {
     let (routes, document) = (routes(&TestNode::start(&[])), document());
     let served = routes.iter().filter(|route| route.part != Part::Console);
-    let served = served.map(|route| format!("{} {}{}", route.method, route.prefixes[0], route.path));
+    let served =
+        served.map(|route| format!("{} {}{}", route.method, route.prefixes[0], route.path));
     let served: BTreeSet<_> = served.collect();
     let mut described = BTreeSet::new();
     for (path, item) in document["paths"].as_object().unwrap() {
         let operations = item.as_object().unwrap().iter();
         for (method, operation) in operations.filter(|(key, _)| *key != "parameters") {
-            assert!(operation["summary"].is_string() && operation["responses"].is_object(), "{method} {path}");
+            assert!(
+                operation["summary"].is_string() && operation["responses"].is_object(),
+                "{method} {path}"
+            );
             described.insert(format!("{} {path}", method.to_uppercase()));
         }
     }
     let differences: Vec<_> = served.symmetric_difference(&described).collect();
-    assert!(differences.is_empty(), "served or described, but not both: {differences:#?}");
+    assert!(
+        differences.is_empty(),
+        "served or described, but not both: {differences:#?}"
+    );
 }
 
 #[test]

@@ -21,7 +21,10 @@ const INVALID: Result<i64, ErrorCode> = Err(ErrorCode::InvalidRecord);
 /// Registers a record without fields. Returns a value with this schema.
 fn register(http: &Http, subject: &str, name: &str) -> Vec<u8> {
     let schema = json!({"type": "record", "name": name, "fields": []}).to_string();
-    let answer = http.post(&format!("/subjects/{subject}/versions"), json!({"schema": schema}));
+    let answer = http.post(
+        &format!("/subjects/{subject}/versions"),
+        json!({"schema": schema}),
+    );
     klamm_schema::framing::prefix(answer.ok()["id"].as_i64().unwrap() as i32).into()
 }
 
@@ -42,19 +45,34 @@ fn only_schemas_of_the_subject_are_accepted() {
     let (http, mut client) = (Http::to(node.address()), node.connect());
     client.create_topic("t", &[VALUES]);
     client.create_topic("open", &[]);
-    assert_eq!(send(&mut client, "t", &[0, 0, 0, 0, 1]), INVALID, "an empty registry");
-    let (own, other) = (register(&http, "t-value", "A"), register(&http, "u-value", "B"));
+    assert_eq!(
+        send(&mut client, "t", &[0, 0, 0, 0, 1]),
+        INVALID,
+        "an empty registry"
+    );
+    let (own, other) = (
+        register(&http, "t-value", "A"),
+        register(&http, "u-value", "B"),
+    );
     assert_eq!(send(&mut client, "t", &own), Ok(0));
     assert_eq!(send(&mut client, "open", b"text"), Ok(0));
 
     let mixed = batch(&[&own, b"text", &other, &own, &[0, 0, 0, 0, 9], b""]);
     let response = client.call(9, &produce_request("t", 0, -1, mixed));
     let errors = &response.responses[0].partition_responses[0].record_errors;
-    let expected = [(1, "no schema id"), (2, "not a version of subject t-value"), (4, "not in the registry"), (5, "no schema id")];
+    let expected = [
+        (1, "no schema id"),
+        (2, "not a version of subject t-value"),
+        (4, "not in the registry"),
+        (5, "no schema id"),
+    ];
     assert_eq!(errors.len(), expected.len(), "{errors:?}");
     for (error, (index, words)) in errors.iter().zip(expected) {
         let message = error.batch_index_error_message.as_deref().unwrap();
-        assert!(error.batch_index == index && message.contains(words), "{error:?}");
+        assert!(
+            error.batch_index == index && message.contains(words),
+            "{error:?}"
+        );
     }
     assert_eq!(client.read_from("t", 0, 0).len(), 1);
 }
@@ -64,7 +82,10 @@ fn keys_tombstones_and_ids_in_headers() {
     let node = TestNode::start(&[]);
     let (http, mut client) = (Http::to(node.address()), node.connect());
     client.create_topic("t", &[VALUES, ("confluent.key.schema.validation", "true")]);
-    let (key, value) = (register(&http, "t-key", "K"), register(&http, "t-value", "V"));
+    let (key, value) = (
+        register(&http, "t-key", "K"),
+        register(&http, "t-value", "V"),
+    );
     let guid = |subject: &str| {
         let found = http.get(&format!("/subjects/{subject}/versions/1")).ok();
         let guid: uuid::Uuid = found["guid"].as_str().unwrap().parse().unwrap();
@@ -94,7 +115,10 @@ fn subjects_can_be_named_after_records() {
         ("both", "TopicRecordNameStrategy", &by_both, &by_record),
     ] {
         let class = format!("io.confluent.kafka.serializers.subject.{strategy}");
-        client.create_topic(topic, &[VALUES, ("confluent.value.subject.name.strategy", &class)]);
+        client.create_topic(
+            topic,
+            &[VALUES, ("confluent.value.subject.name.strategy", &class)],
+        );
         assert_eq!(send(&mut client, topic, own), Ok(0), "{topic}");
         assert_eq!(send(&mut client, topic, other), INVALID, "{topic}");
     }
@@ -119,7 +143,9 @@ fn a_schema_from_another_node_counts_at_once() {
     // The leader has not read the registry yet, and this record has no response that could wait.
     let first = register(&http, "t-value", "First");
     let unanswered = produce_request("t", 0, 0, batch(&[&first]));
-    client.send_frame(&request_frame(1, 9, &unanswered).unwrap()).unwrap();
+    client
+        .send_frame(&request_frame(1, 9, &unanswered).unwrap())
+        .unwrap();
     for offset in 1..20 {
         let value = register(&http, "t-value", &format!("R{offset}"));
         assert_eq!(send(&mut client, "t", &value), Ok(offset));
@@ -133,11 +159,18 @@ fn subjects_without_acls_are_not_more_open_than_their_topic() {
     let schema = json!({"schema": "\"int\""});
     let statuses = |name| {
         let http = user(&node, name);
-        [http.post(&format!("/subjects/{name}/versions"), &schema), http.get("/subjects/bob/versions/1")].map(|it| it.status)
+        [
+            http.post(&format!("/subjects/{name}/versions"), &schema),
+            http.get("/subjects/bob/versions/1"),
+        ]
+        .map(|it| it.status)
     };
     assert_eq!(statuses("bob"), [200, 200]);
     allow(&node, "alice", Read, Topic, "_schemas");
-    assert_eq!([statuses("alice"), statuses("bob")], [[403, 200], [403, 403]]);
+    assert_eq!(
+        [statuses("alice"), statuses("bob")],
+        [[403, 200], [403, 403]]
+    );
     allow(&node, "alice", Write, Subject, "alice");
     assert_eq!(statuses("alice"), [200, 200]);
 }

@@ -69,6 +69,16 @@ impl Call {
         self.request.flag(name)
     }
 
+    /// Confluent's Java client up to version 5 fails on a field that it does not know. Those that need the
+    /// newest fields send this header.
+    pub fn is_from_old_client(&self) -> bool {
+        let request = &self.request;
+        request.header("user-agent").starts_with("Java/")
+            && request
+                .header("confluent-accept-unknown-properties")
+                .is_empty()
+    }
+
     /// The qualified subject in the path; without one, the scope of the context.
     pub fn subject(&self) -> String {
         let name = self.request.optional_param("subject");

@@ -30,7 +30,7 @@ pub fn by_id(scene: &Scene, call: &Call) -> Answer {
     let mut shown = Shown::as_asked(scene, call, version)?;
     shown.id = None;
     let is_by_guid = call.request.optional_param("guid").is_some();
-    if is_by_guid || call.subject_in_query("subject").is_empty() {
+    if is_by_guid || call.is_from_old_client() || call.subject_in_query("subject").is_empty() {
         (shown.subject, shown.version) = (None, None);
     }
     if call.flag("fetchMaxId") {

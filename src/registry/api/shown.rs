@@ -9,6 +9,7 @@ use super::call::Call;
 use crate::decide::scene::Scene;
 use crate::model::content::{Reference, Version};
 use crate::model::contract::{Metadata, RuleSet};
+use klamm_schema::Format;
 use klamm_web::Error;
 
 #[derive(Serialize)]
@@ -20,8 +21,10 @@ pub struct Shown<'a> {
     pub version: Option<i32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub id: Option<i32>,
-    guid: Uuid,
-    schema_type: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    guid: Option<Uuid>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schema_type: Option<&'static str>,
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     references: Cow<'a, [Reference]>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -46,8 +49,8 @@ impl<'a> Shown<'a> {
             subject: Some(&version.subject),
             version: Some(version.number),
             id: Some(version.id),
-            guid: version.content.guid,
-            schema_type: definition.format.name(),
+            guid: Some(version.content.guid),
+            schema_type: Some(definition.format.name()),
             references: Cow::Borrowed(&definition.references),
             metadata: definition.metadata.as_ref(),
             rule_set: definition.rules.as_ref(),
@@ -72,6 +75,17 @@ impl<'a> Shown<'a> {
                 reference.subject = reference.subject_in(&version.subject);
             }
         }
+        if call.is_from_old_client() {
+            (shown.guid, shown.ts, shown.deleted) = (None, None, None);
+            shown
+                .schema_type
+                .take_if(|name| *name == Format::Avro.name());
+        }
         Ok(shown)
+    }
+
+    /// Whether it has what old clients know nothing about anyway.
+    pub fn has_contract(&self) -> bool {
+        self.metadata.is_some() || self.rule_set.is_some()
     }
 }

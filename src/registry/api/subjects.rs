@@ -139,7 +139,10 @@ fn register_as(scene: &Scene, call: &Call, sent: &Submission) -> Answer {
     let decision = decide::register::register(scene, &call.subject(), sent, call.flag("force"))?;
     let mut shown = Shown::as_asked(scene, call, &decision.answer)?;
     (shown.subject, shown.ts, shown.deleted) = (None, None, None);
-    let response = response::json(&shown);
+    let response = match call.is_from_old_client() && !shown.has_contract() {
+        true => response::json(&json!({ "id": shown.id })),
+        false => response::json(&shown),
+    };
     Ok(decision.with(response))
 }
 

@@ -10,3 +10,4 @@ pub mod scene;
 pub mod settings;
 #[cfg(test)]
 mod tests;
+pub mod validate;

@@ -27,7 +27,12 @@ struct Side<'a> {
     parsed_bytes: usize,
 }
 
-pub fn check(scene: &Scene, topic: &str, config: &TopicConfig, batch: &Validated) -> Result<(), Refusal> {
+pub fn check(
+    scene: &Scene,
+    topic: &str,
+    config: &TopicConfig,
+    batch: &Validated,
+) -> Result<(), Refusal> {
     let side = |is_validated: bool, name, header, strategy| {
         is_validated.then(|| Side {
             scene,
@@ -40,8 +45,18 @@ pub fn check(scene: &Scene, topic: &str, config: &TopicConfig, batch: &Validated
         })
     };
     let mut sides = [
-        side(config.validates_keys, "key", KEY_HEADER, config.key_subjects),
-        side(config.validates_values, "value", VALUE_HEADER, config.value_subjects),
+        side(
+            config.validates_keys,
+            "key",
+            KEY_HEADER,
+            config.key_subjects,
+        ),
+        side(
+            config.validates_values,
+            "value",
+            VALUE_HEADER,
+            config.value_subjects,
+        ),
     ];
     let mut check_all = |body: &[u8]| {
         let mut errors = Vec::new();
@@ -52,7 +67,10 @@ pub fn check(scene: &Scene, topic: &str, config: &TopicConfig, batch: &Validated
                     && let Some(message) = side.problem(bytes, record.headers)?
                 {
                     let message = message.into();
-                    errors.push(RecordError { batch_index, message });
+                    errors.push(RecordError {
+                        batch_index,
+                        message,
+                    });
                     break;
                 }
             }
@@ -85,10 +103,14 @@ fn refusal(record_errors: Vec<RecordError>) -> Result<(), Refusal> {
 
 impl Side<'_> {
     fn problem(&mut self, bytes: &[u8], headers: Headers<'_>) -> Result<Option<String>, Refusal> {
-        let named = headers.iter().filter(|(name, _)| *name == self.header.as_bytes());
+        let named = headers
+            .iter()
+            .filter(|(name, _)| *name == self.header.as_bytes());
         let in_header = named.last().and_then(|(_, value)| value);
         let Some((id, _)) = framing::split(in_header.unwrap_or(bytes)) else {
-            return Ok(Some(self.explained("has no schema id; write it with a serializer of the schema registry")));
+            return Ok(Some(self.explained(
+                "has no schema id; write it with a serializer of the schema registry",
+            )));
         };
         if !self.verdicts.contains_key(&id) {
             let verdict = self.judge(id);
@@ -98,7 +120,10 @@ impl Side<'_> {
             let message = "the batch has too many different schemas; send smaller batches";
             return Err(Refusal::new(ErrorCode::MessageTooLarge, message));
         }
-        Ok(self.verdicts[&id].as_ref().err().map(|it| self.explained(it)))
+        Ok(self.verdicts[&id]
+            .as_ref()
+            .err()
+            .map(|it| self.explained(it)))
     }
 
     fn explained(&self, problem: &str) -> String {
@@ -112,7 +137,8 @@ impl Side<'_> {
             SchemaId::Number(id) => state.with_id(DEFAULT_CONTEXT, id).next(),
             SchemaId::Guid(guid) => state.with_guid(guid).next(),
         };
-        let known = known.ok_or_else(|| format!("has schema {id}, which is not in the registry"))?;
+        let known =
+            known.ok_or_else(|| format!("has schema {id}, which is not in the registry"))?;
         let mut names = || {
             self.parsed_bytes += known.definition().text.len();
             let schema = self.scene.parse_stored(known);
@@ -121,7 +147,9 @@ impl Side<'_> {
         let subjects = match self.strategy {
             SubjectStrategy::Topic => vec![format!("{topic}-{}", self.name)],
             SubjectStrategy::Record => names(),
-            SubjectStrategy::TopicRecord => names().iter().map(|it| format!("{topic}-{it}")).collect(),
+            SubjectStrategy::TopicRecord => {
+                names().iter().map(|it| format!("{topic}-{it}")).collect()
+            }
         };
         let number = match id {
             SchemaId::Number(id) => Some(id),
@@ -129,11 +157,17 @@ impl Side<'_> {
         };
         let has_it = |subject: &String| {
             let subject = state.alias(subject).unwrap_or_else(|| subject.clone());
-            number.is_some_and(|id| state.with_id_in(&subject, id).any(|it| it.content.guid == known.content.guid))
+            number.is_some_and(|id| {
+                state
+                    .with_id_in(&subject, id)
+                    .any(|it| it.content.guid == known.content.guid)
+            })
         };
         match subjects.first() {
             _ if subjects.iter().any(has_it) => Ok(()),
-            Some(subject) => Err(format!("has schema {id}, which is not a version of subject {subject}")),
+            Some(subject) => Err(format!(
+                "has schema {id}, which is not a version of subject {subject}"
+            )),
             None => Err(format!("has schema {id}, which has no record name")),
         }
     }
