@@ -110,7 +110,7 @@ impl Registry {
         let (subject, mut sent) = (qualified(subject), Submission::default());
         (sent.definition.format, sent.definition.text) = (format, text.into());
         if !sent.has_text() {
-            return Err(errors::invalid_schema("Empty schema"));
+            return Err(Error::new(errors::INVALID_SCHEMA, "Empty schema"));
         }
         let work = move |scene: &Scene| {
             scene.take_thread_for(sent.definition.text.len())?;

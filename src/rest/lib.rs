@@ -2,6 +2,7 @@
 //! each caller, and keeps no state but the consumer instances of version 2.
 
 mod produce;
+mod spelling;
 mod v2;
 mod v3;
 

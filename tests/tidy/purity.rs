@@ -34,6 +34,8 @@ const PURE: &[&str] = &[
     "console/messages/hex.rs",
     "console/messages/page.rs",
     "console/messages/scan.rs",
+    "http/front/guard.rs",
+    "web/media.rs",
     "client/registry/server.rs",
     "client/registry/stored.rs",
     "client/status/judgement.rs",

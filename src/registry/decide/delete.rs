@@ -179,7 +179,7 @@ fn check_unreferenced(
     };
     let (subject, number) = (&version.subject, version.number);
     let message = format!(
-        "One or more references exist to the schema {{subject={subject},version={number}}}. First delete {which}{how}."
+        "One or more references exist to the schema {{magic=1,keytype=SCHEMA,subject={subject},version={number}}}. First delete {which}{how}."
     );
     Err(Error::new(42206, message))
 }

@@ -61,7 +61,7 @@ impl Draft {
         scene.take_thread()?;
         let mut definition = sent.definition.clone();
         if !sent.has_text() {
-            return Err(errors::invalid_schema("Empty schema"));
+            return Err(Error::new(errors::INVALID_SCHEMA, "Empty schema"));
         }
         check_size(&definition)?;
         for reference in &mut definition.references {

@@ -27,7 +27,7 @@ pub fn add_routes(routes: &mut Routes, registry: Option<Arc<Registry>>) {
     let mut section = Section {
         routes,
         part: Part::Rest,
-        media_type: "application/vnd.kafka.v2+json",
+        media_type: crate::spelling::V2,
         prefixes: &[""],
         state: Arc::new(Producer::new(registry)),
     };

@@ -12,16 +12,11 @@ use super::offload;
 use super::records::{Outcome, Record, Records};
 use super::schemas::{Source, Strategy, Wanted};
 use super::writer::Producer;
+use crate::spelling::{AVRO, BINARY, JSON, JSON_SCHEMA, PROTOBUF, number};
 use klamm_base::ids::{Offset, TimestampMs};
 use klamm_registry::Parsed;
 use klamm_schema::Format;
 use klamm_web::{Error, Request, Response, StatusCode, response};
-
-const BINARY: &str = "application/vnd.kafka.binary.v2+json";
-const JSON: &str = "application/vnd.kafka.json.v2+json";
-const AVRO: &str = "application/vnd.kafka.avro.v2+json";
-const JSON_SCHEMA: &str = "application/vnd.kafka.jsonschema.v2+json";
-const PROTOBUF: &str = "application/vnd.kafka.protobuf.v2+json";
 
 /// An empty record has three bytes in a request, but needs fifty times as much memory.
 const RECORDS_MAX: usize = 100_000;
@@ -33,8 +28,10 @@ const PARTS: [&str; 2] = ["key", "value"];
 struct Body<R> {
     records: Option<R>,
     key_schema: Option<String>,
+    #[serde(default, deserialize_with = "number")]
     key_schema_id: Option<i32>,
     value_schema: Option<String>,
+    #[serde(default, deserialize_with = "number")]
     value_schema_id: Option<i32>,
 }
 
@@ -47,6 +44,7 @@ struct Entry<'a> {
     key: Option<&'a RawValue>,
     #[serde(borrow)]
     value: Option<&'a RawValue>,
+    #[serde(default, deserialize_with = "number")]
     partition: Option<i32>,
 }
 

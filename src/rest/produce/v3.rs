@@ -14,6 +14,7 @@ use super::offload;
 use super::records::{Outcome, Record, Records, Span};
 use super::schemas::{Found, Source, Strategy, Wanted};
 use super::writer::Producer;
+use crate::spelling::number;
 use klamm_base::ids::{Offset, TimestampMs};
 use klamm_schema::Format;
 use klamm_web::{Caller, Error, Request};
@@ -29,6 +30,7 @@ struct Entry<'a> {
     /// Of `records:batch`, which reads it beforehand.
     #[serde(rename = "id")]
     _id: Option<IgnoredAny>,
+    #[serde(default, deserialize_with = "number")]
     partition_id: Option<i32>,
     #[serde(borrow)]
     headers: Option<Vec<Header<'a>>>,
@@ -56,7 +58,9 @@ struct Data<'a> {
     kind: Option<Kind>,
     subject: Option<String>,
     subject_name_strategy: Option<Strategy>,
+    #[serde(default, deserialize_with = "number")]
     schema_id: Option<i32>,
+    #[serde(default, deserialize_with = "number")]
     schema_version: Option<i32>,
     schema: Option<String>,
     #[serde(borrow)]

@@ -6,9 +6,6 @@ use klamm_base::ids::TopicPartition;
 use klamm_network::connection::ClientError;
 use klamm_web::Error;
 
-/// The media type of all bodies without records.
-pub const V2: &str = "application/vnd.kafka.v2+json";
-
 /// Clients create a new instance after the code 40403, so an unknown topic must have another one.
 pub fn kafka_error(error: ClientError) -> Error {
     match error.code() {

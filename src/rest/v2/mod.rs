@@ -60,7 +60,7 @@ fn section<S>(routes: &mut Routes, state: Arc<S>) -> Section<'_, S> {
     Section {
         routes,
         part: Part::Rest,
-        media_type: common::V2,
+        media_type: crate::spelling::V2,
         prefixes: &[""],
         state,
     }

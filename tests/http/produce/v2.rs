@@ -35,6 +35,20 @@ fn binary_and_json_records_create_their_topic() {
 }
 
 #[test]
+fn numbers_may_have_quotes() {
+    let node = TestNode::start(&["num.partitions=2"]);
+    let http = v2(&Http::to(node.address()), "json");
+    let send = |partition| {
+        http.post(
+            "/topics/t",
+            json!({"records": [{"value": 1, "partition": partition}]}),
+        )
+    };
+    assert_eq!(send("1").ok()["offsets"][0]["partition"], 1);
+    assert!(send("one").error(422).contains("whole number"));
+}
+
+#[test]
 fn keys_go_to_the_partition_of_the_java_client() {
     let node = TestNode::start(&["num.partitions=7"]);
     let http = v2(&Http::to(node.address()), "binary");

@@ -7,6 +7,20 @@ use super::*;
 const GUID: &str = "e4d94c3f-c345-bad6-d759-ac6f42ea94f7";
 
 #[test]
+fn old_java_clients_get_only_the_fields_that_they_know() {
+    let node = crate::support::TestNode::start(&[]);
+    let old = Http::to(node.address()).with("user-agent", "Java/1.8.0");
+    let schema = json!({"schema": "\"int\""});
+    assert_eq!(
+        old.post("/subjects/s/versions", &schema).ok(),
+        json!({"id": 1})
+    );
+    assert_eq!(old.get("/schemas/ids/1?subject=s").ok(), schema);
+    let new = old.with("confluent-accept-unknown-properties", "true");
+    assert!(new.get("/schemas/ids/1").ok()["guid"].is_string());
+}
+
+#[test]
 fn a_registered_schema_is_found_by_id_guid_version_and_text() {
     let (_node, http) = started();
     assert_eq!(http.get("/subjects").ok(), json!([]));

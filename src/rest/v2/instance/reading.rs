@@ -9,7 +9,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::progress::{Progress, Standing, Step, steps};
 use super::state::{Instance, JOIN_PATIENCE};
-use crate::v2::common::{V2, illegal_state, kafka_error};
+use crate::spelling::V2;
+use crate::v2::common::{illegal_state, kafka_error};
 use crate::v2::records::page::Page;
 use crate::v2::records::reader::{LONGEST_WAIT, Positions, Read, Reader, Resources, Wait};
 use klamm_base::ids::{Offset, TopicPartition};

@@ -34,11 +34,11 @@ impl Format {
 
     pub fn media_type(self) -> &'static str {
         match self {
-            Self::Binary => "application/vnd.kafka.binary.v2+json",
-            Self::Json => "application/vnd.kafka.json.v2+json",
-            Self::Avro => "application/vnd.kafka.avro.v2+json",
-            Self::JsonSchema => "application/vnd.kafka.jsonschema.v2+json",
-            Self::Protobuf => "application/vnd.kafka.protobuf.v2+json",
+            Self::Binary => spelling::BINARY,
+            Self::Json => spelling::JSON,
+            Self::Avro => spelling::AVRO,
+            Self::JsonSchema => spelling::JSON_SCHEMA,
+            Self::Protobuf => spelling::PROTOBUF,
             Self::Readable => "application/json",
         }
     }

@@ -43,12 +43,6 @@ final class Registry {
     static final ObjectMapper JSON = new ObjectMapper();
     private static final int PREFIX_BYTES = 5;
 
-    static {
-        // Version 5.5.3 rejects the response fields that registries have added since. Later versions ignore them.
-        io.confluent.kafka.schemaregistry.utils.JacksonMapper.INSTANCE.disable(
-            org.apache.pinot.shaded.com.fasterxml.jackson.databind.DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES);
-    }
-
     enum Format {
         AVRO("avsc", "shop.Address"),
         JSON("json", "https://example.com/address.json"),
