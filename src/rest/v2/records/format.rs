@@ -1,5 +1,7 @@
 //! The formats in which keys and values are returned. Pure.
 
+use crate::spelling;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
     Binary,
