@@ -1,5 +1,5 @@
-//! Raises the topics of coordinators to their replication factor, as soon as enough brokers are
-//! alive. Pure.
+//! Raises the topics of coordinators and of the schema registry to their replication factor, as soon
+//! as enough brokers are alive. Pure.
 //!
 //! The first client creates these topics, often while the cluster has only one broker. All groups
 //! and transactions would then end with that broker.
@@ -46,7 +46,11 @@ impl Controller {
             factor,
             is_last,
         } = lacking;
-        let Some(mut target) = place(&mut hosts(draft), &partition.replicas, factor) else {
+        let Some(mut target) = place(
+            &mut hosts(draft, self.raised_topics(draft)),
+            &partition.replicas,
+            factor,
+        ) else {
             return Vec::new();
         };
         // The first replica is the preferred leader. Spread the coordinators over the brokers.
@@ -72,19 +76,20 @@ impl Controller {
     /// `None` if all partitions have enough replicas, if one is being copied, or if too few brokers
     /// are active.
     fn next_lacking<'a>(&self, draft: &'a MetadataImage) -> Option<Lacking<'a>> {
-        let topics = coordinator_topics(draft);
+        let topics = self.raised_topics(draft);
         if topics
+            .iter()
             .flat_map(|topic| &topic.partitions)
             .any(|partition| is_copied(draft, partition))
         {
             return None;
         }
         let active = draft.brokers().values().filter(|b| b.is_active()).count();
-        coordinator_topics(draft).find_map(|topic| {
+        topics.into_iter().find_map(|topic| {
             let factor = match &*topic.name {
-                CONSUMER_OFFSETS => self.config.group.offsets_topic_replication_factor,
+                TRANSACTION_STATE => self.config.transaction.state_log_replication_factor,
                 SHARE_GROUP_STATE => self.config.share.state_topic_replication_factor,
-                _ => self.config.transaction.state_log_replication_factor,
+                _ => self.config.group.offsets_topic_replication_factor,
             };
             let factor = usize::try_from(factor).ok().filter(|it| *it <= active)?;
             let mut lacking = topic.iter().filter(|(_, partition)| {
@@ -101,6 +106,15 @@ impl Controller {
                 is_last: lacking.next().is_none(),
             })
         })
+    }
+
+    fn raised_topics<'a>(&self, draft: &'a MetadataImage) -> Vec<&'a TopicImage> {
+        let http = &self.config.http;
+        [CONSUMER_OFFSETS, TRANSACTION_STATE, SHARE_GROUP_STATE]
+            .into_iter()
+            .chain(http.has_registry.then_some(&*http.registry_topic))
+            .filter_map(|name| Some(&**draft.topic(name)?))
+            .collect()
     }
 
     /// The `min.insync.replicas` that fits the new number of replicas, if the topic lacks it.
@@ -132,16 +146,11 @@ fn is_copied(draft: &MetadataImage, partition: &PartitionRegistration) -> bool {
     !adding.is_empty() && partition.has_leader() && adding.iter().all(|id| draft.is_active(*id))
 }
 
-fn coordinator_topics(draft: &MetadataImage) -> impl Iterator<Item = &TopicImage> {
-    [CONSUMER_OFFSETS, TRANSACTION_STATE, SHARE_GROUP_STATE]
-        .into_iter()
-        .filter_map(|name| Some(&**draft.topic(name)?))
-}
-
 /// All brokers, with the number of their replicas in these topics.
-fn hosts(draft: &MetadataImage) -> Vec<Host> {
+fn hosts(draft: &MetadataImage, topics: Vec<&TopicImage>) -> Vec<Host> {
     let replicas_of = |id| {
-        coordinator_topics(draft)
+        topics
+            .iter()
             .flat_map(|topic| &topic.partitions)
             .filter(|partition| partition.replicas.contains(&id))
             .count()

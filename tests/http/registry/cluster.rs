@@ -110,3 +110,17 @@ fn known_schemas_stay_readable_without_a_leader() {
         2
     );
 }
+
+#[test]
+fn the_topic_gets_replicas_when_a_single_node_becomes_a_cluster() {
+    let mut cluster = Cluster::start(1, &[]);
+    register(&clients(&cluster)[0], "s", body(&["a"]));
+    cluster.add();
+    cluster.add();
+    cluster.wait_for_members();
+    cluster.wait_until_in_sync(TOPIC, 3);
+    cluster.nodes[0].kill();
+    let others = &clients(&cluster)[1..];
+    assert_eq!(register_anywhere(others, 0, "t", &body(&["b"])), 2);
+    assert_eq!(others[1].get("/schemas/ids/1/schema").body, record(&["a"]));
+}
