@@ -7,11 +7,15 @@
 
 mod avro;
 mod description;
+mod fault;
 pub mod framing;
 mod json;
 pub mod limits;
 mod protobuf;
+mod time;
 mod value;
+mod varint;
+mod work;
 
 pub use description::{Conflict, Format, Import, Invalid, Mismatch, Policy, Spelling};
 

@@ -11,6 +11,8 @@ use std::io::Write;
 
 use serde::de::{self, DeserializeSeed};
 
+use crate::description::Mismatch;
+use crate::fault::{excerpt, not_json};
 use crate::limits;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -25,9 +27,10 @@ pub enum Value {
     Object(Vec<(String, Value)>),
 }
 
-/// The Java type through which a number with a fraction or an exponent is printed.
+/// How numbers are printed. `BigDecimal` and `Double` are the types of Java that they pass through.
 #[derive(Clone, Copy)]
-pub enum Fractions {
+pub enum Numbers {
+    AsWritten,
     /// For JSON Schema: `1.50` stays, `1e3` becomes `1E+3`.
     BigDecimal,
     /// For Avro: `1.50` becomes `1.5`, `1e3` becomes `1000.0`.
@@ -39,9 +42,21 @@ impl Value {
     pub fn parse(text: &str) -> Result<Self, serde_json::Error> {
         let mut parser = serde_json::Deserializer::from_str(text);
         let unscanned = &Cell::new(text);
-        let depth = 0;
-        let value = Builder { unscanned, depth }.deserialize(&mut parser)?;
+        let (depth, values) = (0, &Cell::new(0));
+        let value = Builder {
+            unscanned,
+            values,
+            depth,
+        }
+        .deserialize(&mut parser)?;
         parser.end().map(|()| value)
+    }
+
+    pub fn parse_record(json: &str) -> Result<Self, Mismatch> {
+        Self::parse(json).map_err(|error| match error.is_data() {
+            true => Mismatch(format!("the record has {error}")),
+            false => not_json(&error),
+        })
     }
 
     /// The member of an object. The search is linear.
@@ -84,25 +99,33 @@ impl Value {
     }
 
     /// The JSON without whitespace.
-    pub fn compact(&self, fractions: Fractions) -> String {
+    pub fn compact(&self, numbers: Numbers) -> String {
         let mut out = Vec::new();
-        self.write(fractions, &mut out);
+        self.write(numbers, &mut out);
         String::from_utf8(out).expect("only UTF-8 was written")
     }
 
+    /// The start of the JSON, for a message.
+    pub fn shown(&self) -> String {
+        excerpt(&self.compact(Numbers::AsWritten))
+    }
+
     /// Appends the JSON without whitespace.
-    pub fn write(&self, fractions: Fractions, out: &mut Vec<u8>) {
+    pub fn write(&self, numbers: Numbers, out: &mut Vec<u8>) {
         match self {
             Self::Null => out.extend_from_slice(b"null"),
             Self::Bool(true) => out.extend_from_slice(b"true"),
             Self::Bool(false) => out.extend_from_slice(b"false"),
-            Self::Number(text) => out.extend_from_slice(java_number(text, fractions).as_bytes()),
+            Self::Number(text) => {
+                let changed = java_number(text, numbers);
+                out.extend_from_slice(changed.as_ref().unwrap_or(text).as_bytes());
+            }
             Self::String(text) => write_string(text, out),
             Self::Array(items) => {
                 out.push(b'[');
                 for (index, item) in items.iter().enumerate() {
                     out.extend((index > 0).then_some(b','));
-                    item.write(fractions, out);
+                    item.write(numbers, out);
                 }
                 out.push(b']');
             }
@@ -112,7 +135,7 @@ impl Value {
                     out.extend((index > 0).then_some(b','));
                     write_string(key, out);
                     out.push(b':');
-                    value.write(fractions, out);
+                    value.write(numbers, out);
                 }
                 out.push(b'}');
             }
@@ -147,14 +170,21 @@ pub fn write_string(text: &str, out: &mut Vec<u8>) {
     out.push(b'"');
 }
 
-fn java_number(text: &str, fractions: Fractions) -> String {
-    let printed = match fractions {
+/// Whether `text` takes at most `room` bytes as a JSON string. An escaped byte takes up to six.
+pub fn fits_escaped(text: &[u8], is_escaped: fn(u8) -> bool, room: usize) -> bool {
+    let escaped = || text.iter().filter(|byte| is_escaped(**byte)).count();
+    text.len() * 6 <= room || text.len() + escaped() * 5 <= room
+}
+
+/// `None` if the number stays as it was written.
+fn java_number(text: &str, numbers: Numbers) -> Option<String> {
+    match numbers {
+        Numbers::AsWritten => None,
         _ if text == "-0" => Some("0".into()),
         _ if !text.contains(['.', 'e', 'E']) => None,
-        Fractions::BigDecimal => java_big_decimal(text),
-        Fractions::Double => text.parse().ok().and_then(java_double),
-    };
-    printed.unwrap_or_else(|| text.into())
+        Numbers::BigDecimal => java_big_decimal(text),
+        Numbers::Double => text.parse().ok().and_then(java_double),
+    }
 }
 
 fn java_double(number: f64) -> Option<String> {
@@ -194,6 +224,7 @@ fn java_big_decimal(text: &str) -> Option<String> {
 struct Builder<'a> {
     /// The text after the last number.
     unscanned: &'a Cell<&'a str>,
+    values: &'a Cell<usize>,
     depth: usize,
 }
 
@@ -229,6 +260,10 @@ impl<'de> DeserializeSeed<'de> for Builder<'_> {
     type Value = Value;
 
     fn deserialize<D: de::Deserializer<'de>>(self, parser: D) -> Result<Value, D::Error> {
+        let limit = limits::JSON_VALUES;
+        if self.values.replace(self.values.get() + 1) == limit {
+            return Err(de::Error::custom(format!("more than {limit} values")));
+        }
         parser.deserialize_any(self)
     }
 }
@@ -268,7 +303,7 @@ impl<'de> de::Visitor<'de> for Builder<'_> {
         let inner = self.deeper()?;
         let mut items = Vec::new();
         while let Some(item) = access.next_element_seed(inner)? {
-            items.push(item);
+            push(&mut items, item);
         }
         Ok(Value::Array(items))
     }
@@ -290,18 +325,26 @@ impl<'de> de::Visitor<'de> for Builder<'_> {
             if members.len() >= INDEXED_FROM {
                 index.insert(key.clone(), members.len());
             }
-            members.push((key, value));
+            push(&mut members, (key, value));
         }
         Ok(Value::Object(members))
     }
+}
+
+/// `Vec::push` would reserve four places for the first item, which triples the memory of `[[[0]]]`.
+fn push<T>(list: &mut Vec<T>, item: T) {
+    if list.len() == list.capacity() {
+        list.reserve_exact(list.len().max(1));
+    }
+    list.push(item);
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn printed(text: &str, fractions: Fractions) -> String {
-        Value::parse(text).unwrap().compact(fractions)
+    fn printed(text: &str, numbers: Numbers) -> String {
+        Value::parse(text).unwrap().compact(numbers)
     }
 
     #[test]
@@ -317,15 +360,15 @@ mod tests {
             ("0.00000012", "1.2E-7", "1.2E-7"),
             ("0.001", "0.001", "0.001"),
         ] {
-            assert_eq!(printed(text, Fractions::BigDecimal), big_decimal);
-            assert_eq!(printed(text, Fractions::Double), double);
+            assert_eq!(printed(text, Numbers::BigDecimal), big_decimal);
+            assert_eq!(printed(text, Numbers::Double), double);
         }
     }
 
     #[test]
     fn order_digits_and_escapes_are_kept() {
         let text = r#"{"z1":["\"2\\",3,"\u001F\né-4"],"a":[true,123456789012345678901234567890]}"#;
-        assert_eq!(printed(text, Fractions::Double), text);
+        assert_eq!(printed(text, Numbers::Double), text);
     }
 
     #[test]
@@ -334,7 +377,7 @@ mod tests {
         let object = |members: Vec<String>| format!("{{{}}}", members.join(","));
         let twice = object(members(1).chain(members(2).rev()).collect());
         let once = object(members(2).collect());
-        assert_eq!(printed(&twice, Fractions::Double), once);
+        assert_eq!(printed(&twice, Numbers::Double), once);
     }
 
     #[test]
@@ -342,7 +385,14 @@ mod tests {
         let mut value = Value::parse(r#"{"b":[2,{"y":1,"x":0}],"a":null}"#).unwrap();
         value.sort_keys();
         let sorted = r#"{"a":null,"b":[2,{"x":0,"y":1}]}"#;
-        assert_eq!(value.compact(Fractions::Double), sorted);
+        assert_eq!(value.compact(Numbers::Double), sorted);
+    }
+
+    #[test]
+    fn record_with_too_many_values_is_rejected() {
+        let json = format!("[{}[]]", "[],".repeat(limits::JSON_VALUES));
+        let error = Value::parse_record(&json).unwrap_err().0;
+        assert!(error.starts_with("the record has more than 1000000 values"));
     }
 
     #[test]

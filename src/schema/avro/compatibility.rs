@@ -6,15 +6,13 @@
 
 use std::collections::HashMap;
 
-use super::fault::listed;
 use super::types::{Enum, Field, Id, Kind, Record, Type, Types};
 use crate::description::Conflict;
+use crate::fault::listed;
+use crate::limits::{CONFLICTS, SCHEMA_STEPS};
 
-/// The limit on the work for two schemas. A step is the comparison of two short names.
-const STEPS: usize = 20_000_000;
 /// The steps that are counted for a dependency between two pairs, which also takes memory.
 const STEPS_PER_LINK: usize = 40;
-const MOST_CONFLICTS: usize = 50;
 
 pub fn conflicts(reader: &Types, writer: &Types) -> Vec<Conflict> {
     let mut graph = Graph {
@@ -29,7 +27,7 @@ pub fn conflicts(reader: &Types, writer: &Types) -> Vec<Conflict> {
     while next < graph.pairs.len() {
         graph.examine(next);
         next += 1;
-        if graph.steps > STEPS {
+        if graph.steps > SCHEMA_STEPS {
             return vec![Conflict {
                 kind: "SCHEMA_TOO_COMPLEX",
                 problem: "The {reader} and the {writer} schema have too many combinations of types to compare".into(),
@@ -201,7 +199,7 @@ impl<'a> Graph<'a> {
         while let Some(&at) = queue.get(next) {
             next += 1;
             let pair = &self.pairs[at];
-            for reason in pair.reasons.iter().take(MOST_CONFLICTS - conflicts.len()) {
+            for reason in pair.reasons.iter().take(CONFLICTS - conflicts.len()) {
                 conflicts.push(self.explain(pair, reason, &path(&reached, at)));
             }
             for &(step, part) in &pair.parts {

@@ -1,9 +1,9 @@
 //! Decimals: between digits and a big-endian integer in two's complement.
 
-/// The conversion takes quadratic time, so decimals of a higher precision are treated as bytes.
-const MOST_DIGITS: usize = 1000;
+use crate::limits::AVRO_DECIMAL_DIGITS as MOST_DIGITS;
+
 /// Enough for `MOST_DIGITS` digits and a sign.
-const MOST_BYTES: usize = 416;
+const MOST_BYTES: usize = MOST_DIGITS * 416 / 1000;
 
 #[derive(Clone, Copy)]
 pub struct Decimal {

@@ -2,17 +2,13 @@
 
 use std::io::Write;
 
-use super::fault::Fault;
 use super::logical::Logical;
 use super::types::{Id, Kind, Record, Shape, Type, Types, Union};
 use crate::description::{Mismatch, Spelling};
+use crate::fault::{Outcome, fault, too_deep, too_large};
 use crate::limits;
-use crate::value::write_string;
-
-/// Items of a type such as null take no bytes, so the payload's size does not limit their number.
-const EMPTY_ITEMS: usize = 1 << 20;
-
-type Decoded<T = ()> = Result<T, Fault>;
+use crate::value::{fits_escaped, write_string};
+use crate::varint;
 
 pub fn decode(
     types: &Types,
@@ -24,7 +20,7 @@ pub fn decode(
         types,
         rest: Input(payload),
         plain: spelling == Spelling::Plain,
-        items_left: payload.len() + EMPTY_ITEMS,
+        items_left: payload.len() + limits::AVRO_EMPTY_ITEMS,
         out_limit: out.len() + limits::DECODED_BYTES,
         depth: 0,
         out,
@@ -36,7 +32,9 @@ pub fn decode(
     } else {
         decoder.value(types.root)?;
     }
-    decoder.check_room(0)?;
+    decoder.room()?;
+    // Confluent ignores further bytes. But Avro has no tags, so they are often the only sign of a wrong
+    // schema, and the JSON would hide them.
     match decoder.rest.0.len() {
         0 => Ok(()),
         extra => Err(Mismatch(format!(
@@ -49,41 +47,33 @@ pub fn decode(
 struct Input<'a>(&'a [u8]);
 
 impl<'a> Input<'a> {
-    fn take(&mut self, length: usize) -> Decoded<&'a [u8]> {
+    fn take(&mut self, length: usize) -> Outcome<&'a [u8]> {
         let left = self.0.len();
         let short = || format!("the record ends early: {length} bytes are needed, {left} are left");
-        Ok(self.0.split_off(..length).ok_or_else(short)?)
+        self.0.split_off(..length).ok_or_else(|| fault(short()))
     }
 
-    fn array<const N: usize>(&mut self) -> Decoded<[u8; N]> {
+    fn array<const N: usize>(&mut self) -> Outcome<[u8; N]> {
         Ok(self.take(N)?.try_into().expect("took N bytes"))
     }
 
-    fn long(&mut self) -> Decoded<i64> {
-        let mut zigzag = 0u64;
-        for shift in (0..64).step_by(7) {
-            let [byte] = self.array()?;
-            zigzag |= u64::from(byte & 0x7f) << shift;
-            if byte < 0x80 && (shift < 63 || byte < 2) {
-                return Ok((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64));
-            }
-        }
-        Err(String::from("a number has more than 64 bits").into())
+    fn long(&mut self) -> Outcome<i64> {
+        varint::read(&mut self.0).map(varint::unzigzag)
     }
 
-    fn length(&mut self) -> Decoded<usize> {
+    fn length(&mut self) -> Outcome<usize> {
         let length = self.long()?;
-        Ok(usize::try_from(length).map_err(|_| format!("the length {length} is negative"))?)
+        usize::try_from(length).map_err(|_| fault(format!("the length {length} is negative")))
     }
 
-    fn string(&mut self) -> Decoded<&'a str> {
+    fn string(&mut self) -> Outcome<&'a str> {
         let length = self.length()?;
         let text = str::from_utf8(self.take(length)?);
-        Ok(text.map_err(|why| format!("the string is not UTF-8: {why}"))?)
+        text.map_err(|why| fault(format!("the string is not UTF-8: {why}")))
     }
 
     /// The number of items in the next block of an array or a map.
-    fn block(&mut self) -> Decoded<u64> {
+    fn block(&mut self) -> Outcome<u64> {
         let count = self.long()?;
         if count < 0 {
             // The size of the block in bytes, for readers that skip it.
@@ -92,11 +82,11 @@ impl<'a> Input<'a> {
         Ok(count.unsigned_abs())
     }
 
-    fn choice<T>(&mut self, choices: &'a [T], what: &str) -> Decoded<&'a T> {
+    fn choice<T>(&mut self, choices: &'a [T], what: &str) -> Outcome<&'a T> {
         let (index, count) = (self.long()?, choices.len());
         let found = usize::try_from(index).ok().and_then(|at| choices.get(at));
         let unknown = || format!("the record selects {what} {index}, but the schema has {count}");
-        Ok(found.ok_or_else(unknown)?)
+        found.ok_or_else(|| fault(unknown()))
     }
 }
 
@@ -111,15 +101,15 @@ struct Decoder<'a> {
 }
 
 impl<'a> Decoder<'a> {
-    fn value(&mut self, id: Id) -> Decoded {
-        self.check_room(0)?;
+    fn value(&mut self, id: Id) -> Outcome {
+        self.room()?;
         let it = &self.types[id];
         match &it.kind {
             Kind::Null => self.out.extend_from_slice(b"null"),
             Kind::Boolean => match self.rest.array()? {
                 [0] => self.out.extend_from_slice(b"false"),
                 [1] => self.out.extend_from_slice(b"true"),
-                [byte] => return Err(format!("a boolean is 0 or 1, not {byte}").into()),
+                [byte] => return Err(fault(format!("a boolean is 0 or 1, not {byte}"))),
             },
             Kind::Int | Kind::Long => self.integer(it)?,
             Kind::Float => {
@@ -145,20 +135,16 @@ impl<'a> Decoder<'a> {
         Ok(())
     }
 
-    fn check_room(&self, bytes: usize) -> Decoded {
-        if self.out.len() + bytes > self.out_limit {
-            let limit = limits::DECODED_BYTES;
-            return Err(format!("the record's JSON exceeds {limit} bytes").into());
-        }
-        Ok(())
+    fn room(&self) -> Outcome<usize> {
+        self.out_limit
+            .checked_sub(self.out.len())
+            .ok_or_else(too_large)
     }
 
-    fn open(&mut self, bracket: u8) -> Decoded {
+    fn open(&mut self, bracket: u8) -> Outcome {
         self.depth += 1;
         if self.depth > limits::DEPTH {
-            return Err(
-                format!("the record is nested deeper than {} levels", limits::DEPTH).into(),
-            );
+            return Err(too_deep());
         }
         self.out.push(bracket);
         Ok(())
@@ -169,10 +155,10 @@ impl<'a> Decoder<'a> {
         self.out.push(bracket);
     }
 
-    fn integer(&mut self, it: &Type) -> Decoded {
+    fn integer(&mut self, it: &Type) -> Outcome {
         let number = self.rest.long()?;
         if matches!(it.kind, Kind::Int) && i32::try_from(number).is_err() {
-            return Err(format!("{number} is out of range for an int").into());
+            return Err(fault(format!("{number} is out of range for an int")));
         }
         match it.logical {
             Some(Logical::Time(time)) if self.plain && time.write(number, self.out) => {}
@@ -191,26 +177,24 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    fn string(&mut self) -> Decoded<&'a str> {
+    fn string(&mut self) -> Outcome<&'a str> {
         let text = self.rest.string()?;
         self.check_escaped(text.as_bytes(), |byte| byte < 0x20)?;
         write_string(text, self.out);
         Ok(text)
     }
 
-    /// An escaped byte takes up to six, so the room is checked before they are written.
-    fn check_escaped(&self, bytes: &[u8], is_escaped: fn(u8) -> bool) -> Decoded {
-        self.check_room(bytes.len() * 6).or_else(|_| {
-            let escaped = bytes.iter().filter(|byte| is_escaped(**byte)).count();
-            self.check_room(bytes.len() + escaped * 5)
-        })
+    /// Escapes multiply the size, so the room is checked before they are written.
+    fn check_escaped(&self, bytes: &[u8], is_escaped: fn(u8) -> bool) -> Outcome {
+        let fits = fits_escaped(bytes, is_escaped, self.room()?);
+        fits.then_some(()).ok_or_else(too_large)
     }
 
-    fn bytes(&mut self, it: &Type, length: usize) -> Decoded {
+    fn bytes(&mut self, it: &Type, length: usize) -> Outcome {
         let bytes = self.rest.take(length)?;
         self.out.push(b'"');
         match it.logical.filter(|it| self.plain && it.has_text()) {
-            Some(Logical::Decimal(decimal)) => decimal.write(bytes, self.out)?,
+            Some(Logical::Decimal(decimal)) => decimal.write(bytes, self.out).map_err(fault)?,
             Some(Logical::Uuid) => {
                 let uuid = uuid::Uuid::from_slice(bytes).expect("the fixed has 16 bytes");
                 write!(self.out, "{uuid}").expect("a Vec accepts every write");
@@ -223,14 +207,10 @@ impl<'a> Decoder<'a> {
                     match byte {
                         b'"' | b'\\' => self.out.extend([b'\\', byte]),
                         _ if !is_escaped(byte) => self.out.push(byte),
-                        _ => self.out.extend([
-                            b'\\',
-                            b'u',
-                            b'0',
-                            b'0',
-                            hex(byte >> 4),
-                            hex(byte & 15),
-                        ]),
+                        _ => {
+                            self.out.extend(b"\\u00");
+                            self.out.extend([hex(byte >> 4), hex(byte & 15)]);
+                        }
                     }
                 }
             }
@@ -239,7 +219,7 @@ impl<'a> Decoder<'a> {
         Ok(())
     }
 
-    fn collection(&mut self, id: Id, is_map: bool) -> Decoded {
+    fn collection(&mut self, id: Id, is_map: bool) -> Outcome {
         self.open(if is_map { b'{' } else { b'[' })?;
         let mut index = 0;
         while let count @ 1.. = self.rest.block()? {
@@ -247,7 +227,7 @@ impl<'a> Decoder<'a> {
                 .ok()
                 .and_then(|it| self.items_left.checked_sub(it));
             let too_many = || format!("the record claims {count} items, too many for its size");
-            self.items_left = left.ok_or_else(too_many)?;
+            self.items_left = left.ok_or_else(|| fault(too_many()))?;
             for _ in 0..count {
                 self.out.extend((index > 0).then_some(b','));
                 if is_map {
@@ -264,7 +244,7 @@ impl<'a> Decoder<'a> {
         Ok(())
     }
 
-    fn record(&mut self, record: &Record) -> Decoded {
+    fn record(&mut self, record: &Record) -> Outcome {
         self.open(b'{')?;
         for (index, field) in record.fields.iter().enumerate() {
             // The names of fields need no escapes.
@@ -280,7 +260,7 @@ impl<'a> Decoder<'a> {
     }
 
     /// The plain spelling names the branch only if the encoder could otherwise select another one.
-    fn union(&mut self, union: &'a Union) -> Decoded {
+    fn union(&mut self, union: &'a Union) -> Outcome {
         let branch = self.rest.choice(&union.branches, "branch")?;
         let it = &self.types[branch.id];
         let bare = match it.kind {

@@ -1,21 +1,17 @@
 //! From JSON to Avro's binary encoding.
 
 use super::decimal;
-use super::fault::{Fault, listed, nearest, shortened, shown};
 use super::logical::Logical;
 use super::types::{Enum, Id, Kind, Record, Shape, Type, Types, Union};
 use crate::description::{Mismatch, Spelling};
+use crate::fault::{Fault, Outcome, excerpt, fault, listed, nearest, too_deep};
 use crate::limits;
 use crate::value::Value;
+use crate::varint;
+use crate::work::Work;
 
-/// Defaults multiply and unions are tried branch by branch, so the work needs a limit of its own: these
-/// steps, and some more for each byte of the JSON.
-const STEPS: usize = 2_000_000;
-const STEPS_PER_BYTE: usize = 16;
 /// The steps that are counted for a branch that did not fit.
 const STEPS_PER_ATTEMPT: usize = 16;
-
-type Encoded<T = ()> = Result<T, Fault>;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Syntax {
@@ -31,15 +27,14 @@ pub fn encode(
     spelling: Spelling,
     out: &mut Vec<u8>,
 ) -> Result<(), Mismatch> {
-    let value = Value::parse(json)
-        .map_err(|why| Mismatch(format!("the record is not valid JSON: {why}")))?;
+    let value = Value::parse_record(json)?;
     let mut encoder = Encoder {
         types,
         syntax: match spelling {
             Spelling::Avro => Syntax::Avro,
             Spelling::Plain => Syntax::Plain,
         },
-        steps_left: STEPS + json.len() * STEPS_PER_BYTE,
+        work: Work::for_record(json),
         out_limit: out.len() + limits::DECODED_BYTES,
         depth: 0,
         trying: false,
@@ -57,19 +52,11 @@ pub fn encode(
     Ok(encoded?)
 }
 
-pub fn write_long(number: i64, out: &mut Vec<u8>) {
-    let mut zigzag = (number << 1 ^ number >> 63) as u64;
-    while zigzag >= 0x80 {
-        out.push(zigzag as u8 | 0x80);
-        zigzag >>= 7;
-    }
-    out.push(zigzag as u8);
-}
-
 struct Encoder<'a> {
     types: &'a Types,
     syntax: Syntax,
-    steps_left: usize,
+    /// Defaults multiply, and unions are tried branch by branch.
+    work: Work,
     out_limit: usize,
     depth: usize,
     /// Set while one of several branches is tried. Its error is dropped, so it need not be worded.
@@ -78,18 +65,21 @@ struct Encoder<'a> {
 }
 
 impl Encoder<'_> {
-    fn spend(&mut self, steps: usize) -> Encoded {
-        self.steps_left = self.steps_left.saturating_sub(steps);
-        if self.steps_left == 0 || self.out.len() > self.out_limit {
-            self.steps_left = 0;
+    fn spend(&mut self, steps: usize) -> Outcome {
+        let is_full = self.out.len() > self.out_limit;
+        if self
+            .work
+            .spend(if is_full { usize::MAX } else { steps })
+            .is_err()
+        {
             let problem = "the record is too large or too ambiguous to encode; set fields that have large defaults, and name the branches of unions";
-            return Err(String::from(problem).into());
+            return Err(fault(problem));
         }
         Ok(())
     }
 
     fn fault(&self, problem: &dyn Fn() -> String) -> Fault {
-        Fault::from(if self.trying {
+        fault(if self.trying {
             String::new()
         } else {
             problem()
@@ -97,11 +87,11 @@ impl Encoder<'_> {
     }
 
     fn expected(&self, what: &str, value: &Value) -> Fault {
-        self.fault(&|| format!("expected {what}, found {}", shown(value)))
+        self.fault(&|| format!("expected {what}, found {}", value.shown()))
     }
 
     fn count(&mut self, count: usize) {
-        write_long(count as i64, self.out);
+        varint::write_signed(count as i64, self.out);
     }
 
     fn sized(&mut self, bytes: &[u8]) {
@@ -109,7 +99,7 @@ impl Encoder<'_> {
         self.out.extend_from_slice(bytes);
     }
 
-    fn value(&mut self, id: Id, value: &Value) -> Encoded {
+    fn value(&mut self, id: Id, value: &Value) -> Outcome {
         self.spend(match value {
             Value::String(text) | Value::Number(text) => 1 + text.len() / 16,
             _ => 1,
@@ -118,7 +108,7 @@ impl Encoder<'_> {
         match (&it.kind, value) {
             (Kind::Null, Value::Null) => {}
             (Kind::Boolean, Value::Bool(value)) => self.out.push(u8::from(*value)),
-            (Kind::Int | Kind::Long, _) => write_long(self.integer(it, value)?, self.out),
+            (Kind::Int | Kind::Long, _) => varint::write_signed(self.integer(it, value)?, self.out),
             (Kind::Float | Kind::Double, _) => self.fraction(it, value)?,
             (Kind::String, Value::String(text)) => self.sized(text.as_bytes()),
             (Kind::Bytes, _) => self.bytes(it, value).map(|bytes| self.sized(&bytes))?,
@@ -141,11 +131,9 @@ impl Encoder<'_> {
     }
 
     /// The JSON's depth is limited already, but a default can contain itself.
-    fn nested(&mut self, id: Id, value: &Value) -> Encoded {
+    fn nested(&mut self, id: Id, value: &Value) -> Outcome {
         if self.depth == limits::DEPTH {
-            return Err(
-                format!("the record is nested deeper than {} levels", limits::DEPTH).into(),
-            );
+            return Err(too_deep());
         }
         self.depth += 1;
         let encoded = self.value(id, value);
@@ -158,7 +146,7 @@ impl Encoder<'_> {
             .filter(|it| self.syntax == Syntax::Plain && it.has_text())
     }
 
-    fn integer(&self, it: &Type, value: &Value) -> Encoded<i64> {
+    fn integer(&self, it: &Type, value: &Value) -> Outcome<i64> {
         let is_long = matches!(it.kind, Kind::Long);
         let number = match (value, self.logical(it)) {
             (Value::Number(text), _) => match text.split_once('.') {
@@ -180,7 +168,7 @@ impl Encoder<'_> {
         })
     }
 
-    fn fraction(&mut self, it: &Type, value: &Value) -> Encoded {
+    fn fraction(&mut self, it: &Type, value: &Value) -> Outcome {
         let (text, is_special) = match value {
             Value::Number(text) => (&**text, false),
             Value::String(text) if matches!(&**text, "NaN" | "Infinity" | "-Infinity") => {
@@ -202,7 +190,7 @@ impl Encoder<'_> {
         written.ok_or_else(|| self.expected(it.kind.word(), value))
     }
 
-    fn bytes(&mut self, it: &Type, value: &Value) -> Encoded<Vec<u8>> {
+    fn bytes(&mut self, it: &Type, value: &Value) -> Outcome<Vec<u8>> {
         let bytes = match (self.logical(it), value) {
             (Some(Logical::Decimal(decimal)), Value::String(text) | Value::Number(text)) => {
                 decimal.parse(text)
@@ -230,7 +218,7 @@ impl Encoder<'_> {
         Ok(bytes)
     }
 
-    fn fixed(&mut self, it: &Type, size: usize, value: &Value) -> Encoded {
+    fn fixed(&mut self, it: &Type, size: usize, value: &Value) -> Outcome {
         let bytes = self.bytes(it, value)?;
         match (size.checked_sub(bytes.len()), self.logical(it)) {
             (Some(0), _) => {}
@@ -249,18 +237,18 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    fn symbol(&mut self, it: &Enum, value: &Value) -> Encoded {
+    fn symbol(&mut self, it: &Enum, value: &Value) -> Outcome {
         let Some(position) = value.as_str().and_then(|text| it.positions.get(text)) else {
             let symbols = || listed(it.symbols.iter().map(String::as_str));
             return Err(
-                self.fault(&|| format!("expected one of {}, found {}", symbols(), shown(value)))
+                self.fault(&|| format!("expected one of {}, found {}", symbols(), value.shown()))
             );
         };
         self.count(*position);
         Ok(())
     }
 
-    fn map(&mut self, id: Id, members: &[(String, Value)]) -> Encoded {
+    fn map(&mut self, id: Id, members: &[(String, Value)]) -> Outcome {
         self.count(members.len());
         for (key, value) in members {
             self.spend(key.len() / 16)?;
@@ -272,7 +260,7 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    fn record(&mut self, it: &Type, record: &Record, members: &[(String, Value)]) -> Encoded {
+    fn record(&mut self, it: &Type, record: &Record, members: &[(String, Value)]) -> Outcome {
         self.spend(record.cost(members))?;
         let values = record.values(members);
         if values.iter().flatten().count() < members.len() && self.syntax != Syntax::Default {
@@ -296,7 +284,7 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    fn union(&mut self, union: &Union, value: &Value) -> Encoded {
+    fn union(&mut self, union: &Union, value: &Value) -> Outcome {
         let named = match (value, value.as_object()) {
             (Value::Null, _) => union.positions.get("null").map(|at| (*at, value)),
             (_, Some([(label, inner)])) if self.syntax != Syntax::Default => {
@@ -326,11 +314,11 @@ impl Encoder<'_> {
         // One branch is clearly meant, and its own error says more than a list of all branches.
         let mut alike = all().filter(|at| shape_at(at) == shape);
         match (named, alike.next(), alike.next()) {
-            _ if self.trying => Err(String::new().into()),
+            _ if self.trying => Err(fault("")),
             (Some((at, inner)), _, _) => self.branch(union, at, inner),
             (None, Some(at), None) => self.branch(union, at, value),
             _ => Err(self.fault(&|| {
-                let (value, branches) = (shown(value), types.branches(union));
+                let (value, branches) = (value.shown(), types.branches(union));
                 format!("{value} fits no branch of the union {branches}; to see why, name the branch: {{\"<branch>\":<value>}}")
             })),
         }
@@ -346,10 +334,10 @@ impl Encoder<'_> {
         let mut order = all()
             .filter(preferred)
             .chain(all().filter(|at| !preferred(at)));
-        order.find(|at| self.steps_left > 0 && self.attempt(union, *at, value))
+        order.find(|at| self.work.spend(0).is_ok() && self.attempt(union, *at, value))
     }
 
-    fn branch(&mut self, union: &Union, at: usize, value: &Value) -> Encoded {
+    fn branch(&mut self, union: &Union, at: usize, value: &Value) -> Outcome {
         self.count(at);
         self.value(union.branches[at].id, value)
     }
@@ -360,7 +348,7 @@ impl Encoder<'_> {
         self.trying = trying;
         if !fits {
             self.out.truncate(start);
-            self.steps_left = self.steps_left.saturating_sub(STEPS_PER_ATTEMPT);
+            _ = self.work.spend(STEPS_PER_ATTEMPT);
         }
         fits
     }
@@ -369,8 +357,8 @@ impl Encoder<'_> {
     fn unnamed_branch(&mut self, union: &Union, value: &Value) -> Fault {
         self.syntax = Syntax::Plain;
         let fitting = self.fitting_branch(union, value);
-        let (value, branches) = (shown(value), self.types.branches(union));
-        Fault::from(
+        let (value, branches) = (value.shown(), self.types.branches(union));
+        fault(
             match fitting.map(|at| self.types[union.branches[at].id].label()) {
                 Some(label) => format!(
                     "Avro's JSON encoding names the branch of a union: write {{\"{label}\":{value}}} instead of {value}"
@@ -392,9 +380,5 @@ fn unknown_field(it: &Type, record: &Record, members: &[(String, Value)]) -> Str
         Some(name) => format!("did you mean \"{name}\"?"),
         None => format!("its fields are [{}]", listed(names())),
     };
-    format!(
-        "{} has no field {:?}; {hint}",
-        it.described(),
-        shortened(key)
-    )
+    format!("{} has no field {:?}; {hint}", it.described(), excerpt(key))
 }

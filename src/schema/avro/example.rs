@@ -2,10 +2,9 @@
 //! like any other record.
 
 use super::decode::decode;
-use super::encode::write_long;
 use super::types::{Id, Kind, Types, Union};
 use crate::description::Spelling;
-use crate::limits;
+use crate::{limits, varint};
 
 /// Beyond this estimate of the JSON's size, collections stay empty and optional values are null.
 const FULL_BYTES: usize = 64 << 10;
@@ -96,22 +95,16 @@ impl Builder<'_> {
     fn union(&mut self, union: &Union) -> bool {
         let null = union.positions.get("null").copied();
         for (at, branch) in union.branches.iter().enumerate() {
-            if self.spent
-                > if null.is_some() {
-                    FULL_BYTES
-                } else {
-                    MOST_BYTES
-                }
-            {
+            if self.spent > null.map_or(MOST_BYTES, |_| FULL_BYTES) {
                 break;
             }
             let mut index = Vec::new();
-            write_long(at as i64, &mut index);
+            varint::write_signed(at as i64, &mut index);
             if Some(at) != null && self.attempt(&index, branch.id) {
                 return true;
             }
         }
-        null.map(|at| write_long(at as i64, &mut self.out))
+        null.map(|at| varint::write_signed(at as i64, &mut self.out))
             .is_some()
     }
 }

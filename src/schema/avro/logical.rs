@@ -1,7 +1,7 @@
 //! Logical types. One with invalid attributes counts as its underlying type, as the specification says.
 
 use super::decimal::Decimal;
-use super::time::{Clock, Time};
+use crate::time::{Clock, Time};
 use crate::value::Value;
 
 #[derive(Clone, Copy)]

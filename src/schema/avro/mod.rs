@@ -6,13 +6,11 @@ mod decimal;
 mod decode;
 mod encode;
 mod example;
-mod fault;
 mod logical;
 mod parse;
 mod print;
 #[cfg(test)]
 mod tests;
-mod time;
 mod types;
 mod validate;
 

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use super::fault::{shortened, shown};
 use super::logical::Logical;
 use super::types::{
     Branch, Enum, Field, Id, Kind, Name, Named, Properties, Record, Type, Types, Union,
 };
 use crate::description::{Import, Invalid};
+use crate::fault::excerpt;
 use crate::limits;
 use crate::value::Value;
 
@@ -31,7 +31,7 @@ pub fn parse(text: &str, imports: &[Import<'_>]) -> Result<Types, Invalid> {
     let mut parser = Parser::default();
     let mut imported = Vec::new();
     for Import { name, text } in imports {
-        let within = |why| Invalid(format!("in the reference {}: {why}", shortened(name)));
+        let within = |why| Invalid(format!("in the reference {}: {why}", excerpt(name)));
         imported.push(parser.document(text).map_err(within)?);
     }
     let root = parser.document(text).map_err(Invalid)?;
@@ -100,7 +100,7 @@ impl Parser {
             Value::Object(_) => self.object(json, space),
             _ => Err(format!(
                 "{} is not a type; expected a name, an object or a list of types",
-                shown(json)
+                json.shown()
             )),
         }
     }
@@ -152,7 +152,7 @@ impl Parser {
         let full = format!("{space}{dot}{simple}");
         check_length(&full)?;
         self.name_bytes += full.len();
-        let limit = limits::REFERENCED_BYTES;
+        let limit = limits::AVRO_NAMES_BYTES;
         if self.name_bytes > limit {
             return Err(format!(
                 "the full names in the schema exceed {limit} bytes together; use shorter namespaces"
@@ -311,7 +311,7 @@ fn enumeration(json: &Value) -> Parsed<Kind> {
     let mut symbols = Vec::new();
     let mut positions = HashMap::new();
     for symbol in list(json, "symbols")? {
-        let not_text = || format!("the enum symbol {} is not a string", shown(symbol));
+        let not_text = || format!("the enum symbol {} is not a string", symbol.shown());
         let symbol = symbol.as_str().ok_or_else(not_text)?;
         check_name(symbol)?;
         if positions.insert(symbol.to_owned(), symbols.len()).is_some() {
@@ -323,7 +323,7 @@ fn enumeration(json: &Value) -> Parsed<Kind> {
     }
     let default = optional_text(json, "default");
     if let Some(default) = default.as_ref().filter(|it| !positions.contains_key(*it)) {
-        let default = shortened(default);
+        let default = excerpt(default);
         return Err(format!(
             "the enum's default {default} is not one of its symbols"
         ));
@@ -342,7 +342,7 @@ fn fixed(json: &Value) -> Parsed<Kind> {
         _ => None,
     };
     let bytes = parsed.and_then(|size| usize::try_from(size).ok());
-    let invalid = || format!("the size {} is not a number of bytes", shown(size));
+    let invalid = || format!("the size {} is not a number of bytes", size.shown());
     bytes.map(Kind::Fixed).ok_or_else(invalid)
 }
 
@@ -353,7 +353,7 @@ fn order(json: &Value) -> Parsed<Option<&'static str>> {
         Some("ignore") => Ok(Some("ignore")),
         _ => Err(format!(
             "the order {} is not ascending, descending or ignore",
-            shown(json)
+            json.shown()
         )),
     }
 }
@@ -363,10 +363,7 @@ fn quoted_number(text: &str) -> Parsed<Value> {
     match (text, text.trim().parse::<f64>()) {
         ("NaN" | "Infinity" | "-Infinity", _) => Ok(Value::String(text.into())),
         (_, Ok(number)) if number.is_finite() => Ok(Value::Number(format!("{number:?}"))),
-        _ => Err(format!(
-            "the default \"{}\" is not a number",
-            shortened(text)
-        )),
+        _ => Err(format!("the default \"{}\" is not a number", excerpt(text))),
     }
 }
 
@@ -377,7 +374,7 @@ fn aliases(json: &Value) -> Parsed<Vec<String>> {
     let mut seen = HashSet::new();
     let mut aliases = Vec::new();
     for alias in list(json, "aliases")? {
-        let not_text = || format!("the alias {} is not a string", shown(alias));
+        let not_text = || format!("the alias {} is not a string", alias.shown());
         let alias = alias.as_str().ok_or_else(not_text)?;
         check_length(alias)?;
         aliases.extend(seen.insert(alias).then(|| alias.to_owned()));
@@ -403,24 +400,24 @@ fn check_length(name: &str) -> Parsed<()> {
     if name.len() > limit {
         return Err(format!(
             "the name {} is longer than {limit} bytes",
-            shortened(name)
+            excerpt(name)
         ));
     }
     Ok(())
 }
 
 fn required<'a>(json: &'a Value, key: &str) -> Parsed<&'a Value> {
-    let missing = || format!("\"{key}\" is missing in {}", shown(json));
+    let missing = || format!("\"{key}\" is missing in {}", json.shown());
     json.get(key).ok_or_else(missing)
 }
 
 fn text<'a>(json: &'a Value, key: &str) -> Parsed<&'a str> {
-    let wrong = || format!("\"{key}\" must be a string in {}", shown(json));
+    let wrong = || format!("\"{key}\" must be a string in {}", json.shown());
     required(json, key)?.as_str().ok_or_else(wrong)
 }
 
 fn list<'a>(json: &'a Value, key: &str) -> Parsed<&'a [Value]> {
-    let wrong = || format!("\"{key}\" must be a list in {}", shown(json));
+    let wrong = || format!("\"{key}\" must be a list in {}", json.shown());
     required(json, key)?.as_array().ok_or_else(wrong)
 }
 

@@ -4,7 +4,7 @@
 
 use super::logical::Logical;
 use super::types::{Field, Id, Kind, Name, Named, Properties, Type, Types};
-use crate::value::{self, Fractions, Value};
+use crate::value::{self, Numbers, Value};
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum Style {
@@ -210,7 +210,7 @@ impl<'a> Printer<'a> {
 
     fn member(&mut self, key: &str, value: &Value) {
         self.key(key);
-        value.write(Fractions::Double, &mut self.text);
+        value.write(Numbers::Double, &mut self.text);
     }
 
     fn string(&mut self, key: &str, text: Option<&str>) {

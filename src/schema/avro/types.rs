@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::ops::Index;
 
-use super::fault::listed;
 use super::logical::Logical;
+use crate::fault::listed;
 use crate::value::Value;
 
 /// A position in [`Types::all`]. A named type has one, however often it is used.

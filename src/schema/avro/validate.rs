@@ -1,13 +1,9 @@
 //! The checks for new schemas: names in ASCII, and defaults that fit their fields.
 
-use super::fault::shown;
 use super::types::{Field, Id, Kind, Type, Types};
 use crate::description::Invalid;
-use crate::limits;
+use crate::limits::{self, SCHEMA_STEPS};
 use crate::value::Value;
-
-/// A default can use the defaults of nested records, so the work can grow exponentially.
-const STEPS: usize = 4_000_000;
 
 pub fn validate(types: &Types) -> Result<(), Invalid> {
     let mut defaults = Defaults { types, steps: 0 };
@@ -62,7 +58,7 @@ impl Defaults<'_> {
         };
         let it = &self.types[field.id];
         let why = match &it.kind {
-            _ if self.steps > STEPS => "expands to too many values; simplify it".into(),
+            _ if self.steps > SCHEMA_STEPS => "expands to too many values; simplify it".into(),
             Kind::Union(union) => format!("fits no branch of {}", self.types.branches(union)),
             _ if *default == Value::Null => format!(
                 "is not a value of {}; for an optional field, use a union with \"null\"",
@@ -70,7 +66,7 @@ impl Defaults<'_> {
             ),
             _ => format!("is not a value of {}", it.described()),
         };
-        let (name, record, default) = (&field.name, record.label(), shown(default));
+        let (name, record, default) = (&field.name, record.label(), default.shown());
         Err(Invalid(format!(
             "Invalid default for field {name} of {record}: {default} {why}"
         )))
@@ -78,8 +74,9 @@ impl Defaults<'_> {
 
     /// Like Java, this accepts any string for an enum or a fixed. Schemas in use rely on that.
     fn fits(&mut self, id: Id, value: &Value, depth: usize) -> bool {
-        self.steps += 1;
-        if self.steps > STEPS || depth > limits::DEPTH {
+        // A default can use the defaults of nested records, so the work can grow exponentially.
+        self.steps += 2;
+        if self.steps > SCHEMA_STEPS || depth > limits::DEPTH {
             return false;
         }
         match (&self.types[id].kind, value) {

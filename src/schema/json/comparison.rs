@@ -11,23 +11,22 @@ use super::model::{Model, ROOT};
 use super::shape::{Identity, View};
 use super::text::segment;
 use super::wording::Wording;
-use super::work::{Exhausted, Work};
 use crate::description::{Conflict, Policy};
+use crate::limits::{CONFLICTS, SCHEMA_STEPS};
+use crate::work::{Exhausted, Work};
 
-const STEPS: usize = 8_000_000;
 /// The steps for a new pair. They also bound the memory.
 const PAIR_STEPS: usize = 24;
 /// Deeper pairs are queued, so the stack stays small.
 const DEPTH: usize = 32;
-/// Most conflicts that are reported.
-const CONFLICTS: usize = 100;
+
 /// A longer path is reported without its start.
 const PATH_BYTES: usize = 1000;
 
 pub fn conflicts(reader: &Model, writer: &Model, policy: Policy) -> Vec<Conflict> {
     let mut comparison = Comparison {
         is_lenient: policy == Policy::Lenient,
-        work: Work::new(STEPS),
+        work: Work::new(SCHEMA_STEPS),
         indexes: HashMap::new(),
         verdicts: Vec::new(),
         queue: Vec::new(),

@@ -12,7 +12,7 @@ use super::wording::{
     ADDED, ADDED_TO_OPEN, CHANGED, ITEM_ADDED_TO_OPEN, NOT_COVERED, REMOVED_FROM_CLOSED, REQUIRED,
     REQUIRED_ADDED_TO_OPEN, TIGHTENED,
 };
-use super::work::Exhausted;
+use crate::work::Exhausted;
 
 static ANY_OBJECT: LazyLock<Object> = LazyLock::new(Object::default);
 static ANY_ARRAY: LazyLock<Array> = LazyLock::new(Array::default);
@@ -88,12 +88,12 @@ impl<'a> Comparison<'a> {
         let (read, written) = (object(reader), object(writer));
         for (name, &id) in &read.properties {
             self.work.spend_on(name)?;
-            let lacks_value = read.required.contains(name) && !has_default(reader.at(id));
+            let is_required = read.required.contains(name);
             let Some(&written_id) = written.properties.get(name) else {
-                self.added_property(reader.at(id), writer, name, lacks_value, found)?;
+                self.added_property(reader.at(id), writer, name, is_required, found)?;
                 continue;
             };
-            if lacks_value && !written.required.contains(name) {
+            if is_required && !has_default(reader.at(id)) && !written.required.contains(name) {
                 found.add(
                     Step::named("required", name),
                     "REQUIRED_ATTRIBUTE_ADDED",
@@ -149,10 +149,11 @@ impl<'a> Comparison<'a> {
         reader: View<'a>,
         writer: View<'a>,
         name: &'a str,
-        lacks_value: bool,
+        is_required: bool,
         found: &mut Findings<'a>,
     ) -> Result<(), Exhausted> {
         let step = || Step::named("properties", name);
+        let lacks_value = is_required && !has_default(reader);
         match self.property_content(writer, name)? {
             Content::Open => {
                 if matches!(reader.shape(&mut self.work)?, Shape::Anything) {
@@ -165,11 +166,11 @@ impl<'a> Comparison<'a> {
                         &REQUIRED_ADDED_TO_OPEN,
                     );
                 } else if !self.is_lenient {
-                    found.add(
-                        step(),
-                        "PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL",
-                        &ADDED_TO_OPEN,
-                    );
+                    let kind = match is_required {
+                        true => "REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_OPEN_CONTENT_MODEL",
+                        false => "OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL",
+                    };
+                    found.add(step(), kind, &ADDED_TO_OPEN);
                 }
                 return Ok(());
             }

@@ -3,8 +3,7 @@
 use std::cmp::Ordering;
 use std::fmt;
 
-/// Most digits of a divisor. Ten times the divisor must fit a `u128`.
-const DIVISOR_DIGITS: usize = 37;
+use crate::limits::DIVISOR_DIGITS;
 
 /// `digits` × 10^`exponent`. The digits have no zero at either end, and zero is the default value.
 #[derive(Clone, Default, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use super::model::{Combination, LIMITS, Rule, Type, find_rule};
 use super::pairing::{Unpaired, unpaired};
 use super::shape::{Shape, View};
 use super::wording::{ADDED, BRANCHES, CHANGED, TIGHTENED, TYPE, UNRESOLVED};
-use super::work::Exhausted;
+use crate::work::Exhausted;
 
 type Branches<'a, 'b> = (Combination, &'b [View<'a>]);
 

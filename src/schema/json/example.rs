@@ -2,9 +2,8 @@
 
 use super::decimal::Decimal;
 use super::model::{Combination, Id, Model, Node, ROOT, Rule, Type, find_rule};
-use super::patterns::FORMATS;
-use super::work::Work;
 use crate::value::Value;
+use crate::work::Work;
 
 const STEPS: usize = 100_000;
 const DEPTH: usize = 40;
@@ -83,7 +82,7 @@ impl Builder<'_> {
             Type::Integer => number(node, true),
             Type::Number => number(node, false),
             Type::String => {
-                let formatted = find_rule!(node, Rule::Format(index) => FORMATS[*index].1.into());
+                let formatted = find_rule!(node, Rule::Format(it) => it.sample.into());
                 Value::String(formatted.unwrap_or_else(|| "x".repeat(least(node, "minLength"))))
             }
             Type::Array => Value::Array(self.items(node)),

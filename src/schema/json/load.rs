@@ -5,20 +5,23 @@
 use std::collections::{BTreeSet, HashMap};
 
 use super::decimal::Decimal;
+use super::formats::FORMATS;
 use super::model::{Array, Combination, Id, LIMITS, Model, Node, Object, Rule, Type};
-use super::patterns::FORMATS;
-use super::references::{Draft, Index, Place};
+use super::references::{Draft, Index, Place, is_meta_schema};
 use super::text;
-use super::work::{Exhausted, Work};
+use crate::fault::excerpt;
+use crate::limits::SCHEMA_STEPS;
 use crate::value::Value;
+use crate::work::{Exhausted, Work};
 
-const STEPS: usize = 8_000_000;
+/// The target of a reference to a meta-schema, which describes any schema.
+static ANY_SCHEMA: Value = Value::Bool(true);
 /// The steps for one subschema. They limit a model to 250,000 nodes.
 const NODE_STEPS: usize = 32;
 
 /// Returns the model and its first flaw.
 pub fn load(root: &Value, imports: &[(&str, Value)]) -> Result<(Model, Option<String>), Exhausted> {
-    let mut work = Work::new(STEPS);
+    let mut work = Work::new(SCHEMA_STEPS);
     let (index, place) = Index::new(root, imports, &mut work)?;
     let mut loader = Loader {
         index,
@@ -150,19 +153,16 @@ impl<'a> Loader<'a> {
         let (Some(value), Some(uri)) = (self.get(keyword), self.text(keyword)) else {
             return Ok(None);
         };
-        let Some(mut place) = self
-            .index
-            .resolve(uri, &self.current.resource, &mut self.work)?
-        else {
+        let from = &self.current.resource;
+        let found = self.index.resolve(uri, from, &mut self.work)?;
+        let any = || is_meta_schema(uri).then(|| self.index.place(&ANY_SCHEMA, from));
+        let Some(mut place) = found.or_else(any) else {
             let advice = if uri.starts_with('#') {
                 "which is not in the schema; correct the path, or add a reference to the schema that defines it"
             } else {
                 "which is neither in the schema nor in its references; register that schema and add a reference with this name (nothing is read from files or the network)"
             };
-            self.reject(
-                value,
-                &format!("refers to '{}', {advice}", text::excerpt(uri)),
-            );
+            self.reject(value, &format!("refers to '{}', {advice}", excerpt(uri)));
             return Ok(Some(Rule::Unresolved(uri.into())));
         };
         if keyword != "$ref" {
@@ -240,7 +240,7 @@ impl<'a> Loader<'a> {
         rules.extend(pattern.map(|it| Rule::Pattern(self.pattern(it))));
         // In the newer drafts, a format is only an annotation.
         if let Some(name) = self.text("format").filter(|_| !self.since(Draft::V2019)) {
-            rules.extend(FORMATS.iter().position(|it| it.0 == name).map(Rule::Format));
+            rules.extend(FORMATS.iter().find(|it| it.name == name).map(Rule::Format));
         }
     }
 

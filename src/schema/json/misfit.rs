@@ -1,8 +1,7 @@
 //! Why a value of a record does not fit its schema.
 
 use super::model::{Model, Rule, Type};
-use super::patterns::FORMATS;
-use super::text::excerpt;
+use crate::fault::{excerpt, listed};
 use crate::value::Value;
 
 /// It becomes text only if it is reported: most misfits just rule out a branch.
@@ -30,7 +29,7 @@ impl Reason<'_> {
             }
             Self::Other(problem) => return problem.into(),
         };
-        excerpt(&match rule {
+        match rule {
             Rule::Types(types) => {
                 let names: Vec<_> = types.iter().map(|it| it.name()).collect();
                 format!(
@@ -40,20 +39,23 @@ impl Reason<'_> {
                 )
             }
             Rule::Enum(keys) => {
-                let keys: Vec<_> = keys.iter().map(String::as_str).collect();
-                format!("must be one of {}", keys.join(", "))
+                let keys = listed(keys.iter().map(String::as_str));
+                format!("must be one of {}", excerpt(&keys))
             }
-            Rule::Const(key) => format!("must be {key}"),
-            Rule::Limit(limit, bound) => format!("violates {} {bound}", limit.keyword),
-            Rule::Excluded(bound) => format!("violates the exclusive limit {bound}"),
+            Rule::Const(key) => format!("must be {}", excerpt(key)),
+            Rule::Limit(limit, bound) => excerpt(&format!("violates {} {bound}", limit.keyword)),
+            Rule::Excluded(bound) => excerpt(&format!("violates the exclusive limit {bound}")),
             Rule::MultipleOf(divisor) => format!("must be a multiple of {divisor}"),
             Rule::Pattern(index) => {
-                format!("must match the pattern {}", model.patterns.sources[*index])
+                format!(
+                    "must match the pattern {}",
+                    excerpt(&model.patterns.sources[*index])
+                )
             }
-            Rule::Format(format) => format!("must have the format {}", FORMATS[*format].0),
+            Rule::Format(format) => format!("must have the format {}", format.name),
             Rule::Combined(kind, _) => format!("matches no branch of {}", kind.keyword()),
             Rule::Not(_) => "matches a schema that 'not' forbids".into(),
             _ => "is not allowed by the schema".into(),
-        })
+        }
     }
 }

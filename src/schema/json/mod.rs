@@ -1,31 +1,31 @@
 //! JSON Schema, drafts 4, 6, 7, 2019-09 and 2020-12. Without `$schema`, a schema is of draft 7.
 //!
 //! `load` turns the text into a `model`. `record` checks records against it, and `comparison`
-//! compares two models. Each of them has a budget of `work`.
+//! compares two models. Each of them has a budget of work.
 
 mod comparison;
 mod containers;
 mod decimal;
-mod dialect;
 mod differences;
 mod example;
+mod formats;
 mod load;
 mod misfit;
 mod model;
 mod pairing;
-mod patterns;
+mod pattern;
 mod record;
 mod references;
 mod shape;
 mod text;
 mod wording;
-mod work;
 
 #[cfg(test)]
 mod tests;
 
 use crate::description::{Conflict, Import, Invalid, Mismatch, Policy};
-use crate::value::{Fractions, Value};
+use crate::value::{Numbers, Value};
+use crate::work::Work;
 use model::{Model, Rule};
 
 pub struct Schema {
@@ -50,7 +50,7 @@ impl Schema {
         })?;
         let mut rules = model.nodes.iter().flat_map(|node| &node.rules);
         Ok(Self {
-            canonical: root.compact(Fractions::BigDecimal),
+            canonical: root.compact(Numbers::BigDecimal),
             title: root.get("title").and_then(Value::as_str).map(String::from),
             has_unresolved_reference: rules.any(|rule| matches!(rule, Rule::Unresolved(_))),
             model,
@@ -61,7 +61,7 @@ impl Schema {
     pub fn validate(&self) -> Result<(), Invalid> {
         match &self.flaw {
             Some(flaw) => Err(Invalid(flaw.clone())),
-            None => self.check_patterns().map_err(Invalid),
+            None => self.model.patterns.check().map_err(Invalid),
         }
     }
 
@@ -75,7 +75,7 @@ impl Schema {
             return self.canonical();
         };
         root.sort_keys();
-        root.compact(Fractions::BigDecimal)
+        root.compact(Numbers::BigDecimal)
     }
 
     /// JSON Schema has no other styles.
@@ -94,12 +94,12 @@ impl Schema {
     pub fn encode(&self, json: &str, out: &mut Vec<u8>) -> Result<(), Mismatch> {
         let usable = match self.has_unresolved_reference {
             true => self.validate().map_err(|invalid| invalid.0),
-            false => self.check_patterns(),
+            false => self.model.patterns.check(),
         };
         usable.map_err(|flaw| Mismatch(format!("the schema cannot check records: {flaw}")))?;
-        let record = Value::parse(json).map_err(|error| text::not_json(&error))?;
-        record::check(&self.model, &record, json.len())?;
-        text::write(&record, out);
+        let record = Value::parse_record(json)?;
+        record::check(&self.model, &record, Work::for_record(json))?;
+        record.write(Numbers::AsWritten, out);
         Ok(())
     }
 
@@ -108,16 +108,7 @@ impl Schema {
     }
 
     pub fn example(&self) -> String {
-        example::example(&self.model).compact(Fractions::BigDecimal)
-    }
-
-    fn check_patterns(&self) -> Result<(), String> {
-        self.model.patterns.unusable().map_or(Ok(()), |source| {
-            Err(format!(
-                "the pattern '{}' is not a supported regular expression, or the patterns are too large; correct it, or replace large counts such as {{1,5000}} with maxLength",
-                text::excerpt(source)
-            ))
-        })
+        example::example(&self.model).compact(Numbers::BigDecimal)
     }
 }
 

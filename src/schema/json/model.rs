@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::decimal::Decimal;
-use super::patterns::Patterns;
+use super::formats::Format;
+use super::pattern::Patterns;
 use crate::value::Value;
 
 /// An index of [`Model::nodes`].
@@ -41,7 +42,7 @@ pub enum Rule {
     Excluded(Decimal),
     MultipleOf(Decimal),
     Pattern(usize),
-    Format(usize),
+    Format(&'static Format),
     Object(Box<Object>),
     Array(Box<Array>),
     Reference(Id),

@@ -1,6 +1,6 @@
 //! Pairs each subschema of one list with a different subschema of another list.
 
-use super::work::Exhausted;
+use crate::work::Exhausted;
 
 /// An item of the left list that has no partner, and the items of the right list that are still free.
 pub struct Unpaired {

@@ -1,32 +1,25 @@
 //! Checks a record against a schema.
 //!
-//! The `jsonschema` crate has no limit for the work or the stack of a validation. So this file applies
-//! the subschemas and counts the steps, and the crate checks patterns and formats.
+//! Every step is counted, because subschemas can multiply and patterns can backtrack.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use super::decimal::Decimal;
 use super::misfit::Reason;
 use super::model::{Array, Combination, Id, Limit, Model, Node, Object, ROOT, Rule, Type};
-use super::patterns::has_format;
 use super::text;
-use super::work::{Exhausted, Work};
 use crate::description::Mismatch;
 use crate::limits;
 use crate::value::Value;
+use crate::work::{Exhausted, Work};
 
-const BASE_STEPS: usize = 200_000;
-const STEPS_PER_BYTE: usize = 64;
-const MOST_STEPS: usize = 32_000_000;
 /// Most subschemas in progress at once. A level of a record usually takes two to four.
 const DEPTH: usize = 5 * limits::DEPTH;
 
-/// `bytes` is the length of the record's text.
-pub fn check(model: &Model, record: &Value, bytes: usize) -> Result<(), Mismatch> {
-    let steps = BASE_STEPS.saturating_add(bytes.saturating_mul(STEPS_PER_BYTE));
+pub fn check(model: &Model, record: &Value, work: Work) -> Result<(), Mismatch> {
     let mut checker = Checker {
         model,
-        work: Work::new(steps.min(MOST_STEPS)),
+        work,
         depth: 0,
         open_unions: 0,
         known: HashMap::new(),
@@ -174,7 +167,7 @@ impl<'a> Checker<'a> {
             }
             (Rule::Format(format), Value::String(text)) => {
                 self.work.spend(text.len())?;
-                has_format(text, *format)
+                (format.accepts)(text)
             }
             _ => true,
         };

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::rc::Rc;
 
-use super::work::{Exhausted, Work};
 use crate::value::Value;
+use crate::work::{Exhausted, Work};
 
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
 pub enum Draft {
@@ -30,6 +30,12 @@ impl Draft {
             _ => None,
         }
     }
+}
+
+/// Whether a URI names a meta-schema of json-schema.org, or a part of one.
+pub fn is_meta_schema(uri: &str) -> bool {
+    let path = split_fragment(uri).0.split_once("://json-schema.org/");
+    matches!(path, Some(("http" | "https", it)) if it == "schema" || it.starts_with("draft"))
 }
 
 /// A document, or a subschema with an `$id` of its own.

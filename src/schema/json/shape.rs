@@ -4,7 +4,7 @@
 use std::collections::{BTreeSet, HashSet};
 
 use super::model::{Combination, Id, Model, Node, Rule, Type};
-use super::work::{Exhausted, Work};
+use crate::work::{Exhausted, Work};
 
 /// A subschema, or one aspect of it.
 #[derive(Clone, Copy)]

@@ -2,60 +2,34 @@
 
 use super::decimal::Decimal;
 use crate::description::Mismatch;
+use crate::fault::{excerpt, not_json, too_deep, too_large};
 use crate::limits;
-use crate::value::{Value, write_string};
-
-/// Appends `value` without whitespace. Numbers and the order of members stay as they were written.
-pub fn write(value: &Value, out: &mut Vec<u8>) {
-    print(value, false, out);
-}
+use crate::value::{Numbers, Value};
 
 /// JSON that is the same for two values exactly if JSON Schema calls them equal.
 pub fn key(value: &Value) -> String {
-    let mut out = Vec::new();
-    print(value, true, &mut out);
-    String::from_utf8(out).expect("only UTF-8 was written")
+    if let Value::String(_) = value {
+        return value.compact(Numbers::AsWritten);
+    }
+    let mut value = value.clone();
+    value.sort_keys();
+    unify_numbers(&mut value);
+    value.compact(Numbers::AsWritten)
 }
 
-fn print(value: &Value, as_key: bool, out: &mut Vec<u8>) {
+fn unify_numbers(value: &mut Value) {
     match value {
-        Value::Null => out.extend(b"null"),
-        Value::Bool(true) => out.extend(b"true"),
-        Value::Bool(false) => out.extend(b"false"),
-        Value::Number(text) if as_key => out.extend(Decimal::parse(text).to_string().as_bytes()),
-        Value::Number(text) => out.extend(text.as_bytes()),
-        Value::String(text) => write_string(text, out),
-        Value::Array(items) => {
-            out.push(b'[');
-            for (index, item) in items.iter().enumerate() {
-                out.extend((index > 0).then_some(b','));
-                print(item, as_key, out);
-            }
-            out.push(b']');
-        }
-        Value::Object(members) => {
-            let mut members: Vec<_> = members.iter().collect();
-            if as_key {
-                members.sort_unstable_by_key(|(name, _)| name);
-            }
-            out.push(b'{');
-            for (index, (name, member)) in members.into_iter().enumerate() {
-                out.extend((index > 0).then_some(b','));
-                write_string(name, out);
-                out.push(b':');
-                print(member, as_key, out);
-            }
-            out.push(b'}');
-        }
+        Value::Number(text) => *text = Decimal::parse(text).to_string(),
+        Value::Array(items) => items.iter_mut().for_each(unify_numbers),
+        Value::Object(members) => members.iter_mut().for_each(|it| unify_numbers(&mut it.1)),
+        _ => {}
     }
 }
 
 /// Appends `payload` without whitespace if it is JSON. It builds no tree.
 pub fn append_in_one_line(payload: &[u8], out: &mut Vec<u8>) -> Result<(), Mismatch> {
     if payload.len() > limits::DECODED_BYTES {
-        let (bytes, limit) = (payload.len(), limits::DECODED_BYTES);
-        let problem = format!("the record has {bytes} bytes; the limit is {limit}");
-        return Err(Mismatch(problem));
+        return Err(too_large().into());
     }
     let text = str::from_utf8(payload).map_err(|error| not_json(&error))?;
     serde_json::from_str::<serde::de::IgnoredAny>(text).map_err(|error| not_json(&error))?;
@@ -67,10 +41,7 @@ pub fn append_in_one_line(payload: &[u8], out: &mut Vec<u8>) -> Result<(), Misma
         match byte {
             _ if quoted => {}
             b' ' | b'\t' | b'\n' | b'\r' => continue,
-            b'[' | b'{' if depth == limits::DEPTH => {
-                let problem = format!("the record is nested deeper than {depth} levels");
-                return Err(Mismatch(problem));
-            }
+            b'[' | b'{' if depth == limits::DEPTH => return Err(too_deep().into()),
             b'[' | b'{' => depth += 1,
             b']' | b'}' => depth -= 1,
             _ => {}
@@ -78,10 +49,6 @@ pub fn append_in_one_line(payload: &[u8], out: &mut Vec<u8>) -> Result<(), Misma
         out.push(byte);
     }
     Ok(())
-}
-
-pub fn not_json(error: &dyn std::error::Error) -> Mismatch {
-    Mismatch(format!("the record is not valid JSON: {error}"))
 }
 
 /// The JSON pointer of `target`, which is identified by its address. `None` if it is not in `root`.
@@ -102,12 +69,4 @@ pub fn pointer(root: &Value, target: &Value) -> Option<String> {
 /// A name as a part of a JSON pointer in a message.
 pub fn segment(name: &str) -> String {
     excerpt(name).replace('~', "~0").replace('/', "~1")
-}
-
-/// The start of a user's text, for a message.
-pub fn excerpt(text: &str) -> String {
-    match text.char_indices().nth(200) {
-        Some((end, _)) => format!("{}...", &text[..end]),
-        None => text.into(),
-    }
 }

@@ -7,11 +7,10 @@ use std::rc::Rc;
 use super::tree::{Label, Scalar};
 use super::types::{Definition, Id, Kind, MessageType, Slot, Types};
 use crate::description::Conflict;
+use crate::limits::{CONFLICTS, SCHEMA_STEPS};
 
-/// Most conflicts in one answer.
-const CONFLICTS: usize = 100;
-/// Most fields in one comparison. A message of an import can be paired with many others.
-const FIELDS: usize = 2_000_000;
+/// The steps for a field. A message of an import can be paired with many others.
+const FIELD_STEPS: usize = 4;
 
 /// `messages` are the writer's messages at the top level.
 pub fn conflicts(reader: &Types, writer: &Types, messages: &[Id]) -> Vec<Conflict> {
@@ -41,10 +40,10 @@ pub fn conflicts(reader: &Types, writer: &Types, messages: &[Id]) -> Vec<Conflic
             .iter()
             .map(|it| 1 + it.slots.len() + it.nested.len() + it.oneofs.len())
             .sum::<usize>();
-        if fields > FIELDS {
+        if fields * FIELD_STEPS > SCHEMA_STEPS {
             it.report(
                 "SCHEMA_TOO_COMPLEX",
-                format!("The comparison of the schemas needs more than {FIELDS} steps"),
+                format!("The comparison of the schemas needs more than {SCHEMA_STEPS} steps"),
                 "Use fewer references",
             );
             break;

@@ -9,11 +9,7 @@ use super::tree::{
     Enum, Field, File, Label, MAX_FIELD_NUMBER, Message, Scalar, Written, camel_case, setting,
 };
 use super::types::{Definition, EnumType, Id, Kind, MessageType, Node, ROOT, Slot, Types};
-
-/// Longest full name, in bytes. Every definition stores the names of the scopes around it.
-const NAME_BYTES: usize = 512;
-/// Most definitions in a schema and its references.
-const DEFINITIONS: usize = 100_000;
+use crate::limits::{PROTOBUF_DEFINITIONS as DEFINITIONS, PROTOBUF_NAME_BYTES as NAME_BYTES};
 
 pub struct Linked {
     /// The messages at the top level.
@@ -250,13 +246,6 @@ impl Linker<'_> {
     }
 
     fn kind(&mut self, scope: Id, name: &str, at: usize) -> Kind {
-        if name.len() > NAME_BYTES + 1 {
-            self.note(
-                at,
-                format!("the name '{name:.60}...' is longer than {NAME_BYTES} bytes"),
-            );
-            return Kind::Unknown(name[..NAME_BYTES].into());
-        }
         let kind = self.types.kind(scope, name);
         if let Kind::Unknown(_) = kind {
             self.note(at, format!("Could not resolve type: {name}; define it, or import its file and add a reference with the path of the import as its name"));

@@ -75,8 +75,7 @@ impl Schema {
             let stored = print(&self.file, &self.types, style);
             if stored.len() > SCHEMA_BYTES {
                 return Err(Invalid(format!(
-                    "the formatted schema has {} bytes; the limit is {SCHEMA_BYTES}",
-                    stored.len()
+                    "the formatted schema has more than {SCHEMA_BYTES} bytes; move messages into references of their own"
                 )));
             }
             let unreadable = |it: text::scanner::Flaw| {

@@ -3,10 +3,10 @@
 use proptest::prelude::Rng;
 use proptest::test_runner::{RngAlgorithm, TestRng};
 
-use super::super::encode::write_long;
 use super::super::types::{Id, Kind, Types};
 use super::*;
 use crate::Policy;
+use crate::varint::write_signed;
 
 const LEAVES: &[&str] = &[
     "'null'",
@@ -103,20 +103,20 @@ impl Random {
         let fraction = [number as f64 / 7.0, 1e21, f64::NAN, f64::INFINITY][self.below(4)];
         let mut choose = |count: usize| {
             let choice = self.below(count);
-            write_long(choice as i64, out);
+            write_signed(choice as i64, out);
             choice
         };
         match &types[id].kind {
             _ if depth > 12 => return None,
             Kind::Null => {}
             Kind::Boolean => out.push(number as u8 & 1),
-            Kind::Int => write_long((number as i32).into(), out),
-            Kind::Long => write_long(number, out),
+            Kind::Int => write_signed((number as i32).into(), out),
+            Kind::Long => write_signed(number, out),
             Kind::Float => out.extend((fraction as f32).to_le_bytes()),
             Kind::Double => out.extend(fraction.to_le_bytes()),
             Kind::String | Kind::Bytes => {
                 let text = self.pick(&["", "5", "NaN", "B", "2024-01-01", "\"\\\0é"]);
-                write_long(text.len() as i64, out);
+                write_signed(text.len() as i64, out);
                 out.extend(text.bytes());
             }
             Kind::Fixed(size) => out.extend(&i128::from(number).to_be_bytes()[16 - size..]),
@@ -132,7 +132,7 @@ impl Random {
                     .take(count)
                 {
                     if let Kind::Map(_) = kind {
-                        write_long(key.len() as i64, out);
+                        write_signed(key.len() as i64, out);
                         out.extend(key.bytes());
                     }
                     self.value(types, *id, depth + 1, out)?;

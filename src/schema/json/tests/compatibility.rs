@@ -28,7 +28,8 @@ false | {'type':'string'} | - | TYPE_CHANGED
 {'const':1} | {'const':2} | ENUM_ARRAY_CHANGED | ENUM_ARRAY_CHANGED
 {'type':'string','enum':['a']} | {'type':'string'} | - | TYPE_CHANGED
 {'not':{'type':'number'}} | {'not':{'type':'integer'}} | - | NOT_TYPE_EXTENDED
-{'type':'object'} | {'properties':{'a':{'type':'null'}}} | PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL | -
+{'type':'object'} | {'properties':{'a':{'type':'null'}}} | OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL | -
+{'type':'object'} | {'properties':{'a':{'type':'null','default':null}},'required':['a']} | REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_OPEN_CONTENT_MODEL | -
 {'type':'object'} | {'properties':{'a':true,'b':{}}} | - | -
 {'additionalProperties':false} | {'additionalProperties':false,'properties':{'a':{}}} | - | PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL
 {'additionalProperties':false} | {'additionalProperties':false,'properties':{'a':false}} | - | -

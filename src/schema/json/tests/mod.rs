@@ -3,6 +3,7 @@
 mod bounds;
 mod compatibility;
 mod generated;
+mod patterns;
 mod records;
 mod schemas;
 

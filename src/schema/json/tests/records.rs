@@ -25,6 +25,7 @@ const RECORDS: &str = "
 {'if':{'type':'string'},'then':{'minLength':1},'else':{'const':0}} | 0 | '' | minLength 1
 {V2019,'anyOf':[{'properties':{'a':{'const':1}}},{}],'unevaluatedProperties':false} | {'a':1} | {'a':2} | '/a' is not
 {V2020,'$ref':'#/$defs/l','$dynamicAnchor':'n','maxItems':1,'$defs':{'l':{'$id':'l','$dynamicAnchor':'n','items':{'$dynamicRef':'#n'}}}} | [[1]] | [[1,2]] | '/0' violates
+{'required':['a'],'properties':{'a':{'$ref':'http://json-schema.org/draft-07/schema#'}}} | {'a':{'type':'null'}} | {} | property 'a'
 {} | 1 | {'a':} | not valid JSON
 ";
 
@@ -35,25 +36,6 @@ fn encode_accepts_fitting_records_and_names_the_place_of_a_misfit() {
         assert_eq!(encoded(&schema, good), Ok(json(good)), "{text}");
         let error = encoded(&schema, bad).unwrap_err();
         assert!(error.contains(expected), "{text}: {error}");
-    }
-}
-
-#[test]
-fn patterns_are_read_as_in_java() {
-    let table = r"
-        ^\d+$ | 12 | ١٢
-        ^[\w-.]+$ | a-b.c | a,b
-        ^[^\s\d]\S$ | a1 | 1a
-        ^(?!-)[\w-.]+\Z | a- | -a
-        ^\p{Alnum}\P{Alnum}\p{L}$ | aéé | ééé
-        (?i)^abc$ | aBC | abd
-        ^\Qa.\E\<\/$ | a.</ | ab</
-        ^(.)\1$ | aa | ab";
-    for [pattern, good, bad] in rows(table) {
-        let schema = schema(&format!("{{'pattern':'{}'}}", pattern.replace('\\', r"\\")));
-        assert_eq!(encoded(&schema, &format!("'{good}'")).err(), None);
-        let error = encoded(&schema, &format!("'{bad}'")).unwrap_err();
-        assert!(error.contains("must match"), "{error}");
     }
 }
 

@@ -63,6 +63,7 @@ fn malformed_keyword_is_readable_but_not_valid() {
 fn unusual_schemas_are_valid() {
     for text in [
         "true",
+        "{'$ref':'https://json-schema.org/draft/2020-12/meta/core#/$defs/anchorString'}",
         "{'$schema':'https://example.com/dialect','x-owner':{'type':5},'format':'own'}",
         "{'required':['a','a'],'enum':[],'default':5,'type':'string'}",
         "{'definitions':{'unused':{'type':1}}}",

@@ -42,6 +42,7 @@ pub fn serialize(
     file.syntax
         .iter()
         .for_each(|it| set_text(out, "syntax", it));
+    let references: HashSet<_> = references.iter().collect();
     let mut listed = HashSet::new();
     for (paths, public) in [(&file.imports, false), (&file.public_imports, true)] {
         for path in paths {

@@ -8,11 +8,14 @@ use base64::prelude::BASE64_STANDARD;
 use prost_reflect::prost_types::{Duration, Timestamp};
 
 use super::numbers;
-use super::wire::{self, DELIMITED, END_GROUP, Item, Outcome, START_GROUP, Special, fault};
+use super::wire::{self, DELIMITED, END_GROUP, Item, START_GROUP, Special};
 use crate::description::Mismatch;
-use crate::limits::{DECODED_BYTES, DEPTH};
+use crate::fault::{Outcome, fault, too_deep, too_large};
+use crate::limits::{DECODED_BYTES, DEPTH, RECORD_STEPS};
 use crate::protobuf::tree::{Label, Scalar, bytes, camel_case, integer};
 use crate::protobuf::types::{Id, Kind, MessageType, Slot, Types};
+use crate::value::{fits_escaped, write_string};
+use crate::work::Work;
 
 pub fn decode(types: &Types, id: Id, bytes: &[u8], out: &mut Vec<u8>) -> Result<(), Mismatch> {
     let end = out.len() + DECODED_BYTES;
@@ -20,7 +23,7 @@ pub fn decode(types: &Types, id: Id, bytes: &[u8], out: &mut Vec<u8>) -> Result<
         types,
         out,
         end,
-        steps: 0,
+        work: Work::new(RECORD_STEPS),
         depth: 0,
     };
     let decoded = decoder.message(
@@ -32,17 +35,19 @@ pub fn decode(types: &Types, id: Id, bytes: &[u8], out: &mut Vec<u8>) -> Result<
     );
     decoded
         .and_then(|()| decoder.spend(0))
-        .map_err(|it| it.mismatch(types.name(id)))
+        .map_err(|it| it.of_message(types.name(id)))
 }
 
-/// Most fields that are read or looked for in one record. This limits time and memory.
-const STEPS: usize = 8 << 20;
+/// The steps for a field that is read or looked for.
+const FIELD_STEPS: usize = 4;
+/// The further steps for a field that is kept. They bound the memory.
+const ITEM_STEPS: usize = 16;
 
 struct Decoder<'a> {
     types: &'a Types,
     out: &'a mut Vec<u8>,
     end: usize,
-    steps: usize,
+    work: Work,
     depth: usize,
 }
 
@@ -72,16 +77,12 @@ fn accepts(kind: &Kind, repeated: bool, wire: u8) -> bool {
 
 impl Decoder<'_> {
     fn spend(&mut self, steps: usize) -> Outcome {
-        self.steps += steps;
         if self.out.len() > self.end {
-            return Err(fault(format!(
-                "the JSON is larger than {DECODED_BYTES} bytes"
-            )));
+            return Err(too_large());
         }
-        if self.steps > STEPS {
-            return Err(fault(format!("the record has more than {STEPS} fields")));
-        }
-        Ok(())
+        self.work
+            .spend(steps)
+            .map_err(|_| fault("the record has too many fields to decode"))
     }
 
     fn put(&mut self, text: &str) {
@@ -89,7 +90,14 @@ impl Decoder<'_> {
     }
 
     fn string(&mut self, text: &str) {
-        serde_json::to_writer(&mut *self.out, text).expect("a vector accepts all bytes");
+        write_string(text, self.out);
+    }
+
+    /// For text from the record. Escapes multiply its size, so the room is checked first.
+    fn checked_string(&mut self, text: &str) -> Outcome {
+        let room = self.end.saturating_sub(self.out.len());
+        let fits = fits_escaped(text.as_bytes(), |byte| byte < 0x20, room);
+        fits.then(|| self.string(text)).ok_or_else(too_large)
     }
 
     fn comma(&mut self) {
@@ -108,14 +116,21 @@ impl Decoder<'_> {
         for part in parts {
             let mut input = part.bytes;
             while !input.is_empty() {
-                self.spend(1)?;
                 let item = wire::item(&mut input, self.depth)?;
+                // Finding the end of a group reads its content, again for each group around it.
+                let scanned = if item.wire == START_GROUP {
+                    item.bytes.len()
+                } else {
+                    0
+                };
+                self.spend(FIELD_STEPS + scanned)?;
                 if item.wire == END_GROUP {
                     return Err(fault(
                         "the bytes are not Protobuf: a group ends without a start",
                     ));
                 }
                 if wanted(&item) {
+                    self.spend(ITEM_STEPS)?;
                     items.push(item);
                 }
             }
@@ -125,7 +140,7 @@ impl Decoder<'_> {
 
     /// The known fields of a message, sorted by number.
     fn items<'b>(&mut self, message: &MessageType, parts: &[Item<'b>]) -> Outcome<Vec<Item<'b>>> {
-        self.spend(1 + message.slots.len() + message.oneofs.len())?;
+        self.spend(FIELD_STEPS * (1 + message.slots.len() + message.oneofs.len()))?;
         let known = |item: &Item| {
             message
                 .numbered(item.number)
@@ -142,7 +157,7 @@ impl Decoder<'_> {
     fn message(&mut self, id: Id, parts: &[Item]) -> Outcome {
         self.depth += 1;
         if self.depth > DEPTH {
-            return Err(wire::too_deep());
+            return Err(too_deep());
         }
         let message = self.types.message(id);
         let items = self.items(message, parts)?;
@@ -162,7 +177,7 @@ impl Decoder<'_> {
             let items = numbered(items, slot.number);
             if items.is_empty() && !slot.is_repeated() {
                 if slot.label == Some(Label::Required) {
-                    return Err(fault("the required field is missing").inside(&slot.name));
+                    return Err(fault("the required field is missing").in_field(&slot.name));
                 }
                 let has_default = matches!(slot.kind, Kind::Scalar(_) | Kind::Enum(_));
                 if !has_default || slot.oneof.is_some() || slot.proto3 && slot.label.is_some() {
@@ -173,7 +188,7 @@ impl Decoder<'_> {
             self.string(&slot.json_name);
             self.put(":");
             self.field(slot, items)
-                .map_err(|it| it.inside(&slot.name))?;
+                .map_err(|it| it.in_field(&slot.name))?;
         }
         Ok(())
     }
@@ -199,7 +214,7 @@ impl Decoder<'_> {
                 }
             } else {
                 self.comma();
-                self.single(kind, &[*item]).map_err(|it| it.inside(&i))?;
+                self.single(kind, &[*item]).map_err(|it| it.in_item(i))?;
             }
         }
         self.put("]");
@@ -216,6 +231,7 @@ impl Decoder<'_> {
         let mut latest = BTreeMap::new();
         let mut all = Vec::new();
         for entry in entries {
+            self.spend(ITEM_STEPS)?;
             let mut items = self.split(&[*entry], &known)?;
             items.sort_by_key(|it| it.number);
             let key = last(&items, 1);
@@ -251,7 +267,7 @@ impl Decoder<'_> {
         let item = items.last().copied().unwrap_or_default();
         match *kind {
             Kind::Message(id) | Kind::Group(id) => self.message(id, items)?,
-            Kind::Scalar(Scalar::String) => self.string(text(item)?),
+            Kind::Scalar(Scalar::String) => self.checked_string(text(item)?)?,
             Kind::Scalar(Scalar::Bytes) => self.string(&BASE64_STANDARD.encode(item.bytes)),
             Kind::Scalar(scalar) => numbers::print(scalar, item.bits(), self.out),
             Kind::Enum(id) if items.is_empty() => {
@@ -286,7 +302,7 @@ impl Decoder<'_> {
             }
             _ => self.single(kind, &[])?,
         }
-        self.spend(0)
+        self.spend(written.len() / 4)
     }
 
     fn special(&mut self, special: Special, message: &MessageType, items: &[Item]) -> Outcome {
@@ -305,7 +321,7 @@ impl Decoder<'_> {
             },
             Special::FieldMask => {
                 let paths = items.iter().map(|&it| Ok(camel_case(text(it)?, false)));
-                self.string(&paths.collect::<Outcome<Vec<_>>>()?.join(","));
+                self.checked_string(&paths.collect::<Outcome<Vec<_>>>()?.join(","))?;
             }
             Special::Timestamp
                 if wire::TIMESTAMP_SECONDS.contains(&seconds)
@@ -335,7 +351,7 @@ impl Decoder<'_> {
             return Ok(());
         }
         self.put("{\"@type\":");
-        self.string(url);
+        self.checked_string(url)?;
         match wire::packed_type(self.types, url) {
             Some(id) if wire::special(self.types, id).is_none() => {
                 let message = self.types.message(id);

@@ -3,27 +3,25 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD_NO_PAD;
 use prost_reflect::prost_types::{Duration, Timestamp};
-use serde_json::{Map, Value};
 
 use super::numbers;
-use super::wire::{
-    self, DELIMITED, END_GROUP, Fault, Outcome, START_GROUP, Special, VARINT, fault,
-};
+use super::wire::{self, DELIMITED, END_GROUP, START_GROUP, Special, VARINT};
 use crate::description::Mismatch;
+use crate::fault::{Fault, Outcome, fault, listed, too_deep};
 use crate::limits::DEPTH;
 use crate::protobuf::tree::{Label, Scalar};
 use crate::protobuf::types::{Id, Kind, MessageType, Slot, Types};
+use crate::value::Value;
 
 pub fn encode(types: &Types, id: Id, json: &str, out: &mut Vec<u8>) -> Result<(), Mismatch> {
-    let value = serde_json::from_str(json)
-        .map_err(|it| Mismatch(format!("the record is not valid JSON: {it}")))?;
+    let value = Value::parse_record(json)?;
     let encoded = Encoder {
         types,
         out,
         depth: 0,
     }
     .message(id, &value);
-    encoded.map_err(|it| it.mismatch(types.name(id)))
+    encoded.map_err(|it| it.of_message(types.name(id)))
 }
 
 struct Encoder<'a> {
@@ -36,12 +34,12 @@ fn expected(what: &str, found: &Value) -> Fault {
     let found = match found {
         Value::Array(_) => "an array".into(),
         Value::Object(_) => "an object".into(),
-        other => other.to_string(),
+        other => other.shown(),
     };
-    fault(format!("expected {what}, found {found:.60}"))
+    fault(format!("expected {what}, found {found}"))
 }
 
-fn object(value: &Value) -> Outcome<&Map<String, Value>> {
+fn object(value: &Value) -> Outcome<&[(String, Value)]> {
     value
         .as_object()
         .ok_or_else(|| expected("an object", value))
@@ -54,11 +52,7 @@ fn string(value: &Value) -> Outcome<&str> {
 fn bits(scalar: Scalar, value: &Value) -> Option<u64> {
     match value {
         Value::Bool(flag) if scalar == Scalar::Bool => Some(u64::from(*flag)),
-        Value::String(text) => numbers::from_text(scalar, text),
-        Value::Number(number) => match number.as_i128() {
-            Some(number) => numbers::from_integer(scalar, number),
-            None => numbers::from_float(scalar, number.as_f64()?),
-        },
+        Value::String(text) | Value::Number(text) => numbers::from_text(scalar, text),
         _ => None,
     }
 }
@@ -67,7 +61,7 @@ impl Encoder<'_> {
     fn message(&mut self, id: Id, value: &Value) -> Outcome {
         self.depth += 1;
         if self.depth > DEPTH {
-            return Err(wire::too_deep());
+            return Err(too_deep());
         }
         let message = self.types.message(id);
         match wire::special(self.types, id) {
@@ -81,14 +75,14 @@ impl Encoder<'_> {
     fn members(
         &mut self,
         message: &MessageType,
-        members: &Map<String, Value>,
+        members: &[(String, Value)],
         ignored: Option<&str>,
     ) -> Outcome {
         let mut given = Vec::with_capacity(members.len());
-        for (key, value) in members.iter().filter(|it| Some(&**it.0) != ignored) {
-            let unknown = || fault("the schema has no such field").inside(key);
+        for (key, value) in members.iter().filter(|it| Some(&*it.0) != ignored) {
+            let unknown = || fault("the schema has no such field").in_field(key);
             let slot = message.named(key).ok_or_else(unknown)?;
-            if !value.is_null() || self.accepts_null(slot) {
+            if *value != Value::Null || self.accepts_null(slot) {
                 given.push((slot, value));
             }
         }
@@ -100,7 +94,7 @@ impl Encoder<'_> {
                 "'{}' is set already, as the same field or in the same oneof",
                 pair[0].0.name
             );
-            return Err(fault(problem).inside(&pair[1].0.name));
+            return Err(fault(problem).in_field(&pair[1].0.name));
         }
         given.sort_by_key(|it| it.0.number);
         for &i in &message.required {
@@ -109,12 +103,12 @@ impl Encoder<'_> {
                 .binary_search_by_key(&slot.number, |it| it.0.number)
                 .is_err()
             {
-                return Err(fault("the required field is missing").inside(&slot.name));
+                return Err(fault("the required field is missing").in_field(&slot.name));
             }
         }
         for (slot, value) in given {
             self.field(slot, value)
-                .map_err(|it| it.inside(&slot.name))?;
+                .map_err(|it| it.in_field(&slot.name))?;
         }
         Ok(())
     }
@@ -133,7 +127,7 @@ impl Encoder<'_> {
         if let Kind::Map(kinds) = &slot.kind {
             for (key, value) in object(value)? {
                 self.entry(slot.number, kinds, key, value)
-                    .map_err(|it| it.inside(key))?;
+                    .map_err(|it| it.in_field(key))?;
             }
             return Ok(());
         }
@@ -157,7 +151,7 @@ impl Encoder<'_> {
 
     fn entry(&mut self, number: u32, kinds: &[Kind; 2], key: &str, value: &Value) -> Outcome {
         let start = self.tag(number, DELIMITED);
-        self.tagged(1, &kinds[0], &Value::from(key))?;
+        self.tagged(1, &kinds[0], &Value::String(key.into()))?;
         self.tagged(2, &kinds[1], value)?;
         wire::put_length(start, self.out);
         Ok(())
@@ -173,7 +167,7 @@ impl Encoder<'_> {
             } else {
                 self.tagged(slot.number, &slot.kind, item).map(drop)
             };
-            written.map_err(|it| it.inside(&i))?;
+            written.map_err(|it| it.in_item(i))?;
         }
         if let Some(start) = start {
             wire::put_length(start, self.out);
@@ -231,20 +225,11 @@ impl Encoder<'_> {
         let constants = self.types.enumeration(id);
         match value.as_str().and_then(|it| constants.numbers.get(it)) {
             Some(&number) => Ok(number as u64),
-            None if value.is_null() && wire::is_null_value(self.types, id) => Ok(0),
+            None if *value == Value::Null && wire::is_null_value(self.types, id) => Ok(0),
             None => bits(Scalar::Int32, value).ok_or_else(|| {
-                let names: Vec<_> = constants
-                    .names
-                    .values()
-                    .take(20)
-                    .map(String::as_str)
-                    .collect();
+                let names = listed(constants.names.values().map(String::as_str));
                 expected(
-                    &format!(
-                        "a constant of {} ({})",
-                        self.types.name(id),
-                        names.join(", ")
-                    ),
+                    &format!("a constant of {} ({names})", self.types.name(id)),
                     value,
                 )
             }),
@@ -253,7 +238,7 @@ impl Encoder<'_> {
 
     fn special(&mut self, special: Special, message: &MessageType, value: &Value) -> Outcome {
         match special {
-            Special::Any => self.any(object(value)?),
+            Special::Any => self.any(value),
             Special::Wrapper => self.field(&message.slots[0], value),
             Special::Value => {
                 let number = match value {
@@ -294,7 +279,11 @@ impl Encoder<'_> {
     fn time(&mut self, seconds: i64, nanos: i32) -> Outcome {
         for (number, part) in [(1, seconds), (2, nanos.into())] {
             if part != 0 {
-                self.tagged(number, &Kind::Scalar(Scalar::Int64), &part.into())?;
+                self.tagged(
+                    number,
+                    &Kind::Scalar(Scalar::Int64),
+                    &Value::Number(part.to_string()),
+                )?;
             }
         }
         Ok(())
@@ -313,16 +302,17 @@ impl Encoder<'_> {
     }
 
     /// A message that the schema does not define is accepted in base64, as the decoder prints it.
-    fn any(&mut self, members: &Map<String, Value>) -> Outcome {
+    fn any(&mut self, any: &Value) -> Outcome {
+        let members = object(any)?;
         if members.is_empty() {
             return Ok(());
         }
-        let url = members
+        let url = any
             .get("@type")
             .ok_or_else(|| fault("an Any needs the member \"@type\""))?;
         self.tagged(1, &Kind::Scalar(Scalar::String), url)?;
         let url = string(url)?;
-        let value = members.get("value").filter(|_| members.len() == 2);
+        let value = any.get("value").filter(|_| members.len() == 2);
         match (wire::packed_type(self.types, url), value) {
             (Some(id), _) if wire::special(self.types, id).is_none() => {
                 let start = self.tag(2, DELIMITED);
@@ -336,7 +326,7 @@ impl Encoder<'_> {
                     "this Any needs exactly the members \"@type\" and \"value\"",
                 ));
             }
-            (None, None) => return Err(wire::undefined(&format!("{url:.200}"))),
+            (None, None) => return Err(wire::undefined(url)),
         }
         Ok(())
     }

@@ -1,15 +1,14 @@
 //! The indexes before a payload. They name its message by its position in the file.
 
-use prost::encoding::encode_varint;
-
-use super::wire::{unzigzag, varint, zigzag};
 use crate::description::Mismatch;
+use crate::fault::listed;
 use crate::protobuf::types::{Id, Types};
+use crate::varint;
 
 /// `top` are the messages at the top level. A long list fails at the first index without a message.
 pub fn read(types: &Types, top: &[Id], payload: &mut &[u8]) -> Result<Id, Mismatch> {
     let mut next = || {
-        let number = varint(payload).ok().map(unzigzag);
+        let number = varint::read(payload).ok().map(varint::unzigzag);
         let number = number.and_then(|it| usize::try_from(it).ok());
         number
             .ok_or_else(|| Mismatch("the record does not start with valid message indexes".into()))
@@ -42,7 +41,7 @@ pub fn write(types: &Types, top: &[Id], mut id: Id, out: &mut Vec<u8>) {
     // The first message has no indexes.
     indexes.push(indexes.len());
     for &number in indexes.iter().rev() {
-        encode_varint(zigzag(number as i64), out);
+        varint::write_signed(number as i64, out);
     }
 }
 
@@ -81,9 +80,9 @@ pub fn named(types: &Types, top: &[Id], name: &str) -> Result<Id, Mismatch> {
         [] => ("no message", &all),
         _ => ("several messages", &found),
     };
-    let choices: Vec<_> = choices.iter().take(20).map(|&id| types.name(id)).collect();
+
     Err(Mismatch(format!(
         "the schema has {problem} named '{name:.200}'; use one of: {}",
-        choices.join(", ")
+        listed(choices.iter().map(|&id| types.name(id)))
     )))
 }

@@ -2,8 +2,8 @@
 
 use std::io::Write;
 
-use super::wire::{unzigzag, zigzag};
 use crate::protobuf::tree::Scalar::{self, *};
+use crate::varint::{unzigzag, zigzag};
 
 /// `None` if the text is not a value of this type.
 pub fn from_text(scalar: Scalar, text: &str) -> Option<u64> {

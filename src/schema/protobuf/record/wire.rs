@@ -1,11 +1,10 @@
 //! The binary encoding, and what encoder and decoder share.
 
-use prost::encoding::{decode_varint, encode_varint};
-
-use crate::description::Mismatch;
+use crate::fault::{Fault, Outcome, excerpt, fault, too_deep};
 use crate::limits::DEPTH;
 use crate::protobuf::tree::Scalar;
 use crate::protobuf::types::{Id, Kind, ROOT, Types};
+use crate::varint;
 
 pub const VARINT: u8 = 0;
 pub const FIXED64: u8 = 1;
@@ -19,43 +18,11 @@ pub const TIMESTAMP_SECONDS: std::ops::RangeInclusive<i64> = -62_135_596_800..=2
 /// About 10,000 years.
 pub const DURATION_SECONDS: std::ops::RangeInclusive<i64> = -315_576_000_000..=315_576_000_000;
 
-/// A problem with a record. The path is collected while the error is returned.
-pub struct Fault {
-    /// From the inside out.
-    path: Vec<String>,
-    problem: String,
-}
-
-pub type Outcome<T = ()> = Result<T, Fault>;
-
-pub fn fault(problem: impl Into<String>) -> Fault {
-    Fault {
-        path: Vec::new(),
-        problem: problem.into(),
-    }
-}
-
-pub fn too_deep() -> Fault {
-    fault(format!("the nesting is deeper than {DEPTH} levels"))
-}
-
 pub fn undefined(name: &str) -> Fault {
-    fault(format!("the schema does not define the type {name}"))
-}
-
-impl Fault {
-    pub fn inside(mut self, step: &dyn std::fmt::Display) -> Self {
-        self.path.push(format!("{step:.60}"));
-        self
-    }
-
-    pub fn mismatch(mut self, message: &str) -> Mismatch {
-        self.path.reverse();
-        Mismatch(match self.path.join(".") {
-            path if path.is_empty() => format!("message {message}: {}", self.problem),
-            path => format!("field '{path}' of {message}: {}", self.problem),
-        })
-    }
+    fault(format!(
+        "the schema does not define the type {}",
+        excerpt(name)
+    ))
 }
 
 /// The messages of Google that have their own JSON.
@@ -129,7 +96,7 @@ impl Item<'_> {
     /// The bits of a number. Zero if there are no bytes.
     pub fn bits(mut self) -> u64 {
         if self.wire == VARINT {
-            return decode_varint(&mut self.bytes).unwrap_or(0);
+            return varint::read(&mut self.bytes).unwrap_or(0);
         }
         self.bytes
             .iter()
@@ -138,13 +105,9 @@ impl Item<'_> {
     }
 }
 
-pub fn varint(input: &mut &[u8]) -> Outcome<u64> {
-    decode_varint(input).map_err(|_| fault("a number is incomplete or too long"))
-}
-
 /// Reads a tag and its value.
 pub fn item<'a>(input: &mut &'a [u8], depth: usize) -> Outcome<Item<'a>> {
-    let tag = varint(input)?;
+    let tag = varint::read(input)?;
     let (number, wire) = (u32::try_from(tag).unwrap_or(0) >> 3, tag as u8 & 7);
     if number == 0 {
         return Err(fault(
@@ -176,12 +139,12 @@ pub fn value<'a>(input: &mut &'a [u8], number: u32, wire: u8) -> Outcome<Item<'a
     let length = match wire {
         VARINT => {
             let mut rest = *input;
-            varint(&mut rest)?;
+            varint::read(&mut rest)?;
             input.len() - rest.len()
         }
         FIXED64 => 8,
         FIXED32 => 4,
-        DELIMITED => usize::try_from(varint(input)?).unwrap_or(usize::MAX),
+        DELIMITED => usize::try_from(varint::read(input)?).unwrap_or(usize::MAX),
         END_GROUP => 0,
         _ => {
             return Err(fault(format!(
@@ -200,29 +163,21 @@ pub fn value<'a>(input: &mut &'a [u8], number: u32, wire: u8) -> Outcome<Item<'a
 }
 
 pub fn put_tag(number: u32, wire: u8, out: &mut Vec<u8>) {
-    encode_varint(u64::from(number) << 3 | u64::from(wire), out);
+    varint::write(u64::from(number) << 3 | u64::from(wire), out);
 }
 
 pub fn put_bits(bits: u64, wire: u8, out: &mut Vec<u8>) {
     match wire {
         FIXED64 => out.extend(bits.to_le_bytes()),
         FIXED32 => out.extend((bits as u32).to_le_bytes()),
-        _ => encode_varint(bits, out),
+        _ => varint::write(bits, out),
     }
 }
 
 /// Inserts the length of the bytes from `start` before them.
 pub fn put_length(start: usize, out: &mut Vec<u8>) {
     let end = out.len();
-    encode_varint((end - start) as u64, out);
+    varint::write((end - start) as u64, out);
     let added = out.len() - end;
     out[start..].rotate_right(added);
-}
-
-pub fn zigzag(number: i64) -> u64 {
-    (number << 1 ^ number >> 63) as u64
-}
-
-pub fn unzigzag(bits: u64) -> i64 {
-    (bits >> 1) as i64 ^ -((bits & 1) as i64)
 }

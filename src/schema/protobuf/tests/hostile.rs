@@ -71,7 +71,7 @@ fn a_small_record_cannot_cause_much_work() {
     assert!(
         decoded(&schema, &payload)
             .unwrap_err()
-            .contains("more than 8388608 fields")
+            .contains("too many fields")
     );
 }
 
@@ -109,4 +109,29 @@ fn imports_are_never_followed() {
 fn names_in_a_descriptor_cannot_add_declarations() {
     let file = b"\x22\x10\x0a\x0eA {} message B";
     assert!(rejection(&BASE64_STANDARD.encode(file)).contains("is not a valid name"));
+}
+
+#[test]
+fn nested_groups_and_long_defaults_count_as_work() {
+    let zeros = "0".repeat(400_000);
+    let schema = parsed(&format!(
+        "message M {{ repeated M m = 1; optional bool a = 2 [default = 'x{zeros}']; }}"
+    ));
+    let long_string = [&[0x1a, 0x80, 0x80, 0x20][..], &[0; 1 << 19]].concat();
+    let groups = [vec![0x0b; 90], long_string, vec![0x0c; 90]].concat();
+    for body in [groups, [0x0a, 0].repeat(400)] {
+        let error = decoded(&schema, &[&[0], &body[..]].concat()).unwrap_err();
+        assert!(error.contains("too many fields"), "{error}");
+    }
+}
+
+#[test]
+fn long_names_and_deep_indentation_are_rejected() {
+    let long = format!("message M {{ oneof {} {{}} }}", "o".repeat(513));
+    assert!(rejection(&long).contains("longer than 512"));
+    assert!(rejection(&format!("package {}a;", "a.".repeat(32))).contains("32 parts"));
+    let list = ["[1,".repeat(97), "1,".repeat(50_000), "]".repeat(97)].concat();
+    let text = format!("option (a) = {list};");
+    assert!(rejection(&text).contains("the formatted schema has more than"));
+    assert!(Schema::parse(&text, &[]).unwrap().canonical().len() < 2 << 20);
 }

@@ -112,7 +112,7 @@ fn groups_are_read_with_the_text_and_with_the_descriptor() {
             r#"{"rate":1.5,"entry":[{"data":"/w=="}]}"#
         );
     }
-    let missing = "field 'entry.0.data' of Log: the required field is missing";
+    let missing = "field 'entry[0].data' of Log: the required field is missing";
     assert_eq!(
         encoded(&schema, None, r#"{"entry":[{}]}"#).unwrap_err(),
         missing

@@ -3,13 +3,11 @@
 
 use super::options;
 use super::scanner::{Flaw, Parsed, Scanner};
+use crate::limits::{PROTOBUF_PACKAGE_PARTS, PROTOBUF_RANGES_WITH_OPTIONS};
 use crate::protobuf::tree::{
     Block, Constant, Enum, Field, File, Label, MAX_FIELD_NUMBER, Message, Method, Range, Ranges,
     Service, Setting, Value, Written,
 };
-
-/// The normalized text repeats the options of a statement for each of its ranges.
-const RANGES_WITH_OPTIONS: usize = 4;
 
 pub fn parse(text: &str) -> Parsed<File> {
     let s = &mut Scanner::new(text);
@@ -38,7 +36,13 @@ fn header(s: &mut Scanner, file: &mut File) -> Parsed<()> {
         }
         file.syntax = Some(syntax);
     } else if file.package.is_none() && s.eat_word("package") {
-        file.package = Some(s.word("the name of a package")?);
+        let package = s.word("the name of a package")?;
+        if package.split('.').count() > PROTOBUF_PACKAGE_PARTS {
+            return s.fail(format!(
+                "the package has more than {PROTOBUF_PACKAGE_PARTS} parts; shorten it"
+            ));
+        }
+        file.package = Some(package);
     } else if s.eat_word("import") {
         if s.eat_word("public") {
             file.public_imports.push(s.string()?);
@@ -204,9 +208,9 @@ fn ranges(s: &mut Scanner, reserved: bool) -> Parsed<Ranges> {
     } else {
         options::bracketed(s)?
     };
-    if !options.is_empty() && items.len() > RANGES_WITH_OPTIONS {
+    if !options.is_empty() && items.len() > PROTOBUF_RANGES_WITH_OPTIONS {
         return s.fail(format!(
-            "more than {RANGES_WITH_OPTIONS} ranges share their options; split the statement"
+            "more than {PROTOBUF_RANGES_WITH_OPTIONS} ranges share their options; split the statement"
         ));
     }
     s.require(';')?;

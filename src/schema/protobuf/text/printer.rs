@@ -3,6 +3,7 @@
 
 use super::normal;
 use super::scanner::quote;
+use crate::limits::SCHEMA_BYTES;
 use crate::protobuf::tree::{
     Block, Enum, Field, File, MAX_FIELD_NUMBER, Message, Range, Ranges, Service, Setting, Value,
     Written,
@@ -44,7 +45,8 @@ impl Printer<'_> {
 
     /// Appends text, and indents it at the start of a line.
     fn put(&mut self, parts: &[&str]) {
-        if self.out.ends_with('\n') {
+        // Indentation can multiply the size by 100. A text above the limit is never stored.
+        if self.out.ends_with('\n') && self.out.len() <= SCHEMA_BYTES {
             self.out.extend(std::iter::repeat_n("  ", self.depth));
         }
         self.out.extend(parts.iter().copied());

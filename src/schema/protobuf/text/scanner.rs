@@ -1,6 +1,6 @@
 //! Reads the words, numbers and strings of a `.proto` file, and skips its comments.
 
-use crate::limits::DEPTH;
+use crate::limits::{DEPTH, PROTOBUF_NAME_BYTES};
 use crate::protobuf::tree::integer;
 
 /// A mistake in a text.
@@ -158,6 +158,11 @@ impl<'a> Scanner<'a> {
     fn take(&mut self, word: &str, what: &str) -> Parsed<String> {
         if word.is_empty() {
             return self.expected(what);
+        }
+        if word.strip_prefix('.').unwrap_or(word).len() > PROTOBUF_NAME_BYTES {
+            return self.fail(format!(
+                "'{word:.60}...' is longer than {PROTOBUF_NAME_BYTES} bytes"
+            ));
         }
         self.advance(word.len());
         Ok(word.into())

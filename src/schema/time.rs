@@ -1,4 +1,5 @@
-//! Dates, times and timestamps: between Avro's numbers and the texts of RFC 3339.
+//! Dates, times and timestamps: between Avro's numbers and the texts of RFC 3339. Avro's range
+//! is wider than that of `jiff`.
 
 use std::ops::Range;
 
@@ -101,12 +102,13 @@ fn digits(text: &str, width: usize, range: Range<i64>) -> Option<i64> {
 }
 
 /// `hh:mm` in seconds.
-fn parse_minutes(text: &str) -> Option<i64> {
+pub fn parse_minutes(text: &str) -> Option<i64> {
     let (hours, minutes) = text.split_once(':')?;
     Some(digits(hours, 2, 0..24)? * 3600 + digits(minutes, 2, 0..60)? * 60)
 }
 
-fn split_offset(text: &str) -> Option<(&str, i64)> {
+/// The time, and its offset in seconds.
+pub fn split_offset(text: &str) -> Option<(&str, i64)> {
     if let Some(time) = text.strip_suffix(['Z', 'z']) {
         return Some((time, 0));
     }
@@ -115,7 +117,8 @@ fn split_offset(text: &str) -> Option<(&str, i64)> {
     Some((time, sign * parse_minutes(offset)?))
 }
 
-fn parse_date(text: &str) -> Option<i64> {
+/// The days since 1970.
+pub fn parse_date(text: &str) -> Option<i64> {
     let (year, rest) = text.split_once('-')?;
     let (month, day) = rest.split_once('-')?;
     let year = digits(year, 4, 0..10_000)?;

@@ -1,7 +1,7 @@
 //! The parts of error messages: where in a record a problem is, and excerpts of limited length.
 
 use crate::description::Mismatch;
-use crate::value::{Fractions, Value};
+use crate::limits::{DECODED_BYTES, DEPTH};
 
 /// A problem in a record. The path is collected while the error travels up, so success costs nothing.
 pub struct Fault {
@@ -10,17 +10,28 @@ pub struct Fault {
     path: Vec<String>,
 }
 
-impl From<String> for Fault {
-    fn from(problem: String) -> Self {
-        let path = Vec::new();
-        Self { problem, path }
-    }
+pub type Outcome<T = ()> = Result<T, Fault>;
+
+pub fn fault(problem: impl Into<String>) -> Fault {
+    let (problem, path) = (problem.into(), Vec::new());
+    Fault { problem, path }
+}
+
+pub fn too_deep() -> Fault {
+    fault(format!("the record is nested deeper than {DEPTH} levels"))
+}
+
+pub fn too_large() -> Fault {
+    fault(format!("the record's JSON exceeds {DECODED_BYTES} bytes"))
+}
+
+pub fn not_json(error: &dyn std::error::Error) -> Mismatch {
+    Mismatch(format!("the record is not valid JSON: {error}"))
 }
 
 impl Fault {
     pub fn in_field(mut self, name: &str) -> Self {
-        self.path
-            .push(format!(".{}", shortened(name).escape_debug()));
+        self.path.push(format!(".{}", excerpt(name).escape_debug()));
         self
     }
 
@@ -36,12 +47,23 @@ impl Fault {
         }
         self
     }
+
+    /// Also names the message of Protobuf that the path starts at.
+    pub fn of_message(self, message: &str) -> Mismatch {
+        Mismatch(match self.path().trim_start_matches('.') {
+            "" => format!("message {message}: {}", self.problem),
+            path => format!("field '{path}' of {message}: {}", self.problem),
+        })
+    }
+
+    fn path(&self) -> String {
+        self.path.iter().rev().map(String::as_str).collect()
+    }
 }
 
 impl From<Fault> for Mismatch {
-    fn from(Fault { problem, mut path }: Fault) -> Self {
-        path.reverse();
-        let path = path.concat();
+    fn from(fault: Fault) -> Self {
+        let (path, problem) = (fault.path(), fault.problem);
         Self(match path.strip_prefix('.') {
             Some(path) => format!("field {path}: {problem}"),
             None if path.is_empty() => problem,
@@ -50,14 +72,11 @@ impl From<Fault> for Mismatch {
     }
 }
 
-pub fn shortened(text: &str) -> String {
-    let end = text.floor_char_boundary(80);
+/// The start of a user's text.
+pub fn excerpt(text: &str) -> String {
+    let end = text.floor_char_boundary(120);
     let more = if end < text.len() { "..." } else { "" };
     format!("{}{more}", &text[..end])
-}
-
-pub fn shown(value: &Value) -> String {
-    shortened(&value.compact(Fractions::BigDecimal))
 }
 
 /// The first few names, with commas.
@@ -69,22 +88,10 @@ pub fn listed<'a>(mut names: impl Iterator<Item = &'a str>) -> String {
 
 /// The name that is the fewest edits away, if it is close enough to be a typing mistake.
 pub fn nearest<'a>(typed: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let typed = shortened(typed).to_lowercase();
-    let distances = names.map(|name| (distance(&typed, &shortened(name).to_lowercase()), name));
+    let typed = excerpt(typed).to_lowercase();
+    let distance = |name| strsim::levenshtein(&typed, &excerpt(name).to_lowercase());
+    // A distance takes quadratic time.
+    let distances = names.take(1000).map(|name| (distance(name), name));
     let (edits, name) = distances.min_by_key(|(edits, _)| *edits)?;
     (edits <= 1 + typed.len() / 3).then_some(name)
-}
-
-fn distance(a: &str, b: &str) -> usize {
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for a in a.bytes() {
-        let mut diagonal = row[0];
-        row[0] += 1;
-        for (at, b) in b.bytes().enumerate() {
-            let replaced = diagonal + usize::from(a != b);
-            diagonal = row[at + 1];
-            row[at + 1] = replaced.min(diagonal + 1).min(row[at] + 1);
-        }
-    }
-    row[b.len()]
 }
