@@ -213,7 +213,7 @@ impl Encoder<'_> {
         let bytes = bytes.map_err(|what| self.expected(&what, value))?;
         if let Some(Logical::Decimal(_)) = self.logical(it) {
             // The conversion takes quadratic time, and a text as short as `1e999` has many digits.
-            self.spend(bytes.len().pow(2) / 16)?;
+            self.spend(bytes.len().pow(2) / 4)?;
         }
         Ok(bytes)
     }

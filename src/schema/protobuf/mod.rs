@@ -28,7 +28,7 @@ use tree::File;
 use types::{Id, Types};
 
 pub struct Schema {
-    file: File,
+    file: Box<File>,
     references: Vec<String>,
     types: Types,
     /// The messages at the top level of the file.
@@ -57,7 +57,7 @@ impl Schema {
             },
         };
         Ok(Self {
-            file,
+            file: Box::new(file),
             references: imports.iter().map(|it| it.name.into()).collect(),
             types,
             declared,

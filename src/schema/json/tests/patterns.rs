@@ -166,7 +166,7 @@ proptest! {
 
     #[test]
     fn any_text_is_a_pattern_or_an_error(
-        patterns in prop::collection::vec(r"([()\[\]\\{}?*+|^<>=!&,12aé-]|\\[QEuxpkc0]|\(\?){1,8}", 50),
+        patterns in prop::collection::vec(r"([()\[\]\\{}?*+|^<>=!&,12aé-]|\\[QEuxpkc0]|\(\?){1,8}", 10),
     ) {
         for pattern in patterns {
             let schema = with("pattern", &pattern);

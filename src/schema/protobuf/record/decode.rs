@@ -302,7 +302,7 @@ impl Decoder<'_> {
             }
             _ => self.single(kind, &[])?,
         }
-        self.spend(written.len() / 4)
+        self.spend(written.len())
     }
 
     fn special(&mut self, special: Special, message: &MessageType, items: &[Item]) -> Outcome {
