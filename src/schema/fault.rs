@@ -30,19 +30,23 @@ pub fn not_json(error: &dyn std::error::Error) -> Mismatch {
 }
 
 impl Fault {
-    pub fn in_field(mut self, name: &str) -> Self {
-        self.path.push(format!(".{}", excerpt(name).escape_debug()));
-        self
+    pub fn in_field(self, name: &str) -> Self {
+        self.inside(&|| format!(".{}", excerpt(name).escape_debug()))
     }
 
-    pub fn in_item(mut self, index: usize) -> Self {
-        self.path.push(format!("[{index}]"));
+    pub fn in_item(self, index: usize) -> Self {
+        self.inside(&|| format!("[{index}]"))
+    }
+
+    /// A fault without a problem only rules out a branch of a union, so it needs no path.
+    fn inside(mut self, step: &dyn Fn() -> String) -> Self {
+        self.path.extend((!self.problem.is_empty()).then(step));
         self
     }
 
     pub fn in_default(mut self) -> Self {
         const NOTE: &str = "the schema's default is not usable, so set the field: ";
-        if !self.problem.starts_with(NOTE) {
+        if !self.problem.is_empty() && !self.problem.starts_with(NOTE) {
             self.problem.insert_str(0, NOTE);
         }
         self
@@ -50,7 +54,8 @@ impl Fault {
 
     /// Also names the message of Protobuf that the path starts at.
     pub fn of_message(self, message: &str) -> Mismatch {
-        Mismatch(match self.path().trim_start_matches('.') {
+        let path = self.path();
+        Mismatch(match path.strip_prefix('.').unwrap_or(&path) {
             "" => format!("message {message}: {}", self.problem),
             path => format!("field '{path}' of {message}: {}", self.problem),
         })

@@ -67,11 +67,8 @@ struct Encoder<'a> {
 impl Encoder<'_> {
     fn spend(&mut self, steps: usize) -> Outcome {
         let is_full = self.out.len() > self.out_limit;
-        if self
-            .work
-            .spend(if is_full { usize::MAX } else { steps })
-            .is_err()
-        {
+        let steps = if is_full { usize::MAX } else { steps };
+        if self.work.spend(steps).is_err() {
             let problem = "the record is too large or too ambiguous to encode; set fields that have large defaults, and name the branches of unions";
             return Err(fault(problem));
         }
@@ -133,7 +130,7 @@ impl Encoder<'_> {
     /// The JSON's depth is limited already, but a default can contain itself.
     fn nested(&mut self, id: Id, value: &Value) -> Outcome {
         if self.depth == limits::DEPTH {
-            return Err(too_deep());
+            return Err(if self.trying { fault("") } else { too_deep() });
         }
         self.depth += 1;
         let encoded = self.value(id, value);

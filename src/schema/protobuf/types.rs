@@ -8,6 +8,8 @@ use super::tree::{Label, Scalar};
 /// The position of a [`Node`].
 pub type Id = usize;
 pub const ROOT: Id = 0;
+/// Most scopes with the first part of a name in which the rest is looked up.
+const SCOPES_TRIED: usize = 8;
 
 /// A tree of names. A clone shares its nodes, so each schema starts from the built-in types cheaply.
 #[derive(Clone)]
@@ -163,20 +165,21 @@ impl Types {
         self.nodes[scope].children[name]
     }
 
-    /// Looks a name up from the innermost scope outwards.
+    /// Looks a name up from the innermost scope outwards. protoc tries only the first scope that has
+    /// the first part of the name. Stored schemas need more, but trying all takes quadratic time.
     fn find(&self, scope: Id, name: &str, wanted: fn(&Node) -> bool) -> Option<Id> {
-        let (mut scope, name) = name
+        let (scope, name) = name
             .strip_prefix('.')
             .map_or((scope, name), |it| (ROOT, it));
-        loop {
-            let step = |id: Id, part| self.nodes[id].children.get(part).copied();
-            let found = name.split('.').try_fold(scope, step);
-            let found = found.filter(|&id| wanted(&self.nodes[id]));
-            if found.is_some() || scope == ROOT {
-                return found;
-            }
-            scope = self.nodes[scope].parent;
-        }
+        let step = |id: Id, part| self.nodes[id].children.get(part).copied();
+        let mut parts = name.split('.');
+        let first = parts.next()?;
+        let outer = |&id: &Id| (id != ROOT).then(|| self.nodes[id].parent);
+        let starts = std::iter::successors(Some(scope), outer).filter_map(|id| step(id, first));
+        let mut found = starts
+            .take(SCOPES_TRIED)
+            .filter_map(|id| parts.clone().try_fold(id, step));
+        found.find(|&id| wanted(&self.nodes[id]))
     }
 
     /// Never a map or a group.
