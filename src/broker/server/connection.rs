@@ -27,7 +27,7 @@ use tokio_util::sync::WaitForCancellationFutureOwned;
 use super::closed::{Closed, unreadable};
 use super::handover::{HttpConnection, begins_http};
 use super::input::{Input, KEEP_BUFFER};
-use super::limits::Reserved;
+use super::limits::{Admission, Reserved};
 use super::measured::Measured;
 use super::shared::Shared;
 use super::stream::Stream;
@@ -73,6 +73,7 @@ fn later(until: Option<Instant>, mute: Duration) -> Option<Instant> {
 pub struct Connection {
     stream: Stream,
     session: Arc<Session>,
+    admission: Option<Arc<Admission>>,
     frame_limit: usize,
     input: Input,
     answers: VecDeque<Queued>,
@@ -99,11 +100,17 @@ pub struct Connection {
 }
 
 impl Connection {
-    pub fn new(stream: Stream, session: Arc<Session>, shared: &Shared) -> Self {
+    pub fn new(
+        stream: Stream,
+        session: Arc<Session>,
+        admission: Option<Arc<Admission>>,
+        shared: &Shared,
+    ) -> Self {
         let (now, idle_after) = (Instant::now(), shared.idle_after);
         Self {
             stream,
             session,
+            admission,
             frame_limit: shared.frame_limit,
             input: Input::new(shared.memory.clone(), idle_after),
             answers: VecDeque::new(),
@@ -336,6 +343,8 @@ impl Connection {
             let response_bytes = outbox.len() - before;
             if let Some(successor) = self.session.successor().cloned() {
                 self.session = successor;
+                // The client's own connection counts for its address, at the other node.
+                self.admission.iter().for_each(|it| it.leave_address());
             }
             let exchange = Exchange {
                 version,

@@ -72,7 +72,7 @@ impl Shared {
             None => self.own_session(),
         };
         let stream = Stream::Pipe(Box::new(BufReader::with_capacity(PEEKED_BYTES, theirs)));
-        let served = Served::new(stream, session, self);
+        let served = Served::new(stream, session, None, self);
         self.connections.spawn(served.serve(BytesMut::new()));
         let name = Address {
             host: format!("node {}", self.broker.id),

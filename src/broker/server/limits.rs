@@ -88,7 +88,8 @@ struct State {
 #[derive(Debug)]
 pub struct Admission {
     limits: Arc<ConnectionLimits>,
-    ip: IpAddr,
+    /// `None` if it no longer counts for its address.
+    ip: Mutex<Option<IpAddr>>,
 }
 
 impl ConnectionLimits {
@@ -145,7 +146,7 @@ impl ConnectionLimits {
                 if state.total < state.bounds.total.min(sockets) {
                     return state.enter(ip).then(|| Admission {
                         limits: self.clone(),
-                        ip,
+                        ip: Mutex::new(Some(ip)),
                     });
                 }
             }
@@ -193,7 +194,6 @@ impl State {
     }
 
     fn leave(&mut self, ip: IpAddr) {
-        self.total -= 1;
         if let Some(present) = self.per_ip.get_mut(&ip) {
             *present -= 1;
             if *present == 0 {
@@ -203,9 +203,19 @@ impl State {
     }
 }
 
+impl Admission {
+    /// From now on, the connection counts only for the total.
+    pub fn leave_address(&self) {
+        if let Some(ip) = self.ip.lock().take() {
+            self.limits.state.lock().leave(ip);
+        }
+    }
+}
+
 impl Drop for Admission {
     fn drop(&mut self) {
-        self.limits.state.lock().leave(self.ip);
+        self.leave_address();
+        self.limits.state.lock().total -= 1;
         self.limits.room.notify_waiters();
     }
 }
@@ -318,6 +328,25 @@ mod tests {
 
     fn ip(text: &str) -> IpAddr {
         text.parse().unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_connection_for_another_client_does_not_count_for_its_address() {
+        let (overrides, ip) = (HashMap::new(), IpAddr::from([10, 0, 0, 1]));
+        let limits = ConnectionLimits::new(
+            Bounds {
+                total: 9,
+                per_ip: 1,
+                overrides,
+            },
+            9,
+        );
+        let first = limits.admit(ip).await.unwrap();
+        first.leave_address();
+        let _second = limits.admit(ip).await.unwrap();
+        drop(first);
+        assert!(limits.admit(ip).await.is_none());
+        assert_eq!(limits.state.lock().total, 1);
     }
 
     #[tokio::test]

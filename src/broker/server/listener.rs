@@ -255,13 +255,14 @@ impl Listener {
         let connecting = async move {
             let arriving = Box::pin(arrive(stream, entry, tls.as_deref(), &session));
             let arrived = shared.stop.run_until_cancelled(arriving).await;
-            let (stream, received, _admission) = match arrived.unwrap_or(Err(Closed::Stopping)) {
+            let (stream, received, admission) = match arrived.unwrap_or(Err(Closed::Stopping)) {
                 Ok(arrived) => arrived,
                 Err(closed) => return closed,
             };
+            let admission = admission.map(Arc::new);
             let served = match only {
                 None => {
-                    Connection::new(stream, session, &shared)
+                    Connection::new(stream, session, admission.clone(), &shared)
                         .serve(received)
                         .await
                 }

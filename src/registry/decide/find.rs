@@ -84,9 +84,9 @@ pub fn by_id<'a>(scene: &Scene<'a>, id: SchemaId, hint: &str) -> Result<&'a Arc<
     let alias = state.alias(hint);
     let hint = alias.as_deref().unwrap_or(hint);
     let (context, own) = (names::context_of(hint), with_id_in(state, hint, number));
-    if own.is_none() && !names::is_context(hint) {
+    if own.is_none() && !names::is_context(hint) && context == DEFAULT_CONTEXT {
         // A registration that this node has not seen yet could give the id another meaning.
-        if scene.age == Age::Unchecked || context != DEFAULT_CONTEXT {
+        if scene.age == Age::Unchecked {
             return Err(errors::no_id(&id));
         }
         // Without the right, the answer must not be another schema with the same id.

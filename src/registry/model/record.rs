@@ -221,6 +221,13 @@ impl Value {
     }
 }
 
+/// The subject and the id in a value that is otherwise unusable.
+pub fn id_in(value: &[u8]) -> Option<(String, i32)> {
+    let value: serde_json::Value = parse(value).ok()?;
+    let id = value["id"].as_i64()?.try_into().ok()?;
+    Some((value["subject"].as_str()?.into(), id))
+}
+
 fn needed<T>(value: Option<T>, field: &str) -> Result<T, String> {
     value.ok_or_else(|| format!("the field {field} is missing or invalid"))
 }

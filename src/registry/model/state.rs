@@ -87,6 +87,12 @@ impl State {
         Ok(())
     }
 
+    /// Keeps the id of a skipped schema from being given to another one.
+    pub fn reserve_id(&mut self, subject: &str, id: i32) {
+        let context = self.context_mut(names::context_of(subject));
+        context.highest_id = context.highest_id.max(id);
+    }
+
     fn insert(&mut self, mut version: Version) {
         self.remove(&version.subject, version.number);
         if let Some(sibling) = self.up_to(&version.subject, i32::MAX) {

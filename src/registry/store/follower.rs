@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::leader::Leader;
-use crate::model::record::Record;
+use crate::model::record::{Record, id_in};
 use crate::model::state::State;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset, TopicId, TopicPartition};
@@ -155,6 +155,12 @@ async fn wait_for_records(partition: &Partition, position: Offset) {
 
 impl Progress {
     fn new(topic: TopicId, position: Offset) -> Self {
+        if position > 0 {
+            tracing::warn!(
+                offset = position,
+                "the schema registry's topic does not begin at offset 0; if its first records were deleted, their schemas are lost, and their ids can be given again"
+            );
+        }
         Self {
             view: View {
                 topic: Some(topic),
@@ -187,9 +193,11 @@ impl Progress {
         let key = record.key.as_deref().unwrap_or_default();
         let applied = Record::decode(key, record.value.as_deref(), record.timestamp)
             .and_then(|decoded| decoded.map_or(Ok(()), |it| self.view.state.apply(it)));
-        if let Err(reason) = applied
-            && !std::mem::replace(&mut self.has_warned, true)
-        {
+        let Err(reason) = applied else { return };
+        if let Some((subject, id)) = record.value.as_deref().and_then(id_in) {
+            self.view.state.reserve_id(&subject, id);
+        }
+        if !std::mem::replace(&mut self.has_warned, true) {
             tracing::warn!(
                 offset = record.offset,
                 reason,

@@ -109,7 +109,7 @@ impl Reader {
         view.ok_or_else(|| {
             let name = &self.name;
             let message = format!(
-                "The schema registry cannot read the end of its topic {name}: {reason}. Try again; `klamm status` shows the state of the cluster."
+                "The schema registry cannot read the end of its topic {name}: {reason}. Try again; `klamm cluster status` shows the state of the cluster."
             );
             Error::new(50004, message)
         })

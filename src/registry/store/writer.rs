@@ -28,6 +28,8 @@ use klamm_web::{Error, Node};
 const USUAL_NAME: &str = "_schemas";
 /// The protocol type of the group in which Confluent's registries elect their leader.
 const FOREIGN_PROTOCOL: &str = "sr";
+/// How the id of that group begins by default.
+const FOREIGN_GROUP: &str = "schema-registry";
 /// Listing the groups is too expensive for every write.
 const FOREIGN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const GROUPS_PATIENCE: Duration = Duration::from_secs(2);
@@ -186,7 +188,10 @@ impl Writer {
             if let Some(code) = listed.error_code.err() {
                 return Err(ClientError::refused(format!("node {id}"), code).to_string());
             }
-            let mut groups = listed.groups.iter();
+            // Otherwise a user could block all changes with a group of their own.
+            let is_open = node.broker().access.authorizer().is_none();
+            let groups = listed.groups.iter();
+            let mut groups = groups.filter(|it| is_open || it.group_id.starts_with(FOREIGN_GROUP));
             if let Some(group) = groups.find(|it| *it.protocol_type == *FOREIGN_PROTOCOL) {
                 return Ok(Some(group.group_id.to_string()));
             }
@@ -232,7 +237,7 @@ fn check_topic(reader: &Reader) -> Result<(), Error> {
     let config = broker.effective.topic(&image, name);
     if config.cleanup_delete || !config.cleanup_compact {
         return Err(errors::storage(format!(
-            "The topic {name} must only be compacted, or it would lose schemas. Run `klamm topic alter {name} --config cleanup.policy=compact`."
+            "The topic {name} must only be compacted, or it would lose schemas. Run `klamm topic alter {name} --config cleanup.policy=compact --config flush=on-ack --config max.message.bytes={BATCH_BYTES}`."
         )));
     }
     Ok(())

@@ -29,6 +29,7 @@ fn each_context_has_its_own_ids() {
         ("/schemas/ids/1/schema", ["a"]),
         ("/schemas/ids/1/schema?subject=s", ["a"]),
         ("/schemas/ids/1/schema?subject=:.c:", ["b"]),
+        ("/schemas/ids/1/schema?subject=:.c:unknown", ["b"]),
         ("/schemas/ids/1/schema?subject=t", ["b"]),
         ("/contexts/.c/schemas/ids/1/schema", ["b"]),
         ("/contexts/c/subjects/:.:s/versions/1/schema", ["a"]),

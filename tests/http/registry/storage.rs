@@ -102,6 +102,7 @@ garbage garbage
 {"keytype":"ASSOC","tenant":"default","magic":0} {"guid":"x"}
 {"keytype":"SCHEMA","subject":"bad","version":1,"magic":1} {"subject":"bad","version":1}
 {"keytype":"SCHEMA","subject":"bad","version":2,"magic":1} {"subject":"bad","version":2,"id":21,"schema":"\"bytes\""}
+{"keytype":"SCHEMA","subject":"xml","version":1,"magic":1} {"subject":"xml","version":1,"id":50,"schemaType":"XSD","schema":"<a/>"}
 {"keytype":"CONFIG","subject":null,"magic":0} {"compatibilityLevel":"FULL","unknown":1}
 {"keytype":"SCHEMA","subject":"gone","version":1,"magic":1} {"subject":"gone","version":1,"id":40,"schema":"\"long\"","deleted":false}
 {"keytype":"DELETE_SUBJECT","subject":"gone","magic":0} {"subject":"gone","version":2147483647}
@@ -124,7 +125,7 @@ garbage garbage
         register(&http, "old", json!({"schema": "\"int\""})),
         (21, 1)
     );
-    assert_eq!(register(&http, "new", body(&["a"])), (41, 1));
+    assert_eq!(register(&http, "new", body(&["a"])), (51, 1));
     assert!(
         http.post("/subjects/loop/versions", body(&["a"]))
             .error(42201)
@@ -181,6 +182,16 @@ fn ids_are_not_given_again_after_compaction_and_a_restart() {
     assert_eq!(register(&http, "gone", body(&["b"])), (3, 1));
 }
 
+fn join_as_registry(group: &str) -> JoinGroupRequest {
+    JoinGroupRequest::default()
+        .with_group_id(text(group).into())
+        .with_session_timeout_ms(DEADLINE.as_millis() as i32)
+        .with_protocol_type(text("sr"))
+        .with_protocols(vec![
+            JoinGroupRequestProtocol::default().with_name(text("v0")),
+        ])
+}
+
 #[test]
 fn nothing_is_written_while_another_registry_runs() {
     let node = TestNode::start(&[
@@ -193,13 +204,7 @@ fn nothing_is_written_while_another_registry_runs() {
         r#"{"keytype":"SCHEMA","subject":"s","version":1,"magic":1} {"id":1,"schema":"\"int\""}"#;
     write(&mut client, line);
     client.commit("creates the topic of the coordinator", TOPIC, 0);
-    let join = JoinGroupRequest::default()
-        .with_group_id(text("schema-registry").into())
-        .with_session_timeout_ms(DEADLINE.as_millis() as i32)
-        .with_protocol_type(text("sr"))
-        .with_protocols(vec![
-            JoinGroupRequestProtocol::default().with_name(text("v0")),
-        ]);
+    let join = join_as_registry("schema-registry");
     let joined = client.call(0, &join);
     assert_eq!(joined.error_code, 0);
 
@@ -212,4 +217,19 @@ fn nothing_is_written_while_another_registry_runs() {
         .with_member_id(joined.member_id);
     assert_eq!(client.call(0, &leave).error_code, 0);
     assert_eq!(register(&http, "t", body(&["a"])), (2, 1));
+}
+
+#[test]
+fn with_an_authorizer_a_user_cannot_pose_as_another_registry() {
+    let node = TestNode::start(&[
+        "authorizer.class.name=StandardAuthorizer",
+        "allow.everyone.if.no.acl.found=true",
+        "group.initial.rebalance.delay.ms=0",
+        "offsets.topic.num.partitions=1",
+    ]);
+    let (http, mut client) = (Http::to(node.address()), node.connect());
+    client.make_topic("t");
+    client.commit("creates the topic of the coordinator", "t", 0);
+    assert_eq!(client.call(0, &join_as_registry("own")).error_code, 0);
+    assert_eq!(register(&http, "s", body(&["a"])), (1, 1));
 }
