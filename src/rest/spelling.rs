@@ -11,13 +11,22 @@ pub const AVRO: &str = "application/vnd.kafka.avro.v2+json";
 pub const JSON_SCHEMA: &str = "application/vnd.kafka.jsonschema.v2+json";
 pub const PROTOBUF: &str = "application/vnd.kafka.protobuf.v2+json";
 
+/// Some editors and Windows tools put it before a text in UTF-8.
+pub const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+
 /// A whole number or null. Like Confluent's proxy, it accepts a number in quotes.
-pub fn number<'de, D: Deserializer<'de>>(input: D) -> Result<Option<i32>, D::Error> {
+pub fn number<'de, D: Deserializer<'de>, T: TryFrom<i64>>(input: D) -> Result<Option<T>, D::Error> {
     let number = match Value::deserialize(input)? {
         Value::Null => return Ok(None),
         Value::String(text) => text.trim().parse().ok(),
-        other => other.as_i64().and_then(|it| it.try_into().ok()),
+        other => other.as_i64(),
     };
-    let invalid = || D::Error::custom("expected a whole number of at most 2147483647");
+    let most = i64::MAX >> (64 - 8 * size_of::<T>());
+    let invalid = || D::Error::custom(format!("expected a whole number of at most {most}"));
+    let number = number.and_then(|it| T::try_from(it).ok());
     number.map(Some).ok_or_else(invalid)
+}
+
+pub fn required_number<'de, D: Deserializer<'de>>(input: D) -> Result<i32, D::Error> {
+    number(input)?.ok_or_else(|| D::Error::custom("expected a whole number, not null"))
 }

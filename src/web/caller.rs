@@ -7,7 +7,10 @@ use std::sync::{Arc, OnceLock};
 use crate::error::Error;
 use crate::node::Node;
 use klamm_base::ids::TimestampMs;
-use klamm_base::metadata::access::{AclOperation, AclResourceType};
+use klamm_base::metadata::access::{
+    AclOperation, AclResourceType, ScramCredential, ScramMechanism,
+};
+use klamm_broker::Broker;
 use klamm_broker::api::session::{Origin, Session};
 use klamm_client::Client;
 
@@ -15,18 +18,46 @@ pub struct Caller {
     pub node: Arc<Node>,
     /// Has the principal, and decides about rights.
     pub session: Arc<Session>,
-    /// When the token of the login expires.
-    expires_ms: Option<TimestampMs>,
+    pub login: Login,
     client: OnceLock<Arc<Client>>,
+}
+
+/// What ends a login.
+#[derive(PartialEq)]
+pub enum Login {
+    /// The request has no secret of its own, or another node has checked it.
+    Lasting,
+    /// The time at which the token expires.
+    Token(TimestampMs),
+    /// The credentials with which the password was checked.
+    Password(Credentials),
+}
+
+/// The SCRAM credentials of a user, for each mechanism.
+#[derive(Clone, PartialEq)]
+pub struct Credentials([Option<Arc<ScramCredential>>; 2]);
+
+impl Credentials {
+    pub fn of(broker: &Broker, user: &str) -> Self {
+        let image = broker.metadata.image();
+        let credential = |hash| image.access().credential(user, hash).cloned();
+        Self([ScramMechanism::Sha256, ScramMechanism::Sha512].map(credential))
+    }
+
+    /// A credential for a further mechanism revokes nothing.
+    fn are_kept_in(&self, current: &Self) -> bool {
+        let mut pairs = self.0.iter().zip(&current.0);
+        pairs.all(|(old, new)| old.is_none() || old == new)
+    }
 }
 
 impl Caller {
     /// The principal of `origin` must have been verified.
-    pub fn new(node: Arc<Node>, origin: &Origin, expires_ms: Option<TimestampMs>) -> Arc<Self> {
+    pub fn new(node: Arc<Node>, origin: &Origin, login: Login) -> Arc<Self> {
         Arc::new(Self {
             session: Session::of(node.broker().clone(), origin),
             node,
-            expires_ms,
+            login,
             client: OnceLock::new(),
         })
     }
@@ -58,12 +89,16 @@ impl Caller {
         )))
     }
 
-    /// A stream can last longer than its token, so it must ask again and again.
+    /// A stream can last longer than its token or password, so it must ask again and again.
     pub fn check_login(&self) -> Result<(), Error> {
-        let now_ms = self.node.broker().clock.wall_ms();
-        match self.expires_ms.is_some_and(|end| end <= now_ms) {
-            true => Err(Error::unauthorized("the token has expired; log in again")),
-            false => Ok(()),
-        }
+        let (broker, user) = (self.node.broker(), self.session.principal().name());
+        let reason = match &self.login {
+            Login::Token(end) if *end <= broker.clock.wall_ms() => "the token has expired",
+            Login::Password(old) if !old.are_kept_in(&Credentials::of(broker, user)) => {
+                "the user was deleted, or its password has changed"
+            }
+            _ => return Ok(()),
+        };
+        Err(Error::unauthorized(format!("{reason}; log in again")))
     }
 }

@@ -4,6 +4,7 @@
 //! A handler is an `async fn(Arc<State>, Request) -> Result<Response, Error>`. It runs in the task of its
 //! connection, and is dropped at any await if the client disconnects.
 
+mod body_memory;
 mod caller;
 mod error;
 pub mod forward;
@@ -16,7 +17,7 @@ mod routes;
 
 pub use hyper::{Method, StatusCode, header};
 
-pub use caller::Caller;
+pub use caller::{Caller, Credentials, Login};
 pub use error::Error;
 pub use node::Node;
 pub use request::Request;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::body_memory::BodyMemory;
 use klamm_base::time::Mono;
 use klamm_broker::Broker;
 use klamm_broker::api::session::Origin;
@@ -23,16 +23,11 @@ const CLIENT_ID: &str = "klamm-http";
 const OPERATION_TIMEOUT: Duration = Duration::from_secs(20);
 /// Most callers whose clients are kept for their next request.
 const KEPT_CLIENTS: usize = 256;
-/// All bodies that are being handled fit into this many of the largest.
-const LARGEST_BODIES: usize = 8;
 
 pub struct Node {
     shared: Shared,
     clients: Mutex<HashMap<Origin, (Arc<Client>, Mono)>>,
-    /// `http.request.max.bytes`.
-    pub(crate) body_limit: usize,
-    /// One permit for each byte.
-    pub(crate) body_memory: Arc<Semaphore>,
+    pub(crate) body_memory: Arc<BodyMemory>,
 }
 
 impl Node {
@@ -41,8 +36,7 @@ impl Node {
         Arc::new(Self {
             shared,
             clients: Mutex::default(),
-            body_limit,
-            body_memory: Arc::new(Semaphore::new(body_limit * LARGEST_BODIES)),
+            body_memory: BodyMemory::new(body_limit),
         })
     }
 

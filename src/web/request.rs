@@ -54,6 +54,11 @@ impl Request {
         self.queries(name).next()
     }
 
+    /// As in Confluent's servers, an empty number or choice counts as missing.
+    pub fn non_empty_query(&self, name: &str) -> Option<Cow<'_, str>> {
+        self.query(name).filter(|it| !it.is_empty())
+    }
+
     /// Whether a parameter is `true`. Python's clients send `True`.
     pub fn flag(&self, name: &str) -> bool {
         let value = self.query(name);
@@ -65,7 +70,7 @@ impl Request {
             let invalid = format!("the parameter {name} is `{text}`, which is not a usable number");
             text.parse().map_err(|_| Error::new(400, invalid))
         };
-        self.query(name).map(parse).transpose()
+        self.non_empty_query(name).map(parse).transpose()
     }
 
     /// Empty if the header is missing.
@@ -123,7 +128,7 @@ impl Request {
 
     /// The whole body. A second call returns nothing.
     pub async fn bytes(&mut self) -> Result<Bytes, Error> {
-        self.body.whole(&self.caller.node).await
+        self.body.whole(&self.caller).await
     }
 
     /// The whole body as JSON. An empty one counts as `{}`.
@@ -149,7 +154,7 @@ impl Request {
 
     /// Says how many bytes of a stream the handler keeps now. Fails like a body of that size.
     pub fn hold(&mut self, bytes: usize) -> Result<(), Error> {
-        self.body.hold(bytes, &self.caller.node)
+        self.body.hold(bytes, &self.caller)
     }
 }
 

@@ -1,16 +1,15 @@
 //! Reads the body of a request, within limits of size, memory and time.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 
+use crate::body_memory::Share;
+use crate::caller::Caller;
 use crate::error::Error;
-use crate::node::Node;
 
 /// Longest time for a whole body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -21,7 +20,7 @@ pub struct RequestBody {
     incoming: Option<Incoming>,
     /// The body of a forwarded request.
     complete: Bytes,
-    memory: Option<OwnedSemaphorePermit>,
+    memory: Option<Share>,
 }
 
 impl From<Incoming> for RequestBody {
@@ -59,20 +58,20 @@ impl RequestBody {
         Ok(None)
     }
 
-    pub(crate) async fn whole(&mut self, node: &Arc<Node>) -> Result<Bytes, Error> {
+    pub(crate) async fn whole(&mut self, caller: &Caller) -> Result<Bytes, Error> {
         let seconds = BODY_TIMEOUT.as_secs();
         let late = || Error::new(408, format!("the body did not arrive within {seconds} s"));
-        let read = timeout(BODY_TIMEOUT, self.read_all(node)).await;
+        let read = timeout(BODY_TIMEOUT, self.read_all(caller)).await;
         read.map_err(|_| late())?
     }
 
-    async fn read_all(&mut self, node: &Node) -> Result<Bytes, Error> {
+    async fn read_all(&mut self, caller: &Caller) -> Result<Bytes, Error> {
         let announced = self.incoming.as_ref().map(|it| it.size_hint().lower());
         let announced = announced.unwrap_or(0) as usize;
-        check_size(announced, node)?;
+        check_size(announced, caller)?;
         let mut all = BytesMut::new();
         while let Some(chunk) = self.chunk().await? {
-            self.hold(all.len() + chunk.len(), node)?;
+            self.hold(all.len() + chunk.len(), caller)?;
             if all.is_empty() && chunk.len() == announced {
                 return Ok(chunk);
             }
@@ -82,28 +81,20 @@ impl RequestBody {
     }
 
     /// Only bytes that have arrived count, so an announced length reserves nothing.
-    pub(crate) fn hold(&mut self, bytes: usize, node: &Node) -> Result<(), Error> {
-        check_size(bytes, node)?;
-        let held = self.memory.as_ref().map_or(0, |it| it.num_permits());
+    pub(crate) fn hold(&mut self, bytes: usize, caller: &Caller) -> Result<(), Error> {
+        check_size(bytes, caller)?;
         let needed = bytes.saturating_sub(UNCOUNTED);
-        if needed <= held {
-            drop(self.memory.as_mut().and_then(|it| it.split(held - needed)));
+        if needed == 0 {
+            self.memory = None;
             return Ok(());
         }
-        let memory = node.body_memory.clone();
-        let more = memory.try_acquire_many_owned((needed - held) as u32);
-        let busy = "this node is handling too many large requests; try again in a moment";
-        let more = more.map_err(|_| Error::new(503, busy))?;
-        match &mut self.memory {
-            Some(memory) => memory.merge(more),
-            None => self.memory = Some(more),
-        }
-        Ok(())
+        let empty = || caller.node.body_memory.empty_share(&caller.session);
+        self.memory.get_or_insert_with(empty).resize(needed)
     }
 }
 
-fn check_size(bytes: usize, node: &Node) -> Result<(), Error> {
-    let limit = node.body_limit;
+fn check_size(bytes: usize, caller: &Caller) -> Result<(), Error> {
+    let limit = caller.node.body_memory.body_limit;
     match bytes <= limit {
         true => Ok(()),
         false => Err(Error::new(

@@ -13,6 +13,7 @@ use super::client::{Answer, Http};
 use super::secured::{self, allow, user};
 use crate::support::TestNode;
 use crate::support::everyday::text;
+use crate::support::share::eventually;
 
 /// A call of each part.
 const CALLS: [&str; 3] = ["/subjects", "/topics", "/console/api/topics"];
@@ -277,6 +278,48 @@ fn large_bodies_and_heads_are_refused_with_the_reason() {
         431
     );
     http.post(path, "[".repeat(9000)).error(400);
+}
+
+#[test]
+fn one_user_cannot_take_all_memory_for_bodies() {
+    let node = secured::node(&["http.request.max.bytes=1000000"]);
+    let records = "application/vnd.kafka.json.v2+json";
+    let [admin, bob] = ["admin", "bob"].map(|it| user(&node, it).with("content-type", records));
+    let body = " ".repeat(999_000) + r#"{"records":[{"value":1}]}"#;
+    let (request, mut stalled) = (bob.request("POST", "/topics/t", &body), Vec::new());
+    eventually("the end of bob's share", || {
+        let mut socket = bob.connect().unwrap().into_inner();
+        socket
+            .write_all(&request.as_bytes()[..request.len() - 1])
+            .unwrap();
+        stalled.push(socket);
+        (bob.post("/topics/t", &body).status == 503).then_some(())
+    });
+    assert_eq!(
+        admin.post("/topics/t", &body).ok()["offsets"][0]["offset"],
+        0
+    );
+    drop(stalled);
+    eventually("the release of bob's share", || {
+        (bob.post("/topics/t", &body).status == 403).then_some(())
+    });
+}
+
+#[test]
+fn compressed_bodies_are_refused_with_the_reason() {
+    let node = TestNode::start(&[]);
+    let http = Http::to(node.address()).with("content-encoding", "gzip");
+    for path in [
+        "/subjects/s/versions",
+        "/consumers/g",
+        "/v3/clusters/any/topics/t/records",
+    ] {
+        let message = http.post(path, "{}").error(415);
+        assert!(message.contains("compressed bodies"), "{message}");
+    }
+    http.get("/topics").ok();
+    let plain = http.with("content-encoding", "identity");
+    plain.post("/consumers/g", "{}").ok();
 }
 
 #[test]

@@ -19,7 +19,8 @@ use klamm_broker::api::session::Session;
 use klamm_protocol::front::{ForwardHttpRequest, ForwardHttpResponse};
 use klamm_web::response::{self, Body};
 use klamm_web::{
-    Caller, Error, Found, Node, Request, RequestBody, Response, Route, Routes, forward, media,
+    Caller, Error, Found, Login, Node, Request, RequestBody, Response, Route, Routes, forward,
+    media,
 };
 
 /// How long a request waits until this node has joined its cluster, and knows users and rights.
@@ -119,6 +120,7 @@ impl Entrance {
                     .await?
             }
         };
+        check_encoding(&head)?;
         handle(found, head, body, caller, false).await
     }
 
@@ -203,7 +205,7 @@ pub(super) async fn forwarded(
         head.headers = forward::from_wire(request.headers);
         let found = entrance.find(&head, None, &mut HeaderMap::new())?;
         route = Some(found.route);
-        let caller = Caller::new(entrance.node.clone(), &session.origin(), None);
+        let caller = Caller::new(entrance.node.clone(), &session.origin(), Login::Lasting);
         handle(found, head, request.body.into(), caller, true).await
     };
     let (head, body) = finish(answering.await, route).into_parts();
@@ -215,6 +217,18 @@ pub(super) async fn forwarded(
         headers: forward::to_wire(&head.headers),
         body,
     }
+}
+
+fn check_encoding(head: &Parts) -> Result<(), Error> {
+    let encoding = text(head, "content-encoding");
+    let has_body = !matches!(text(head, "content-length"), "" | "0")
+        || head.headers.contains_key(header::TRANSFER_ENCODING);
+    if !has_body || encoding.is_empty() || encoding.eq_ignore_ascii_case("identity") {
+        return Ok(());
+    }
+    let advice = "compressed bodies are not supported, so send it uncompressed";
+    let message = format!("the body has Content-Encoding {encoding}; {advice}");
+    Err(Error::new(415, message))
 }
 
 async fn handle(

@@ -11,14 +11,13 @@ use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 
 use klamm_base::config::BrokerConfig;
-use klamm_base::metadata::access::{ScramCredential, ScramMechanism};
 use klamm_base::metrics::http::Part;
 use klamm_broker::Broker;
 use klamm_broker::api::http_login::Proof;
 use klamm_broker::api::session::{Origin, Session};
 use klamm_network::security::Principal;
 use klamm_network::security::sasl::Mechanism;
-use klamm_web::{Caller, Error, Node};
+use klamm_web::{Caller, Credentials, Error, Login, Node};
 
 /// Most passwords that are remembered as correct.
 const REMEMBERED: usize = 10_000;
@@ -39,7 +38,7 @@ pub(super) struct Passwords(Mutex<HashMap<[u8; 32], Accounts>>);
 /// All that the check of a user's password depends on.
 struct Accounts {
     config: Arc<BrokerConfig>,
-    credentials: [Option<Arc<ScramCredential>>; 2],
+    credentials: Credentials,
 }
 
 impl Visitor {
@@ -54,7 +53,7 @@ impl Visitor {
 
     /// The client as the connection knows it, without a look at `Authorization`.
     pub(super) fn as_connected(&self, node: &Arc<Node>) -> Arc<Caller> {
-        self.caller(node, self.session.origin().principal)
+        self.caller(node, self.session.origin().principal, Login::Lasting)
     }
 
     pub(super) async fn log_in(
@@ -68,8 +67,8 @@ impl Visitor {
         }
         let (scheme, secret) = authorization.split_once(' ').unwrap_or_default();
         if scheme.eq_ignore_ascii_case("basic") {
-            let principal = passwords.check(&self.session, secret.trim()).await?;
-            return Ok(self.caller(node, Some(principal)));
+            let (principal, login) = passwords.check(&self.session, secret.trim()).await?;
+            return Ok(self.caller(node, Some(principal), login));
         }
         if !scheme.eq_ignore_ascii_case("bearer") {
             let how = "this listener needs a login: send a user and a password (curl -u), or a bearer token";
@@ -78,7 +77,8 @@ impl Visitor {
         let verified = self.session.verify(Proof::Token(secret.trim())).await;
         let identity = verified.map_err(Error::unauthorized)?;
         let origin = self.origin(Some(identity.principal));
-        Ok(Caller::new(node.clone(), &origin, identity.expires_ms))
+        let login = identity.expires_ms.map_or(Login::Lasting, Login::Token);
+        Ok(Caller::new(node.clone(), &origin, login))
     }
 
     /// The values of `WWW-Authenticate`.
@@ -98,11 +98,11 @@ impl Visitor {
         all
     }
 
-    fn caller(&self, node: &Arc<Node>, principal: Option<Principal>) -> Arc<Caller> {
+    fn caller(&self, node: &Arc<Node>, principal: Option<Principal>, login: Login) -> Arc<Caller> {
         let origin = self.origin(principal);
         let mut last = self.last.lock();
-        last.take_if(|last| last.session.origin() != origin);
-        let caller = last.get_or_insert_with(|| Caller::new(node.clone(), &origin, None));
+        last.take_if(|last| last.session.origin() != origin || last.login != login);
+        let caller = last.get_or_insert_with(|| Caller::new(node.clone(), &origin, login));
         caller.clone()
     }
 
@@ -115,7 +115,7 @@ impl Visitor {
 }
 
 impl Passwords {
-    async fn check(&self, session: &Session, encoded: &str) -> Result<Principal, Error> {
+    async fn check(&self, session: &Session, encoded: &str) -> Result<(Principal, Login), Error> {
         let decoded = BASE64.decode(encoded).ok();
         let decoded = decoded.and_then(|bytes| String::from_utf8(bytes).ok());
         let malformed = || Error::unauthorized("Basic needs USER:PASSWORD in UTF-8, as base64");
@@ -127,8 +127,9 @@ impl Passwords {
         let key: [u8; 32] = key.chain_update(encoded).finalize().into();
         // Taken before the check, so that a change during the check is noticed next time.
         let accounts = Accounts::of(&session.broker, user);
+        let login = Login::Password(accounts.credentials.clone());
         if self.0.lock().get(&key).is_some_and(|it| it.is(&accounts)) {
-            return Ok(Principal::user(user));
+            return Ok((Principal::user(user), login));
         }
         let verified = session.verify(Proof::Password { user, password }).await;
         let identity = verified.map_err(Error::unauthorized)?;
@@ -137,17 +138,15 @@ impl Passwords {
             correct.clear();
         }
         correct.insert(key, accounts);
-        Ok(identity.principal)
+        Ok((identity.principal, login))
     }
 }
 
 impl Accounts {
     fn of(broker: &Broker, user: &str) -> Self {
-        let image = broker.metadata.image();
-        let credential = |hash| image.access().credential(user, hash).cloned();
         Self {
             config: broker.config().clone(),
-            credentials: [ScramMechanism::Sha256, ScramMechanism::Sha512].map(credential),
+            credentials: Credentials::of(broker, user),
         }
     }
 

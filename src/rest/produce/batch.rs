@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use super::v3::{Receipt, Target, with_plain_code};
 use super::writer::Producer;
 use super::{encoding, offload};
+use crate::spelling::BYTE_ORDER_MARK;
 use klamm_web::{Error, Request, Response, StatusCode, media, response};
 
 /// Confluent's default.
@@ -67,7 +68,8 @@ fn entries(body: &[u8]) -> Result<(Vec<String>, Vec<Range<usize>>), Error> {
     if body.is_empty() {
         return Err(refused("Request body is empty. Data is required."));
     }
-    let entries = serde_json::from_slice::<Body<'_>>(body).map_err(invalid)?;
+    let text = body.strip_prefix(BYTE_ORDER_MARK).unwrap_or(body);
+    let entries = serde_json::from_slice::<Body<'_>>(text).map_err(invalid)?;
     let entries = entries.entries.unwrap_or_default();
     if entries.is_empty() {
         return Err(refused("Empty batch."));

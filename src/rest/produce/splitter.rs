@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 
+use crate::spelling::BYTE_ORDER_MARK;
 use klamm_web::Error;
 
 /// Most objects in a group. It limits the memory for receipts.
@@ -19,6 +20,8 @@ pub struct Splitter {
     /// `http.request.max.bytes`.
     object_bytes_max: usize,
     buffer: BytesMut,
+    /// Set once it is known whether the stream begins with a byte order mark.
+    has_begun: bool,
     scanned: usize,
     /// Where the incomplete object begins.
     start: usize,
@@ -87,6 +90,14 @@ impl Splitter {
     }
 
     fn scan(&mut self) {
+        if !self.has_begun {
+            if self.buffer.starts_with(BYTE_ORDER_MARK) {
+                self.scanned = BYTE_ORDER_MARK.len();
+            } else if BYTE_ORDER_MARK.starts_with(&self.buffer) {
+                return;
+            }
+            self.has_begun = true;
+        }
         while self.scanned < self.buffer.len() && !self.is_full() {
             self.error = self.scan_object().err();
         }
@@ -185,6 +196,14 @@ mod tests {
         let sizes = std::iter::from_fn(|| Some(splitter.take().unwrap()?.1.len()));
         assert_eq!(sizes.collect::<Vec<_>>(), [1000, 1000, 500]);
         assert_eq!(splitter.buffered(), 0);
+    }
+
+    #[test]
+    fn byte_order_mark_is_skipped_only_at_the_beginning() {
+        for cut in 0..5 {
+            let found = split("\u{feff}{}\u{feff}{}".as_bytes(), &[cut], 10);
+            assert_eq!(found, (vec![b"{}".to_vec()], Err(400)));
+        }
     }
 
     proptest! {

@@ -179,7 +179,7 @@ impl Rule {
         let text = |name| request.query(name).unwrap_or_default().into_owned();
         let word = |it: Choice| {
             request
-                .query(it.field())
+                .non_empty_query(it.field())
                 .unwrap_or(default.into())
                 .into_owned()
         };

@@ -36,7 +36,8 @@ pub async fn get(_: Arc<()>, request: Request) -> Answer {
 pub async fn offsets(_: Arc<()>, request: Request) -> Answer {
     const BOTH: &str = "earliest_and_latest";
     let call = Call::new(request)?;
-    if let Some(other) = call.request.query("offset_type").filter(|it| it != BOTH) {
+    let offset_type = call.request.non_empty_query("offset_type");
+    if let Some(other) = offset_type.filter(|it| it != BOTH) {
         let message = format!("offset_type:{other} is invalid; use {BOTH}");
         return Err(Error::new(400, message));
     }

@@ -13,6 +13,7 @@ use serde_json::value::RawValue;
 
 use super::call::{Answer, Call, check, config_value, invalid_payload, only};
 use super::resource::{List, Object, with_location};
+use crate::spelling::{number, required_number};
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
 use klamm_base::topic_name::validate_topic_name;
@@ -28,7 +29,9 @@ const TIMEOUT_MS: i32 = 20_000;
 #[serde(deny_unknown_fields)]
 struct NewTopic {
     topic_name: String,
+    #[serde(default, deserialize_with = "number")]
     partitions_count: Option<i32>,
+    #[serde(default, deserialize_with = "number")]
     replication_factor: Option<i16>,
     replicas_assignments: Option<BTreeMap<i32, Vec<BrokerId>>>,
     configs: Option<Vec<NewConfig>>,
@@ -44,6 +47,7 @@ struct NewConfig {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct NewCount {
+    #[serde(deserialize_with = "required_number")]
     partitions_count: i32,
 }
 

@@ -176,3 +176,29 @@ fn wrong_settings_and_calls_are_rejected() {
     instance.call("DELETE", "", "").ok();
     http.post("/consumers/g", "").ok();
 }
+
+#[test]
+fn assigned_instance_forgets_its_position_in_a_replaced_topic() {
+    let (_node, http, mut kafka) = node(&[]);
+    produce(&mut kafka, 0, &["0", "1"]);
+    let instance = Instance::assigned(&http, json!({}));
+    assert_eq!(instance.read(), json!([0, 1]));
+    let topics = super::super::v3::cluster_path(&http) + "/topics";
+    http.delete(&format!("{topics}/t")).ok();
+    http.post(&topics, json!({"topic_name": "t"})).ok();
+    produce(&mut kafka, 0, &["10", "11", "12"]);
+    instance.post("/offsets", "").ok();
+    assert_eq!(instance.committed(), Value::Null);
+    assert_eq!(instance.read(), json!([10, 11, 12]));
+}
+
+#[test]
+fn numbers_may_be_in_quotes_and_parameters_may_be_empty() {
+    let (_node, http, mut kafka) = node(&[]);
+    produce(&mut kafka, 0, &["0", "1"]);
+    let instance = Instance::assigned(&http, json!({}));
+    let second = json!({"offsets": [{"topic": "t", "partition": "0", "offset": "1"}]});
+    instance.post("/positions", second).ok();
+    let records = instance.get("/records?timeout=&max_bytes=").ok();
+    assert_eq!(values(&records), json!([1]));
+}

@@ -148,3 +148,41 @@ fn stream_follows_changes_of_rights_and_ends_when_the_node_stops() {
     drop(node);
     assert_eq!(each(&stream.rest(), "error_code"), json!([503]));
 }
+
+#[test]
+fn stream_ends_when_its_password_is_changed_or_deleted() {
+    let node = secured::node(&[]);
+    let admin = secured::user(&node, "admin").with("x-klamm-console", "1");
+    let account = "/console/api/user?name=carol";
+    create_topic(&admin, "t", 1, &[]);
+    secured::allow(
+        &node,
+        "carol",
+        AclOperation::Write,
+        AclResourceType::Topic,
+        "t",
+    );
+    admin.put(account, json!("old")).ok();
+    for (password, method, body) in [("old", "PUT", r#""new""#), ("new", "DELETE", "")] {
+        let mut stream = Stream::open(&admin.as_user("carol", password), "t");
+        let unrelated = cluster_path(&admin) + "/broker-configs/message.max.bytes";
+        admin
+            .put(&unrelated, json!({"value": 5000 + method.len()}))
+            .ok();
+        stream.send(&["{}"]);
+        assert_eq!(each(&stream.receive(1), "error_code"), json!([200]));
+        admin.call(method, account, body).ok();
+        stream.send(&["{}"]);
+        assert_eq!(each(&stream.rest(), "error_code"), json!([401]));
+    }
+}
+
+#[test]
+fn records_may_follow_a_byte_order_mark() {
+    let node = TestNode::start(&[]);
+    let (http, path) = (Http::to(node.address()), records_path("t"));
+    assert_eq!(http.post(&path, "\u{feff}{}").ok()["offset"], 0);
+    let batch = format!("\u{feff}{}", json!({"entries": [{"id": "a"}]}));
+    let answer = http.post(&(path + ":batch"), batch).ok();
+    assert_eq!(answer["successes"][0]["offset"], 1);
+}

@@ -123,3 +123,19 @@ fn partitions_have_replicas_and_offsets() {
         api.get(path).error(code);
     }
 }
+
+#[test]
+fn numbers_may_be_in_quotes() {
+    let node = TestNode::start(&[]);
+    let api = Api::of(&node);
+    let topic =
+        |factor| json!({"topic_name": "t", "partitions_count": "2", "replication_factor": factor});
+    assert!(
+        api.post("/topics", topic("65537"))
+            .error(400)
+            .contains("32767")
+    );
+    assert_eq!(api.post("/topics", topic("1")).ok()["partitions_count"], 2);
+    let extended = api.call("PATCH", "/topics/t", json!({"partitions_count": "3"}));
+    assert_eq!(extended.ok()["partitions_count"], 3);
+}

@@ -12,6 +12,7 @@ use tokio::time::timeout;
 use super::progress::{Progress, Standing, Subscription, Upto};
 use super::reading::look_up;
 use super::state::{Instance, JOIN_PATIENCE, without_metadata};
+use crate::spelling::{number, required_number};
 use crate::v2::common::{illegal_state, kafka_error, no_partition};
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
@@ -38,7 +39,9 @@ pub struct Body {
 #[derive(Deserialize)]
 struct Entry {
     topic: String,
+    #[serde(deserialize_with = "required_number")]
     partition: i32,
+    #[serde(default, deserialize_with = "number")]
     offset: Option<Offset>,
     /// Milliseconds since 1970, or a date and time.
     timestamp: Option<Value>,

@@ -153,6 +153,7 @@ impl Instances {
                 request.json::<Option<_>>().await?.unwrap_or_default()
             }
         };
+        instance.forget_replaced_topics();
         let caller = &request.caller.clone();
         let call = Call {
             instance,

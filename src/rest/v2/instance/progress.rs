@@ -1,7 +1,7 @@
 //! What a consumer instance reads, and how far it is. Pure.
 //!
 //! Invariant: a position changes only by a seek, or by a [`Step`] that begins at it. So a call that is
-//! dropped, or overtaken by another call or a rebalance, skips nothing.
+//! dropped, or overtaken by another call or a rebalance, skips nothing. A position ends with its topic.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use regex::bytes::Regex;
 use serde::{Deserialize, Serialize};
 
 use crate::v2::common::illegal_state;
-use klamm_base::ids::{Offset, TopicPartition};
+use klamm_base::ids::{Offset, TopicId, TopicPartition};
 use klamm_client::group::offsets::Membership;
 use klamm_web::Error;
 
@@ -46,6 +46,8 @@ pub struct Progress {
 
 #[derive(Clone, Copy, Default)]
 struct Place {
+    /// The topic to which the offsets belong. `None` until this node has seen it.
+    topic_id: Option<TopicId>,
     /// `None` until the first read or seek.
     position: Option<Offset>,
     /// The position when the client last asked for more records.
@@ -149,6 +151,19 @@ impl Progress {
         let place = |at| self.places.get(at).copied().unwrap_or_default();
         let places = partitions.iter().map(|at| (at.clone(), place(at)));
         self.places = places.collect();
+    }
+
+    /// Forgets the offsets in topics that were deleted and created again. Returns whether there were any.
+    pub fn forget_replaced(&mut self, id_of: &dyn Fn(&str) -> Option<TopicId>) -> bool {
+        let mut has_forgotten = false;
+        for (at, place) in &mut self.places {
+            let Some(id) = id_of(&at.topic) else { continue };
+            if place.topic_id.is_some_and(|old| old != id) {
+                (*place, has_forgotten) = (Place::default(), true);
+            }
+            place.topic_id = Some(id);
+        }
+        has_forgotten
     }
 
     /// Ignored if the subscription has changed during the join.

@@ -82,6 +82,7 @@ impl Reading<'_> {
     async fn next_page(&self) -> Result<(Bytes, Vec<Step>), Error> {
         while let Ok(settled) = timeout_at(self.deadline, self.instance.settled()).await {
             settled?;
+            self.instance.forget_replaced_topics();
             let positions = self.instance.progress.borrow().positions();
             let from = match positions {
                 Ok(from) => from,
@@ -106,7 +107,7 @@ impl Reading<'_> {
         Ok((no_records(), Vec::new()))
     }
 
-    /// `None` if a position was outside the log, and has been reset.
+    /// `None` if a position was outside the log or in a replaced topic, and has been reset.
     async fn page_from(&self, from: &Positions) -> Result<Option<(Bytes, Vec<Step>)>, Error> {
         let (instance, settings) = (self.instance, &self.instance.settings);
         let mut wait = Wait {
@@ -122,7 +123,12 @@ impl Reading<'_> {
         });
         let page = Page::new(settings.format, self.max_bytes, usize::MAX);
         let read = reader.read(self.resources, self.caller, page, wait, advice);
-        match read.await? {
+        let read = read.await?;
+        // The reader continues in a new topic of the same name, at the old offsets.
+        if instance.forget_replaced_topics() {
+            return Ok(None);
+        }
+        match read {
             Read::Records(json) => {
                 let steps = steps(from, &reader.positions);
                 let memory = self.resources.admit_idle(&reader);

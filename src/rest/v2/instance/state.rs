@@ -99,6 +99,17 @@ impl Instance {
         result.expect("the closure has run")
     }
 
+    /// Must precede each use of the positions. Returns whether a position was forgotten.
+    pub fn forget_replaced_topics(&self) -> bool {
+        let image = self.creator.node.broker().metadata.image();
+        let id_of = |name: &str| Some(image.topic(name)?.id);
+        let has_forgotten = (self.progress).send_if_modified(|it| it.forget_replaced(&id_of));
+        if has_forgotten {
+            self.idle_reader.lock().take();
+        }
+        has_forgotten
+    }
+
     pub async fn until(&self, condition: &(dyn Fn(&Progress) -> bool + Sync)) {
         // The sender is a part of this instance.
         let _ = self.progress.subscribe().wait_for(condition).await;
@@ -169,6 +180,7 @@ impl Instance {
         if !self.settings.has_auto_commit {
             return;
         }
+        self.forget_replaced_topics();
         let offsets = without_metadata(self.progress.borrow().uncommitted(upto));
         if let Err(Error { message, .. }) = self.commit(client, membership, &offsets).await {
             let Key { group, name, .. } = &self.key;
