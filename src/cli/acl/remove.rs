@@ -42,7 +42,7 @@ pub struct Remove {
 impl Remove {
     pub async fn run(self, client: &Client, format: Format) -> Result {
         let all = wire::all(client).await.map_err(explained)?;
-        let found: Vec<Acl> = all.into_iter().filter(|acl| self.matches(acl)).collect();
+        let found = self.matching(all);
         if found.is_empty() {
             return Err(CliError::failed_with_tip(
                 format!("no such rule of {}", self.user),
@@ -83,13 +83,19 @@ impl Remove {
         })
     }
 
-    fn matches(&self, acl: &Acl) -> bool {
-        let resources = self.resources.all();
-        *acl.principal == *self.user
-            && self
-                .operations
-                .as_ref()
-                .is_none_or(|Operations(chosen)| chosen.contains(&acl.operation))
-            && (resources.is_empty() || resources.contains(&acl.resource))
+    fn matching(&self, mut acls: Vec<Acl>) -> Vec<Acl> {
+        let operations = self.operations.as_ref();
+        acls.retain(|acl| {
+            *acl.principal == *self.user
+                && operations.is_none_or(|Operations(chosen)| chosen.contains(&acl.operation))
+        });
+        // Other clients can store a rule for `:.:z`. Removing it must keep the rule for `z`.
+        let stored = |typed| match acls.iter().any(|acl| acl.resource == typed) {
+            true => typed,
+            false => rules::respelled(typed),
+        };
+        let resources: Vec<_> = self.resources.as_typed().into_iter().map(stored).collect();
+        acls.retain(|acl| resources.is_empty() || resources.contains(&acl.resource));
+        acls
     }
 }

@@ -47,6 +47,10 @@ pub struct Resources {
 impl Resources {
     /// All of them, in a fixed order.
     pub fn all(&self) -> Vec<AclResource> {
+        self.as_typed().into_iter().map(respelled).collect()
+    }
+
+    pub fn as_typed(&self) -> Vec<AclResource> {
         let named = |kind: AclResourceType, names: &[String]| {
             names
                 .iter()
@@ -85,6 +89,22 @@ fn resource(kind: AclResourceType, name: &str) -> AclResource {
         name: name.into(),
         pattern,
     }
+}
+
+/// The registry checks rights on one spelling of a subject: `z` for `:.:z`, and `:.c:` for `:.c`.
+pub fn respelled(mut resource: AclResource) -> AclResource {
+    if resource.kind == AclResourceType::Subject
+        && let Some(rest) = resource.name.strip_prefix(":.")
+    {
+        // A prefix can end within the name of a context.
+        let is_context = resource.pattern == PatternType::Literal && !rest.contains(':');
+        let name = match is_context {
+            true => format!(":.{rest}:"),
+            false => format!(":.{rest}"),
+        };
+        resource.name = name.strip_prefix(":.:").unwrap_or(&name).into();
+    }
+    resource
 }
 
 /// `alice` and `User:alice` are the same; `*` is everybody.
@@ -194,6 +214,14 @@ pub fn acls(
                 .into(),
         );
     }
+    let is_default_context =
+        |it: &AclResource| it.kind == AclResourceType::Subject && it.name.is_empty();
+    if resources.iter().any(is_default_context) {
+        return Err(
+            "a rule cannot name the default context alone; name a subject or a prefix, or '*' for the subjects of all contexts"
+                .into(),
+        );
+    }
     if let Some(operation) = operations
         .iter()
         .find(|one| !resources.iter().any(|r| exists(**one, r.kind)))
@@ -287,6 +315,21 @@ mod tests {
                 "allow User:alice READ on all groups from any host"
             ]
         );
+    }
+
+    #[test]
+    fn subjects_have_the_spelling_of_the_registry() {
+        let subject = |name| resource(AclResourceType::Subject, name);
+        for (typed, expected) in [
+            (":.:z", "z"),
+            (":.:z*", "z*"),
+            (":.c", ":.c:"),
+            (":.c*", ":.c*"),
+            (":.c:z", ":.c:z"),
+        ] {
+            assert_eq!(respelled(subject(typed)), subject(expected));
+        }
+        assert_eq!(&*resources(&[], &[":.:z"])[0].name, ":.:z");
     }
 
     #[test]

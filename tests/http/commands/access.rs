@@ -1,5 +1,7 @@
 //! Logins, TLS and the rights on subjects.
 
+use klamm_base::metadata::access::{AclOperation, AclResourceType};
+
 use super::with_files;
 use crate::cli::served::Served;
 use crate::cli::terminal::Terminal;
@@ -76,4 +78,35 @@ fn profile_gives_tls_and_the_login() {
     );
     at.ok(&format!("{named} {profile} --registry-same-login"));
     at.fails(1, &format!("schema list -b {address}"), &["TLS"]);
+}
+
+#[test]
+fn rules_use_the_registrys_spelling_of_a_subject() {
+    let node = secured::node(&[]);
+    let at = with_files(Terminal::at(&node));
+    at.file("secret", "secret\n");
+    let admin = |line: &str| at.ok(&format!("{line} {ADMIN}"));
+    admin("schema register z1 1.avsc");
+    admin("acl allow alice read --subject '*'");
+    let show = format!("schema show z1 {ALICE}");
+    for subject in [":.:z1", "':.:z*'"] {
+        admin(&format!("acl deny alice read --subject {subject}"));
+        at.fails(1, &show, &["READ"]);
+        assert!(admin("acl why alice read --subject :.:z1").starts_with("No"));
+        admin(&format!("acl remove alice read --subject {subject}"));
+        at.ok(&show);
+    }
+    let everything = format!("acl deny alice read --subject ':.:*' {ADMIN}");
+    at.fails(2, &everything, &["default context"]);
+
+    let (read, subject) = (AclOperation::Read, AclResourceType::Subject);
+    secured::allow(&node, "bob", read, subject, ":.:z1");
+    assert!(admin("acl why bob read --subject :.:z1").starts_with("No"));
+    admin("acl allow bob read --subject z1");
+    admin("acl remove bob read --subject :.:z1");
+    let rules = admin("acl list bob");
+    assert!(
+        rules.contains("subject z1") && !rules.contains(":.:"),
+        "{rules}"
+    );
 }
