@@ -129,6 +129,14 @@ impl Schema {
         decoded.inspect_err(|_| out.truncate(before))
     }
 
+    /// The full name of the Protobuf message in the bytes that follow the schema id in a record.
+    pub fn message_of(&self, payload: &[u8]) -> Option<&str> {
+        match self {
+            Self::Protobuf(it) => it.message_of(payload),
+            Self::Avro(_) | Self::Json(_) => None,
+        }
+    }
+
     /// JSON in [`Spelling::Plain`] with every field, as a start for someone who types a record.
     pub fn example(&self) -> String {
         each!(self, it => it.example())

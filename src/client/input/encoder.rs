@@ -12,7 +12,7 @@ use klamm_schema::{Mismatch, Schema, Spelling, framing};
 pub struct Encoding {
     pub id: i32,
     pub schema: Schema,
-    /// A message of Protobuf; the first one if it is absent.
+    /// A message of Protobuf. The default is the one that the input names, or else the first one.
     pub message: Option<String>,
 }
 
@@ -31,6 +31,8 @@ struct Written<'a> {
     key: Option<&'a RawValue>,
     #[serde(borrow)]
     value: Option<&'a RawValue>,
+    key_message: Option<&'a str>,
+    value_message: Option<&'a str>,
 }
 
 impl Encoder {
@@ -46,7 +48,7 @@ impl Encoder {
     pub(super) fn encode_text(&mut self, record: &mut NewRecord) -> Result<(), String> {
         Part::BOTH
             .into_iter()
-            .try_for_each(|part| self.encode_part(record, part, None))
+            .try_for_each(|part| self.encode_part(record, part, None, None))
     }
 
     /// Encodes a record that was parsed from a JSON object. With `has_own_key`, its key is from there.
@@ -61,8 +63,9 @@ impl Encoder {
         }
         let written: Written<'_> = serde_json::from_slice(object).map_err(|it| it.to_string())?;
         let key = written.key.filter(|_| has_own_key);
-        self.encode_part(record, Part::Key, key)?;
-        self.encode_part(record, Part::Value, written.value)
+        let key_message = written.key_message.filter(|_| has_own_key);
+        self.encode_part(record, Part::Key, key, key_message)?;
+        self.encode_part(record, Part::Value, written.value, written.value_message)
     }
 
     fn encode_part(
@@ -70,6 +73,7 @@ impl Encoder {
         record: &mut NewRecord,
         part: Part,
         written: Option<&RawValue>,
+        message: Option<&str>,
     ) -> Result<(), String> {
         let bytes = match part {
             Part::Key => &mut record.key,
@@ -81,7 +85,7 @@ impl Encoder {
         let text = str::from_utf8(text).map_err(|_| format!("the {part} is not UTF-8"))?;
         self.buffer.clear();
         self.buffer.extend(framing::prefix(encoding.id));
-        let appended = encoding.append(text, written, part, &mut self.buffer);
+        let appended = encoding.append(text, written, message, part, &mut self.buffer);
         appended.map_err(|why| format!("the {part} does not fit schema {}: {why}", encoding.id))?;
         self.encoded.extend_from_slice(&self.buffer);
         *bytes = Some(self.encoded.split().freeze());
@@ -96,10 +100,11 @@ impl Encoding {
         &self,
         text: &str,
         written: Option<&RawValue>,
+        message: Option<&str>,
         part: Part,
         out: &mut Vec<u8>,
     ) -> Result<(), Mismatch> {
-        let message = self.message.as_deref();
+        let message = self.message.as_deref().or(message);
         let mut encode = |json: &str| self.schema.encode(json, Spelling::Plain, message, out);
         let is_nested = text.trim_start().starts_with(['{', '[']);
         match written.map(RawValue::get) {

@@ -75,7 +75,7 @@ impl Choice {
         records.retain(|record| {
             let Decoded { record, outcomes } = decoder.decode(&from.topic, record);
             let has_key = match (&outcomes[0], key.zip(record.key.as_deref())) {
-                (Outcome::Decoded(_), Some((key, json))) => is_same(json, key, key_json.as_ref()),
+                (Outcome::Decoded(..), Some((key, json))) => is_same(json, key, key_json.as_ref()),
                 _ => self.has_key(&record),
             };
             let is_shown = has_key && self.has_text(&record);

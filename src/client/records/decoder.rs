@@ -50,7 +50,8 @@ pub enum Outcome {
     /// It names no schema, or was not to be decoded.
     #[default]
     Unchanged,
-    Decoded(SchemaId),
+    /// With the name of the message, if the schema is Protobuf.
+    Decoded(SchemaId, Option<Bytes>),
     Failed(String),
 }
 
@@ -156,12 +157,12 @@ impl Decoder {
                 continue;
             };
             decoded.outcomes[part as usize] = match self.json_of(topic, part, &framed) {
-                Ok(json) => {
+                Ok((json, message)) => {
                     match part {
                         Part::Key => decoded.record.key = Some(json),
                         Part::Value => decoded.record.value = Some(json),
                     }
-                    Outcome::Decoded(framed.id)
+                    Outcome::Decoded(framed.id, message)
                 }
                 Err(why) => Outcome::Failed(why),
             };
@@ -169,7 +170,13 @@ impl Decoder {
         decoded
     }
 
-    fn json_of(&mut self, topic: &str, part: Part, framed: &Framed<'_>) -> Result<Bytes, String> {
+    /// Also returns the name of a Protobuf message.
+    fn json_of(
+        &mut self,
+        topic: &str,
+        part: Part,
+        framed: &Framed<'_>,
+    ) -> Result<(Bytes, Option<Bytes>), String> {
         let (id, schemas) = (framed.id, self.topics.get(topic));
         let schema = match schemas.and_then(|it| it[part as usize].known.get(&id)) {
             Some(Ok(schema)) => schema,
@@ -186,8 +193,12 @@ impl Decoder {
         self.json.clear();
         let decoded = schema.decode(payload, Spelling::Plain, &mut self.json);
         decoded.map_err(|why| format!("it does not fit schema {id}: {why}"))?;
-        self.decoded.extend_from_slice(&self.json);
-        Ok(self.decoded.split().freeze())
+        let mut keep = |bytes: &[u8]| {
+            self.decoded.extend_from_slice(bytes);
+            self.decoded.split().freeze()
+        };
+        let message = schema.message_of(payload).map(|name| keep(name.as_bytes()));
+        Ok((keep(&self.json), message))
     }
 
     /// Counts a record, and warns if it was not decoded.

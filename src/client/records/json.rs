@@ -3,12 +3,12 @@
 //! `key` and `value` are strings or null. Bytes that are not UTF-8 are in `key_base64` and
 //! `value_base64` instead. `produce` also accepts any other JSON as a value, and sends its text.
 //!
-//! A decoded key or value is JSON, with its `key_schema_id` or `value_schema_id`. One that could not be
-//! decoded has a `key_error` or `value_error`.
+//! A decoded key or value is JSON, with its `key_schema_id` or `value_schema_id`, and for Protobuf its
+//! `key_message` or `value_message`. One that could not be decoded has a `key_error` or `value_error`.
 
 use bytes::Bytes;
 use serde::de::IgnoredAny;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use serde_json::error::Category;
 use serde_json::value::RawValue;
@@ -34,12 +34,16 @@ pub struct OutputRecord<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     key_schema_id: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    key_message: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     key_error: Option<&'a str>,
     value: Option<Shown<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     value_base64: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     value_schema_id: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_message: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     value_error: Option<&'a str>,
     headers: Vec<OutputHeader<'a>>,
@@ -91,10 +95,12 @@ impl<'a> OutputRecord<'a> {
             key,
             key_base64,
             key_schema_id,
+            key_message: message(&outcomes[0]),
             key_error,
             value,
             value_base64,
             value_schema_id,
+            value_message: message(&outcomes[1]),
             value_error,
             headers,
         }
@@ -109,11 +115,18 @@ fn shown<'a>(
     let id = match outcome {
         Outcome::Unchanged => return (text.map(Shown::Text), None, None),
         Outcome::Failed(why) => return (text.map(Shown::Text), None, Some(why)),
-        Outcome::Decoded(SchemaId::Number(id)) => Value::from(*id),
-        Outcome::Decoded(guid) => Value::from(guid.to_string()),
+        Outcome::Decoded(SchemaId::Number(id), _) => Value::from(*id),
+        Outcome::Decoded(guid, _) => Value::from(guid.to_string()),
     };
     let json = |text| serde_json::from_str(text).map_or(Shown::Text(text), Shown::Json);
     (text.map(json), Some(id), None)
+}
+
+fn message(outcome: &Outcome) -> Option<&str> {
+    match outcome {
+        Outcome::Decoded(_, Some(name)) => str::from_utf8(name).ok(),
+        _ => None,
+    }
 }
 
 fn text_or_base64(bytes: Option<&Bytes>) -> (Option<&str>, Option<String>) {
@@ -136,18 +149,30 @@ struct InputRecord {
     offset: Option<Value>,
     partition: Option<i32>,
     timestamp: Option<TimestampMs>,
+    #[serde(default, deserialize_with = "present")]
     key: Option<Value>,
     key_base64: Option<String>,
+    #[serde(default, deserialize_with = "present")]
     value: Option<Value>,
     value_base64: Option<String>,
     key_schema_id: Option<IgnoredAny>,
     value_schema_id: Option<IgnoredAny>,
+    // The encoder reads these two.
+    #[serde(rename = "key_message")]
+    _key_message: Option<IgnoredAny>,
+    #[serde(rename = "value_message")]
+    _value_message: Option<IgnoredAny>,
     #[serde(rename = "key_error")]
     _key_error: Option<IgnoredAny>,
     #[serde(rename = "value_error")]
     _value_error: Option<IgnoredAny>,
     #[serde(default)]
     headers: InputHeaders,
+}
+
+/// Distinguishes null from a missing field.
+fn present<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Value>, D::Error> {
+    Value::deserialize(input).map(Some)
 }
 
 #[derive(Deserialize)]
@@ -234,8 +259,16 @@ pub fn parse(line: &[u8], keep_partition: bool) -> Result<Parsed, String> {
     }
     let record = NewRecord {
         timestamp: timestamp.unwrap_or_default(),
-        key: either(input.key, input.key_base64, "key")?,
-        value: either(input.value, input.value_base64, "value")?,
+        key: either(
+            keeping_null(input.key, input.key_schema_id),
+            input.key_base64,
+            "key",
+        )?,
+        value: either(
+            keeping_null(input.value, input.value_schema_id),
+            input.value_base64,
+            "value",
+        )?,
         headers,
     };
     Ok(Parsed {
@@ -243,6 +276,14 @@ pub fn parse(line: &[u8], keep_partition: bool) -> Result<Parsed, String> {
         timestamp,
         record,
     })
+}
+
+/// A null with a schema id was decoded from bytes, so it is not a tombstone.
+fn keeping_null(value: Option<Value>, schema_id: Option<IgnoredAny>) -> Option<Value> {
+    match (value, schema_id) {
+        (Some(Value::Null), Some(_)) => Some("null".into()),
+        (value, _) => value,
+    }
 }
 
 fn either(
@@ -323,6 +364,8 @@ mod tests {
             (r#"{"value": {"a": [1, null]}}"#, Some(r#"{"a":[1,null]}"#)),
             (r#"{"value": 5}"#, Some("5")),
             (r#"{"value": null}"#, None),
+            (r#"{"value": null, "value_schema_id": 1}"#, Some("null")),
+            (r#"{"value_schema_id": 1}"#, None),
             ("{}", None),
         ] {
             let parsed = parse(line.as_bytes(), true).unwrap();

@@ -148,6 +148,11 @@ impl Schema {
         record::decode::decode(&self.types, id, payload, out)
     }
 
+    pub fn message_of(&self, mut payload: &[u8]) -> Option<&str> {
+        let id = indexes::read(&self.types, &self.top, &mut payload).ok()?;
+        Some(self.types.name(id))
+    }
+
     pub fn example(&self) -> String {
         let first = self.top.first();
         first.map_or("{}".into(), |&id| record::example::example(&self.types, id))

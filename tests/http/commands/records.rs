@@ -202,3 +202,46 @@ fn record_that_cannot_be_decoded_is_printed_and_reported() {
     assert!(records[3]["value_error"].is_string());
     at.fails(3, &format!("{consume} --grep nothing"), &says);
 }
+
+#[test]
+fn decoded_copy_keeps_messages_nulls_and_tombstones() {
+    let (_node, at) = start();
+    let messages = "message A { int32 n = 1; } message B { int32 n = 1; }";
+    at.file(
+        "a.proto",
+        format!("syntax = \"proto3\"; package p; {messages}"),
+    );
+    at.ok("schema register proto a.proto");
+    at.ok_with("{}", "schema register json - --format json");
+    at.ok_with("\"null\"", "schema register avro - --format avro");
+    let second = "--key-message B --value-message B";
+    for (name, text, more, message) in [
+        ("proto", "{\"n\":5}", second, json!("p.B")),
+        ("json", "null", "", Value::Null),
+        ("avro", "null", "", Value::Null),
+    ] {
+        at.ok(&format!("topic create {name} --partitions 1"));
+        let produce = format!("produce {name} --key-subject {name} --value-subject {name}");
+        at.ok_with(
+            &format!("{text}={text}\n{text}=NULL"),
+            &format!("{produce} -K = --null-marker NULL {more}"),
+        );
+        let consume = format!("consume {name} {ALL} --output json");
+        let decoded = at.ok(&format!("{consume} --decode"));
+        assert_eq!(parsed(&decoded)[0]["value_message"], message);
+        at.ok_with(&decoded, &format!("{produce} --input json"));
+        let mut records = parsed(&at.ok(&consume));
+        records.iter_mut().for_each(|it| it["offset"] = Value::Null);
+        assert_eq!(records[..2], records[2..], "{name}");
+    }
+}
+
+#[test]
+fn context_works_with_a_subject_of_any_name() {
+    let (_node, at) = start();
+    at.ok("topic create t");
+    at.ok("schema register :.eu:other 1.avsc");
+    at.ok_with("{\"id\":1}", "produce t --value-subject :.eu:other");
+    let consume = format!("consume t {ALL} --decode --schema-context .eu");
+    assert_eq!(at.ok(&consume), "{\"id\":1}\n");
+}
