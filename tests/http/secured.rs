@@ -84,8 +84,6 @@ pub enum Denied {
     Refused,
     /// Any answer without this word, which the answer for `admin` has.
     Hidden(&'static str),
-    /// An answer without a success. The resource may seem not to exist.
-    Fails,
     /// The same status as `admin`.
     Open,
 }
@@ -139,7 +137,6 @@ impl<'a> Rights<'a> {
         let is_right = match denied {
             Denied::Refused => bob.status == 403 || is_refusal(&bob.body),
             Denied::Hidden(word) => admin.body.contains(word) && !bob.body.contains(word),
-            Denied::Fails => (400..500).contains(&bob.status),
             Denied::Open => bob.status == admin.status,
         };
         assert!(

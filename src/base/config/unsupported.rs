@@ -183,6 +183,7 @@ pub fn why_absent(name: &str) -> Option<&'static str> {
     ABSENT
         .iter()
         .find(|(pattern, _)| fits(pattern))
+        .filter(|_| super::def::TOPIC.find(name).is_none())
         .map(|(_, why)| *why)
 }
 

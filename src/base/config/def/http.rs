@@ -28,12 +28,12 @@ keys! {
         /// Time without a call after which a consumer instance of the REST proxy is deleted.
         "rest.proxy.consumer.instance.timeout.ms" = "300000" => consumer_instance_timeout_ms: i64 { millis, at_least(1) }
 
-        /// Serve the console.
+        /// Serve the console, the web interface of klamm.
         "console.enable" = "true" => has_console: bool
 
         /// The listener whose TLS and logins apply to `schema.registry.listener` and
         /// `rest.proxy.listener`. The default is the first one in `listeners`.
-        "http.security.listener.name" = null => security_listener: Option<String> { example("SASL_SSL") }
+        "http.security.listener.name" = null => security_listener: Option<String> { example("PLAINTEXT") }
 
         /// Further host names under which a listener without TLS and logins answers HTTP. Other
         /// names are refused, so that a web page cannot reach the node through a name of its own.
