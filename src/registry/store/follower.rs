@@ -147,7 +147,7 @@ async fn wait_for_records(partition: &Partition, position: Offset) {
     let signal = Arc::new(Signal::default());
     let ticket = partition.watch_readable(Isolation::ReadUncommitted, signal.clone());
     // The ticket is for the offset after the high watermark. A change of the leader also raises it.
-    if ticket.offset() <= position + 1 && partition.leads_in().is_some() {
+    if ticket.offset() <= position + 1 && partition.led_since().is_ok() {
         signal.raised().await;
     }
     partition.unwatch_readable(Isolation::ReadUncommitted, ticket);
