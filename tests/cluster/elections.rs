@@ -71,7 +71,12 @@ fn best_log_leads_after_a_power_failure_of_all_nodes_and_the_status_says_so() {
     cluster.nodes[2].start_again();
     cluster.wait_for_records(TOPIC, 100);
     let status = cluster.wait_for_status("orders-0 from offset 100");
-    assert_eq!(status["events"][0]["kind"], "unclean_election");
+    // If a checkpoint of the high watermark was written in time, the torn batches are an event, too.
+    let mut events = status["events"].as_array().unwrap().iter();
+    assert!(
+        events.any(|it| it["kind"] == "unclean_election"),
+        "{status}"
+    );
 }
 
 #[test]
