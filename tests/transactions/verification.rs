@@ -34,14 +34,18 @@ fn partition_created_during_verification_is_still_unknown() {
         .with_topic_data(topics.to_vec());
 
     let (session, header) = context_for::<ProduceRequest>(&node, 12);
-    let Reply::Alone(asking) = request.handle(&Context {
+    let Reply::Postponed(asking) = request.handle(&Context {
         session: &session,
         header: &header,
     }) else {
         panic!("the first batch of a transaction must wait for its verification")
     };
     client.make_topic("late");
-    let response = node.block_on(asking);
+    let response = match node.block_on(asking) {
+        Reply::Now(response) => response,
+        Reply::Later(acknowledged) => node.block_on(acknowledged),
+        _ => panic!("a verified request is answered"),
+    };
     let codes: Vec<_> = response
         .responses
         .iter()

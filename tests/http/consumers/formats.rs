@@ -86,6 +86,17 @@ fn each_record_gets_its_most_readable_format() {
 }
 
 #[test]
+fn the_subject_of_the_topic_selects_the_context_of_an_id() {
+    let (_node, http, mut kafka) = node(&[]);
+    let id = register(&http, "AVRO", r#""string""#);
+    http.post("/subjects/:.c:t-value/versions", json!({"schema": AVRO}))
+        .ok();
+    kafka.produce("t", &[&[&id, AVRO_RECORD].concat()]);
+    let records = http.get("/topics/t/partitions/0/records").ok();
+    assert_eq!(values(&records), json!([{"n": 5}]));
+}
+
+#[test]
 fn a_record_that_cannot_be_converted_is_reported_and_not_skipped() {
     let (_node, http, mut kafka) = node(&[]);
     produce(&mut kafka, 0, &["1", "{", "3"]);
