@@ -171,12 +171,15 @@ impl Scanner {
     }
 }
 
-/// The batches that begin before the end of `unread`, each with whether it is a marker or aborted. Also
-/// the offsets about which the chunk tells everything.
+/// A batch, and whether it is a marker or aborted.
+type Needed<'a> = (Batch<'a>, bool);
+
+/// The batches that begin before the end of `unread`, and the offsets about which the chunk tells
+/// everything.
 fn needed_batches<'a>(
     chunk: &'a Chunk,
     unread: &Range<Offset>,
-) -> Result<(Vec<(Batch<'a>, bool)>, Range<Offset>), String> {
+) -> Result<(Vec<Needed<'a>>, Range<Offset>), String> {
     let (mut needed, mut aborted) = (Vec::new(), chunk.aborted.clone());
     let mut covered = chunk.from..unread.end;
     for batch in batches(&chunk.batches) {

@@ -76,9 +76,11 @@ impl Cache {
         generations.young_bytes += source.bytes();
         generations.young.insert(source, schema);
         if generations.young_bytes > GENERATION_BYTES {
-            let young = std::mem::take(&mut generations.young);
-            let _freed_after_the_lock = std::mem::replace(&mut generations.old, young);
-            generations.young_bytes = 0;
+            let next = Generations {
+                old: std::mem::take(&mut generations.young),
+                ..Generations::default()
+            };
+            let _freed_after_the_lock = std::mem::replace(&mut *generations, next);
             drop(generations);
         }
     }

@@ -327,7 +327,7 @@ mod tests {
         TopicImage {
             id: Default::default(),
             name: "t".into(),
-            partitions: vec![Arc::new(partition); 2],
+            partitions: [partition.clone(), partition].map(Arc::new).into(),
         }
     }
 

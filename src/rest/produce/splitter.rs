@@ -9,6 +9,9 @@ use bytes::{Bytes, BytesMut};
 use crate::spelling::BYTE_ORDER_MARK;
 use klamm_web::Error;
 
+/// A text, and the places of its objects.
+type Group = (Bytes, Vec<Range<usize>>);
+
 /// Most objects in a group. It limits the memory for receipts.
 const GROUP_OBJECTS: usize = 1000;
 /// A group ends with the object that reaches this size.
@@ -66,8 +69,8 @@ impl Splitter {
         self.buffer.len()
     }
 
-    /// The next group: a text, and the places of its objects. The error comes after all objects.
-    pub fn take(&mut self) -> Result<Option<(Bytes, Vec<Range<usize>>)>, Error> {
+    /// The next group. The error comes after all objects.
+    pub fn take(&mut self) -> Result<Option<Group>, Error> {
         if self.objects.is_empty()
             && let Some(error) = &self.error
         {
