@@ -131,7 +131,7 @@ fn json_spellings(text: &str) -> Vec<Vec<u8>> {
         .into()
 }
 
-/// Converts eight bytes at a time. The compiler does not vectorize in a build for size.
+/// Converts eight bytes at a time. A search does this with every byte of a topic.
 fn lower_case<'a>(bytes: &[u8], scratch: &'a mut Vec<u8>) -> &'a [u8] {
     const ONES: u64 = u64::MAX / 255;
     if scratch.len() < bytes.len() {
