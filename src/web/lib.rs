@@ -20,7 +20,7 @@ pub use hyper::{Method, StatusCode, header};
 pub use caller::{Caller, Credentials, Login};
 pub use error::Error;
 pub use node::Node;
-pub use request::Request;
+pub use request::{Request, parse_json};
 pub use request_body::RequestBody;
 pub use response::Response;
 pub use routes::{Found, Route, Routes, Section};

@@ -131,20 +131,9 @@ impl Request {
         self.body.whole(&self.caller).await
     }
 
-    /// The whole body as JSON. An empty one counts as `{}`.
+    /// The whole body, read with [`parse_json`].
     pub async fn json<T: DeserializeOwned>(&mut self) -> Result<T, Error> {
-        let bytes = self.bytes().await?;
-        let json = match bytes
-            .strip_prefix(b"\xef\xbb\xbf")
-            .unwrap_or(&bytes)
-            .trim_ascii()
-        {
-            [] => b"{}",
-            json => json,
-        };
-        let invalid =
-            |error| Error::new(400, format!("the body is not the expected JSON: {error}"));
-        serde_json::from_slice(json).map_err(invalid)
+        parse_json(&self.bytes().await?)
     }
 
     /// The next part of a body that is a stream; `None` at its end. It waits without a limit.
@@ -156,6 +145,20 @@ impl Request {
     pub fn hold(&mut self, bytes: usize) -> Result<(), Error> {
         self.body.hold(bytes, &self.caller)
     }
+}
+
+/// Skips a byte order mark. An empty body counts as `{}`.
+pub fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
+    let json = match bytes
+        .strip_prefix(b"\xef\xbb\xbf")
+        .unwrap_or(bytes)
+        .trim_ascii()
+    {
+        [] => b"{}",
+        json => json,
+    };
+    let invalid = |error| Error::new(400, format!("the body is not the expected JSON: {error}"));
+    serde_json::from_slice(json).map_err(invalid)
 }
 
 fn decoded(text: &str) -> Cow<'_, str> {

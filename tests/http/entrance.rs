@@ -122,7 +122,7 @@ fn a_listener_with_sasl_needs_the_right_password() {
     );
     user(&node, "alice").get("/topics").ok();
     let reason = |user, password| http.as_user(user, password).get("/topics").error(401);
-    assert_eq!(reason("alice", "wrong"), reason("nobody", "secret"));
+    assert_eq!(reason("alice", "wrong"), reason("unknown", "secret"));
     for header in [
         "Basic",
         "Basic !!",

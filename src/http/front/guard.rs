@@ -12,7 +12,7 @@ use hyper::http::request::Parts;
 use klamm_base::config::def::http::HttpConfig;
 use klamm_web::Error;
 
-/// Domains that nobody can register, and in which containers find each other.
+/// Domains that cannot be registered. Containers use them to find each other.
 const PRIVATE_DOMAINS: [&str; 3] = [".svc", ".svc.cluster.local", ".internal"];
 
 /// The page that has caused a request.

@@ -265,7 +265,7 @@ impl Peers {
         Ok(connection)
     }
 
-    /// A proven connection that nobody else uses.
+    /// A new proven connection that is not shared.
     pub async fn own_connection(&self, to: BrokerId) -> Result<Connection, ClientError> {
         let address = self.address_of(to).ok_or(ClientError::UnknownBroker(to))?;
         self.connect(to, &address, Purpose::Requests).await

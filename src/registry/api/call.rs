@@ -15,7 +15,7 @@ use crate::model::contract::{Metadata, RuleSet, or_empty};
 use crate::model::names::{self, DEFAULT_CONTEXT};
 use klamm_schema::Format;
 use klamm_schema::framing::SchemaId;
-use klamm_web::{Error, Request, Response, response};
+use klamm_web::{Error, Request, Response, parse_json, response};
 
 pub type Answer = Result<Decision<Response>, Error>;
 
@@ -126,21 +126,9 @@ impl Call {
         Ok(items.skip(offset).take(limit).collect())
     }
 
-    /// An empty body counts as `{}`.
     pub fn body<T: DeserializeOwned>(&self, scene: &Scene) -> Result<T, Error> {
         scene.take_thread_for(self.body.len())?;
-        let json = self
-            .body
-            .strip_prefix(b"\xef\xbb\xbf")
-            .unwrap_or(&self.body);
-        let json = if json.trim_ascii().is_empty() {
-            b"{}"
-        } else {
-            json
-        };
-        let invalid =
-            |error| Error::new(400, format!("the body is not the expected JSON: {error}"));
-        serde_json::from_slice(json).map_err(invalid)
+        parse_json(&self.body)
     }
 
     pub fn submission(&self, scene: &Scene) -> Result<Submission, Error> {
