@@ -1,7 +1,7 @@
 //! What clients may do with access control lists: every API without rights, with some of them, with
 //! all, and with one denied.
 //!
-//! `kafka-4.3.1.tsv` has the answers of Apache Kafka. To record them again, start Kafka with
+//! `kafka-4.4.0.tsv` has the answers of Apache Kafka. To record them again, start Kafka with
 //! StandardAuthorizer, `super.users=User:admin`, and a listener for SASL/PLAIN that knows the users
 //! that `login_module_knows_every_user` prints, and run
 //! `KLAMM_RECORD=HOST:PORT cargo test --test integration authorization`.

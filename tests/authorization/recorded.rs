@@ -18,7 +18,7 @@ use crate::authorization::{
 use crate::support::everyday::text;
 use crate::support::{Client, DEADLINE};
 
-const RECORDED: &str = include_str!("kafka-4.3.1.tsv");
+const RECORDED: &str = include_str!("kafka-4.4.0.tsv");
 /// The errors for missing rights.
 const DENIED: [&str; 5] = ["29", "30", "31", "53", "65"];
 
@@ -196,7 +196,7 @@ fn every_api_answers_like_kafka() {
                 lines
             });
         let file =
-            Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/authorization/kafka-4.3.1.tsv");
+            Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/authorization/kafka-4.4.0.tsv");
         return std::fs::write(file, lines).expect("the file can be written");
     }
     let names = users(&stages).into_values().map(|(user, _)| user);

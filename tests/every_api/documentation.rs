@@ -12,8 +12,8 @@ use std::path::Path;
 use klamm_base::metadata::features::SUPPORTED;
 use klamm_broker::api::table::{APIS, for_clients};
 
-const KAFKA_APIS: &str = include_str!("kafka-4.3.1-apis.tsv");
-const KAFKA_FEATURES: &str = include_str!("kafka-4.3.1-features.tsv");
+const KAFKA_APIS: &str = include_str!("kafka-4.4.0-apis.tsv");
+const KAFKA_FEATURES: &str = include_str!("kafka-4.4.0-features.tsv");
 
 const INTRODUCTION: &str = "\
 # Protocol

@@ -98,7 +98,7 @@ struct Recorded {
 
 /// Kafka's keys of one resource type.
 fn recorded(kind: &str) -> BTreeMap<String, Recorded> {
-    include_str!("testdata/kafka-4.3.1-configs.tsv")
+    include_str!("testdata/kafka-4.4.0-configs.tsv")
         .lines()
         .map(|line| line.split('\t').collect::<Vec<_>>())
         .filter(|fields| fields[0] == kind)

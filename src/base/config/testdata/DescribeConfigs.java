@@ -1,7 +1,7 @@
 // Records what a Kafka broker answers to DescribeConfigs, for src/base/config/kafka_parity.rs to compare with. Start a Kafka with nothing but
 // its node id, listeners, quorum and log.dirs configured, then:
 //
-//   java -cp "$KAFKA_HOME/libs/*" DescribeConfigs.java localhost:9092 1 > kafka-4.3.1-configs.tsv
+//   java -cp "$KAFKA_HOME/libs/*" DescribeConfigs.java localhost:9092 1 > kafka-4.4.0-configs.tsv
 //
 // One line a key: resource, name, type, default (\N is null, ? unknown), read-only or dynamic, names of the synonyms, first to last.
 
