@@ -13,7 +13,9 @@ use crate::deliberate_bug::{Bug, has_bug};
 use crate::ids::BrokerId;
 
 /// Broker keys that must have one value, although no topic key has them as its default.
-const BROKER_KEYS: [&str; 5] = [
+const BROKER_KEYS: [&str; 7] = [
+    "cluster.voters",
+    "cluster.voter.timeout.ms",
     "num.partitions",
     "default.replication.factor",
     "offsets.retention.minutes",

@@ -48,6 +48,46 @@ impl VersionRange {
     }
 }
 
+/// What a node does (`process.roles`). Only `Both` exists before level 1 of `klamm.version`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[repr(u8)]
+pub enum Roles {
+    #[default]
+    Both = 0,
+    /// The node never votes.
+    Broker = 1,
+    /// The node holds no partitions.
+    Controller = 2,
+}
+
+impl Roles {
+    /// The tagged field of BrokerRegistration in which klamm sends the roles, as one byte.
+    pub const REQUEST_TAG: i32 = 10_000;
+
+    /// From a valid value of `process.roles`.
+    pub fn of(words: &[String]) -> Self {
+        match words {
+            [only] if only == "broker" => Self::Broker,
+            [only] if only == "controller" => Self::Controller,
+            _ => Self::Both,
+        }
+    }
+
+    pub fn from_code(code: u8) -> Option<Self> {
+        let all = [Self::Both, Self::Broker, Self::Controller];
+        all.into_iter().find(|roles| *roles as u8 == code)
+    }
+
+    /// As in `process.roles`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Both => "broker,controller",
+            Self::Broker => "broker",
+            Self::Controller => "controller",
+        }
+    }
+}
+
 /// State of a broker (Kafka's `BrokerRegistration`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerRegistration {
@@ -70,6 +110,7 @@ pub struct BrokerRegistration {
     pub registered_at: Offset,
     /// Until this incarnation is unfenced for the first time: the epoch of the last one that was.
     pub last_served_epoch: Option<i64>,
+    pub roles: Roles,
 }
 
 impl BrokerRegistration {
@@ -85,6 +126,11 @@ impl BrokerRegistration {
     /// Whether the broker may lead partitions and be in an ISR.
     pub fn is_active(&self) -> bool {
         !self.fenced && !self.in_controlled_shutdown
+    }
+
+    /// Whether replicas may be placed on this node.
+    pub fn holds_partitions(&self) -> bool {
+        self.roles != Roles::Controller
     }
 
     pub fn endpoint(&self, listener: &str) -> Option<&Endpoint> {

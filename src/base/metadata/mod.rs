@@ -32,7 +32,7 @@ mod wire;
 
 pub use batch::{Applied, RecordBatch};
 pub use broker::{
-    BrokerRegistration, DIRECTORY_LOST, DIRECTORY_MIGRATING, DIRECTORY_UNASSIGNED, Endpoint,
+    BrokerRegistration, DIRECTORY_LOST, DIRECTORY_MIGRATING, DIRECTORY_UNASSIGNED, Endpoint, Roles,
     VersionRange,
 };
 pub use configs::{ConfigMap, ConfigResource, ConfigsImage, ResourceType};

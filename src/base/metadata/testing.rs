@@ -29,6 +29,7 @@ pub fn broker(id: i32) -> BrokerRegistration {
         in_controlled_shutdown: false,
         registered_at: -1,
         last_served_epoch: None,
+        roles: Roles::Both,
     }
 }
 

@@ -19,8 +19,8 @@ use klamm_base::ApiError;
 use klamm_base::ErrorCode;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::{
-    BrokerRegistration, Endpoint, METADATA_VERSION, MetadataImage, MetadataRecord, VersionRange,
-    uuid64,
+    BrokerRegistration, Endpoint, METADATA_VERSION, MetadataImage, MetadataRecord, Roles,
+    VersionRange, uuid64,
 };
 use klamm_base::time::Mono;
 
@@ -120,6 +120,7 @@ impl Controller {
             in_controlled_shutdown: false,
             registered_at: -1,
             last_served_epoch: existing.map(|b| *b.complete_epochs().start()),
+            roles: Roles::Both,
         };
         let mut records = Vec::new();
         match existing {

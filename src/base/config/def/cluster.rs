@@ -34,8 +34,23 @@ keys! {
         /// one; a secured node keeps the one of its last start. All nodes need a listener of this name.
         "inter.broker.listener.name" = null => inter_broker_listener_name: Option<String> { example("PLAINTEXT") }
 
+        /// Number of nodes that vote in the metadata quorum. Three tolerate the loss of one, and five
+        /// the loss of two. A cluster with too few nodes has the next smaller odd number.
+        "cluster.voters" = "3" => cluster_voters: i32 { form("1, 3 or 5", check_voters), cluster_wide }
+
+        /// Time without an answer after which a voter loses its vote to another node. A voter that was
+        /// stopped cleanly has ten times as long.
+        "cluster.voter.timeout.ms" = "30000" => cluster_voter_timeout_ms: i64 { millis, at_least(1000), cluster_wide }
+
         /// Move the leads of this node to other nodes before it stops.
         "controlled.shutdown.enable" = "true" => controlled_shutdown_enable: bool
+    }
+}
+
+fn check_voters(text: &str) -> Result<(), String> {
+    match text {
+        "1" | "3" | "5" => Ok(()),
+        _ => Err("the number of voters must be 1, 3 or 5".into()),
     }
 }
 

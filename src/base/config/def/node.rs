@@ -10,8 +10,9 @@ keys! {
         /// joining node gets the next free one, unless this key is set. It never changes.
         "node.id" = "1" => node_id: i32 { at_least(0) }
 
-        /// Roles of the node. Every node is both broker and controller.
-        "process.roles" = "broker,controller" => process_roles: Vec<String> { form("broker,controller", both_roles) }
+        /// Roles of the node. With `controller` alone, it holds no partitions and is preferred as a
+        /// voter. With `broker` alone, it never votes.
+        "process.roles" = "broker,controller" => process_roles: Vec<String> { form("broker, controller, or both", check_roles) }
 
         /// Location of the node, for example a data centre. Clients receive it.
         "broker.rack" = null => broker_rack: Option<String> { example("eu-central-1a") }
@@ -37,10 +38,10 @@ keys! {
     }
 }
 
-fn both_roles(plain: &str) -> Result<(), String> {
+fn check_roles(plain: &str) -> Result<(), String> {
     match plain {
-        "broker,controller" | "controller,broker" => Ok(()),
-        _ => Err("a node is both broker and controller".into()),
+        "broker,controller" | "controller,broker" | "broker" | "controller" => Ok(()),
+        _ => Err("the roles must be broker, controller, or both".into()),
     }
 }
 

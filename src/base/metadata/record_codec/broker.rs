@@ -1,7 +1,7 @@
 //! The body of a RegisterBroker record: identity, endpoints, features, rack and log directories.
 //! Flags are tagged fields. Also the defaults that a broker publishes.
 
-use crate::metadata::broker::{BrokerRegistration, Endpoint, VersionRange};
+use crate::metadata::broker::{BrokerRegistration, Endpoint, Roles, VersionRange};
 use crate::metadata::defaults::NodeDefaults;
 use crate::metadata::wire::{DecodeError, Reader, Writer};
 
@@ -11,6 +11,7 @@ mod tag {
     /// Only in snapshots. In the log, the value is the offset of the record itself.
     pub const REGISTERED_AT: u64 = 2;
     pub const LAST_SERVED_EPOCH: u64 = 3;
+    pub const ROLES: u64 = 4;
 }
 
 pub fn write_broker(w: &mut Writer<'_>, broker: &BrokerRegistration) {
@@ -46,6 +47,9 @@ pub fn write_broker(w: &mut Writer<'_>, broker: &BrokerRegistration) {
             broker.last_served_epoch.is_some(),
             &|w| w.i64(broker.last_served_epoch.unwrap_or(-1)),
         ),
+        (tag::ROLES, broker.roles != Roles::Both, &|w| {
+            w.uvarint(broker.roles as u64)
+        }),
     ]);
 }
 
@@ -77,6 +81,7 @@ pub fn read_broker(r: &mut Reader<'_>) -> Result<BrokerRegistration, DecodeError
         in_controlled_shutdown: false,
         registered_at: -1,
         last_served_epoch: None,
+        roles: Roles::Both,
     };
     r.tagged(|tag, field| {
         match tag {
@@ -84,6 +89,9 @@ pub fn read_broker(r: &mut Reader<'_>) -> Result<BrokerRegistration, DecodeError
             tag::IN_CONTROLLED_SHUTDOWN => broker.in_controlled_shutdown = true,
             tag::REGISTERED_AT => broker.registered_at = field.i64()?,
             tag::LAST_SERVED_EPOCH => broker.last_served_epoch = Some(field.i64()?),
+            tag::ROLES => {
+                broker.roles = Roles::from_code(field.u8()?).ok_or(DecodeError::OutOfRange)?
+            }
             _ => {}
         }
         Ok(())
