@@ -31,6 +31,7 @@ pub mod secrets;
 pub mod settings;
 #[cfg(test)]
 mod testing;
+pub mod throttled_replicas;
 pub mod topic;
 mod units;
 pub mod unsupported;

@@ -28,7 +28,7 @@ const NODE_TIMEOUT: &str = "requests between nodes have fixed timeouts";
 const REPORTERS: &str = "http.listener serves metrics for Prometheus";
 const ONE_LISTENER: &str = "every listener of a node serves clients, brokers and controllers alike";
 const POLICY: &str = "klamm loads no policy classes";
-const THROTTLE: &str = "klamm does not throttle replication";
+const THROTTLE: &str = "throttles of klamm send at an even rate and need no samples";
 const CHOICE: &str = "this cannot be configured in klamm";
 
 /// Names, or prefixes that end in a dot. The first match counts.
@@ -67,7 +67,6 @@ pub(super) const ABSENT: &[(&str, &str)] = &[
     ("early.start.listeners", ONE_LISTENER),
     ("fetch.purgatory.purge.interval.requests", PURGATORY),
     ("follower.fetch.last.tiered.offset.enable", TIERED),
-    ("follower.replication.throttled.rate", THROTTLE),
     ("group.consumer.assignment.interval.ms", ASSIGNED_AT_ONCE),
     ("group.consumer.assignor.offload.enable", ASSIGNED_AT_ONCE),
     ("group.consumer.assignors", "klamm has the assignors uniform, the default, and range"),
@@ -94,7 +93,6 @@ pub(super) const ABSENT: &[(&str, &str)] = &[
     ("inter.broker.protocol.version", DROPPED),
     ("kafka.metrics.", REPORTERS),
     ("leader.imbalance.per.broker.percentage", "klamm gives every lead back: leader.imbalance.check.interval.seconds"),
-    ("leader.replication.throttled.rate", THROTTLE),
     ("listener.name.", "only keys of TLS and SASL can be set for one listener, and only in the configuration of the node"),
     ("log.cleaner.io.buffer.load.factor", CHOICE),
     ("log.cleaner.io.buffer.size", BUFFER),
@@ -130,8 +128,6 @@ pub(super) const ABSENT: &[(&str, &str)] = &[
     ("remote.log.metadata.", TIERED),
     ("remote.log.reader.", TIERED),
     ("remote.log.storage.", TIERED),
-    ("replica.alter.log.dirs.io.max.bytes.per.second", THROTTLE),
-    ("replica.selector.class", "clients of klamm read from the leader only"),
     ("replica.socket.receive.buffer.bytes", "the kernel adapts the buffers between nodes"),
     ("replication.quota.", THROTTLE),
     ("request.timeout.ms", NODE_TIMEOUT),

@@ -2,6 +2,14 @@
 //! are alive.
 
 use super::keys;
+use crate::config::value::words;
+
+words! {
+    /// `replica.selector.class`.
+    pub enum ReplicaSelector {
+        RackAware = "org.apache.kafka.common.replica.RackAwareReplicaSelector",
+    }
+}
 
 keys! {
     /// How followers copy partitions, and how the cluster detects that a broker or replica is alive.
@@ -30,6 +38,30 @@ keys! {
         /// Longest time that a follower waits for an answer of its leader.
         "replica.socket.timeout.ms" = "30000" => replica_socket_timeout_ms: i32 { millis, at_least(1) }
 
+        /// Bytes per second that a node sends from the replicas in the topic key
+        /// `leader.replication.throttled.replicas`. Only followers that are not in sync are slowed.
+        "leader.replication.throttled.rate" = "9223372036854775807" => leader_throttled_rate: i64
+            { bytes, at_least(0), cluster_wide }
+
+        /// Bytes per second that a node copies into the replicas in the topic key
+        /// `follower.replication.throttled.replicas`. Only replicas that are not in sync are slowed.
+        "follower.replication.throttled.rate" = "9223372036854775807" => follower_throttled_rate: i64
+            { bytes, at_least(0), cluster_wide }
+
+        /// Bytes per second into, and out of, each node for replicas that a reassignment adds, until
+        /// they are in sync. Records that are produced during the move do not count.
+        "reassignment.throttled.rate" = null => reassignment_throttled_rate: Option<i64>
+            { bytes, at_least(1), cluster_wide, example("104857600") }
+
+        /// Bytes per second that a node copies between its own log directories.
+        "replica.alter.log.dirs.io.max.bytes.per.second" = "9223372036854775807" => alter_log_dirs_throttled_rate: i64
+            { bytes, at_least(0), cluster_wide }
+
+        /// Send consumers to an in-sync replica whose `broker.rack` is their `client.rack`. By default,
+        /// consumers read from leaders.
+        "replica.selector.class" = null => replica_selector: Option<ReplicaSelector>
+            { one_of(ReplicaSelector::WORDS), cluster_wide, example(ReplicaSelector::WORDS[0]) }
+
         /// Interval at which klamm saves the high watermarks.
         "replica.high.watermark.checkpoint.interval.ms" = "5000" => replica_high_watermark_checkpoint_interval_ms: i64
             { millis, at_least(1) }
@@ -54,5 +86,12 @@ keys! {
 
         /// Longest time that a starting broker waits for its registration by the controller.
         "initial.broker.registration.timeout.ms" = "60000" => initial_broker_registration_timeout_ms: i32 { millis, at_least(1) }
+    }
+}
+
+impl ReplicationConfig {
+    /// The limit for replicas that a reassignment adds, in bytes per second. `None`: no limit.
+    pub fn reassignment_rate(&self) -> Option<i64> {
+        self.reassignment_throttled_rate
     }
 }

@@ -2,6 +2,7 @@
 
 use super::keys;
 use crate::config::key::{Allowed, Synonym};
+use crate::config::throttled_replicas::ThrottledReplicas;
 use crate::config::value::words;
 
 words! {
@@ -76,7 +77,6 @@ const HOUR_MS: i64 = 3_600_000;
 const NO_TIERS: &str = "klamm has no tiered storage";
 pub(super) const ONE_LZ4_LEVEL: &str =
     "klamm's lz4 encoder has one level, so only the default, 9, can be set";
-const NO_THROTTLE: &str = "klamm does not throttle replication";
 
 keys! {
     /// Keys of a single topic. If a key is not set, the broker key in the last column applies.
@@ -124,16 +124,19 @@ keys! {
         "flush.ms" = "9223372036854775807" => flush_ms: i64
             { millis, at_least(0), synonyms(&[same("log.flush.interval.ms"), same("log.flush.scheduler.interval.ms")]) }
 
-        /// Followers with throttled replication. Always empty: klamm does not throttle replication.
-        "follower.replication.throttled.replicas" = "": Vec<String> { only("", NO_THROTTLE) }
+        /// Replicas that copy at `follower.replication.throttled.rate` while they are not in sync.
+        "follower.replication.throttled.replicas" = "" => follower_throttled_replicas: ThrottledReplicas
+            { form(ThrottledReplicas::FORM, ThrottledReplicas::check) }
 
         /// Bytes of records between two index entries. Smaller values make lookups faster and
         /// indexes larger.
         "index.interval.bytes" = "4096" => index_interval_bytes: i32
             { bytes, at_least(0), synonyms(&[same("log.index.interval.bytes")]) }
 
-        /// Leaders with throttled replication. Always empty: klamm does not throttle replication.
-        "leader.replication.throttled.replicas" = "": Vec<String> { only("", NO_THROTTLE) }
+        /// Replicas that, as leaders, send at `leader.replication.throttled.rate` to followers that are
+        /// not in sync.
+        "leader.replication.throttled.replicas" = "" => leader_throttled_replicas: ThrottledReplicas
+            { form(ThrottledReplicas::FORM, ThrottledReplicas::check) }
 
         /// Local size limit with tiered storage. Always −2, which means `retention.bytes`: klamm
         /// has no tiered storage.
