@@ -12,6 +12,7 @@
 
 mod addresses;
 mod assembly;
+mod contacts;
 mod copies;
 mod data_dirs;
 mod error;

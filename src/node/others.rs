@@ -2,7 +2,7 @@
 //! that of this node, may have changed in the meantime; each new connection tells both sides the
 //! current ones.
 
-use std::collections::BTreeSet;
+use std::ops::RangeFrom;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,12 +11,12 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info};
 
+use super::contacts::Contacts;
 use super::joining;
 use klamm_base::concerns::{Concern, Concerns};
 use klamm_base::config::BrokerConfig;
 use klamm_broker::Broker;
 use klamm_network::connection::Address;
-use klamm_network::peer::Peers;
 use klamm_network::peer::handshake::OTHER_SECRET;
 use klamm_protocol::peer::Purpose;
 
@@ -42,18 +42,18 @@ pub(super) fn places(broker: &Broker, config: &BrokerConfig, own: Option<Address
     known.chain(own).chain(seeds).collect()
 }
 
-/// Connects to all other nodes again and again while this one starts, and says what it waits for.
+/// Connects to other nodes again and again while this one starts, and says what it waits for.
 /// Nodes that do not answer at their last known address are looked for at `places`.
 pub(super) async fn find(broker: &Broker, places: &[Address]) -> ! {
-    let peers = &broker.peers;
     let searching = async {
         let _concern = ClearOnDrop(broker.concerns());
         let (mut told, mut due) = (String::new(), Instant::now() + PATIENCE);
         let patient_until = due;
+        let mut turns = 0..;
         loop {
-            let missing = connect(peers).await;
+            let missing = connect(broker).await;
             if !missing.is_empty() || broker.controller.quorum().leader().is_none() {
-                meet(peers, places).await;
+                meet(broker, places, &mut turns).await;
             }
             if Instant::now() >= patient_until {
                 let awaited = report(broker, &missing);
@@ -62,12 +62,12 @@ pub(super) async fn find(broker: &Broker, places: &[Address]) -> ! {
                     (told, due) = (awaited, Instant::now() + REMIND_AFTER);
                 }
             }
-            sleep(SEARCH_EVERY).await;
+            sleep(contacts(broker).pause(SEARCH_EVERY)).await;
         }
     };
     tokio::select! {
         never = searching => never,
-        never = call(peers) => never,
+        never = call(broker) => never,
     }
 }
 
@@ -118,19 +118,19 @@ impl Drop for ClearOnDrop<'_> {
 /// The leader may look for it at a wrong address, or may have removed it. This node would not notice,
 /// because its own connections still work.
 pub(super) async fn return_to(broker: Arc<Broker>, places: Vec<Address>, stop: CancellationToken) {
-    let (peers, mut leaders) = (&broker.peers, broker.controller.quorum().leaders());
+    let (mut leaders, mut turns) = (broker.controller.quorum().leaders(), 0..);
     let returning = async {
         while leaders.wait_for(Option::is_none).await.is_ok() {
             let searching = async {
                 loop {
-                    sleep(LOST).await;
-                    meet(peers, &places).await;
+                    sleep(contacts(&broker).pause(LOST)).await;
+                    meet(&broker, &places, &mut turns).await;
                 }
             };
             tokio::select! {
                 _ = leaders.wait_for(Option::is_some) => {}
                 () = searching => {}
-                _ = call(peers) => {}
+                _ = call(&broker) => {}
             }
         }
     };
@@ -144,10 +144,10 @@ pub(super) async fn expire_concerns(broker: Arc<Broker>, stop: CancellationToken
 }
 
 /// Connects to missing nodes as often as a leader would.
-async fn call(peers: &Peers) -> ! {
+async fn call(broker: &Broker) -> ! {
     loop {
-        sleep(CALL_EVERY).await;
-        connect(peers).await;
+        sleep(contacts(broker).pause(CALL_EVERY)).await;
+        connect(broker).await;
     }
 }
 
@@ -157,10 +157,19 @@ struct Missing {
     has_other_secret: bool,
 }
 
-/// Connects to all known nodes.
-async fn connect(peers: &Peers) -> Vec<Missing> {
-    let known = peers.addresses();
-    let connecting = known.iter().map(async |(id, address)| {
+fn contacts(broker: &Broker) -> Contacts {
+    Contacts {
+        own: broker.id,
+        known: broker.peers.addresses(),
+        voters: broker.controller.quorum().possible_leaders(),
+    }
+}
+
+/// Connects to the near nodes.
+async fn connect(broker: &Broker) -> Vec<Missing> {
+    let (peers, contacts) = (&broker.peers, contacts(broker));
+    let near: Vec<_> = contacts.near().collect();
+    let connecting = near.into_iter().map(async |(id, address)| {
         let error = peers.connection(*id, Purpose::Requests).await.err()?;
         debug!(node = id, %error, "cannot connect to another node");
         Some(Missing {
@@ -171,10 +180,10 @@ async fn connect(peers: &Peers) -> Vec<Missing> {
     join_all(connecting).await.into_iter().flatten().collect()
 }
 
-/// Exchanges addresses with the nodes at `places` and at all known addresses.
-async fn meet(peers: &Peers, places: &[Address]) {
-    let known = peers.addresses();
-    let all: BTreeSet<&Address> = known.values().chain(places).collect();
+/// Exchanges addresses with nodes at `places` and at the known addresses.
+async fn meet(broker: &Broker, places: &[Address], turns: &mut RangeFrom<usize>) {
+    let (peers, contacts) = (&broker.peers, contacts(broker));
+    let all = contacts.to_search(places, turns.next().unwrap_or_default());
     for met in join_all(all.into_iter().map(|address| peers.meet(address))).await {
         if let Err(error) = met {
             debug!(%error, "found no other node at an address");

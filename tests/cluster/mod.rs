@@ -8,6 +8,7 @@ mod elections;
 mod failover;
 mod growth;
 mod identity;
+mod large;
 mod load;
 mod members;
 mod operator;

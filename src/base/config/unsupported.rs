@@ -14,7 +14,7 @@ const PLUGIN: &str = "klamm loads no Java classes";
 const TIERED: &str = "klamm has no tiered storage";
 const ASSIGNED_AT_ONCE: &str = "klamm assigns partitions as soon as a group changes";
 const NO_LINGER: &str = "klamm writes pending records together and does not wait for more";
-const QUORUM: &str = "every klamm node is a controller, and the quorum has fixed timeouts";
+const QUORUM: &str = "the quorum has only the keys controller.quorum.fetch.timeout.ms, controller.quorum.election.timeout.ms and controller.quorum.request.timeout.ms";
 const SEEDS: &str = "use controller.quorum.bootstrap.servers with the addresses only, for example n1:9092,n2:9092,n3:9092";
 const JOINING: &str = "a klamm node with an empty data directory always joins: controller.quorum.bootstrap.servers, or --join";
 const METADATA_LOG: &str = "klamm keeps its metadata in log.dirs and deletes old entries itself";
@@ -54,9 +54,9 @@ pub(super) const ABSENT: &[(&str, &str)] = &[
     ("controller.listener.names", ONE_LISTENER),
     ("controller.quorum.append.linger.ms", QUORUM),
     ("controller.quorum.auto.join.enable", JOINING),
-    ("controller.quorum.election.", QUORUM),
-    ("controller.quorum.fetch.", QUORUM),
-    ("controller.quorum.request.timeout.ms", QUORUM),
+    ("controller.quorum.election.backoff.max.ms", QUORUM),
+    ("controller.quorum.fetch.max.bytes", QUORUM),
+    ("controller.quorum.fetch.snapshot.max.bytes", QUORUM),
     ("controller.quorum.retry.backoff.ms", QUORUM),
     ("controller.quorum.voters", SEEDS),
     ("controller.socket.timeout.ms", QUORUM),

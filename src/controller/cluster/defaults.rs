@@ -1,5 +1,6 @@
 //! The defaults that nodes publish, and the settings that follow from them (decision 0022).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::decision::Decision;
@@ -30,6 +31,7 @@ impl ClusterSettings {
         let shared = started_with.shared_values();
         let mut nodes = published(image);
         nodes.retain(|node| node.id != id || node.is_gone);
+        without_repetitions(&mut nodes);
         nodes.push(NodeValues {
             id,
             started_with: &shared,
@@ -43,6 +45,18 @@ impl ClusterSettings {
             problems,
         }
     }
+}
+
+/// Keeps a few of the nodes with equal values, to name them in messages. More of them do not change
+/// the result, and every node computes it after each join.
+fn without_repetitions(nodes: &mut Vec<NodeValues>) {
+    const NAMED: usize = 4;
+    let mut seen = BTreeMap::new();
+    nodes.retain(|node| {
+        let count = seen.entry((node.started_with, node.is_gone)).or_insert(0);
+        *count += usize::from(node.dynamic.is_empty());
+        *count <= NAMED || !node.dynamic.is_empty()
+    });
 }
 
 fn dynamic(image: &MetadataImage, name: &str) -> Overrides {

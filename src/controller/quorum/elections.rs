@@ -9,20 +9,17 @@ use std::time::Duration;
 
 use super::message::PreVoteRequest;
 use super::raft::{LogId, VoterKey};
+use super::timeouts::Timeouts;
 use klamm_base::ids::BrokerId;
 use klamm_base::time::Mono;
 
-/// A leader that is not heard for this time is lost.
-pub const SILENCE: Duration = Duration::from_secs(1);
-/// The same for this node's own lead, after a majority has been silent for [`SILENCE`].
+/// This node's own lead is lost this long after a majority has been silent for [`Timeouts::silence`].
 const OWN_SILENCE: Duration = Duration::from_millis(300);
 /// Time between the voters that may campaign.
 const TURN: Duration = Duration::from_millis(15);
 /// Time for the pre-votes of the other voters.
 const PRE_VOTE_TIMEOUT: Duration = Duration::from_millis(400);
-/// Time for the votes, which wait for the disks of the voters. Doubled after each failure, up to
-/// [`VOTE_TIMEOUT_MAX`].
-const VOTE_TIMEOUT: Duration = Duration::from_millis(500);
+/// The time for the votes is doubled after each failure, up to this.
 const VOTE_TIMEOUT_MAX: Duration = Duration::from_secs(4);
 /// Most syncs that an election needs, one after the other.
 const SYNCS: u32 = 10;
@@ -67,6 +64,7 @@ enum Attempt {
 #[derive(Debug)]
 pub struct Elections {
     own: VoterKey,
+    timeouts: Timeouts,
     /// Several sets while the voters are being changed; each must have a majority.
     voters: Vec<BTreeSet<VoterKey>>,
     term: u64,
@@ -89,9 +87,10 @@ pub struct Elections {
 }
 
 impl Elections {
-    pub fn new(own: VoterKey, now: Mono) -> Self {
+    pub fn new(own: VoterKey, timeouts: Timeouts, now: Mono) -> Self {
         Self {
             own,
+            timeouts,
             voters: Vec::new(),
             term: 0,
             leader: None,
@@ -192,7 +191,7 @@ impl Elections {
         self.leader.map(|leader| match leader == self.own {
             true if self.is_sole() => Mono::MAX,
             true => self.heard + OWN_SILENCE,
-            false => self.heard + SILENCE,
+            false => self.heard + self.timeouts.silence,
         })
     }
 
@@ -210,7 +209,7 @@ impl Elections {
         if !self.is_voter() {
             // Without a vote, it only notices that the leader is lost.
             let is_followed = self.leader.is_some_and(|leader| leader != self.own);
-            return (is_followed && !self.is_noticed).then(|| self.heard + SILENCE);
+            return (is_followed && !self.is_noticed).then(|| self.heard + self.timeouts.silence);
         }
         match self.attempt {
             Attempt::PreCandidate { until, .. }
@@ -266,7 +265,8 @@ impl Elections {
     }
 
     fn campaign(&mut self, now: Mono) -> Action {
-        let patience = (VOTE_TIMEOUT * 2u32.pow(self.failures.min(8))).min(VOTE_TIMEOUT_MAX);
+        let first = self.timeouts.election;
+        let patience = (first * 2u32.pow(self.failures.min(8))).min(VOTE_TIMEOUT_MAX.max(first));
         let until = now + patience + self.sync_time * SYNCS;
         self.attempt = Attempt::Candidate { until };
         self.failures += 1;
@@ -358,7 +358,7 @@ mod tests {
 
     /// Node `own` of three voters, which last heard the leader 3 at 1000 ms.
     fn node(own: i32) -> Elections {
-        let mut node = Elections::new(key(own), ms(0));
+        let mut node = Elections::new(key(own), Timeouts::SHORT, ms(0));
         let voters = [BTreeSet::from([key(1), key(2), key(3)])];
         node.observe(1, Some(key(3)), &voters, ms(0));
         node.heard(key(3), 1, ms(1000));
@@ -463,11 +463,11 @@ mod tests {
 
     #[test]
     fn sole_voter_campaigns_at_once_and_others_never() {
-        let mut sole = Elections::new(key(1), ms(5));
+        let mut sole = Elections::new(key(1), Timeouts::SHORT, ms(5));
         assert_eq!(sole.deadline(), None, "the voters are still unknown");
         sole.observe(1, None, &[BTreeSet::from([key(1)])], ms(5));
         assert_eq!(next(&mut sole), (5, Some(Action::RequestVotes)));
-        let mut follower = Elections::new(key(2), ms(0));
+        let mut follower = Elections::new(key(2), Timeouts::SHORT, ms(0));
         follower.observe(1, Some(key(1)), &[BTreeSet::from([key(1)])], ms(0));
         assert_eq!(next(&mut follower), (1000, None));
         assert_eq!(

@@ -110,9 +110,10 @@ fn observe(shared: &Shared, now: Mono) {
     let leads = metrics.current_leader == Some(shared.key);
     if leads && !state.elections.is_outdated(term, shared.key) {
         let elected = state.was_following.then_some(now);
+        let silence = shared.sender.timeouts.silence;
         let lead = state
             .lead
-            .get_or_insert_with(|| Lead::new(shared.key, elected, now));
+            .get_or_insert_with(|| Lead::new(shared.key, silence, elected, now));
         lead.observe(membership.nodes().map(|(key, _)| *key), now);
         if lead.holds(state.elections.voters(), now) {
             state.elections.confirm_own(now);
@@ -171,14 +172,19 @@ async fn heartbeat(shared: Arc<Shared>, member: VoterKey, message: Heartbeat, se
         }
     };
     let follows = answer.is_some_and(|answer| answer.follows(term));
-    if let Some(lead) = &mut shared.state.lock().lead {
-        lead.answered(member, sent, follows);
-        if let Some(news) = answer.and_then(|answer| answer.news) {
-            lead.set_disk(member, news.disk);
-        }
-    }
     // The member may have missed the newest message of the leader.
-    if answer.is_some_and(|answer| !follows || answer.term != term || answer.applied_end < end) {
+    let is_behind = answer.is_some_and(|it| !follows || it.term != term || it.applied_end < end);
+    let repeats = match &mut shared.state.lock().lead {
+        Some(lead) => {
+            lead.answered(member, sent, follows);
+            if let Some(news) = answer.and_then(|answer| answer.news) {
+                lead.set_disk(member, news.disk);
+            }
+            is_behind && lead.may_repeat(shared.clock.mono())
+        }
+        None => is_behind,
+    };
+    if repeats {
         let _ = shared.raft.trigger().heartbeat().await;
     }
 }

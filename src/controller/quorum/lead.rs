@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::elections::{SILENCE, is_majority};
+use super::elections::is_majority;
 use super::health::{DiskState, usual_delay};
 use super::raft::VoterKey;
 use klamm_base::deliberate_bug::{Bug, has_bug};
@@ -11,9 +11,17 @@ use klamm_base::time::Mono;
 
 /// Time between two heartbeats.
 const HEARTBEAT: Duration = Duration::from_millis(100);
-/// How long an answer proves that a voter follows. Voters agree to another leader only after
-/// [`SILENCE`], so this leaves time for clocks that run at different speeds.
+/// The same for a member without a vote, while it answers and is not among the first [`FEW`].
+const RARE_HEARTBEAT: Duration = Duration::from_millis(400);
+const FEW: usize = 8;
+/// How long an answer proves that a voter follows. No voter agrees to another leader within
+/// [`Timeouts::SHORTEST`](super::Timeouts::SHORTEST), so this leaves time for clocks that run at
+/// different speeds. Without a lease, the leader only asks the voters again.
 const LEASE: Duration = Duration::from_millis(500);
+/// A heartbeat that is this late shows that this process was stopped or very busy.
+const LATE: Duration = Duration::from_millis(500);
+/// Raft can repeat its newest message only to all members. The pause is this long for each of them.
+const REPEAT_PER_MEMBER: Duration = Duration::from_millis(5);
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Answers {
@@ -24,6 +32,8 @@ pub struct Answers {
     /// When the leader began to ask it.
     since: Mono,
     is_asked: bool,
+    /// The last heartbeat was answered.
+    is_reached: bool,
     /// The last reported state.
     is_silent: bool,
 }
@@ -31,23 +41,28 @@ pub struct Answers {
 #[derive(Debug)]
 pub struct Lead {
     own: VoterKey,
+    /// [`Timeouts::silence`](super::Timeouts::silence)
+    silence: Duration,
     /// When a majority elected this node; `None` if it continues to lead alone after a start.
     elected: Option<Mono>,
     begun: Mono,
     others: BTreeMap<VoterKey, Answers>,
     next_heartbeat: Mono,
+    next_repetition: Mono,
     /// This node gives the lead away.
     pub is_leaving: bool,
 }
 
 impl Lead {
-    pub fn new(own: VoterKey, elected: Option<Mono>, now: Mono) -> Self {
+    pub fn new(own: VoterKey, silence: Duration, elected: Option<Mono>, now: Mono) -> Self {
         Self {
             own,
+            silence,
             elected,
             begun: now,
             others: BTreeMap::new(),
             next_heartbeat: now,
+            next_repetition: now,
             is_leaving: false,
         }
     }
@@ -76,24 +91,39 @@ impl Lead {
         if self.others.is_empty() || now < self.next_heartbeat {
             return Vec::new();
         }
-        let may_be_followed = self.was_late(now) || now.since(self.begun) < SILENCE;
+        let may_be_followed = self.was_late(now) || now.since(self.begun) < self.silence;
         self.next_heartbeat = now + HEARTBEAT;
         if !may_be_followed && !self.is_confirmed(voters, now) {
             return Vec::new();
         }
-        let silent = self.others.iter_mut().filter(|(_, state)| !state.is_asked);
-        silent
-            .map(|(member, state)| {
+        let mut due = Vec::new();
+        for (place, (member, state)) in self.others.iter_mut().enumerate() {
+            let is_recent = |at: Mono| now.since(at) < RARE_HEARTBEAT;
+            let can_wait = place >= FEW
+                && !voters.iter().any(|set| set.contains(member))
+                && state.is_reached
+                && state.confirmed.is_some_and(is_recent);
+            if !state.is_asked && !can_wait {
                 state.is_asked = true;
-                *member
-            })
-            .collect()
+                due.push(*member);
+            }
+        }
+        due
+    }
+
+    /// Whether raft may repeat its newest message now, because a member seems to have missed it.
+    pub fn may_repeat(&mut self, now: Mono) -> bool {
+        let may = now >= self.next_repetition;
+        if may {
+            self.next_repetition = now + REPEAT_PER_MEMBER * self.others.len() as u32;
+        }
+        may
     }
 
     /// A heartbeat sent at `sent` was answered, or was given up.
     pub fn answered(&mut self, member: VoterKey, sent: Mono, is_answered: bool) {
         if let Some(state) = self.others.get_mut(&member) {
-            state.is_asked = false;
+            (state.is_asked, state.is_reached) = (false, is_answered);
             if is_answered {
                 state.confirmed = state.confirmed.max(Some(sent));
             }
@@ -133,7 +163,7 @@ impl Lead {
         }
         for (member, state) in &mut self.others {
             let last = state.confirmed.unwrap_or(state.since);
-            let is_silent = now.since(last) >= SILENCE;
+            let is_silent = now.since(last) >= self.silence;
             if is_silent != state.is_silent {
                 state.is_silent = is_silent;
                 news.push((*member, !is_silent));
@@ -144,7 +174,7 @@ impl Lead {
 
     /// Whether this process was stopped or very busy. Answers may wait to be read then.
     fn was_late(&self, now: Mono) -> bool {
-        now.since(self.next_heartbeat) >= SILENCE / 2
+        now.since(self.next_heartbeat) >= LATE
     }
 
     /// A majority has agreed that this node continues to lead.
@@ -159,7 +189,7 @@ impl Lead {
     /// Whether a member has answered a short time ago.
     pub fn is_answering(&self, member: &VoterKey, now: Mono) -> bool {
         let confirmed = self.answers(member).confirmed;
-        *member == self.own || confirmed.is_some_and(|at| now.since(at) < SILENCE)
+        *member == self.own || confirmed.is_some_and(|at| now.since(at) < self.silence)
     }
 
     /// Whether this node may still call itself leader.
@@ -181,7 +211,7 @@ impl Lead {
     }
 
     fn is_confirmed(&self, voters: &[BTreeSet<VoterKey>], now: Mono) -> bool {
-        let is_recent = |at: Mono| now.since(at) < SILENCE;
+        let is_recent = |at: Mono| now.since(at) < self.silence;
         self.has_majority(voters, |answers| {
             answers.confirmed.max(self.elected).is_some_and(is_recent)
         })
@@ -201,6 +231,7 @@ impl Lead {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::quorum::Timeouts;
     use crate::quorum::testing::key;
 
     fn ms(ms: u64) -> Mono {
@@ -210,7 +241,7 @@ mod tests {
     #[test]
     fn lead_lasts_while_a_majority_answers() {
         let voters = [BTreeSet::from([1, 2, 3].map(key))];
-        let mut lead = Lead::new(key(1), None, ms(0));
+        let mut lead = Lead::new(key(1), Timeouts::SHORTEST, None, ms(0));
         lead.observe([1, 2, 3, 4].map(key).into_iter(), ms(0));
         assert!(
             !lead.holds(&voters, ms(0)),
@@ -233,7 +264,7 @@ mod tests {
 
     #[test]
     fn silence_and_return_of_a_member_are_reported_once() {
-        let mut lead = Lead::new(key(1), Some(ms(0)), ms(0));
+        let mut lead = Lead::new(key(1), Timeouts::SHORTEST, Some(ms(0)), ms(0));
         lead.observe([1, 2].map(key).into_iter(), ms(0));
         let voters = [BTreeSet::from([1, 2].map(key))];
         lead.on_time(&voters, ms(900));
@@ -249,8 +280,27 @@ mod tests {
     }
 
     #[test]
+    fn most_members_of_a_large_cluster_get_fewer_messages() {
+        let voters = [BTreeSet::from([1, 2, 100].map(key))];
+        let mut lead = Lead::new(key(1), Timeouts::SHORTEST, Some(ms(0)), ms(0));
+        lead.observe((1..=100).map(key), ms(0));
+        let mut round = |at| {
+            let asked = lead.on_time(&voters, ms(at));
+            for member in &asked {
+                lead.answered(*member, ms(at), member.id != 50);
+            }
+            asked
+        };
+        assert_eq!(round(0).len(), 99);
+        assert_eq!(round(100), [2, 3, 4, 5, 6, 7, 8, 9, 50, 100].map(key));
+        assert_eq!(round(400).len(), 99);
+        let repeated = [0, 1, 400, 500].map(|at| lead.may_repeat(ms(at)));
+        assert_eq!(repeated, [true, false, false, true]);
+    }
+
+    #[test]
     fn sole_leader_needs_no_answers() {
-        let mut lead = Lead::new(key(1), None, ms(0));
+        let mut lead = Lead::new(key(1), Timeouts::SHORTEST, None, ms(0));
         lead.observe([key(1)].into_iter(), ms(0));
         assert_eq!(lead.deadline(), None);
         assert!(lead.has_lease(&[BTreeSet::from([key(1)])], ms(1 << 40)));

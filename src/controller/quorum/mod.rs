@@ -18,6 +18,7 @@
 //! of its own (`controller/runtime/`), so that a slow disk delays only decisions, not produce and
 //! fetch requests.
 
+mod admission;
 mod answering;
 mod disk_watch;
 mod elections;
@@ -48,6 +49,7 @@ mod state_machine;
 mod testing;
 #[cfg(test)]
 mod tests;
+mod timeouts;
 mod troubles;
 mod voter_files;
 
@@ -57,3 +59,4 @@ pub use metadata_quorum::{MemberState, MetadataQuorum, QuorumDescription, Quorum
 pub use port::QuorumPort;
 pub use raft::{VoterKey, VoterNode};
 pub use state_machine::MetadataChange;
+pub use timeouts::Timeouts;

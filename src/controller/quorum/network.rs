@@ -24,6 +24,7 @@ use super::error::QuorumError;
 use super::links::{Links, Undelivered};
 use super::message::{Envelope, Request, Response, SnapshotPart};
 use super::raft::{LogId, Meta, Snapshot, Vote, VoterKey, VoterNode};
+use super::timeouts::Timeouts;
 use klamm_base::disk::{Disk, OpenMode};
 use klamm_protocol::peer::Purpose;
 
@@ -35,28 +36,27 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 /// Longest time for a response to an append, on the slowest link. openraft waits a minute.
 const LONGEST_PATIENCE: Duration = Duration::from_secs(50);
 
-/// Time for a response on a fast link. Appends and votes also wait for the disk of the receiver.
-fn patience(request: &Request) -> Duration {
-    match request {
-        Request::Append(_) => Duration::from_millis(1500),
-        Request::Vote { .. } => Duration::from_secs(5),
-        Request::Snapshot(_) => Duration::from_secs(30),
-        Request::PreVote(_) | Request::Heartbeat(_) | Request::TakeLead | Request::Report(_) => {
-            Duration::from_secs(1)
-        }
-    }
-}
-
 /// Sends messages as one member.
 #[derive(Clone)]
 pub struct Sender {
     pub own: VoterKey,
     pub links: Links,
+    pub timeouts: Timeouts,
 }
 
 impl Sender {
+    /// Time for a response on a fast link. Votes and snapshots wait for several syncs of the receiver.
+    fn patience(&self, request: &Request) -> Duration {
+        let least = match request {
+            Request::Vote { .. } => Duration::from_secs(5),
+            Request::Snapshot(_) => Duration::from_secs(30),
+            _ => Duration::ZERO,
+        };
+        self.timeouts.request.max(least)
+    }
+
     pub async fn send(&self, to: VoterKey, message: Request) -> Result<Response, Undelivered> {
-        let patience = patience(&message);
+        let patience = self.patience(&message);
         self.send_within(to, message, patience).await
     }
 
@@ -139,9 +139,9 @@ impl RaftNetworkFactory<Meta> for Network {
 impl Member {
     /// A limit that stayed the same would repeat a large message on a slow link for ever. A limit that
     /// was always long would keep a broken connection for too long.
-    async fn request_pre_votes(&mut self, message: Request) -> Result<Response, Unreachable> {
+    async fn ask(&mut self, message: Request) -> Result<Response, Unreachable> {
         // The disk of the receiver is probably as slow as this one. A vote needs two syncs.
-        let least = patience(&message) + self.disks.sync_time() * 3;
+        let least = self.sender.patience(&message) + self.disks.sync_time() * 3;
         let patience = least.max(self.needed).min(LONGEST_PATIENCE);
         let sent = Instant::now();
         let answer = self.sender.send_within(self.to, message, patience).await;
@@ -175,7 +175,7 @@ impl Member {
                 bytes,
                 is_last: next == len,
             };
-            match self.request_pre_votes(Request::Snapshot(part)).await? {
+            match self.ask(Request::Snapshot(part)).await? {
                 Response::SnapshotStored { vote: theirs } if next == len || theirs > vote => {
                     return Ok(theirs);
                 }
@@ -192,7 +192,7 @@ impl RaftNetwork<Meta> for Member {
         rpc: AppendEntriesRequest<Meta>,
         _option: RPCOption,
     ) -> Result<AppendEntriesResponse<VoterKey>, RpcError> {
-        match self.request_pre_votes(Request::Append(rpc)).await? {
+        match self.ask(Request::Append(rpc)).await? {
             Response::Appended(response) => Ok(response),
             _ => Err(unexpected(self.to).into()),
         }
@@ -208,7 +208,7 @@ impl RaftNetwork<Meta> for Member {
             is_handed_over: request.vote.leader_id.term == handed_over,
             request,
         };
-        match self.request_pre_votes(message).await? {
+        match self.ask(message).await? {
             Response::Voted(response) => Ok(response),
             _ => Err(unexpected(self.to).into()),
         }

@@ -1,22 +1,20 @@
 //! The quorum's interface for other threads: messages of other members, new members, and who leads.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::ChangeMembers;
 use tokio::sync::watch;
-use uuid::Uuid;
 
 use super::answering::PROBE;
 use super::error::QuorumError;
-use super::members::{self, MemberView};
+use super::members;
 use super::message::{Envelope, Request};
 use super::raft::{VoterKey, VoterNode};
 use super::shared::Shared;
 use klamm_base::ids::BrokerId;
-use klamm_network::connection::Address;
 use klamm_network::peer::Probe;
 
 /// Pauses before the attempts to find out whether a process has ended.
@@ -49,35 +47,6 @@ impl QuorumPort {
         Ok(answer.encode().into())
     }
 
-    /// Adds a node as a member without a vote. PreCandidate again for the same directory gives the same
-    /// id.
-    ///
-    /// # Errors
-    /// [`QuorumError::NotLeader`] if another node must be asked.
-    pub async fn admit(
-        &self,
-        directory_id: Uuid,
-        node_id: Option<BrokerId>,
-        address: Address,
-    ) -> Result<BrokerId, QuorumError> {
-        let shared = &self.shared;
-        let _changing = shared.changing.lock().await;
-        shared.confirm_lead().await?;
-        let id = shared.id_for(directory_id, node_id)?;
-        let key = VoterKey {
-            id,
-            dir: directory_id,
-        };
-        let node = VoterNode::at(&address);
-        shared.sender.links.introduce(id, address);
-        if shared.membership().get_node(&key) != Some(&node) {
-            let nodes = BTreeMap::from([(key, node)]);
-            shared.change(ChangeMembers::SetNodes(nodes)).await?;
-            tracing::info!(node = id, "a node has joined the metadata quorum");
-        }
-        Ok(id)
-    }
-
     /// The member that this node is.
     pub fn key(&self) -> VoterKey {
         self.shared.key
@@ -90,8 +59,14 @@ impl QuorumPort {
 
     /// All members, with or without a vote, by the newest entries of this node's log.
     pub fn member_keys(&self) -> Vec<VoterKey> {
-        let membership = self.shared.membership();
-        membership.nodes().map(|(key, _)| *key).collect()
+        self.shared
+            .with_membership(|members| members.nodes().map(|(key, _)| *key).collect())
+    }
+
+    /// The nodes that may lead, as far as this node knows.
+    pub fn possible_leaders(&self) -> BTreeSet<BrokerId> {
+        let voters = self.shared.voters().into_iter().flatten();
+        voters.map(|key| key.id).chain(self.leader()).collect()
     }
 
     /// Returns if a majority has confirmed a short time ago that this node leads.
@@ -203,24 +178,5 @@ impl Shared {
         let leader = state.leader(self.key, now);
         drop(state);
         self.publish(leader);
-    }
-
-    /// The id of a node that joins.
-    fn id_for(&self, dir: Uuid, wish: Option<BrokerId>) -> Result<BrokerId, QuorumError> {
-        let members = self.members();
-        if let Some(known) = members.keys().find(|key| key.dir == dir) {
-            return Ok(known.id);
-        }
-        let Some(wish) = wish else {
-            let image = self.machine.image();
-            let ids = members.keys().map(|key| key.id);
-            let highest = ids.chain(image.brokers().keys().copied()).max();
-            return Ok(highest.map_or(1, |id| id + 1));
-        };
-        let is_taken = |(key, view): (&VoterKey, &MemberView)| key.id == wish && view.is_alive;
-        if members.iter().any(is_taken) {
-            return Err(QuorumError::IdTaken { id: wish });
-        }
-        Ok(wish)
     }
 }

@@ -9,7 +9,7 @@ use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::raft::VoteRequest;
 use openraft::{ChangeMembers, Raft};
 use parking_lot::Mutex;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, oneshot, watch};
 use uuid::Uuid;
 
 use super::disk_watch::DiskWatch;
@@ -25,10 +25,12 @@ use super::network::Sender;
 use super::raft::{Held, LogId, Membership, Meta, Vote, VoterKey, VoterNode};
 use super::receiving::Receiving;
 use super::state_machine::StateMachine;
+use super::timeouts::Timeouts;
 use klamm_base::concerns::Concern;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::BrokerId;
 use klamm_base::time::{Clock, Mono};
+use klamm_network::connection::Address;
 
 /// A member is caught up if it has all but this number of entries.
 const CAUGHT_UP: u64 = 100;
@@ -58,10 +60,20 @@ pub(super) struct Shared {
     /// The term in which this node leads at the request of the last leader.
     pub handed_over: Arc<AtomicU64>,
     pub receiving: Receiving,
+    /// The nodes that wait for the next admission; `None` while no admission is under way.
+    pub applicants: Mutex<Option<Vec<Applicant>>>,
     /// Held while the members are changed.
     pub changing: tokio::sync::Mutex<()>,
     /// Whether this process has skipped terms. Held while it begins an election.
     pub has_skipped: tokio::sync::Mutex<bool>,
+}
+
+/// A node that wants to become a member.
+pub(super) struct Applicant {
+    pub directory_id: Uuid,
+    pub node_id: Option<BrokerId>,
+    pub address: Address,
+    pub answer: oneshot::Sender<Result<BrokerId, QuorumError>>,
 }
 
 pub(super) struct State {
@@ -86,9 +98,9 @@ pub(super) struct State {
 }
 
 impl State {
-    pub fn new(own: VoterKey, held: Held, now: Mono) -> Self {
+    pub fn new(own: VoterKey, timeouts: Timeouts, held: Held, now: Mono) -> Self {
         Self {
-            elections: Elections::new(own, now),
+            elections: Elections::new(own, timeouts, now),
             lead: None,
             was_following: false,
             started: now,
@@ -218,12 +230,22 @@ impl Shared {
     }
 
     pub fn membership(&self) -> Membership {
-        let metrics = self.raft.server_metrics();
-        metrics.borrow().membership_config.membership().clone()
+        self.with_membership(Membership::clone)
     }
 
     pub fn voters(&self) -> Vec<BTreeSet<VoterKey>> {
-        self.membership().get_joint_config().clone()
+        self.with_membership(|membership| membership.get_joint_config().clone())
+    }
+
+    /// Reads the members without a copy of their addresses.
+    pub fn with_membership<T>(&self, read: impl FnOnce(&Membership) -> T) -> T {
+        let stored = self
+            .raft
+            .server_metrics()
+            .borrow()
+            .membership_config
+            .clone();
+        read(stored.membership())
     }
 
     /// The members, as the leader sees them.

@@ -18,6 +18,7 @@ use uuid::Uuid;
 
 use super::activation::activation_batch;
 use super::mailbox::{Mailbox, Submission, not_controller};
+use super::pace::Pace;
 use super::round::{Decided, Round};
 use super::space::Space;
 use crate::Controller;
@@ -153,6 +154,7 @@ impl Driver {
         for suspect in controller.suspects(&image) {
             probes.spawn(probe(self.peers.clone(), suspect));
         }
+        let (mut pace, mut seq) = (Pace::default(), image.last_seq());
         drop(image);
         loop {
             let upkeep = self.upkeep().await?;
@@ -178,11 +180,19 @@ impl Driver {
                 },
                 () = self.clock.sleep_until(wake.into_iter().flatten().min()) => None,
             };
-            if !self.round(&mut controller, submission).await? {
+            if !self.round(&mut controller, submission, &mut probes).await? {
                 return Ok(End::LeadershipLost);
             }
             for id in controller.take_departed() {
                 tokio::spawn(remove_member(self.quorum.port(), id));
+            }
+            let pause = {
+                let image = self.quorum.image();
+                let has_committed = std::mem::replace(&mut seq, image.last_seq()) != seq;
+                has_committed.then(|| pace.committed(image.brokers().len(), self.clock.mono()))
+            };
+            if let Some(pause) = pause.filter(|pause| !pause.is_zero()) {
+                tokio::time::sleep(pause).await;
             }
         }
     }
@@ -192,6 +202,7 @@ impl Driver {
         &mut self,
         controller: &mut Controller,
         mut submission: Option<Submission>,
+        probes: &mut JoinSet<(Suspect, Probe)>,
     ) -> Result<bool, QuorumError> {
         let (mut now, wall_ms) = (self.clock.mono(), self.clock.wall_ms());
         let image = self.quorum.image();
@@ -222,12 +233,18 @@ impl Driver {
             round.take(controller, now, decided);
             submission = match round.is_full() {
                 true => None,
-                false => self.mailbox.try_next(),
+                false => self.mailbox.try_next().or_else(|| {
+                    let (suspect, found) = probes.try_join_next()?.ok()?;
+                    Some(probed(suspect, found))
+                }),
             };
         }
-        if controller.is_due(now) {
+        let mut is_due = controller.is_due(now);
+        while is_due {
             let due = controller.on_time(round.draft(), now);
             round.take(controller, now, Decided::internal(due));
+            // The nodes of a lost rack are fenced in one commit.
+            is_due = controller.next_stale(now).is_some() && !round.is_full();
         }
         let (batches, replies) = round.finish();
         let mut replies = replies.into_iter().peekable();

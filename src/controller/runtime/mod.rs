@@ -5,6 +5,7 @@ mod activation;
 mod driver;
 mod handle;
 mod mailbox;
+mod pace;
 mod round;
 mod routing;
 mod space;

@@ -14,7 +14,9 @@ use uuid::Uuid;
 use super::driver::Driver;
 use super::handle::ControllerHandle;
 use super::mailbox::mailbox;
-use crate::quorum::{MetadataChange, MetadataQuorum, QuorumError, QuorumOptions, Start, VoterNode};
+use crate::quorum::{
+    MetadataChange, MetadataQuorum, QuorumError, QuorumOptions, Start, Timeouts, VoterNode,
+};
 use klamm_base::config::{BrokerConfig, Settings};
 use klamm_base::disk::Disk;
 use klamm_base::metadata::MetadataRecord;
@@ -95,6 +97,7 @@ pub async fn start(
     let other_dirs = config.node.data_dirs().iter().skip(1);
     let other_dirs = other_dirs.map(PathBuf::from).collect();
     let disk_timeout = millis(config.replication.disk_timeout_ms);
+    let timeouts = Timeouts::of(&config.cluster);
     let listener = config
         .network
         .listeners()
@@ -112,6 +115,7 @@ pub async fn start(
             dir: options.dir,
             other_dirs,
             disk_timeout,
+            timeouts,
             listener,
             node: options.node,
             max_bytes_between_snapshots: options.max_bytes_between_snapshots,

@@ -27,8 +27,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::net::TcpStream;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
 use self::address_book::AddressBook;
@@ -53,7 +54,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The result of [`Peers::probe`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Probe {
-    /// The node answered.
+    /// The node answered, or its process is busy or paused.
     Alive,
     /// Its machine answered, but the node does not run there.
     Gone,
@@ -265,6 +266,15 @@ impl Peers {
         Ok(connection)
     }
 
+    /// Whether a connection for this purpose is open. One to a process that has ended is not.
+    pub fn is_connected(&self, to: BrokerId, purpose: Purpose) -> bool {
+        let state = self.state.lock();
+        state
+            .open
+            .get(&(to, purpose))
+            .is_some_and(|it| !it.is_broken())
+    }
+
     /// A new proven connection that is not shared.
     pub async fn own_connection(&self, to: BrokerId) -> Result<Connection, ClientError> {
         let address = self.address_of(to).ok_or(ClientError::UnknownBroker(to))?;
@@ -314,7 +324,22 @@ impl Peers {
         let Some(address) = self.address_of(id) else {
             return Probe::Silent;
         };
-        match timeout(patience, self.connect(id, &address, Purpose::Requests)).await {
+        let connecting = timeout(patience, self.connect(id, &address, Purpose::Requests));
+        // The kernel accepts connections for a process that is too busy to answer.
+        let mut is_listening = false;
+        let knocking = async {
+            sleep(patience / 2).await;
+            let knocked = TcpStream::connect((address.host.as_str(), address.port)).await;
+            is_listening = knocked.is_ok();
+            std::future::pending().await
+        };
+        let connected = tokio::select! {
+            biased;
+            never = knocking => never,
+            connected = connecting => connected,
+        };
+        match connected {
+            Err(_) if is_listening => Probe::Alive,
             Ok(Ok(_)) => Probe::Alive,
             Ok(Err(ClientError::Connect { source, .. }))
                 if source.kind() == io::ErrorKind::ConnectionRefused =>

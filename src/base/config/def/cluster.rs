@@ -17,6 +17,18 @@ keys! {
         "controller.quorum.bootstrap.servers" = "" => controller_quorum_bootstrap_servers: Vec<String>
             { form("host:port", listeners::check_seeds) }
 
+        /// Time after which the voters replace an active controller that they do not hear. They replace
+        /// one whose process has ended at once. Give all nodes the same value.
+        "controller.quorum.fetch.timeout.ms" = "2000" => controller_quorum_fetch_timeout_ms: i32 { millis, at_least(1000) }
+
+        /// Time that a candidate waits for votes before it tries again. It doubles with each attempt,
+        /// up to four seconds.
+        "controller.quorum.election.timeout.ms" = "1000" => controller_quorum_election_timeout_ms: i32 { millis, at_least(100) }
+
+        /// Time that a member of the metadata quorum waits for a response before it connects again. It
+        /// waits longer for a link or a disk that has been slow.
+        "controller.quorum.request.timeout.ms" = "2000" => controller_quorum_request_timeout_ms: i32 { millis, at_least(100) }
+
         /// The secret with which nodes prove that they belong to the cluster: at least 16 ASCII
         /// characters without spaces and slashes. By default, the first node creates one, and
         /// joining nodes keep it in their data directory.

@@ -29,6 +29,9 @@ use klamm_network::peer::secret::Secrets;
 use klamm_protocol::peer::Purpose;
 use klamm_protocol::peer::{JoinClusterRequest, JoinClusterResponse, Member, VERSION};
 
+/// With more members, a join does not visit all of them.
+const FEW_MEMBERS: usize = 8;
+
 /// Where a request comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Origin {
@@ -172,6 +175,13 @@ async fn predecessor(
         let is_known = keys.iter().any(|key| key.id == *id) || image.broker(*id).is_some();
         is_known && (request.node_id < 0 || request.node_id == *id)
     });
+    if candidates.len() > FEW_MEMBERS {
+        // The node cannot be at the address of a member that runs, or that has only just joined.
+        candidates.retain(|id, known| {
+            let has_ended = !broker.peers.is_connected(*id, Purpose::QuorumHeartbeat);
+            known == address || (has_ended && image.broker(*id).is_some())
+        });
+    }
     let visits = join_all(candidates.values().map(|known| broker.peers.visit(known)));
     let occupants = visits.await;
     let mut found = candidates.iter().zip(occupants);
@@ -281,7 +291,8 @@ async fn pass_on(
     request: &JoinClusterRequest,
 ) -> Result<JoinClusterResponse, Refusal> {
     let asking = async {
-        let connection = broker.peers.connection(leader, Purpose::Requests).await?;
+        // On a shared connection, each join would wait for the one before it.
+        let connection = broker.peers.own_connection(leader).await?;
         connection.send_version(request, VERSION).await
     };
     asking

@@ -3,6 +3,7 @@
 
 mod clocks;
 mod defaults;
+mod panel;
 mod protection;
 
 use std::sync::Arc;
@@ -54,10 +55,9 @@ impl Broker {
     /// Stops deletion if the image has new nodes. Call this before the image is applied.
     pub(crate) fn prepare_agreement(&self, image: &MetadataImage) {
         let clock = &self.membership.agreement.clock;
-        let ids = image.brokers().keys().copied();
-        let others = ids.filter(|id| *id != self.id && image.klamm_version() >= 1);
-        if !others.clone().eq(clock.others()) {
-            clock.compare_with(others);
+        let others = panel::others(image, self.id);
+        if others != clock.others() {
+            clock.compare_with(others.into_iter());
             self.membership.agreement.nodes_changed.notify_one();
         }
         if !defaults::unpublished(image, self.id).is_empty() {

@@ -30,6 +30,7 @@ use crate::quorum::receiving::Receiving;
 use crate::quorum::shared::{Shared, State};
 use crate::quorum::snapshot_file::SnapshotDir;
 use crate::quorum::state_machine::{MetadataChange, StateMachine};
+use crate::quorum::timeouts::Timeouts;
 use crate::quorum::voter_files::{RECOVERING, VoterFiles, read_held};
 use crate::quorum::{heartbeat, troubles};
 use klamm_base::disk::Disk;
@@ -55,6 +56,7 @@ pub struct QuorumOptions {
     pub other_dirs: Vec<PathBuf>,
     /// `disk.timeout.ms`
     pub disk_timeout: Duration,
+    pub timeouts: Timeouts,
     /// Name of the listener for other nodes.
     pub listener: String,
     /// The endpoints at which other voters reach this node.
@@ -168,7 +170,11 @@ impl MetadataQuorum {
             is_alone.clone(),
             disks.clone(),
         );
-        let sender = Sender { own: key, links };
+        let sender = Sender {
+            own: key,
+            links,
+            timeouts: options.timeouts,
+        };
         let handed_over = Arc::new(AtomicU64::new(0));
         let network = Network {
             sender: sender.clone(),
@@ -189,7 +195,7 @@ impl MetadataQuorum {
             store,
             is_alone,
             sender,
-            state: Mutex::new(State::new(key, held, clock.mono())),
+            state: Mutex::new(State::new(key, options.timeouts, held, clock.mono())),
             clock,
             disks,
             changed: Notify::new(),
@@ -197,6 +203,7 @@ impl MetadataQuorum {
             leaders: watch::Sender::new(None),
             handed_over,
             receiving: Receiving::default(),
+            applicants: Mutex::default(),
             changing: tokio::sync::Mutex::new(()),
             has_skipped: tokio::sync::Mutex::new(false),
         });

@@ -17,6 +17,7 @@ fn options(max_bytes_between_snapshots: u64) -> QuorumOptions {
         dir: "/data/metadata".into(),
         other_dirs: Vec::new(),
         disk_timeout: Duration::from_secs(10),
+        timeouts: crate::quorum::Timeouts::SHORT,
         listener: String::new(),
         node: VoterNode::default(),
         max_bytes_between_snapshots,

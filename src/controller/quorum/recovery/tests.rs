@@ -116,6 +116,7 @@ async fn open(disk: &SimulatedDisk, node: BrokerId) -> Result<MetadataQuorum, Qu
         dir: dir(node).join("metadata"),
         other_dirs: Vec::new(),
         disk_timeout: Duration::from_secs(10),
+        timeouts: crate::quorum::Timeouts::SHORT,
         listener: String::new(),
         node: VoterNode::default(),
         max_bytes_between_snapshots: 1 << 20,

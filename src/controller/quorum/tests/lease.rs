@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::quorum::Timeouts;
 use crate::quorum::elections::Elections;
 use crate::quorum::lead::Lead;
 use crate::quorum::raft::VoterKey;
@@ -36,10 +37,10 @@ struct Heartbeat {
 fn lease_overlaps_election(seed: u64) -> bool {
     let (mut random, leader) = (Random(seed), key(1));
     let all = [BTreeSet::from([1, 2, 3, 4, 5].map(key))];
-    let mut lead = Lead::new(leader, Some(Mono::ZERO), Mono::ZERO);
+    let mut lead = Lead::new(leader, Timeouts::SHORTEST, Some(Mono::ZERO), Mono::ZERO);
     lead.observe(all[0].iter().copied(), Mono::ZERO);
     let mut voters = BTreeMap::from([2, 3, 4, 5].map(|id| {
-        let mut elections = Elections::new(key(id), Mono::ZERO);
+        let mut elections = Elections::new(key(id), Timeouts::SHORT, Mono::ZERO);
         elections.observe(1, Some(leader), &all, Mono::ZERO);
         (
             key(id),
