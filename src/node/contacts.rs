@@ -11,6 +11,7 @@ use klamm_network::connection::Address;
 const FEW: usize = 8;
 /// In a large cluster, the pause between two searches grows by this for each node.
 const PAUSE_PER_NODE: Duration = Duration::from_millis(20);
+const MOST_GROWTH: u32 = 4;
 
 /// What this node knows about the cluster. All of it may be outdated.
 pub(super) struct Contacts {
@@ -46,11 +47,13 @@ impl Contacts {
         chosen
     }
 
-    /// The pause between two attempts, given that of a small cluster.
-    pub fn pause(&self, shortest: Duration) -> Duration {
+    /// The pause after a number of attempts, given that of a small cluster. It grows, because the voters
+    /// may be too busy to elect a leader. That leader calls all nodes itself.
+    pub fn pause(&self, shortest: Duration, attempts: u32) -> Duration {
+        let nodes = self.known.len() as u32;
         match self.is_eager() {
             true => shortest,
-            false => shortest + PAUSE_PER_NODE * self.known.len() as u32,
+            false => shortest + PAUSE_PER_NODE * nodes * (attempts + 1).min(MOST_GROWTH),
         }
     }
 

@@ -62,7 +62,7 @@ pub(super) async fn find(broker: &Broker, places: &[Address]) -> ! {
                     (told, due) = (awaited, Instant::now() + REMIND_AFTER);
                 }
             }
-            sleep(contacts(broker).pause(SEARCH_EVERY)).await;
+            sleep(contacts(broker).pause(SEARCH_EVERY, 0)).await;
         }
     };
     tokio::select! {
@@ -122,8 +122,8 @@ pub(super) async fn return_to(broker: Arc<Broker>, places: Vec<Address>, stop: C
     let returning = async {
         while leaders.wait_for(Option::is_none).await.is_ok() {
             let searching = async {
-                loop {
-                    sleep(contacts(&broker).pause(LOST)).await;
+                for attempts in 0.. {
+                    sleep(contacts(&broker).pause(LOST, attempts)).await;
                     meet(&broker, &places, &mut turns).await;
                 }
             };
@@ -146,7 +146,7 @@ pub(super) async fn expire_concerns(broker: Arc<Broker>, stop: CancellationToken
 /// Connects to missing nodes as often as a leader would.
 async fn call(broker: &Broker) -> ! {
     loop {
-        sleep(contacts(broker).pause(CALL_EVERY)).await;
+        sleep(contacts(broker).pause(CALL_EVERY, 0)).await;
         connect(broker).await;
     }
 }
