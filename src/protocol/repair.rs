@@ -14,6 +14,9 @@ pub const DELETED_BEFORE: i32 = 10_000;
 /// The tag of a partition in a Fetch response to a follower: compaction has removed tombstones or
 /// markers below this offset.
 pub const PURGED_TO: i32 = 10_001;
+/// The tag of a partition in a Fetch response to a follower: no throttle applies to these records. The
+/// field is empty.
+pub const UNTHROTTLED: i32 = 10_002;
 
 /// Tagged fields with one offset.
 pub fn tag_offset(tag: i32, offset: i64) -> BTreeMap<i32, Bytes> {

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
 
+use super::fetch_route::Route;
 use super::fetch_session::{FetchPartition, FetchPlan};
 use super::isolation::Isolation;
 use super::manager::ReplicaManager;
@@ -51,11 +52,15 @@ impl PartitionFetch {
         self.len() == 0
     }
 
-    /// A response that must not wait: an error, a diverging epoch, or the end of an older segment,
-    /// which cannot grow.
+    /// A response that must not wait: an error, a diverging epoch, another replica, or the end of an
+    /// older segment, which cannot grow.
     fn is_urgent(&self) -> bool {
         match self {
-            PartitionFetch::Read(read) => read.diverging.is_some() || read.is_in_older_segment,
+            PartitionFetch::Read(read) => {
+                read.diverging.is_some()
+                    || read.preferred_replica.is_some()
+                    || read.is_in_older_segment
+            }
             PartitionFetch::Failed(_) | PartitionFetch::OutOfRange { .. } => true,
         }
     }
@@ -78,17 +83,25 @@ impl PartitionFetch {
             return PartitionFetch::Read(read);
         };
         let offset = Some(plan.offset());
-        match plan.load().and_then(|()| read.take(plan, isolation)) {
-            Ok(()) => PartitionFetch::Read(read),
-            Err(error) => PartitionFetch::Failed(read.partition.read_failed(&error, offset)),
+        if let Err(error) = plan.load().and_then(|()| read.take(plan, isolation)) {
+            let code = read.partition.read_failed(&error, offset);
+            if read.leader.is_none() {
+                return PartitionFetch::Failed(code);
+            }
+            // The leader has another copy of the records.
+            (read.preferred_replica, read.len) = (read.leader, 0);
+            read.records.clear();
         }
+        PartitionFetch::Read(read)
     }
 }
 
-/// Reads all partitions of the plan within the limits. Never waits for the disk.
+/// Reads all partitions of the plan within the limits. Never waits for the disk. Without a `route`,
+/// only a leader serves.
 pub fn read(
     replicas: &ReplicaManager,
     plan: &FetchPlan,
+    route: Option<&Route>,
     limits: FetchLimits,
 ) -> Vec<PartitionFetch> {
     let mut left = limits.max_bytes;
@@ -106,11 +119,13 @@ pub fn read(
             last_fetched_epoch: wanted.last_fetched_epoch,
             isolation: limits.isolation,
         };
-        let fetched = partition
-            .read(&request)
-            .map_or_else(PartitionFetch::Failed, |read| {
-                PartitionFetch::Read(Box::new(read))
-            });
+        let read = match route {
+            Some(route) => partition.read_nearby(&request, route),
+            None => partition.read(&request),
+        };
+        let fetched = read.map_or_else(PartitionFetch::Failed, |read| {
+            PartitionFetch::Read(Box::new(read))
+        });
         left = left.saturating_sub(fetched.len());
         first &= fetched.is_empty();
         fetched
@@ -130,6 +145,7 @@ pub fn is_enough(fetched: &[PartitionFetch], limits: FetchLimits) -> bool {
 pub async fn wait(
     replicas: &ReplicaManager,
     plan: &FetchPlan,
+    route: Option<&Route>,
     limits: FetchLimits,
     max_wait: Duration,
 ) -> Vec<PartitionFetch> {
@@ -137,12 +153,12 @@ pub async fn wait(
     let signal = Arc::new(Signal::default());
     loop {
         let watch = Watch::new(replicas, plan, limits, &signal);
-        let fetched = read(replicas, plan, limits);
+        let fetched = read(replicas, plan, route, limits);
         if is_enough(&fetched, limits) {
             return fetched;
         }
         if timeout_at(deadline, signal.raised()).await.is_err() {
-            return read(replicas, plan, limits);
+            return read(replicas, plan, route, limits);
         }
         drop(watch);
     }

@@ -79,6 +79,8 @@ pub struct FetchPartition {
     /// Log start offset of a follower; −1 from consumers.
     pub log_start_offset: Offset,
     pub max_bytes: i32,
+    /// A follower wants each new high watermark at once, because consumers read from it.
+    pub has_readers: bool,
 }
 
 /// The session fields of a request.
@@ -453,6 +455,7 @@ mod tests {
             last_fetched_epoch: -1,
             log_start_offset: -1,
             max_bytes: 100,
+            has_readers: false,
         }
     }
 

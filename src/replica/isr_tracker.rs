@@ -141,6 +141,7 @@ impl IsrTracker {
                 Some(follower) if follower.in_sync && !in_sync => Follower {
                     in_sync,
                     keeps_up: false,
+                    leader_end: Offset::MAX,
                     ..follower.clone()
                 },
                 Some(follower) => Follower {
@@ -170,6 +171,19 @@ impl IsrTracker {
     /// Whether the broker has a replica that follows.
     pub fn has_follower(&self, id: BrokerId) -> bool {
         self.followers.iter().any(|follower| follower.id == id)
+    }
+
+    /// Whether the high watermark waits for the follower, or will without another fetch. A throttle
+    /// on such a follower would delay producers.
+    pub fn awaits(&self, id: BrokerId, high_watermark: Offset) -> bool {
+        let mut followers = self.followers.iter();
+        followers.any(|f| f.id == id && (f.in_sync || f.keeps_up || f.log_end >= high_watermark))
+    }
+
+    /// The in-sync followers whose logs contain `offset` or end there.
+    pub fn in_sync_with(&self, offset: Offset) -> impl Iterator<Item = BrokerId> {
+        let has_it = move |f: &&Follower| f.in_sync && (f.log_start..=f.log_end).contains(&offset);
+        self.followers.iter().filter(has_it).map(|f| f.id)
     }
 
     /// Records a fetch that does not diverge from the leader's log. Returns `None` if the fetch comes

@@ -4,6 +4,7 @@
 pub mod acknowledgement;
 pub mod fetch;
 pub mod fetch_follower;
+pub mod fetch_route;
 pub mod fetch_session;
 pub mod fetch_subscription;
 pub mod fetcher;
@@ -14,4 +15,5 @@ pub mod manager;
 pub mod partition;
 #[cfg(debug_assertions)]
 pub mod testing;
+pub mod throttle;
 pub mod waiters;

@@ -9,7 +9,7 @@ use super::fetch_subscription::Subscription;
 use super::isolation::Isolation;
 use super::isr_tracker::FollowerIdentity;
 use super::manager::{Applied, ReplicaManager};
-use super::partition::{FollowerFetch, FollowerRead, Partition, ReadRequest};
+use super::partition::{Backlog, FollowerFetch, FollowerRead, Partition, ReadRequest};
 use klamm_base::ErrorCode;
 use klamm_base::config::topic::TopicConfig;
 use klamm_base::disk::simulated::SimulatedDisk;
@@ -97,13 +97,16 @@ impl Replicas {
 
     /// Applies the current registrations and configuration.
     pub fn apply(&mut self) -> Applied {
-        let topic = TopicImage {
+        self.manager
+            .apply(&self.topic(), false, self.config.clone(), true, NOW)
+    }
+
+    pub fn topic(&self) -> TopicImage {
+        TopicImage {
             id: TOPIC,
             name: "t".into(),
             partitions: self.partitions.iter().cloned().map(Arc::new).collect(),
-        };
-        self.manager
-            .apply(&topic, false, self.config.clone(), true, NOW)
+        }
     }
 
     /// Changes partition 0 as the controller would: with a new partition epoch.
@@ -121,8 +124,12 @@ impl Replicas {
 
 /// Appends one record as the leader's coordinator does. Returns the new log end offset.
 pub fn append(partition: &Partition) -> Offset {
+    append_value(partition, b"value")
+}
+
+pub fn append_value(partition: &Partition, value: &[u8]) -> Offset {
     let mut batch = BatchBuilder::new(Codec::None);
-    batch.push_plain(NOW, None, Some(&b"value"[..]));
+    batch.push_plain(NOW, None, Some(value));
     let led_since = partition.led_since().unwrap();
     partition
         .append_built(&batch.build(), 0, None, led_since, NOW)
@@ -158,5 +165,7 @@ pub fn fetch(
         log_start: 0,
         subscription: &Arc::<Subscription>::default(),
         place: 0,
+        backlog: Backlog::Check,
+        has_readers: false,
     })
 }

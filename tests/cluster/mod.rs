@@ -6,6 +6,7 @@ mod coordinators;
 mod copies;
 mod elections;
 mod failover;
+mod followers;
 mod growth;
 mod identity;
 mod large;

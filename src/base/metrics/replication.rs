@@ -21,6 +21,18 @@ metrics! {
     /// Bytes of batches sent to followers.
     pub REPLICATION_BYTES_OUT = counter "kafka_server_brokertopicmetrics_replicationbytesout" [];
 
+    /// Bytes of batches copied into replicas that a reassignment adds, until they are in sync.
+    pub REASSIGNMENT_BYTES_IN = counter "kafka_server_brokertopicmetrics_reassignmentbytesin" [];
+
+    /// Bytes of batches sent to replicas that a reassignment adds, until they are in sync.
+    pub REASSIGNMENT_BYTES_OUT = counter "kafka_server_brokertopicmetrics_reassignmentbytesout" [];
+
+    /// Throttled bytes per second that this node copies as a follower, over at least 10 seconds.
+    pub FOLLOWER_BYTE_RATE = gauge "kafka_server_followerreplication_byte_rate" [];
+
+    /// Throttled bytes per second that this node sends as a leader, over at least 10 seconds.
+    pub LEADER_BYTE_RATE = gauge "kafka_server_leaderreplication_byte_rate" [];
+
     /// Largest number of committed records that a followed partition has not copied yet.
     pub MAX_LAG = gauge "kafka_server_replicafetchermanager_maxlag" [];
 
@@ -94,7 +106,22 @@ pub struct FetchSessionGauges {
     pub evictions: u64,
 }
 
+/// The state of the replication throttles of one direction.
+#[derive(Clone, Copy, Debug)]
+pub struct ThrottleGauges {
+    pub byte_rate: f64,
+    /// Since the start of the process.
+    pub reassigned_bytes: u64,
+}
+
 impl Samples {
+    pub fn replication_throttles(&mut self, follower: ThrottleGauges, leader: ThrottleGauges) {
+        self.add(&REASSIGNMENT_BYTES_IN, &[], follower.reassigned_bytes);
+        self.add(&REASSIGNMENT_BYTES_OUT, &[], leader.reassigned_bytes);
+        self.add_real(&FOLLOWER_BYTE_RATE, &[], follower.byte_rate);
+        self.add_real(&LEADER_BYTE_RATE, &[], leader.byte_rate);
+    }
+
     /// The lag of the followed partition that is furthest behind.
     pub fn replication_lag(&mut self, records: i64) {
         self.add(&MAX_LAG, &[], records);

@@ -20,6 +20,7 @@ use klamm_network::peer::secret::Greeting;
 use klamm_network::security::Principal;
 use klamm_protocol::header::RequestHeader;
 use klamm_protocol::peer::Purpose;
+use klamm_replica::fetch_route::Redirects;
 
 /// A client's connection.
 pub struct Session {
@@ -56,6 +57,8 @@ pub struct Session {
     /// Set when a batch is rejected for the first time.
     pub(super) rejected_batches: OnceLock<Box<Mutex<RejectedBatches>>>,
     pub(super) sent_away: SentAway,
+    /// Set with the first fetch of a consumer in another rack.
+    pub(super) redirects: OnceLock<Arc<Mutex<Redirects>>>,
     /// Set if a node has authenticated the client.
     vouched: OnceLock<()>,
     /// The session of the later requests on this connection.
@@ -172,6 +175,7 @@ impl Session {
             share_connection: OnceLock::new(),
             rejected_batches: OnceLock::new(),
             sent_away: SentAway::default(),
+            redirects: OnceLock::new(),
             vouched: OnceLock::new(),
             successor: OnceLock::new(),
         })

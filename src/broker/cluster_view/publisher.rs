@@ -145,6 +145,10 @@ pub fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
             .transaction_verification
             .store(verifies, Ordering::Relaxed);
         broker.groups.reconfigure(GroupConfig::of(&broker.config()));
+        let now = broker.clock.mono();
+        broker
+            .replication
+            .reconfigure(&broker.config().replication, now);
     }
     if configured || delta.access {
         let config = broker.config();

@@ -36,6 +36,7 @@ use klamm_replica::fetcher::{
     FetchOptions, FetcherKey, Fetchers, Hindered, PartitionId, Performed, SharedFetcher, Unflushed,
     Work, perform,
 };
+use klamm_replica::throttle::Throttles;
 
 /// Answers with more bytes of records are written on the pool for blocking work, so that other
 /// connections do not wait for them.
@@ -52,6 +53,7 @@ pub struct Following {
     fetchers: Mutex<Fetchers>,
     /// A fetcher may need a task.
     changed: Notify,
+    pub(super) throttles: Arc<Throttles>,
 }
 
 impl Following {
@@ -105,6 +107,8 @@ pub async fn run(broker: Arc<Broker>, epoch: i64, stop: CancellationToken) {
     while !stop.is_cancelled() {
         let new = broker.replication.following.fetchers.lock().without_task();
         for (key, fetcher) in new {
+            let throttles = broker.replication.following.throttles.clone();
+            fetcher.lock().throttle_with(throttles);
             let task = Task {
                 broker: broker.clone(),
                 epoch,

@@ -9,6 +9,9 @@ pub mod reports;
 
 use self::following::Following;
 use self::repair::Repair;
+use klamm_base::config::def::replication::ReplicationConfig;
+use klamm_base::metrics::Samples;
+use klamm_base::time::Mono;
 use klamm_replica::fetch_follower::FollowerSessions;
 use klamm_replica::isr_changes::IsrChanges;
 
@@ -20,4 +23,19 @@ pub struct Replication {
     pub follower_sessions: FollowerSessions,
     pub isr_changes: IsrChanges,
     pub repair: Repair,
+}
+
+impl Replication {
+    /// Applies the rates of the throttles.
+    pub fn reconfigure(&self, config: &ReplicationConfig, now: Mono) {
+        let reassignment = config.reassignment_rate();
+        let (incoming, outgoing) = (&self.following.throttles, &self.follower_sessions.throttles);
+        incoming.set_rates(config.follower_throttled_rate, reassignment, now);
+        outgoing.set_rates(config.leader_throttled_rate, reassignment, now);
+    }
+
+    pub fn collect_throttles(&self, out: &mut Samples, now: Mono) {
+        let (incoming, outgoing) = (&self.following.throttles, &self.follower_sessions.throttles);
+        out.replication_throttles(incoming.gauges(now), outgoing.gauges(now));
+    }
 }

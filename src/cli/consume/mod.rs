@@ -89,6 +89,9 @@ pub struct ConsumeArgs {
     /// Whether to show records of uncommitted transactions
     #[arg(long, value_enum, value_name = "LEVEL", default_value_t = IsolationName::ReadUncommitted)]
     isolation_level: IsolationName,
+    /// Read from replicas in this rack, if the cluster has replica.selector.class
+    #[arg(long, conflicts_with = "share_group")]
+    rack: Option<String>,
     #[command(flatten)]
     look: Look,
     #[command(flatten)]
@@ -287,7 +290,7 @@ impl ConsumeArgs {
         let grows = !self.has_last_record() && self.partition.is_none();
         let mut reading = Reading {
             client: client.clone(),
-            consumer: Consumer::new(client.clone(), options),
+            consumer: Consumer::new(client.clone(), options).in_rack(self.rack.clone()),
             writer: self.writer()?,
             isolation,
             topics: self.topics.clone(),

@@ -9,6 +9,7 @@ use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{BrokerId as WireBrokerId, FetchRequest};
+use kafka_protocol::protocol::StrBytes;
 
 use crate::aborted::AbortedTransactions;
 use crate::cluster::{Client, topic_name};
@@ -65,6 +66,7 @@ pub(super) async fn fetch(
     client: &Client,
     broker: BrokerId,
     options: &ConsumerOptions,
+    rack: StrBytes,
     wanted: &[(TopicPartition, Offset)],
     ids: &BTreeMap<Arc<str>, TopicId>,
 ) -> Result<Vec<(TopicPartition, PartitionData)>, ClientError> {
@@ -110,6 +112,7 @@ pub(super) async fn fetch(
         .with_max_bytes(options.max_bytes)
         .with_isolation_level(options.isolation as i8)
         .with_session_epoch(-1)
+        .with_rack_id(rack)
         .with_topics(topics.into_iter().map(topic).collect());
     let response = connection
         .send_waiting(&request, version, options.max_wait)

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::messages::fetch_response::PartitionData;
+use kafka_protocol::protocol::StrBytes;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
@@ -40,6 +41,8 @@ pub enum Polled {
 pub struct Consumer {
     client: Arc<Client>,
     options: ConsumerOptions,
+    /// Empty if the consumer reads from leaders only.
+    rack: StrBytes,
     partitions: BTreeMap<TopicPartition, Reading>,
     topic_ids: BTreeMap<Arc<str>, TopicId>,
     /// Brokers that have not responded yet.
@@ -56,7 +59,8 @@ pub struct Consumer {
 #[derive(Clone, Copy, Debug)]
 struct Reading {
     position: Offset,
-    leader: BrokerId,
+    /// The leader, or the replica that it has named. The next look-up returns to the leader.
+    source: BrokerId,
     /// The turn in which records were last returned. Partitions that have waited longest are
     /// requested first.
     served: u64,
@@ -67,7 +71,7 @@ impl From<Offset> for Reading {
     fn from(position: Offset) -> Self {
         Self {
             position,
-            leader: NO_LEADER,
+            source: NO_LEADER,
             served: 0,
             out_of_range: false,
         }
@@ -85,6 +89,7 @@ impl Consumer {
         Self {
             client,
             options,
+            rack: StrBytes::default(),
             partitions: BTreeMap::new(),
             topic_ids: BTreeMap::new(),
             busy: BTreeSet::new(),
@@ -94,6 +99,12 @@ impl Consumer {
             refresh: None,
             failing: None,
         }
+    }
+
+    /// Lets leaders send the consumer to replicas in this rack (KIP-392).
+    pub fn in_rack(mut self, rack: Option<String>) -> Self {
+        self.rack = rack.unwrap_or_default().into();
+        self
     }
 
     /// Replaces the assigned partitions. Each is read from the given offset.
@@ -181,7 +192,7 @@ impl Consumer {
             for partition in &topic.partitions {
                 let key = TopicPartition::new(name.clone(), partition.partition);
                 if let Some(reading) = self.partitions.get_mut(&key) {
-                    reading.leader = partition.leader.unwrap_or(NO_LEADER);
+                    reading.source = partition.leader.unwrap_or(NO_LEADER);
                 }
             }
             self.topic_ids.insert(name, topic.id);
@@ -190,7 +201,7 @@ impl Consumer {
         let (led, lost): (Vec<_>, Vec<_>) = self
             .partitions
             .iter()
-            .partition(|(_, reading)| reading.leader != NO_LEADER);
+            .partition(|(_, reading)| reading.source != NO_LEADER);
         match lost.first() {
             Some((partition, _)) if led.is_empty() => {
                 let error =
@@ -227,8 +238,8 @@ impl Consumer {
         let mut asked = BTreeMap::<BrokerId, Vec<(&TopicPartition, &Reading)>>::new();
         let readable = |reading: &Reading| {
             !reading.out_of_range
-                && reading.leader != NO_LEADER
-                && !self.busy.contains(&reading.leader)
+                && reading.source != NO_LEADER
+                && !self.busy.contains(&reading.source)
         };
         for (partition, reading) in self
             .partitions
@@ -236,7 +247,7 @@ impl Consumer {
             .filter(|(_, reading)| readable(reading))
         {
             asked
-                .entry(reading.leader)
+                .entry(reading.source)
                 .or_default()
                 .push((partition, reading));
         }
@@ -253,8 +264,9 @@ impl Consumer {
             self.busy.insert(broker);
             let (client, options, ids) =
                 (self.client.clone(), self.options, self.topic_ids.clone());
+            let rack = self.rack.clone();
             self.requests.spawn(async move {
-                let answer = fetch(&client, broker, &options, &wanted, &ids).await;
+                let answer = fetch(&client, broker, &options, rack, &wanted, &ids).await;
                 Answered {
                     broker,
                     asked: wanted.into_iter().collect(),
@@ -281,6 +293,10 @@ impl Consumer {
                 continue;
             };
             match data.error_code.err() {
+                None if data.preferred_read_replica.0 >= 0 => {
+                    reading.source = data.preferred_read_replica.0;
+                    continue;
+                }
                 None if room == 0 => continue,
                 None => {}
                 Some(ErrorCode::OffsetOutOfRange) => {

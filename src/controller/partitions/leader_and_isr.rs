@@ -34,6 +34,7 @@ pub(crate) struct TopicScope<'a> {
     min_isr: usize,
     unclean_leader_election: bool,
     elr_enabled: bool,
+    has_follower_reads: bool,
 }
 
 impl<'a> TopicScope<'a> {
@@ -85,6 +86,7 @@ impl<'a> TopicScope<'a> {
             self.min_isr,
             self.elr_enabled,
         );
+        let builder = builder.follower_reads(self.has_follower_reads);
         shape(builder.comparing_logs(self.compares_logs()))
             .build()
             .map(|change| MetadataRecord::PartitionChange(Box::new(change)))
@@ -118,6 +120,7 @@ impl Controller {
             min_isr: usize::try_from(rules.min_insync_replicas).unwrap_or(0),
             unclean_leader_election: rules.unclean_leader_election,
             elr_enabled: draft.feature_level(ELIGIBLE_LEADER_REPLICAS_VERSION) > 0,
+            has_follower_reads: self.config.replication.replica_selector.is_some(),
         }
     }
 

@@ -57,6 +57,7 @@ pub struct PartitionChangeBuilder<'a> {
     unclean_shutdown: Option<BrokerId>,
     /// Has lost records, so it must not be in the last known ELR either.
     incomplete: Option<BrokerId>,
+    has_follower_reads: bool,
 }
 
 impl<'a> PartitionChangeBuilder<'a> {
@@ -98,6 +99,7 @@ impl<'a> PartitionChangeBuilder<'a> {
                 .collect(),
             unclean_shutdown: None,
             incomplete: None,
+            has_follower_reads: false,
         }
     }
 
@@ -124,6 +126,12 @@ impl<'a> PartitionChangeBuilder<'a> {
     /// Without an eligible replica, the logs are compared instead of electing the last leader.
     pub fn comparing_logs(mut self, compares: bool) -> Self {
         self.last_known = compares.then(|| Replicas::from_slice(self.partition.last_known_elr()));
+        self
+    }
+
+    /// Whether consumers may read from followers.
+    pub fn follower_reads(mut self, is_enabled: bool) -> Self {
+        self.has_follower_reads = is_enabled;
         self
     }
 
@@ -175,6 +183,14 @@ impl<'a> PartitionChangeBuilder<'a> {
                 .any(|r| !self.replicas.contains(r))
         {
             change.leader = Some(self.partition.leader);
+        }
+        // franz-go stays with a follower that does not answer until the leader epoch changes.
+        let is_lost = |r: &BrokerId| !self.isr.contains(r) && !(self.acceptable)(*r);
+        if self.has_follower_reads
+            && self.partition.has_leader()
+            && self.partition.isr.iter().any(is_lost)
+        {
+            change.leader.get_or_insert(self.partition.leader);
         }
         self.set_elr(&mut change);
         if change.isr.is_none()

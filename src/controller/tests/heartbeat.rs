@@ -183,3 +183,15 @@ fn broker_fenced_during_shutdown_may_lead_after_it_returns() {
     assert!(world.image.is_active(1));
     assert_eq!(world.state("t", 0), "1@2 [1] []/[] 2");
 }
+
+#[test]
+fn fencing_a_follower_raises_the_leader_epoch_only_if_consumers_may_read_from_it() {
+    let selector =
+        "replica.selector.class = 'org.apache.kafka.common.replica.RackAwareReplicaSelector'";
+    for (file, state) in [("", "1@0 [1] []/[] 1"), (selector, "1@1 [1] []/[] 1")] {
+        let mut world = World::with_settings(&[1, 2], file);
+        world.create_on("t", &[&[1, 2]]);
+        world.beat(2, true, false);
+        assert_eq!(world.state("t", 0), state);
+    }
+}

@@ -11,7 +11,7 @@ use crate::fetch_session::INVALID_SESSION_ID;
 use crate::partition::{FetchedRecords, FollowError};
 use klamm_base::ErrorCode;
 use klamm_base::time::Mono;
-use klamm_protocol::repair::{PURGED_TO, tagged_offset};
+use klamm_protocol::repair::{PURGED_TO, UNTHROTTLED, tagged_offset};
 use klamm_storage::leader_epochs::EpochEnd;
 
 /// Pause after the first failure. Each further one doubles it.
@@ -71,6 +71,9 @@ impl Fetcher {
             .named
             .filter(|named| named.request <= self.answered && followed.state == State::Fetching)?;
         followed.high_watermark = data.high_watermark;
+        let bytes = data.records.as_ref().map_or(0, |records| records.len());
+        let is_exempt = data.unknown_tagged_fields.contains_key(&UNTHROTTLED);
+        followed.received(bytes, is_exempt, self.lines.throttles());
         let diverging = data.diverging_epoch;
         let step = match ErrorCode::try_from_code(data.error_code) {
             None if diverging.epoch >= 0 => Step::Truncate(EpochEnd {
@@ -125,7 +128,8 @@ impl Fetcher {
                     followed.failures = 0;
                     self.troubles.remove(&partition);
                 }
-                Err(FollowError::Outdated) => {}
+                // The leader sends throttled records again only if the partition is named.
+                Err(FollowError::Outdated) => followed.named = None,
                 Err(error) if error.is_final() => {
                     tracing::error!(partition = %followed.name, %error, "stopped following the leader");
                     followed.state = State::Stopped;

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::{Fetcher, PartitionId};
+use crate::throttle::Marks;
 use crate::waiters::Signal;
 use klamm_base::config::topic::{Flush, TopicConfig};
 use klamm_base::ids::{BrokerId, NO_LEADER, TopicId, TopicPartition};
@@ -72,7 +73,10 @@ impl Fetchers {
                 topic: topic.name.clone(),
                 partition: number,
             };
-            if fetcher.lock().follow(id, &name, registration.leader_epoch) {
+            let mut fetcher = fetcher.lock();
+            let is_new = fetcher.follow(id, &name, registration.leader_epoch);
+            let marks = marks_of(broker_id, number, registration, config);
+            if fetcher.mark(id, marks) || is_new {
                 changed.insert(key);
             }
             places.insert(number, key);
@@ -132,6 +136,23 @@ fn leader_of(broker_id: BrokerId, registration: &PartitionRegistration) -> Optio
     let leader = registration.leader;
     (leader != NO_LEADER && leader != broker_id && registration.replicas.contains(&broker_id))
         .then_some(leader)
+}
+
+/// Why the replica of this broker may be throttled.
+fn marks_of(
+    broker_id: BrokerId,
+    number: i32,
+    registration: &PartitionRegistration,
+    config: &TopicConfig,
+) -> Marks {
+    if registration.isr.contains(&broker_id) {
+        return Marks::default();
+    }
+    let listed = &config.follower_throttled_replicas;
+    Marks {
+        is_listed: listed.contains(number, broker_id),
+        is_added: registration.adding().contains(&broker_id),
+    }
 }
 
 fn purpose_of(config: &TopicConfig) -> Purpose {

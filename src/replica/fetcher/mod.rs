@@ -2,8 +2,8 @@
 //! request, and what to do with each part of an answer. Pure.
 //!
 //! Invariants:
-//! - a request names only partitions whose position has changed since they were last named, so the
-//!   work follows the traffic and not the number of partitions
+//! - a request names only partitions whose position or turn has changed since they were last named, so
+//!   the work follows the traffic and not the number of partitions
 //! - a partition that cannot be fetched is not in the session: its error would end every wait of the
 //!   leader at once
 //! - a part of an answer applies only to the position that was named for it last. Answers arrive in
@@ -23,6 +23,7 @@ mod perform;
 mod request;
 #[cfg(test)]
 mod tests;
+mod throttling;
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,6 +34,7 @@ pub use self::obstacles::Hindered;
 pub use self::perform::{Performed, Unflushed, perform};
 use super::fetch_session::INVALID_SESSION_ID;
 use super::partition::{FetchPosition, FetchedRecords};
+use super::throttle::{Lines, Marks, Turn};
 use klamm_base::ids::{BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
 use klamm_base::time::Mono;
 use klamm_storage::leader_epochs::EpochEnd;
@@ -125,6 +127,8 @@ pub struct Fetcher {
     /// Partitions that pause, by the end of the pause.
     pauses: BTreeSet<(Mono, PartitionId)>,
     troubles: BTreeMap<PartitionId, Trouble>,
+    /// Throttled partitions that wait for a turn.
+    lines: Lines<PartitionId>,
     session: Session,
     sent: u64,
     answered: u64,
@@ -145,6 +149,7 @@ impl Default for Fetcher {
             busy: BTreeSet::new(),
             pauses: BTreeSet::new(),
             troubles: BTreeMap::new(),
+            lines: Lines::default(),
             session: Session::Closed {
                 previous: INVALID_SESSION_ID,
             },
@@ -173,6 +178,9 @@ struct Followed {
     offset: Offset,
     /// When its last [`Work`] began.
     busy_since: Mono,
+    /// Empty while the replica is in sync.
+    marks: Marks,
+    turn: Option<Box<Turn>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -188,7 +196,9 @@ enum State {
 
 #[derive(Clone, Copy, Debug)]
 struct Named {
+    /// Without [`FetchPosition::read_to`], which alone is not worth a request.
     position: FetchPosition,
+    max_bytes: i32,
     /// The number of the request.
     request: u64,
 }
@@ -251,6 +261,8 @@ impl Fetcher {
                 high_watermark: 0,
                 offset: 0,
                 busy_since: Mono::ZERO,
+                marks: Marks::default(),
+                turn: None,
             }),
             Entry::Occupied(known) => {
                 let known = known.into_mut();
@@ -290,6 +302,7 @@ impl Fetcher {
             self.forgotten.insert(id);
         }
         self.changed.remove(&id);
+        self.lines.leave(id);
         self.busy.remove(&id);
         self.troubles.remove(&id);
         true

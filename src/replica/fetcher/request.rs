@@ -24,6 +24,7 @@ impl Fetcher {
     ) -> Option<FetchRequest> {
         self.max_pause = options.max_pause.max(Duration::from_millis(1));
         self.end_pauses(now);
+        self.grant_turns(now);
         let is_open = matches!(self.session, Session::Open { .. });
         if self.retry_at.is_some_and(|retry_at| retry_at <= now) {
             self.retry_at = None;
@@ -57,6 +58,9 @@ impl Fetcher {
             debug_assert_eq!(followed.state == State::Busy, self.busy.contains(&id));
             let Some(at) = at.filter(|at| !at.awaits_flush) else {
                 followed.named = None;
+                if followed.state != State::Busy {
+                    followed.give_up_turn(id, &mut self.lines);
+                }
                 if std::mem::take(&mut followed.in_session) {
                     self.forgotten.insert(id);
                 }
@@ -77,11 +81,19 @@ impl Fetcher {
                 }
                 continue;
             };
-            if followed.named.is_some_and(|named| named.position == at) {
+            let usual = options.partition_max_bytes;
+            let max_bytes = followed.max_bytes(id, at.offset, usual, &mut self.lines, now);
+            let position = FetchPosition {
+                read_to: None,
+                ..at
+            };
+            let is_same = |named: Named| (named.position, named.max_bytes) == (position, max_bytes);
+            if followed.named.is_some_and(is_same) {
                 continue;
             }
             followed.named = Some(Named {
-                position: at,
+                position,
+                max_bytes,
                 request,
             });
             (followed.in_session, followed.offset) = (true, at.offset);
@@ -92,7 +104,8 @@ impl Fetcher {
                 .with_fetch_offset(at.offset)
                 .with_last_fetched_epoch(at.last_epoch)
                 .with_log_start_offset(at.log_start)
-                .with_partition_max_bytes(options.partition_max_bytes);
+                .with_high_watermark(at.read_to.unwrap_or(i64::MAX))
+                .with_partition_max_bytes(max_bytes);
             match topics.last_mut().filter(|topic| topic.topic_id == id.0) {
                 Some(topic) => topic.partitions.push(row),
                 None => topics.push(
@@ -167,6 +180,7 @@ impl Fetcher {
     /// When [`Self::next_request`] may return a request again without another event.
     pub fn next_deadline(&self) -> Option<Mono> {
         let resumes = self.pauses.first().map(|(until, _)| *until);
+        let resumes = resumes.into_iter().chain(self.lines.next_check()).min();
         match (resumes, self.retry_at) {
             // No request is sent before `retry_at`.
             (Some(resumes), Some(retry_at)) => Some(resumes.max(retry_at)),

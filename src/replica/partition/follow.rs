@@ -14,7 +14,8 @@ use tracing::{info, warn};
 
 use super::Partition;
 use super::role::Role;
-use super::state::State;
+use super::state::{State, raise};
+use crate::waiters::Signals;
 use klamm_base::coordinator_topics;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{LeaderEpoch, NO_LEADER, NO_LEADER_EPOCH, Offset, TimestampMs};
@@ -35,6 +36,8 @@ pub struct FetchPosition {
     pub log_start: Offset,
     /// The fetch must wait, because the leader would take records for durable that are not.
     pub awaits_flush: bool,
+    /// The high watermark here, if consumers wait for the next one (KIP-1166).
+    pub read_to: Option<Offset>,
 }
 
 /// The leader's answer for a partition without divergence.
@@ -98,7 +101,8 @@ impl Partition {
         if state.is_stranded {
             return None;
         }
-        let doubts_log_start = state.doubts_log_start;
+        let (doubts_log_start, has_readers) =
+            (state.doubts_log_start, state.appends_with_readers > 0);
         let log = state.followed(leader_epoch).ok()?;
         log.check_online().ok()?;
         if doubts_log_start {
@@ -107,6 +111,7 @@ impl Partition {
                 last_epoch: NO_LEADER_EPOCH,
                 log_start: log.log_start_offset(),
                 awaits_flush: false,
+                read_to: None,
             });
         }
         let (offset, log_start) = (log.log_end_offset(), log.log_start_offset());
@@ -122,6 +127,7 @@ impl Partition {
             last_epoch: last_epoch.unwrap_or(NO_LEADER_EPOCH),
             log_start,
             awaits_flush,
+            read_to: has_readers.then(|| log.high_watermark()),
         })
     }
 
@@ -148,9 +154,13 @@ impl Partition {
         // Also after a failed append: deleting records is what frees a full disk.
         let end = log.log_end_offset();
         log.maybe_increment_high_watermark(fetched.high_watermark.min(end));
-        log.maybe_increment_log_start_offset(fetched.log_start.min(log.high_watermark()))?;
+        let deleted =
+            log.maybe_increment_log_start_offset(fetched.log_start.min(log.high_watermark()));
         let unflushed = (log.flush_on_ack() && log.durable_end() < end).then_some(end);
         state.has_refused |= appended.is_err();
+        let signals = state.followed_to(fetched);
+        raise(state, signals);
+        deleted?;
         appended.map(|()| unflushed)
     }
 
@@ -247,6 +257,22 @@ impl Partition {
 }
 
 impl State {
+    /// On a follower, after an answer was applied. Returns the signals of consumers that have new
+    /// records.
+    fn followed_to(&mut self, fetched: &FetchedRecords) -> Signals {
+        let mut signals = Signals::new();
+        let Some(log) = &self.log else { return signals };
+        self.is_high_watermark_confirmed |= log.high_watermark() <= fetched.high_watermark;
+        if !fetched.records.is_empty() {
+            self.appends_with_readers = self.appends_with_readers.saturating_sub(1);
+        }
+        self.readable.reached(log.high_watermark(), &mut signals);
+        if !self.stable.is_empty() {
+            self.stable.reached(log.last_stable_offset(), &mut signals);
+        }
+        signals
+    }
+
     /// On a follower, before it appends records from a part of the log in which the leader has removed
     /// tombstones or markers. Earlier records here may need them, unless they were copied from the same
     /// state of the leader's log. Otherwise empties the log, and returns false.

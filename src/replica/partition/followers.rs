@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 
+use super::marked::MarkedFollowers;
 use crate::fetch_subscription::{Place, Subscription};
 use crate::isr_tracker::IsrTracker;
 use crate::waiters::Signals;
@@ -15,10 +16,11 @@ use klamm_storage::Log;
 #[derive(Debug, Default)]
 pub(super) struct Followers {
     pub(super) tracker: IsrTracker,
+    pub(super) marked: Option<Box<MarkedFollowers>>,
     subscribers: SmallVec<[Subscriber; 2]>,
 }
 
-/// A follower's fetch session that has read this partition to its end.
+/// A follower's fetch session that has read this partition to its end, or waits for a throttle.
 #[derive(Debug)]
 pub(super) struct Subscriber {
     pub(super) id: BrokerId,
@@ -27,6 +29,8 @@ pub(super) struct Subscriber {
     /// The offsets at its last read.
     pub(super) seen: Offsets,
     pub(super) knows_of_offsets: bool,
+    /// Consumers read from the follower, so a new high watermark is as urgent as new records.
+    pub(super) has_readers: bool,
 }
 
 /// Most subscriptions of one follower. It has two sessions; those of lost connections are older.
@@ -62,16 +66,33 @@ impl Followers {
             .retain(|subscriber| registration.replicas.contains(&subscriber.id));
     }
 
+    /// Sets the followers that a throttle may apply to. After a change, their fetches read again.
+    pub(super) fn mark(&mut self, marked: Option<Box<MarkedFollowers>>, signals: &mut Signals) {
+        match (&self.marked, &marked) {
+            (None, None) => {}
+            (Some(old), Some(new)) if old.is_like(new) => {}
+            _ => {
+                self.marked = marked;
+                self.wake(signals);
+            }
+        }
+    }
+
     /// Tells the followers' fetches about records and offsets that they have not seen. A session that
     /// was told about records reads the partition, and then subscribes again.
     pub(super) fn notify(&mut self, log: &Log, signals: &mut Signals) {
+        if let Some(marked) = &mut self.marked {
+            marked.follow_size(log.size());
+        }
         if self.subscribers.is_empty() {
             return;
         }
         let now = Offsets::of(log);
         self.subscribers.retain(|subscriber| {
             let seen = subscriber.seen;
-            let is_due = now.log_end > seen.log_end || now.log_start > seen.log_start;
+            let is_due = now.log_end > seen.log_end
+                || now.log_start > seen.log_start
+                || (subscriber.has_readers && now.high_watermark > seen.high_watermark);
             if is_due {
                 signals.extend(subscriber.subscription.add_records(subscriber.place));
             } else if now != seen && !subscriber.knows_of_offsets {
@@ -82,7 +103,7 @@ impl Followers {
         });
     }
 
-    /// Lets the followers' fetches read again, because this broker's role has changed.
+    /// Lets the followers' fetches read again, for example because this broker's role has changed.
     pub(super) fn wake(&mut self, signals: &mut Signals) {
         for subscriber in self.subscribers.drain(..) {
             signals.extend(subscriber.subscription.add_records(subscriber.place));

@@ -7,6 +7,8 @@
 mod append;
 mod follow;
 mod followers;
+mod marked;
+mod nearby;
 mod offsets;
 mod read;
 mod replicate;
@@ -23,9 +25,10 @@ use parking_lot::Mutex;
 
 pub use self::append::PartitionAppend;
 pub use self::follow::{FetchPosition, FetchedRecords, FollowError};
+use self::marked::MarkedFollowers;
 pub use self::offsets::{Deletion, Found, ListOffset, OffsetQuestion};
 pub use self::read::{PartitionRead, ReadRequest};
-pub use self::replicate::{FollowerFetch, FollowerRead, IsrRequest};
+pub use self::replicate::{Backlog, FollowerFetch, FollowerRead, IsrRequest, Restriction};
 pub use self::report::LeaderlessLog;
 use self::role::{Leadership, Role};
 pub use self::state::Acks;
@@ -213,7 +216,13 @@ impl Partition {
                 _ => None,
             };
             is_same_lead = before.is_some();
-            Role::Leader(Leadership::new(broker_id, registration, end, before))
+            let mut leadership = Leadership::new(broker_id, registration, end, before);
+            if let Some(followers) = &mut leadership.followers {
+                let number = self.name.partition;
+                let marked = MarkedFollowers::of(number, registration, config, log.size());
+                followers.mark(marked, &mut signals);
+            }
+            Role::Leader(leadership)
         } else {
             if led && has_bug(Bug::TruncationToHighWatermark) {
                 let _ = log.truncate_to(log.high_watermark(), 0);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tracing::error;
 
 use super::Partition;
+use super::role::Role;
 use super::state::raise;
 use crate::isolation::Isolation;
 use klamm_base::ErrorCode;
@@ -155,10 +156,13 @@ impl Partition {
         Ok(deleted)
     }
 
-    /// The producers that this partition knows, sorted by id (DescribeProducers).
+    /// The producers that this partition knows, sorted by id (DescribeProducers). Followers answer,
+    /// too (KIP-664).
     pub fn producers(&self) -> Result<Vec<(ProducerId, ProducerStateEntry)>, ErrorCode> {
         let state = self.state.lock();
-        state.role.leadership()?;
+        if let Role::Offline = state.role {
+            return Err(ErrorCode::KafkaStorageError);
+        }
         let log = state.log.as_ref().ok_or(ErrorCode::NotLeaderOrFollower)?;
         let mut producers: Vec<_> = log
             .producers()

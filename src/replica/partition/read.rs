@@ -3,13 +3,15 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::MutexGuard;
 use tracing::warn;
 
 use super::Partition;
+use super::state::State;
 use crate::isolation::Isolation;
 use crate::waiters::{Signal, Ticket};
 use klamm_base::ErrorCode;
-use klamm_base::ids::{LeaderEpoch, Offset};
+use klamm_base::ids::{BrokerId, LeaderEpoch, Offset};
 use klamm_storage::cleaner::LogOwner;
 use klamm_storage::leader_epochs::EpochEnd;
 use klamm_storage::transaction_index::AbortedTxn;
@@ -39,6 +41,12 @@ pub struct PartitionRead {
     pub diverging: Option<EpochEnd>,
     /// See [`super::FetchedRecords::purged_to`].
     pub purged_to: Option<Offset>,
+    /// For a follower: no throttle applies to these records.
+    pub is_exempt: bool,
+    /// The consumer must read from this replica instead, and gets no records here (KIP-392).
+    pub preferred_replica: Option<BrokerId>,
+    /// The leader, if this broker has read as a follower.
+    pub leader: Option<BrokerId>,
     /// Aborted transactions in these records, by first offset, for read_committed.
     pub aborted: Vec<AbortedTxn>,
     pub records: Bytes,
@@ -126,6 +134,15 @@ impl Partition {
     pub fn read(self: &Arc<Self>, request: &ReadRequest) -> Result<PartitionRead, ErrorCode> {
         let state = self.state.lock();
         state.role.check_epoch(request.current_leader_epoch)?;
+        self.read_committed_records(state, request)
+    }
+
+    /// Reads up to the high watermark or the last stable offset, in any role. Releases the lock.
+    pub(super) fn read_committed_records(
+        self: &Arc<Self>,
+        state: MutexGuard<'_, State>,
+        request: &ReadRequest,
+    ) -> Result<PartitionRead, ErrorCode> {
         let log = state.log.as_ref().ok_or(ErrorCode::NotLeaderOrFollower)?;
         let diverging = divergence(log, request)?;
         let read = self.start_read(log, diverging);
@@ -151,6 +168,9 @@ impl Partition {
             log_start_offset: log.log_start_offset(),
             diverging,
             purged_to: None,
+            is_exempt: false,
+            preferred_replica: None,
+            leader: None,
             aborted: Vec::new(),
             records: Bytes::new(),
             plan: None,

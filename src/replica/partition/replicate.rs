@@ -16,6 +16,7 @@ use super::role::Role;
 use super::state::{State, raise};
 use crate::fetch_subscription::{Place, Subscription};
 use crate::isr_tracker::{ChangeOutcome, FollowerIdentity, LeaderOffsets, Member};
+use crate::throttle::Marks;
 use crate::waiters::{Signal, Signals};
 use klamm_base::ErrorCode;
 use klamm_base::deliberate_bug::{Bug, has_bug};
@@ -36,6 +37,29 @@ pub struct FollowerFetch<'a> {
     /// Where to report what is new after a read that reaches the log end offset.
     pub subscription: &'a Arc<Subscription>,
     pub place: Place,
+    pub backlog: Backlog,
+    /// Consumers read from the follower.
+    pub has_readers: bool,
+}
+
+/// What to do with records that a follower lacks and that the high watermark does not wait for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Backlog {
+    /// Hold them back if a throttle may apply to the follower.
+    Check,
+    /// Hold them back: the follower waits for its own throttle.
+    Hold,
+    Read,
+}
+
+/// What the throttles need to know about a follower.
+#[derive(Clone, Copy, Debug)]
+pub struct Restriction {
+    pub marks: Marks,
+    /// The read has returned no records. The subscription reports the next change.
+    pub is_held: bool,
+    /// Bytes that producers have appended during a reassignment, and the follower has not used yet.
+    pub credit: usize,
 }
 
 pub struct FollowerRead {
@@ -44,6 +68,8 @@ pub struct FollowerRead {
     pub is_at_end: bool,
     /// The follower may join the ISR; see [`Partition::request_isr`].
     pub isr_change_is_due: bool,
+    /// `None` if no throttle can apply to the follower.
+    pub restriction: Option<Restriction>,
 }
 
 /// A request to the controller for another ISR.
@@ -82,6 +108,7 @@ impl Partition {
                 read,
                 is_at_end: false,
                 isr_change_is_due: false,
+                restriction: None,
             });
         }
         let mut signals = Signals::new();
@@ -96,24 +123,41 @@ impl Partition {
         }
         let (log, followers, _) = state.following()?;
         let is_at_end = request.offset == log.log_end_offset();
-        if is_at_end {
+        let restriction = restriction(followers, fetch, log.high_watermark());
+        let is_held = restriction.is_some_and(|it| it.is_held);
+        if is_at_end || is_held {
             followers.subscribe(Subscriber {
                 id: from.id,
                 subscription: fetch.subscription.clone(),
                 place: fetch.place,
                 seen: Offsets::of(log),
                 knows_of_offsets: false,
+                has_readers: fetch.has_readers,
             });
         }
         let mut read = self.start_read(log, None);
-        read.purged_to = purged_to;
-        let plan = plan(log, request, log.log_end_offset(), &read);
+        read.purged_to = purged_to.filter(|_| !is_held);
+        let bound = match is_held {
+            true => request.offset,
+            false => log.log_end_offset(),
+        };
+        let plan = plan(log, request, bound, &read);
         raise(guard, signals);
         Ok(FollowerRead {
             read: self.finish_read(read, plan, request)?,
             is_at_end,
             isr_change_is_due,
+            restriction,
         })
+    }
+
+    /// Charges a read at `offset` to the [credit](Restriction::credit) of a follower.
+    pub fn spend_credit(&self, follower: BrokerId, offset: Offset, bytes: usize) {
+        if let Ok((_, followers, _)) = self.state.lock().following()
+            && let Some(marked) = followers.marked.as_mut().and_then(|it| it.get(follower))
+        {
+            marked.spend(offset, bytes);
+        }
     }
 
     /// The log start offset and the high watermark; `None` without a log.
@@ -193,6 +237,25 @@ impl Partition {
     pub fn watch_low_watermark(&self, signal: Arc<Signal>) {
         self.state.lock().deletions.push(signal);
     }
+}
+
+fn restriction(
+    followers: &mut Followers,
+    fetch: &FollowerFetch<'_>,
+    high_watermark: Offset,
+) -> Option<Restriction> {
+    let id = fetch.from.id;
+    let (marks, credit) = match followers.marked.as_mut().and_then(|it| it.get(id)) {
+        Some(marked) => (marked.marks, marked.credit_at(fetch.request.offset)),
+        None if fetch.backlog == Backlog::Hold => (Marks::default(), 0),
+        None => return None,
+    };
+    let is_held = fetch.backlog != Backlog::Read && !followers.tracker.awaits(id, high_watermark);
+    Some(Restriction {
+        marks,
+        is_held,
+        credit,
+    })
 }
 
 impl State {

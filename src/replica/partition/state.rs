@@ -51,12 +51,19 @@ pub(super) struct State {
     /// Recovery found that the first segments of this log may be gone. The log must not
     /// keep a later start than the leader's: as the next leader, it would delete records everywhere.
     pub(super) doubts_log_start: bool,
+    /// A leader has reported this high watermark or a higher one. The one from the checkpoint may be
+    /// older than a truncation, and cover records that are not committed.
+    pub(super) is_high_watermark_confirmed: bool,
+    /// Above 0 while consumers read from this follower. Each append lowers it.
+    pub(super) appends_with_readers: u8,
 }
 
 impl State {
     pub(super) fn new(log: Option<Log>, role: Role) -> Self {
         Self {
             doubts_log_start: log.as_ref().is_some_and(Log::may_lack_start),
+            is_high_watermark_confirmed: log.as_ref().is_some_and(|log| log.log_end_offset() == 0),
+            appends_with_readers: 0,
             log,
             role,
             others: Replicas::new(),

@@ -27,7 +27,7 @@ func main() {
 			suite.run(promise, client)
 		}
 		if client.Name() == "franz-go" {
-			for _, promise := range schemas() {
+			for _, promise := range append(schemas(), nearby) {
 				suite.run(promise, client)
 			}
 		}

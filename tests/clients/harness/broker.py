@@ -165,6 +165,10 @@ class Cluster:
         for number, offset in enumerate(self.PORTS[:nodes]):
             join = self.nodes[0].bootstrap if number else ""
             self.nodes.append(Klamm(home / f"node-{number + 1}", port + offset, binary, join))
+            self.nodes[-1].settings |= {
+                "broker.rack": f"rack-{number + 1}",
+                "http.listener": f"127.0.0.2:{port + offset}",
+            }
         self.data = home
         self.log = home / "node-*" / "broker.log"
         self.pointed = 0

@@ -6,6 +6,8 @@ The response is sent when the action is complete, so tests need no sleeps.
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
+import followers
+
 VERBS = ("restart", "stop", "start", "kill9")
 
 
@@ -17,10 +19,13 @@ class Control:
             def do_POST(self):
                 verb = self.path.strip("/")
                 try:
-                    if verb not in VERBS:
-                        raise ValueError(f"unknown verb {verb!r}, one of {', '.join(VERBS)}")
                     with lock:
-                        broker.control(verb)
+                        if verb.startswith("followers/"):
+                            followers.step(broker, *verb.split("/")[1:])
+                        elif verb in VERBS:
+                            broker.control(verb)
+                        else:
+                            raise ValueError(f"unknown verb {verb!r}, one of {', '.join(VERBS)}")
                     status, text = 200, "done\n"
                 except Exception as error:  # report any failure to the calling test
                     status, text = 500, f"{error}\n"

@@ -15,6 +15,7 @@ import errors
 import groups
 import logins
 import modern_groups
+import near
 import offsets
 import records
 import schemas
@@ -28,8 +29,9 @@ PROMISES = {
     for module in (records, durability, groups, offsets, admins, errors, text, transactions, logins)
     for name, check in module.PROMISES.items()
 }
+LIBRDKAFKA = modern_groups.PROMISES | schemas.PROMISES | near.PROMISES
 
-NEEDS = transactions.NEEDS | logins.NEEDS | modern_groups.NEEDS | schemas.NEEDS
+NEEDS = transactions.NEEDS | logins.NEEDS | modern_groups.NEEDS | schemas.NEEDS | near.NEEDS
 
 
 def main() -> None:
@@ -37,7 +39,7 @@ def main() -> None:
     for adapter in (confluent.Client, kafkapython.Client, aio.Client):
         suite = Suite(adapter.name)
         client = adapter(os.environ["BOOTSTRAP"])
-        own = modern_groups.PROMISES | schemas.PROMISES if adapter is confluent.Client else {}
+        own = LIBRDKAFKA if adapter is confluent.Client else {}
         for name, check in (PROMISES | own).items():
             if name in adapter.lacks:
                 suite.skip(name, adapter.lacks[name])

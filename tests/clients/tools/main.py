@@ -12,6 +12,7 @@ import guarded  # noqa: E402
 import load  # noqa: E402
 import nodes  # noqa: E402
 import share_groups  # noqa: E402
+import throttles  # noqa: E402
 import tool  # noqa: E402
 from suite import Suite  # noqa: E402
 
@@ -19,7 +20,7 @@ from suite import Suite  # noqa: E402
 def main() -> None:
     tool.quicken()
     suite = Suite("kafka-tools")
-    for module in (console, admin, consumer_groups, share_groups, load, guarded, nodes):
+    for module in (console, admin, consumer_groups, share_groups, load, guarded, nodes, throttles):
         for name, check in module.PROMISES.items():
             suite.promise(name, check, needs=getattr(module, "NEEDS", {}).get(name))
 

@@ -13,7 +13,6 @@ use klamm_base::ids::TopicId;
 use klamm_protocol::replicas::{ReportReplicasRequest, ReportReplicasResponse};
 use klamm_replica::fetch::PartitionFetch;
 use klamm_replica::fetch_session::{FetchPartition, FetchTopic, SessionRequest};
-use klamm_replica::isolation::Isolation;
 
 /// A request between nodes.
 #[derive(Clone, Debug)]
@@ -140,6 +139,7 @@ pub fn session_request(request: &FetchRequest) -> SessionRequest {
             last_fetched_epoch: wanted.last_fetched_epoch,
             log_start_offset: wanted.log_start_offset,
             max_bytes: wanted.partition_max_bytes,
+            has_readers: wanted.high_watermark != i64::MAX,
         })
     });
     let forgotten = request.forgotten_topics_data.iter().flat_map(|of| {
@@ -162,7 +162,7 @@ pub fn fetch_response(
 ) -> FetchResponse {
     let topics = fetched.into_iter().map(|(wanted, fetch)| {
         let data = PartitionData::default().with_partition_index(wanted.partition);
-        let data = match fetch.load(Isolation::ReadUncommitted) {
+        let data = match fetch {
             PartitionFetch::Failed(code) => data.with_error_code(code.code()),
             PartitionFetch::OutOfRange {
                 log_start_offset,

@@ -95,6 +95,7 @@ mod tests {
             last_fetched_epoch: -1,
             log_start_offset: -1,
             max_bytes: 1,
+            has_readers: false,
         }
     }
 

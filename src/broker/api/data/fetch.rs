@@ -31,6 +31,7 @@ use kafka_protocol::messages::{BrokerId, FetchRequest, FetchResponse};
 
 use super::denied_fetch::DeniedFetch;
 use super::fetch_messages::{session_request, topic_responses};
+use super::fetch_route::FetchRoute;
 use super::follower_fetch;
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
@@ -38,6 +39,7 @@ use crate::api::throttle::fetch::FetchQuota;
 use klamm_base::ErrorCode;
 use klamm_base::config::topic::CompressionType;
 use klamm_replica::fetch::{self, FetchLimits, PartitionFetch};
+use klamm_replica::fetch_route::Route;
 use klamm_replica::fetch_session::{FetchPartition, FetchPlan, PartitionResult};
 use klamm_replica::isolation::Isolation;
 
@@ -72,6 +74,7 @@ pub fn handle(cx: &Context, request: FetchRequest) -> Reply<FetchResponse> {
         max_bytes: max_bytes as usize,
     };
     let max_wait = Duration::from_millis(request.max_wait_ms.max(0) as u64);
+    let route = FetchRoute::of(cx, &request);
     let planned = broker
         .fetch_sessions
         .lock()
@@ -85,9 +88,10 @@ pub fn handle(cx: &Context, request: FetchRequest) -> Reply<FetchResponse> {
         version,
         denied: DeniedFetch::take(cx.session, &mut plan),
         plan,
+        route,
         quota,
     };
-    let fetched = fetch::read(&broker.replicas, &fetch.plan, limits);
+    let fetched = fetch::read(&broker.replicas, &fetch.plan, fetch.route(), limits);
     let enough = max_wait.is_zero() || fetch::is_enough(&fetched, limits);
     if enough && fetch::is_resident(&fetched) {
         return Reply::Now(fetch.respond(fetched, limits.isolation));
@@ -99,8 +103,14 @@ pub fn handle(cx: &Context, request: FetchRequest) -> Reply<FetchResponse> {
                 let Session {
                     broker, sent_away, ..
                 } = &*fetch.session;
-                let mut fetched =
-                    fetch::wait(&broker.replicas, &fetch.plan, limits, max_wait).await;
+                let mut fetched = fetch::wait(
+                    &broker.replicas,
+                    &fetch.plan,
+                    fetch.route(),
+                    limits,
+                    max_wait,
+                )
+                .await;
                 if fetched.iter().all(PartitionFetch::is_empty)
                     && sent_away.fails_empty_fetch(broker)
                 {
@@ -135,10 +145,15 @@ struct Fetch {
     /// Without the denied partitions until the response is built.
     plan: FetchPlan,
     denied: DeniedFetch,
+    route: Option<FetchRoute>,
     quota: FetchQuota,
 }
 
 impl Fetch {
+    fn route(&self) -> Option<&Route> {
+        self.route.as_ref().map(|it| &it.route)
+    }
+
     fn respond(mut self, fetched: Vec<PartitionFetch>, isolation: Isolation) -> FetchResponse {
         let bytes = || fetched.iter().map(PartitionFetch::len).sum();
         let throttle_time_ms = match self.quota.charge(bytes) {
@@ -147,11 +162,15 @@ impl Fetch {
         };
         let fetched = std::mem::take(&mut self.denied).put_back(&mut self.plan, fetched);
         let broker = &self.session.broker;
-        let fetched: Vec<PartitionFetch> = fetched
+        let mut fetched: Vec<PartitionFetch> = fetched
             .into_iter()
             .zip(&self.plan.partitions)
             .map(|(f, p)| self.refuse_zstd(f, p))
             .collect();
+        if let Some(route) = &self.route {
+            let results = self.plan.partitions.iter().zip(&mut fetched);
+            results.for_each(|(wanted, fetch)| route.finish(wanted, fetch));
+        }
         fetched
             .iter()
             .zip(&self.plan.partitions)
@@ -268,7 +287,7 @@ fn outcome(fetch: &PartitionFetch) -> PartitionResult {
             log_start_offset: read.log_start_offset,
             has_records: !fetch.is_empty(),
             has_error: false,
-            has_direction: read.diverging.is_some(),
+            has_direction: read.diverging.is_some() || read.preferred_replica.is_some(),
         },
     }
 }

@@ -6,14 +6,14 @@ use bytes::Bytes;
 use kafka_protocol::messages::fetch_response::{
     AbortedTransaction, EpochEndOffset, FetchableTopicResponse, PartitionData,
 };
-use kafka_protocol::messages::{FetchRequest, ProducerId, TopicName};
+use kafka_protocol::messages::{BrokerId, FetchRequest, ProducerId, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::api::deduplicate::deduplicate;
 use crate::api::session::Context;
 use klamm_base::ErrorCode;
 use klamm_base::ids::TopicId;
-use klamm_protocol::repair::{PURGED_TO, tag_offset};
+use klamm_protocol::repair::{PURGED_TO, UNTHROTTLED, tag_offset};
 use klamm_replica::fetch::PartitionFetch;
 use klamm_replica::fetch_session::{FetchPartition, FetchTopic, SessionRequest};
 use klamm_replica::isolation::Isolation;
@@ -48,6 +48,7 @@ pub(super) fn session_request(cx: &Context, request: FetchRequest) -> SessionReq
             last_fetched_epoch: p.last_fetched_epoch,
             log_start_offset: p.log_start_offset,
             max_bytes: p.partition_max_bytes,
+            has_readers: p.high_watermark != i64::MAX,
         }));
     }
     if partitions.len() > REPEATS_IGNORED {
@@ -142,6 +143,12 @@ fn partition_data(
         .with_records(Some(read.records.clone()));
     if let Some(offset) = read.purged_to {
         data.unknown_tagged_fields = tag_offset(PURGED_TO, offset);
+    }
+    if read.is_exempt {
+        data.unknown_tagged_fields.insert(UNTHROTTLED, Bytes::new());
+    }
+    if let Some(id) = read.preferred_replica {
+        data.preferred_read_replica = BrokerId(id);
     }
     if let Some(end) = read.diverging {
         data.diverging_epoch = EpochEndOffset::default()

@@ -4,6 +4,7 @@
 //! 1. Check that the other end of the connection is the follower that the request names.
 //! 2. Record its progress, which may move the high watermark, and read what is new.
 //! 3. If nothing is new, wait. Appends and a newer fetch of the same session end the wait at once.
+//!    A throttled partition is read when its turn is due.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -102,9 +103,10 @@ struct Fetch {
 impl Fetch {
     fn read(&self, all_offsets: bool) -> FollowerResponse {
         let replicas = &self.broker.replicas;
+        let now = self.broker.clock.mono();
         let mut read = self
             .fetch
-            .read(replicas, self.from, self.max_bytes, all_offsets);
+            .read(replicas, self.from, self.max_bytes, all_offsets, now);
         self.broker
             .replication
             .isr_changes
@@ -117,14 +119,18 @@ impl Fetch {
         let start = Instant::now();
         let (mut wait, mut is_late) = (FetchWait::new(max_wait), false);
         while !wait.is_over(&read, is_late) {
-            let raised = timeout_at(start + wait.until(), self.fetch.signal.raised());
-            is_late = raised.await.is_err();
+            let until = start + wait.until();
+            let turn = read.next_turn.map(|wait| Instant::now() + wait);
+            let turn = turn.filter(|turn| *turn < until);
+            let raised = timeout_at(turn.unwrap_or(until), self.fetch.signal.raised());
+            is_late = raised.await.is_err() && turn.is_none();
             read = self.read(is_late);
         }
         read
     }
 
-    fn respond(&self, read: FollowerResponse) -> FetchResponse {
+    fn respond(&self, mut read: FollowerResponse) -> FetchResponse {
+        self.fetch.settle(self.from.id, &mut read);
         let bytes = read.partitions.iter().map(|(_, fetched)| fetched.len());
         self.broker.metrics.replication.sent(bytes.sum());
         let results = read.partitions.iter().map(|(wanted, f)| (wanted, f));

@@ -17,7 +17,9 @@ use klamm_protocol::peer::Purpose;
 use klamm_protocol::record::builder::BatchBuilder;
 use klamm_protocol::record::compression::Codec;
 use klamm_protocol::record::validate::validate;
+use klamm_replica::fetch::PartitionFetch;
 use klamm_replica::fetch_follower::{FetchWait, SessionFetch};
+use klamm_replica::isolation::Isolation;
 use klamm_replica::isr_changes::Requester;
 use klamm_replica::isr_tracker::FollowerIdentity;
 use klamm_replica::partition::{Acks, Awaited, OffsetWatch};
@@ -94,13 +96,21 @@ impl Broker {
                 index += 1;
                 continue;
             }
-            let mut read =
-                waiting
-                    .fetch
-                    .read(&self.replicas, waiting.from, waiting.max_bytes, is_late);
+            let mut read = waiting.fetch.read(
+                &self.replicas,
+                waiting.from,
+                waiting.max_bytes,
+                is_late,
+                now.mono,
+            );
             self.isr_changes.add(std::mem::take(&mut read.joinable));
             if waiting.wait.is_over(&read, is_late) {
                 let waiting = self.fetches.remove(index);
+                let load = |(wanted, fetch): (_, PartitionFetch)| {
+                    (wanted, fetch.load(Isolation::ReadUncommitted))
+                };
+                read.partitions = read.partitions.into_iter().map(load).collect();
+                waiting.fetch.settle(waiting.from.id, &mut read);
                 let response =
                     messages::fetch_response(waiting.fetch.session_id(), read.partitions);
                 out.responses

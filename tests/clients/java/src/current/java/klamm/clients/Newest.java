@@ -34,6 +34,7 @@ public final class Newest {
         suite.promise("error-unknown-group", Newest::unknownGroup);
         suite.needs("transactions", "admin-transactions", Newest::transactions);
         ModernGroups.promises(suite);
+        Near.promises(suite);
         Guarded.promises(suite);
         Logins.promises(suite);
         System.exit(0);

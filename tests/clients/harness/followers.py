@@ -1,0 +1,40 @@
+"""The cluster's side of the test `read-from-follower`: POST /followers/STEP/TOPIC.
+
+Node 1 leads the topic. The consumer is in `rack-3`, with node 3.
+"""
+
+import re
+import signal
+import subprocess
+import urllib.request
+
+SELECTOR = "replica.selector.class"
+RACK_AWARE = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
+
+
+def step(cluster, name: str, topic: str) -> None:
+    leader, _, near = cluster.nodes[:3]
+
+    def klamm(line: str) -> None:
+        command = [str(leader.binary), *line.split(), "--bootstrap-server", leader.bootstrap]
+        subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
+
+    if name == "create":
+        klamm(f"config alter --broker-defaults --add-config {SELECTOR}={RACK_AWARE}")
+        klamm(f"topic create {topic} --replica-assignment 1:2:3")
+    elif name == "check":
+        sent = [_sent_bytes(node, topic) for node in cluster.nodes[:3]]
+        if sent[:2] != [0, 0] or sent[2] == 0:
+            raise RuntimeError(f"only node 3 must have served records; bytes by node: {sent}")
+    elif name == "kill9":
+        near.stop(signal.SIGKILL)
+    elif name == "end":
+        klamm(f"config alter --broker-defaults --delete-config {SELECTOR}")
+    else:
+        raise ValueError(f"unknown step {name!r}")
+
+
+def _sent_bytes(node, topic: str) -> int:
+    page = urllib.request.urlopen(f"http://{node.settings['http.listener']}/metrics").read()
+    series = rf'^kafka_server_brokertopicmetrics_bytesout_total{{topic="{topic}"}} (\d+)'
+    return sum(map(int, re.findall(series, page.decode(), re.MULTILINE)))
