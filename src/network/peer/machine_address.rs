@@ -3,7 +3,8 @@
 use std::fs;
 use std::net::Ipv4Addr;
 
-/// The IPv4 address on the interface of the default route; `None` if there is no such route.
+/// The IPv4 address on the interface of the default route. Without such a route, the one on the
+/// network with the lowest metric.
 pub fn main_ip() -> Option<Ipv4Addr> {
     let read = |name| fs::read_to_string(format!("/proc/net/{name}")).ok();
     main_ip_in(&read("route")?, &read("fib_trie")?)
@@ -36,10 +37,17 @@ impl<'a> Route<'a> {
     }
 }
 
+/// Whether the route leads to a bridge that other machines cannot reach.
+fn is_for_containers(route: &Route<'_>) -> bool {
+    let bridges = ["docker", "br-", "virbr", "podman", "cni"];
+    route.mask != 0 && bridges.iter().any(|it| route.interface.starts_with(it))
+}
+
 fn main_ip_in(routes: &str, tries: &str) -> Option<Ipv4Addr> {
     let routes: Vec<Route<'_>> = routes.lines().filter_map(Route::parse).collect();
-    let defaults = routes.iter().filter(|route| route.mask == 0);
-    let main = defaults.min_by_key(|route| route.metric)?.interface;
+    let usable = routes.iter().filter(|route| route.interface != "lo");
+    let rank = |route: &&Route<'_>| (route.mask != 0, is_for_containers(route), route.metric);
+    let main = usable.min_by_key(rank)?.interface;
     let networks: Vec<&Route<'_>> = routes
         .iter()
         .filter(|route| route.interface == main && route.mask != 0 && !route.has_gateway)
@@ -66,7 +74,7 @@ mod tests {
                          |-- 10.1.2.0\n        /24 link UNICAST\n     |-- 10.1.2.3\n        /32 host LOCAL\n";
 
     #[test]
-    fn address_on_the_default_route_is_found() {
+    fn address_on_the_default_route_or_the_only_network_is_found() {
         let routes = "Iface\tDestination\tGateway\tFlags\tRefCnt\tUse\tMetric\tMask\tMTU\tWindow\tIRTT\n\
                       eth0\t00000000\t0102010A\t0003\t0\t0\t100\t00000000\t0\t0\t0\n\
                       docker0\t000011AC\t00000000\t0001\t0\t0\t0\t0000FFFF\t0\t0\t0\n\
@@ -77,7 +85,8 @@ mod tests {
             .skip(2)
             .map(|line| format!("{line}\n"))
             .collect();
-        assert_eq!(main_ip_in(&without_default, TRIES), None);
+        let found = main_ip_in(&without_default, TRIES);
+        assert_eq!(found, Some(Ipv4Addr::new(10, 1, 2, 3)));
         assert_eq!(main_ip_in("", ""), None);
     }
 }
