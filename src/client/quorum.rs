@@ -1,17 +1,31 @@
 //! Describes the metadata quorum.
 
+use std::time::Duration;
+
 use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::messages::DescribeQuorumRequest;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::describe_quorum_response::PartitionData as Described;
 
 use super::cluster::{Client, topic_name};
+use klamm_base::ids::BrokerId;
 use klamm_network::connection::ClientError;
 
 /// Name of the metadata log.
 const METADATA: &str = "__cluster_metadata";
 
+/// Longest time to wait for a controller. Without one, the answer takes much longer.
+const PATIENCE: Duration = Duration::from_secs(3);
+
 impl Client {
+    /// The active controller; `None` if there is none. Metadata responses name any broker instead.
+    pub async fn active_controller(&self) -> Result<Option<BrokerId>, ClientError> {
+        match tokio::time::timeout(PATIENCE, self.describe_quorum()).await {
+            Ok(described) => Ok(described?.map(|quorum| quorum.leader_id.0)),
+            Err(_) => Ok(None),
+        }
+    }
+
     /// The metadata quorum, as its leader describes it; `None` if the response leaves it out.
     pub async fn describe_quorum(&self) -> Result<Option<Described>, ClientError> {
         let topic = TopicData::default()

@@ -4,7 +4,7 @@ use clap::Args;
 use serde::Serialize;
 
 use crate::error::Result;
-use crate::output::{Format, Table, or_dash};
+use crate::output::{Format, Table, note, or_dash};
 use klamm_base::ids::BrokerId;
 use klamm_client::Client;
 use klamm_client::cluster::Topics;
@@ -21,7 +21,7 @@ struct Row {
     host: String,
     port: u16,
     rack: Option<String>,
-    /// The controller, to which clients send administrative requests.
+    /// The active controller.
     controller: bool,
     /// Registered, but not serving clients.
     fenced: bool,
@@ -33,18 +33,33 @@ struct Row {
 
 impl Brokers {
     pub async fn run(self, client: &Client, format: Format) -> Result {
-        let metadata = client.metadata(Topics::All, false).await?;
+        let mut metadata = client.metadata(Topics::All, false).await?;
+        let registered = client.registered_brokers().await?;
+        metadata.controller = active_controller(client, &metadata).await;
         let mut rows: Vec<Row> = metadata
             .brokers
             .keys()
             .map(|id| row(&metadata, *id))
             .collect();
-        let registered = client.registered_brokers().await?.into_iter();
+        let registered = registered.into_iter();
         let hidden = registered.filter(|(id, _)| !metadata.brokers.contains_key(id));
         rows.extend(hidden.map(|(id, hidden)| fenced(&metadata, id, hidden.broker)));
         rows.sort_by_key(|row| row.id);
         format.print(&rows, || table(&rows))
     }
+}
+
+/// The active controller. Prints a note if it is unknown, because the other facts are still useful.
+pub async fn active_controller(client: &Client, metadata: &ClusterMetadata) -> Option<BrokerId> {
+    let found = client.active_controller().await;
+    match &found {
+        Ok(Some(_)) => {}
+        Ok(None) => note("No controller is active."),
+        // The only broker is the right answer, and needs no right.
+        Err(_) if metadata.brokers.len() == 1 => return metadata.controller,
+        Err(error) => note(format!("The active controller is unknown: {error}")),
+    }
+    found.ok().flatten()
 }
 
 fn row(metadata: &ClusterMetadata, id: BrokerId) -> Row {

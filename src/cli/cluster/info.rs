@@ -34,7 +34,7 @@ impl Info {
         let partitions = || metadata.topics.values().flat_map(|topic| &topic.partitions);
         let answer = Answer {
             cluster_id: metadata.cluster_id.clone(),
-            controller: metadata.controller,
+            controller: super::brokers::active_controller(client, &metadata).await,
             brokers: metadata.brokers.len(),
             topics: metadata.topics.len(),
             partitions: partitions().count(),
