@@ -105,7 +105,10 @@ fn records_that_an_unclean_election_has_given_up_can_be_read() {
     cluster.wait_for_status("klamm cluster elect --unclean");
     follow(&cluster, 1, "Partitions have no leader");
     cluster.wait_for_status("unclean_election");
-    assert!(follow(&cluster, 1, "All nodes lose power").contains("orders-0 from offset 0"));
+    // The status fails, because the first node is still down.
+    let status = attempt(&cluster, 1, "All nodes lose power");
+    assert_eq!(status.status.code(), Some(1), "{status:?}");
+    assert!(String::from_utf8_lossy(&status.stdout).contains("orders-0 from offset 0"));
     cluster.nodes[0].start_again();
     cluster.wait_for_status("orders-0 offsets 0 to 99");
     assert!(follow(&cluster, 0, "Records were set aside").contains("payload: 19"));

@@ -110,7 +110,13 @@ impl Facts {
         let lists_members = reports.iter().any(|report| report.runs);
         // Last, because brokers answer in order: without a controller, the answer takes long.
         let described = timeout(PATIENCE, client.describe_quorum()).await;
-        let described = described.ok().and_then(Result::ok).flatten();
+        let described = match described {
+            // Kafka and older nodes do not report the missing right above.
+            Ok(Err(error)) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
+                return Err(error);
+            }
+            described => described.ok().and_then(Result::ok).flatten(),
+        };
         let members = described
             .as_ref()
             .filter(|_| lists_members)

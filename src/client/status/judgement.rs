@@ -19,6 +19,8 @@ const NAMED: usize = 3;
 const SAFE_REPLICAS: usize = 3;
 pub const RECOVER: &str =
     "If the majority is lost for good, `klamm cluster recover` continues from a node that remains";
+/// The kind of the problem that the user lacks rights. It says nothing about the cluster.
+pub const HIDDEN_TOPICS: &str = "hidden_topics";
 /// Kinds of concerns with which the replicas of a node do not catch up.
 const STOP_COPYING: [&str; 4] = ["stuck-replica", "full-disk", "failed-disk", "unopened-log"];
 
@@ -89,7 +91,7 @@ pub fn judge(facts: &Facts) -> Status {
     let mut problems = problems(facts, &nodes);
     problems.extend(found_by_nodes(facts, false));
     problems.extend(facts.hides_topics.then(|| Problem {
-        kind: Kind::Found("hidden_topics".into()),
+        kind: Kind::Found(HIDDEN_TOPICS.into()),
         message: "This user may not describe all topics, so this status leaves some out.".into(),
         advice: Some("An administrator can allow it: `klamm acl allow USER describe '*'`.".into()),
     }));

@@ -1,18 +1,19 @@
 //! `klamm cluster status`: the state of the cluster in words, and whether a node may be stopped.
 
+mod text;
+
 use std::time::Duration;
 
 use clap::Args;
 use tokio::time::{Instant, sleep};
 
 use crate::error::{CliError, Result};
-use crate::output::{Format, Table, or_dash};
+use crate::output::Format;
 use klamm_base::ids::BrokerId;
-use klamm_base::visible::escaped;
 use klamm_client::Client;
 use klamm_client::status::facts::{Facts, waiting_nodes};
-use klamm_client::status::judgement::{NodeStatus, RECOVER, Status, judge};
-use klamm_client::words::{list, size};
+use klamm_client::status::judgement::{HIDDEN_TOPICS, Kind, RECOVER, Status, judge};
+use klamm_client::words::{list, plural};
 use klamm_network::connection::ClientError;
 
 /// Time for nodes that are just starting.
@@ -20,7 +21,9 @@ const STARTING: Duration = Duration::from_secs(5);
 
 #[derive(Args)]
 #[command(
-    after_help = "A node may stop if all partitions can still be read and written without it, and the cluster can still be changed. With --can-stop, the exit code is 0 if the node may stop, and 1 if not. A loop can thus restart one node after the other.
+    after_help = "The exit code is 1 if the cluster has a problem. For more than 12 nodes, the text is shortened to what needs attention.
+
+A node may stop if all partitions can still be read and written without it, and the cluster can still be changed. With --can-stop, the exit code is 0 if the node may stop, and 1 if not. A loop can thus restart one node after the other.
 
 Examples:
   klamm cluster status
@@ -31,6 +34,9 @@ pub struct StatusCommand {
     /// Only say whether this node may stop now
     #[arg(long, value_name = "ID")]
     can_stop: Option<BrokerId>,
+    /// List all nodes and problems of a large cluster
+    #[arg(long, conflicts_with = "can_stop")]
+    all: bool,
 }
 
 impl StatusCommand {
@@ -38,7 +44,8 @@ impl StatusCommand {
         wait_for_a_serving_node(client).await?;
         let status = judge(&Facts::collect(client).await?);
         let Some(id) = self.can_stop else {
-            return format.print(&status, || text(&status));
+            format.print(&status, || text::of(&status, self.all))?;
+            return verdict(&status);
         };
         let node = status.nodes.iter().find(|node| node.id == id);
         let node = node.ok_or(ClientError::UnknownBroker(id))?;
@@ -55,6 +62,23 @@ impl StatusCommand {
                 "'klamm cluster status' shows what to do",
             )),
         }
+    }
+}
+
+/// Fails if the cluster has a problem. Topics that the user may not see are not one.
+fn verdict(status: &Status) -> Result {
+    let hidden = Kind::Found(HIDDEN_TOPICS.into());
+    match status
+        .problems
+        .iter()
+        .filter(|it| it.kind != hidden)
+        .count()
+    {
+        0 => Ok(()),
+        count => Err(CliError::failed(format!(
+            "found {}",
+            plural(count as i64, "problem")
+        ))),
     }
 }
 
@@ -89,62 +113,4 @@ async fn wait_for_a_serving_node(client: &Client) -> Result {
         });
     }
     Ok(())
-}
-
-fn text(status: &Status) -> String {
-    let mut text = format!("{}\n\n{}", status.summary, table(&status.nodes));
-    for (heading, all) in [("Problems", &status.problems), ("Events", &status.events)] {
-        if !all.is_empty() {
-            text.push_str(&format!("\n{heading}:\n"));
-        }
-        for problem in all {
-            text.push_str(&format!("- {}\n", escaped(&problem.message)));
-            if let Some(advice) = &problem.advice {
-                text.push_str(&format!("  {}\n", escaped(advice)));
-            }
-        }
-    }
-    let needed = status.nodes.iter().filter(|node| !node.may_stop);
-    // With a single node, this is obvious.
-    if status.nodes.len() > 1 && needed.clone().next().is_some() {
-        text.push_str("\nNodes that should not stop now:\n");
-        for node in needed {
-            let reasons = node.stops_with_it.join("; ");
-            text.push_str(&format!("- {}: {reasons}\n", node.id));
-        }
-    }
-    if let Some(step) = &status.next_step {
-        text.push_str(&format!("\nNext step: {}.\n", escaped(step)));
-    }
-    text
-}
-
-fn table(nodes: &[NodeStatus]) -> String {
-    let mut table = Table::new(&[
-        ">NODE",
-        "ADDRESS",
-        "RACK",
-        "ROLE",
-        "STATE",
-        ">LEADS",
-        ">REPLICAS",
-        ">OUT-OF-SYNC",
-        ">BEHIND",
-        "MAY-STOP",
-    ]);
-    for node in nodes {
-        table.row([
-            node.id.to_string(),
-            format!("{}:{}", node.host, node.port),
-            or_dash(node.rack.as_ref()),
-            node.role.to_owned(),
-            node.state.to_owned(),
-            node.leads.to_string(),
-            node.replicas.to_string(),
-            node.out_of_sync.to_string(),
-            or_dash(node.bytes_behind.map(size)),
-            if node.may_stop { "yes" } else { "no" }.to_owned(),
-        ]);
-    }
-    table.render()
 }
