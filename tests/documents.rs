@@ -283,6 +283,11 @@ fn commands_of_guarantees_work() {
 }
 
 #[test]
+fn commands_of_events_work() {
+    read_through("docs/events.md");
+}
+
+#[test]
 fn commands_of_quotas_work() {
     read_through("docs/quotas.md");
 }
@@ -309,6 +314,7 @@ fn other_documents_have_no_untested_commands() {
         "docs/quickstart.md",
         "docs/applications.md",
         "docs/cluster.md",
+        "docs/events.md",
         "docs/from-kafka.md",
         "docs/guarantees.md",
         "docs/quotas.md",

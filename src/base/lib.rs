@@ -13,6 +13,7 @@ pub mod generated_page;
 pub mod crash_point;
 pub mod deliberate_bug;
 pub mod disk;
+pub mod events;
 pub mod home;
 pub mod ids;
 pub mod kernel;

@@ -31,6 +31,7 @@ use crate::cluster_view::metadata_cache::MetadataCache;
 use crate::delivery::Shares;
 use klamm_base::concerns::Concerns;
 use klamm_base::config::BrokerConfig;
+use klamm_base::events::Events;
 use klamm_base::ids::BrokerId;
 use klamm_base::logging::Logging;
 use klamm_base::metrics::Metrics;
@@ -92,6 +93,11 @@ impl Broker {
     /// The problems that this node has found.
     pub fn concerns(&self) -> &Arc<Concerns> {
         self.peers.concerns()
+    }
+
+    /// The record of what this node has done and seen.
+    pub fn events(&self) -> &Events {
+        self.peers.events()
     }
 
     /// A random number, for ids that must be unique and not predictable.

@@ -20,6 +20,14 @@ pub fn moment(text: &str) -> Result<TimestampMs, String> {
     Ok(at)
 }
 
+/// Like [`moment`], but a duration with a unit means that long ago.
+pub fn past(text: &str) -> Result<TimestampMs, String> {
+    match text.ends_with(char::is_alphabetic) && units::duration(text).is_ok() {
+        true => moment(&format!("{text} ago")),
+        false => moment(text),
+    }
+}
+
 /// Parses a number of seconds, or a duration with units, of up to one day.
 pub fn seconds(text: &str) -> Result<Duration, String> {
     units::duration_or(text, Duration::from_secs(1))

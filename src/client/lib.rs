@@ -20,6 +20,7 @@ pub mod consumer;
 pub mod coordinator;
 pub mod copy;
 pub mod credentials;
+pub mod events;
 pub mod group;
 pub mod input;
 mod leaders;

@@ -6,6 +6,7 @@
 mod access;
 mod assets;
 mod cluster;
+mod events;
 mod groups;
 mod messages;
 mod produce;
@@ -37,6 +38,7 @@ pub fn add_routes(routes: &mut Routes, node: &Arc<Node>, registry: Option<Arc<Re
     all.prefixes = &["/console/api"];
     all.add(Method::GET, "/session", cluster::session);
     all.add(Method::GET, "/status", cluster::status);
+    all.add(Method::GET, "/events", events::list);
     all.add(Method::GET, "/throughput", throughput::get);
 
     all.add(Method::GET, "/topics", topics::list);

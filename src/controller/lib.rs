@@ -15,6 +15,7 @@ mod access;
 mod brokers;
 mod cluster;
 mod decision;
+mod events;
 mod partitions;
 pub mod quorum;
 mod random;
@@ -42,7 +43,9 @@ use self::access::token_index::TokenIndex;
 use brokers::flapping::Failures;
 use brokers::heartbeat_manager::BrokerHeartbeatManager;
 use cluster::own_level::raise_own_level;
+use events::Circumstances;
 use klamm_base::config::{BrokerConfig, Overrides, Settings, TopicConfig};
+use klamm_base::events::{Actor, Events};
 use klamm_base::ids::{BrokerId, NO_LEADER};
 use klamm_base::metadata::{
     BrokerRegistration, ConfigMap, MetadataImage, MetadataRecord, ResourceType,
@@ -84,6 +87,8 @@ pub struct Controller {
     random: Random,
     tokens: TokenIndex,
     metrics: Arc<ControllerMetrics>,
+    events: Arc<Events>,
+    circumstances: Circumstances,
     next_election: Mono,
     /// Stopped nodes that must also leave the metadata quorum.
     departed: Vec<BrokerId>,
@@ -125,6 +130,8 @@ impl Controller {
             random: Random::new(seed),
             tokens: TokenIndex::default(),
             metrics: Arc::default(),
+            events: Arc::default(),
+            circumstances: Circumstances::default(),
             next_raise: None,
             departed: Vec::new(),
         };
@@ -137,6 +144,23 @@ impl Controller {
     fn counted_by(mut self, metrics: Arc<ControllerMetrics>) -> Self {
         self.metrics = metrics;
         self
+    }
+
+    /// Records the events of committed decisions.
+    fn reporting_to(mut self, events: Arc<Events>) -> Self {
+        self.events = events;
+        self
+    }
+
+    /// Gives the cause for the events of the current decision. It continues a sentence after
+    /// "because", and names no topic or group.
+    fn because(&mut self, cause: impl Into<String>) {
+        self.circumstances.cause = Some(cause.into());
+    }
+
+    /// Names the client that has requested the current decision.
+    fn requested_by(&mut self, client: Option<Actor>) {
+        self.circumstances.by = client;
     }
 
     /// Counts a record that is about to be applied to the draft.
@@ -237,13 +261,21 @@ impl Controller {
         let mut records = Vec::new();
         if let Some(stale) = self.next_stale(now) {
             tracing::info!(broker = stale, "fencing a broker: its session timed out");
+            let timeout = self.config.replication.broker_session_timeout_ms;
+            self.because(format!(
+                "the controller received no heartbeat from node {stale} for {timeout} ms (broker.session.timeout.ms)"
+            ));
             self.fence(draft, stale, &mut records);
             self.metrics.fenced(FencingCause::Timeout);
             self.heartbeats.fence(stale);
             self.failures.note(stale, now);
         } else if self.comparisons.due.is_some_and(|due| due <= now) {
+            self.because("no in-sync replica was left, and this replica has the best log");
             records = self.compare_logs(draft, now);
         } else if self.next_election <= now {
+            self.because(
+                "the regular election prefers the first replica, and otherwise one that may lead",
+            );
             let all = self.run_periodic_elections(draft, now, &mut records);
             self.next_election = match all {
                 true => now + election_interval(&self.config),
@@ -252,7 +284,12 @@ impl Controller {
         } else if self.next_raise.take_if(|at| *at <= now).is_some() {
             records = match raise_own_level(draft) {
                 Some(raise) => raise,
-                None => self.raise_coordinator_topics(draft),
+                None => {
+                    self.because(
+                        "the cluster now has enough nodes for more replicas of its internal topics",
+                    );
+                    self.raise_coordinator_topics(draft)
+                }
             };
         }
         Decision::divisible(records, ())

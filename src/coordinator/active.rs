@@ -16,6 +16,7 @@ use bytes::Bytes;
 
 use klamm_base::ErrorCode;
 use klamm_base::cluster_clock::ClusterClock;
+use klamm_base::events::{Event, Events};
 use klamm_base::ids::{LeaderEpoch, Offset};
 use klamm_base::time::Mono;
 use klamm_protocol::record::builder::{self, BatchBuilder};
@@ -33,6 +34,8 @@ use klamm_storage::producer_state::VerificationGuard;
 const TIMERS_AT_ONCE: usize = 128;
 /// Pause before the log is checked again while it accepts no appends.
 const CHECK_AGAIN_AFTER: Duration = Duration::from_millis(50);
+/// Longest time that an event waits for its commit. A stalled follower leaves the ISR earlier.
+const EVENTS_WAIT: Duration = Duration::from_secs(60);
 
 type Answered<R> = (Reply<R>, Result<R, ErrorCode>);
 
@@ -43,6 +46,7 @@ pub struct Place<L> {
     pub clock: ClusterClock,
     /// Longest time that a reply waits for its commit (`offsets.commit.timeout.ms`).
     pub write_timeout: Duration,
+    pub events: Arc<Events>,
 }
 
 impl<L> Clone for Place<L> {
@@ -52,6 +56,7 @@ impl<L> Clone for Place<L> {
             leader_epoch: self.leader_epoch,
             clock: self.clock.clone(),
             write_timeout: self.write_timeout,
+            events: self.events.clone(),
         }
     }
 }
@@ -69,6 +74,9 @@ pub struct Active<S: Shard, L> {
     /// Replies to park when the open batch is appended.
     decided: Vec<Answered<S::Response>>,
     parked: ParkedReplies<Answered<S::Response>>,
+    /// Events wait for the commit like replies.
+    decided_events: Vec<Event>,
+    parked_events: ParkedReplies<Event>,
 }
 
 impl<S: Shard, L: CoordinatorLog> Active<S, L> {
@@ -82,6 +90,8 @@ impl<S: Shard, L: CoordinatorLog> Active<S, L> {
             open: BatchBuilder::new(Codec::None),
             decided: Vec::new(),
             parked: ParkedReplies::default(),
+            decided_events: Vec::new(),
+            parked_events: ParkedReplies::default(),
         }
     }
 
@@ -95,7 +105,8 @@ impl<S: Shard, L: CoordinatorLog> Active<S, L> {
 
     /// The log end whose commit is awaited next.
     pub fn awaits(&self) -> Option<Offset> {
-        self.parked.next_end()
+        let ends = [self.parked.next_end(), self.parked_events.next_end()];
+        ends.into_iter().flatten().min()
     }
 
     /// Whether the log accepts appends. If not, only requests that write nothing can be decided:
@@ -198,6 +209,7 @@ impl<S: Shard, L: CoordinatorLog> Active<S, L> {
     /// Applies one decision: replays its records into the open batch and keeps its replies until
     /// the batch is appended.
     fn take(&mut self, at: &At, effects: Effects<S>) -> Result<(), ErrorCode> {
+        self.decided_events.extend(self.shard.take_events());
         match effects.write {
             Write::Records(records) => {
                 let encoded: Vec<_> = records
@@ -360,6 +372,15 @@ impl<S: Shard, L: CoordinatorLog> Active<S, L> {
             deadline,
             std::mem::take(&mut self.decided),
         );
+        if !self.decided_events.is_empty() {
+            let (now, events) = (
+                self.place.clock.mono(),
+                std::mem::take(&mut self.decided_events),
+            );
+            self.parked_events.expire(now).for_each(drop);
+            self.parked_events
+                .park(self.next_offset, now + EVENTS_WAIT, events);
+        }
         Ok(())
     }
 
@@ -369,6 +390,10 @@ impl<S: Shard, L: CoordinatorLog> Active<S, L> {
             return Ok(());
         }
         let committed = self.place.log.committed(self.place.leader_epoch)?;
+        if self.parked_events.next_end().is_some() {
+            let events = self.parked_events.release(committed);
+            events.for_each(|event| self.place.events.record(event));
+        }
         for (reply, answer) in self.parked.release(committed) {
             let _ = reply.send(answer);
         }

@@ -9,6 +9,7 @@
 
 use bytes::Bytes;
 
+use klamm_base::events::Event;
 use klamm_base::ids::{Offset, ProducerEpoch, ProducerId, TimestampMs};
 use klamm_base::time::Mono;
 use klamm_storage::producer_state::VerificationGuard;
@@ -170,6 +171,11 @@ pub trait Shard: Send + 'static {
     fn next_deadline(&self) -> Option<Mono>;
     /// Handles expired timers. Called again while [`Shard::next_deadline`] has passed.
     fn on_time(&mut self, at: &At) -> Effects<Self>;
+
+    /// The events of the latest decision. They are recorded when its records are committed.
+    fn take_events(&mut self) -> Vec<Event> {
+        Vec::new()
+    }
 }
 
 /// Declares the responses of a shard: an enum that converts from and to the types of its variants.

@@ -21,6 +21,7 @@ use super::runtime::{self, Place};
 use super::shard::Shard;
 use klamm_base::ErrorCode;
 use klamm_base::cluster_clock::ClusterClock;
+use klamm_base::events::Events;
 use klamm_base::ids::LeaderEpoch;
 
 /// A response that may have to wait.
@@ -49,6 +50,7 @@ pub struct Shards<S: Shard> {
     led: RwLock<HashMap<i32, Led<S>>>,
     partitions: AtomicI32,
     clock: ClusterClock,
+    events: Arc<Events>,
 }
 
 impl<S: Shard> Shards<S> {
@@ -58,7 +60,14 @@ impl<S: Shard> Shards<S> {
             led: RwLock::default(),
             partitions: AtomicI32::new(partitions),
             clock,
+            events: Arc::default(),
         }
+    }
+
+    /// Records the events of committed decisions.
+    pub fn reporting_to(mut self, events: Arc<Events>) -> Self {
+        self.events = events;
+        self
     }
 
     /// The partition that stores a key: `abs(javaHash(key)) % partitions`. Some tools compute it,
@@ -102,6 +111,7 @@ impl<S: Shard> Shards<S> {
             leader_epoch,
             clock: self.clock.clone(),
             write_timeout,
+            events: self.events.clone(),
         };
         let stop = CancellationToken::new();
         let mailbox = runtime::spawn(place, new_shard, stop.clone());

@@ -41,6 +41,7 @@ pub(super) fn assemble(
     let session_slots = config.network.max_incremental_fetch_session_cache_slots;
     let cluster_clock = ClusterClock::new(clock.clone());
     let protection = Protection::of(&settings);
+    let events = peers.events().clone();
     Arc::new(Broker {
         id,
         metrics,
@@ -62,7 +63,7 @@ pub(super) fn assemble(
         membership: Membership::new(Agreement::new(cluster_clock.clone(), protection)),
         cleaner: LogCleaner::new(clock.clone(), config.cleaner.clone()),
         fetch_sessions: Mutex::new(FetchSessionCache::new(session_slots.max(0) as usize)),
-        groups: GroupCoordinator::new(GroupConfig::of(config), cluster_clock.clone()),
+        groups: GroupCoordinator::new(GroupConfig::of(config), cluster_clock.clone(), events),
         shares: Shares::new(config, cluster_clock.clone()),
         client_metrics: Mutex::default(),
         transactions: Transactions::new(TransactionCoordinator::new(

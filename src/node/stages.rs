@@ -161,6 +161,7 @@ pub(super) async fn close(
         broker.groups.shutdown();
         broker.transactions.coordinator.shutdown();
         broker.shares.shutdown();
+        broker.events().close();
         broker.replicas.close(epoch)
     });
     match closing.await {

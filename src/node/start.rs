@@ -25,8 +25,8 @@ use klamm_base::metadata::uuid64;
 use klamm_base::metrics::Metrics;
 use klamm_broker::Broker;
 use klamm_broker::api::table::APIS;
-use klamm_broker::membership::agreement;
 use klamm_broker::membership::lifecycle::{self, Registration};
+use klamm_broker::membership::{agreement, events};
 use klamm_broker::replication::{following, isr, repair, reports};
 use klamm_broker::server::connections::Connections;
 use klamm_broker::server::limits::RequestMemory;
@@ -170,6 +170,8 @@ impl Start {
         )?;
         let peers = Peers::new(id, identity.secret);
         peers.hold();
+        let (clock, disk) = (machine.clock.clone(), machine.disk.clone());
+        peers.events().open(id, clock, disk, &self.data_dirs[0]);
         peers.belong_to(logs.cluster_id());
         for (member, address) in identity.members {
             peers.suggest(member, address);
@@ -357,6 +359,7 @@ impl Start {
         tasks.spawn(reports::run(broker(), epoch, stop()));
         tasks.spawn(repair::run(broker(), stop()));
         tasks.spawn(agreement::run(broker(), stop()));
+        tasks.spawn(events::copy(broker(), stop()));
         tasks.spawn(standing::report(broker(), stop()));
         tasks.spawn(others::return_to(broker(), places, stop()));
     }

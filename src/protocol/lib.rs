@@ -15,6 +15,7 @@ pub mod peer;
 pub mod repair;
 pub mod agreement;
 pub mod dead_letter;
+pub mod events;
 pub mod share;
 pub mod share_state;
 pub mod streams;

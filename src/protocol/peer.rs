@@ -148,6 +148,9 @@ fields! {
         api_key: i16,
         api_version: i16,
         body: Bytes,
+        /// The client that has requested a change, for the record of events.
+        [tag 0] principal: StrBytes,
+        [tag 1] client_address: StrBytes,
     }
 }
 

@@ -5,6 +5,7 @@ mod agreement;
 mod coordinators;
 mod copies;
 mod elections;
+mod events;
 mod failover;
 mod followers;
 mod growth;

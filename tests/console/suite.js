@@ -4,5 +4,6 @@ import "./messages.js";
 import "./topics.js";
 import "./groups.js";
 import "./schemas.js";
+import "./events.js";
 import "./frame.js";
 import "./secured.js";

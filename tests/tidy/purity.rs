@@ -6,6 +6,9 @@ use super::sources;
 /// Files that decide, by the beginning of their path below `src/`.
 const PURE: &[&str] = &[
     "base/coordinator_topics.rs",
+    "base/events/event.rs",
+    "base/events/store.rs",
+    "base/events/topics.rs",
     "base/metadata",
     "base/pattern",
     "base/topic_name.rs",
@@ -43,6 +46,7 @@ const PURE: &[&str] = &[
     "controller/access",
     "controller/brokers",
     "controller/cluster",
+    "controller/events",
     "controller/decision.rs",
     "controller/lib.rs",
     "controller/partitions",

@@ -4,6 +4,7 @@
 use kafka_protocol::messages::*;
 
 use klamm_protocol::agreement::{CompareNodesResponse, CompareTransactionsResponse};
+use klamm_protocol::events::{CopyEventsResponse, DescribeEventsResponse};
 use klamm_protocol::front::{ActAsResponse, AppendAtResponse, ForwardHttpResponse};
 use klamm_protocol::node_state::DescribeNodeResponse;
 use klamm_protocol::peer::*;
@@ -111,6 +112,8 @@ first_errors! {
     AlterShareGroupOffsetsResponse: own [responses / partitions];
     DeleteShareGroupOffsetsResponse: own [responses];
     DescribeNodeResponse: own;
+    DescribeEventsResponse: own;
+    CopyEventsResponse:;
     PeerHelloResponse: own;
     PeerProofResponse: own;
     JoinClusterResponse: own;

@@ -70,7 +70,7 @@ where
     }
     let broker = cx.broker().clone();
     let deadline = Instant::now() + Duration::from_millis(timeout_ms as u64).max(LEAST_TIMEOUT);
-    let decision = decide(broker.controller.clone());
+    let decision = decide(cx.session.controller());
     Reply::alone(async move {
         let decided = timeout_at(deadline, decision)
             .await

@@ -15,7 +15,9 @@ use super::rejected_batches::RejectedBatches;
 use crate::Broker;
 use crate::cluster_view::endpoints::reached_at;
 use klamm_base::config::def::tls::TlsConfig;
+use klamm_base::events::Actor;
 use klamm_base::ids::BrokerId;
+use klamm_controller::ControllerHandle;
 use klamm_network::peer::secret::Greeting;
 use klamm_network::security::Principal;
 use klamm_protocol::header::RequestHeader;
@@ -221,6 +223,14 @@ impl Session {
     pub fn principal(&self) -> &Principal {
         static ANONYMOUS: LazyLock<Principal> = LazyLock::new(Principal::anonymous);
         self.principal.get().unwrap_or(&ANONYMOUS)
+    }
+
+    /// The controller, for changes that are recorded as those of this client.
+    pub fn controller(&self) -> ControllerHandle {
+        self.broker.controller.on_behalf_of(Actor {
+            principal: shortened(&self.principal().to_string()),
+            address: self.peer.ip().to_canonical().to_string(),
+        })
     }
 
     /// Stores who the client is; later calls have no effect.

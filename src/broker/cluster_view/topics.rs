@@ -10,6 +10,7 @@ use crate::Broker;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_base::metadata::MetadataImage;
+use klamm_controller::ControllerHandle;
 use klamm_replica::partition::Partition;
 
 use klamm_base::coordinator_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
@@ -32,7 +33,11 @@ fn leader_in(image: &MetadataImage, partition: &TopicPartition) -> Option<Broker
 impl Broker {
     /// Creates missing topics that clients have requested (`AutoTopicCreationManager`). Returns
     /// when they are usable, with the topics that could not be created.
-    pub async fn create_missing_topics(&self, names: Vec<Arc<str>>) -> Vec<(Arc<str>, ErrorCode)> {
+    pub async fn create_missing_topics(
+        &self,
+        controller: &ControllerHandle,
+        names: Vec<Arc<str>>,
+    ) -> Vec<(Arc<str>, ErrorCode)> {
         if !self.is_intended_cluster().await {
             let refused = |name| (name, ErrorCode::LeaderNotAvailable);
             return names.into_iter().map(refused).collect();
@@ -41,7 +46,7 @@ impl Broker {
         let request = CreateTopicsRequest::default()
             .with_topics(topics)
             .with_timeout_ms(TIMEOUT_MS);
-        let failed = match self.controller.create_topics(request).await {
+        let failed = match controller.create_topics(request).await {
             Ok(response) => {
                 let failed = response.topics.into_iter().filter_map(|topic| {
                     let code = ErrorCode::try_from_code(topic.error_code)?;

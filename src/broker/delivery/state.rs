@@ -156,7 +156,7 @@ impl Broker {
 
     async fn apply_state_change(&self, change: &StateChange) -> Result<(), ErrorCode> {
         if self.metadata.image().topic(SHARE_GROUP_STATE).is_none() {
-            self.create_missing_topics(vec![SHARE_GROUP_STATE.into()])
+            self.create_missing_topics(&self.controller, vec![SHARE_GROUP_STATE.into()])
                 .await;
         }
         let delete = |partition| async move {

@@ -161,7 +161,9 @@ pub async fn keep_alive(broker: Arc<Broker>, epoch: i64, stop: CancellationToken
     let (mut fenced, mut is_lost) = (false, false);
     let mut reported = broker.metadata.image().offset();
     let mut assigned = None;
+    let mut failed_directories = Default::default();
     loop {
+        super::events::report_failed_directories(&broker, &mut failed_directories);
         // The long interval of a single broker must end when a second one registers.
         let was_single = broker.metadata.image().brokers().len() == 1;
         let is_due = |image: &MetadataImage| {

@@ -3,6 +3,7 @@
 
 pub mod agreement;
 pub mod cut_off;
+pub mod events;
 pub mod health;
 pub mod joined;
 pub mod lifecycle;

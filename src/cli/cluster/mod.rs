@@ -4,6 +4,7 @@ mod api_versions;
 mod brokers;
 mod connections;
 mod elect;
+mod events;
 mod features;
 mod info;
 mod log_dirs;
@@ -39,6 +40,8 @@ pub struct ClusterArgs {
 enum ClusterCommand {
     /// Show the state of all nodes, what is wrong, and what to do next
     Status(status::StatusCommand),
+    /// Show what the cluster did and why, and who changed what
+    Events(events::EventsCommand),
     /// Print the command with which another node joins the cluster
     Token(token::Token),
     /// Move the replicas of a node to others, and remove the node
@@ -69,6 +72,7 @@ pub fn run(args: ClusterArgs) -> Result {
         let (client, format) = (&*client, args.format);
         match args.command {
             ClusterCommand::Status(command) => command.run(client, format).await,
+            ClusterCommand::Events(command) => command.run(client, format).await,
             ClusterCommand::Token(command) => command.run(client, format).await,
             ClusterCommand::Remove(command) => command.run(client, format).await,
             ClusterCommand::Elect(command) => command.run(client, format).await,

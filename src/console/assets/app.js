@@ -5,6 +5,7 @@ import { useLoad } from "./lib/hooks.js";
 import { html, render, useErrorBoundary } from "./lib/html.js";
 import { route } from "./lib/route.js";
 import { Acls } from "./screens/acls.js";
+import { Events } from "./screens/events.js";
 import { Group } from "./screens/group.js";
 import { Groups } from "./screens/groups.js";
 import { Login } from "./screens/login.js";
@@ -31,6 +32,7 @@ const SCREENS = new Map([
   ["new-schema", [NewSchema]],
   ["users", [Users]],
   ["acls", [Acls]],
+  ["events", [Events]],
 ]);
 
 function Unknown() {

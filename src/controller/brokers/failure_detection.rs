@@ -71,6 +71,12 @@ impl Controller {
         };
         if is_same && has_ended {
             tracing::info!(broker = id, probe = ?found, "fencing a broker: its process has ended");
+            self.because(match found {
+                Probe::Gone => format!("the process of node {id} has ended"),
+                _ => {
+                    format!("node {id} closed its connection to the controller and does not answer")
+                }
+            });
             self.fence(draft, id, &mut records);
             self.metrics.fenced(FencingCause::Ended);
             self.heartbeats.fence(id);

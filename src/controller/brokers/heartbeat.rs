@@ -44,6 +44,13 @@ impl Controller {
         let mut records = Vec::new();
         if state != next {
             tracing::info!(broker = id, ?state, ?next, "changing the state of a broker");
+            self.because(match next {
+                BrokerControlState::Fenced => format!("node {id} requested it"),
+                BrokerControlState::Unfenced => {
+                    format!("node {id} sends heartbeats and has the current metadata")
+                }
+                _ => format!("node {id} is shutting down"),
+            });
             match next {
                 BrokerControlState::Fenced | BrokerControlState::ShutdownNow => {
                     self.fence(draft, id, &mut records);
@@ -54,6 +61,8 @@ impl Controller {
                     self.begin_controlled_shutdown(draft, broker, &mut records)
                 }
             }
+        } else if !request.offline_log_dirs.is_empty() {
+            self.because(format!("a log directory of node {id} has failed"));
         }
         self.heartbeats
             .touch(id, next.is_fenced(), request.current_metadata_offset, now);

@@ -133,6 +133,8 @@ impl Controller {
             _ => {
                 let clean = existing
                     .is_some_and(|b| b.complete_epochs().contains(&request.previous_broker_epoch));
+                let stop = if clean { "a clean" } else { "an unclean" };
+                self.because(format!("node {id} started again after {stop} shutdown"));
                 self.end_incarnation(draft, id, clean, &mut records);
                 self.heartbeats.remove(id);
                 tracing::info!(
@@ -165,6 +167,7 @@ impl Controller {
         }
         let outcome = match draft.broker(id) {
             Some(broker) => {
+                self.because(format!("node {id} was removed"));
                 self.end_incarnation(draft, id, false, &mut records);
                 records.push(MetadataRecord::UnregisterBroker {
                     broker_id: id,

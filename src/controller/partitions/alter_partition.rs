@@ -44,6 +44,10 @@ impl Controller {
                 AlterPartitionResponse::default().with_error_code(error.code.code()),
             );
         }
+        // A leader has only this reason to remove a follower.
+        self.because(format!(
+            "it did not catch up with its leader, node {sender}, within replica.lag.time.max.ms"
+        ));
         let mut records = Vec::new();
         let mut topics = Vec::new();
         for asked in &request.topics {

@@ -34,6 +34,10 @@ impl Controller {
                     );
                 }
             };
+        self.because(format!(
+            "the log on node {} has failed or is lost",
+            broker.id
+        ));
         let mut records = Vec::new();
         let directories = request
             .directories

@@ -70,6 +70,7 @@ impl Controller {
         self.full_directories.0.insert(id, (broker.epoch, full));
         let mut records = Vec::new();
         if broker.fenced {
+            self.because(format!("node {id} lost records while it was stopped"));
             let incomplete = named(&request.incomplete);
             self.change_each(draft, &mut records, |scope, index, partition| {
                 incomplete
@@ -79,6 +80,7 @@ impl Controller {
                 scope.change(index, partition, active, |b| b.incomplete(Some(id)))
             });
         } else if !request.full_directories.is_empty() && !has_bug(Bug::FullLeaderStays) {
+            self.because(format!("a disk of node {id} is full"));
             let refusing = named(&request.refusing);
             self.change_each(draft, &mut records, |scope, index, partition| {
                 let refuses = refusing.contains(&(scope.topic.id, index));

@@ -79,6 +79,15 @@ impl QuorumPort {
         *self.shared.leaders.borrow()
     }
 
+    /// Whether the previous leader has asked this node to lead in the current term.
+    pub fn was_handed_the_lead(&self) -> bool {
+        let term = self
+            .shared
+            .handed_over
+            .load(std::sync::atomic::Ordering::Relaxed);
+        term == self.shared.store.vote().leader_id.term
+    }
+
     /// Tells each change of the leader.
     pub fn leaders(&self) -> watch::Receiver<Option<BrokerId>> {
         self.shared.leaders.subscribe()

@@ -28,6 +28,7 @@ use crate::request::Moment;
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
 use klamm_base::config::{Overrides, Settings, TopicConfig};
+use klamm_base::events::{Event, Kind};
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::{Applied, MetadataImage, MetadataRecord, RecordBatch};
 use klamm_base::metrics::controller::ControllerMetrics;
@@ -137,6 +138,7 @@ impl Driver {
         match self.quorum.propose(batch).await {
             Ok(Applied::Ok { offset }) => {
                 tracing::info!(epoch, offset, "this node is the active controller");
+                self.report_election(image);
                 Ok(true)
             }
             Ok(Applied::Fenced { .. }) | Err(QuorumError::NotLeader { .. }) => Ok(false),
@@ -144,12 +146,33 @@ impl Driver {
         }
     }
 
+    /// `before` is the metadata of the previous controller.
+    fn report_election(&self, before: &MetadataImage) {
+        let (id, previous) = (self.quorum.key().id, before.controller_id());
+        let cause = if before.cluster().is_none() {
+            "it created the cluster".to_owned()
+        } else if previous == id {
+            "it won the election after a restart, or after it had lost the other voters".to_owned()
+        } else if self.quorum.port().was_handed_the_lead() {
+            format!("node {previous} handed the role over")
+        } else {
+            format!("the voters lost contact with node {previous}, the previous controller")
+        };
+        let message = format!("Node {id} became the active controller, because {cause}.");
+        let mut event = Event::new(Kind::ControllerElected, message).node(id);
+        if previous >= 0 && previous != id {
+            event = event.node(previous);
+        }
+        self.peers.events().record(event);
+    }
+
     async fn serve(&mut self) -> Result<End, QuorumError> {
         let seed = Uuid::new_v4().as_u128();
         let image = self.quorum.image();
         let mut controller =
             Controller::new(self.settings.clone(), seed, &image, self.clock.mono())
-                .counted_by(self.metrics.clone());
+                .counted_by(self.metrics.clone())
+                .reporting_to(self.peers.events().clone());
         let mut probes = JoinSet::new();
         for suspect in controller.suspects(&image) {
             probes.spawn(probe(self.peers.clone(), suspect));

@@ -29,6 +29,7 @@ use crate::quorum::QuorumPort;
 use crate::request::ControllerRequest;
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
+use klamm_base::events::Actor;
 use klamm_base::ids::{BrokerId, Offset};
 use klamm_base::metadata::MetadataImage;
 use klamm_base::metrics::controller::ControllerMetrics;
@@ -45,6 +46,8 @@ use klamm_protocol::replicas::{ReportReplicasRequest, ReportReplicasResponse};
 #[derive(Clone)]
 pub struct ControllerHandle {
     pub(super) shared: Arc<Shared>,
+    /// The client whose requests this handle sends.
+    pub(super) client: Option<Arc<Actor>>,
 }
 
 pub(super) struct Shared {
@@ -81,6 +84,15 @@ impl ControllerHandle {
                 images,
                 decided: AtomicI64::new(-1),
             }),
+            client: None,
+        }
+    }
+
+    /// A handle whose changes are recorded as those of this client.
+    pub fn on_behalf_of(&self, client: Actor) -> Self {
+        Self {
+            shared: self.shared.clone(),
+            client: Some(Arc::new(client)),
         }
     }
 

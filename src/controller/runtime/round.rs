@@ -10,8 +10,10 @@
 use crate::Controller;
 use crate::MetadataImage;
 use crate::decision::{Decision, MAX_RECORDS_PER_USER_OP};
+use crate::events::Report;
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
+use klamm_base::events::Event;
 use klamm_base::metadata::{MetadataDelta, MetadataRecord};
 use klamm_base::time::Mono;
 
@@ -80,9 +82,11 @@ impl Round {
             atomic,
             reply,
         } = decided;
+        let mut report = Report::new(std::mem::take(&mut controller.circumstances));
         let mut next = self.draft.clone();
         for record in &records {
             controller.count(record, &next);
+            report.add(record, &next);
             if let Err(error) = next.replay(record, &mut MetadataDelta::default()) {
                 tracing::error!(%error, ?record, "discarded a decision: its records cannot be applied to the metadata");
                 debug_assert!(false, "{error}: {record:?}");
@@ -94,6 +98,7 @@ impl Round {
         }
         self.draft = next;
         self.add(records, atomic);
+        let reply = recording(controller, report.finish(), reply);
         self.replies.push((self.batches.len(), reply));
     }
 
@@ -123,6 +128,20 @@ impl Round {
     pub fn finish(self) -> (Vec<Vec<MetadataRecord>>, Vec<(usize, Reply)>) {
         (self.batches, self.replies)
     }
+}
+
+/// A reply that first records the events of its decision, if that was committed.
+fn recording(controller: &Controller, events: Vec<Event>, reply: Reply) -> Reply {
+    if events.is_empty() {
+        return reply;
+    }
+    let record = controller.events.clone();
+    Box::new(move |committed| {
+        if committed.is_ok() {
+            events.into_iter().for_each(|event| record.record(event));
+        }
+        reply(committed);
+    })
 }
 
 #[cfg(test)]

@@ -69,7 +69,7 @@ impl ControllerHandle {
         request: &Arc<R>,
         version: i16,
     ) -> Result<R::Response, ApiError> {
-        let request = request.clone();
+        let (request, client) = (request.clone(), self.client.as_deref().cloned());
         let call = Call {
             version,
             origin: Origin::SameProcess,
@@ -78,6 +78,7 @@ impl ControllerHandle {
             .shared
             .post
             .submit(R::KIND, move |controller, at| {
+                controller.requested_by(client);
                 request.decide(controller, at, call)
             })
             .await;
@@ -99,7 +100,14 @@ impl ControllerHandle {
         request.write(&mut body, version).map_err(|error| {
             unusable("a request to the controller could not be encoded", &error)
         })?;
+        let client = self.client.as_deref();
         let forward = ForwardRequest {
+            principal: client
+                .map(|it| it.principal.clone().into())
+                .unwrap_or_default(),
+            client_address: client
+                .map(|it| it.address.clone().into())
+                .unwrap_or_default(),
             api_key: R::KEY,
             api_version: version,
             body: body.freeze(),
@@ -204,7 +212,12 @@ impl ControllerHandle {
                 message,
             ));
         }
-        self.shared.post.submit(kind, decide).await
+        let client = self.client.as_deref().cloned();
+        let deciding = self.shared.post.submit(kind, move |controller, at| {
+            controller.requested_by(client);
+            decide(controller, at)
+        });
+        deciding.await
     }
 }
 

@@ -20,3 +20,17 @@ impl Client {
         }
     }
 }
+
+/// A member in the message of an event. Clients choose both ids, so long ones are cut.
+pub fn member_name(id: &str, client_id: &str, host: &str) -> String {
+    let host = host.trim_start_matches('/');
+    format!("member {id:.200} (client id {client_id:.100}, from {host})")
+}
+
+/// Continues a cause with the reason that a client has given (KIP-800), if any.
+pub fn client_reason(reason: &str) -> String {
+    match reason {
+        "" | "not provided" => String::new(),
+        reason => format!("; the client says: {reason:.255}"),
+    }
+}

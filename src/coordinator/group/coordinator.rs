@@ -41,6 +41,7 @@ use crate::log::CoordinatorLog;
 use crate::shard::EndOfTransaction;
 use crate::shards::{Later, Shards, now};
 use klamm_base::cluster_clock::ClusterClock;
+use klamm_base::events::Events;
 use klamm_base::ids::{LeaderEpoch, TopicId};
 use klamm_base::metadata::MetadataImage;
 use klamm_base::metrics::groups::GroupGauges;
@@ -55,9 +56,10 @@ pub struct GroupCoordinator {
 }
 
 impl GroupCoordinator {
-    pub fn new(config: GroupConfig, clock: ClusterClock) -> Self {
+    pub fn new(config: GroupConfig, clock: ClusterClock, events: Arc<Events>) -> Self {
         Self {
-            shards: Shards::new(config.group.offsets_topic_num_partitions, clock),
+            shards: Shards::new(config.group.offsets_topic_num_partitions, clock)
+                .reporting_to(events),
             config: Arc::new(ArcSwap::from_pointee(config)),
         }
     }

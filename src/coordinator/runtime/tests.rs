@@ -147,6 +147,7 @@ impl Running {
             leader_epoch: 1,
             clock: ClusterClock::new(Clock::system()),
             write_timeout,
+            events: Default::default(),
         };
         let mailbox = spawn(place, Words::default, stop.clone());
         Self { log, mailbox, stop }

@@ -45,6 +45,7 @@ use crate::connection::{Address, ClientError, Connection};
 use crate::security::tls::ServerTls;
 use klamm_base::ErrorCode;
 use klamm_base::concerns::Concerns;
+use klamm_base::events::Events;
 use klamm_base::ids::BrokerId;
 use klamm_protocol::peer::Purpose;
 
@@ -86,6 +87,7 @@ pub struct Peers {
     tls: OnceLock<Arc<ServerTls>>,
     own: OwnAddress,
     notices: Notices,
+    events: Arc<Events>,
     recall: Recall,
     /// New connections wait while this is set.
     is_held: watch::Sender<bool>,
@@ -119,6 +121,7 @@ impl Peers {
             tls: OnceLock::new(),
             own: OwnAddress::default(),
             notices: Notices::default(),
+            events: Arc::default(),
             recall: Recall::default(),
             is_held: watch::Sender::default(),
             rejection: watch::Sender::default(),
@@ -134,6 +137,11 @@ impl Peers {
     /// The problems that this node has found.
     pub fn concerns(&self) -> &Arc<Concerns> {
         self.notices.concerns()
+    }
+
+    /// The record of what this node has done and seen.
+    pub fn events(&self) -> &Arc<Events> {
+        &self.events
     }
 
     /// The problems that end by themselves.

@@ -1,6 +1,7 @@
 //! The API and the files of the console. `tests/console/` drives its pages in a browser.
 
 mod administration;
+mod events;
 mod files;
 mod messages;
 mod rights;

@@ -52,6 +52,7 @@ fn every_route_checks_rights() {
     for (method, path, body, denied) in [
         ("GET", "session", "", Open),
         ("GET", "status", "", Refused),
+        ("GET", "events", "", Refused),
         ("GET", "throughput?topic=salaries", "", Refused),
         ("GET", "throughput", "", Hidden(",1]")),
         ("GET", "topics", "", Hidden("salaries")),

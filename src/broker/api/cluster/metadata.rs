@@ -102,7 +102,13 @@ pub fn handle(cx: &Context, request: MetadataRequest) -> Reply<MetadataResponse>
     }
     let session = cx.session.clone();
     Reply::alone(async move {
-        failed.extend(session.broker.create_missing_topics(missing).await);
+        let controller = session.controller();
+        failed.extend(
+            session
+                .broker
+                .create_missing_topics(&controller, missing)
+                .await,
+        );
         answer.build(&session, &failed)
     })
 }

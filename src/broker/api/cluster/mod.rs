@@ -2,6 +2,7 @@
 
 pub mod api_versions;
 pub mod describe_cluster;
+pub mod describe_events;
 pub mod describe_log_dirs;
 pub mod describe_node;
 pub mod describe_quorum;

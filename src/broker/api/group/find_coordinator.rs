@@ -76,7 +76,7 @@ pub fn handle(cx: &Context, request: FindCoordinatorRequest) -> Reply<FindCoordi
     Reply::alone(async move {
         session
             .broker
-            .create_missing_topics(vec![topic.into()])
+            .create_missing_topics(&session.broker.controller, vec![topic.into()])
             .await;
         answer(&session, version, key_type, keys)
     })

@@ -3,6 +3,7 @@
 use super::membership::is_still_member;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
+use klamm_base::events::Actor;
 use klamm_protocol::peer::{ForwardRequest, ForwardResponse};
 
 pub fn handle(cx: &Context, request: ForwardRequest) -> Reply<ForwardResponse> {
@@ -12,12 +13,19 @@ pub fn handle(cx: &Context, request: ForwardRequest) -> Reply<ForwardResponse> {
     if !is_still_member(cx.broker(), node) {
         return Reply::Close("a request of a node that was removed or replaced");
     }
-    let controller = cx.broker().controller.clone();
+    let mut controller = cx.broker().controller.clone();
+    if !request.principal.is_empty() {
+        controller = controller.on_behalf_of(Actor {
+            principal: request.principal.to_string(),
+            address: request.client_address.to_string(),
+        });
+    }
     Reply::later(async move {
         let ForwardRequest {
             api_key,
             api_version,
             body,
+            ..
         } = request;
         controller
             .decide_forwarded(api_key, api_version, body, node.id)

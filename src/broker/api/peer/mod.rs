@@ -12,4 +12,5 @@ mod membership;
 pub mod proof;
 pub mod quorum_message;
 pub mod compare_nodes;
+pub mod copy_events;
 pub mod read_replica;

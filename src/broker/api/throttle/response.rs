@@ -3,6 +3,7 @@
 use kafka_protocol::messages::*;
 
 use klamm_protocol::agreement::{CompareNodesResponse, CompareTransactionsResponse};
+use klamm_protocol::events::{CopyEventsResponse, DescribeEventsResponse};
 use klamm_protocol::front::{ActAsResponse, AppendAtResponse, ForwardHttpResponse};
 use klamm_protocol::node_state::DescribeNodeResponse;
 use klamm_protocol::peer::*;
@@ -107,6 +108,8 @@ throttle_times! {
         WriteTxnMarkersResponse
         DescribeQuorumResponse
         DescribeNodeResponse
+        DescribeEventsResponse
+        CopyEventsResponse
         PeerHelloResponse
         PeerProofResponse
         JoinClusterResponse

@@ -15,6 +15,7 @@ use super::replicas::{ask, blocking, offset_in};
 use crate::Broker;
 use klamm_base::concerns::Concern;
 use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::events::{Event, Kind};
 use klamm_base::ids::{BrokerId, Offset};
 use klamm_base::time::Mono;
 use klamm_protocol::repair::ReadReplicaRequest;
@@ -174,6 +175,23 @@ fn has_gap_at(partition: &Partition, offset: Offset) -> bool {
     matches!(read, Some(Err(ReadError::Gap { .. })))
 }
 
+/// Records the outcome of a repair.
+fn report(broker: &Broker, partition: &Partition, damage: &Damage, kind: Kind) {
+    let (id, name, offset) = (broker.id, partition.name(), damage.place.offset());
+    let outcome = match kind {
+        Kind::Repaired => "replaced them with those of another replica",
+        _ => "cannot repair them yet",
+    };
+    let message = format!(
+        "Node {id} found damaged records at offset {offset} ({}), and {outcome}.",
+        damage.reason
+    );
+    let event = Event::new(kind, message).node(id);
+    broker
+        .events()
+        .record(event.partition(&name.topic, name.partition));
+}
+
 /// Tries to repair a segment. Returns what is left to do.
 fn attempt(
     broker: &Arc<Broker>,
@@ -205,6 +223,7 @@ fn attempt(
     match mended {
         Ok(()) => {
             info!(partition = %partition.name(), path = %damage.path.display(), offset = damage.place.offset(), "repaired damaged records from another replica");
+            report(broker, &partition, damage, Kind::Repaired);
             partition.set_repair_has_failed(false);
             return None;
         }
@@ -227,6 +246,7 @@ fn attempt(
             let concern = concern(broker.id, &partition, damage, !others.is_empty(), &error);
             if damaged.concern.replace(concern).is_none() {
                 error!(partition = %partition.name(), %error, "cannot repair damaged records; retrying");
+                report(broker, &partition, damage, Kind::RepairFailed);
             }
         }
     }

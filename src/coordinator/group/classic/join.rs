@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::group::{ClassicGroup, State, join_error};
 use super::member::{Member, Protocol, protocols, size_max};
 use crate::group::classic::step::Step;
-use crate::group::client::Client;
+use crate::group::client::{Client, client_reason};
 use crate::group::config::GroupConfig;
 use crate::group::record::{STRING_MAX, owned};
 use crate::group::timer::Timer;
@@ -199,10 +199,12 @@ impl ClassicGroup {
         // The member does not know its id yet, so it cannot send heartbeats, and a dead client
         // looks like a waiting one.
         self.schedule_session(step, &member_id, NEW_MEMBER_JOIN_TIMEOUT_MS);
-        self.prepare_rebalance_or_complete_join(
-            step,
-            &format!("new member {member_id}; client reason: {}", join.reason),
+        let reason = format!(
+            "{} joined{}",
+            self.name_of(&member_id),
+            client_reason(&join.reason)
         );
+        self.prepare_rebalance_or_complete_join(step, &reason);
     }
 
     fn join_known_member(&mut self, step: &mut Step<'_>, join: Join) {
@@ -234,10 +236,13 @@ impl ClassicGroup {
             }
             State::Empty => step.reply(join.id, join_error(&member_id, ErrorCode::UnknownMemberId)),
             _ => {
-                let reason = format!(
-                    "member {member_id} joins again; client reason: {}",
-                    join.reason
-                );
+                let how = if is_unchanged {
+                    ""
+                } else {
+                    " with other metadata"
+                };
+                let (name, told) = (self.name_of(&member_id), client_reason(&join.reason));
+                let reason = format!("{name} joined again{how}{told}");
                 self.update_from(step, &member_id, join);
                 self.prepare_rebalance_or_complete_join(step, &reason);
             }
@@ -296,10 +301,17 @@ impl ClassicGroup {
                 );
             }
             State::Stable => {
-                self.prepare_rebalance(step, "a static member rejoined with other protocols")
+                let name = self.name_of(&new);
+                self.prepare_rebalance(
+                    step,
+                    &format!("static {name} rejoined with other protocols"),
+                )
             }
             // The leader may be assigning partitions to the old id at this moment.
-            State::CompletingRebalance => self.prepare_rebalance(step, "a static member rejoined"),
+            State::CompletingRebalance => {
+                let name = self.name_of(&new);
+                self.prepare_rebalance(step, &format!("static {name} rejoined"))
+            }
             State::PreparingRebalance | State::Empty => self.complete_join_if_ready(step),
         }
     }

@@ -6,7 +6,9 @@ use kafka_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use super::group::{ClassicGroup, State};
+use super::rebalance::NAMED;
 use crate::group::classic::step::Step;
+use crate::group::client::client_reason;
 use crate::group::timer::Timer;
 use klamm_base::ErrorCode;
 
@@ -24,15 +26,16 @@ impl ClassicGroup {
         step: &mut Step<'_>,
         request: &LeaveGroupRequest,
     ) -> LeaveGroupResponse {
+        let mut causes = Vec::new();
         let outcomes: Vec<_> = request
             .members
             .iter()
-            .map(|member| (member, self.leave_one(step, member)))
+            .map(|member| (member, self.leave_one(step, member, &mut causes)))
             .collect();
         if outcomes.iter().any(|(_, outcome)| outcome.is_ok()) {
             match self.state() {
                 State::Stable | State::CompletingRebalance => {
-                    self.prepare_rebalance(step, "members left")
+                    self.prepare_rebalance(step, &causes.join(" and "))
                 }
                 State::PreparingRebalance => self.complete_join_if_ready(step),
                 State::Empty => {}
@@ -46,7 +49,12 @@ impl ClassicGroup {
         )
     }
 
-    fn leave_one(&mut self, step: &mut Step<'_>, member: &MemberIdentity) -> Result<(), ErrorCode> {
+    fn leave_one(
+        &mut self,
+        step: &mut Step<'_>,
+        member: &MemberIdentity,
+        causes: &mut Vec<String>,
+    ) -> Result<(), ErrorCode> {
         let id = if member.member_id.is_empty() {
             // Removed by an administrator who knows only the instance id.
             let instance_id = member
@@ -64,6 +72,10 @@ impl ClassicGroup {
         };
         let reason = member.reason.as_deref().unwrap_or("not provided");
         tracing::info!(group = %self.id, member = %id, reason, "left");
+        if causes.len() < NAMED {
+            let told = client_reason(member.reason.as_deref().unwrap_or_default());
+            causes.push(format!("{} left{told}", self.name_of(&id)));
+        }
         step.timers.cancel(&Timer::Session {
             group: self.id.clone(),
             member: id.clone(),

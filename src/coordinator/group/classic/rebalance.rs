@@ -7,10 +7,14 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::group::{ClassicGroup, InitialDelay, State, sync_error};
 use crate::group::classic::step::Step;
+use crate::group::client::member_name;
 use crate::group::timer::Timer;
 use klamm_base::ErrorCode;
+use klamm_base::events::{Event, Kind};
 use klamm_base::time::millis;
 
+/// Number of members that the cause of a rebalance names.
+pub(super) const NAMED: usize = 3;
 /// Shortest join phase while members are missing.
 const JOIN_TIMEOUT_MIN: Duration = Duration::from_millis(100);
 
@@ -37,6 +41,12 @@ impl ClassicGroup {
         self.pending_sync.clear();
         step.timers.cancel(&Timer::Sync(self.id.clone()));
         tracing::info!(group = %self.id, state = self.state().name(), generation = self.generation, reason, "preparing to rebalance");
+        let message = format!(
+            "A rebalance to generation {} began, because {reason}.",
+            self.generation + 1
+        );
+        step.events
+            .push(Event::new(Kind::GroupRebalance, message).group(&self.id));
 
         let is_initial = self.state() == State::Empty;
         self.transition_to(State::PreparingRebalance, step.at.wall_ms);
@@ -56,6 +66,24 @@ impl ClassicGroup {
         } else {
             self.schedule_join_timeout(step);
         }
+    }
+
+    /// A member with its client, for the cause of a rebalance.
+    pub(super) fn name_of(&self, id: &StrBytes) -> String {
+        match self.member(id) {
+            Some(member) => member_name(id, &member.client_id, &member.client_host),
+            None => format!("member {:.200}", id.as_str()),
+        }
+    }
+
+    /// Reports a member that is about to be removed during a rebalance.
+    fn report_removal(&self, step: &mut Step<'_>, id: &StrBytes, cause: &str) {
+        let message = format!(
+            "The rebalance continues without {}, because {cause}.",
+            self.name_of(id)
+        );
+        step.events
+            .push(Event::new(Kind::MemberRemoved, message).group(&self.id));
     }
 
     /// Ends the join phase if no member is missing. The first rebalance of an empty group always
@@ -120,6 +148,11 @@ impl ClassicGroup {
             .filter(|member| member.awaiting_join.is_none() && !member.is_static());
         for id in absent.map(|member| member.id.clone()).collect::<Vec<_>>() {
             tracing::info!(group = %self.id, member = %id, "removed: did not rejoin in time");
+            self.report_removal(
+                step,
+                &id,
+                "it did not join again within the rebalance timeout",
+            );
             self.remove(&id);
             step.timers.cancel(&Timer::Session {
                 group: self.id.clone(),
@@ -160,6 +193,15 @@ impl ClassicGroup {
         if self.state() == State::PreparingRebalance || self.pending_sync.is_empty() {
             return;
         }
+        let late = self
+            .pending_sync
+            .iter()
+            .take(NAMED)
+            .map(|id| self.name_of(id));
+        let reason = format!(
+            "{} did not sync in time",
+            late.collect::<Vec<_>>().join(" and ")
+        );
         for id in std::mem::take(&mut self.pending_sync) {
             tracing::info!(group = %self.id, member = %id, "removed: did not sync in time");
             self.remove(&id);
@@ -168,7 +210,7 @@ impl ClassicGroup {
                 member: id,
             });
         }
-        self.prepare_rebalance(step, "members did not sync in time");
+        self.prepare_rebalance(step, &reason);
     }
 
     /// Renews the session of a member.
@@ -201,10 +243,14 @@ impl ClassicGroup {
                 return;
             };
             tracing::info!(group = %self.id, member = %member.id, "removed: session timed out");
+            let reason = format!("the session of {} expired", self.name_of(id));
+            if self.state() == State::PreparingRebalance {
+                self.report_removal(step, id, "its session expired");
+            }
             let removed = self.remove(id).expect("it is a member");
             Self::dismiss(step, &removed, &StrBytes::new(), ErrorCode::UnknownMemberId);
             if self.state() != State::PreparingRebalance {
-                return self.prepare_rebalance(step, "a member's session timed out");
+                return self.prepare_rebalance(step, &reason);
             }
         }
         // The first rebalance of an empty group keeps its delay, also when the last missing member

@@ -9,6 +9,7 @@ use crate::group::record::{Record, fits};
 use crate::group::timer::Timer;
 use crate::shard::{At, RequestId};
 use crate::timers::Timers;
+use klamm_base::events::Event;
 
 /// The response to a request that may wait for other members.
 pub enum Reply {
@@ -33,16 +34,23 @@ pub struct Step<'a> {
     pub at: &'a At,
     pub config: &'a GroupConfig,
     pub timers: &'a mut Timers<Timer>,
+    pub events: &'a mut Vec<Event>,
     pub records: Vec<Record>,
     pub replies: Vec<(RequestId, Reply)>,
 }
 
 impl<'a> Step<'a> {
-    pub fn new(at: &'a At, config: &'a GroupConfig, timers: &'a mut Timers<Timer>) -> Self {
+    pub fn new(
+        at: &'a At,
+        config: &'a GroupConfig,
+        timers: &'a mut Timers<Timer>,
+        events: &'a mut Vec<Event>,
+    ) -> Self {
         Self {
             at,
             config,
             timers,
+            events,
             records: Vec::new(),
             replies: Vec::new(),
         }

@@ -178,7 +178,9 @@ impl GroupShard {
             .filter(|_| member.member_id.is_empty());
         let id = owned(by_instance.unwrap_or(&member.member_id));
         group.identify(&id, instance_id)?;
+        let name = self.name_of(group_id, &id);
         self.remove_consumer(at, records, group_id, &id);
+        self.report_rebalance(records, || format!("{name} left"));
         Ok(())
     }
 

@@ -28,7 +28,9 @@ impl GroupShard {
     ) -> Effects<Self> {
         let request = &heartbeat.request;
         let decided = match request.member_epoch {
-            LEAVE | AWAY => self.leave_consumer_group(request),
+            LEAVE | AWAY => self.leave_consumer_group(request).inspect(|(records, _)| {
+                self.report_heartbeat(records, &request.member_id, LEAVE, &heartbeat.client);
+            }),
             _ => self.consumer_beat(at, heartbeat),
         };
         match decided {
@@ -85,6 +87,8 @@ impl GroupShard {
         {
             return too_large();
         }
+        let (epoch, client) = (request.member_epoch, &heartbeat.client);
+        self.report_heartbeat(&beat.records, &beat.member_id, epoch, client);
         records.extend(beat.records);
         if let Some(replaced) = &beat.replaced {
             self.forget_timers(group_id, replaced);

@@ -9,6 +9,7 @@
 
 pub mod group;
 mod sessions;
+mod rebalances;
 mod stored;
 mod membership;
 mod classic_members;
@@ -46,6 +47,7 @@ use crate::shard::{
     At, Effects, Position, RequestId, Shard, TransactionResult, Undecodable, Write,
 };
 use crate::timers::Timers;
+use klamm_base::events::Event;
 use klamm_base::ids::ProducerId;
 use klamm_base::time::{ExpiryClock, Mono};
 
@@ -91,6 +93,8 @@ pub struct GroupShard {
     pub(super) offsets: Offsets,
     timers: Timers<Timer>,
     expiry_clock: ExpiryClock,
+    /// The events of the current decision.
+    events: Vec<Event>,
 }
 
 impl GroupShard {
@@ -101,6 +105,7 @@ impl GroupShard {
             offsets: Offsets::default(),
             timers: Timers::default(),
             expiry_clock: ExpiryClock::default(),
+            events: Vec::new(),
         }
     }
 
@@ -139,12 +144,13 @@ impl GroupShard {
             config,
             groups,
             timers,
+            events,
             ..
         } = self;
         let Some(Group::Classic(group)) = groups.get_mut(id) else {
             return None;
         };
-        let mut step = Step::new(at, config, timers);
+        let mut step = Step::new(at, config, timers, events);
         let outcome = decide(group, &mut step);
         Some((finish(step), outcome))
     }
@@ -247,9 +253,10 @@ impl Shard for GroupShard {
             config,
             groups,
             timers,
+            events,
             ..
         } = self;
-        let mut step = Step::new(at, config, timers);
+        let mut step = Step::new(at, config, timers, events);
         for group in groups.values_mut() {
             let Group::Classic(group) = group else {
                 continue;
@@ -265,7 +272,8 @@ impl Shard for GroupShard {
             if group.members().len() > step.config.group.group_max_size as usize {
                 // The limit may have been reduced. A rebalance lets the members commit before some
                 // are removed.
-                group.prepare_rebalance(&mut step, "loaded with more members than group.max.size");
+                group
+                    .prepare_rebalance(&mut step, "the group has more members than group.max.size");
             }
         }
         if !groups.is_empty() {
@@ -291,11 +299,17 @@ impl Shard for GroupShard {
     fn handle(&mut self, at: &At, id: RequestId, request: GroupRequest) -> Effects<Self> {
         match request {
             GroupRequest::Join(joining) => self.join(at, id, *joining),
-            GroupRequest::ShareHeartbeat(heartbeat) => {
-                decide(id, |records| self.share_heartbeat(at, records, &heartbeat))
-            }
+            GroupRequest::ShareHeartbeat(heartbeat) => decide(id, |records| {
+                let (request, client) = (&heartbeat.request, &heartbeat.client);
+                let beat = self.share_heartbeat(at, records, &heartbeat);
+                self.report_heartbeat(records, &request.member_id, request.member_epoch, client);
+                beat
+            }),
             GroupRequest::StreamsHeartbeat(heartbeat) => decide(id, |records| {
-                self.streams_heartbeat(at, records, &heartbeat)
+                let (request, client) = (&heartbeat.request, &heartbeat.client);
+                let beat = self.streams_heartbeat(at, records, &heartbeat);
+                self.report_heartbeat(records, &request.member_id, request.member_epoch, client);
+                beat
             }),
             GroupRequest::ShareGroup(group) => {
                 Effects::reply(id, self.find::<Share>(&group).map(|it| it.stored()).into())
@@ -352,6 +366,10 @@ impl Shard for GroupShard {
             GroupRequest::TopicsDeleted(topics) => self.topics_deleted(at, id, &topics),
             GroupRequest::Reconfigure(config) => self.reconfigure(at, id, config),
         }
+    }
+
+    fn take_events(&mut self) -> Vec<Event> {
+        std::mem::take(&mut self.events)
     }
 
     fn next_deadline(&self) -> Option<Mono> {

@@ -92,7 +92,7 @@ impl GroupShard {
         member: &StrBytes,
         why: &str,
     ) -> Effects<Self> {
-        let mut records = Vec::new();
+        let (mut records, name) = (Vec::new(), self.name_of(group, member));
         match self.groups.get(group) {
             Some(Group::Share(_)) => {
                 drop(self.remove_member::<Share>(at, &mut records, group, member))
@@ -104,6 +104,7 @@ impl GroupShard {
         }
         if !records.is_empty() {
             tracing::info!(%group, %member, "removing a member: {why}");
+            self.report_rebalance(&records, || format!("{name} was removed: {why}"));
         }
         Effects {
             write: Write::Records(records),

@@ -597,3 +597,24 @@ proptest! {
         prop_assert!(fleet.world.log.is_empty(), "nothing is left of it: {:?}", fleet.world.log);
     }
 }
+
+#[test]
+fn rebalances_name_their_cause() {
+    let mut fleet = Fleet::new(GroupConfig::default(), &[("t", 2)]);
+    fleet.join("a", &["t"]);
+    fleet.beat("a", true);
+    fleet.world.grow("t", 4);
+    fleet.beat("a", true);
+    fleet.world.wait(Duration::from_secs(100));
+    let events = fleet.world.events();
+    let causes = [
+        "joined.",
+        "its settings have changed.",
+        "was removed: its session expired.",
+    ];
+    assert_eq!(events.len(), 3, "{events:?}");
+    for (event, cause) in events.iter().zip(causes) {
+        assert!(event.ends_with(cause), "{events:?}");
+    }
+    assert!(events[2].contains("member a-1 (client id"), "{events:?}");
+}

@@ -229,3 +229,21 @@ fn offsets_for_one_partition_do_not_make_the_others_look_added() {
         [((id, 0), 5), ((id, 1), -1)].into()
     );
 }
+
+#[test]
+fn rebalances_name_the_member_that_joined_or_expired() {
+    let mut fleet = Fleet::new();
+    fleet.world.grow("t", 1);
+    fleet.join("a", "t");
+    fleet.beat("a", || false);
+    fleet.world.wait(Duration::from_secs(100));
+    let events = fleet.world.events();
+    assert!(
+        events[0].contains("because member a ") && events[0].ends_with(" joined."),
+        "{events:?}"
+    );
+    assert!(
+        events[1].ends_with("was removed: its session expired."),
+        "{events:?}"
+    );
+}

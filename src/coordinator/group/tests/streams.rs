@@ -392,3 +392,15 @@ fn tasks_have_a_limited_number_of_input_topics() {
     };
     assert_eq!([tasks(5000), tasks(5001)], [200, 0]);
 }
+
+#[test]
+fn rebalances_name_the_member_and_stable_groups_report_nothing() {
+    let mut fleet = Fleet::alone(0);
+    let events = fleet.world.events();
+    assert!(
+        events[0].contains("because member a1 ") && events[0].ends_with(" joined."),
+        "{events:?}"
+    );
+    fleet.settle(&["a1"]);
+    assert_eq!(fleet.world.events(), [""; 0]);
+}

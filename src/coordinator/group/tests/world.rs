@@ -183,6 +183,12 @@ impl World {
         self.now = now;
     }
 
+    /// The messages of the events since the last call.
+    pub fn events(&mut self) -> Vec<String> {
+        let events = self.shard.take_events().into_iter();
+        events.map(|event| event.message).collect()
+    }
+
     pub fn replayed(&self) -> GroupShard {
         let mut shard = GroupShard::new(self.config.clone());
         replay(&mut shard, &self.log);

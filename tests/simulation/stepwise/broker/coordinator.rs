@@ -56,6 +56,7 @@ impl Coordinator {
             leader_epoch: led_since,
             clock: ClusterClock::new(Clock::manual(0).0),
             write_timeout: Duration::from_secs(5),
+            events: Default::default(),
         };
         let mut active = Active::new(place, shard, loaded);
         active.loaded().ok()?;

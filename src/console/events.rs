@@ -1,0 +1,29 @@
+//! The events of the cluster, as `klamm cluster events` shows them.
+
+use std::sync::Arc;
+
+use serde_json::json;
+
+use crate::state::{Console, compute};
+use klamm_base::events::Filter;
+use klamm_client::events::{collect, subjects};
+use klamm_web::{Error, Request, Response, response};
+
+const LIMIT: usize = 500;
+
+pub async fn list(_: Arc<Console>, request: Request) -> Result<Response, Error> {
+    let name = |key| request.non_empty_query(key).map(|it| it.to_string());
+    let filter = Filter {
+        since: request.number("since")?,
+        until: None,
+        topic: name("topic"),
+        group: name("group"),
+        node: request.number("node")?,
+    };
+    let history = collect(&request.caller.client().another(), &filter, LIMIT).await?;
+    compute(move || {
+        let subjects: Vec<String> = history.events.iter().map(subjects).collect();
+        response::json(&json!({ "history": history, "subjects": subjects }))
+    })
+    .await
+}

@@ -1,0 +1,70 @@
+//! Turns a decision into events for `klamm cluster events`. The records of the decision say what
+//! happens. The decision adds why, with [`Controller::because`](crate::Controller::because). Pure.
+
+mod changes;
+mod nodes;
+mod partitions;
+#[cfg(test)]
+mod tests;
+
+use self::changes::Changes;
+use self::partitions::PartitionEvents;
+use klamm_base::events::{Actor, Event};
+use klamm_base::metadata::{MetadataImage, MetadataRecord};
+
+/// What is known about the current decision beside its records.
+#[derive(Default)]
+pub(crate) struct Circumstances {
+    pub cause: Option<String>,
+    pub by: Option<Actor>,
+}
+
+/// Collects the events of one decision.
+pub(crate) struct Report {
+    /// Continues a sentence: `, because …`. Empty if the cause is unknown.
+    because: String,
+    by: Option<Actor>,
+    nodes: Vec<Event>,
+    changes: Changes,
+    partitions: PartitionEvents,
+}
+
+impl Report {
+    pub fn new(Circumstances { cause, by }: Circumstances) -> Self {
+        let because = match (cause, &by) {
+            (Some(cause), _) => format!(", because {cause}"),
+            (None, Some(_)) => ", because a client requested it".into(),
+            (None, None) => String::new(),
+        };
+        Self {
+            because,
+            by,
+            nodes: Vec::new(),
+            changes: Changes::default(),
+            partitions: PartitionEvents::default(),
+        }
+    }
+
+    /// `before` is the metadata to which the record is about to be applied.
+    pub fn add(&mut self, record: &MetadataRecord, before: &MetadataImage) {
+        match record {
+            MetadataRecord::PartitionChange(change) => self.partitions.add(change, before),
+            _ => {
+                self.nodes
+                    .extend(nodes::event(record, before, &self.because));
+                self.changes.add(record, before);
+            }
+        }
+    }
+
+    /// The events, causes before their consequences.
+    pub fn finish(self) -> Vec<Event> {
+        let mut events = self.nodes;
+        events.extend(self.changes.finish());
+        events.extend(self.partitions.finish(&self.because));
+        for event in &mut events {
+            event.by.clone_from(&self.by);
+        }
+        events
+    }
+}

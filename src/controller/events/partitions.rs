@@ -1,0 +1,177 @@
+//! The events of partitions: leaders, in-sync replicas and moves. All partitions to which a decision
+//! does the same share one event. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use klamm_base::events::{Event, Kind, Topics};
+use klamm_base::ids::BrokerId;
+use klamm_base::metadata::{MetadataImage, PartitionChange, PartitionRegistration};
+
+/// Number of nodes that a sentence names.
+const NAMED: usize = 5;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum What {
+    MoveBegun,
+    MoveCancelled,
+    /// A change of the replicas that had nothing to copy.
+    ReplicasSet,
+    Expanded(BrokerId),
+    MoveEnded,
+    LeaderMoved,
+    Unclean,
+    Elected,
+    Leaderless,
+    Shrunk(BrokerId),
+}
+
+/// The partitions of an event, and the nodes that have lost or gained something.
+#[derive(Default)]
+struct Affected {
+    topics: Topics,
+    from: BTreeSet<BrokerId>,
+    to: BTreeSet<BrokerId>,
+}
+
+#[derive(Default)]
+pub struct PartitionEvents(BTreeMap<What, Affected>);
+
+impl PartitionEvents {
+    pub fn add(&mut self, change: &PartitionChange, image: &MetadataImage) {
+        let Some(topic) = image.topic_by_id(change.topic_id) else {
+            return;
+        };
+        let Some(old) = topic.partition(change.partition) else {
+            return;
+        };
+        let new = old.merge(change);
+        let mut note = |what, from: &[BrokerId], to: &[BrokerId]| {
+            let affected = self.0.entry(what).or_default();
+            affected.topics.add(&topic.name, Some(change.partition));
+            affected.from.extend(from.iter().filter(|id| **id >= 0));
+            affected.to.extend(to.iter().filter(|id| **id >= 0));
+        };
+        let moved = move_of(old, &new);
+        match moved {
+            Some(What::MoveBegun) => note(What::MoveBegun, new.removing(), new.adding()),
+            Some(What::ReplicasSet) => {
+                let mut removed = old.replicas.clone();
+                removed.retain(|id| !new.replicas.contains(id));
+                note(What::ReplicasSet, &removed, &new.replicas);
+            }
+            Some(what) => note(what, old.removing(), old.adding()),
+            None => {}
+        }
+        if new.leader != old.leader {
+            let what = match (new.has_leader(), change.recovering, moved) {
+                (false, _, _) => What::Leaderless,
+                (_, Some(true), _) => What::Unclean,
+                (_, _, Some(What::MoveEnded)) => What::LeaderMoved,
+                _ => What::Elected,
+            };
+            note(what, &[old.leader], &[new.leader]);
+        }
+        let has_left = |id: &&BrokerId| !new.isr.contains(id) && new.replicas.contains(id);
+        for id in old.isr.iter().filter(has_left) {
+            note(What::Shrunk(*id), &[*id], &[]);
+        }
+        // A new leader joins by its election, and the last replica of a move by ending it.
+        let has_joined = |id: &&BrokerId| !old.isr.contains(id) && **id != new.leader;
+        for id in new.isr.iter().filter(has_joined) {
+            if moved != Some(What::MoveEnded) {
+                note(What::Expanded(*id), &[], &[*id]);
+            }
+        }
+    }
+
+    /// `because` continues each sentence that has no cause of its own.
+    pub fn finish(self, because: &str) -> impl Iterator<Item = Event> {
+        self.0.into_iter().map(move |(what, affected)| {
+            let (kind, message) = sentence(what, &affected, because);
+            Event {
+                nodes: affected.from.union(&affected.to).copied().collect(),
+                topics: affected.topics,
+                ..Event::new(kind, message)
+            }
+        })
+    }
+}
+
+fn move_of(old: &PartitionRegistration, new: &PartitionRegistration) -> Option<What> {
+    if new.is_reassigning() {
+        let is_same = (old.adding(), old.removing()) == (new.adding(), new.removing());
+        return (!is_same).then_some(What::MoveBegun);
+    }
+    if !old.is_reassigning() {
+        return (old.replicas != new.replicas).then_some(What::ReplicasSet);
+    }
+    let stays = |id| new.replicas.contains(id);
+    match old.adding().iter().all(stays) && !old.removing().iter().any(stays) {
+        true => Some(What::MoveEnded),
+        false => Some(What::MoveCancelled),
+    }
+}
+
+fn sentence(what: What, affected: &Affected, because: &str) -> (Kind, String) {
+    let from = nodes(" from", &affected.from);
+    let to = nodes(" to", &affected.to);
+    let (kind, text) = match what {
+        What::MoveBegun => (
+            Kind::MoveBegun,
+            format!("Replicas began to move{from}{to}{because}"),
+        ),
+        What::MoveCancelled => (
+            Kind::MoveCancelled,
+            format!("The move of replicas{from}{to} was cancelled{because}"),
+        ),
+        What::ReplicasSet => (
+            Kind::MoveEnded,
+            format!("The replicas were set{to}{because}. Nothing had to be copied"),
+        ),
+        What::MoveEnded => (
+            Kind::MoveEnded,
+            format!("The move of replicas{from}{to} ended, because the new replicas are in sync"),
+        ),
+        What::LeaderMoved => (
+            Kind::LeaderElected,
+            format!("The leader changed{from}{to}, because the replica of the leader has moved"),
+        ),
+        What::Elected => (
+            Kind::LeaderElected,
+            format!("The leader changed{from}{to}{because}"),
+        ),
+        What::Unclean => (
+            Kind::UncleanElection,
+            format!(
+                "The leader changed{from}{to} in an unclean election{because}. Acknowledged records may be lost"
+            ),
+        ),
+        What::Leaderless => (
+            Kind::LeaderLost,
+            format!("Partitions lost their leader{because}. No other replica can lead"),
+        ),
+        What::Shrunk(id) => (
+            Kind::IsrShrunk,
+            format!("Node {id} left the in-sync replicas{because}"),
+        ),
+        What::Expanded(id) => (
+            Kind::IsrExpanded,
+            format!(
+                "Node {id} joined the in-sync replicas, because it has caught up with the leader"
+            ),
+        ),
+    };
+    (kind, text + ".")
+}
+
+/// ` from node 1`, ` to nodes 1, 2, 3, 4, 5 and 7 more`, or nothing.
+fn nodes(preposition: &str, ids: &BTreeSet<BrokerId>) -> String {
+    let named: Vec<String> = ids.iter().take(NAMED).map(ToString::to_string).collect();
+    let named = named.join(", ");
+    match ids.len() {
+        0 => String::new(),
+        1 => format!("{preposition} node {named}"),
+        2..=NAMED => format!("{preposition} nodes {named}"),
+        count => format!("{preposition} nodes {named} and {} more", count - NAMED),
+    }
+}

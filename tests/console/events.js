@@ -1,0 +1,18 @@
+// The events of the cluster.
+
+import assert from "node:assert/strict";
+import { HOSTILE, node, scenario } from "./harness.js";
+
+scenario("events say who created a topic and why a group rebalanced", async (user) => {
+  node.fill("eventful", [{ value: "v" }]);
+  const consumer = node.consumer("eventful", `--group=${HOSTILE}`);
+  await user.open("events?topic=eventful");
+  await user.seesColumn("Events", "By", ["User:ANONYMOUS from 127.0.0.1"]);
+  assert.match(node.shell(await user.command()), /eventful: The topic was created/);
+
+  await user.field("Group").fill(HOSTILE);
+  await user.field("Group").press("Enter");
+  await user.seesColumn("Events", "About", [`group ${HOSTILE}`]);
+  await user.sees(/A rebalance .* because member .* joined/);
+  consumer.kill();
+});
