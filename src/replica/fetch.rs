@@ -40,7 +40,7 @@ pub enum PartitionFetch {
 }
 
 impl PartitionFetch {
-    /// Bytes of records. For records that are not in memory, the requested size.
+    /// Bytes of records. For records that are not in memory, an upper bound.
     pub fn len(&self) -> usize {
         match self {
             PartitionFetch::Read(read) => read.len,

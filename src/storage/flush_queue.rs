@@ -8,6 +8,11 @@ use parking_lot::{Condvar, Mutex};
 
 use super::segment::Segment;
 
+/// From this many logs on, one sync of their file system replaces the syncs of their files.
+pub(super) const MANY_LOGS: usize = 1000;
+/// Most logs to sync before other background work has its turn.
+const MOST_LOGS: usize = 10_000;
+
 /// The queued work of one directory's flusher. `L` is a log, which itself refers to the queue.
 pub(super) struct FlushQueue<L> {
     work: Mutex<Work<L>>,
@@ -48,7 +53,7 @@ pub(super) enum Hint {
 
 /// A part of the second thread's work.
 pub(super) enum Background<L> {
-    Sync(Arc<L>),
+    Sync(Vec<Arc<L>>),
     Hints(Vec<Hint>),
     Marks(Vec<Arc<L>>),
     Upkeep,
@@ -183,7 +188,12 @@ impl<L> Work<L> {
         if std::mem::take(&mut self.upkeep) {
             return Some(Background::Upkeep);
         }
-        self.background.pop_front().map(Background::Sync)
+        let count = match self.background.len() {
+            0 => return None,
+            1..MANY_LOGS => 1,
+            queued => queued.min(MOST_LOGS),
+        };
+        Some(Background::Sync(self.background.drain(..count).collect()))
     }
 }
 

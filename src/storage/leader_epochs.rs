@@ -4,9 +4,10 @@
 //! Invariants: epochs and start offsets are ≥ 0, and both strictly increase from entry to entry.
 //! Only the last entry can start at the log end offset: an epoch without records.
 //!
-//! Changes are made in memory; [`LeaderEpochCache::flush`] writes them to the checkpoint. A new
-//! epoch is flushed with its first record: an epoch without records may be lost. After a truncation
-//! the flush may be delayed because loading a log truncates the cache again.
+//! Changes are made in memory; [`LeaderEpochCache::flush`] writes them to the checkpoint. The
+//! checkpoint must have every epoch that starts below the recovery point. Recovery finds later ones
+//! in the records, so no append waits for the file. An epoch without records may be lost. After a
+//! truncation the flush may be delayed because loading a log truncates the cache again.
 
 use std::path::Path;
 
@@ -90,6 +91,13 @@ impl LeaderEpochCache {
         Ok(())
     }
 
+    /// Returns a copy to flush later, if there are changes.
+    pub(crate) fn take_changes(&mut self) -> Option<Box<Self>> {
+        let copy = self.dirty.then(|| Box::new(self.clone()));
+        self.dirty = false;
+        copy
+    }
+
     /// Whether [`Self::flush`] has changes to write.
     pub fn is_dirty(&self) -> bool {
         self.dirty
@@ -114,6 +122,9 @@ impl LeaderEpochCache {
                 .pop_if(|e| e.epoch >= epoch || e.start_offset >= start_offset)
                 .is_some()
             {}
+            // Most logs have few epochs.
+            self.entries
+                .reserve_exact(usize::from(self.entries.len() < 4));
             self.entries.push(EpochEntry {
                 epoch,
                 start_offset,

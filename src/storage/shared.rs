@@ -12,13 +12,16 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 
-use super::directory::{DirectoryOffline, LogDirectory, LogHome};
+use super::directory::{DirectoryOffline, LogDirectory, LogHome, is_refusal};
 use super::file_error::FileError;
 use super::flush_mark::FlushMark;
 use super::flush_queue::FlushQueue;
 use super::journal::Journal;
 use super::journal::format::LogKey;
+use super::leader_epochs::LeaderEpochCache;
 use super::segment::Segment;
+use super::unsynced::Unsynced;
+use klamm_base::disk::DiskFile;
 use klamm_base::ids::{Offset, TimestampMs, TopicId, TopicPartition};
 
 /// Receives the new durable end after a requested sync and when confirmations no longer wait for
@@ -31,6 +34,9 @@ pub(super) struct Flusher {
     pub directory: Arc<LogDirectory>,
     pub queue: FlushQueue<LogShared>,
     pub journal: Journal<LogShared>,
+    /// A file that reports the failed writes of its whole file system. Without one, each log is
+    /// synced alone.
+    pub witness: Mutex<Option<Arc<dyn DiskFile>>>,
 }
 
 impl Flusher {
@@ -39,6 +45,7 @@ impl Flusher {
             directory: directory.clone(),
             queue: FlushQueue::new(),
             journal: Journal::default(),
+            witness: Mutex::default(),
         })
     }
 }
@@ -74,13 +81,15 @@ pub struct LogShared {
     pub(super) queued: AtomicBool,
     /// The log's directory or a small file in it is not durable yet.
     pub(super) files_are_new: AtomicBool,
+    /// Leader epochs that their checkpoint lacks. Locked while the file is written.
+    pub(super) unwritten_epochs: Mutex<Option<Box<LeaderEpochCache>>>,
     /// The log's directory and topic ID are durable, so that recovery finds the log.
     pub(super) is_rooted: AtomicBool,
     /// A file to sync could not be opened; the next tick tries again.
     pub(super) sync_refused: AtomicBool,
     pub(super) flush_mark: FlushMark,
     /// Why this log alone is offline, if it is.
-    failed: OnceLock<DirectoryOffline>,
+    failed: OnceLock<Box<DirectoryOffline>>,
     /// Held while the segments are synced. A second sync must not report segments as durable that
     /// the first one is still syncing.
     pub(super) syncing: Mutex<()>,
@@ -134,6 +143,7 @@ impl LogShared {
             queued_urgent: AtomicBool::new(false),
             queued: AtomicBool::new(false),
             files_are_new: AtomicBool::new(false),
+            unwritten_epochs: Mutex::default(),
             is_rooted: AtomicBool::new(false),
             sync_refused: AtomicBool::new(false),
             flush_mark: FlushMark::default(),
@@ -203,7 +213,7 @@ impl LogShared {
         self.home.directory.check_online()?;
         self.failed
             .get()
-            .map_or(Ok(()), |failed| Err(failed.clone()))
+            .map_or(Ok(()), |failed| Err(DirectoryOffline::clone(failed)))
     }
 
     /// Why this log is offline although its directory is not.
@@ -220,17 +230,17 @@ impl LogShared {
             is_first = true;
             self.home.directory.note_failed_write();
             tracing::error!(partition = %self.partition, %error, "the log is offline; fix the cause and restart the broker, which then recovers the log");
-            DirectoryOffline {
+            Box::new(DirectoryOffline {
                 path: self.home.dir(),
                 reason: error.to_string().into(),
-            }
+            })
         });
         if is_first {
             self.directory().failed_logs.fetch_add(1, Ordering::AcqRel);
         }
         // The flusher reports the error to clients that wait for a sync.
         self.flush_urgently();
-        failed.clone()
+        DirectoryOffline::clone(failed)
     }
 
     /// Whether the segments have records that are not durable there.
@@ -238,12 +248,32 @@ impl LogShared {
         self.recovery_point() < self.log_end_offset()
     }
 
+    /// Writes the checkpoint of the leader epochs if it is outdated, without a sync. Returns false if
+    /// the disk refuses that: the recovery point must not advance then.
+    pub(super) fn write_epochs(&self) -> Result<bool, FileError> {
+        let mut unwritten = self.unwritten_epochs.lock();
+        let Some(epochs) = &mut *unwritten else {
+            return Ok(true);
+        };
+        let disk = Unsynced(self.home.disk().clone());
+        // After a deletion, the old path may belong to another log.
+        match self.home.with_dir(|dir| epochs.flush(&disk, dir)) {
+            Ok(()) => *unwritten = None,
+            Err(FileError::Io { source, .. }) if is_refusal(&source) => return Ok(false),
+            Err(error) => return Err(error),
+        }
+        self.files_are_new.store(true, Ordering::Release);
+        Ok(true)
+    }
+
     /// Records that everything up to the log end offset is durable in the segments, and everything
-    /// that the log consists of as well.
+    /// that the log has written as well.
     pub(super) fn all_synced(&self) {
         let end = self.log_end_offset();
-        self.recovery_point.store(end, Ordering::Release);
         self.durable_end.store(end, Ordering::Release);
+        if self.unwritten_epochs.lock().is_none() {
+            self.recovery_point.store(end, Ordering::Release);
+        }
         self.is_rooted.store(true, Ordering::Release);
     }
 

@@ -63,7 +63,10 @@ impl Disk for Unsynced {
         aside.push(".tmp");
         let aside = PathBuf::from(aside);
         let file = self.0.open(&aside, OpenMode::ReadWrite)?;
-        file.set_len(0)?;
+        // After a truncation, ext4 writes the file to the disk when it is closed.
+        if !file.is_empty()? {
+            file.set_len(0)?;
+        }
         file.write_all_at(&[IoSlice::new(contents)], 0)?;
         self.0.rename(&aside, path)
     }

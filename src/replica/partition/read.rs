@@ -52,7 +52,7 @@ pub struct PartitionRead {
     pub records: Bytes,
     /// Records that are not in memory. Load them where blocking is allowed.
     pub plan: Option<ReadPlan>,
-    /// Bytes of records; the requested size while they are not in memory.
+    /// Bytes of records; an upper bound while they are not in memory.
     pub len: usize,
     /// More records follow in a later segment. One read covers a single segment.
     pub is_in_older_segment: bool,
@@ -195,7 +195,7 @@ impl Partition {
             read.take(plan, request.isolation)
                 .map_err(|e| self.read_failed(&e, Some(request.offset)))?;
         } else {
-            read.len = plan.len().unwrap_or(request.max_bytes);
+            read.len = plan.reserved_len();
             read.plan = Some(plan);
         }
         read.is_full = read.len > 0 && read.len >= request.max_bytes;

@@ -40,7 +40,7 @@ pub(super) fn replace(disk: &dyn Disk, path: &Path, contents: &[u8]) -> Result<(
 pub(super) fn read_lines<T>(
     disk: &dyn Disk,
     path: &Path,
-    parse: impl Fn(&str) -> Option<T>,
+    mut parse: impl FnMut(&str) -> Option<T>,
 ) -> Result<Vec<T>, FileError> {
     let Some(text) = read_text(disk, path)? else {
         return Ok(Vec::new());

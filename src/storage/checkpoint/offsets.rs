@@ -5,7 +5,9 @@
 //! partition that cannot exist, so Kafka and earlier releases ignore it.
 
 use std::collections::BTreeMap;
+use std::fmt::{self, Display};
 use std::path::Path;
+use std::sync::Arc;
 
 use super::{read_lines, write_lines};
 use crate::file_error::FileError;
@@ -53,15 +55,21 @@ const CHECKSUM_TOPIC: &str = "#checksum";
 
 /// Offsets by partition. If a partition occurs twice, the later entry wins.
 pub fn read(disk: &dyn Disk, path: &Path) -> Result<BTreeMap<TopicPartition, Offset>, FileError> {
+    // The lines are sorted, so the partitions of a topic share its name.
+    let mut topic: Arc<str> = "".into();
     let entries = read_lines(disk, path, |line| {
         let mut words = line.split_ascii_whitespace();
-        let partition = TopicPartition::new(words.next()?, words.next()?.parse().ok()?);
+        let name = words.next()?;
+        if name != &*topic {
+            topic = name.into();
+        }
+        let partition = TopicPartition::new(topic.clone(), words.next()?.parse().ok()?);
         let offset = words.next()?.parse().ok()?;
         words.next().is_none().then_some((partition, offset))
     })?;
     let mut offsets: BTreeMap<_, _> = entries.into_iter().collect();
     let stored = offsets.remove(&TopicPartition::new(CHECKSUM_TOPIC, 0));
-    if stored.is_some_and(|stored| stored != i64::from(checksum(&lines_of(&offsets)))) {
+    if stored.is_some_and(|stored| stored != i64::from(checksum(&offsets))) {
         return Err(FileError::damaged(path, "its checksum is wrong"));
     }
     Ok(offsets)
@@ -72,20 +80,27 @@ pub fn write(
     path: &Path,
     offsets: &BTreeMap<TopicPartition, Offset>,
 ) -> Result<(), FileError> {
-    let mut lines = lines_of(offsets);
-    if !lines.is_empty() && WITH_CHECKSUM.iter().any(|name| path.ends_with(name)) {
-        lines.push(format!("{CHECKSUM_TOPIC} 0 {}", checksum(&lines)));
+    let lines = offsets.iter().map(Line);
+    if offsets.is_empty() || !WITH_CHECKSUM.iter().any(|name| path.ends_with(name)) {
+        return write_lines(disk, path, lines);
     }
+    let last = TopicPartition::new(CHECKSUM_TOPIC, 0);
+    let sum = i64::from(checksum(offsets));
+    let lines: Vec<_> = lines.chain([Line((&last, &sum))]).collect();
     write_lines(disk, path, lines.into_iter())
 }
 
-fn lines_of(offsets: &BTreeMap<TopicPartition, Offset>) -> Vec<String> {
-    let line =
-        |(at, offset): (&TopicPartition, _)| format!("{} {} {offset}", at.topic, at.partition);
-    offsets.iter().map(line).collect()
+struct Line<'a>((&'a TopicPartition, &'a Offset));
+
+impl Display for Line<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (at, offset) = self.0;
+        write!(f, "{} {} {offset}", at.topic, at.partition)
+    }
 }
 
-fn checksum(lines: &[String]) -> u32 {
+fn checksum(offsets: &BTreeMap<TopicPartition, Offset>) -> u32 {
+    let lines: Vec<String> = offsets.iter().map(|it| Line(it).to_string()).collect();
     crc32c::crc32c(lines.join("\n").as_bytes())
 }
 

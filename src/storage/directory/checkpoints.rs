@@ -56,18 +56,37 @@ impl Checkpoints {
 }
 
 impl LogDirectory {
+    /// Reads a checkpoint, and keeps its contents for later changes.
+    pub(crate) fn read_checkpoint(&self, name: &'static str) -> Result<Offsets, FileError> {
+        let read = self.read_checkpoint_once(name)?;
+        *self.checkpoints.file(name).lock() = Some(read.clone());
+        Ok(read)
+    }
+
     /// Reads a checkpoint. A damaged file counts as empty; the logs are then read from their start,
     /// as in Kafka.
-    pub(crate) fn read_checkpoint(&self, name: &'static str) -> Result<Offsets, FileError> {
-        let read = match offsets::read(&**self.disk(), &self.path.join(name)) {
+    pub(crate) fn read_checkpoint_once(&self, name: &str) -> Result<Offsets, FileError> {
+        match offsets::read(&**self.disk(), &self.path.join(name)) {
             Err(error @ FileError::Damaged { .. }) => {
                 tracing::warn!(%error, "ignoring a damaged checkpoint");
                 Ok(Offsets::new())
             }
             read => read,
-        }?;
-        *self.checkpoints.file(name).lock() = Some(read.clone());
-        Ok(read)
+        }
+    }
+
+    /// Whether a checkpoint has exactly these values, which are sorted. Allocates nothing.
+    pub(crate) fn has_checkpoint<'a>(
+        &self,
+        name: &str,
+        mut offsets: impl Iterator<Item = (&'a TopicPartition, Offset)>,
+    ) -> bool {
+        let file = self.checkpoints.file(name).lock();
+        file.as_ref().is_some_and(|old| {
+            let mut old = old.iter();
+            old.all(|(log, offset)| offsets.next() == Some((log, *offset)))
+                && offsets.next().is_none()
+        })
     }
 
     /// Replaces a checkpoint with the result of `offsets`, unless nothing changed.

@@ -110,6 +110,12 @@ impl LogDirectory {
         &self.cache
     }
 
+    /// Makes the names of the logs' directories durable.
+    pub(super) fn sync_names(&self) -> Result<(), FileError> {
+        let synced = self.disk().sync_dir(&self.path);
+        synced.map_err(FileError::io("sync", &self.path))
+    }
+
     /// Durations of the directory's flushes.
     pub fn flushes(&self) -> &FlushMetrics {
         &self.flushes
@@ -249,7 +255,8 @@ pub(super) struct LogHome {
 }
 
 impl LogHome {
-    pub fn new(directory: Arc<LogDirectory>, dir: PathBuf) -> Arc<Self> {
+    pub fn new(directory: Arc<LogDirectory>, mut dir: PathBuf) -> Arc<Self> {
+        dir.shrink_to_fit();
         Arc::new(Self {
             directory,
             dir: RwLock::new(dir),
@@ -268,17 +275,25 @@ impl LogHome {
         self.dir.read().clone()
     }
 
+    /// Runs `work` on the directory, which is not renamed meanwhile.
+    pub fn with_dir<T>(&self, work: impl FnOnce(&Path) -> T) -> T {
+        work(&self.dir.read())
+    }
+
     /// Durably renames the directory.
     pub fn rename(&self, to: PathBuf) -> Result<(), FileError> {
+        self.rename_unsynced(to)?;
+        self.directory.sync_names()
+    }
+
+    /// Renames the directory. [`LogDirectory::sync_names`] makes that durable.
+    pub fn rename_unsynced(&self, to: PathBuf) -> Result<(), FileError> {
         let mut dir = self.dir.write();
         self.disk()
             .rename(&dir, &to)
             .map_err(FileError::io("rename", &dir))?;
         *dir = to;
-        let parent = self.directory.path();
-        self.disk()
-            .sync_dir(parent)
-            .map_err(FileError::io("sync", parent))
+        Ok(())
     }
 
     pub fn file(&self, base_offset: Offset, kind: FileKind, state: FileState) -> PathBuf {
@@ -292,6 +307,9 @@ impl LogHome {
         )
     }
 }
+
+/// Removing a log can take milliseconds, during which checkpoints and a shutdown wait.
+const REMOVALS_PER_RUN: usize = 5000;
 
 /// Renamed files and directories that are removed after `file.delete.delay.ms`.
 #[derive(Default)]
@@ -332,13 +350,14 @@ impl Deletions {
         });
     }
 
-    /// Removes everything that is due, and returns how much. Files that are already gone count as
-    /// removed. Removals that fail for lack of descriptors or permissions are retried later.
+    /// Removes up to [`REMOVALS_PER_RUN`] of what is due, and returns how much. Files that are already
+    /// gone count as removed. Removals that fail for lack of descriptors or permissions are retried later.
     pub fn run(&self, disk: &dyn Disk, now: TimestampMs) -> Result<usize, FileError> {
         let due: Vec<Deletion> = self
             .queue
             .lock()
             .extract_if(.., |deletion| deletion.due <= now)
+            .take(REMOVALS_PER_RUN)
             .collect();
         let mut removed = 0;
         for mut deletion in due {

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use super::gathering::Written;
-use super::segments::{start_writing, sync};
+use super::segments::sync_each;
 use super::{tell, upkeep};
 use crate::file_error::FileError;
 use crate::journal::{LARGEST_PART, NotWritten, Round};
@@ -90,12 +90,9 @@ pub(super) fn run(flusher: &Flusher, waiting: Vec<Arc<LogShared>>) -> Option<Wri
 }
 
 fn sync_segments(flusher: &Flusher, logs: &[Arc<LogShared>]) {
-    if logs.len() > 1 {
-        start_writing(logs);
-    }
-    for log in logs {
-        log.queued_urgent.store(false, Ordering::Release);
-        if let Some(result) = sync(log).transpose() {
+    let dequeue = |log: &LogShared| log.queued_urgent.store(false, Ordering::Release);
+    for (log, synced) in sync_each(flusher, logs, dequeue) {
+        if let Some(result) = synced.transpose() {
             tell(log, result);
         }
     }

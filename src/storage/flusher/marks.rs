@@ -3,15 +3,16 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::segments::{start_writing, sync};
+use super::segments::sync_each;
 use super::tell;
 use crate::checkpoint::offsets;
 use crate::file_error::FileError;
 use crate::shared::{Flusher, LogShared};
 
-/// Logs that are synced before the next write of the marks. The first of ten thousand new logs
-/// should not wait for the last.
-const SYNCS_PER_WRITE: usize = 256;
+/// Logs that are synced before the first write of the marks: the first of ten thousand new logs
+/// should not wait for the last. Each write contains all marks, so the number grows.
+const FIRST_SYNCS: usize = 256;
+const GROWTH: usize = 4;
 
 /// Brings the marks of these logs into the state that their owners want.
 pub(super) fn run(flusher: &Flusher, logs: Vec<Arc<LogShared>>) {
@@ -25,14 +26,17 @@ pub(super) fn run(flusher: &Flusher, logs: Vec<Arc<LogShared>>) {
         log.is_rooted.load(Ordering::Acquire) && log.durable_end() >= log.log_end_offset()
     });
     store(flusher, &durable, &unwanted);
-    for logs in unsynced.chunks(SYNCS_PER_WRITE) {
-        if flusher.queue.is_stopped() {
-            return;
-        }
-        start_writing(logs);
+    let (mut left, mut count) = (&unsynced[..], FIRST_SYNCS);
+    while !left.is_empty() {
+        let logs;
+        (logs, left) = left.split_at(count.min(left.len()));
+        count *= GROWTH;
         let mut synced = Vec::new();
-        for log in logs {
-            match sync(log) {
+        for (log, result) in sync_each(flusher, logs, |_| ()) {
+            if flusher.queue.is_stopped() {
+                return;
+            }
+            match result {
                 Ok(Some(end)) => {
                     tell(log, Ok(end));
                     synced.push(log.clone());

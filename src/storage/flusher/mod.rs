@@ -69,10 +69,15 @@ fn perform(flusher: &Flusher, work: Background<LogShared>) {
         Background::Hints(hints) => hints.into_iter().for_each(Hint::follow),
         Background::Marks(logs) => marks::run(flusher, logs),
         Background::Upkeep => upkeep::run(flusher),
-        Background::Sync(log) => {
-            log.queued.store(false, Ordering::Release);
-            if let Some(result) = sync(&log).transpose() {
-                tell(&log, result);
+        Background::Sync(logs) => {
+            let dequeue = |log: &LogShared| log.queued.store(false, Ordering::Release);
+            for (log, synced) in segments::sync_each(flusher, &logs, dequeue) {
+                if let Some(result) = synced.transpose() {
+                    tell(log, result);
+                }
+                if flusher.queue.is_stopped() {
+                    return;
+                }
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Syncs the segments of a log.
+//! Syncs the segments of logs: each alone, or very many with one sync of their file system.
 //!
 //! Invariant: the recovery point advances only after the segments, their names and the small files
 //! of the log are durable.
@@ -11,25 +11,103 @@ use std::time::{Duration, Instant};
 use crate::checkpoint::partition_metadata;
 use crate::directory::{DirectoryOffline, is_out_of_descriptors};
 use crate::file_error::FileError;
-use crate::flush_queue::Hint;
+use crate::flush_queue::{Hint, MANY_LOGS};
 use crate::leader_epochs;
 use crate::segment::Segment;
-use crate::shared::LogShared;
+use crate::shared::{Flusher, LogShared};
 use klamm_base::disk::OpenMode;
 use klamm_base::ids::Offset;
 
 const OUT_OF_DESCRIPTORS_TRIES: u32 = 1000;
 const OUT_OF_DESCRIPTORS_PAUSE: Duration = Duration::from_millis(10);
 
-/// Starts the write-back of all logs, so that the disk writes them in parallel and each sync is
-/// short.
-pub(super) fn start_writing<'a>(logs: impl IntoIterator<Item = &'a Arc<LogShared>>) {
-    for log in logs {
-        start_writing_one(log);
-    }
+/// The result of [`sync`].
+type Synced = Result<Option<Offset>, DirectoryOffline>;
+
+/// What a sync covers if it starts now.
+struct Covered {
+    /// Rounds of the journal.
+    rounds: u64,
+    end: Offset,
+    truncations: u64,
+    /// Whether the checkpoint of the leader epochs describes the records below `end`.
+    has_epochs: bool,
 }
 
-fn start_writing_one(log: &LogShared) {
+/// Like [`sync`] for logs of one directory. Logs that are synced alone are synced when the iterator
+/// reaches them. `before` is called before the sync of a log starts.
+pub(super) fn sync_each<'a>(
+    flusher: &Flusher,
+    logs: &'a [Arc<LogShared>],
+    before: fn(&LogShared),
+) -> impl Iterator<Item = (&'a Arc<LogShared>, Synced)> + use<'a> {
+    let mut covered = sync_together(flusher, logs, before).into_iter();
+    if covered.len() == 0 && logs.len() > 1 {
+        // The disk then writes the logs in parallel, and each sync is short.
+        logs.iter().for_each(|log| start_writing(log));
+    }
+    logs.iter().map(move |log| match covered.next().flatten() {
+        Some(covered) => (log, publish(log, &covered)),
+        None => {
+            before(log);
+            (log, sync(log))
+        }
+    })
+}
+
+/// Syncs the whole file system if that replaces very many syncs. Returns what it has covered of each
+/// log; nothing if the logs must be synced alone.
+///
+/// The logs keep their lists of files to sync, so that an urgent sync of one need not wait for this.
+fn sync_together(
+    flusher: &Flusher,
+    logs: &[Arc<LogShared>],
+    before: fn(&LogShared),
+) -> Vec<Option<Covered>> {
+    let directory = &flusher.directory;
+    if logs.len() < MANY_LOGS || flusher.witness.lock().is_none() {
+        return Vec::new();
+    }
+    let cover = |log: &Arc<LogShared>| {
+        before(log);
+        let rounds = flusher.journal.written();
+        let sync = log.sync.lock();
+        // Only a sync of this log alone empties the list.
+        let is_plain = sync.dirty.len() <= 1 && log.check_online().is_ok() && !log.is_deleted();
+        let (end, truncations) = (log.log_end_offset(), sync.truncations);
+        drop(sync);
+        let has_epochs = is_plain.then(|| write_epochs(log).ok())??;
+        Some(Covered {
+            rounds,
+            end,
+            truncations,
+            has_epochs,
+        })
+    };
+    let covered = logs.iter().map(cover).collect();
+    // Held until the end, because the witness reports a failure only once.
+    let mut witness = flusher.witness.lock();
+    let begin = Instant::now();
+    if witness
+        .as_ref()
+        .is_none_or(|it| it.check_file_system().is_err())
+    {
+        // The failed write may be another program's. Only the sync of each file can tell.
+        *witness = None;
+        return Vec::new();
+    }
+    let path = directory.path();
+    if let Err(error) = (directory.disk().sync_all(path)).map_err(FileError::io("sync", path)) {
+        if !is_unopened(&error) {
+            directory.fail(&error);
+        }
+        return Vec::new();
+    }
+    directory.flushes().record(begin.elapsed());
+    covered
+}
+
+fn start_writing(log: &LogShared) {
     let dirty = log.sync.lock().dirty.clone();
     for segment in dirty {
         let size = segment.size();
@@ -47,17 +125,12 @@ fn start_writing_one(log: &LogShared) {
 
 /// Syncs the segments of a log up to its current end and returns the new durable end; `None` if the
 /// log was truncated or deleted meanwhile, or if a file could not be opened.
-pub(crate) fn sync(log: &Arc<LogShared>) -> Result<Option<Offset>, DirectoryOffline> {
+pub(crate) fn sync(log: &Arc<LogShared>) -> Synced {
     let directory = &log.home.directory;
     directory.check_online()?;
     let _alone = log.syncing.lock();
     // Before the log end offset is read: the segments then have everything of earlier rounds.
     let rounds = log.flusher.journal.written();
-    let release = |sequence| {
-        if let Some(key) = log.journal_key() {
-            log.flusher.journal.release(key, sequence);
-        }
-    };
     let (end, truncations, dirty) = {
         let mut sync = log.sync.lock();
         let end = log.log_end_offset();
@@ -69,9 +142,10 @@ pub(crate) fn sync(log: &Arc<LogShared>) -> Result<Option<Offset>, DirectoryOffl
         (end, sync.truncations, dirty)
     };
     if log.is_deleted() {
-        release(rounds);
+        release(log, rounds);
         return Ok(None);
     }
+    let has_epochs = write_epochs(log)?;
     let begin = Instant::now();
     if let Err(error) = sync_files(log, &dirty) {
         if !is_unopened(&error) {
@@ -84,25 +158,51 @@ pub(crate) fn sync(log: &Arc<LogShared>) -> Result<Option<Offset>, DirectoryOffl
         }
         return Ok(None);
     }
+    directory.flushes().record(begin.elapsed());
+    let covered = Covered {
+        rounds,
+        end,
+        truncations,
+        has_epochs,
+    };
+    publish(log, &covered)
+}
+
+/// See [`LogShared::write_epochs`].
+fn write_epochs(log: &LogShared) -> Result<bool, DirectoryOffline> {
+    let written = log.write_epochs();
+    written.or_else(|error| log.directory().judge(error).map(|_| false))
+}
+
+/// Advances the durable ends after a sync.
+fn publish(log: &LogShared, covered: &Covered) -> Synced {
     log.sync_refused.store(false, Ordering::Release);
     log.is_rooted.store(true, Ordering::Release);
-    directory.flushes().record(begin.elapsed());
     if let Err(failed) = log.check_online() {
         // The next start recovers the log from its last recovery point, without the journal.
-        release(rounds);
+        release(log, covered.rounds);
         return Err(failed);
     }
-    let mut sync = log.sync.lock();
-    if sync.truncations != truncations {
+    let (mut sync, end) = (log.sync.lock(), covered.end);
+    if sync.truncations != covered.truncations {
         return Ok(None);
     }
     log.durable_end.fetch_max(end, Ordering::AcqRel);
-    log.recovery_point.fetch_max(end, Ordering::AcqRel);
+    if covered.has_epochs {
+        log.recovery_point.fetch_max(end, Ordering::AcqRel);
+    }
     debug_assert!(log.recovery_point() <= log.durable_end());
     sync.appended.retain(|appended| appended.offsets.end > end);
     drop(sync);
-    release(rounds);
+    release(log, covered.rounds);
     Ok(Some(log.durable_end()))
+}
+
+/// Tells the journal that the log no longer needs these rounds.
+fn release(log: &LogShared, rounds: u64) {
+    if let Some(key) = log.journal_key() {
+        log.flusher.journal.release(key, rounds);
+    }
 }
 
 /// Whether a file could not be opened for a sync. Nothing was synced then, and nothing is lost.

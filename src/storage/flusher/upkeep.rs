@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use super::segments::{start_writing, sync};
+use super::segments::{sync, sync_each};
 use crate::directory::DirectoryOffline;
 use crate::journal::NotWritten;
 use crate::journal::format::LogKey;
@@ -50,12 +50,9 @@ fn free_space(flusher: &Flusher) -> Result<(), DirectoryOffline> {
             None => flusher.journal.release(key, flusher.journal.written()),
         }
     }
-    start_writing(&logs);
     // Does not call the listeners: a truncation may hold the lock of its log. Logs with waiting
     // producers are queued for the group commit, which calls them.
-    for log in &logs {
-        let _ = sync(log);
-    }
+    sync_each(flusher, &logs, |_| ()).for_each(drop);
     flusher.directory.check_online()
 }
 

@@ -22,7 +22,6 @@ use crate::producer_state::ProducerStateManager;
 use crate::recovery::{Loss, complete_epochs, next_offset_of, rebuild_epochs, replay_producers};
 use crate::segment::{LookupError, Segment, SegmentFiles};
 use crate::shared::LogShared;
-use crate::unsynced::Unsynced;
 use klamm_base::config::topic::TopicConfig;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::disk::DirEntry;
@@ -233,6 +232,7 @@ impl Opening<'_> {
             loader.restore_offsets(&mut log, log_start, checkpoints)?;
             loss = loss.filter(|_| log.log_end_offset() < promised);
         }
+        log.shared().write_epochs()?;
         self.judge(&mut log, loss.as_mut(), promised, is_repaired);
         Ok((log, loss))
     }
@@ -373,10 +373,7 @@ impl Opening<'_> {
             // most of the time for a small log.
             parts.epochs = epochs_found;
         }
-        if parts.epochs.is_dirty() {
-            parts.epochs.flush(&Unsynced(disk.clone()), &self.dir)?;
-            shared.files_are_new.store(true, Ordering::Relaxed);
-        }
+        *shared.unwritten_epochs.lock() = parts.epochs.take_changes();
         let active = parts.segments.last();
         active
             .expect("there is always an active segment")

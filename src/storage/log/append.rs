@@ -226,7 +226,7 @@ impl Log {
             .map_err(|error| self.append_error(error))
     }
 
-    /// Adds the batch's leader epoch if it is new. [`Log::complete`] writes the file.
+    /// Adds the batch's leader epoch if it is new. [`Log::complete`] hands it to the flusher.
     pub(super) fn note_epoch(&mut self, header: &BatchHeader) {
         if header.leader_epoch >= 0 {
             self.epochs.assign(header.leader_epoch, header.base_offset);
@@ -261,9 +261,7 @@ impl Log {
             self.producers.complete_txn(txn);
         }
         self.producers.set_map_end_offset(log_end);
-        if self.epochs.is_dirty() {
-            self.write_epochs()?;
-        }
+        self.hand_over_epochs();
         // After everything that belongs to the batch: a sync that sees this log end offset covers
         // all data below it.
         self.shared.mark_dirty(&segment);

@@ -171,37 +171,29 @@ impl Log {
         self.active()
             .give_back_reservation()
             .map_err(|error| self.error(error))?;
-        if self
-            .segments
-            .iter()
-            .any(|segment| segment.has_unwritten_index())
-        {
+        if self.lacks_epochs() {
+            self.hand_over_epochs();
+        }
+        let has_epochs = (self.shared.write_epochs()).map_err(|error| self.error(error))?;
+        if !has_epochs || self.segments.iter().any(|it| it.has_unwritten_index()) {
             return Err(LogError::Refused {
                 path: self.dir(),
                 source: std::io::ErrorKind::StorageFull.into(),
             });
         }
         self.take_snapshot(false)?;
-        if self.lacks_epochs() {
-            self.write_epochs()?;
-        }
         self.shared.closed.store(true, Ordering::Release);
         Ok(())
     }
 
-    /// Deletes the log: renames its directory, and schedules its files for removal after
-    /// `file.delete.delay.ms`. Existing read plans still work.
-    pub(crate) fn delete(&mut self, unique: u128, now: TimestampMs) -> Result<PathBuf, LogError> {
+    /// Renames the directory for deletion. The caller makes the name durable, and then schedules the
+    /// removal. Existing read plans still work.
+    pub(crate) fn mark_deleted(&mut self, unique: u128) -> Result<(), LogError> {
         self.check_online()?;
         let name = crate::names::delete_dir_name(self.partition(), unique);
         let to = self.directory().path().join(name);
         self.shared.deleted.store(true, Ordering::Release);
-        self.rename_directory(&to)?;
-        self.directory().deletions.schedule_dir(
-            to.clone(),
-            now.saturating_add(self.config.file_delete_delay_ms),
-        );
-        Ok(to)
+        self.rename_directory(&to)
     }
 
     /// Renames the directory so that the log is no longer served but keeps its data; an operator
@@ -215,12 +207,14 @@ impl Log {
             .join(crate::names::stray_dir_name(self.partition(), unique));
         self.shared.deleted.store(true, Ordering::Release);
         self.rename_directory(&to)?;
+        let synced = self.directory().sync_names();
+        synced.map_err(|error| self.error(error))?;
         Ok(to)
     }
 
     fn rename_directory(&mut self, to: &Path) -> Result<(), LogError> {
         self.home()
-            .rename(to.to_owned())
+            .rename_unsynced(to.to_owned())
             .map_err(|error| self.error(error))?;
         for segment in self.segments.iter() {
             segment.follow_directory();

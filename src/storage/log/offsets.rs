@@ -8,7 +8,6 @@ use crate::leader_epochs::{EpochEnd, EpochEntry};
 use crate::producer_state::{
     FirstOfTransaction, ProducerStateError, ProducerStateManager, VerificationGuard,
 };
-use crate::unsynced::Unsynced;
 use klamm_base::ids::{LeaderEpoch, Offset, TimestampMs};
 
 impl Log {
@@ -100,13 +99,12 @@ impl Log {
     // ---- Epochs ----
 
     /// Records that `epoch` starts at `start_offset`. The checkpoint file is written with the first
-    /// record of the epoch: an epoch without records may be forgotten, and a broker elected for
-    /// thousands of partitions does not write thousands of files.
+    /// sync of the epoch's records, so a failover of thousands of partitions waits for no file.
     pub fn assign_epoch(&mut self, epoch: LeaderEpoch, start_offset: Offset) {
         self.epochs.assign(epoch, start_offset);
     }
 
-    /// Whether the checkpoint file lacks an epoch that has records.
+    /// Whether an epoch that has records was not [handed over](Self::hand_over_epochs).
     pub(super) fn lacks_epochs(&self) -> bool {
         self.epochs.is_dirty()
             && self
@@ -134,16 +132,20 @@ impl Log {
         self.epochs.epoch_for_offset(offset)
     }
 
-    /// Writes the leader epoch checkpoint. It can be rebuilt from the log: if there is no disk
-    /// space, it is written with the next change.
+    /// Leaves changes of the leader epochs to the next sync of the segments.
+    pub(super) fn hand_over_epochs(&mut self) {
+        if let Some(changed) = self.epochs.take_changes() {
+            *self.shared.unwritten_epochs.lock() = Some(changed);
+        }
+    }
+
+    /// Writes the leader epoch checkpoint now, if it is outdated. Without disk space, a later sync
+    /// writes it.
     pub(super) fn write_epochs(&mut self) -> Result<(), LogError> {
-        let dir = self.dir();
-        let disk = Unsynced(self.home().disk().clone());
-        let written = self.epochs.flush(&disk, &dir);
-        self.shared.files_are_new.store(true, Ordering::Release);
-        match written.map_err(|error| self.error(error)) {
-            Err(LogError::Refused { .. }) => Ok(()),
-            written => written,
+        self.hand_over_epochs();
+        match self.shared.write_epochs().map_err(|e| self.error(e)) {
+            Ok(_) | Err(LogError::Refused { .. }) => Ok(()),
+            Err(error) => Err(error),
         }
     }
 

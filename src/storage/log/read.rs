@@ -34,6 +34,8 @@ use klamm_base::ids::Offset;
 const TAIL: u64 = 4 << 20;
 /// Bytes to load in addition to the requested ones, for the scan from the index entry to the batch.
 const SCAN_MARGIN: u64 = 64 << 10;
+/// A response holds a map for each read that it has loaded. This limits their number.
+const LEAST_RESERVED: u64 = 64 << 10;
 
 /// A planned read; see the module.
 pub struct ReadPlan {
@@ -143,6 +145,18 @@ impl ReadPlan {
                 .as_ref()
                 .map(|found| (found.end - found.start) as usize)
         }
+    }
+
+    /// How many bytes of a response to set aside for this read before it is loaded.
+    pub fn reserved_len(&self) -> usize {
+        self.len().unwrap_or_else(|| {
+            let mut most = self.max_bytes;
+            if self.at + 1 == self.segments.len() {
+                let start = self.segment().scan_start_in_memory(self.offset);
+                most = most.min(self.size.saturating_sub(start).max(LEAST_RESERVED));
+            }
+            most as usize
+        })
     }
 
     /// Whether the bound is in a later segment than the one being read.

@@ -77,9 +77,7 @@ impl Log {
         }
         self.shared.log_start.store(offset, Ordering::Release);
         self.epochs.truncate_from_start(offset);
-        if self.epochs.is_dirty() {
-            self.write_epochs()?;
-        }
+        self.write_epochs()?;
         self.producers.on_log_start_offset_incremented(offset);
         self.assert_offsets();
         tracing::debug!(partition = %self.partition(), offset, "raised the log start offset");

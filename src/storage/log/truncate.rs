@@ -39,7 +39,7 @@ impl Log {
         if target >= self.log_end_offset() {
             // An epoch that started here without records may conflict with the leader's.
             self.epochs.truncate_from_end(self.log_end_offset());
-            self.write_epochs_if_dirty()?;
+            self.write_epochs()?;
             return Ok(false);
         }
         tracing::info!(partition = %self.partition(), from = self.log_end_offset(), target, "truncating");
@@ -186,7 +186,7 @@ impl Log {
             end.store(offset, Ordering::Release);
         }
         self.sync_names()?;
-        self.write_epochs_if_dirty()?;
+        self.write_epochs()?;
         self.assert_offsets();
         Ok(())
     }
@@ -220,7 +220,7 @@ impl Log {
         self.epochs.truncate_from_end(end);
         self.rebuild_producers(end)?;
         self.sync_names()?;
-        self.write_epochs_if_dirty()?;
+        self.write_epochs()?;
         self.assert_offsets();
         Ok(())
     }
@@ -237,14 +237,6 @@ impl Log {
         let high_watermark = self.high_watermark();
         self.producers.on_high_watermark_updated(high_watermark);
         Ok(())
-    }
-
-    fn write_epochs_if_dirty(&mut self) -> Result<(), LogError> {
-        if self.epochs.is_dirty() {
-            self.write_epochs()
-        } else {
-            Ok(())
-        }
     }
 
     /// After the end was lowered, a refused write or an unreadable block leaves the log partly

@@ -51,8 +51,9 @@ pub(super) fn read_checkpoints(
     // The cleaner reads these two from the directory's cached contents.
     read(offsets::CLEANER)?;
     read(offsets::DELETE_HORIZON)?;
-    let read_if = |is_valid, name| match is_valid {
-        true => read(name),
+    // Sizes are needed only now, and written again at shutdown.
+    let sizes_if = |is_valid, name| match is_valid {
+        true => directory.read_checkpoint_once(name),
         false => Ok(Offsets::new()),
     };
     let is_clean = last_run.stop == LastStop::Clean;
@@ -60,9 +61,12 @@ pub(super) fn read_checkpoints(
         recovery_point: read(offsets::RECOVERY_POINT)?,
         log_start: read(offsets::LOG_START)?,
         high_watermark: read(offsets::HIGH_WATERMARK)?,
-        active_size: read_if(is_clean, offsets::ACTIVE_SIZE)?,
-        log_size: read_if(is_clean && last_run.keeps_proofs, offsets::LOG_SIZE)?,
-        flush_on_ack: read_if(last_run.keeps_proofs, offsets::FLUSH_ON_ACK)?,
+        active_size: sizes_if(is_clean, offsets::ACTIVE_SIZE)?,
+        log_size: sizes_if(is_clean && last_run.keeps_proofs, offsets::LOG_SIZE)?,
+        flush_on_ack: match last_run.keeps_proofs {
+            true => read(offsets::FLUSH_ON_ACK)?,
+            false => Offsets::new(),
+        },
     })
 }
 
@@ -153,13 +157,16 @@ impl ManagedDir {
         logs: &[Arc<LogShared>],
         value: impl Fn(&LogShared) -> Option<Offset>,
     ) -> Result<(), FileError> {
+        // Logs may have been deleted since they were listed, and others may have taken their names.
+        let values = || {
+            let existing = logs.iter().filter(|log| !log.is_deleted());
+            existing.filter_map(|log| Some((log.partition(), value(log)?)))
+        };
+        if self.directory.has_checkpoint(name, values()) {
+            return Ok(());
+        }
         self.directory.write_checkpoint(name, || {
-            // Logs may have been deleted since they were listed, and others may have taken their
-            // names.
-            let there = logs.iter().filter(|log| !log.is_deleted());
-            there
-                .filter_map(|log| Some((log.partition().clone(), value(log)?)))
-                .collect()
+            values().map(|(log, value)| (log.clone(), value)).collect()
         })
     }
 }

@@ -9,8 +9,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::{Known, LogManager, ManagedDir, Undeleted};
-use crate::directory::{LogDirectory, LogHome};
+use super::{Known, LogManager, ManagedDir, Undeleted, UnopenedLog};
+use crate::directory::LogDirectory;
 use crate::error::LogError;
 use crate::file_error::FileError;
 use crate::flusher;
@@ -22,23 +22,6 @@ use crate::names::{delete_dir_name, log_dir_name, stray_dir_name};
 use klamm_base::config::topic::TopicConfig;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{TimestampMs, TopicId, TopicPartition};
-
-/// A log that could not be opened at start. It is not modified and keeps its name.
-pub struct UnopenedLog {
-    pub(super) home: Arc<LogHome>,
-    pub(super) reason: FileError,
-}
-
-impl UnopenedLog {
-    /// The log's own directory.
-    pub fn dir(&self) -> PathBuf {
-        self.home.dir()
-    }
-
-    pub fn reason(&self) -> &FileError {
-        &self.reason
-    }
-}
 
 impl LogManager {
     /// Creates a log for a partition that has none, in the directory with the fewest logs. If a
@@ -82,12 +65,7 @@ impl LogManager {
                 .disk()
                 .exists(&dir.directory.path().join(&name))
         };
-        let count = |dir: &&ManagedDir| {
-            known
-                .values()
-                .filter(|log| Arc::ptr_eq(log.directory(), &dir.directory))
-                .count()
-        };
+        let count = |dir: &&ManagedDir| known.count_in(&dir.directory);
         let Some(dir) = online()
             .find(is_left)
             .or_else(|| online().min_by_key(|dir| (dir.directory.is_full(), count(dir))))
@@ -145,47 +123,68 @@ impl LogManager {
     /// `file.delete.delay.ms`. The partitions can be created again meanwhile. Returns the errors by
     /// partition. If a directory cannot be renamed because the disk is full, the log keeps its name
     /// and [`Self::tick`] retries.
-    pub fn delete_logs(&self, logs: Vec<Log>, now: TimestampMs) -> Vec<(TopicPartition, LogError)> {
+    ///
+    /// Each call syncs a directory once and writes its checkpoints, so delete many logs at once.
+    pub fn delete_logs(
+        &self,
+        mut logs: Vec<Log>,
+        now: TimestampMs,
+    ) -> Vec<(TopicPartition, LogError)> {
         let mut failures = Vec::new();
-        let mut deleted: Vec<(Arc<LogDirectory>, TopicPartition)> = Vec::new();
-        for mut log in logs {
-            let partition = log.partition().clone();
-            match self.delete(&mut log, now) {
-                Ok(()) => deleted.push((log.directory().clone(), partition)),
-                Err(error) => {
-                    if matches!(error, LogError::Refused { .. }) {
-                        self.undeleted.lock().push(Undeleted::Open(Box::new(log)));
-                    }
-                    failures.push((partition, error));
-                }
-            }
-        }
         for directory in self.directories() {
-            let here = deleted.iter().filter(|(of, _)| Arc::ptr_eq(of, directory));
-            let _ = forget(
-                directory,
-                &here.map(|(_, partition)| partition.clone()).collect(),
-            );
+            let here = logs.extract_if(.., |log| Arc::ptr_eq(log.directory(), directory));
+            let mut here: Vec<Log> = here.collect();
+            let mut deleted = BTreeSet::new();
+            for (result, log) in self.delete(&mut here, now).into_iter().zip(here) {
+                let partition = log.partition().clone();
+                let Err(error) = result else {
+                    deleted.insert(partition);
+                    continue;
+                };
+                if matches!(error, LogError::Refused { .. }) {
+                    self.undeleted.lock().push(Undeleted::Open(Box::new(log)));
+                }
+                failures.push((partition, error));
+            }
+            let _ = forget(directory, &deleted);
         }
         failures
     }
 
-    fn delete(&self, log: &mut Log, now: TimestampMs) -> Result<(), LogError> {
-        match log.delete(self.unique(now), now) {
-            Err(error @ LogError::Refused { .. }) => Err(error),
+    /// Deletes logs of one directory. Returns the result for each.
+    fn delete(&self, logs: &mut [Log], now: TimestampMs) -> Vec<Result<(), LogError>> {
+        let rename = |log: &mut Log| log.mark_deleted(self.unique(now));
+        let renamed: Vec<_> = logs.iter_mut().map(rename).collect();
+        let mut is_synced = false;
+        let finish = |(log, renamed): (&Log, Result<(), LogError>)| {
+            let directory = log.directory();
+            let deleted = renamed.and_then(|()| {
+                if !is_synced {
+                    directory.check_online()?;
+                    let synced = directory.sync_names();
+                    synced.map_err(|error| judge(directory, error))?;
+                    is_synced = true;
+                }
+                let due = now.saturating_add(log.config().file_delete_delay_ms);
+                directory.deletions.schedule_dir(log.dir(), due);
+                Ok(())
+            });
             // In an offline directory, no other log can take the name.
-            deleted => {
+            if !matches!(deleted, Err(LogError::Refused { .. })) {
                 self.known.lock().remove(log.partition());
-                deleted.map(drop)
             }
-        }
+            deleted
+        };
+        logs.iter().zip(renamed).map(finish).collect()
     }
 
     /// Retries deletions that failed because the disk was full.
     pub(super) fn finish_deletions(&self, now: TimestampMs) {
         let is_left = |undeleted: &mut Undeleted| {
             let deleted = match undeleted {
-                Undeleted::Open(log) => self.delete(log, now),
+                Undeleted::Open(log) => {
+                    self.delete(std::slice::from_mut(&mut **log), now).remove(0)
+                }
                 Undeleted::Unopened {
                     partition,
                     log,

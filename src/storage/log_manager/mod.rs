@@ -13,6 +13,7 @@
 
 mod checkpoints;
 mod dirs;
+mod known;
 mod logs;
 mod opening;
 mod page_cache;
@@ -21,7 +22,7 @@ mod stop_marker;
 mod threads;
 mod verdicts;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
@@ -30,6 +31,7 @@ use std::thread::JoinHandle;
 use parking_lot::Mutex;
 
 use self::dirs::AsideLog;
+use self::known::{Known, KnownLogs};
 use self::stop_marker::LastRun;
 use super::directory::{LogDirectory, OfflineListener};
 use super::loader::LastStop;
@@ -42,7 +44,7 @@ use klamm_base::disk::{DiskFile, Space};
 use klamm_base::ids::{BrokerId, TimestampMs, TopicId, TopicPartition};
 
 pub use dirs::{OpenError, UnusableDirectory};
-pub use logs::UnopenedLog;
+pub use known::UnopenedLog;
 pub use stop_marker::{PreviousRun, boot_id_of_machine};
 
 /// Configuration of the manager at start.
@@ -90,7 +92,7 @@ pub struct LogManager {
     losses: Mutex<Losses>,
     /// The argument of the last [`Self::set_broker_epoch`].
     broker_epoch: Mutex<Option<i64>>,
-    known: Mutex<BTreeMap<TopicPartition, Known>>,
+    known: Mutex<KnownLogs>,
     /// Deleted logs whose directories could not be renamed because the disk was full.
     undeleted: Mutex<Vec<Undeleted>>,
     /// Makes the directory names of deleted logs unique.
@@ -105,35 +107,6 @@ struct Losses {
     missing: BTreeSet<TopicPartition>,
     /// The directories of damaged logs.
     damaged: Vec<PathBuf>,
-}
-
-/// The log in a partition's directory.
-enum Known {
-    Open(Arc<LogShared>),
-    Unopened(Arc<UnopenedLog>),
-}
-
-impl Known {
-    fn directory(&self) -> &Arc<LogDirectory> {
-        match self {
-            Known::Open(log) => log.directory(),
-            Known::Unopened(unopened) => &unopened.home.directory,
-        }
-    }
-
-    fn dir(&self) -> PathBuf {
-        match self {
-            Known::Open(log) => log.home.dir(),
-            Known::Unopened(unopened) => unopened.dir(),
-        }
-    }
-
-    fn open(&self) -> Option<&Arc<LogShared>> {
-        match self {
-            Known::Open(log) => Some(log),
-            Known::Unopened(_) => None,
-        }
-    }
 }
 
 /// A deleted log whose directory has not been renamed yet.
@@ -340,12 +313,16 @@ impl LogManager {
     /// files blocks on the disk.
     pub fn tick(&self, now: TimestampMs) {
         let was_clock_set_back = now < self.last_tick.swap(now, Ordering::Relaxed);
-        for log in self.logs() {
+        let known = self.known.lock();
+        let open = known.values().filter_map(Known::open);
+        for log in open.filter(|log| !log.is_deleted()) {
             log.flush_if_due(now);
-            if log.flush_mark.needs_retry.swap(false, Ordering::AcqRel) {
+            let needs_retry = &log.flush_mark.needs_retry;
+            if needs_retry.load(Ordering::Relaxed) && needs_retry.swap(false, Ordering::AcqRel) {
                 log.flusher.queue.push_mark(log.clone());
             }
         }
+        drop(known);
         self.finish_deletions(now);
         for directory in self
             .directories()

@@ -3,7 +3,7 @@
 //! Invariants: a log that cannot be opened is not modified, and its checkpointed values are kept; a
 //! directory counts as recovered only when all of its logs are.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -13,7 +13,7 @@ use rustix::io::Errno;
 
 use super::checkpoints::{DirCheckpoints, read_checkpoints};
 use super::dirs::{self, AsideLog, Claimed, Contents, OpenError, UnusableDirectory};
-use super::logs::UnopenedLog;
+use super::known::{KnownLogs, UnopenedLog};
 use super::stop_marker::{self, Epochs, LastRun};
 use super::threads::in_parallel;
 use super::verdicts::Evidence;
@@ -33,8 +33,12 @@ use klamm_base::config::topic::TopicConfig;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::disk::Disk;
 use klamm_base::ids::{TimestampMs, TopicPartition};
+use klamm_base::kernel;
 use klamm_base::remedy::{explained, is_refusal};
 use klamm_base::tasks::spawn_vital_thread;
+
+/// Earlier kernels report success of `syncfs` even if data could not be written.
+const SYNCFS_REPORTS_ERRORS: (u32, u32) = (5, 8);
 
 struct OpenedDir {
     dir: ManagedDir,
@@ -87,7 +91,8 @@ impl LogManager {
             renames: AtomicU64::new(0),
             last_tick: AtomicI64::new(now),
         };
-        let (mut logs, mut known, mut unusable) = (Vec::new(), BTreeMap::new(), claim.unusable);
+        let (mut logs, mut known, mut unusable) =
+            (Vec::new(), KnownLogs::default(), claim.unusable);
         for claimed in claim.dirs {
             let path = claimed.path.clone();
             match manager.open_dir(claimed, &cache, topic_config, now) {
@@ -177,6 +182,9 @@ impl LogManager {
         self.check_page_cache(&directory, &partitions, &replay, &mut last_run);
         let witness = page_cache::open_witness(&directory)?;
         let flusher = Flusher::of(&directory);
+        if kernel::version() >= SYNCFS_REPORTS_ERRORS {
+            *flusher.witness.lock() = Some(page_cache::open_witness(&directory)?);
+        }
         let loader = Loader {
             flusher: &flusher,
             directory: &directory,
@@ -412,11 +420,7 @@ fn missing_logs(
 }
 
 /// Adds a log; a second log of the same partition is an error.
-fn enter(
-    known: &mut BTreeMap<TopicPartition, Known>,
-    partition: TopicPartition,
-    log: Known,
-) -> Result<(), OpenError> {
+fn enter(known: &mut KnownLogs, partition: TopicPartition, log: Known) -> Result<(), OpenError> {
     let dir = log.dir();
     match known.insert(partition.clone(), log) {
         None => Ok(()),

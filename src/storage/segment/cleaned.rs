@@ -44,9 +44,7 @@ impl Segment {
 
     /// Removes the files of an unneeded cleaned segment.
     pub(crate) fn discard_cleaned(&self) -> Result<(), FileError> {
-        for slot in [&self.log, &self.offset_index, &self.time_index] {
-            slot.close();
-        }
+        self.close_files();
         Self::remove_files(&self.home, self.base_offset, self.state())
     }
 

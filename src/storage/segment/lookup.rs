@@ -21,6 +21,8 @@ use klamm_protocol::record::batch::{BatchHeader, HEADER_LEN, MAGIC_V2};
 
 /// Growing index files of an active segment are mapped in steps of this size.
 const INDEX_MAP_STEP: u64 = 1 << 20;
+/// The map of a small segment. Such maps share their page tables; one of 1 GiB takes 8 KiB of them.
+const SMALL_MAP: u64 = 256 << 10;
 
 /// The map of an index file, and its length in bytes without incomplete entries.
 type IndexFile = (Arc<dyn DiskMap>, u64);
@@ -202,7 +204,10 @@ impl Segment {
         generation: u32,
     ) -> Result<Arc<dyn DiskMap>, LookupError> {
         let len = match kind {
-            FileKind::Log => self.map_len.load(Ordering::Relaxed),
+            FileKind::Log => match self.map_len.load(Ordering::Relaxed) {
+                whole if self.size() < SMALL_MAP / 2 => whole.min(SMALL_MAP),
+                whole => whole,
+            },
             _ if self.sealed.load(Ordering::Relaxed) => needed,
             _ => needed.next_multiple_of(INDEX_MAP_STEP),
         };
@@ -241,7 +246,7 @@ impl Segment {
         };
         file_len == 0
             || self
-                .offset_index
+                .slot(FileKind::OffsetIndex)
                 .mapped(file_len)
                 .is_some_and(|map| map.is_resident(0, file_len))
     }
@@ -249,7 +254,7 @@ impl Segment {
     /// Whether an index lookup needs no system call.
     pub(crate) fn is_index_open(&self) -> bool {
         let file_len = self.index.lock().offset.file_len();
-        file_len == 0 || self.offset_index.mapped(file_len).is_some()
+        file_len == 0 || self.slot(FileKind::OffsetIndex).mapped(file_len).is_some()
     }
 
     /// Whether a range of the log is mapped and in the page cache.
@@ -266,6 +271,13 @@ impl Segment {
         Ok(self
             .hint(target, generation)?
             .map_or(0, |hint| u64::from(hint.position)))
+    }
+
+    /// Like [`Self::scan_start`], but 0 if that would need the index file.
+    pub(crate) fn scan_start_in_memory(&self, target: Offset) -> u64 {
+        let index = self.index.lock();
+        let entry = OffsetEntries::new(index.offset.tail(), self.base_offset).lookup(target);
+        entry.map_or(0, |entry| u64::from(entry.position))
     }
 
     /// Loads the whole offset index into the page cache, and rebuilds it if it is damaged or

@@ -20,8 +20,8 @@ mod repair;
 mod truncate;
 
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 
@@ -47,7 +47,7 @@ pub struct Segment {
     /// Incremented by every truncation.
     generation: AtomicU32,
     /// How many bytes to map, at least the size. An active segment is mapped at its maximum size,
-    /// so that it is mapped only once.
+    /// so that it is not mapped again as it grows, except while it is very small.
     map_len: AtomicU64,
     /// Reserved disk space, measured from the start of the file; 0 if none.
     reserved: AtomicU64,
@@ -66,8 +66,8 @@ pub struct Segment {
     /// cache.
     written_from: u64,
     log: Arc<Slot>,
-    offset_index: Arc<Slot>,
-    time_index: Arc<Slot>,
+    /// For the offset index and the time index. Small segments rarely open them.
+    indexes: OnceLock<Box<[Arc<Slot>; 2]>>,
     index: Mutex<SegmentIndex>,
     transactions: Mutex<TransactionIndex>,
     /// The transaction index has entries that are not durable.
@@ -167,7 +167,8 @@ impl Segment {
         files: SegmentFiles,
         now: TimestampMs,
     ) -> Arc<Self> {
-        let transactions = home.file(base_offset, FileKind::TransactionIndex, state);
+        let mut transactions = home.file(base_offset, FileKind::TransactionIndex, state);
+        transactions.shrink_to_fit();
         Arc::new(Self {
             base_offset,
             home: home.clone(),
@@ -183,8 +184,7 @@ impl Segment {
             written_back: AtomicU64::new(files.log),
             written_from: files.log,
             log: Arc::default(),
-            offset_index: Arc::default(),
-            time_index: Arc::default(),
+            indexes: OnceLock::new(),
             index: Mutex::new(SegmentIndex::new(&files, now)),
             transactions: Mutex::new(TransactionIndex::new(
                 transactions,
@@ -236,10 +236,17 @@ impl Segment {
 
     fn slot(&self, kind: FileKind) -> &Arc<Slot> {
         match kind {
-            FileKind::OffsetIndex => &self.offset_index,
-            FileKind::TimeIndex => &self.time_index,
+            FileKind::OffsetIndex => &self.indexes.get_or_init(Box::default)[0],
+            FileKind::TimeIndex => &self.indexes.get_or_init(Box::default)[1],
             FileKind::Log | FileKind::TransactionIndex | FileKind::ProducerSnapshot => &self.log,
         }
+    }
+
+    /// Closes the files and their maps.
+    pub(super) fn close_files(&self) {
+        self.log.close();
+        let indexes = self.indexes.get().into_iter();
+        indexes.flat_map(|it| &**it).for_each(|slot| slot.close());
     }
 
     /// The open file of the log or an index.
@@ -364,9 +371,7 @@ impl Segment {
             Ordering::Release,
         );
         let renamed = self.rename_files(kinds, FileState::Deleted)?;
-        for slot in [&self.log, &self.offset_index, &self.time_index] {
-            slot.close();
-        }
+        self.close_files();
         Ok(renamed)
     }
 

@@ -107,7 +107,7 @@ fn changes_to_the_log_abort_its_compaction() {
         assert!(log.as_mut().unwrap().truncate_to(31, NOW).unwrap());
     }
     fn delete(log: &mut Option<Log>) {
-        log.take().unwrap().delete(7, NOW).unwrap();
+        log.take().unwrap().mark_deleted(7).unwrap();
     }
     fn change_policy(log: &mut Option<Log>) {
         let config = TopicConfig {
@@ -200,7 +200,7 @@ fn new_log_of_the_same_name_is_compacted_again() {
     let path = log.bench.path("00000000000000000000.log");
     log.bench.disk.damage(&path, |bytes| bytes[300] ^= 1);
     assert!(!log.clean());
-    log.log(|log| log.delete(1, NOW).unwrap());
+    log.log(|log| log.mark_deleted(1).unwrap());
     let next = log.bench.create();
     *log.owner.0.lock() = Some(next);
     fill(&log);

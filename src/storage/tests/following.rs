@@ -314,7 +314,7 @@ fn deleted_log_rejects_appends() {
     let bench = Bench::small_segments(700);
     let mut log = bench.create();
     append(&mut log, &["x"]).unwrap();
-    log.delete(7, NOW).unwrap();
+    log.mark_deleted(7).unwrap();
     assert!(matches!(append(&mut log, &["y"]), Err(AppendError::Closed)));
     assert_eq!(
         read_all(&log, 0, 1, 100).len(),

@@ -12,6 +12,7 @@ mod following;
 mod journal;
 mod left_alone;
 mod manager;
+mod many_logs;
 mod model;
 mod order;
 mod reading;

@@ -368,29 +368,39 @@ fn aborted_transactions_are_indexed_before_the_log_end_offset_advances() {
     assert_eq!((told.lock().clone(), log.log_end_offset()), (vec![1], 2));
 }
 
-/// The log end offset must not include an epoch's first record before the checkpoint contains the
-/// epoch: below the recovery point, epochs are not read from the records again.
+/// Below the recovery point, epochs are not read from the records again.
 #[test]
-fn leader_epochs_are_written_before_the_log_end_offset_advances() {
-    let bench = Bench::small_segments(100_000);
+fn recovery_point_waits_for_the_checkpoint_of_the_leader_epochs() {
+    let is_refused = |operation, path: &Path| {
+        let is_epochs = path.to_string_lossy().contains("leader-epoch-checkpoint");
+        (is_epochs && operation == Operation::Write).then_some(std::io::ErrorKind::StorageFull)
+    };
+    let mut bench = Bench::small_segments(100_000);
     let mut log = bench.create();
-    let (shared, told) = (
-        log.shared().clone(),
-        Arc::new(parking_lot::Mutex::new(Vec::new())),
-    );
-    let ends = told.clone();
-    bench.disk.fail_when(move |operation, path| {
-        if operation == Operation::Rename
-            && path.to_string_lossy().contains("leader-epoch-checkpoint")
-        {
-            ends.lock().push(shared.log_end_offset());
-        }
-        None::<std::io::ErrorKind>
-    });
     append_at(&mut log, &[("first", NOW)], 3).unwrap();
-    append_at(&mut log, &[("second", NOW)], 3).unwrap();
-    append_at(&mut log, &[("third", NOW)], 4).unwrap();
-    assert_eq!((told.lock().clone(), log.log_end_offset()), (vec![0, 2], 3));
+    flusher::sync(log.shared()).unwrap();
+    append_at(&mut log, &[("second", NOW)], 4).unwrap();
+    let epochs = log.epochs().to_vec();
+    bench.disk.fail_when(is_refused);
+    flusher::sync(log.shared()).unwrap();
+    assert_eq!((log.recovery_point(), log.durable_end()), (1, 2));
+    assert!(matches!(log.close(), Err(LogError::Refused { .. })));
+    bench.checkpoint(&log).unwrap();
+    drop(log);
+
+    let (log, _) = bench.open_as_left(LastStop::Killed).unwrap();
+    log.shared().all_synced();
+    assert_eq!((log.epochs(), log.recovery_point()), (&epochs[..], 1));
+    bench.disk.fail_no_more();
+    flusher::sync(log.shared()).unwrap();
+    assert_eq!(log.recovery_point(), 2);
+    bench.checkpoint(&log).unwrap();
+    drop(log);
+    bench.disk.crash(Crash::Power { seed: 1 });
+    assert_eq!(
+        bench.open_as_left(LastStop::Lost).unwrap().0.epochs(),
+        epochs
+    );
 }
 
 #[test]

@@ -242,7 +242,9 @@ impl Segment<'_> {
         let told = self
             .epochs
             .and_then(|epochs| epochs.epoch_for_offset(offset));
-        if let Some(told) = told.filter(|told| *told != epoch) {
+        // The newest epochs enter the checkpoint with the next sync.
+        let latest = self.epochs.and_then(LeaderEpochCache::latest_epoch);
+        if let Some(told) = told.filter(|told| *told != epoch && latest >= Some(epoch)) {
             log.damage(
                 Some(position),
                 Some(offset),
