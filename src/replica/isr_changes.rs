@@ -4,6 +4,7 @@
 //! Invariants: one request is open at a time, for all partitions together; a partition with an open
 //! change is in the open request, or is looked at again by the next review.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,15 +16,17 @@ use super::isr_tracker::ChangeOutcome;
 use super::manager::ReplicaManager;
 use super::partition::{IsrRequest, Partition};
 use super::waiters::Signal;
+use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId as Id, TopicId};
 use klamm_base::metadata::{MetadataDelta, MetadataImage};
 use klamm_base::time::Mono;
-use klamm_base::{ErrorCode, ids};
 
 /// Reviews of all partitions within `replica.lag.time.max.ms`. Lag is measured this exactly.
 const REVIEWS: u32 = 10;
 /// Pause after a request that the controller could not decide.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
+/// Most partitions in a request. The controller decides nothing else meanwhile.
+const PARTITIONS_PER_REQUEST: usize = 10_000;
 /// The leader itself is not checked against its registration.
 const ANY_EPOCH: i64 = -1;
 
@@ -133,11 +136,15 @@ impl IsrChanges {
                 .with_broker_epoch(requester.epoch),
             partitions: Vec::new(),
         };
-        for partition in due {
+        let mut due = due.into_iter();
+        while change.partitions.len() < PARTITIONS_PER_REQUEST
+            && let Some(partition) = due.next()
+        {
             if let Some(isr) = partition.request_isr(now, requester.max_lag, is_eligible) {
                 change.add(requester.id, partition, isr);
             }
         }
+        self.state.lock().due.extend(due);
         match change.partitions.is_empty() {
             true => Err(self.state.lock().review_at),
             false => Ok(change),
@@ -155,13 +162,18 @@ impl IsrChanges {
             response.and_then(
                 |response| match ErrorCode::try_from_code(response.error_code) {
                     Some(code) => Err(code),
-                    None => Ok(response),
+                    None => Ok(results_of(&response)),
                 },
             );
         let mut undecided = Vec::new();
         for (partition, epoch) in change.partitions {
             let result = match &response {
-                Ok(response) => result_of(response, partition.topic_id(), partition.name()),
+                Ok(results) => {
+                    let result = results.get(&(partition.topic_id(), partition.name().partition));
+                    result
+                        .copied()
+                        .unwrap_or(Err(ErrorCode::UnknownServerError))
+                }
                 Err(code) => Err(*code),
             };
             let outcome = match result {
@@ -229,21 +241,18 @@ fn waits_for_metadata(code: ErrorCode) -> bool {
     )
 }
 
-/// The partition epoch in the response, or the error.
-fn result_of(
+/// The new partition epoch or the error of each partition.
+fn results_of(
     response: &AlterPartitionResponse,
-    topic_id: TopicId,
-    name: &ids::TopicPartition,
-) -> Result<i32, ErrorCode> {
-    let topics = response.topics.iter().filter(|t| t.topic_id == topic_id);
-    let result = topics
-        .flat_map(|topic| &topic.partitions)
-        .find(|result| result.partition_index == name.partition)
-        .ok_or(ErrorCode::UnknownServerError)?;
-    match ErrorCode::try_from_code(result.error_code) {
-        Some(code) => Err(code),
-        None => Ok(result.partition_epoch),
-    }
+) -> HashMap<(TopicId, i32), Result<i32, ErrorCode>> {
+    let results = response.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|it| {
+            let result =
+                ErrorCode::try_from_code(it.error_code).map_or(Ok(it.partition_epoch), Err);
+            ((topic.topic_id, it.partition_index), result)
+        })
+    });
+    results.collect()
 }
 
 #[cfg(test)]
@@ -363,6 +372,23 @@ mod tests {
         changes.answered(change, Ok(refused), at(0));
         assert_eq!(next(1).err(), Some(at(3000)));
         assert!(next(3000).is_ok());
+    }
+
+    #[test]
+    fn many_changes_are_divided_into_requests() {
+        let count = PARTITIONS_PER_REQUEST + 1;
+        let replicas = Replicas::new(vec![registration(OWN, &[1, 2]); count]);
+        for number in 0..count as i32 {
+            fetch(&replicas.partition(number), 3, 0, 0).unwrap();
+        }
+        let (changes, image) = (IsrChanges::default(), image(3));
+        let next = || {
+            changes
+                .next(&replicas.manager, &image, REQUESTER, at(0))
+                .ok()
+        };
+        let sizes = std::iter::from_fn(next).map(|change| change.partitions.len());
+        assert_eq!(sizes.collect::<Vec<_>>(), [PARTITIONS_PER_REQUEST, 1]);
     }
 
     #[test]

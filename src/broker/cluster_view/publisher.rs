@@ -10,7 +10,7 @@
 //! to others, with logs on this disk. So the first change that is applied contains everything up to
 //! the registration (Kafka's `MetadataLoader` also publishes nothing before it has caught up).
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -35,6 +35,7 @@ use klamm_coordinator::partition_log::PartitionLog;
 use klamm_coordinator::share_state::shard::{ShareRequest, ShareShard};
 use klamm_coordinator::transaction::config::TransactionConfig;
 use klamm_replica::manager::Applied;
+use klamm_replica::partition::Partition;
 
 /// Applies changes until the controller ends. The first one ends with the registration of this
 /// broker incarnation.
@@ -90,7 +91,11 @@ pub fn retry(broker: &Arc<Broker>) {
     for id in broker.replicas.unhosted() {
         // Excludes partitions that may have had a log before the start; they are hosted without
         // one.
-        follow_topic(broker, &image, &image, id, true);
+        if let Some(topic) = image.topic_by_id(id) {
+            let stopped = follow_topic(broker, &image, &image, topic, None, true);
+            let now = broker.clock.wall_ms();
+            broker.replicas.delete_partitions(stopped, now);
+        }
     }
 }
 
@@ -172,39 +177,20 @@ pub fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
             .coordinator
             .reconfigure(TransactionConfig::of(&broker.config(), transaction_version));
     }
-    let mut touched: Vec<TopicId> = delta.topics.keys().copied().collect();
-    if configured {
-        // Broker keys are the defaults of topic keys.
-        touched = new
-            .topics()
-            .iter_by_id()
-            .map(|t| t.id)
-            .chain(touched)
-            .collect();
-    }
-    let renamed = delta
-        .configs
-        .iter()
-        .filter(|resource| resource.kind == ResourceType::Topic);
-    let renamed = renamed.map(|resource| &resource.name);
-    touched.extend(renamed.clone().filter_map(|name| new.topics().id_of(name)));
-    let gone = delta
-        .topics
-        .keys()
-        .filter(|id| new.topic_by_id(**id).is_none());
-    let gone = gone.filter_map(|id| Some(&old.topic_by_id(*id)?.name));
-    if broker.effective.follow_flush(new, renamed.chain(gone)) {
-        // First, so that they wait for the disk before any other topic does.
-        let ids = INTERNAL.iter().filter_map(|name| new.topics().id_of(name));
-        touched.splice(0..0, ids);
-    }
+    let reconfigured = reconfigured_topics(broker, change, configured);
     // Deletions first: one controller round may delete a topic and create another with the same
     // name.
-    touched.sort_by_key(|id| new.topic_by_id(*id).is_some());
-    let mut deleted = Vec::new();
-    for id in touched {
-        deleted.extend(follow_topic(broker, old, new, id, is_new));
+    let deleted = delete_topics(broker, change);
+    let whole = reconfigured.into_iter().map(|id| (id, None));
+    let partly = (delta.topics.iter()).map(|(id, topic)| (*id, Some(&topic.partitions)));
+    let (mut done, mut stopped) = (HashSet::new(), Vec::new());
+    for (id, changed) in whole.chain(partly).filter(|(id, _)| done.insert(*id)) {
+        if let Some(topic) = new.topic_by_id(id) {
+            stopped.extend(follow_topic(broker, old, new, topic, changed, is_new));
+        }
     }
+    let now = broker.clock.wall_ms();
+    broker.replicas.delete_partitions(stopped, now);
     if compares {
         broker.complete_agreement(new);
     }
@@ -225,69 +211,103 @@ pub fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
     }
 }
 
-/// Applies one topic; returns it if it was deleted.
+/// The topics whose configuration may have changed, in the order in which to apply them.
+/// `configured`: the configuration of the broker has changed.
+fn reconfigured_topics(broker: &Broker, change: &MetadataChange, configured: bool) -> Vec<TopicId> {
+    let MetadataChange { old, new, delta } = change;
+    let named = delta.configs.iter();
+    let named = named.filter(|resource| resource.kind == ResourceType::Topic);
+    let named = named.map(|resource| &resource.name);
+    let gone = (delta.topics.keys()).filter(|id| new.topic_by_id(**id).is_none());
+    let gone = gone.filter_map(|id| Some(&old.topic_by_id(*id)?.name));
+    let mut ids = Vec::new();
+    if broker
+        .effective
+        .follow_flush(new, named.clone().chain(gone))
+    {
+        // First, so that they wait for the disk before any other topic does.
+        ids.extend(INTERNAL.iter().filter_map(|name| new.topics().id_of(name)));
+    }
+    match configured {
+        // Broker keys are the defaults of topic keys.
+        true => ids.extend(new.topics().iter_by_id().map(|topic| topic.id)),
+        false => ids.extend(named.filter_map(|name| new.topics().id_of(name))),
+    }
+    ids
+}
+
+/// Stops everything that belongs to the topics that the change has deleted, and returns them.
+fn delete_topics(broker: &Broker, change: &MetadataChange) -> Vec<DeletedTopic> {
+    let MetadataChange { old, new, delta } = change;
+    let gone = (delta.topics.keys()).filter(|id| new.topic_by_id(**id).is_none());
+    let gone: Vec<_> = gone.filter_map(|id| old.topic_by_id(*id)).collect();
+    let ids: Vec<TopicId> = gone.iter().map(|topic| topic.id).collect();
+    for id in &ids {
+        broker.replication.following.forget(*id);
+    }
+    broker.replicas.delete(&ids, broker.clock.wall_ms());
+    for topic in &gone {
+        for partition in 0..topic.partitions.len() as i32 {
+            match &*topic.name {
+                CONSUMER_OFFSETS => broker.groups.on_resigned(partition, None),
+                TRANSACTION_STATE => broker.transactions.coordinator.on_resigned(partition, None),
+                SHARE_GROUP_STATE => broker.shares.coordinator.on_resigned(partition, None),
+                _ => break,
+            }
+        }
+    }
+    let deleted = gone.iter().map(|topic| DeletedTopic {
+        name: StrBytes::from_string(topic.name.to_string()),
+        id: topic.id,
+    });
+    deleted.collect()
+}
+
+/// Applies a topic of the `new` image: its `changed` partitions, or else all of them and its
+/// configuration. Returns the partitions whose logs must be deleted.
 fn follow_topic(
     broker: &Arc<Broker>,
     old: &MetadataImage,
     new: &MetadataImage,
-    id: TopicId,
+    topic: &TopicImage,
+    changed: Option<&BTreeSet<i32>>,
     is_new: bool,
-) -> Option<DeletedTopic> {
-    let now = broker.clock.wall_ms();
-    if let Some(topic) = new.topic_by_id(id) {
-        count_isr_changes(broker, old, topic);
-        let config = broker.effective.topic(new, &topic.name);
-        let delete_delay_ms = config.file_delete_delay_ms;
-        let internal = is_internal(&topic.name);
-        let mut applied = broker.replicas.apply(topic, internal, config, is_new, now);
-        let stopped = std::mem::take(&mut applied.stopped);
-        if let Some(hosted) = broker.replicas.topic_by_id(id) {
-            broker
-                .replication
-                .following
-                .follow(broker.id, topic, &hosted.config());
+) -> Vec<Arc<Partition>> {
+    let (replicas, now) = (&broker.replicas, broker.clock.wall_ms());
+    let partly = changed.and_then(|it| Some((replicas.apply_changed(topic, it, now)?, it)));
+    let (mut applied, numbers): (_, Vec<i32>) = match partly {
+        Some((applied, changed)) => (applied, changed.iter().copied().collect()),
+        None => {
+            let config = broker.effective.topic(new, &topic.name);
+            let applied = replicas.apply(topic, is_internal(&topic.name), config, is_new, now);
+            (applied, (0..topic.partitions.len() as i32).collect())
         }
-        match &*topic.name {
-            CONSUMER_OFFSETS => follow_offsets_topic(broker, topic, applied),
-            TRANSACTION_STATE => follow_transaction_topic(broker, topic, applied),
-            SHARE_GROUP_STATE => follow_share_topic(broker, topic, applied),
-            _ => {}
-        }
-        broker
-            .replicas
-            .delete_partitions(stopped, delete_delay_ms, now);
-        return None;
+    };
+    count_isr_changes(broker, old, topic, &numbers);
+    if let Some(hosted) = replicas.topic_by_id(topic.id) {
+        let following = &broker.replication.following;
+        following.follow(broker.id, topic, numbers.into_iter(), &hosted.config());
     }
-    let gone = old.topic_by_id(id)?;
-    broker.replication.following.forget(id);
-    broker.replicas.delete(id, now);
-    for partition in 0..gone.partitions.len() as i32 {
-        match &*gone.name {
-            CONSUMER_OFFSETS => broker.groups.on_resigned(partition, None),
-            TRANSACTION_STATE => broker.transactions.coordinator.on_resigned(partition, None),
-            SHARE_GROUP_STATE => broker.shares.coordinator.on_resigned(partition, None),
-            _ => break,
-        }
+    let stopped = std::mem::take(&mut applied.stopped);
+    match &*topic.name {
+        CONSUMER_OFFSETS => follow_offsets_topic(broker, topic, applied),
+        TRANSACTION_STATE => follow_transaction_topic(broker, topic, applied),
+        SHARE_GROUP_STATE => follow_share_topic(broker, topic, applied),
+        _ => {}
     }
-    Some(DeletedTopic {
-        name: StrBytes::from_string(gone.name.to_string()),
-        id,
-    })
+    stopped
 }
 
-fn count_isr_changes(broker: &Broker, old: &MetadataImage, topic: &TopicImage) {
-    let Some(before) = old.topic_by_id(topic.id) else {
+fn count_isr_changes(broker: &Broker, old: &MetadataImage, topic: &TopicImage, numbers: &[i32]) {
+    let Some(old) = old.topic_by_id(topic.id) else {
         return;
     };
-    for (number, after) in topic
-        .iter()
-        .filter(|(_, partition)| partition.leader == broker.id)
-    {
-        if let Some(before) = before.partition(number) {
-            broker
-                .metrics
-                .isr
-                .changed(before.isr.len(), after.isr.len());
+    for number in numbers {
+        if let Some((before, after)) = old.partition(*number).zip(topic.partition(*number))
+            && after.leader == broker.id
+        {
+            let metrics = &broker.metrics.isr;
+            metrics.changed(before.isr.len(), after.isr.len());
         }
     }
 }

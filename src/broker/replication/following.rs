@@ -57,10 +57,16 @@ pub struct Following {
 }
 
 impl Following {
-    /// Follows the partitions of a topic that other brokers lead, and no others. Call it after the
-    /// partitions have their new roles.
-    pub fn follow(&self, broker_id: BrokerId, topic: &TopicImage, config: &TopicConfig) {
-        self.change(|fetchers| fetchers.follow(broker_id, topic, config));
+    /// Follows those of these partitions that other brokers lead, and no others of them. Call it after
+    /// the partitions have their new roles.
+    pub fn follow(
+        &self,
+        broker_id: BrokerId,
+        topic: &TopicImage,
+        numbers: impl Iterator<Item = i32>,
+        config: &TopicConfig,
+    ) {
+        self.change(|fetchers| fetchers.follow_changed(broker_id, topic, numbers, config));
     }
 
     /// No longer follows the partitions of a deleted topic.

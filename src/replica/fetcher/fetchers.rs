@@ -54,10 +54,21 @@ impl Fetchers {
         topic: &TopicImage,
         config: &TopicConfig,
     ) -> BTreeSet<FetcherKey> {
+        self.follow_changed(broker_id, topic, 0..topic.partitions.len() as i32, config)
+    }
+
+    /// Like [`Self::follow`], if only these partitions have changed.
+    pub fn follow_changed(
+        &mut self,
+        broker_id: BrokerId,
+        topic: &TopicImage,
+        numbers: impl Iterator<Item = i32>,
+        config: &TopicConfig,
+    ) -> BTreeSet<FetcherKey> {
         let mut places = self.topics.remove(&topic.id).unwrap_or_default();
         let purpose = purpose_of(config);
         let mut changed = BTreeSet::new();
-        for (number, registration) in topic.iter() {
+        for (number, registration) in numbers.filter_map(|n| Some((n, topic.partition(n)?))) {
             let id: PartitionId = (topic.id, number);
             let leader = leader_of(broker_id, registration);
             let key = leader.map(|leader| (leader, purpose));

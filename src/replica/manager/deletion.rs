@@ -1,21 +1,29 @@
 //! Deletes the logs of partitions that this broker no longer hosts.
 
-use std::collections::HashSet;
-use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
 use tracing::{info, warn};
 
-use super::{HostedTopic, OfflinePartitions, ReplicaManager};
+use super::{HostedTopic, ReplicaManager};
 use crate::partition::Partition;
-use klamm_base::config::topic::TopicConfig;
 use klamm_base::ids::{TimestampMs, TopicId, TopicPartition};
-use klamm_base::metadata::TopicImage;
+use klamm_storage::Log;
 
 impl ReplicaManager {
-    /// Stops hosting a deleted topic. Its files are deleted after `file.delete.delay.ms`, unless
-    /// the logs are closed.
-    pub fn delete(&self, id: TopicId, now: TimestampMs) -> Option<Arc<HostedTopic>> {
+    /// Stops hosting deleted topics. Their files are deleted after `file.delete.delay.ms`, unless
+    /// the logs are closed. Returns how many of the topics were hosted.
+    pub fn delete(&self, ids: &[TopicId], now: TimestampMs) -> usize {
+        let topics: Vec<_> = ids.iter().filter_map(|id| self.stop_hosting(*id)).collect();
+        let partitions = topics.iter().flat_map(|topic| {
+            let delay_ms = topic.config().file_delete_delay_ms;
+            let partitions = topic.partitions().into_iter().flatten();
+            partitions.map(move |partition| (partition, delay_ms))
+        });
+        self.delete_logs_of(partitions, now);
+        topics.len()
+    }
+
+    fn stop_hosting(&self, id: TopicId) -> Option<Arc<HostedTopic>> {
         let mut hosted = self.hosted.write();
         if hosted.closed {
             return None;
@@ -27,42 +35,45 @@ impl ReplicaManager {
         drop(hosted);
         self.unhosted.lock().remove(&id);
         self.leaderless.lock().remove(&id);
-        let partitions = topic.partitions().into_iter().flatten().collect();
-        self.delete_partitions(partitions, topic.config().file_delete_delay_ms, now);
         Some(topic)
     }
 
-    /// Deletes the logs of partitions that are no longer hosted. `delay_ms` is
-    /// `file.delete.delay.ms` of their topic.
-    pub fn delete_partitions(
+    /// Deletes the logs of partitions that have moved to other brokers. Each call writes the
+    /// checkpoints of all logs, so pass the partitions of all topics at once.
+    pub fn delete_partitions(&self, partitions: Vec<Arc<Partition>>, now: TimestampMs) {
+        let delayed = partitions.into_iter().map(|partition| {
+            let topic = self.topic_by_id(partition.topic_id());
+            let delay_ms = topic.map_or(0, |topic| topic.config().file_delete_delay_ms);
+            (partition, delay_ms)
+        });
+        self.delete_logs_of(delayed, now);
+    }
+
+    /// Each partition comes with `file.delete.delay.ms` of its topic.
+    fn delete_logs_of(
         &self,
-        partitions: Vec<Arc<Partition>>,
-        delay_ms: i64,
+        partitions: impl Iterator<Item = (Arc<Partition>, i64)>,
         now: TimestampMs,
     ) {
-        if partitions.is_empty() {
-            return;
-        }
         let mut logs = Vec::new();
-        let mut offline = HashSet::new();
-        for partition in partitions {
+        for (partition, delay_ms) in partitions {
             let is_offline = partition.is_offline();
             match partition.take_log() {
                 Some(log) => logs.push(log),
                 None if is_offline => {
-                    offline.insert((partition.topic_id(), partition.name().partition));
                     self.delete_offline(partition.name(), delay_ms, now);
+                    let id = (partition.topic_id(), partition.name().partition);
+                    Arc::make_mut(&mut self.offline.lock()).remove(&id);
                 }
                 None => {}
             }
         }
-        if !offline.is_empty() {
-            self.offline.rcu(|known| {
-                known
-                    .difference(&offline)
-                    .copied()
-                    .collect::<OfflinePartitions>()
-            });
+        self.delete_logs(logs, now);
+    }
+
+    fn delete_logs(&self, logs: Vec<Log>, now: TimestampMs) {
+        if logs.is_empty() {
+            return;
         }
         for (partition, error) in self.logs.delete_logs(logs, now) {
             warn!(%partition, %error, "cannot delete the files of a partition");
@@ -82,38 +93,25 @@ impl ReplicaManager {
             logs = logs.len(),
             "topics were deleted while this broker was stopped; deleting their logs"
         );
-        for (partition, error) in self.logs.delete_logs(logs, now) {
-            warn!(%partition, %error, "cannot delete the files of a partition");
-        }
+        self.delete_logs(logs, now);
     }
 
-    /// Deletes a log that was found at the start if its partition has moved to other brokers
-    /// meanwhile.
-    pub(super) fn delete_found(
-        &self,
-        topic: &TopicImage,
-        number: i32,
-        config: &Arc<TopicConfig>,
-        now: TimestampMs,
-    ) {
+    /// The log that was found at the start for a partition that has moved to other brokers meanwhile.
+    /// The caller deletes it.
+    pub(super) fn take_moved(&self, topic: &HostedTopic, number: i32) -> Option<Arc<Partition>> {
         let mut found = self.found.lock();
         if found.is_empty() {
-            return;
+            return None;
         }
         let name = TopicPartition::new(topic.name.clone(), number);
-        let Entry::Occupied(entry) = found.entry(name) else {
-            return;
-        };
-        if entry.get().topic_id() != Some(topic.id) {
-            return;
+        if found.get(&name)?.topic_id() != Some(topic.id) {
+            return None;
         }
-        let mut log = entry.remove();
+        let mut log = found.remove(&name)?;
         drop(found);
-        log.set_config(config.clone());
-        info!(partition = %log.partition(), path = %log.dir().display(), "the partition has moved to other brokers; deleting its log here");
-        for (partition, error) in self.logs.delete_logs(vec![log], now) {
-            warn!(%partition, %error, "cannot delete the files of a partition");
-        }
+        log.set_config(topic.config.load_full());
+        info!(partition = %name, path = %log.dir().display(), "the partition has moved to other brokers; deleting its log here");
+        Some(Partition::new(name, topic.id, log, topic.metrics.clone()))
     }
 
     /// Deletes the remaining files of a partition that is hosted without its log.

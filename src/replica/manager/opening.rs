@@ -41,7 +41,14 @@ impl ReplicaManager {
         is_new: bool,
         now: TimestampMs,
     ) -> Result<Log, NoLog> {
-        if let Entry::Occupied(mut found) = self.found.lock().entry(name.clone()) {
+        let mut unclaimed = self.found.lock();
+        if unclaimed.len() < unclaimed.capacity() / 4 {
+            // At the start, the table has room for every log.
+            unclaimed.shrink_to_fit();
+        }
+        if !unclaimed.is_empty()
+            && let Entry::Occupied(mut found) = unclaimed.entry(name.clone())
+        {
             // A new topic has no log yet, so a log without a topic id belongs to an earlier topic.
             if found.get().topic_id().map_or(!is_new, |known| known == id) {
                 let mut log = found.remove();
@@ -57,6 +64,7 @@ impl ReplicaManager {
             found.remove();
             warn!(partition = %name, path = %path.display(), "the existing log belongs to another topic with this name; it was set aside");
         }
+        drop(unclaimed);
         if let Some(unopened) = self.logs.unopened(name) {
             if !is_new {
                 return Err(NoLog::Unopened);

@@ -90,14 +90,17 @@ impl ReplicaManager {
         logs.collect()
     }
 
-    /// Notes whether the topic has partitions whose logs must be reported.
-    pub(super) fn note_leaderless(&self, topic: &TopicImage) {
+    /// Notes whether the topic has partitions whose logs must be reported, after some have changed.
+    pub(super) fn note_leaderless(&self, topic: &TopicImage, changed: impl Iterator<Item = i32>) {
         let is_reported = |p: &PartitionRegistration| {
             !p.has_leader() && p.replicas.len() > 1 && p.replicas.contains(&self.broker_id)
         };
-        match topic.iter().any(|(_, p)| is_reported(p)) {
-            true => self.leaderless.lock().insert(topic.id),
-            false => self.leaderless.lock().remove(&topic.id),
-        };
+        let mut leaderless = self.leaderless.lock();
+        let mut changed = changed.filter_map(|number| topic.partition(number));
+        if changed.any(|p| is_reported(p)) {
+            leaderless.insert(topic.id);
+        } else if leaderless.contains(&topic.id) && !topic.iter().any(|(_, p)| is_reported(p)) {
+            leaderless.remove(&topic.id);
+        }
     }
 }

@@ -94,7 +94,7 @@ pub(super) async fn run(broker: &Arc<Broker>, stop: &CancellationToken) {
         }
         let now = broker.clock.mono();
         verified.retain(|_, at| now.since(*at) < LONGEST_PAUSE);
-        for (partition, offset) in take_suspicions(broker) {
+        for (partition, offset) in broker.replicas.take_suspicions() {
             if !stop.is_cancelled() && !verified.contains_key(&(id_of(&partition), offset)) {
                 verified.insert((id_of(&partition), offset), now);
                 let broker = broker.clone();
@@ -139,13 +139,6 @@ fn find_holes(broker: &Broker) {
             }
         }
     }
-}
-
-fn take_suspicions(broker: &Broker) -> Vec<(Arc<Partition>, Offset)> {
-    let topics = broker.replicas.topics().into_iter();
-    let hosted = topics.flat_map(|topic| topic.partitions()).flatten();
-    let suspect = hosted.filter_map(|it| it.take_suspicion().map(|offset| (it, offset)));
-    suspect.collect()
 }
 
 /// Looks for the damage that a read at `offset` has met.

@@ -71,7 +71,7 @@ fn no_new_log_is_created_beside_a_set_aside_one() {
     // A start with other metadata, where the topic has a different id.
     let replicas = start(&disk, &["/a"]);
     apply(&replicas, &topic(8, &[DIRECTORY_UNASSIGNED]), true);
-    replicas.delete(Uuid::from_u128(8), NOW).unwrap();
+    assert_eq!(replicas.delete(&[Uuid::from_u128(8)], NOW), 1);
     replicas.logs.tick(NOW + 60_000);
     assert!(replicas.close(6));
     drop(replicas);
@@ -149,7 +149,7 @@ fn no_log_is_created_or_deleted_after_close() {
     assert!(replicas.close(5));
     let changes = disk.changes();
     assert!(apply(&replicas, &topic(7, &[DIRECTORY_UNASSIGNED; 2]), true).is_empty());
-    assert!(replicas.delete(Uuid::from_u128(7), NOW).is_none());
+    assert_eq!(replicas.delete(&[Uuid::from_u128(7)], NOW), 0);
     assert!(apply(&replicas, &topic(8, &[DIRECTORY_UNASSIGNED]), true).is_empty());
     assert_eq!(disk.changes(), changes);
     drop(replicas);
@@ -187,7 +187,7 @@ fn unhosted_topics_are_kept_until_hosted_or_deleted() {
             );
             assert_eq!(replicas.unhosted(), [first.id, second.id]);
         }
-        replicas.delete(second.id, NOW).unwrap();
+        assert_eq!(replicas.delete(&[second.id], NOW), 1);
         assert_eq!(replicas.unhosted(), [first.id]);
         disk.set_capacity(None);
         disk.fail_no_more();

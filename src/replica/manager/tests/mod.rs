@@ -14,10 +14,11 @@ use crate::isolation::Isolation;
 use crate::partition::{ListOffset, OffsetQuestion, ReadRequest};
 use crate::testing::{NOW, open};
 use klamm_base::ErrorCode;
+use klamm_base::config::topic::TopicConfig;
 use klamm_base::disk::Disk;
 use klamm_base::disk::simulated::SimulatedDisk;
 use klamm_base::ids::Offset;
-use klamm_base::metadata::{DIRECTORY_UNASSIGNED, PartitionRegistration};
+use klamm_base::metadata::{DIRECTORY_UNASSIGNED, PartitionRegistration, TopicImage};
 use klamm_protocol::record::builder::{BatchBuilder, Producer};
 use klamm_protocol::record::compression::Codec;
 use klamm_storage::producer_state::{AppendOrigin, FirstOfTransaction, LATE_TRANSACTION_BUFFER_MS};
@@ -47,6 +48,7 @@ fn topic(id: u128, directories: &[Uuid]) -> TopicImage {
 /// Applies the topic. Returns the partitions that this broker leads now.
 fn apply(replicas: &ReplicaManager, topic: &TopicImage, is_new: bool) -> Vec<i32> {
     let applied = replicas.apply(topic, false, TopicConfig::default(), is_new, NOW);
+    replicas.delete_partitions(applied.stopped, NOW);
     applied
         .elected
         .into_iter()

@@ -27,7 +27,7 @@ fn partition_that_moves_away_resigns_and_loses_its_log() {
         replicas.partition_or_error("t", 0).err(),
         Some(ErrorCode::NotLeaderOrFollower)
     );
-    replicas.delete_partitions(applied.stopped, 0, NOW);
+    replicas.delete_partitions(applied.stopped, NOW);
     assert!(names(&disk, "/a").iter().all(|name| name != "t-0"));
     assert_eq!(ends(&replicas), [None, Some(0)]);
     // It may come back, and starts empty.
@@ -48,7 +48,7 @@ fn partition_without_a_log_is_no_longer_offline_after_it_has_moved_away() {
         true,
         NOW,
     );
-    replicas.delete_partitions(applied.stopped, 0, NOW);
+    replicas.delete_partitions(applied.stopped, NOW);
     assert!(replicas.offline().is_empty());
     assert!(names(&disk, "/a").iter().all(|name| name != "t-0"));
 }
@@ -74,4 +74,20 @@ fn log_of_a_partition_that_moved_away_while_the_broker_was_down_is_deleted() {
     assert_eq!(apply(&replicas, &moved_away(&known), false), [1]);
     assert!(!names(&disk, "/a").contains(&"t-0".to_owned()));
     assert_eq!(ends(&replicas), [None, Some(0)]);
+}
+
+#[test]
+fn change_of_some_partitions_does_not_visit_the_others() {
+    let replicas = start(&SimulatedDisk::default(), &["/a"]);
+    let before = topic(7, &[DIRECTORY_UNASSIGNED; 2]);
+    let unknown = replicas.apply_changed(&before, &[0, 1].into(), NOW);
+    assert!(unknown.is_none(), "a new topic needs its configuration");
+    apply(&replicas, &before, true);
+    let after = moved_away(&topic(7, &[DIRECTORY_UNASSIGNED; 3]));
+    let applied = replicas.apply_changed(&after, &[2].into(), NOW).unwrap();
+    assert_eq!((applied.elected, applied.resigned), (vec![(2, 0)], vec![]));
+    assert_eq!(ends(&replicas), [Some(0); 3]);
+    let applied = replicas.apply_changed(&after, &[0].into(), NOW).unwrap();
+    assert_eq!((applied.resigned, applied.stopped.len()), (vec![0], 1));
+    assert_eq!(ends(&replicas), [None, Some(0), Some(0)]);
 }

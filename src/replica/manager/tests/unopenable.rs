@@ -113,7 +113,7 @@ fn unopenable_log_is_deleted_with_its_topic() {
     let disk = with_a_damaged_log();
     let replicas = start(&disk, &["/a"]);
     apply(&replicas, &topic(7, &[DIRECTORY_UNASSIGNED; 2]), false);
-    replicas.delete(Uuid::from_u128(7), NOW).unwrap();
+    assert_eq!(replicas.delete(&[Uuid::from_u128(7)], NOW), 1);
     assert!(replicas.offline().is_empty());
     let left = names(&disk, "/a");
     assert!(

@@ -199,7 +199,7 @@ impl Broker {
         }
         for id in delta.topics.keys() {
             let Some(topic) = self.image.topic_by_id(*id) else {
-                self.replicas.delete(*id, now.wall_ms);
+                self.replicas.delete(&[*id], now.wall_ms);
                 self.fetchers.forget(*id);
                 continue;
             };
@@ -207,7 +207,7 @@ impl Broker {
             let (replicas, is_new) = (&self.replicas, !is_first);
             let applied = replicas.apply(topic, false, config.clone(), is_new, now.wall_ms);
             self.fetchers.follow(self.id, topic, &config);
-            replicas.delete_partitions(applied.stopped, config.file_delete_delay_ms, now.wall_ms);
+            replicas.delete_partitions(applied.stopped, now.wall_ms);
         }
         self.isr_changes.follow(&self.replicas, &delta);
         self.is_pool_busy &= !self.plan.has_races;
