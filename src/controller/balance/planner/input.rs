@@ -1,0 +1,52 @@
+//! What the planner needs to know about a cluster.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use klamm_base::ids::BrokerId;
+use klamm_base::metadata::Replicas;
+
+/// Moves leave one part in this many of each disk free.
+const RESERVED_PART: i64 = 10;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Node {
+    pub id: BrokerId,
+    pub rack: Option<Arc<str>>,
+    /// Bytes that the node may get. With 0, it gets no replica.
+    pub room: u64,
+    /// If not, its replicas move to other nodes.
+    pub holds_partitions: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Partition {
+    /// A small number that identifies the topic.
+    pub topic: usize,
+    pub replicas: Replicas,
+    /// The size of one replica.
+    pub bytes: u64,
+    /// If not, the partition only counts as load of its nodes.
+    pub is_movable: bool,
+    /// The partition gets more replicas if it has fewer.
+    pub least_replicas: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum Goal<'a> {
+    /// Even out everything.
+    Even,
+    /// Only these nodes get replicas and leads, and no more than the average.
+    Share(&'a BTreeSet<BrokerId>),
+    /// Only reorder replicas.
+    Leaders,
+}
+
+/// The room of a node whose log directories have these total and free bytes. The node chooses the
+/// directory of a replica, so the fullest one counts for all.
+pub fn room_of(directories: impl IntoIterator<Item = (i64, i64)>) -> u64 {
+    let room = |(total, free): (i64, i64)| (free - total / RESERVED_PART).max(0) as u64;
+    let rooms: Vec<u64> = directories.into_iter().map(room).collect();
+    let least = rooms.iter().min().copied().unwrap_or(0);
+    least.saturating_mul(rooms.len() as u64)
+}
