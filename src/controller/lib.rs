@@ -12,6 +12,8 @@
 //! Invariant: a response never reports a state that a crash could undo.
 
 mod access;
+pub mod balance;
+mod balance_notes;
 mod brokers;
 mod cluster;
 mod decision;
@@ -94,6 +96,8 @@ pub struct Controller {
     departed: Vec<BrokerId>,
     /// When to raise `klamm.version`, or to add replicas to the topics of coordinators.
     next_raise: Option<Mono>,
+    /// When to look at the planned moves.
+    next_moves: Option<Mono>,
 }
 
 impl Controller {
@@ -133,10 +137,12 @@ impl Controller {
             events: Arc::default(),
             circumstances: Circumstances::default(),
             next_raise: None,
+            next_moves: None,
             departed: Vec::new(),
         };
         controller.load_settings(image);
         controller.look_for_raise(image, now);
+        controller.watch_moves(image, now);
         controller
     }
 
@@ -218,6 +224,7 @@ impl Controller {
                 self.look_for_raise(draft, now);
             }
             MetadataRecord::FeatureLevel { .. } => self.look_for_raise(draft, now),
+            MetadataRecord::Balance(_) => self.watch_moves(draft, now),
             MetadataRecord::Config { resource, key, .. } => {
                 if resource.kind == ResourceType::Broker {
                     self.load_settings(draft);
@@ -249,6 +256,7 @@ impl Controller {
             self.heartbeats.next_check(),
             self.comparisons.due,
             self.next_raise,
+            self.next_moves,
         ];
         let others = others.into_iter().flatten();
         others.fold(self.next_election, Mono::min)
@@ -256,7 +264,7 @@ impl Controller {
 
     /// Fences one broker whose session has expired. Only one, because the next decision must see
     /// its effects. If no session has expired, runs the leader elections that are
-    /// due, or adds replicas to a topic of coordinators.
+    /// due, advances the planned moves, or adds replicas to a topic of coordinators.
     pub fn on_time(&mut self, draft: &MetadataImage, now: Mono) -> Decision<()> {
         let mut records = Vec::new();
         if let Some(stale) = self.next_stale(now) {
@@ -281,6 +289,8 @@ impl Controller {
                 true => now + election_interval(&self.config),
                 false => now,
             };
+        } else if self.next_moves.take_if(|at| *at <= now).is_some() {
+            records = self.advance_moves(draft, now);
         } else if self.next_raise.take_if(|at| *at <= now).is_some() {
             records = match raise_own_level(draft) {
                 Some(raise) => raise,

@@ -24,6 +24,7 @@ use klamm_base::ids::{BrokerId, TimestampMs};
 use klamm_base::metadata::MetadataImage;
 use klamm_base::time::Mono;
 use klamm_protocol::agreement::PublishDefaultsRequest;
+use klamm_protocol::balance::BalanceRequest;
 use klamm_protocol::peer::Purpose;
 use klamm_protocol::replicas::ReportReplicasRequest;
 use klamm_protocol::{ApiMessage, ApiRequest, decode_request, encode_response};
@@ -203,6 +204,7 @@ requests! {
     Broker PublishDefaultsRequest |c, request, at, _| c.publish_defaults(at.draft, request);
     Question DescribeQuorumRequest |_, request, at, _| Ok(Decision::reply(describe_quorum(request, at.draft, &(at.quorum)(), at.wall_ms)));
     Change AlterPartitionReassignmentsRequest |c, request, at, _| Ok(c.alter_partition_reassignments(at.draft, request));
+    Change BalanceRequest |c, request, at, _| c.balance(at.draft, request);
     Question ListPartitionReassignmentsRequest |c, request, at, _| Ok(c.list_partition_reassignments(at.draft, request));
     Change CreateTopicsRequest |c, request, at, _| c.create_topics(at.draft, request);
     Change DeleteTopicsRequest |c, request, at, call| c.delete_topics(at.draft, request, call.version);

@@ -27,7 +27,7 @@ use klamm_broker::Broker;
 use klamm_broker::api::table::APIS;
 use klamm_broker::membership::lifecycle::{self, Registration};
 use klamm_broker::membership::{agreement, events};
-use klamm_broker::replication::{following, isr, repair, reports};
+use klamm_broker::replication::{balancing, following, isr, repair, reports};
 use klamm_broker::server::connections::Connections;
 use klamm_broker::server::limits::RequestMemory;
 use klamm_broker::server::listener::Listener;
@@ -358,6 +358,7 @@ impl Start {
         ));
         tasks.spawn(reports::run(broker(), epoch, stop()));
         tasks.spawn(repair::run(broker(), stop()));
+        tasks.spawn(balancing::run(broker(), stop()));
         tasks.spawn(agreement::run(broker(), stop()));
         tasks.spawn(events::copy(broker(), stop()));
         tasks.spawn(standing::report(broker(), stop()));

@@ -14,6 +14,7 @@ pub mod fields;
 pub mod peer;
 pub mod repair;
 pub mod agreement;
+pub mod balance;
 pub mod dead_letter;
 pub mod events;
 pub mod share;

@@ -5,6 +5,7 @@
 
 use std::cmp::Ordering;
 
+use super::def::balance::{AUTO_BALANCE, CORDONED_LOG_DIRS};
 use super::def::{BROKER, TOPIC};
 use super::key::{Key, Synonym, Update};
 use super::protection;
@@ -13,10 +14,11 @@ use crate::deliberate_bug::{Bug, has_bug};
 use crate::ids::BrokerId;
 
 /// Broker keys that must have one value, although no topic key has them as its default.
-const BROKER_KEYS: [&str; 7] = [
+const BROKER_KEYS: [&str; 8] = [
     "cluster.voters",
     "cluster.voter.timeout.ms",
     "num.partitions",
+    AUTO_BALANCE,
     "default.replication.factor",
     "offsets.retention.minutes",
     "transactional.id.expiration.ms",
@@ -114,6 +116,7 @@ impl Family {
             "log.flush.interval.messages" | "log.flush.interval.ms" => Rule::Smallest,
             "log.flush.policy" => Rule::FirstOf(&["on-ack", "auto", "background"]),
             "unclean.leader.election.enable" => Rule::FirstOf(&["false", "true"]),
+            AUTO_BALANCE => Rule::FirstOf(&["false", "true", ""]),
             "log.cleanup.policy" => Rule::Common,
             _ => Rule::LargestSet,
         }
@@ -205,7 +208,8 @@ impl Settings {
     /// The values of the startup configuration that the other nodes must know.
     pub fn shared_values(&self) -> Overrides {
         let names = families().flat_map(|family| family.keys);
-        let set = |Synonym { name, .. }| {
+        let names = names.map(|key| key.name).chain([CORDONED_LOG_DIRS]);
+        let set = |name: &str| {
             let fixed = self.fixed(declared(name))?;
             Some((name.to_owned(), fixed.value.clone()))
         };
@@ -233,6 +237,11 @@ impl Settings {
                 self.not_set_by_all.insert(family.name());
             }
             if own.value == agreed.value {
+                continue;
+            }
+            if own.value.is_empty() && own.source == Source::Default {
+                // This node has no value that the cluster's could contradict.
+                self.agreed.insert(family.name(), agreed);
                 continue;
             }
             let nodes = |test: &dyn Fn(&Candidate) -> bool| -> Vec<BrokerId> {
@@ -266,6 +275,7 @@ impl Settings {
 pub fn without_replaced(gone: &Overrides, nodes: &[NodeValues]) -> Overrides {
     let mut rest = gone.clone();
     rest.remove(protection::PUBLISHED_AS);
+    rest.remove(CORDONED_LOG_DIRS);
     for family in families().filter(|family| family.is_set_by_all(nodes)) {
         rest.retain(|name, _| family.keys.iter().all(|key| key.name != name));
     }

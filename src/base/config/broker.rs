@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use super::def::BROKER;
 use super::def::authorizer::AuthorizerConfig;
+use super::def::balance::BalanceConfig;
 use super::def::cleaner::CleanerConfig;
 use super::def::cluster::ClusterConfig;
 use super::def::group::GroupCoordinatorConfig;
@@ -41,6 +42,7 @@ pub struct BrokerConfig {
     pub log_upkeep: LogUpkeepConfig,
     pub cleaner: CleanerConfig,
     pub replication: ReplicationConfig,
+    pub balance: BalanceConfig,
     pub group: GroupCoordinatorConfig,
     pub share: ShareConfig,
     pub streams: StreamsConfig,
@@ -81,6 +83,7 @@ impl BrokerConfig {
             log_upkeep: LogUpkeepConfig::read(text),
             cleaner: CleanerConfig::read(text),
             replication: ReplicationConfig::read(text),
+            balance: BalanceConfig::read(text),
             group: GroupCoordinatorConfig::read(text),
             share: ShareConfig::read(text),
             streams: StreamsConfig::read(text),

@@ -5,6 +5,7 @@
 
 pub mod agreed;
 pub mod alter;
+pub mod balance;
 pub mod broker;
 pub mod check;
 pub mod client_metrics;

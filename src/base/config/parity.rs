@@ -26,6 +26,10 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ("replica.alter.log.dirs.io.max.bytes.per.second", "Kafka accepts it only as a dynamic value."),
     ("reassignment.throttled.rate", "Only in klamm."),
     ("replica.selector.class", "Kafka also loads other classes, and needs a restart for a change."),
+    ("auto.balance.enable", "Only in klamm."),
+    ("auto.balance.delay.ms", "Only in klamm."),
+    ("reassignment.max.moves.per.node", "Only in klamm."),
+    ("cordoned.log.dirs", "Kafka also accepts single directories."),
     ("log.dir", "Kafka's default is in `/tmp`, which many systems empty at boot."),
     ("listeners", "By default, Kafka listens on all interfaces, and klamm only on localhost. Cannot be changed while the broker runs."),
     ("listener.security.protocol.map", "Cannot be changed while the broker runs."),
@@ -88,6 +92,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
 const OF_MEANING: &[&str] = &[
     "controller.quorum.bootstrap.servers",
     "queued.max.request.bytes",
+    "cordoned.log.dirs",
     "offsets.topic.replication.factor",
     "transaction.state.log.replication.factor",
     "add.partitions.to.txn.retry.backoff.max.ms",

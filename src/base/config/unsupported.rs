@@ -60,7 +60,6 @@ pub(super) const ABSENT: &[(&str, &str)] = &[
     ("controller.quorum.retry.backoff.ms", QUORUM),
     ("controller.quorum.voters", SEEDS),
     ("controller.socket.timeout.ms", QUORUM),
-    ("cordoned.log.dirs", "klamm cannot keep new partitions out of a directory"),
     ("create.topic.policy.class.name", POLICY),
     ("delegation.token.expiry.check.interval.ms", "klamm rejects expired tokens at once, and deletes them when the next one is created"),
     ("delete.records.purgatory.purge.interval.requests", PURGATORY),

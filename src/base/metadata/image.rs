@@ -10,11 +10,13 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::access::AccessImage;
+use super::balance::BalanceImage;
 use super::broker::BrokerRegistration;
-use super::configs::{ConfigMap, ConfigResource, ConfigsImage};
+use super::configs::{ConfigMap, ConfigResource, ConfigsImage, ResourceType};
 use super::defaults::{NodeDefaults, PublishedDefaults};
 use super::features::KLAMM_VERSION;
 use super::topics::{TopicImage, TopicsImage};
+use crate::config::def::balance::CORDONED_LOG_DIRS;
 use crate::ids::{BrokerId, Offset, ProducerId, TimestampMs, TopicId};
 
 /// Facts that were decided at the first start of the cluster.
@@ -39,6 +41,7 @@ pub struct MetadataImage {
     pub(super) configs: ConfigsImage,
     pub(super) defaults: Arc<PublishedDefaults>,
     pub(super) access: AccessImage,
+    pub(super) balance: BalanceImage,
     pub(super) next_producer_id: ProducerId,
     pub(super) next_broker_epoch: i64,
 }
@@ -57,6 +60,7 @@ impl Default for MetadataImage {
             configs: ConfigsImage::default(),
             defaults: Arc::default(),
             access: AccessImage::default(),
+            balance: BalanceImage::default(),
             next_producer_id: 0,
             next_broker_epoch: 1,
         }
@@ -150,6 +154,24 @@ impl MetadataImage {
     /// ACLs, credentials, quotas and delegation tokens.
     pub fn access(&self) -> &AccessImage {
         &self.access
+    }
+
+    /// Drained nodes and planned moves.
+    pub fn balance(&self) -> &BalanceImage {
+        &self.balance
+    }
+
+    /// Whether a broker must get no new replicas (`cordoned.log.dirs`, KIP-1066).
+    pub fn is_cordoned(&self, id: BrokerId) -> bool {
+        let dynamic = |name: &str| {
+            let values = self.configs.get(ResourceType::Broker, name);
+            values.get(CORDONED_LOG_DIRS)
+        };
+        let started_with = || Some(&**self.defaults_of(id)?.1.values.get(CORDONED_LOG_DIRS)?);
+        let value = dynamic(&id.to_string()).or_else(|| dynamic(""));
+        value
+            .or_else(started_with)
+            .is_some_and(|it| it.trim() == "*")
     }
 
     pub fn configs_of(&self, resource: &ConfigResource) -> &ConfigMap {

@@ -8,6 +8,7 @@
 //! Only `replay` changes an image. This folder uses no clock, file or socket.
 
 pub mod access;
+pub mod balance;
 mod batch;
 mod broker;
 mod configs;

@@ -11,6 +11,7 @@ use uuid::Uuid;
 use super::access::{
     Acl, DelegationToken, QuotaEntity, QuotaLimit, ScramCredential, ScramMechanism,
 };
+use super::balance::BalanceRecord;
 use super::broker::BrokerRegistration;
 use super::configs::ConfigResource;
 use super::defaults::NodeDefaults;
@@ -98,6 +99,8 @@ pub enum MetadataRecord {
     RemoveDelegationToken {
         id: Arc<str>,
     },
+    /// Needs level 1 of `klamm.version`.
+    Balance(BalanceRecord),
     /// `None` removes the entry. Needs level 1 of `klamm.version`.
     NodeDefaults {
         directory: Uuid,

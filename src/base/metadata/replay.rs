@@ -143,6 +143,7 @@ impl MetadataImage {
             } => {
                 self.broker_with_epoch(*broker_id, *broker_epoch)?;
                 Arc::make_mut(&mut self.brokers).remove(broker_id);
+                self.balance.forget_node(*broker_id);
                 delta.brokers.insert(*broker_id);
             }
             MetadataRecord::Topic { topic_id, name } => {
@@ -154,6 +155,7 @@ impl MetadataImage {
             }
             MetadataRecord::RemoveTopic { topic_id } => {
                 delta.deleted_topics.insert(*topic_id);
+                self.balance.forget_topic(*topic_id);
                 let topic = self
                     .topics
                     .remove_topic(*topic_id)
@@ -245,6 +247,7 @@ impl MetadataImage {
                 };
                 delta.defaults = true;
             }
+            MetadataRecord::Balance(record) => self.balance.replay(record),
             MetadataRecord::ProducerIds { next, .. } => {
                 if *next <= self.next_producer_id {
                     return Err(ReplayError::ProducerIdsGoBack {

@@ -144,6 +144,7 @@ pub fn records(image: &MetadataImage) -> impl Iterator<Item = MetadataRecord> {
         .chain(credentials)
         .chain(quotas)
         .chain(tokens)
+        .chain(image.balance.records().map(MetadataRecord::Balance))
         .chain(defaults)
 }
 

@@ -7,6 +7,7 @@ use proptest::prelude::*;
 use uuid::Uuid;
 
 use super::access::*;
+use super::balance::{BalanceRecord, BalanceState, MoveCause, PlannedMove};
 use super::testing::*;
 use super::*;
 
@@ -208,6 +209,7 @@ fn any_access_record() -> impl Strategy<Value = MetadataRecord> {
             }
         ),
         any_text().prop_map(|id| MetadataRecord::RemoveDelegationToken { id }),
+        any_balance_record().prop_map(MetadataRecord::Balance),
         (any::<i32>(), any_text(), any::<bool>()).prop_map(|(broker_id, text, is_set)| {
             let values = BTreeMap::from([(text.to_string(), broker_id.to_string())]);
             MetadataRecord::NodeDefaults {
@@ -216,6 +218,38 @@ fn any_access_record() -> impl Strategy<Value = MetadataRecord> {
             }
         }),
     ]
+}
+
+fn any_balance_record() -> impl Strategy<Value = BalanceRecord> {
+    let topic_id = Uuid::from_u128(1000);
+    let ids = || proptest::collection::vec(0..5, 0..3);
+    (0..3, ids(), ids(), any::<Option<i64>>()).prop_map(move |(variant, a, b, number)| {
+        let partition = a.len() as i32;
+        match variant {
+            0 => BalanceRecord::State(Arc::new(BalanceState {
+                is_automatic_by_default: partition == 0,
+                drained: a.into_iter().collect(),
+                newcomers: b.into_iter().collect(),
+                rate: number,
+            })),
+            1 => BalanceRecord::Move {
+                topic_id,
+                partition,
+                planned: number.map(|bytes| {
+                    Arc::new(PlannedMove {
+                        cause: MoveCause::Rebalance,
+                        before: a.into(),
+                        replicas: b.into(),
+                        bytes,
+                    })
+                }),
+            },
+            _ => BalanceRecord::AssignedByHand {
+                topic_id,
+                partition,
+            },
+        }
+    })
 }
 
 /// Any record, valid or not.

@@ -4,6 +4,7 @@
 use kafka_protocol::messages::*;
 
 use klamm_protocol::agreement::{CompareNodesResponse, CompareTransactionsResponse};
+use klamm_protocol::balance::BalanceResponse;
 use klamm_protocol::events::{CopyEventsResponse, DescribeEventsResponse};
 use klamm_protocol::front::{ActAsResponse, AppendAtResponse, ForwardHttpResponse};
 use klamm_protocol::node_state::DescribeNodeResponse;
@@ -112,6 +113,7 @@ first_errors! {
     AlterShareGroupOffsetsResponse: own [responses / partitions];
     DeleteShareGroupOffsetsResponse: own [responses];
     DescribeNodeResponse: own;
+    BalanceResponse: own;
     DescribeEventsResponse: own;
     CopyEventsResponse:;
     PeerHelloResponse: own;

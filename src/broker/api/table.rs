@@ -15,6 +15,7 @@ pub(super) mod requests {
     pub use kafka_protocol::messages::*;
 
     pub use klamm_protocol::agreement::{CompareNodesRequest, CompareTransactionsRequest};
+    pub use klamm_protocol::balance::BalanceRequest;
     pub use klamm_protocol::events::{CopyEventsRequest, DescribeEventsRequest};
     pub use klamm_protocol::front::{ActAsRequest, AppendAtRequest, ForwardHttpRequest};
     pub use klamm_protocol::node_state::DescribeNodeRequest;
@@ -157,6 +158,7 @@ macro_rules! each_api {
         ActAs(ActAsRequest) 0..=0 => peer::act_as [access: Nodes];
         ForwardHttp(ForwardHttpRequest) 0..=0 => peer::forward_http [access: Vouched];
         AppendAt(AppendAtRequest) 0..=0 => peer::append_at [access: Nodes];
+        Balance(BalanceRequest) 0..=0 => cluster::balance [access: Commands] [needs Describe];
         DescribeEvents(DescribeEventsRequest) 0..=0 => cluster::describe_events [access: Commands] [needs Describe];
         CopyEvents(CopyEventsRequest) 0..=0 => peer::copy_events [access: Nodes];
     } };

@@ -115,6 +115,7 @@ pub fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
             .iter()
             .any(|resource| resource.kind == ResourceType::Broker);
     let compares = configured || delta.defaults || delta.features || !delta.brokers.is_empty();
+    let compares = compares || old.balance().state() != new.balance().state();
     if compares {
         broker.prepare_agreement(new);
         configured |= broker.effective.follow(new);

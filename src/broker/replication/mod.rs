@@ -1,5 +1,6 @@
 //! Keeps the replicas on this node equal to those on others, and tells the controller about them.
 
+pub mod balancing;
 pub mod directories;
 pub mod following;
 pub mod isr;

@@ -14,6 +14,7 @@ use kafka_protocol::messages::{
 };
 
 use crate::Controller;
+use crate::balance_notes::note_registration;
 use crate::decision::{Decision, code_and_text};
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
@@ -147,6 +148,7 @@ impl Controller {
             }
         }
         let response = BrokerRegistrationResponse::default().with_broker_epoch(broker.epoch);
+        records.extend(note_registration(draft, &broker));
         records.push(MetadataRecord::RegisterBroker(Box::new(broker)));
         // Not atomic, unlike in Kafka, which cannot register a broker that was in more than 10,000
         // ISRs. The registration is the last record, so it is written only after the others.

@@ -39,8 +39,9 @@ impl ClusterSettings {
             is_gone: false,
         });
         let (settings, differences) = settings.agree(id, &nodes);
+        let balance = image.balance().state();
         Self {
-            settings,
+            settings: settings.with_balance(balance.is_automatic_by_default, balance.rate),
             differences,
             problems,
         }

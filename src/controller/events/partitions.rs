@@ -19,6 +19,7 @@ enum What {
     Expanded(BrokerId),
     MoveEnded,
     LeaderMoved,
+    LeaderDrained,
     Unclean,
     Elected,
     Leaderless,
@@ -67,6 +68,9 @@ impl PartitionEvents {
                 (false, _, _) => What::Leaderless,
                 (_, Some(true), _) => What::Unclean,
                 (_, _, Some(What::MoveEnded)) => What::LeaderMoved,
+                _ if image.balance().is_drained(old.leader) && new.isr.contains(&old.leader) => {
+                    What::LeaderDrained
+                }
                 _ => What::Elected,
             };
             note(what, &[old.leader], &[new.leader]);
@@ -135,6 +139,10 @@ fn sentence(what: What, affected: &Affected, because: &str) -> (Kind, String) {
         What::LeaderMoved => (
             Kind::LeaderElected,
             format!("The leader changed{from}{to}, because the replica of the leader has moved"),
+        ),
+        What::LeaderDrained => (
+            Kind::LeaderElected,
+            format!("The leader changed{from}{to}, because the previous leader is drained"),
         ),
         What::Elected => (
             Kind::LeaderElected,

@@ -148,6 +148,24 @@ impl Controller {
         }
     }
 
+    /// Gives a partition that has a leader to its preferred one, if that replica can take it.
+    pub(crate) fn elect_preferred(
+        &self,
+        draft: &MetadataImage,
+        topic: &TopicImage,
+        index: i32,
+    ) -> Option<MetadataRecord> {
+        let partition = topic.partition(index).filter(|it| it.has_leader())?;
+        let preferred = partition.preferred_leader();
+        if partition.leader == preferred || self.full_directories.has(draft, partition, preferred) {
+            return None;
+        }
+        let (scope, active) = (self.scope(draft, topic), |id| draft.is_active(id));
+        scope.change(index, partition, active, |b| {
+            b.election(Election::Preferred)
+        })
+    }
+
     /// Moves leadership back to preferred leaders, unless `auto.leader.rebalance.enable` forbids
     /// it. Runs unclean elections for partitions without a leader, if their topic allows it.
     /// Returns false if partitions remain for another round.

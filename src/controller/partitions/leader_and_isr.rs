@@ -86,6 +86,7 @@ impl<'a> TopicScope<'a> {
             self.min_isr,
             self.elr_enabled,
         );
+        let builder = builder.drained(&self.draft.balance().state().drained);
         let builder = builder.follower_reads(self.has_follower_reads);
         shape(builder.comparing_logs(self.compares_logs()))
             .build()

@@ -41,3 +41,16 @@ pub(crate) fn check_manual_assignment(
         _ => Ok(()),
     }
 }
+
+/// Checks that these brokers may get new replicas (KIP-1066).
+pub(crate) fn check_uncordoned(draft: &MetadataImage, added: &[BrokerId]) -> Result<(), ApiError> {
+    match added.iter().find(|id| draft.is_cordoned(**id)) {
+        Some(id) => Err(ApiError::new(
+            ErrorCode::InvalidReplicaAssignment,
+            format!(
+                "The manual partition assignment includes broker {id}, but all its log directories are cordoned."
+            ),
+        )),
+        None => Ok(()),
+    }
+}

@@ -8,8 +8,12 @@
 //!   [comparison](super::comparison). The winner of an unclean election is marked as recovering
 //! - the ELR and the last known ELR are empty whenever the leader may commit records: they would not get
 //!   them. So the minimum ISR is the one that the leader uses
+//! - a drained broker leads only if no other replica in the ISR or ELR may lead. So any change of a
+//!   partition passes its lead on as soon as that is possible
 //! - without ELR, the ISR never becomes empty
 //! - a change without effect writes no record
+
+use std::collections::BTreeSet;
 
 use uuid::Uuid;
 
@@ -57,6 +61,7 @@ pub struct PartitionChangeBuilder<'a> {
     unclean_shutdown: Option<BrokerId>,
     /// Has lost records, so it must not be in the last known ELR either.
     incomplete: Option<BrokerId>,
+    drained: &'a BTreeSet<BrokerId>,
     has_follower_reads: bool,
 }
 
@@ -99,12 +104,18 @@ impl<'a> PartitionChangeBuilder<'a> {
                 .collect(),
             unclean_shutdown: None,
             incomplete: None,
+            drained: const { &BTreeSet::new() },
             has_follower_reads: false,
         }
     }
 
     pub fn election(mut self, election: Election) -> Self {
         self.election = election;
+        self
+    }
+
+    pub fn drained(mut self, brokers: &'a BTreeSet<BrokerId>) -> Self {
+        self.drained = brokers;
         self
     }
 
@@ -287,17 +298,16 @@ impl<'a> PartitionChangeBuilder<'a> {
             leader,
             unclean: false,
         };
-        let present = self.partition.leader;
-        if self.election == Election::Preferred
-            && let Some(preferred) = self.replicas.first().filter(|r| self.may_lead(**r))
-        {
-            return clean(*preferred);
-        }
-        if self.may_lead(present) {
-            return clean(present);
-        }
-        if let Some(online) = self.replicas.iter().find(|r| self.may_lead(**r)) {
-            return clean(*online);
+        let is_preferred = self.election == Election::Preferred;
+        let preferred = self.replicas.first().filter(|_| is_preferred);
+        let candidates = preferred.into_iter().chain([&self.partition.leader]);
+        let mut online = candidates
+            .chain(&self.replicas)
+            .filter(|r| self.may_lead(**r));
+        let undrained = online.clone().find(|r| !self.drained.contains(r));
+        let present = Some(&self.partition.leader).filter(|r| self.may_lead(**r));
+        if let Some(leader) = undrained.or(present).or_else(|| online.next()) {
+            return clean(*leader);
         }
         if let Some(best) = self.compared {
             debug_assert!(self.replicas.contains(&best.leader) && (self.acceptable)(best.leader));

@@ -23,8 +23,9 @@ use kafka_protocol::messages::{
 
 use super::leader_and_isr::TopicScope;
 use crate::Controller;
+use crate::balance_notes::note_assignment;
 use crate::decision::{Decision, code_and_text};
-use crate::partitions::manual_assignment::check_manual_assignment;
+use crate::partitions::manual_assignment::{check_manual_assignment, check_uncordoned};
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
 use klamm_base::ids::BrokerId;
@@ -67,6 +68,9 @@ impl Controller {
                         request.allow_replication_factor_change,
                     ),
                 };
+                if let (Some(scope), Ok(_)) = (&scope, &outcome) {
+                    records.extend(note_assignment(draft, scope.topic.id, index));
+                }
                 let outcome = outcome.map(|record| records.extend(record));
                 if let Err(error) = &outcome {
                     tracing::info!(topic = name, partition = index, %error, "rejected a reassignment");
@@ -106,6 +110,21 @@ impl Controller {
     ) -> Result<Option<MetadataRecord>, ApiError> {
         alter(&self.scope(draft, topic), partition, Some(target), true)
     }
+
+    /// Cancels a reassignment that the controller has started, and restores the order of `before`.
+    /// `None` if only the new replicas have all records, even if the topic allows to lose them.
+    pub(crate) fn undo_move(
+        &self,
+        draft: &MetadataImage,
+        topic: &TopicImage,
+        index: i32,
+        before: &[BrokerId],
+    ) -> Option<MetadataRecord> {
+        let partition = topic.partition(index)?;
+        let is_complete = |id| partition.isr.contains(id) || partition.elr().contains(id);
+        before.iter().any(is_complete).then_some(())?;
+        cancel(&self.scope(draft, topic), index, partition, before).ok()?
+    }
 }
 
 /// Returns the change of one partition, if there is any. Without a target, cancels the
@@ -123,9 +142,10 @@ fn alter(
         )
     })?;
     let Some(target) = target else {
-        return cancel(scope, index, partition);
+        return cancel(scope, index, partition, &[]);
     };
     check_manual_assignment(scope.draft, target, None)?;
+    check_uncordoned(scope.draft, &without(target, &partition.replicas))?;
     let factor = without(&partition.replicas, partition.removing()).len();
     if !allow_factor_change && factor != target.len() {
         return Err(ApiError::new(
@@ -162,10 +182,12 @@ fn start(
     })
 }
 
+/// The remaining replicas are sorted as in `order`, if it is not empty.
 fn cancel(
     scope: &TopicScope<'_>,
     index: i32,
     partition: &PartitionRegistration,
+    order: &[BrokerId],
 ) -> Result<Option<MetadataRecord>, ApiError> {
     if !partition.is_reassigning() {
         return Err(ApiError::new(
@@ -174,7 +196,8 @@ fn cancel(
         ));
     }
     let adding = partition.adding();
-    let replicas = without(&partition.replicas, adding);
+    let mut replicas = without(&partition.replicas, adding);
+    replicas.sort_by_key(|id| order.iter().position(|it| it == id));
     let mut isr = without(&partition.isr, adding);
     let is_complete = |id: &BrokerId| partition.isr.contains(id) || partition.elr().contains(id);
     // Only the new replicas have all committed records.

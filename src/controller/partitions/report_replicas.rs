@@ -25,6 +25,12 @@ use klamm_protocol::replicas::{ReportReplicasRequest, ReportReplicasResponse};
 pub(crate) struct FullDirectories(BTreeMap<BrokerId, (i64, Vec<Uuid>)>);
 
 impl FullDirectories {
+    /// Whether this broker has a full directory.
+    pub(crate) fn has_any(&self, draft: &MetadataImage, id: BrokerId) -> bool {
+        let reported = self.0.get(&id).zip(draft.broker(id));
+        reported.is_some_and(|((epoch, full), broker)| broker.epoch == *epoch && !full.is_empty())
+    }
+
     /// Whether the replica of this broker is in a full directory.
     pub(super) fn has(
         &self,

@@ -2,6 +2,7 @@
 //! the first start of a cluster also the cluster id and features.
 
 use klamm_base::ids::{BrokerId, TimestampMs};
+use klamm_base::metadata::balance::{BalanceRecord, BalanceState};
 use klamm_base::metadata::features::SUPPORTED;
 use klamm_base::metadata::{
     ConfigResource, MetadataImage, MetadataRecord, RecordBatch, ResourceType, uuid64,
@@ -45,6 +46,13 @@ pub(crate) fn activation_batch(
             key: "min.insync.replicas".into(),
             value: Some(min_insync_replicas.to_string().into()),
         });
+        let balance = BalanceState {
+            is_automatic_by_default: true,
+            ..BalanceState::default()
+        };
+        records.push(MetadataRecord::Balance(BalanceRecord::State(
+            balance.into(),
+        )));
         records.extend_from_slice(first_records);
     }
     RecordBatch {

@@ -35,6 +35,7 @@ use klamm_base::metadata::MetadataImage;
 use klamm_base::metrics::controller::ControllerMetrics;
 use klamm_network::peer::Peers;
 use klamm_protocol::agreement::{PublishDefaultsRequest, PublishDefaultsResponse};
+use klamm_protocol::balance::{BalanceRequest, BalanceResponse};
 use klamm_protocol::replicas::{ReportReplicasRequest, ReportReplicasResponse};
 
 /// Sends requests to the active controller. Cheap to clone.
@@ -191,6 +192,10 @@ impl ControllerHandle {
         &self,
         request: AlterPartitionReassignmentsRequest,
     ) -> Result<AlterPartitionReassignmentsResponse, ApiError> {
+        self.ask(request).await
+    }
+
+    pub async fn balance(&self, request: BalanceRequest) -> Result<BalanceResponse, ApiError> {
         self.ask(request).await
     }
 

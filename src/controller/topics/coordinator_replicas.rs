@@ -161,7 +161,7 @@ fn hosts(draft: &MetadataImage, topics: Vec<&TopicImage>) -> Vec<Host> {
             id: broker.id,
             rack: broker.rack.clone(),
             replicas: replicas_of(broker.id),
-            is_available: broker.is_active(),
+            is_available: broker.is_active() && !draft.is_cordoned(broker.id),
         })
         .collect()
 }

@@ -11,7 +11,7 @@ use super::create_topics::{duplicate_names, no_active_broker, registration};
 use super::replica_placement;
 use crate::Controller;
 use crate::decision::{Decision, MAX_RECORDS_PER_USER_OP, code_and_text};
-use crate::partitions::manual_assignment::check_manual_assignment;
+use crate::partitions::manual_assignment::{check_manual_assignment, check_uncordoned};
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
 use klamm_base::metadata::{MetadataImage, MetadataRecord, Replicas};
@@ -98,7 +98,9 @@ impl Controller {
         if additional > max_records {
             return Err(ApiError::too_many_records());
         }
-        let factor = topic.partitions.first().map_or(0, |p| p.replicas.len());
+        // A partition that is being moved has its old and its new replicas.
+        let first = topic.partitions.first();
+        let factor = first.map_or(0, |p| p.replicas.len() - p.removing().len());
         let replicas: Vec<Replicas> = match &asked.assignments {
             Some(assignments) => assignments
                 .iter()
@@ -112,6 +114,7 @@ impl Controller {
             .map(|(partition, replicas)| {
                 if manual {
                     check_manual_assignment(draft, &replicas, Some(factor))?;
+                    check_uncordoned(draft, &replicas)?;
                 }
                 let registration = registration(draft, replicas).ok_or_else(|| match manual {
                     true => no_active_broker(partition),

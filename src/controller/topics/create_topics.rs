@@ -19,14 +19,16 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::coordinator_topics;
 use super::replica_placement;
+use crate::balance_notes::note_assignment;
 use crate::decision::{Decision, MAX_RECORDS_PER_USER_OP};
 use crate::partitions::leader_and_isr::default_dir;
-use crate::partitions::manual_assignment::check_manual_assignment;
+use crate::partitions::manual_assignment::{check_manual_assignment, check_uncordoned};
 use crate::{Controller, MIN_INSYNC_REPLICAS};
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
 use klamm_base::config::describe::describe;
 use klamm_base::config::{Overrides, Resource, alter};
+use klamm_base::metadata::balance::ALL_PARTITIONS;
 use klamm_base::metadata::{
     ConfigResource, MetadataImage, MetadataRecord, PartitionRegistration, Replicas,
 };
@@ -122,6 +124,9 @@ impl Controller {
             key: key.as_str().into(),
             value: Some(value.as_str().into()),
         }));
+        if !topic.assignments.is_empty() {
+            records.extend(note_assignment(draft, topic_id, ALL_PARTITIONS));
+        }
         let replication_factor = replicas as i16;
         let num_partitions = assignments.len() as i32;
         for (partition, registration) in (0..).zip(assignments) {
@@ -243,11 +248,13 @@ pub(crate) fn registration(
     draft: &MetadataImage,
     replicas: Replicas,
 ) -> Option<PartitionRegistration> {
-    let isr: Replicas = replicas
+    let mut isr: Replicas = replicas
         .iter()
         .copied()
         .filter(|id| draft.is_active(*id))
         .collect();
+    // The first one leads.
+    isr.sort_by_key(|id| draft.balance().is_drained(*id));
     let directories = replicas.iter().map(|id| default_dir(draft, *id)).collect();
     (!isr.is_empty()).then(|| PartitionRegistration::new(replicas, directories, isr))
 }
@@ -283,6 +290,7 @@ fn assign_manually(
         }
         let replicas: Replicas = broker_ids.iter().map(|id| id.0).collect();
         check_manual_assignment(draft, &replicas, factor)?;
+        check_uncordoned(draft, &replicas)?;
         factor = Some(replicas.len());
         let Some(partition) = registration(draft, replicas) else {
             return Err(no_active_broker(*partition_index));

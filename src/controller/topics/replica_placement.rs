@@ -70,20 +70,22 @@ impl<'a> Racks<'a> {
     fn of(image: &MetadataImage, random: &'a mut Random) -> Self {
         let mut by_name: BTreeMap<Option<Arc<str>>, Rack> = BTreeMap::new();
         let (mut brokers, mut unfenced) = (0, 0);
-        for broker in image
-            .brokers()
-            .values()
-            .filter(|b| !b.in_controlled_shutdown)
-        {
+        let usable = image.brokers().values();
+        let usable = usable.filter(|b| !b.in_controlled_shutdown && !image.is_cordoned(b.id));
+        // A drained broker counts as fenced, unless no other one can lead.
+        let is_drained = |id| image.balance().is_drained(id);
+        let has_others = usable.clone().any(|b| !b.fenced && !is_drained(b.id));
+        for broker in usable {
+            let is_fenced = broker.fenced || (has_others && is_drained(broker.id));
             let rack = by_name.entry(broker.rack.clone()).or_default();
-            let ring = if broker.fenced {
+            let ring = if is_fenced {
                 &mut rack.fenced
             } else {
                 &mut rack.unfenced
             };
             ring.brokers.push(broker.id);
             brokers += 1;
-            unfenced += usize::from(!broker.fenced);
+            unfenced += usize::from(!is_fenced);
         }
         let mut racks: Vec<Rack> = by_name.into_values().collect();
         for rack in &mut racks {
@@ -172,6 +174,11 @@ pub fn place(
             "Invalid replication factor {replication_factor}: the replication factor must be positive."
         ));
     };
+    if racks.unfenced == 0 && image.brokers().values().any(|b| b.is_active()) {
+        return refuse(
+            "All brokers are currently fenced, or have all their log directories cordoned.".into(),
+        );
+    }
     if racks.unfenced == 0 {
         return refuse("All brokers are currently fenced.".to_owned());
     }

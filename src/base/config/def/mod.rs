@@ -16,6 +16,7 @@ use super::key::{Allowed, Key};
 use crate::nearest::nearest;
 
 pub mod authorizer;
+pub mod balance;
 pub mod cleaner;
 pub mod client_metrics;
 pub mod cluster;
@@ -69,6 +70,7 @@ pub static BROKER: Scope = Scope {
         &log::LogUpkeepConfig::AREA,
         &cleaner::CleanerConfig::AREA,
         &replication::ReplicationConfig::AREA,
+        &balance::BalanceConfig::AREA,
         &group::GroupCoordinatorConfig::AREA,
         &share::ShareConfig::AREA,
         &streams::StreamsConfig::AREA,

@@ -5,12 +5,14 @@
 //! because they only add details. Type numbers are never reused.
 
 mod access;
+mod balance;
 mod broker;
 mod partition;
 
 use std::sync::Arc;
 
 use self::access::*;
+use self::balance::{read_balance, write_balance};
 use self::broker::{read_broker, read_defaults, write_broker, write_defaults};
 use self::partition::{
     read_partition, read_partition_change, write_partition, write_partition_change,
@@ -39,6 +41,7 @@ mod kind {
     pub const DELEGATION_TOKEN: u64 = 17;
     pub const REMOVE_DELEGATION_TOKEN: u64 = 18;
     pub const NODE_DEFAULTS: u64 = 19;
+    pub const BALANCE: u64 = 20;
 }
 
 /// All types are still at their first version.
@@ -179,6 +182,7 @@ impl MetadataRecord {
                 w.str(id);
                 w.tagged(&[]);
             }),
+            Self::Balance(record) => framed(kind::BALANCE, &|w| write_balance(w, record)),
             Self::NodeDefaults {
                 directory,
                 defaults,
@@ -196,7 +200,7 @@ impl MetadataRecord {
         let version = input.uvarint()?;
         let len = input.len(1)?;
         let r = &mut Reader::new(input.bytes(len)?);
-        if !(kind::CLAIM_CONTROLLER..=kind::NODE_DEFAULTS).contains(&kind) {
+        if !(kind::CLAIM_CONTROLLER..=kind::BALANCE).contains(&kind) {
             return Err(DecodeError::UnknownType(kind));
         }
         if version != VERSION {
@@ -281,6 +285,7 @@ impl MetadataRecord {
             },
             kind::DELEGATION_TOKEN => Self::DelegationToken(Arc::new(read_token(r)?)),
             kind::REMOVE_DELEGATION_TOKEN => Self::RemoveDelegationToken { id: r.text()? },
+            kind::BALANCE => Self::Balance(read_balance(r)?),
             kind::NODE_DEFAULTS => Self::NodeDefaults {
                 directory: r.uuid()?,
                 defaults: r.option(read_defaults)?.map(Arc::new),

@@ -35,6 +35,7 @@ pub fn handle(cx: &Context, request: DescribeLogDirsRequest) -> Reply<DescribeLo
             response.with_error_code(code),
         ));
     }
+    let is_cordoned = broker.metadata.image().is_cordoned(broker.id);
     Reply::later(async move {
         // Reading the size of a file system may block for a long time.
         let results =
@@ -50,8 +51,10 @@ pub fn handle(cx: &Context, request: DescribeLogDirsRequest) -> Reply<DescribeLo
                 (result.total_bytes, result.usable_bytes) = (-1, -1);
             }
         }
-        // klamm does not support cordoned directories, so all are reported as not cordoned.
-        DescribeLogDirsResponse::from(response)
+        DescribeLogDirsResponse {
+            is_cordoned: vec![is_cordoned; response.results.len()],
+            response,
+        }
     })
 }
 

@@ -1,6 +1,7 @@
 //! APIs for the cluster and its brokers: versions, features, metadata, quorum and log directories.
 
 pub mod api_versions;
+pub mod balance;
 pub mod describe_cluster;
 pub mod describe_events;
 pub mod describe_log_dirs;

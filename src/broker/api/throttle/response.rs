@@ -3,6 +3,7 @@
 use kafka_protocol::messages::*;
 
 use klamm_protocol::agreement::{CompareNodesResponse, CompareTransactionsResponse};
+use klamm_protocol::balance::BalanceResponse;
 use klamm_protocol::events::{CopyEventsResponse, DescribeEventsResponse};
 use klamm_protocol::front::{ActAsResponse, AppendAtResponse, ForwardHttpResponse};
 use klamm_protocol::node_state::DescribeNodeResponse;
@@ -108,6 +109,7 @@ throttle_times! {
         WriteTxnMarkersResponse
         DescribeQuorumResponse
         DescribeNodeResponse
+        BalanceResponse
         DescribeEventsResponse
         CopyEventsResponse
         PeerHelloResponse

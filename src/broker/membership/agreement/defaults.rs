@@ -8,6 +8,7 @@ use tracing::{debug, warn};
 use crate::Broker;
 use klamm_base::concerns::Concern;
 use klamm_base::config::agreed::Difference;
+use klamm_base::config::def::balance::CORDONED_LOG_DIRS;
 use klamm_base::config::protection::PUBLISHED_AS;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::MetadataImage;
@@ -36,6 +37,7 @@ pub(super) async fn publish(broker: &Broker) {
     let is_due = |image: &MetadataImage| match image.defaults_of(broker.id) {
         _ if image.klamm_version() < 1 || image.broker(broker.id).is_none() => false,
         Some((_, published)) => published.values != values,
+        None if values.contains_key(CORDONED_LOG_DIRS) => true,
         None => is_secured || image.brokers().len() > 1 || !image.defaults().is_empty(),
     };
     // The registration of this process. A later one belongs to a process that has replaced it.

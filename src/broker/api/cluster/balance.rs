@@ -1,0 +1,72 @@
+//! Balance: plans and cancels moves, drains nodes, and reports the progress. Changes need the same right
+//! as AlterPartitionReassignments.
+
+use kafka_protocol::protocol::StrBytes;
+
+use crate::Broker;
+use crate::api::forward::{FORWARD_TIMEOUT_MS, mutate};
+use crate::api::reply::Reply;
+use crate::api::session::Context;
+use klamm_base::metadata::access::AclOperation;
+use klamm_base::{ApiError, ErrorCode};
+use klamm_controller::balance::describe;
+use klamm_protocol::balance::{Action, BalanceRequest, BalanceResponse, MAX_MOVES, RequestedMove};
+
+pub fn handle(cx: &Context, request: BalanceRequest) -> Reply<BalanceResponse> {
+    let broker = cx.broker().clone();
+    match admit(cx, &request) {
+        Err(error) => Reply::Now(refused(&error)),
+        Ok(Action::Describe) => Reply::Now(state(&broker, &request.moves)),
+        Ok(_) => mutate(
+            cx,
+            FORWARD_TIMEOUT_MS,
+            |controller| async move { controller.balance(request).await },
+            move |decided| match decided {
+                Ok(decided) => {
+                    let state = state(&broker, &[]);
+                    let decided_offset = broker.controller.decided_offset();
+                    BalanceResponse {
+                        metadata_offset: state.metadata_offset.max(decided_offset),
+                        cancelled: decided.cancelled,
+                        ..state
+                    }
+                }
+                Err(error) => refused(&error),
+            },
+        ),
+    }
+}
+
+fn admit(cx: &Context, request: &BalanceRequest) -> Result<Action, ApiError> {
+    // The ACLs and the moves are not known before the node has joined.
+    if !cx.broker().membership.joined.is_set() {
+        return Err(ErrorCode::NotController.into());
+    }
+    cx.check_api()?;
+    if cx.broker().metadata.image().klamm_version() < 1 {
+        let message = "Some nodes run an older release of klamm. Upgrade them first.";
+        return Err(ApiError::new(ErrorCode::UnsupportedVersion, message));
+    }
+    ApiError::check_limit(request.moves.len(), MAX_MOVES, "moves")?;
+    let action = Action::from_code(request.action).filter(|it| *it != Action::Share);
+    let action = action.ok_or(ErrorCode::InvalidRequest)?;
+    if action != Action::Describe {
+        cx.session.check_cluster(AclOperation::Alter)?;
+    }
+    Ok(action)
+}
+
+fn state(broker: &Broker, only: &[RequestedMove]) -> BalanceResponse {
+    BalanceResponse {
+        rate: broker.config().replication.reassignment_rate().unwrap_or(0),
+        ..describe(&broker.metadata.image(), only)
+    }
+}
+
+fn refused(error: &ApiError) -> BalanceResponse {
+    BalanceResponse {
+        error_code: error.code.code(),
+        error_message: StrBytes::from_string(error.message.clone().unwrap_or_default()),
+        ..BalanceResponse::default()
+    }
+}

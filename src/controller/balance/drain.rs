@@ -1,0 +1,54 @@
+//! Drains and resumes nodes. A drained node keeps its replicas and its place in their lists. Every
+//! election avoids it (`partitions/partition_change.rs`), so resuming needs only preferred elections.
+
+use crate::Controller;
+use crate::balance_notes::state_record;
+use crate::partitions::leader_and_isr::Move;
+use klamm_base::ids::BrokerId;
+use klamm_base::metadata::{MetadataDelta, MetadataImage, MetadataRecord};
+use klamm_base::{ApiError, ErrorCode};
+
+impl Controller {
+    /// # Errors
+    /// BROKER_ID_NOT_REGISTERED.
+    pub(super) fn set_drained(
+        &self,
+        draft: &MetadataImage,
+        nodes: &[BrokerId],
+        is_drained: bool,
+    ) -> Result<Vec<MetadataRecord>, ApiError> {
+        ApiError::check_limit(nodes.len(), draft.brokers().len(), "nodes")?;
+        if let Some(id) = nodes.iter().find(|id| draft.broker(**id).is_none()) {
+            let message = format!("Broker ID {id} is not currently registered");
+            return Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, message));
+        }
+        let mut records = Vec::from_iter(state_record(draft, |state| match is_drained {
+            true => state.drained.extend(nodes),
+            false => state.drained.retain(|id| !nodes.contains(id)),
+        }));
+        // The elections must see the new state.
+        let mut draft = draft.clone();
+        for record in &records {
+            tracing::info!(?nodes, is_drained, "changing which nodes may lead");
+            let replayed = draft.replay(record, &mut MetadataDelta::default());
+            replayed.expect("the state of balancing can always be replayed");
+        }
+        if is_drained {
+            let nobody = Move::default();
+            self.leader_and_isr_updates(
+                &draft,
+                nobody,
+                |p| nodes.contains(&p.leader),
+                &mut records,
+            );
+            return Ok(records);
+        }
+        for topic in draft.topics().iter_by_id() {
+            let own = topic
+                .iter()
+                .filter(|(_, p)| nodes.contains(&p.preferred_leader()));
+            records.extend(own.filter_map(|(index, _)| self.elect_preferred(&draft, topic, index)));
+        }
+        Ok(records)
+    }
+}

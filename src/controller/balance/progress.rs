@@ -1,0 +1,44 @@
+//! Describes the nodes and the progress of the planned moves. Every node can answer from its own
+//! metadata, also without a controller.
+
+use std::collections::{BTreeSet, HashSet};
+
+use kafka_protocol::protocol::StrBytes;
+
+use super::stage::{Queued, Stage};
+use klamm_base::metadata::MetadataImage;
+use klamm_protocol::balance::{BalanceResponse, BalancedNode, RequestedMove};
+
+/// The progress covers the partitions of `only`, or all if it is empty.
+pub fn describe(image: &MetadataImage, only: &[RequestedMove]) -> BalanceResponse {
+    let nodes = image.brokers().values().map(|broker| BalancedNode {
+        id: broker.id,
+        rack: (broker.rack.as_deref()).map(|rack| StrBytes::from_string(rack.to_owned())),
+        is_active: broker.is_active(),
+        holds_partitions: broker.holds_partitions(),
+        is_cordoned: image.is_cordoned(broker.id),
+        is_drained: image.balance().is_drained(broker.id),
+    });
+    let mut response = BalanceResponse {
+        metadata_offset: image.offset(),
+        nodes: nodes.collect(),
+        ..BalanceResponse::default()
+    };
+    let only: HashSet<_> = only.iter().map(|it| (it.topic_id, it.partition)).collect();
+    let moves = image.balance().moves().iter();
+    let moves = moves.filter(|(key, _)| only.is_empty() || only.contains(*key));
+    let mut awaited = BTreeSet::new();
+    for queued in moves.filter_map(|(key, planned)| Queued::of(image, *key, planned)) {
+        response.moves_left += 1;
+        let stage = queued.stage();
+        if matches!(stage, Stage::Waiting | Stage::Copying) {
+            let copies = queued.planned.added().count() as i64;
+            let bytes = queued.planned.bytes.saturating_mul(copies);
+            response.bytes_left = response.bytes_left.saturating_add(bytes);
+            response.moves_waiting += i32::from(stage == Stage::Waiting);
+            awaited.extend(queued.awaited(image));
+        }
+    }
+    response.awaited = awaited.into_iter().collect();
+    response
+}

@@ -1,0 +1,158 @@
+//! Makes the planned moves: starts a few per node at a time, and elects the preferred leader after each.
+//!
+//! Invariants:
+//! - a move is an ordinary reassignment, so the old replicas stay until the new ones are in sync
+//! - a move that cannot make progress does not hold up the others
+//! - the rate of a command ends with the last move, whatever happens to the command
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::stage::{Queued, Stage};
+use crate::Controller;
+use crate::balance_notes::{move_record, state_record};
+use klamm_base::ids::BrokerId;
+use klamm_base::metadata::balance::MoveCause;
+use klamm_base::metadata::{MetadataImage, MetadataRecord};
+use klamm_base::time::Mono;
+
+/// Pause between two looks at the queue. A look after every change would take quadratic time.
+const INTERVAL: Duration = Duration::from_millis(200);
+/// One look ends after about this many records.
+const MAX_RECORDS: usize = 1_000;
+
+/// The number of copies from or to each node.
+type Busy = BTreeMap<BrokerId, i32>;
+
+impl Controller {
+    /// Schedules the next look at the queue, if there is anything to do.
+    pub(crate) fn watch_moves(&mut self, draft: &MetadataImage, now: Mono) {
+        let balance = draft.balance();
+        if !balance.moves().is_empty() || balance.state().rate.is_some() {
+            self.next_moves.get_or_insert(now + INTERVAL);
+        }
+    }
+
+    pub(crate) fn advance_moves(
+        &mut self,
+        draft: &MetadataImage,
+        now: Mono,
+    ) -> Vec<MetadataRecord> {
+        self.watch_moves(draft, now);
+        let moves = draft.balance().moves();
+        if moves.is_empty() {
+            return Vec::from_iter(state_record(draft, |state| state.rate = None));
+        }
+        let mut busy = busy_nodes(draft);
+        let (mut records, mut causes) = (Vec::new(), BTreeSet::new());
+        for (key, planned) in moves.iter() {
+            let earlier = records.len();
+            let queued = Queued::of(draft, *key, planned);
+            if !queued.is_some_and(|it| self.advance(draft, &it, &mut busy, &mut records)) {
+                records.push(move_record(*key, None));
+            }
+            if records.len() > earlier {
+                causes.insert(in_words(planned.cause));
+            }
+            if records.len() >= MAX_RECORDS {
+                break;
+            }
+        }
+        self.because(Vec::from_iter(causes).join(", or "));
+        records
+    }
+
+    /// Takes the next step of a move. Returns whether it stays in the queue.
+    fn advance(
+        &self,
+        draft: &MetadataImage,
+        queued: &Queued<'_>,
+        busy: &mut Busy,
+        records: &mut Vec<MetadataRecord>,
+    ) -> bool {
+        let Queued { topic, index, .. } = *queued;
+        let is_removed = |id| draft.broker(id).is_none();
+        let nodes = queued.planned.before.iter().chain(&queued.planned.replicas);
+        match queued.stage() {
+            Stage::Superseded => false,
+            Stage::Copied => {
+                records.extend(self.elect_preferred(draft, topic, index));
+                false
+            }
+            Stage::Copying if queued.planned.added().any(is_removed) => {
+                records.extend(self.undo_move(draft, topic, index, &queued.planned.before));
+                false
+            }
+            Stage::Copying => true,
+            Stage::Waiting if nodes.copied().any(is_removed) => false,
+            Stage::Waiting => self.start_if_ready(draft, queued, busy, records),
+        }
+    }
+
+    /// Returns whether the move stays in the queue.
+    fn start_if_ready(
+        &self,
+        draft: &MetadataImage,
+        queued: &Queued<'_>,
+        busy: &mut Busy,
+        records: &mut Vec<MetadataRecord>,
+    ) -> bool {
+        let (planned, config) = (queued.planned, &self.config.balance);
+        if planned.cause == MoveCause::NewNode && !config.is_automatic() {
+            return false;
+        }
+        let is_busy = |id| busy.get(&id) >= Some(&config.max_moves_per_node);
+        if queued.busy_nodes().any(is_busy) || queued.awaited(draft).next().is_some() {
+            return true;
+        }
+        let (topic, partition) = (&*queued.topic.name, queued.index);
+        if let Some(node) = planned
+            .added()
+            .find(|id| self.full_directories.has_any(draft, *id))
+        {
+            tracing::warn!(
+                topic,
+                partition,
+                node,
+                "skipped a planned move: the disk is full"
+            );
+            return false;
+        }
+        match self.start_reassignment(draft, queued.topic, partition, &planned.replicas) {
+            Ok(record) => {
+                records.extend(record);
+                note_copy(busy, queued);
+                true
+            }
+            Err(error) => {
+                tracing::warn!(topic, partition, %error, "skipped a planned move");
+                false
+            }
+        }
+    }
+}
+
+fn in_words(cause: MoveCause) -> &'static str {
+    match cause {
+        MoveCause::NewNode => "a new node gets its share (auto.balance.enable)",
+        MoveCause::Rebalance => "the cluster is being rebalanced",
+        MoveCause::Reassign => "a client has chosen the replicas",
+    }
+}
+
+fn busy_nodes(draft: &MetadataImage) -> Busy {
+    let mut busy = Busy::new();
+    let moves = draft.balance().moves().iter();
+    for queued in moves.filter_map(|(key, planned)| Queued::of(draft, *key, planned)) {
+        if queued.stage() == Stage::Copying && queued.awaited(draft).next().is_none() {
+            note_copy(&mut busy, &queued);
+        }
+    }
+    busy
+}
+
+fn note_copy(busy: &mut Busy, queued: &Queued<'_>) {
+    for id in queued.busy_nodes() {
+        *busy.entry(id).or_default() += 1;
+    }
+}

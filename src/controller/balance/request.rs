@@ -1,0 +1,139 @@
+//! Balance: the changes that klamm's commands and the automatic balancing request.
+
+use std::collections::HashSet;
+
+use super::stage::{Queued, Stage};
+use crate::Controller;
+use crate::balance_notes::{move_record, note_assignment, state_record};
+use crate::decision::Decision;
+use crate::partitions::manual_assignment::check_manual_assignment;
+use klamm_base::metadata::balance::{MoveCause, PlannedMove};
+use klamm_base::metadata::{MetadataImage, MetadataRecord};
+use klamm_base::{ApiError, ErrorCode};
+use klamm_protocol::balance::{Action, BalanceRequest, BalanceResponse, MAX_MOVES, RequestedMove};
+
+type Records = Result<Vec<MetadataRecord>, ApiError>;
+
+impl Controller {
+    /// The response has only what the metadata cannot tell afterwards.
+    ///
+    /// # Errors
+    /// UNSUPPORTED_VERSION before level 1 of `klamm.version`, INVALID_REQUEST, and those of
+    /// AlterPartitionReassignments. Nothing changes then.
+    pub fn balance(
+        &mut self,
+        draft: &MetadataImage,
+        request: &BalanceRequest,
+    ) -> Result<Decision<BalanceResponse>, ApiError> {
+        let mut response = BalanceResponse::default();
+        let records = match check(draft, request)? {
+            Action::Describe => Vec::new(),
+            Action::Rebalance => queue(draft, request, MoveCause::Rebalance)?,
+            // An operator may have cancelled or replaced the share while it was planned.
+            Action::Share if draft.balance().state().newcomers.is_empty() => Vec::new(),
+            Action::Share => queue(draft, request, MoveCause::NewNode)?,
+            Action::Reassign => self.reassign_at_once(draft, request)?,
+            Action::Cancel => self.cancel_moves(draft, &mut response.cancelled),
+            Action::Drain => self.set_drained(draft, &request.nodes, true)?,
+            Action::Resume => {
+                self.because("the preferred leader is no longer drained");
+                self.set_drained(draft, &request.nodes, false)?
+            }
+        };
+        Ok(Decision::divisible(records, response))
+    }
+
+    fn reassign_at_once(&self, draft: &MetadataImage, request: &BalanceRequest) -> Records {
+        let rate = Some(request.rate).filter(|rate| *rate > 0);
+        let mut records = Vec::from_iter(state_record(draft, |it| it.rate = rate.or(it.rate)));
+        for asked in &request.moves {
+            let topic = draft.topic_by_id(asked.topic_id);
+            let topic = topic.ok_or(ErrorCode::UnknownTopicId)?;
+            let change = self.start_reassignment(draft, topic, asked.partition, &asked.replicas)?;
+            let partition = &topic.partitions[asked.partition as usize];
+            let mut planned = planned(asked, MoveCause::Reassign);
+            planned.before = partition.replicas.clone();
+            planned.before.retain(|id| !partition.adding().contains(id));
+            records.extend(note_assignment(draft, topic.id, asked.partition));
+            records.extend(change);
+            records.push(move_record((topic.id, asked.partition), Some(planned)));
+        }
+        Ok(records)
+    }
+
+    /// Also ends the wait of new nodes. Otherwise their moves would soon begin again.
+    fn cancel_moves(&self, draft: &MetadataImage, cancelled: &mut i32) -> Vec<MetadataRecord> {
+        let mut records = Vec::from_iter(state_record(draft, |state| state.newcomers.clear()));
+        for (key, planned) in draft.balance().moves().iter() {
+            let queued = Queued::of(draft, *key, planned);
+            let Some(queued) = queued.filter(|_| planned.cause != MoveCause::Reassign) else {
+                continue;
+            };
+            let undone = match queued.stage() {
+                Stage::Waiting => None,
+                Stage::Copying => self.undo_move(draft, queued.topic, key.1, &planned.before),
+                Stage::Copied | Stage::Superseded => continue,
+            };
+            *cancelled += 1;
+            records.push(move_record(*key, None));
+            records.extend(undone);
+        }
+        records
+    }
+}
+
+fn check(draft: &MetadataImage, request: &BalanceRequest) -> Result<Action, ApiError> {
+    if draft.klamm_version() < 1 {
+        return Err(ErrorCode::UnsupportedVersion.into());
+    }
+    let invalid = |what: &str| ApiError::new(ErrorCode::InvalidRequest, what);
+    ApiError::check_limit(request.moves.len(), MAX_MOVES, "moves")?;
+    let mut seen = HashSet::new();
+    if !request
+        .moves
+        .iter()
+        .all(|it| seen.insert((it.topic_id, it.partition)))
+    {
+        return Err(invalid("The request has a partition more than once."));
+    }
+    if request.rate < 0 || request.moves.iter().any(|it| it.bytes < 0) {
+        return Err(invalid("The rate and the sizes must not be negative."));
+    }
+    Action::from_code(request.action).ok_or_else(|| invalid("The action is unknown."))
+}
+
+/// Queues the moves of the partitions that are still as the plan has assumed.
+fn queue(draft: &MetadataImage, request: &BalanceRequest, cause: MoveCause) -> Records {
+    let (balance, mut records) = (draft.balance(), Vec::new());
+    for asked in &request.moves {
+        check_manual_assignment(draft, &asked.replicas, None)?;
+        let key = (asked.topic_id, asked.partition);
+        let partition = draft.topic_by_id(key.0).and_then(|it| it.partition(key.1));
+        let is_as_planned =
+            partition.is_some_and(|it| it.replicas[..] == asked.before && !it.is_reassigning());
+        let is_taken = balance.moves().contains_key(&key)
+            || (cause == MoveCause::NewNode && balance.is_assigned_by_hand(key.0, key.1));
+        if is_as_planned && !is_taken {
+            records.push(move_record(key, Some(planned(asked, cause))));
+        }
+    }
+    if !records.is_empty() {
+        tracing::info!(moves = records.len(), ?cause, "queued moves of partitions");
+    }
+    let state = state_record(draft, |state| {
+        state.rate = Some(request.rate).filter(|rate| *rate > 0).or(state.rate);
+        // A rebalance of the operator gives all new nodes their share.
+        let waits = |id: &i32| cause == MoveCause::NewNode && !request.nodes.contains(id);
+        state.newcomers.retain(waits);
+    });
+    Ok(state.into_iter().chain(records).collect())
+}
+
+fn planned(asked: &RequestedMove, cause: MoveCause) -> PlannedMove {
+    PlannedMove {
+        cause,
+        before: asked.before.iter().copied().collect(),
+        replicas: asked.replicas.iter().copied().collect(),
+        bytes: asked.bytes,
+    }
+}

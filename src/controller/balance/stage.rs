@@ -1,0 +1,77 @@
+//! How far a planned move is. This follows from its partition, so a new controller needs no other state
+//! to continue.
+
+use klamm_base::ids::{BrokerId, TopicId};
+use klamm_base::metadata::balance::PlannedMove;
+use klamm_base::metadata::{MetadataImage, PartitionRegistration, TopicImage};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    Waiting,
+    Copying,
+    /// The partition has its new replicas. Its preferred leader may not lead yet.
+    Copied,
+    /// Something else has changed the replicas.
+    Superseded,
+}
+
+/// A planned move with its partition.
+pub struct Queued<'a> {
+    pub topic: &'a TopicImage,
+    pub index: i32,
+    pub partition: &'a PartitionRegistration,
+    pub planned: &'a PlannedMove,
+}
+
+impl<'a> Queued<'a> {
+    /// `None` if the topic was deleted.
+    pub fn of(
+        image: &'a MetadataImage,
+        (topic_id, index): (TopicId, i32),
+        planned: &'a PlannedMove,
+    ) -> Option<Self> {
+        let topic = image.topic_by_id(topic_id)?;
+        Some(Self {
+            topic,
+            index,
+            partition: topic.partition(index)?,
+            planned,
+        })
+    }
+
+    pub fn stage(&self) -> Stage {
+        let (partition, planned) = (self.partition, self.planned);
+        let stays = |id: &&BrokerId| !partition.removing().contains(id);
+        let is_target = partition
+            .replicas
+            .iter()
+            .filter(stays)
+            .eq(&planned.replicas);
+        match (is_target, partition.is_reassigning()) {
+            (true, true) => Stage::Copying,
+            (true, false) => Stage::Copied,
+            (false, false) if partition.replicas == planned.before => Stage::Waiting,
+            (false, _) => Stage::Superseded,
+        }
+    }
+
+    /// The nodes that copy the partition, and the one that they copy from.
+    pub fn busy_nodes(&self) -> impl Iterator<Item = BrokerId> {
+        let source = self.planned.added().next().map(|_| self.partition.leader);
+        self.planned.added().chain(source)
+    }
+
+    /// The nodes that hold up the move. A copy begins only while all replicas are in sync, so that it
+    /// does not compete with the recovery of a node.
+    pub fn awaited(&self, image: &MetadataImage) -> impl Iterator<Item = BrokerId> {
+        let is_waiting = self.stage() == Stage::Waiting;
+        let is_unfit = move |id: &BrokerId| {
+            !image.is_active(*id) || (is_waiting && image.balance().is_drained(*id))
+        };
+        let copies = self.planned.added().next().is_some();
+        let is_needed = copies && (is_waiting || !self.partition.has_leader());
+        let is_behind = move |id: &BrokerId| is_needed && !self.partition.isr.contains(id);
+        let behind = self.planned.before.iter().copied().filter(is_behind);
+        self.planned.added().filter(is_unfit).chain(behind)
+    }
+}

@@ -1,0 +1,64 @@
+//! The records with which other decisions keep the state of balancing up to date.
+
+use klamm_base::ids::TopicId;
+use klamm_base::metadata::balance::{BalanceRecord, BalanceState, PlannedMove};
+use klamm_base::metadata::{BrokerRegistration, MetadataImage, MetadataRecord};
+
+/// The record for a broker that registers for the first time. A cluster without partitions has nothing
+/// to share.
+pub fn note_registration(
+    draft: &MetadataImage,
+    broker: &BrokerRegistration,
+) -> Option<MetadataRecord> {
+    let is_new = draft.broker(broker.id).is_none() && broker.holds_partitions();
+    if !is_new || draft.klamm_version() < 1 || draft.topics().partition_count() == 0 {
+        return None;
+    }
+    state_record(draft, |state| state.newcomers.extend([broker.id]))
+}
+
+/// The records that keep balancing away from a partition that an operator assigns. They must precede
+/// the change of the partition, so that a new controller never takes it for a step of a planned move.
+pub fn note_assignment(
+    draft: &MetadataImage,
+    topic_id: TopicId,
+    partition: i32,
+) -> impl Iterator<Item = MetadataRecord> + use<> {
+    let (balance, key) = (draft.balance(), (topic_id, partition));
+    let unplanned = balance
+        .moves()
+        .contains_key(&key)
+        .then(|| move_record(key, None));
+    let needs_mark =
+        !balance.state().newcomers.is_empty() && !balance.is_assigned_by_hand(topic_id, partition);
+    let mark = BalanceRecord::AssignedByHand {
+        topic_id,
+        partition,
+    };
+    unplanned
+        .into_iter()
+        .chain(needs_mark.then_some(MetadataRecord::Balance(mark)))
+}
+
+/// The record that plans a move, or with `None` removes it.
+pub fn move_record(
+    (topic_id, partition): (TopicId, i32),
+    planned: Option<PlannedMove>,
+) -> MetadataRecord {
+    MetadataRecord::Balance(BalanceRecord::Move {
+        topic_id,
+        partition,
+        planned: planned.map(Into::into),
+    })
+}
+
+/// The record that changes the state; `None` if it stays the same. A decision can have only one.
+pub fn state_record(
+    draft: &MetadataImage,
+    change: impl FnOnce(&mut BalanceState),
+) -> Option<MetadataRecord> {
+    let mut state = draft.balance().state().clone();
+    change(&mut state);
+    let differs = state != *draft.balance().state();
+    differs.then(|| MetadataRecord::Balance(BalanceRecord::State(state.into())))
+}

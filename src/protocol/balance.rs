@@ -1,0 +1,100 @@
+//! Balance: klamm's commands plan moves, cancel them, drain nodes, and ask for the progress.
+//! ApiVersions does not list it. It needs level 1 of `klamm.version`.
+//!
+//! Every request may be repeated without harm.
+
+use kafka_protocol::protocol::StrBytes;
+use uuid::Uuid;
+
+use super::fields::{api, fields};
+
+/// Maximum number of moves in a request, so that it is decided quickly.
+pub const MAX_MOVES: usize = 2_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(i8)]
+pub enum Action {
+    /// Changes nothing. With `moves`, the progress covers only their partitions.
+    Describe = 0,
+    /// Queues `moves`. Skips partitions that have changed since the plan.
+    Rebalance = 1,
+    /// Starts `moves` at once: all of them, or none.
+    Reassign = 2,
+    /// Like `Rebalance`, for the automatic balancing. Only nodes may send it.
+    Share = 3,
+    /// Ends a rebalance, and restores the replicas of its moves that are under way.
+    Cancel = 4,
+    Drain = 5,
+    Resume = 6,
+}
+
+impl Action {
+    pub fn from_code(code: i8) -> Option<Self> {
+        use Action::*;
+        let all = [Describe, Rebalance, Reassign, Share, Cancel, Drain, Resume];
+        all.into_iter().find(|action| *action as i8 == code)
+    }
+}
+
+fields! {
+    RequestedMove {
+        topic_id: Uuid,
+        partition: i32,
+        /// The replicas that the plan has assumed.
+        before: Vec<i32>,
+        replicas: Vec<i32>,
+        /// The size of one replica.
+        bytes: i64,
+    }
+
+    BalanceRequest {
+        /// An [`Action`].
+        action: i8,
+        /// The nodes to drain or resume. For `Share`, those whose share is complete with this request.
+        nodes: Vec<i32>,
+        /// Bytes per second until all moves have ended; 0 keeps the rate.
+        rate: i64,
+        moves: Vec<RequestedMove>,
+    }
+
+    BalancedNode {
+        id: i32,
+        rack: Option<StrBytes>,
+        is_active: bool,
+        holds_partitions: bool,
+        is_cordoned: bool,
+        is_drained: bool,
+    }
+
+    /// The state after the request.
+    BalanceResponse {
+        error_code: i16,
+        error_message: StrBytes,
+        /// A response with a lower offset describes an earlier state.
+        metadata_offset: i64,
+        /// Bytes per second for moves; 0 without a limit.
+        rate: i64,
+        nodes: Vec<BalancedNode>,
+        /// Moves that wait or are under way.
+        moves_left: i32,
+        /// Those of them that have not started.
+        moves_waiting: i32,
+        /// The bytes of all of them, including those already copied.
+        bytes_left: i64,
+        /// Nodes that hold up moves, because they are down, drained or not in sync.
+        awaited: Vec<i32>,
+        /// The number of moves that `Cancel` has ended.
+        cancelled: i32,
+    }
+}
+
+impl BalanceRequest {
+    pub fn of(action: Action) -> Self {
+        Self {
+            action: action as i8,
+            ..Self::default()
+        }
+    }
+}
+
+api!(10_015, 0..=0, BalanceRequest => BalanceResponse);
