@@ -20,6 +20,7 @@ mod moves;
 mod outcome;
 mod output;
 mod partitions;
+mod planned;
 mod produce;
 mod quota;
 #[cfg(test)]

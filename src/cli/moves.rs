@@ -11,20 +11,26 @@ use tokio::time::{Instant, sleep};
 
 use super::error::{CliError, Result};
 use super::outcome::tell_failures;
-use super::output::{note, report};
+use super::output::{Format, note, report};
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_client::cluster::Topics;
+use klamm_client::configs::{ConfigChange, ConfigResource, ConfigSource};
 use klamm_client::reassignments::Reassignment;
 use klamm_client::registered::Registered;
 use klamm_client::words::{list, plural};
 use klamm_client::{Client, ClusterMetadata};
+use klamm_controller::balance::planner::{self, Goal, Node, Partition};
 use klamm_controller::reassign_placement::{Host, place};
 use klamm_network::connection::ClientError;
 
 /// Pause between two looks at the progress.
-const INTERVAL: Duration = Duration::from_millis(300);
+pub const INTERVAL: Duration = Duration::from_millis(300);
 /// Least time between two messages about the progress.
-const TELL_AFTER: Duration = Duration::from_secs(5);
+pub const TELL_AFTER: Duration = Duration::from_secs(5);
+pub const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
+/// From this number of replicas on, two can be required for each write, and one node may still
+/// stop.
+pub const SAFE_REPLICAS: usize = 3;
 
 /// A partition that gets other replicas.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -41,7 +47,7 @@ impl Move {
         self.replicas != self.replicas_before
     }
 
-    fn name(&self) -> TopicPartition {
+    pub fn name(&self) -> TopicPartition {
         TopicPartition::new(self.topic.as_str(), self.partition)
     }
 }
@@ -69,11 +75,12 @@ impl Layout {
             }
         }
         let registered = client.registered_brokers().await?;
+        let closed = client.closed_nodes().await;
         let host = |(id, registered): (BrokerId, Registered)| Host {
             id,
             rack: registered.broker.rack.as_deref().map(Into::into),
             replicas: replicas.values().filter(|ids| ids.contains(&id)).count(),
-            is_available: !registered.fenced,
+            is_available: !registered.fenced && !closed.contains(&id),
         };
         let hosts = registered.into_iter().map(host).collect();
         Ok(Self {
@@ -95,6 +102,40 @@ impl Layout {
         })
     }
 
+    /// Reorders the new replicas, so that the nodes lead equal numbers of partitions.
+    pub fn spread_leaders(&self, moves: &mut [Move]) {
+        let nodes = self.hosts.iter().map(|host| Node {
+            id: host.id,
+            rack: None,
+            room: 0,
+            holds_partitions: host.is_available,
+        });
+        let by_name: BTreeMap<TopicPartition, usize> =
+            moves.iter().map(Move::name).zip(0..).collect();
+        let topics: BTreeMap<&str, usize> = self
+            .metadata
+            .topics
+            .keys()
+            .map(String::as_str)
+            .zip(0..)
+            .collect();
+        let (mut moved, mut partitions) = (Vec::new(), Vec::new());
+        for (name, replicas) in &self.replicas {
+            let at = by_name.get(name).copied();
+            moved.push(at);
+            partitions.push(Partition {
+                topic: topics[&*name.topic],
+                replicas: at.map_or(replicas, |at| &moves[at].replicas)[..].into(),
+                bytes: 0,
+                is_movable: at.is_some(),
+                least_replicas: 0,
+            });
+        }
+        for (index, replicas) in planner::plan(&Vec::from_iter(nodes), &partitions, Goal::Leaders) {
+            moves[moved[index].expect("only the moves may change")].replicas = replicas.to_vec();
+        }
+    }
+
     /// Number of nodes that can get new replicas.
     pub fn available(&self) -> usize {
         self.hosts.iter().filter(|host| host.is_available).count()
@@ -110,10 +151,62 @@ pub async fn start(client: &Client, moves: &[Move]) -> Result {
     conclude(client.reassign(&changes).await?, changes.len())
 }
 
-/// Cancels the moves of these partitions.
-pub async fn cancel(client: &Client, partitions: impl Iterator<Item = TopicPartition>) -> Result {
-    let changes: Vec<_> = partitions.map(|partition| (partition, None)).collect();
-    conclude(client.reassign(&changes).await?, changes.len())
+/// Cancels the moves of these partitions, and prints the result. Fails if there are none.
+pub async fn cancel_and_tell(
+    client: &Client,
+    ongoing: Vec<TopicPartition>,
+    format: Format,
+) -> Result {
+    if ongoing.is_empty() {
+        return Err(CliError::failed(
+            "no replicas of these topics are being copied",
+        ));
+    }
+    let partitions: Vec<String> = ongoing.iter().map(ToString::to_string).collect();
+    let changes: Vec<_> = ongoing
+        .into_iter()
+        .map(|partition| (partition, None))
+        .collect();
+    conclude(client.reassign(&changes).await?, changes.len())?;
+    format.print(&serde_json::json!({ "cancelled": partitions }), || {
+        let count = plural(partitions.len() as i64, "partition");
+        format!("Restored the previous replicas of {count}.\n")
+    })
+}
+
+/// Elects the leaders that finished moves have chosen.
+pub async fn elect(client: &Client, moves: &[Move]) -> Result {
+    let changed = moves
+        .iter()
+        .filter(|it| it.replicas.first() != it.replicas_before.first());
+    Ok(client
+        .elect_preferred(&Vec::from_iter(changed.map(Move::name)))
+        .await?)
+}
+
+/// Sets `min.insync.replicas=2` for topics that have no value of their own, if the default is 1. A
+/// cluster stores this default at its first start, so its source does not say whether a user has
+/// chosen it. Returns the topics.
+pub async fn require_two(client: &Client, names: &BTreeSet<&str>) -> Result<Vec<String>> {
+    let values = client
+        .describe_key(MIN_INSYNC_REPLICAS, names.iter().copied())
+        .await?;
+    let mut set = Vec::new();
+    for (topic, entry) in values {
+        if entry.source == ConfigSource::Topic || entry.value.as_deref() != Some("1") {
+            continue;
+        }
+        let change = ConfigChange::Set {
+            name: MIN_INSYNC_REPLICAS.into(),
+            value: "2".into(),
+        };
+        let resource = ConfigResource::Topic(topic.clone());
+        match client.alter_configs(&resource, &[change], false).await {
+            Ok(()) => set.push(topic),
+            Err(error) => note(format!("warning: {MIN_INSYNC_REPLICAS} stays 1: {error}")),
+        }
+    }
+    Ok(set)
 }
 
 fn conclude(mut refused: Vec<ClientError>, all: usize) -> Result {

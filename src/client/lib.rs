@@ -12,6 +12,7 @@
 
 pub mod aborted;
 pub mod acls;
+pub mod balance;
 pub mod bounds;
 mod client_metrics;
 pub mod cluster;

@@ -6,6 +6,7 @@
 //! that `login_module_knows_every_user` prints, and run
 //! `KLAMM_RECORD=HOST:PORT cargo test --test integration authorization`.
 
+mod balance;
 mod changes;
 mod cluster_requests;
 mod data_requests;

@@ -2,6 +2,7 @@
 //! Acknowledged records stay, and all replicas are equal.
 
 mod agreement;
+mod balance;
 mod coordinators;
 mod copies;
 mod elections;

@@ -87,7 +87,7 @@ const NOTES: &[(&str, &str)] = &[
     ),
     (
         "DescribeLogDirs",
-        "klamm has no cordoned directories and no future replicas.",
+        "A node has all of its directories cordoned, or none. klamm has no future replicas.",
     ),
     (
         "DescribeTopicPartitions",

@@ -25,6 +25,8 @@ struct Row {
     controller: bool,
     /// Registered, but not serving clients.
     fenced: bool,
+    /// Leads only partitions that no other node can lead.
+    drained: bool,
     leads: usize,
     replicas: usize,
     /// Replicas that are not in sync.
@@ -45,6 +47,10 @@ impl Brokers {
         let hidden = registered.filter(|(id, _)| !metadata.brokers.contains_key(id));
         rows.extend(hidden.map(|(id, hidden)| fenced(&metadata, id, hidden.broker)));
         rows.sort_by_key(|row| row.id);
+        let drained = client.drained_nodes().await;
+        for row in &mut rows {
+            row.drained = drained.contains(&row.id);
+        }
         format.print(&rows, || table(&rows))
     }
 }
@@ -72,6 +78,7 @@ fn row(metadata: &ClusterMetadata, id: BrokerId) -> Row {
         rack: broker.rack.clone(),
         controller: metadata.controller == Some(id),
         fenced: false,
+        drained: false,
         leads: partitions().filter(|p| p.leader == Some(id)).count(),
         replicas: partitions().filter(|p| p.replicas.contains(&id)).count(),
         out_of_sync: partitions()
@@ -91,6 +98,7 @@ fn fenced(metadata: &ClusterMetadata, id: BrokerId, broker: Broker) -> Row {
         rack: broker.rack,
         controller: false,
         fenced: true,
+        drained: false,
         leads: 0,
         replicas,
         out_of_sync: replicas,
@@ -122,7 +130,7 @@ fn table(rows: &[Row]) -> String {
             row.leads.to_string(),
             row.replicas.to_string(),
             row.out_of_sync.to_string(),
-            state.to_owned(),
+            state.to_owned() + if row.drained { ",drained" } else { "" },
         ]);
     }
     table.render()

@@ -3,12 +3,14 @@
 mod api_versions;
 mod brokers;
 mod connections;
+mod drain;
 mod elect;
 mod events;
 mod features;
 mod info;
 mod log_dirs;
 mod quorum;
+mod rebalance;
 mod recover;
 mod remove;
 mod status;
@@ -44,6 +46,12 @@ enum ClusterCommand {
     Events(events::EventsCommand),
     /// Print the command with which another node joins the cluster
     Token(token::Token),
+    /// Even out replicas, leaders and bytes over the nodes and racks
+    Rebalance(rebalance::Rebalance),
+    /// Move the leads of a node to others, and keep them away, for maintenance
+    Drain(drain::Drain),
+    /// Give a drained node its leads back
+    Resume(drain::Resume),
     /// Move the replicas of a node to others, and remove the node
     Remove(remove::Remove),
     /// Elect the preferred leaders, or leaders for partitions that have none
@@ -74,6 +82,9 @@ pub fn run(args: ClusterArgs) -> Result {
             ClusterCommand::Status(command) => command.run(client, format).await,
             ClusterCommand::Events(command) => command.run(client, format).await,
             ClusterCommand::Token(command) => command.run(client, format).await,
+            ClusterCommand::Rebalance(command) => command.run(client, format).await,
+            ClusterCommand::Drain(command) => command.run(client, format).await,
+            ClusterCommand::Resume(command) => command.run(client, format).await,
             ClusterCommand::Remove(command) => command.run(client, format).await,
             ClusterCommand::Elect(command) => command.run(client, format).await,
             ClusterCommand::Recover(command) => command.run(format).await,

@@ -10,6 +10,7 @@ mod describe;
 mod list;
 mod offsets;
 mod on_disk;
+mod reassign;
 mod replicate;
 
 use clap::{Args, Subcommand};
@@ -52,6 +53,8 @@ enum TopicCommand {
     AddPartitions(add_partitions::AddPartitions),
     /// Change the number of replicas of topics
     Replicate(replicate::Replicate),
+    /// Move partitions to other nodes, list such moves, or cancel them
+    Reassign(reassign::Reassign),
     /// Show the first and last offsets of partitions, or the offset at a time
     Offsets(offsets::Offsets),
     /// Copy the records of a topic to another one, in this cluster or another
@@ -75,6 +78,7 @@ pub fn run(args: TopicArgs) -> Result {
             TopicCommand::Delete(command) => command.run(client, format).await,
             TopicCommand::AddPartitions(command) => command.run(client, format).await,
             TopicCommand::Replicate(command) => command.run(client, format).await,
+            TopicCommand::Reassign(command) => command.run(client, format).await,
             TopicCommand::Offsets(command) => command.run(client, format).await,
             TopicCommand::Copy(_) => unreachable!("it has been run"),
             TopicCommand::DeleteRecords(command) => command.run(client, format).await,

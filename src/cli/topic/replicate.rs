@@ -7,22 +7,16 @@ use serde::Serialize;
 
 use crate::choice::chosen_topics;
 use crate::error::{CliError, Result};
-use crate::moves::{self, Layout, Move};
+use crate::moves::{self, Layout, MIN_INSYNC_REPLICAS, Move, SAFE_REPLICAS, require_two};
 use crate::output::{Format, Table, note};
 use klamm_base::ids::TopicPartition;
 use klamm_client::Client;
-use klamm_client::configs::{ConfigChange, ConfigResource, ConfigSource};
 use klamm_client::name::NameOrPattern;
 use klamm_client::words::{list, plural};
 
-const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
-/// From this number of replicas on, two can be required for each write, and one node may still
-/// stop.
-const SAFE_REPLICAS: usize = 3;
-
 #[derive(Args)]
 #[command(
-    after_help = "Topics can be read and written while their replicas are copied. If the command is interrupted, the cluster continues; --cancel restores the previous replicas.
+    after_help = "Topics can be read and written while their replicas are copied. The leaders of the changed partitions are spread over their nodes. If the command is interrupted, the cluster continues; --cancel restores the previous replicas.
 
 A topic with three replicas also gets min.insync.replicas=2, unless it has a value of its own or the default is higher: a record that was acknowledged with acks=all then survives the loss of any node.
 
@@ -77,6 +71,7 @@ impl Replicate {
         };
         if !self.dry_run && !self.no_wait {
             moves::wait(client, &answer.partitions).await?;
+            moves::elect(client, &answer.partitions).await?;
             // Not before: with a single replica in sync, the topic would reject writes.
             if factor >= SAFE_REPLICAS {
                 answer.min_insync_replicas_set = require_two(client, &names).await?;
@@ -131,48 +126,14 @@ fn plan(mut layout: Layout, names: &BTreeSet<&str>, factor: usize) -> Result<Vec
         moves.push(planned);
     }
     moves.retain(Move::has_effect);
+    layout.spread_leaders(&mut moves);
     Ok(moves)
 }
 
 async fn cancel(client: &Client, names: &BTreeSet<&str>, format: Format) -> Result {
     let ongoing = client.reassignments().await?.into_keys();
     let ongoing: Vec<_> = ongoing.filter(|p| names.contains(&*p.topic)).collect();
-    if ongoing.is_empty() {
-        return Err(CliError::failed(
-            "no replicas of these topics are being copied",
-        ));
-    }
-    moves::cancel(client, ongoing.iter().cloned()).await?;
-    let partitions: Vec<String> = ongoing.iter().map(ToString::to_string).collect();
-    format.print(&serde_json::json!({ "cancelled": partitions }), || {
-        let count = plural(partitions.len() as i64, "partition");
-        format!("Restored the previous replicas of {count}.\n")
-    })
-}
-
-/// Sets `min.insync.replicas=2` for topics that have no value of their own, if the default is 1. A
-/// cluster stores this default at its first start, so its source does not say whether a user has
-/// chosen it. Returns the topics.
-async fn require_two(client: &Client, names: &BTreeSet<&str>) -> Result<Vec<String>> {
-    let values = client
-        .describe_key(MIN_INSYNC_REPLICAS, names.iter().copied())
-        .await?;
-    let mut set = Vec::new();
-    for (topic, entry) in values {
-        if entry.source == ConfigSource::Topic || entry.value.as_deref() != Some("1") {
-            continue;
-        }
-        let change = ConfigChange::Set {
-            name: MIN_INSYNC_REPLICAS.into(),
-            value: "2".into(),
-        };
-        let resource = ConfigResource::Topic(topic.clone());
-        match client.alter_configs(&resource, &[change], false).await {
-            Ok(()) => set.push(topic),
-            Err(error) => note(format!("warning: {MIN_INSYNC_REPLICAS} stays 1: {error}")),
-        }
-    }
-    Ok(set)
+    moves::cancel_and_tell(client, ongoing, format).await
 }
 
 /// Names topics that reject writes as soon as one replica is missing.

@@ -38,6 +38,7 @@ pub struct Facts {
     pub partitions: Vec<Replicated>,
     /// Whether the user may not describe some topics. Their partitions are missing above.
     pub hides_topics: bool,
+    pub drained: BTreeSet<BrokerId>,
 }
 
 #[derive(Clone, Debug)]
@@ -108,6 +109,7 @@ impl Facts {
         let hides_topics = reports.iter().any(|report| report.hides_topics);
         // Kafka lists only the brokers that have fetched recently.
         let lists_members = reports.iter().any(|report| report.runs);
+        let drained = client.drained_nodes().await;
         // Last, because brokers answer in order: without a controller, the answer takes long.
         let described = timeout(PATIENCE, client.describe_quorum()).await;
         let described = match described {
@@ -147,6 +149,7 @@ impl Facts {
             nodes: nodes.map(node).collect(),
             quorum,
             hides_topics,
+            drained,
             // Some clusters let only administrators read the configuration.
             partitions: partitions(&metadata, &min_isr.unwrap_or_default()),
         })

@@ -48,6 +48,8 @@ pub struct NodeStatus {
     /// `ok`, `behind` (not all of its replicas are in sync), `down`, or `unreachable` (it serves the
     /// cluster, as far as known, but not this command).
     pub state: &'static str,
+    /// Leads only partitions that no other node can lead, until `klamm cluster resume`.
+    pub drained: bool,
     pub leads: usize,
     pub replicas: usize,
     pub out_of_sync: usize,
@@ -158,6 +160,7 @@ fn node(facts: &Facts, id: BrokerId) -> NodeStatus {
             (_, _, 0) => "ok",
             _ => "behind",
         },
+        drained: facts.drained.contains(&id),
         leads: hosted().filter(|p| p.leader == Some(id)).count(),
         replicas: hosted().count(),
         out_of_sync: count,

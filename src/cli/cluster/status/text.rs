@@ -36,7 +36,7 @@ pub fn of(status: &Status, shows_all: bool) -> String {
     let mut nodes: Vec<&NodeStatus> = status.nodes.iter().collect();
     if is_short {
         text.push_str(&totals(&status.nodes));
-        nodes.retain(|node| node.state != "ok" || node.role != "broker");
+        nodes.retain(|node| node.state != "ok" || node.drained || node.role != "broker");
         nodes.sort_by_key(|node| (node.role == "broker", node.state == "behind"));
         nodes.truncate(limits.nodes);
     }
@@ -134,7 +134,7 @@ fn table(nodes: &[&NodeStatus]) -> String {
             format!("{}:{}", node.host, node.port),
             or_dash(node.rack.as_ref()),
             node.role.to_owned(),
-            node.state.to_owned(),
+            node.state.to_owned() + if node.drained { ",drained" } else { "" },
             node.leads.to_string(),
             node.replicas.to_string(),
             node.out_of_sync.to_string(),

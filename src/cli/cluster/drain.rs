@@ -1,0 +1,198 @@
+//! `klamm cluster drain` and `resume`: take the leads from a node for maintenance, and give them back.
+
+use clap::Args;
+use serde::Serialize;
+use tokio::time::{Instant, sleep};
+
+use crate::error::Result;
+use crate::moves::{INTERVAL, TELL_AFTER};
+use crate::output::{Format, note};
+use klamm_base::ids::BrokerId;
+use klamm_client::Client;
+use klamm_client::cluster::Topics;
+use klamm_client::metadata::Partition;
+use klamm_client::words::{list, plural};
+use klamm_network::connection::ClientError;
+use klamm_protocol::balance::{Action, BalanceRequest, BalanceResponse};
+
+/// Number of partitions that a sentence names.
+const NAMED: usize = 3;
+
+#[derive(Args)]
+#[command(
+    after_help = "The node keeps its replicas and continues to copy them. It stays drained, also over restarts, until 'klamm cluster resume'. It still leads a partition if no other replica is in sync.
+
+Examples:
+  klamm cluster drain 2 --dry-run
+  klamm cluster drain 2"
+)]
+pub struct Drain {
+    /// Node to drain
+    #[arg(value_name = "ID")]
+    node: BrokerId,
+    /// Show how many leads would move; change nothing
+    #[arg(long)]
+    dry_run: bool,
+}
+
+#[derive(Args)]
+#[command(
+    after_help = "If the node is still catching up, the command waits for that.
+
+Examples:
+  klamm cluster resume 2"
+)]
+pub struct Resume {
+    /// Node to resume
+    #[arg(value_name = "ID")]
+    node: BrokerId,
+    /// Do not wait for replicas that are catching up; the periodic elections give them their leads
+    #[arg(long)]
+    no_wait: bool,
+}
+
+#[derive(Serialize)]
+struct Drained {
+    node: BrokerId,
+    /// False for a dry run.
+    drained: bool,
+    moved_leads: usize,
+    /// Partitions that no other node can lead.
+    remaining_leads: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct Resumed {
+    node: BrokerId,
+    leads: usize,
+    /// Partitions of which the node is the preferred leader, but not the leader yet.
+    missing_leads: usize,
+}
+
+impl Drain {
+    pub async fn run(self, client: &Client, format: Format) -> Result {
+        let node = self.node;
+        let state = state_with(client, node).await?;
+        let can_lead = |id: &BrokerId| state.nodes.iter().any(|it| it.id == *id && !it.is_drained);
+        let led = partitions(client, |p| p.leader == Some(node)).await?;
+        let has_successor = |p: &Partition| p.isr.iter().any(|id| *id != node && can_lead(id));
+        let mut remaining: Vec<_> = led
+            .iter()
+            .filter(|it| !has_successor(&it.1))
+            .cloned()
+            .collect();
+        if !self.dry_run {
+            note(format!(
+                "Draining node {node}, which leads {}.",
+                plural(led.len() as i64, "partition")
+            ));
+            client.balance(&request(Action::Drain, node)).await?;
+            remaining = partitions(client, |p| p.leader == Some(node)).await?;
+        }
+        let answer = Drained {
+            node,
+            drained: !self.dry_run,
+            moved_leads: led.len().saturating_sub(remaining.len()),
+            remaining_leads: remaining.into_iter().map(|(name, _)| name).collect(),
+        };
+        format.print(&answer, || answer.text())
+    }
+}
+
+impl Drained {
+    fn text(&self) -> String {
+        let (node, moved) = (self.node, plural(self.moved_leads as i64, "lead"));
+        let mut text = match self.drained {
+            true => format!(
+                "Node {node} is drained, and has passed on {moved}. 'klamm cluster resume {node}' ends that.\n"
+            ),
+            false => format!("Node {node} would pass on {moved}.\n"),
+        };
+        if !self.remaining_leads.is_empty() {
+            text += &format!(
+                "It keeps {} that no other node can take, such as {}.\n",
+                plural(self.remaining_leads.len() as i64, "lead"),
+                list(self.remaining_leads.iter().take(NAMED))
+            );
+        }
+        text
+    }
+}
+
+impl Resume {
+    pub async fn run(self, client: &Client, format: Format) -> Result {
+        let node = self.node;
+        state_with(client, node).await?;
+        note(format!("Resuming node {node}."));
+        let mut told_at = Instant::now();
+        let mut state = client.balance(&request(Action::Resume, node)).await?;
+        let is_own = |p: &Partition| p.replicas.first() == Some(&node);
+        let is_behind = |p: &Partition| is_own(p) && p.leader.is_some() && !p.isr.contains(&node);
+        let runs =
+            |state: &BalanceResponse| state.nodes.iter().any(|it| it.id == node && it.is_active);
+        while !self.no_wait && runs(&state) {
+            let behind = partitions(client, is_behind).await?.len();
+            // After the look, so that it elects every replica that was in sync then.
+            state = client.balance(&request(Action::Resume, node)).await?;
+            if behind == 0 {
+                break;
+            }
+            if told_at.elapsed() >= TELL_AFTER {
+                note(format!(
+                    "waiting until {} caught up",
+                    plural(behind as i64, "replica")
+                ));
+                told_at = Instant::now();
+            }
+            sleep(INTERVAL).await;
+        }
+        let held = partitions(client, |p| p.replicas.contains(&node)).await?;
+        let (led, other): (Vec<_>, Vec<_>) = held.iter().partition(|it| it.1.leader == Some(node));
+        let answer = Resumed {
+            node,
+            leads: led.len(),
+            missing_leads: other.iter().filter(|it| is_own(&it.1)).count(),
+        };
+        format.print(&answer, || {
+            let leads = plural(answer.leads as i64, "partition");
+            let later = match answer.missing_leads {
+                0 => String::new(),
+                count => format!(
+                    " It gets {count} more from the periodic elections, once it is in sync."
+                ),
+            };
+            format!("Node {node} is no longer drained, and leads {leads}.{later}\n")
+        })
+    }
+}
+
+fn request(action: Action, node: BrokerId) -> BalanceRequest {
+    BalanceRequest {
+        nodes: vec![node],
+        ..BalanceRequest::of(action)
+    }
+}
+
+/// Fails if the cluster does not have this node.
+async fn state_with(client: &Client, node: BrokerId) -> Result<BalanceResponse> {
+    let state = client
+        .balance(&BalanceRequest::of(Action::Describe))
+        .await?;
+    match state.nodes.iter().any(|it| it.id == node) {
+        true => Ok(state),
+        false => Err(ClientError::UnknownBroker(node).into()),
+    }
+}
+
+/// The partitions that pass a test, with their names.
+async fn partitions(
+    client: &Client,
+    test: impl Fn(&Partition) -> bool,
+) -> Result<Vec<(String, Partition)>> {
+    let mut found = Vec::new();
+    for (name, topic) in client.metadata(Topics::All, false).await?.topics {
+        let passed = topic.partitions.into_iter().filter(&test);
+        found.extend(passed.map(|p| (format!("{name}-{}", p.partition), p)));
+    }
+    Ok(found)
+}

@@ -1,0 +1,157 @@
+//! Plans moves in a klamm cluster, drains its nodes, and follows the progress. All requests are repeated
+//! when a node or the controller fails meanwhile.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use kafka_protocol::error::ParseResponseErrorCode;
+use kafka_protocol::messages::ElectLeadersRequest;
+use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
+use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
+use tokio::time::timeout;
+
+use super::cluster::{Client, topic_name};
+use super::log_dirs::{Dir, dirs_of};
+use super::reassignments::Reassignment;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{BrokerId, TopicPartition};
+use klamm_base::metadata::features::KLAMM_VERSION;
+use klamm_network::connection::ClientError;
+use klamm_protocol::balance::{
+    Action, BalanceRequest, BalanceResponse, BalancedNode, MAX_MOVES, RequestedMove,
+};
+use klamm_protocol::peer::VERSION;
+
+const SUBJECT: &str = "the balancing of the cluster";
+/// Longest wait for details that a command can do without.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// The disks of some nodes.
+#[derive(Default)]
+pub struct Disks {
+    /// For each partition, the size of its largest replica.
+    pub sizes: BTreeMap<TopicPartition, i64>,
+    /// For each node, the total and the free bytes of its directories that are online.
+    pub spaces: BTreeMap<BrokerId, Vec<(i64, i64)>>,
+}
+
+impl Client {
+    /// Sends a request, and returns the state after it.
+    ///
+    /// # Errors
+    /// UNSUPPORTED_VERSION from Kafka, and from a cluster with nodes of an older release.
+    pub async fn balance(&self, request: &BalanceRequest) -> Result<BalanceResponse, ClientError> {
+        self.retrying(|| self.try_balance(request)).await
+    }
+
+    async fn try_balance(&self, request: &BalanceRequest) -> Result<BalanceResponse, ClientError> {
+        let connection = self.any().await?;
+        let features = &connection.versions().supported_features;
+        if !features.contains_key(KLAMM_VERSION) {
+            let why = Some("this needs a current release of klamm on all nodes");
+            let code = ErrorCode::UnsupportedVersion;
+            return Err(ClientError::refused_with(SUBJECT, code, why));
+        }
+        let response = connection.send_version(request, VERSION).await?;
+        match response.error_code.err() {
+            None => Ok(response),
+            Some(code) => Err(ClientError::refused_with(
+                SUBJECT,
+                code,
+                Some(&response.error_message),
+            )),
+        }
+    }
+
+    /// Sends any number of moves, or only the rate if there are none. Returns the state after the last.
+    pub async fn send_moves(
+        &self,
+        action: Action,
+        rate: Option<i64>,
+        moves: &[RequestedMove],
+    ) -> Result<BalanceResponse, ClientError> {
+        let request = |moves: &[RequestedMove]| BalanceRequest {
+            rate: rate.unwrap_or(0),
+            moves: moves.to_vec(),
+            ..BalanceRequest::of(action)
+        };
+        let mut chunks = moves.chunks(MAX_MOVES);
+        let last = chunks.next_back().unwrap_or_default();
+        for some in chunks {
+            self.balance(&request(some)).await?;
+        }
+        self.balance(&request(last)).await
+    }
+
+    /// The drained nodes; none if the cluster does not tell.
+    pub async fn drained_nodes(&self) -> BTreeSet<BrokerId> {
+        self.nodes_that(|it| it.is_drained).await
+    }
+
+    /// The nodes that must get no new replicas; none if the cluster does not tell.
+    pub async fn closed_nodes(&self) -> BTreeSet<BrokerId> {
+        self.nodes_that(|it| it.is_cordoned || !it.holds_partitions)
+            .await
+    }
+
+    async fn nodes_that(&self, test: fn(&BalancedNode) -> bool) -> BTreeSet<BrokerId> {
+        let request = BalanceRequest::of(Action::Describe);
+        let state = timeout(PATIENCE, self.try_balance(&request)).await;
+        let nodes = state.into_iter().flatten().flat_map(|state| state.nodes);
+        nodes.filter(test).map(|it| it.id).collect()
+    }
+
+    pub async fn disks(&self, nodes: &[BrokerId]) -> Result<Disks, ClientError> {
+        let asked = nodes
+            .iter()
+            .map(|id| self.retrying(move || dirs_of(self, *id, None)));
+        let mut disks = Disks::default();
+        for dirs in join_all(asked).await {
+            for dir in dirs?.iter().filter(|dir| dir.error.is_none()) {
+                for (partition, size) in dir.replicas() {
+                    let largest = disks.sizes.entry(partition).or_default();
+                    *largest = size.max(*largest);
+                }
+                let free = dir.usable_bytes.map(|free| if dir.full { 0 } else { free });
+                let spaces = disks.spaces.entry(dir.broker).or_default();
+                spaces.extend(dir.total_bytes.zip(free));
+            }
+        }
+        Ok(disks)
+    }
+
+    /// The bytes that the new replicas of these reassignments have. Nodes that do not answer count as 0.
+    pub async fn copied_bytes(&self, ongoing: &BTreeMap<TopicPartition, Reassignment>) -> i64 {
+        let mut added: BTreeMap<BrokerId, Vec<DescribableLogDirTopic>> = BTreeMap::new();
+        for (partition, reassignment) in ongoing {
+            let topic = DescribableLogDirTopic::default()
+                .with_topic(topic_name(&partition.topic))
+                .with_partitions(vec![partition.partition]);
+            for id in &reassignment.adding {
+                added.entry(*id).or_default().push(topic.clone());
+            }
+        }
+        let asked = added.into_iter();
+        let asked = asked.map(|(id, topics)| timeout(PATIENCE, dirs_of(self, id, Some(topics))));
+        let answers = join_all(asked).await;
+        let dirs = answers.iter().flatten().flatten().flatten();
+        dirs.flat_map(Dir::replicas).map(|(_, size)| size).sum()
+    }
+
+    /// Gives partitions to their preferred leaders. Partitions for which that is not possible now are
+    /// left to the periodic elections.
+    pub async fn elect_preferred(&self, partitions: &[TopicPartition]) -> Result<(), ClientError> {
+        for some in partitions.chunks(MAX_MOVES) {
+            let asked = some.iter().map(|it| {
+                TopicPartitions::default()
+                    .with_topic(topic_name(&it.topic))
+                    .with_partitions(vec![it.partition])
+            });
+            let request =
+                ElectLeadersRequest::default().with_topic_partitions(Some(asked.collect()));
+            self.retrying(|| self.send_any(&request)).await?;
+        }
+        Ok(())
+    }
+}
