@@ -169,7 +169,7 @@ fn new_node_gets_its_share_in_its_rack_under_a_new_controller() {
     let launch = |rack: &str| {
         let rack = format!("broker.rack={rack}");
         let settings = [
-            &rack,
+            rack.as_str(),
             "auto.balance.delay.ms=300",
             "reassignment.max.moves.per.node=1",
         ];
