@@ -82,6 +82,13 @@ impl<K: Kind> StoredGroup<K> {
         self.apply(fact);
     }
 
+    /// Deletes the records of a member.
+    pub fn forget(&mut self, records: &mut Vec<Record>, id: &StrBytes) {
+        self.write(records, Fact::Current(id.clone(), None));
+        self.write(records, Fact::Target(id.clone(), None));
+        self.write(records, Fact::Member(id.clone(), None));
+    }
+
     /// Stores new metadata with the next epoch, which makes the target assignment outdated.
     pub fn raise_epoch(&mut self, records: &mut Vec<Record>, change: impl FnOnce(&mut K::Group)) {
         let mut metadata = self.metadata.clone();

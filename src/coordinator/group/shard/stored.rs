@@ -52,9 +52,7 @@ impl GroupShard {
     ) -> Result<(), ApiError> {
         let group = self.find::<K>(group_id)?;
         group.member(id)?;
-        group.write(records, Fact::Current(owned(id), None));
-        group.write(records, Fact::Target(owned(id), None));
-        group.write(records, Fact::Member(owned(id), None));
+        group.forget(records, &owned(id));
         group.raise_epoch(records, |_| {});
         self.forget_timers(group_id, id);
         self.schedule_expiry_check(at);

@@ -6,7 +6,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::progress::REPORTED_SINCE;
 use super::topology::{inputs, topics, with_repartition_topics};
-use crate::group::record::member::LEAVE;
+use crate::group::record::member::AWAY;
 use crate::group::refusal::{refuse, require, require_ids};
 use klamm_base::topic_name::validate_topic_name;
 use klamm_base::{ApiError, ErrorCode, coordinator_topics};
@@ -23,8 +23,8 @@ pub fn check(request: &StreamsGroupHeartbeatRequest, version: i16) -> Result<(),
         request.rack_id.as_deref(),
     )?;
     require(
-        request.instance_id.is_none(),
-        "Static membership is not yet supported.",
+        (request.instance_id.as_ref()).is_none_or(|id| !id.trim().is_empty()),
+        "InstanceId can't be empty.",
     )?;
     if version < REPORTED_SINCE {
         require(
@@ -36,7 +36,11 @@ pub fn check(request: &StreamsGroupHeartbeatRequest, version: i16) -> Result<(),
             "WarmupTasks are not supported yet.",
         )?;
     }
-    require(request.member_epoch >= LEAVE, "MemberEpoch is invalid.")?;
+    require(request.member_epoch >= AWAY, "MemberEpoch is invalid.")?;
+    require(
+        request.member_epoch != AWAY || request.instance_id.is_some(),
+        "InstanceId can't be null.",
+    )?;
     let lists = [
         &request.active_tasks,
         &request.standby_tasks,

@@ -47,6 +47,15 @@ pub struct StreamsHeartbeat {
 /// The response, and the internal topics that the handler must create.
 pub type StreamsBeat = (StreamsGroupHeartbeatResponse, Vec<TopicInfo>);
 
+/// A topology as a group stores it.
+pub fn sorted(topology: &Topology) -> Topology {
+    let mut topology = topology.detached();
+    topology
+        .subtopologies
+        .sort_by(|a, b| a.subtopology_id.cmp(&b.subtopology_id));
+    topology
+}
+
 impl StreamsGroup {
     /// Takes the topology of a member that joins an empty group, or compares it with the group's.
     pub fn accept_topology(
@@ -56,10 +65,7 @@ impl StreamsGroup {
         topology: &Topology,
         config: &StreamsGroupConfig,
     ) -> Result<(), ApiError> {
-        let mut topology = topology.detached();
-        topology
-            .subtopologies
-            .sort_by(|a, b| a.subtopology_id.cmp(&b.subtopology_id));
+        let topology = sorted(topology);
         if !self.members.is_empty() {
             return require(
                 topology == self.topics || topology.epoch < self.topics.epoch,
@@ -137,7 +143,7 @@ impl StreamsGroup {
         let known = self.members.get(id).map(|it| &it.metadata);
         let before = known.cloned().unwrap_or_default();
         let member = MemberMetadata {
-            instance_id: None,
+            instance_id: request.instance_id.clone().or(before.instance_id),
             rack_id: request.rack_id.clone().or(before.rack_id),
             client_id: client.id.clone(),
             client_host: client.host.clone(),

@@ -10,6 +10,7 @@ pub mod topology;
 pub mod tasks;
 pub mod progress;
 pub mod group;
+mod instances;
 mod assignor;
 pub mod reconcile;
 pub mod check;

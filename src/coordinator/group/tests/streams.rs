@@ -7,6 +7,7 @@ use super::text;
 use super::world::World;
 use crate::group::client::Client;
 use crate::group::config::GroupConfig;
+use crate::group::record::member::AWAY;
 use crate::group::request::GroupRequest;
 use crate::group::shard::group::Group;
 use crate::group::streams::heartbeat::{StreamsBeat, StreamsHeartbeat};
@@ -57,6 +58,8 @@ struct Fleet {
     version: i16,
     /// The end offset that members report.
     end: i64,
+    /// Whether the letter of a member is also its instance id.
+    is_static: bool,
 }
 
 /// Joins two topics, and counts the result by another key.
@@ -103,6 +106,7 @@ impl Fleet {
             members: BTreeMap::new(),
             version: 0,
             end: END,
+            is_static: false,
         }
     }
 
@@ -146,6 +150,7 @@ impl Fleet {
             group_id: text("g"),
             member_id: text(name),
             member_epoch: member.epoch,
+            instance_id: self.is_static.then(|| text(&name[..1])),
             rebalance_timeout_ms: 60_000,
             topology: (member.epoch == 0).then(|| self.topology.clone()),
             process_id: Some(text(&name[..1])),
@@ -173,7 +178,7 @@ impl Fleet {
         for topic in missing {
             self.world.grow(&topic.name, topic.partitions);
         }
-        if is_answered {
+        if is_answered && response.member_epoch > 0 {
             member.epoch = response.member_epoch;
             member.assigned = tasks(&Assignment {
                 active_tasks: response.active_tasks.unwrap(),
@@ -193,6 +198,13 @@ impl Fleet {
             .flatten()
             .map(|it| it.status_code)
             .collect())
+    }
+
+    /// A static member stops.
+    fn go_away(&mut self, name: &'static str) {
+        self.members.entry(name).or_default().epoch = AWAY;
+        self.beat(name, true).ok();
+        self.members.remove(name);
     }
 
     fn revoke(&mut self, name: &str) {
@@ -403,4 +415,69 @@ fn rebalances_name_the_member_and_stable_groups_report_nothing() {
     );
     fleet.settle(&["a1"]);
     assert_eq!(fleet.world.events(), [""; 0]);
+}
+
+#[test]
+fn static_member_keeps_its_tasks_over_a_restart() {
+    let mut fleet = Fleet::new();
+    fleet.is_static = true;
+    fleet.world.grow("t", 5);
+    fleet.world.grow("u", 5);
+    fleet.settle(&["a1", "b1"]);
+    let (running, epoch) = (
+        fleet.members["a1"].running.clone(),
+        fleet.members["b1"].epoch,
+    );
+    assert_eq!(fleet.beat("a2", true), Err(ErrorCode::UnreleasedInstanceId));
+
+    fleet.go_away("a1");
+    fleet.settle(&["b1"]);
+    fleet.world.restart();
+    assert_eq!(fleet.beat("a2", true), Ok(Vec::new()));
+    assert_eq!(fleet.members["a2"].running, running);
+    fleet.members.entry("a1").or_default().epoch = epoch;
+    assert_eq!(fleet.beat("a1", true), Err(ErrorCode::FencedInstanceId));
+    fleet.members.remove("a1");
+    fleet.settle(&["a2", "b1"]);
+    assert_eq!(fleet.members["b1"].epoch, epoch, "no rebalance");
+    fleet.world.compact();
+    fleet.world.assert_durable();
+
+    fleet.go_away("a2");
+    for _ in 0..2 {
+        fleet.world.wait(Duration::from_secs(25));
+        fleet.settle(&["b1"]);
+    }
+    assert_eq!(fleet.counts(Role::Active), [10], "the session has expired");
+
+    fleet.topology.subtopologies.pop();
+    assert_eq!(fleet.beat("c1", true), Err(ErrorCode::InvalidRequest));
+    fleet.go_away("b1");
+    fleet.settle(&["c1"]);
+    assert_eq!(fleet.counts(Role::Active), [5], "all members had stopped");
+}
+
+#[test]
+fn tasks_of_static_members_are_active_on_one_member() {
+    for seed in 0..40 {
+        let (mut random, mut fleet) = (Random(seed), Fleet::new());
+        (fleet.version, fleet.is_static) = (1, true);
+        fleet.world.grow("t", 5);
+        fleet.world.grow("u", 5);
+        for _ in 0..100 {
+            let name = random.pick(&NAMES);
+            match random.below(20) {
+                0..3 => fleet.go_away(name),
+                3 => fleet.world.wait(Duration::from_secs(25)),
+                4 => {
+                    fleet.world.compact();
+                    fleet.world.assert_durable();
+                    fleet.world.restart();
+                }
+                5..9 => fleet.revoke(name),
+                _ => drop(fleet.beat(name, !random.chance(5))),
+            }
+            fleet.assert_exclusive();
+        }
+    }
 }
