@@ -15,7 +15,7 @@ use kafka_protocol::protocol::{Decodable, Encodable, Message, Request, VersionRa
 use super::codec::{ApiMessage, ApiRequest, CodecError, refused};
 use super::peer;
 use super::shape;
-use super::supplement::DescribeLogDirsResponse;
+use super::supplement::{DeleteGroupsResponse, DescribeLogDirsResponse};
 
 /// Decodes the body of a received request, without its header. Records and strings are slices of
 /// the frame.
@@ -58,7 +58,7 @@ macro_rules! each_request {
             DescribeGroupsRequest => DescribeGroupsResponse;
             ListGroupsRequest => ListGroupsResponse;
             SaslHandshakeRequest => SaslHandshakeResponse;
-            ApiVersionsRequest => ApiVersionsResponse;
+            ApiVersionsRequest (wrapped) => ApiVersionsResponse (supplement);
             CreateTopicsRequest => CreateTopicsResponse;
             DeleteTopicsRequest => DeleteTopicsResponse;
             DeleteRecordsRequest => DeleteRecordsResponse;
@@ -68,7 +68,7 @@ macro_rules! each_request {
             AddOffsetsToTxnRequest => AddOffsetsToTxnResponse;
             EndTxnRequest => EndTxnResponse;
             WriteTxnMarkersRequest (wrapped) => WriteTxnMarkersResponse (supplement);
-            TxnOffsetCommitRequest => TxnOffsetCommitResponse;
+            TxnOffsetCommitRequest (wrapped) => TxnOffsetCommitResponse (wrapped);
             DescribeAclsRequest => DescribeAclsResponse;
             CreateAclsRequest => CreateAclsResponse;
             DeleteAclsRequest => DeleteAclsResponse;
@@ -82,7 +82,7 @@ macro_rules! each_request {
             RenewDelegationTokenRequest => RenewDelegationTokenResponse;
             ExpireDelegationTokenRequest => ExpireDelegationTokenResponse;
             DescribeDelegationTokenRequest => DescribeDelegationTokenResponse;
-            DeleteGroupsRequest => DeleteGroupsResponse;
+            DeleteGroupsRequest (supplement) => DeleteGroupsResponse (supplement);
             ElectLeadersRequest => ElectLeadersResponse;
             IncrementalAlterConfigsRequest => IncrementalAlterConfigsResponse;
             AlterPartitionReassignmentsRequest => AlterPartitionReassignmentsResponse;
@@ -167,3 +167,9 @@ macro_rules! implement {
 }
 
 each_request!(implement);
+
+// For clients that do not need the newest version.
+implement! {
+    ApiVersionsRequest => ApiVersionsResponse (supplement);
+    TxnOffsetCommitRequest => TxnOffsetCommitResponse;
+}

@@ -5,7 +5,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::fields::{api, fields};
 
 api!(88, 0..=1, StreamsGroupHeartbeatRequest => StreamsGroupHeartbeatResponse);
-api!(89, 0..=0, StreamsGroupDescribeRequest => StreamsGroupDescribeResponse);
+api!(89, 0..=1, StreamsGroupDescribeRequest => StreamsGroupDescribeResponse);
 
 fields! {
     /// `None` in a field means that it has not changed.
@@ -120,6 +120,7 @@ fields! {
     StreamsGroupDescribeRequest {
         group_ids: Vec<StrBytes>,
         include_authorized_operations: bool,
+        [since 1] include_topology_description: bool,
     }
 
     StreamsGroupDescribeResponse {
@@ -137,6 +138,35 @@ fields! {
         topology: Option<DescribedTopology>,
         members: Vec<DescribedMember>,
         authorized_operations: i32 = i32::MIN,
+        /// klamm stores no descriptions, so it always sends null.
+        [since 1] topology_description: Option<TopologyDescription>,
+        [since 1] topology_description_status: i8,
+        [since 1] assignor_name: Option<StrBytes>,
+    }
+
+    /// The processors of an application (KIP-1331).
+    TopologyDescription {
+        subtopologies: Vec<ProcessorGraph>,
+        global_stores: Vec<GlobalStore>,
+    }
+
+    ProcessorGraph {
+        subtopology_id: StrBytes,
+        nodes: Vec<Processor>,
+    }
+
+    GlobalStore {
+        source: Processor,
+        processor: Processor,
+    }
+
+    Processor {
+        name: StrBytes,
+        node_type: i8,
+        source_topics: Vec<StrBytes>,
+        sink_topic: Option<StrBytes>,
+        stores: Vec<StrBytes>,
+        successors: Vec<StrBytes>,
     }
 
     DescribedTopology {

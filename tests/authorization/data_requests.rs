@@ -20,7 +20,7 @@ use kafka_protocol::messages::write_txn_markers_request::{
 use kafka_protocol::messages::*;
 use klamm_protocol::record::builder::{BatchBuilder, Producer};
 use klamm_protocol::record::compression::Codec;
-use klamm_protocol::supplement::WriteTxnMarkersRequest;
+use klamm_protocol::supplement::{self, WriteTxnMarkersRequest};
 
 use crate::authorization::row::{Row, new, row, shown};
 use crate::support::everyday::{batch, fetch_request, produce_request, text, topic_name};
@@ -190,6 +190,18 @@ pub fn rows() -> Vec<Row> {
                 let topic = new!(TxnOffsetCommitRequestTopic name: topic_name("t"), partitions: vec![partition]);
                 new!(TxnOffsetCommitRequest transactional_id: transactional_id(), group_id: text("g").into(),
                 generation_id: -1, topics: vec![topic])
+            },
+        ),
+        row(
+            "TxnOffsetCommit 6",
+            "WRITE transactional_id x, READ group g, READ topic t",
+            |world| {
+                let topic = new!(TxnOffsetCommitRequestTopic partitions: vec![Default::default()]);
+                supplement::TxnOffsetCommitRequest {
+                    request: new!(TxnOffsetCommitRequest transactional_id: transactional_id(),
+                        group_id: text("g").into(), topics: vec![topic; 2]),
+                    topic_ids: vec![world.0["t"], uuid::Uuid::max()],
+                }
             },
         ),
         row(

@@ -126,7 +126,7 @@ pub fn rows() -> Vec<Row> {
             listed,
         ),
         row(
-            "DeleteGroups 2",
+            "DeleteGroups 3",
             "DELETE group idle",
             |_| new!(DeleteGroupsRequest groups_names: vec![idle()]),
         ),
@@ -179,6 +179,16 @@ pub fn rows() -> Vec<Row> {
             "StreamsGroupDescribe 0",
             "DESCRIBE group app, DESCRIBE topic t",
             |_| new!(StreamsGroupDescribeRequest group_ids: vec![text("app")]),
+        ),
+        shown(
+            "StreamsGroupDescribe 1",
+            "DESCRIBE group app, DESCRIBE topic t",
+            |_| new!(StreamsGroupDescribeRequest group_ids: vec![text("app")], include_topology_description: true),
+            |response| {
+                let group = &response.groups[0];
+                let (status, assignor) = (group.topology_description_status, &group.assignor_name);
+                format!("{} status {status} assignor {assignor:?}", group.error_code)
+            },
         ),
     ]
 }

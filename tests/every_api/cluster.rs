@@ -9,9 +9,10 @@ use kafka_protocol::messages::{
     DescribeQuorumRequest, UnregisterBrokerRequest, UpdateFeaturesRequest,
 };
 use klamm_base::ErrorCode;
+use klamm_protocol::supplement;
 
 use crate::every_api::told::{code, outcome};
-use crate::support::everyday::{text, topic_name};
+use crate::support::everyday::{error, text, topic_name};
 use crate::support::{Client, TestNode};
 
 #[test]
@@ -276,6 +277,35 @@ fn describe_quorum_returns_the_metadata_partition() {
             (expected.iter().map(|s| s.to_string()).collect(), 0),
             "{asked:?}"
         );
+    }
+}
+
+#[test]
+fn api_versions_tells_a_client_that_it_has_reached_another_node() {
+    use ErrorCode::{InvalidRequest, RebootstrapRequired};
+    let node = TestNode::start(&["node.id=7"]);
+    let mut client = node.connect();
+    let own = client
+        .call(0, &DescribeClusterRequest::default())
+        .cluster_id;
+    for (cluster_id, node_id, expected) in [
+        (None, None, None),
+        (Some(&*own), Some(7), None),
+        (Some(&*own), Some(8), Some(RebootstrapRequired)),
+        (Some("other"), Some(7), Some(RebootstrapRequired)),
+        (Some(&*own), None, Some(InvalidRequest)),
+        (None, Some(7), Some(InvalidRequest)),
+    ] {
+        let request = supplement::ApiVersionsRequest {
+            request: ApiVersionsRequest::default()
+                .with_client_software_name(text("t"))
+                .with_client_software_version(text("1")),
+            cluster_id: cluster_id.map(text),
+            node_id,
+        };
+        let response = client.call(5, &request);
+        assert_eq!(error(response.error_code), expected, "{request:?}");
+        assert_eq!(response.api_keys.is_empty(), expected.is_some());
     }
 }
 

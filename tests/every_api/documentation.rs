@@ -1,5 +1,5 @@
 //! Generates `docs/protocol.md` from the table of APIs and compares it with the ApiVersions
-//! response of Apache Kafka 4.3.1.
+//! response of Apache Kafka 4.4.0.
 //!
 //! `KLAMM_REGENERATE=1 cargo test --test integration every_api::documentation` writes the page.
 //! Each difference from Kafka needs a note with the reason; a note without a difference fails the
@@ -21,7 +21,7 @@ const INTRODUCTION: &str = "\
 This page is generated from the table in `src/broker/api/table.rs`. After a change, run
 `KLAMM_REGENERATE=1 cargo test --test integration every_api::documentation`.
 
-klamm supports the listed versions completely, with the errors and messages of Apache Kafka 4.3.1
+klamm supports the listed versions completely, with the errors and messages of Apache Kafka 4.4.0
 unless the last column describes a difference. Clients learn the versions from ApiVersions and need
 no configuration.
 
@@ -99,11 +99,11 @@ const NOTES: &[(&str, &str)] = &[
     ),
     (
         "CreateAcls",
-        "The host of an ACL may also be a network, such as 10.1.0.0/16. Kafka accepts such a host, but the ACL never applies.",
+        "The host of an ACL may be a network, such as 10.1.0.0/16, at every level of `metadata.version`. Kafka needs level 32.",
     ),
     (
         "EndTxn",
-        "If the coordinator has already aborted the transaction, a commit returns PRODUCER_FENCED, as in Kafka since KAFKA-20785. Kafka 4.3.1 returns INVALID_TXN_STATE.",
+        "If the coordinator has already aborted the transaction, a commit returns PRODUCER_FENCED. Kafka returns INVALID_TXN_STATE (KAFKA-20785).",
     ),
     (
         "AlterPartitionReassignments",
@@ -127,7 +127,7 @@ const NOTES: &[(&str, &str)] = &[
     ),
     (
         "StreamsGroupHeartbeat",
-        "Version 1 is that of Kafka 4.4. Members that use it get warm-up tasks. A group without members accepts a new topology; Kafka needs a new group.",
+        "Members that use version 1 get warm-up tasks. A group without running members accepts a new topology; Kafka needs a new group.",
     ),
     (
         "DescribeQuorum",
@@ -138,6 +138,14 @@ const NOTES: &[(&str, &str)] = &[
 /// APIs that klamm does not serve, and why.
 const ABSENT: &[(&[&str], &str)] = &[
     (
+        &["StreamsGroupTopologyDescriptionUpdate"],
+        "clients send it only if the broker asks for it; Kafka does so only with a Java plugin that stores the descriptions",
+    ),
+    (
+        &["UnregisterController"],
+        "a node has one registration for all its roles; UnregisterBroker and `klamm cluster remove` remove it",
+    ),
+    (
         &["AlterReplicaLogDirs"],
         "klamm does not move replicas between directories yet",
     ),
@@ -147,7 +155,7 @@ const ABSENT: &[(&[&str], &str)] = &[
     ),
 ];
 
-/// Features with fewer levels than in Kafka, and why.
+/// Features that klamm lacks, and why.
 const ABSENT_FEATURES: &[(&str, &str)] = &[(
     "kraft.version",
     "klamm's quorum stores its voters in its own log",
@@ -198,7 +206,7 @@ fn reason(name: &str) -> Option<&'static str> {
 fn protocol_md() -> String {
     let kafka = kafka_apis();
     let mut page = INTRODUCTION.to_owned();
-    page.push_str("\n## Supported APIs\n\n| Key | API | klamm | Kafka 4.3.1 | Differences |\n|--:|---|---|---|---|\n");
+    page.push_str("\n## Supported APIs\n\n| Key | API | klamm | Kafka 4.4.0 | Differences |\n|--:|---|---|---|---|\n");
     for api in for_clients() {
         let theirs = kafka
             .get(&api.key)
@@ -217,7 +225,7 @@ fn protocol_md() -> String {
         .unwrap();
     }
     page.push_str(
-        "\n## Unsupported APIs\n\n| Key | API | Kafka 4.3.1 | Why |\n|--:|---|---|---|\n",
+        "\n## Unsupported APIs\n\n| Key | API | Kafka 4.4.0 | Why |\n|--:|---|---|---|\n",
     );
     for (key, (name, min, max)) in kafka
         .iter()
@@ -235,7 +243,7 @@ fn protocol_md() -> String {
     page.push_str(
         "\n## Features\n\n`kafka-features` and `klamm cluster features` show these levels (KIP-584).\n\n",
     );
-    page.push_str("| Feature | klamm | Kafka 4.3.1 | Differences |\n|---|---|---|---|\n");
+    page.push_str("| Feature | klamm | Kafka 4.4.0 | Differences |\n|---|---|---|---|\n");
     for (name, (min, max)) in kafka_features() {
         let ours = SUPPORTED
             .iter()

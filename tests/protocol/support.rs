@@ -18,7 +18,9 @@ use klamm_protocol::share_state::{
     ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
 };
 use klamm_protocol::streams::{StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest};
-use klamm_protocol::supplement::WriteTxnMarkersRequest;
+use klamm_protocol::supplement::{
+    ApiVersionsRequest, TxnOffsetCommitRequest, WriteTxnMarkersRequest,
+};
 use klamm_protocol::{ApiMessage, ApiRequest, shape};
 
 pub use klamm_base::random::Random;

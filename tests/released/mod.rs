@@ -159,7 +159,10 @@ fn released_clusters_get_new_features_when_they_are_upgraded() {
     };
     let before = finalized("cluster features --output json");
     assert_eq!(before["group.version"], Value::Null);
+    assert_eq!(before["metadata.version"], 30);
     let after = finalized("cluster features --upgrade --output json");
+    assert_eq!(after["metadata.version"], 33);
+    assert_eq!(after["share.version"], 2);
     assert_eq!(after["group.version"], 1);
     assert_eq!(finalized("cluster features --output json"), after);
 }

@@ -8,4 +8,5 @@ mod crash;
 mod hanging;
 mod order;
 mod readers;
+mod topic_ids;
 mod verification;

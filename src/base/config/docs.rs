@@ -126,7 +126,7 @@ fn configuration_md() -> String {
         }
     }
     text.push_str("# Where klamm differs from Kafka\n\n");
-    text.push_str("Compared with Kafka 4.3.1. Everything not listed has the same type, default and meaning.\n\n| Key | Difference |\n|---|---|\n");
+    text.push_str("Compared with Kafka 4.4.0. Everything not listed has the same type, default and meaning.\n\n| Key | Difference |\n|---|---|\n");
     for (name, why) in parity::DIFFERENCES {
         let _ = writeln!(text, "| `{name}` | {why} |");
     }

@@ -1,4 +1,4 @@
-//! Compares klamm's DescribeConfigs with Kafka 4.3.1. `testdata/DescribeConfigs.java` recorded
+//! Compares klamm's DescribeConfigs with Kafka 4.4.0. `testdata/DescribeConfigs.java` recorded
 //! Kafka's side and says how to record it again.
 
 use std::collections::BTreeMap;
@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 use super::def::{BROKER, GROUP, Scope, TOPIC};
 use super::key::{Key, Update};
 use super::unsupported;
+
+const INTERNAL: &str = "An internal key in Kafka, whose DescribeConfigs does not show it.";
 
 /// Keys that differ from Kafka, or that Kafka does not have, for `docs/configuration.md`. The tests
 /// below fail if a difference is missing here, or if an entry is not a difference.
@@ -49,20 +51,20 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ("log.journal.bytes", "Only in klamm."),
     ("log.scrub.bytes.per.second", "Only in klamm."),
     ("disk.timeout.ms", "Only in klamm."),
-    ("errors.deadletterqueue.auto.create.topics.enable", "From KIP-1191, which Kafka 4.3.1 does not have yet."),
-    ("errors.deadletterqueue.copy.record.enable", "From KIP-1191, which Kafka 4.3.1 does not have yet."),
-    ("errors.deadletterqueue.group.enable", "From KIP-1191, which Kafka 4.3.1 does not have yet."),
+    ("errors.deadletterqueue.copy.record.enable", "Kafka does not copy the headers of the record."),
     ("errors.deadletterqueue.owner", "Only in klamm. Kafka writes dead letters without a check of rights."),
-    ("errors.deadletterqueue.topic.name", "From KIP-1191, which Kafka 4.3.1 does not have yet."),
-    ("errors.deadletterqueue.topic.name.prefix", "From KIP-1191, which Kafka 4.3.1 does not have yet."),
-    ("group.streams.num.warmup.replicas", "From Kafka 4.4."),
-    ("group.streams.max.warmup.replicas", "From Kafka 4.4."),
-    ("group.streams.acceptable.recovery.lag", "From Kafka 4.4."),
-    ("group.streams.task.offset.interval.ms", "From Kafka 4.4."),
-    ("group.streams.min.task.offset.interval.ms", "From Kafka 4.4."),
-    ("streams.num.warmup.replicas", "From Kafka 4.4."),
-    ("streams.acceptable.recovery.lag", "From Kafka 4.4."),
-    ("streams.task.offset.interval.ms", "From Kafka 4.4."),
+    ("errors.deadletterqueue.topic.name", "klamm rejects a name without the prefix. Kafka accepts it, and writes no dead letters."),
+    ("max.decompressed.message.bytes", "In Kafka, compaction and lookups by time fail on stored records above the limit. klamm checks only new records."),
+    ("sasl.oauthbearer.expected.audience", "Kafka requires it together with `sasl.oauthbearer.jwks.endpoint.url`."),
+    ("sasl.oauthbearer.expected.issuer", "Kafka requires it together with `sasl.oauthbearer.jwks.endpoint.url`."),
+    ("group.streams.num.warmup.replicas", INTERNAL),
+    ("group.streams.max.warmup.replicas", INTERNAL),
+    ("group.streams.acceptable.recovery.lag", INTERNAL),
+    ("group.streams.task.offset.interval.ms", INTERNAL),
+    ("group.streams.min.task.offset.interval.ms", INTERNAL),
+    ("streams.num.warmup.replicas", INTERNAL),
+    ("streams.acceptable.recovery.lag", INTERNAL),
+    ("streams.task.offset.interval.ms", INTERNAL),
     ("share.retry.backoff.ms", "Only in klamm."),
     ("share.retry.backoff.max.ms", "Only in klamm."),
     ("share.partition.max.record.locks", "Kafka counts all records after the oldest incomplete one. klamm counts only incomplete records, so that one slow record does not stop its partition."),
@@ -97,6 +99,11 @@ const OF_MEANING: &[&str] = &[
     "transaction.state.log.replication.factor",
     "add.partitions.to.txn.retry.backoff.max.ms",
     "retention.ms",
+    "errors.deadletterqueue.copy.record.enable",
+    "errors.deadletterqueue.topic.name",
+    "max.decompressed.message.bytes",
+    "sasl.oauthbearer.expected.audience",
+    "sasl.oauthbearer.expected.issuer",
     "share.partition.max.record.locks",
 ];
 
@@ -204,8 +211,7 @@ fn topics_have_every_key_that_kafka_has() {
     let mut ours: Vec<&str> = TOPIC
         .keys()
         .map(|key| key.name)
-        .filter(|name| !["flush", "errors.deadletterqueue.group.enable"].contains(name))
-        .filter(|name| !name.starts_with("confluent."))
+        .filter(|name| *name != "flush" && !name.starts_with("confluent."))
         .collect();
     ours.sort_unstable();
     assert_eq!(ours, recorded("TOPIC").keys().collect::<Vec<_>>());

@@ -29,6 +29,7 @@ const REPORTERS: &str = "http.listener serves metrics for Prometheus";
 const ONE_LISTENER: &str = "every listener of a node serves clients, brokers and controllers alike";
 const POLICY: &str = "klamm loads no policy classes";
 const THROTTLE: &str = "throttles of klamm send at an even rate and need no samples";
+const TAGS: &str = "the task assignor ignores client tags, like the one that Kafka has built in";
 const CHOICE: &str = "this cannot be configured in klamm";
 
 /// Names, or prefixes that end in a dot. The first match counts.
@@ -86,8 +87,11 @@ pub(super) const ABSENT: &[(&str, &str)] = &[
     ("group.share.min.assignment.interval.ms", ASSIGNED_AT_ONCE),
     ("group.streams.assignment.interval.ms", ASSIGNED_AT_ONCE),
     ("group.streams.assignor.offload.enable", ASSIGNED_AT_ONCE),
+    ("group.streams.assignors", "klamm has the task assignor sticky"),
     ("group.streams.max.assignment.interval.ms", ASSIGNED_AT_ONCE),
     ("group.streams.min.assignment.interval.ms", ASSIGNED_AT_ONCE),
+    ("group.streams.rack.aware.assignment.tags", TAGS),
+    ("group.streams.topology.description.plugin.class", PLUGIN),
     ("host.name", DROPPED),
     ("inter.broker.protocol.version", DROPPED),
     ("kafka.metrics.", REPORTERS),
@@ -100,6 +104,7 @@ pub(super) const ABSENT: &[(&str, &str)] = &[
     ("log.message.downconversion.enable", DROPPED),
     ("log.message.format.version", DROPPED),
     ("log.message.timestamp.difference.max.ms", "use log.message.timestamp.before.max.ms and log.message.timestamp.after.max.ms"),
+    ("log.remote.copy.lag.", TIERED),
     ("max.request.partition.size.limit", CHOICE),
     ("message.downconversion.enable", DROPPED),
     ("message.format.version", DROPPED),
@@ -136,6 +141,8 @@ pub(super) const ABSENT: &[(&str, &str)] = &[
     ("sasl.login.", "only clients log in; nodes prove that they know the cluster secret"),
     ("sasl.mechanism.controller.protocol", NO_LOGIN),
     ("sasl.mechanism.inter.broker.protocol", NO_LOGIN),
+    ("sasl.oauthbearer.allow.unverified.audience", "klamm always checks the claim aud: set sasl.oauthbearer.expected.audience"),
+    ("sasl.oauthbearer.allow.unverified.issuer", "klamm checks the claim iss if sasl.oauthbearer.expected.issuer is set"),
     ("sasl.oauthbearer.assertion.", NO_TOKENS),
     ("sasl.oauthbearer.client.credentials.", NO_TOKENS),
     ("sasl.oauthbearer.header.urlencode", NO_TOKENS),
@@ -166,6 +173,7 @@ pub(super) const ABSENT: &[(&str, &str)] = &[
     ("ssl.trustmanager.algorithm", PLUGIN),
     ("streams.assignment.interval.ms", ASSIGNED_AT_ONCE),
     ("streams.assignor.offload.enable", ASSIGNED_AT_ONCE),
+    ("streams.rack.aware.assignment.tags", TAGS),
     ("transaction.state.log.load.buffer.size", BUFFER),
     ("transaction.two.phase.commit.enable", "klamm does not take part in external two-phase commits"),
     ("zookeeper.", ZOOKEEPER),

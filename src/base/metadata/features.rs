@@ -17,7 +17,8 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// Feature that enables the consumer group protocol (KIP-848).
 pub const GROUP_VERSION: &str = "group.version";
 
-/// Feature that enables share groups (KIP-932).
+/// Feature that enables share groups (KIP-932). Kafka writes dead letters from level 2 on (KIP-1191),
+/// klamm also at level 1.
 pub const SHARE_VERSION: &str = "share.version";
 
 /// Feature that enables streams groups (KIP-1071).
@@ -38,11 +39,11 @@ pub struct SupportedFeature {
 
 /// The features that brokers and controllers register and that ApiVersions returns.
 pub const SUPPORTED: &[SupportedFeature] = &[
-    // Kafka 4.3 supports 7 (3.3-IV3) to 30 (4.3-IV0).
+    // Kafka 4.4 supports 7 (3.3-IV3) to 33 (4.4-IV2).
     SupportedFeature {
         name: METADATA_VERSION,
         min: 7,
-        max: 30,
+        max: 33,
     },
     SupportedFeature {
         name: ELIGIBLE_LEADER_REPLICAS_VERSION,
@@ -62,7 +63,7 @@ pub const SUPPORTED: &[SupportedFeature] = &[
     SupportedFeature {
         name: SHARE_VERSION,
         min: 0,
-        max: 1,
+        max: 2,
     },
     SupportedFeature {
         name: STREAMS_VERSION,

@@ -157,11 +157,17 @@ impl<const KEY: i16> FirstError for StateResponse<KEY> {
     }
 }
 
-impl FirstError for supplement::DescribeLogDirsResponse {
-    fn first_error(&self) -> i16 {
-        self.response.first_error()
-    }
+macro_rules! wrapped {
+    ($($response:ident)*) => {$(
+        impl FirstError for supplement::$response {
+            fn first_error(&self) -> i16 {
+                self.response.first_error()
+            }
+        }
+    )*};
 }
+
+wrapped!(DeleteGroupsResponse DescribeLogDirsResponse TxnOffsetCommitResponse);
 
 #[cfg(test)]
 mod tests {

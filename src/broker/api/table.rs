@@ -32,7 +32,9 @@ pub(super) mod requests {
         ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
     };
     pub use klamm_protocol::streams::{StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest};
-    pub use klamm_protocol::supplement::WriteTxnMarkersRequest;
+    pub use klamm_protocol::supplement::{
+        ApiVersionsRequest, TxnOffsetCommitRequest, WriteTxnMarkersRequest,
+    };
 }
 
 pub const API_VERSIONS: i16 = 18;
@@ -85,7 +87,7 @@ macro_rules! each_api {
         DescribeGroups(DescribeGroupsRequest) 0..=6 => group::describe_groups;
         ListGroups(ListGroupsRequest) 0..=5 => group::list_groups;
         SaslHandshake(SaslHandshakeRequest) 0..=1 => access::sasl_handshake;
-        ApiVersions(ApiVersionsRequest) 0..=4 => cluster::api_versions;
+        ApiVersions(ApiVersionsRequest) 0..=5 => cluster::api_versions;
         CreateTopics(CreateTopicsRequest) 2..=7 => topic::create_topics;
         DeleteTopics(DeleteTopicsRequest) 1..=6 => topic::delete_topics;
         DeleteRecords(DeleteRecordsRequest) 0..=2 => data::delete_records;
@@ -95,7 +97,7 @@ macro_rules! each_api {
         AddOffsetsToTxn(AddOffsetsToTxnRequest) 0..=4 => transaction::add_offsets_to_txn;
         EndTxn(EndTxnRequest) 0..=5 => transaction::end_txn;
         WriteTxnMarkers(WriteTxnMarkersRequest) 1..=2 => transaction::write_txn_markers [needs Alter | ClusterAction];
-        TxnOffsetCommit(TxnOffsetCommitRequest) 0..=5 => transaction::txn_offset_commit;
+        TxnOffsetCommit(TxnOffsetCommitRequest) 0..=6 => transaction::txn_offset_commit;
         DescribeAcls(DescribeAclsRequest) 1..=3 => access::describe_acls [needs Describe];
         CreateAcls(CreateAclsRequest) 1..=3 => access::create_acls [needs Alter];
         DeleteAcls(DeleteAclsRequest) 1..=3 => access::delete_acls [needs Alter];
@@ -108,7 +110,7 @@ macro_rules! each_api {
         RenewDelegationToken(RenewDelegationTokenRequest) 1..=2 => access::renew_delegation_token;
         ExpireDelegationToken(ExpireDelegationTokenRequest) 1..=2 => access::expire_delegation_token;
         DescribeDelegationToken(DescribeDelegationTokenRequest) 1..=3 => access::describe_delegation_token;
-        DeleteGroups(DeleteGroupsRequest) 0..=2 => group::delete_groups;
+        DeleteGroups(DeleteGroupsRequest) 0..=3 => group::delete_groups;
         ElectLeaders(ElectLeadersRequest) 0..=2 => topic::elect_leaders [needs Alter];
         IncrementalAlterConfigs(IncrementalAlterConfigsRequest) 0..=1 => config::incremental_alter_configs;
         AlterPartitionReassignments(AlterPartitionReassignmentsRequest) 0..=1 => topic::alter_partition_reassignments [needs Alter];
@@ -141,7 +143,7 @@ macro_rules! each_api {
         DeleteShareGroupState(DeleteShareGroupStateRequest) 0..=0 => share::state [needs ClusterAction];
         ReadShareGroupStateSummary(ReadShareGroupStateSummaryRequest) 0..=1 => share::state [needs ClusterAction];
         StreamsGroupHeartbeat(StreamsGroupHeartbeatRequest) 0..=1 => group::streams_group_heartbeat;
-        StreamsGroupDescribe(StreamsGroupDescribeRequest) 0..=0 => group::streams_group_describe;
+        StreamsGroupDescribe(StreamsGroupDescribeRequest) 0..=1 => group::streams_group_describe;
         DescribeShareGroupOffsets(DescribeShareGroupOffsetsRequest) 0..=1 => share::describe_offsets;
         AlterShareGroupOffsets(AlterShareGroupOffsetsRequest) 0..=0 => share::alter_offsets;
         DeleteShareGroupOffsets(DeleteShareGroupOffsetsRequest) 0..=0 => share::delete_offsets;

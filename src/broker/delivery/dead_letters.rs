@@ -138,14 +138,17 @@ async fn prepare_topic(
     }
     if share.creates_dead_letter_topics && broker.metadata.image().topic(name).is_none() {
         rights.check_creation(name)?;
-        let enable = CreatableTopicConfig::default()
-            .with_name(ENABLE.into())
-            .with_value(Some("true".into()));
+        let configs = [(ENABLE, "true"), ("message.timestamp.type", "CreateTime")];
+        let configs = configs.map(|(key, value)| {
+            CreatableTopicConfig::default()
+                .with_name(key.into())
+                .with_value(Some(value.into()))
+        });
         let topic = CreatableTopic::default()
             .with_name(owned(name).into())
             .with_num_partitions(-1)
             .with_replication_factor(-1)
-            .with_configs(vec![enable]);
+            .with_configs(configs.into());
         let request = CreateTopicsRequest::default().with_topics(vec![topic]);
         if broker.controller.create_topics(request).await.is_ok() {
             broker.catch_up().await;

@@ -8,8 +8,7 @@ use kafka_protocol::messages::offset_delete_request::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
 use kafka_protocol::messages::{
-    DeleteGroupsRequest, DeleteGroupsResponse, ListGroupsRequest, OffsetDeleteRequest,
-    OffsetDeleteResponse,
+    DeleteGroupsRequest, ListGroupsRequest, OffsetDeleteRequest, OffsetDeleteResponse,
 };
 
 use super::group_id;
@@ -18,6 +17,7 @@ use crate::coordinator::Coordinated;
 use crate::leaders::PerPartition;
 use klamm_base::ids::TopicPartition;
 use klamm_network::connection::ClientError;
+use klamm_protocol::supplement::DeleteGroupsResponse;
 
 /// A group in the coordinator's list. Old brokers send no state and type.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,10 +69,9 @@ impl Client {
     pub async fn delete_group(&self, group: &str) -> Result<(), ClientError> {
         let request = |_| DeleteGroupsRequest::default().with_groups_names(vec![group_id(group)]);
         let check = |response: &DeleteGroupsResponse| {
-            response
-                .results
-                .iter()
-                .try_for_each(|row| refused(group, row.error_code, None))
+            let message = response.error_messages.first().and_then(Option::as_deref);
+            let mut results = response.response.results.iter();
+            results.try_for_each(|row| refused(group, row.error_code, message))
         };
         self.ask_coordinator(Coordinated::Group(group), i16::MAX, request, check)
             .await

@@ -195,7 +195,7 @@ impl Client {
     async fn describe_streams_group(&self, group: &str) -> Result<GroupDescription, ClientError> {
         let request = |_| StreamsGroupDescribeRequest {
             group_ids: vec![group_id(group).0],
-            include_authorized_operations: false,
+            ..Default::default()
         };
         let check = |response: &StreamsGroupDescribeResponse| {
             response

@@ -24,6 +24,7 @@ use klamm_base::metadata::access::{
     PatternType,
 };
 use klamm_base::metadata::{MetadataImage, MetadataRecord};
+use klamm_network::security::authorizer::is_network;
 
 /// The only name of the resource type CLUSTER (`Resource.CLUSTER_NAME`).
 const CLUSTER_NAME: &str = "kafka-cluster";
@@ -172,6 +173,13 @@ fn read(creation: &AclCreation, klamm_version: i16) -> Result<Acl, ApiError> {
             &**principal
         ));
     }
+    // Such an ACL would never apply, which is dangerous if it denies.
+    if host.is_empty() || host.contains('/') && !is_network(host) {
+        return refused(format!(
+            "Invalid host `{}`: expected `*`, an IP address, or a network such as 10.0.0.0/8",
+            &**host
+        ));
+    }
     Ok(acl)
 }
 
@@ -259,10 +267,12 @@ mod tests {
                 creation(4, "other", "User:alice", 3),
                 creation(2, "t", "alice", 3),
                 creation(2, "t", "User:alice", 1),
-                creation(4, "kafka-cluster", "User:alice", 5),
+                creation(2, "t", "User:alice", 3).with_host(text("")),
+                creation(2, "t", "User:alice", 3).with_host(text("10.0.0.0/33")),
+                creation(4, "kafka-cluster", "User:alice", 5).with_host(text("2001:db8::/32")),
             ],
         );
-        assert_eq!(codes, [42, 42, 42, 42, 42, 0]);
+        assert_eq!(codes, [42, 42, 42, 42, 42, 42, 42, 0]);
         assert_eq!(world.image.access().acls().count(), 1);
     }
 

@@ -22,7 +22,7 @@ use klamm_base::metadata::{
 
 /// Levels of `metadata.version` that added records or fields (`MetadataVersion.didMetadataChange`).
 /// A downgrade below one of them loses the data they hold.
-const METADATA_CHANGED_AT: [i16; 9] = [7, 8, 11, 13, 14, 15, 17, 23, 30];
+const METADATA_CHANGED_AT: [i16; 11] = [7, 8, 11, 13, 14, 15, 17, 23, 30, 32, 33];
 
 /// `FeatureUpdate.UpgradeType`.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -38,20 +38,20 @@ fn results_match_kafka() {
     let refusing =
         "Refusing to perform the requested downgrade because it might delete metadata information.";
     for (name, level, upgrade_type, expected) in [
-        ("metadata.version", 30, 1, "0".to_owned()),
+        ("metadata.version", 33, 1, "0".to_owned()),
         (
             "metadata.version",
-            31,
+            34,
             1,
-            format!("95: {elr} 31 for feature metadata.version. Local controller 1 only supports versions 7-30"),
+            format!("95: {elr} 34 for feature metadata.version. Local controller 1 only supports versions 7-33"),
         ),
         (
             "metadata.version",
             6,
             2,
-            format!("95: {elr} 6 for feature metadata.version. Local controller 1 only supports versions 7-30"),
+            format!("95: {elr} 6 for feature metadata.version. Local controller 1 only supports versions 7-33"),
         ),
-        ("metadata.version", 29, 2, format!("95: Invalid metadata.version 29. {refusing}")),
+        ("metadata.version", 32, 2, format!("95: Invalid metadata.version 32. {refusing}")),
         (
             "metadata.version",
             29,
@@ -92,7 +92,7 @@ fn results_match_kafka() {
     ] {
         let mut world = World::new(&[1]);
         assert_eq!(update(&mut world, name, level, upgrade_type, 1), expected, "{name} to {level}, type {upgrade_type}");
-        assert_eq!(update(&mut world, "metadata.version", 30, 1, 2), "0");
+        assert_eq!(update(&mut world, "metadata.version", 33, 1, 2), "0");
     }
 }
 

@@ -99,8 +99,8 @@ async fn first_start_creates_a_cluster_and_restart_keeps_it() {
             ("eligible.leader.replicas.version", 1),
             ("group.version", 1),
             ("klamm.version", 1),
-            ("metadata.version", 30),
-            ("share.version", 1),
+            ("metadata.version", 33),
+            ("share.version", 2),
             ("streams.version", 1),
             ("transaction.version", 2)
         ]

@@ -254,6 +254,7 @@ impl GroupCoordinator {
     /// records there.
     pub fn commit_transactional_offsets(
         &self,
+        version: i16,
         request: TxnOffsetCommitRequest,
         topic_ids: HashMap<TopicName, TopicId>,
         guard: Option<VerificationGuard>,
@@ -271,6 +272,7 @@ impl GroupCoordinator {
             partition,
             GroupRequest::TxnOffsetCommit {
                 request,
+                version,
                 topic_ids,
                 guard,
             },

@@ -114,7 +114,7 @@ pub enum GroupRequest {
     },
     TxnOffsetCommit {
         request: TxnOffsetCommitRequest,
-        /// Names of deleted topics.
+        version: i16,
         topic_ids: HashMap<TopicName, TopicId>,
         guard: Option<VerificationGuard>,
     },

@@ -190,7 +190,7 @@ fn end_and_bump(
         (Ongoing, _) => decide(),
         (CompleteCommit, TransactionResult::Commit) if repeats => Ok(Ending::Already),
         (CompleteAbort, TransactionResult::Abort) if repeats => Ok(Ending::Already),
-        // The coordinator aborted the transaction first and fenced the producer. Kafka 4.3.1
+        // The coordinator aborted the transaction first and fenced the producer. Kafka 4.4.0
         // returns INVALID_TXN_STATE, which clients treat as a bug of their own (KAFKA-20785).
         (CompleteAbort, TransactionResult::Commit) if repeats => {
             Err(ErrorCode::ProducerFenced.into())

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::future::join_all;
-use kafka_protocol::messages::ApiVersionsRequest;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
@@ -25,6 +24,7 @@ use klamm_protocol::frame::{self, Front};
 use klamm_protocol::node_state::{DescribeNodeRequest, DescribeNodeResponse};
 use klamm_protocol::outbox::Outbox;
 use klamm_protocol::peer::{PeerHelloRequest, PeerHelloResponse};
+use klamm_protocol::supplement::ApiVersionsRequest;
 use klamm_protocol::{ApiRequest, header};
 
 /// Largest request. The expected ones are much smaller.
@@ -103,7 +103,7 @@ fn response(mut request: Bytes, nonce: Uuid) -> Option<Outbox> {
     let correlation_id = header::take(&mut request, false).ok()?.correlation_id;
     match api.key {
         // With an empty list, librdkafka would give up idempotence for good.
-        ApiVersionsRequest::KEY if (0..=4).contains(&api.version) => {
+        ApiVersionsRequest::KEY if (0..=5).contains(&api.version) => {
             let response = versions(&MetadataImage::default(), false, api.version);
             encoded::<ApiVersionsRequest>(correlation_id, api.version, &response)
         }

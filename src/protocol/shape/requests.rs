@@ -1,5 +1,5 @@
 //! The layout of all requests: for each API and version, the fields with a length or count. Derived
-//! from the message schemas of Kafka 4.3.1
+//! from the message schemas of Kafka 4.4.0
 //! (`clients/src/main/resources/common/message/*Request.json`). Fields are in wire order, tagged
 //! fields anywhere.
 //!
@@ -69,7 +69,7 @@ static REQUESTS: &[Request] = &[
     request(DescribeGroups, 0..=6, 5, &[STRINGS, fixed(1).since(3)]),
     request(ListGroups, 0..=5, 3, &[STRINGS.since(4), STRINGS.since(5)]),
     request(SaslHandshake, 0..=1, NOT_FLEXIBLE, &[STRING]),
-    request(ApiVersions, 0..=4, 3, &[STRING.since(3), STRING.since(3)]),
+    request(ApiVersions, 0..=5, 3, &[STRING.since(3), STRING.since(3), STRING.since(5).or_null(), fixed(4).since(5)]),
     request(CreateTopics, 2..=7, 5, &[
         array(&[STRING, fixed(4 + 2), array(&[fixed(4), numbers(4)]), array(&[STRING, STRING.or_null()])]), fixed(4 + 1),
     ]),
@@ -84,9 +84,9 @@ static REQUESTS: &[Request] = &[
     request(AddOffsetsToTxn, 0..=4, 3, &[STRING, fixed(8 + 2), STRING]),
     request(EndTxn, 0..=5, 3, &[STRING, fixed(8 + 2 + 1)]),
     request(WriteTxnMarkers, 1..=2, 1, &[array(&[fixed(8 + 2 + 1), TOPIC_PARTITIONS, fixed(4), fixed(1).since(2)])]),
-    request(TxnOffsetCommit, 0..=5, 3, &[
+    request(TxnOffsetCommit, 0..=6, 3, &[
         STRING, STRING, fixed(8 + 2), fixed(4).since(3), STRING.since(3), STRING.since(3).or_null(),
-        array(&[STRING, array(&[fixed(4 + 8), fixed(4).since(2), STRING.or_null()])]),
+        array(&[STRING.until(5), UUID.since(6), array(&[fixed(4 + 8), fixed(4).since(2), STRING.or_null()])]),
     ]),
     request(DescribeAcls, 1..=3, 2, &[fixed(1), STRING.or_null(), fixed(1), STRING.or_null(), STRING.or_null(), fixed(1 + 1)]),
     request(CreateAcls, 1..=3, 2, &[array(&[fixed(1), STRING, fixed(1), STRING, STRING, fixed(1 + 1)])]),
@@ -105,7 +105,7 @@ static REQUESTS: &[Request] = &[
     request(RenewDelegationToken, 1..=2, 2, &[BYTES, fixed(8)]),
     request(ExpireDelegationToken, 1..=2, 2, &[BYTES, fixed(8)]),
     request(DescribeDelegationToken, 1..=3, 2, &[array(&[STRING, STRING]).or_null()]),
-    request(DeleteGroups, 0..=2, 2, &[STRINGS]),
+    request(DeleteGroups, 0..=3, 2, &[STRINGS]),
     request(ElectLeaders, 0..=2, 2, &[fixed(1).since(1), TOPIC_PARTITIONS.or_null(), fixed(4)]),
     request(IncrementalAlterConfigs, 0..=1, 1, &[
         array(&[fixed(1), STRING, array(&[STRING, fixed(1), STRING.or_null()])]), fixed(1),
@@ -185,7 +185,7 @@ static REQUESTS: &[Request] = &[
         STRING.or_null(), structure(&[STRING, fixed(2)]).or_null(), array(&[STRING, STRING]).or_null(),
         array(&[STRING, fixed(4 + 8)]).or_null(), array(&[STRING, fixed(4 + 8)]).or_null(), fixed(1),
     ] },
-    Request { key: 89, min: 0, max: 0, flexible: 0, fields: &[STRINGS, fixed(1)] },
+    Request { key: 89, min: 0, max: 1, flexible: 0, fields: &[STRINGS, fixed(1), fixed(1).since(1)] },
     request(DescribeShareGroupOffsets, 0..=1, 0, &[array(&[STRING, TOPIC_PARTITIONS.or_null()])]),
     request(AlterShareGroupOffsets, 0..=0, 0, &[STRING, array(&[STRING, array(&[fixed(4 + 8)])])]),
     request(DeleteShareGroupOffsets, 0..=0, 0, &[STRING, array(&[STRING])]),

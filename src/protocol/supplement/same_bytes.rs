@@ -1,7 +1,8 @@
 //! Messages whose newest versions have the same encoding as the newest version in the crate.
 
 use kafka_protocol::messages::{
-    DescribeLogDirsRequest, ListOffsetsRequest, ListOffsetsResponse, WriteTxnMarkersResponse,
+    ApiVersionsResponse, DeleteGroupsRequest, DescribeLogDirsRequest, ListOffsetsRequest,
+    ListOffsetsResponse, WriteTxnMarkersResponse,
 };
 use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
 use kafka_protocol::protocol::{Decodable, Encodable, Message, VersionRange};
@@ -29,6 +30,8 @@ macro_rules! same_bytes {
 same_bytes! {
     ListOffsetsRequest: 11;
     ListOffsetsResponse: 11;
+    ApiVersionsResponse: 5;
+    DeleteGroupsRequest: 3;
     WriteTxnMarkersResponse: 2;
     DescribeLogDirsRequest: 5;
 }

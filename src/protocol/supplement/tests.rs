@@ -1,4 +1,4 @@
-//! Compares with the encoding of Kafka's own classes. The bytes come from the kafka-clients 4.3.1
+//! Compares with the encoding of Kafka's own classes. The bytes come from the kafka-clients
 //! jar: `MessageUtil.toByteBufferAccessor(new OffsetCommitRequestData()…, version)`, printed as
 //! hex.
 
@@ -326,4 +326,74 @@ fn count_beyond_the_body_is_rejected_without_allocation() {
     assert!(OffsetFetchRequest::read(&mut &string_beyond[..], 10).is_err());
     let endless_varint = [0xff; 16];
     assert!(OffsetFetchRequest::read(&mut &endless_varint[..], 10).is_err());
+}
+
+#[test]
+fn api_versions_5_names_cluster_and_node() {
+    let request = super::ApiVersionsRequest {
+        request: ApiVersionsRequest::default()
+            .with_client_software_name(string("java"))
+            .with_client_software_version(string("4")),
+        cluster_id: Some(string("c")),
+        node_id: Some(7),
+    };
+    check(5, "056a617661023402630000000700", request);
+}
+
+#[test]
+fn delete_groups_3_has_error_messages() {
+    let result = delete_groups_response::DeletableGroupResult::default()
+        .with_group_id(string("g").into())
+        .with_error_code(68);
+    let response = super::DeleteGroupsResponse {
+        response: DeleteGroupsResponse::default()
+            .with_throttle_time_ms(5)
+            .with_results(vec![result]),
+        error_messages: vec![Some(string("why"))],
+    };
+    check(3, "000000050202670044047768790000", response);
+}
+
+#[test]
+fn txn_offset_commit_6_has_topic_ids() {
+    use txn_offset_commit_request::*;
+    use txn_offset_commit_response::*;
+    let partition = TxnOffsetCommitRequestPartition::default()
+        .with_partition_index(3)
+        .with_committed_offset(42);
+    let request = TxnOffsetCommitRequest::default()
+        .with_transactional_id(string("t").into())
+        .with_group_id(string("g").into())
+        .with_producer_id(9.into())
+        .with_producer_epoch(2)
+        .with_generation_id(4)
+        .with_member_id(string("m"))
+        .with_group_instance_id(Some(string("i")))
+        .with_topics(vec![
+            TxnOffsetCommitRequestTopic::default().with_partitions(vec![partition]),
+        ]);
+    check(
+        6,
+        "027402670000000000000009000200000004026d026902000102030405060708090a0b0c0d0e0f0200000003000000000000002affffffff01000000",
+        super::TxnOffsetCommitRequest {
+            request,
+            topic_ids: vec![TOPIC_ID],
+        },
+    );
+    let partition = TxnOffsetCommitResponsePartition::default()
+        .with_partition_index(3)
+        .with_error_code(100);
+    let response = TxnOffsetCommitResponse::default()
+        .with_throttle_time_ms(5)
+        .with_topics(vec![
+            TxnOffsetCommitResponseTopic::default().with_partitions(vec![partition]),
+        ]);
+    check(
+        6,
+        "0000000502000102030405060708090a0b0c0d0e0f02000000030064000000",
+        super::TxnOffsetCommitResponse {
+            response,
+            topic_ids: vec![TOPIC_ID],
+        },
+    );
 }

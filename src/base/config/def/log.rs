@@ -86,6 +86,9 @@ keys! {
         /// Largest record batch, after compression.
         "message.max.bytes" = "1048588" => message_max_bytes: i32 { bytes, at_least(0), cluster_wide }
 
+        /// Largest record in a compressed batch, after decompression. Only new records are checked.
+        "max.decompressed.message.bytes" = "2147483639": i32 { bytes, between(1, 2_147_483_639), cluster_wide }
+
         /// Timestamp of a record: the producer's (`CreateTime`), or the time of the append
         /// (`LogAppendTime`).
         "log.message.timestamp.type" = "CreateTime" => message_timestamp_type: TimestampType { one_of(TimestampType::WORDS), cluster_wide }

@@ -65,6 +65,9 @@ keys! {
         /// Time that an empty group waits for more members before it assigns tasks.
         "streams.initial.rebalance.delay.ms" = "3000" => initial_rebalance_delay_ms: i32 { millis, at_least(0), synonyms(&[same("group.streams.initial.rebalance.delay.ms")]) }
 
+        /// Name of the task assignor.
+        "streams.assignor.name" = "sticky": String { only("sticky", "klamm has no other task assignor") }
+
         /// Number of other processes that keep a copy of the state of each task.
         "streams.num.standby.replicas" = "0" => num_standby_replicas: i32 { at_least(0), synonyms(&[same("group.streams.num.standby.replicas")]) }
 

@@ -150,6 +150,10 @@ keys! {
         "max.compaction.lag.ms" = "9223372036854775807" => max_compaction_lag_ms: i64
             { millis, at_least(1), synonyms(&[same("log.cleaner.max.compaction.lag.ms")]) }
 
+        /// Largest record in a compressed batch, after decompression. Only new records are checked.
+        "max.decompressed.message.bytes" = "2147483639" => max_decompressed_message_bytes: i32
+            { bytes, between(1, 2_147_483_639), synonyms(&[same("max.decompressed.message.bytes")]) }
+
         /// Largest record batch, after compression.
         "max.message.bytes" = "1048588" => max_message_bytes: i32 { bytes, at_least(0), synonyms(&[same("message.max.bytes")]) }
 
@@ -180,6 +184,13 @@ keys! {
 
         /// Allocate the disk space of a whole segment when klamm creates it.
         "preallocate" = "false" => preallocate: bool { synonyms(&[same("log.preallocate")]) }
+
+        /// Bytes of newer records after which a segment is copied to tiered storage. Always −1: klamm
+        /// has no tiered storage.
+        "remote.copy.lag.bytes" = "-1": i64 { bytes, only("-1", NO_TIERS) }
+
+        /// Age at which a segment is copied to tiered storage. Always 0: klamm has no tiered storage.
+        "remote.copy.lag.ms" = "0": i64 { millis, only("0", NO_TIERS) }
 
         /// Stop copying to tiered storage. Always false: klamm has no tiered storage.
         "remote.log.copy.disable" = "false": bool { only("false", NO_TIERS) }

@@ -1,4 +1,4 @@
-// Records what a Kafka broker answers to DescribeConfigs, for src/base/config/kafka_parity.rs to compare with. Start a Kafka with nothing but
+// Records what a Kafka broker answers to DescribeConfigs, for src/base/config/parity.rs to compare with. Start a Kafka with nothing but
 // its node id, listeners, quorum and log.dirs configured, then:
 //
 //   java -cp "$KAFKA_HOME/libs/*" DescribeConfigs.java localhost:9092 1 > kafka-4.4.0-configs.tsv

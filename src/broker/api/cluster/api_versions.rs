@@ -1,7 +1,8 @@
-//! ApiVersions v0–4: the APIs of this broker, and the supported and finalized features.
+//! ApiVersions v0–5: the APIs of this broker, and the supported and finalized features.
 //!
 //! - v3: client software name and version (KIP-511), flexible, features (KIP-584)
 //! - v4: the range of a supported feature may start at 0
+//! - v5: the cluster and node that the client expects at this address (KIP-1242)
 //!
 //! A request in an unknown version gets a response in version 0, with UNSUPPORTED_VERSION and the
 //! supported versions (KIP-511). The response header always has version 0.
@@ -11,7 +12,7 @@ use std::sync::Arc;
 use kafka_protocol::messages::api_versions_response::{
     ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
 };
-use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
+use kafka_protocol::messages::{ApiKey, ApiVersionsResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::api::reply::Reply;
@@ -23,24 +24,37 @@ use klamm_base::metadata::MetadataImage;
 use klamm_base::metadata::features::SUPPORTED;
 use klamm_protocol::header::RequestHeader;
 use klamm_protocol::outbox::Outbox;
+use klamm_protocol::supplement::ApiVersionsRequest;
 
 pub fn handle(cx: &Context, request: ApiVersionsRequest) -> Reply<ApiVersionsResponse> {
+    let refused =
+        |code: ErrorCode| Reply::Now(ApiVersionsResponse::default().with_error_code(code.code()));
     if cx.version() >= 3 {
         let (name, version) = (
-            &request.client_software_name,
-            &request.client_software_version,
+            &request.request.client_software_name,
+            &request.request.client_software_version,
         );
         if !is_software(name) || !is_software(version) {
-            return Reply::Now(
-                ApiVersionsResponse::default().with_error_code(ErrorCode::InvalidRequest.code()),
-            );
+            return refused(ErrorCode::InvalidRequest);
         }
         cx.session.set_software(ClientSoftware {
             name: name.to_string(),
             version: version.to_string(),
         });
     }
-    Reply::Now(response(cx.session, cx.version()))
+    match (&request.cluster_id, request.node_id) {
+        (Some(_), None) | (None, Some(_)) => refused(ErrorCode::InvalidRequest),
+        // The client's metadata is outdated: another node has this address now.
+        (Some(cluster), Some(node)) if !is_this_node(cx, cluster, node) => {
+            refused(ErrorCode::RebootstrapRequired)
+        }
+        _ => Reply::Now(response(cx.session, cx.version())),
+    }
+}
+
+fn is_this_node(cx: &Context, cluster: &str, node: i32) -> bool {
+    let image = cx.broker().metadata.image();
+    node == cx.broker().id && image.cluster().is_none_or(|it| *it.cluster_id == *cluster)
 }
 
 /// The response to a request in an unknown version of ApiVersions.

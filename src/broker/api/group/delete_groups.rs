@@ -1,9 +1,10 @@
-//! DeleteGroups v0–2: deletes groups without members, with their committed offsets.
+//! DeleteGroups v0–3: deletes groups without members, with their committed offsets.
 //!
 //! - v2: flexible
+//! - v3: error messages. As in Kafka, only a share group whose state cannot be deleted gets one.
 
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
-use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
+use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse as CodesResponse};
 
 use crate::api::deduplicate::deduplicate;
 use crate::api::reply::Reply;
@@ -12,6 +13,7 @@ use klamm_base::ErrorCode;
 use klamm_base::metadata::access::AclOperation::Delete;
 use klamm_base::metadata::access::AclResourceType::Group;
 use klamm_coordinator::group::share::state_change::OffsetChange;
+use klamm_protocol::supplement::DeleteGroupsResponse;
 
 pub fn handle(cx: &Context, request: DeleteGroupsRequest) -> Reply<DeleteGroupsResponse> {
     let groups = deduplicate(request.groups_names, Clone::clone);
@@ -26,10 +28,12 @@ pub fn handle(cx: &Context, request: DeleteGroupsRequest) -> Reply<DeleteGroupsR
     let broker = cx.broker().clone();
     Reply::later(async move {
         let mut results = answer.await;
+        let mut error_messages = vec![None; results.len()];
         // A share group must lose its state at the share coordinator first.
-        for result in results
+        for (result, message) in results
             .iter_mut()
-            .filter(|it| it.error_code == ErrorCode::NonEmptyGroup.code())
+            .zip(&mut error_messages)
+            .filter(|(it, _)| it.error_code == ErrorCode::NonEmptyGroup.code())
         {
             let id = result.group_id.0.clone();
             match broker
@@ -38,10 +42,13 @@ pub fn handle(cx: &Context, request: DeleteGroupsRequest) -> Reply<DeleteGroupsR
             {
                 Ok(()) => *result = broker.groups.delete_groups(vec![id]).await.remove(0),
                 Err(error) if error.code == ErrorCode::GroupIdNotFound => {}
-                Err(error) => result.error_code = error.code.code(),
+                Err(error) => (result.error_code, *message) = (error.code.code(), error.text()),
             }
         }
         results.extend(denied);
-        DeleteGroupsResponse::default().with_results(results)
+        DeleteGroupsResponse {
+            response: CodesResponse::default().with_results(results),
+            error_messages,
+        }
     })
 }

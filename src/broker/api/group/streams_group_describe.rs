@@ -1,4 +1,7 @@
-//! StreamsGroupDescribe v0: streams groups with their topology, members and tasks (KIP-1071).
+//! StreamsGroupDescribe v0–1: streams groups with their topology, members and tasks (KIP-1071).
+//!
+//! - v1: the assignor (KIP-1357), and the description of the topology (KIP-1331). klamm stores none,
+//!   like a Kafka without a plugin for them.
 
 use kafka_protocol::protocol::StrBytes;
 
@@ -18,6 +21,9 @@ use klamm_protocol::streams::{
     DescribedGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
 };
 
+/// `topology_description_status` if the client has asked for a description.
+const NOT_STORED: i8 = 1;
+
 pub fn handle(
     cx: &Context,
     request: StreamsGroupDescribeRequest,
@@ -29,11 +35,15 @@ pub fn handle(
             response
                 .groups
                 .push(match describe_one(&session, &group_id).await {
-                    Ok(group) if request.include_authorized_operations => DescribedGroup {
-                        authorized_operations: session.operations_on(Group, &group_id),
-                        ..group
-                    },
-                    Ok(group) => group,
+                    Ok(mut group) => {
+                        if request.include_authorized_operations {
+                            group.authorized_operations = session.operations_on(Group, &group_id);
+                        }
+                        if request.include_topology_description {
+                            group.topology_description_status = NOT_STORED;
+                        }
+                        group
+                    }
                     Err(error) => DescribedGroup {
                         group_id,
                         error_code: error.code.code(),

@@ -63,7 +63,6 @@ throttle_times! {
         AddPartitionsToTxnResponse
         AddOffsetsToTxnResponse
         EndTxnResponse
-        TxnOffsetCommitResponse
         DescribeAclsResponse
         CreateAclsResponse
         DeleteAclsResponse
@@ -74,7 +73,6 @@ throttle_times! {
         RenewDelegationTokenResponse
         ExpireDelegationTokenResponse
         DescribeDelegationTokenResponse
-        DeleteGroupsResponse
         ElectLeadersResponse
         IncrementalAlterConfigsResponse
         AlterPartitionReassignmentsResponse
@@ -126,11 +124,17 @@ throttle_times! {
         ForwardResponse;
 }
 
-impl ThrottleTime for supplement::DescribeLogDirsResponse {
-    fn throttle_time_ms(&mut self) -> Option<&mut i32> {
-        Some(&mut self.response.throttle_time_ms)
-    }
+macro_rules! wrapped {
+    ($($response:ident)*) => {$(
+        impl ThrottleTime for supplement::$response {
+            fn throttle_time_ms(&mut self) -> Option<&mut i32> {
+                Some(&mut self.response.throttle_time_ms)
+            }
+        }
+    )*};
 }
+
+wrapped!(DeleteGroupsResponse DescribeLogDirsResponse TxnOffsetCommitResponse);
 
 impl<const KEY: i16> ThrottleTime for StateResponse<KEY> {
     fn throttle_time_ms(&mut self) -> Option<&mut i32> {

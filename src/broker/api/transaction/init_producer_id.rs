@@ -7,7 +7,7 @@
 //! - v5: KIP-890
 //!
 //! Without a transactional id, a producer always gets a new id with epoch 0. Two-phase commit
-//! (`keepPreparedTxn`, KIP-939) needs version 6, which Kafka 4.3 does not support either.
+//! (`keepPreparedTxn`, KIP-939) needs version 6, which Kafka 4.4 does not support either.
 
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
 

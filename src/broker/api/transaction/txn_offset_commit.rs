@@ -1,18 +1,19 @@
-//! TxnOffsetCommit v0–5: stores offsets of a group that take effect when the transaction is
+//! TxnOffsetCommit v0–6: stores offsets of a group that take effect when the transaction is
 //! committed.
 //!
 //! - v2: leader epochs, COORDINATOR_LOAD_IN_PROGRESS
 //! - v3: flexible, the committing member (KIP-447)
 //! - v4: TRANSACTION_ABORTABLE
 //! - v5: the commit itself adds the group's partition to the transaction (KIP-890)
+//! - v6: topic ids, GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH (KIP-1319)
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
 use kafka_protocol::messages::txn_offset_commit_request::TxnOffsetCommitRequestTopic;
 use kafka_protocol::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
-use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
+use kafka_protocol::messages::{TopicName, TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
 use crate::Broker;
 use crate::api::reply::Reply;
@@ -21,48 +22,54 @@ use crate::transactions::Membership;
 use klamm_base::ErrorCode;
 use klamm_base::coordinator_topics::CONSUMER_OFFSETS;
 use klamm_base::crash_point::crash_point;
-use klamm_base::ids::{NO_SEQUENCE, TopicPartition};
+use klamm_base::ids::{NO_SEQUENCE, TopicId, TopicPartition};
 use klamm_base::metadata::MetadataImage;
 use klamm_base::metadata::access::AclOperation::{Read, Write};
 use klamm_base::metadata::access::AclResourceType::{Group, Topic, TransactionalId};
+use klamm_coordinator::group::record::owned;
 use klamm_coordinator::group::shard::commit::refuse_transactional_commit;
 use klamm_coordinator::mailbox::client_error;
 use klamm_coordinator::shard::Producer;
 use klamm_coordinator::transaction::request::AddPartitions;
+use klamm_protocol::supplement;
 use klamm_storage::producer_state::{FirstOfTransaction, VerificationGuard};
 
 /// Older clients cannot handle COORDINATOR_LOAD_IN_PROGRESS (KAFKA-7296).
 const LOAD_IN_PROGRESS_SINCE: i16 = 2;
+const TOPIC_IDS_SINCE: i16 = 6;
 
-pub fn handle(cx: &Context, mut request: TxnOffsetCommitRequest) -> Reply<TxnOffsetCommitResponse> {
-    let version = cx.version();
-    let session = cx.session;
+/// The topics of a request that the broker answers without the coordinator.
+type Refused = Vec<(TopicId, TxnOffsetCommitResponseTopic)>;
+
+pub fn handle(
+    cx: &Context,
+    request: supplement::TxnOffsetCommitRequest,
+) -> Reply<supplement::TxnOffsetCommitResponse> {
+    let (asked_ids, mut request) = (request.topic_ids, request.request);
+    let (session, version) = (cx.session, cx.version());
     let allowed = session
         .check(Write, TransactionalId, &request.transactional_id)
         .and_then(|()| session.check(Read, Group, &request.group_id));
     if let Err(code) = allowed {
-        return Reply::Now(refuse_transactional_commit(&request, code));
+        return Reply::Now(supplement::TxnOffsetCommitResponse {
+            response: refuse_transactional_commit(&request, code),
+            topic_ids: asked_ids,
+        });
     }
-    let mut refused = Vec::new();
     let image = cx.broker().metadata.image();
-    let topics = std::mem::take(&mut request.topics);
-    request.topics = topics
-        .into_iter()
-        .filter_map(|topic| known(session, &image, topic, &mut refused))
-        .collect();
     // If a topic is deleted before the transaction ends, its offsets must not apply to a later
     // topic with the same name.
-    let topic_ids = request
-        .topics
-        .iter()
-        .filter_map(|topic| Some((topic.name.clone(), image.topic(&topic.name)?.id)))
-        .collect();
-    if request.topics.is_empty() {
-        return Reply::Now(TxnOffsetCommitResponse::default().with_topics(refused));
+    let (mut topic_ids, mut refused) = (HashMap::new(), Vec::new());
+    for (n, topic) in std::mem::take(&mut request.topics).into_iter().enumerate() {
+        let asked_id = (version >= TOPIC_IDS_SINCE).then(|| asked_ids[n]);
+        if let Some((id, topic)) = known(session, &image, topic, asked_id, &mut refused) {
+            topic_ids.insert(topic.name.clone(), id);
+            request.topics.push(topic);
+        }
     }
-    if request.group_id.is_empty() {
+    if request.topics.is_empty() || request.group_id.is_empty() {
         let response = refuse_transactional_commit(&request, ErrorCode::InvalidGroupId);
-        return Reply::Now(merged(response, refused, version));
+        return Reply::Now(merged(response, &topic_ids, refused, version));
     }
     let broker = cx.broker().clone();
     // The end of the transaction may be the next request. It must not overtake the offsets.
@@ -71,28 +78,36 @@ pub fn handle(cx: &Context, mut request: TxnOffsetCommitRequest) -> Reply<TxnOff
             Ok(guard) => {
                 broker
                     .groups
-                    .commit_transactional_offsets(request, topic_ids, guard)
+                    .commit_transactional_offsets(version, request, topic_ids.clone(), guard)
                     .await
             }
             Err(error) => refuse_transactional_commit(&request, client_error(error)),
         };
         crash_point("transaction-offsets-staged");
-        merged(response, refused, version)
+        merged(response, &topic_ids, refused, version)
     })
 }
 
-/// Returns the partitions of a topic that exist, and rejects the others. Rejects all if the client
-/// may not read the topic.
+/// Returns the id of a topic, its name and its partitions that exist, and rejects the others. Rejects
+/// all if the client may not read the topic.
 fn known(
     session: &Session,
     image: &MetadataImage,
     mut topic: TxnOffsetCommitRequestTopic,
-    refused: &mut Vec<TxnOffsetCommitResponseTopic>,
-) -> Option<TxnOffsetCommitRequestTopic> {
-    let allowed = session.check(Read, Topic, &topic.name);
-    let found = allowed.is_ok().then(|| image.topic(&topic.name)).flatten();
-    let code = allowed.err().unwrap_or(ErrorCode::UnknownTopicOrPartition);
-    let exists = |number: i32| found.is_some_and(|topic| topic.partition(number).is_some());
+    asked_id: Option<TopicId>,
+    refused: &mut Refused,
+) -> Option<(TopicId, TxnOffsetCommitRequestTopic)> {
+    let found = match asked_id {
+        Some(id) => (image.topic_by_id(id).ok_or(ErrorCode::UnknownTopicId))
+            .and_then(|found| session.check(Read, Topic, &found.name).map(|()| found)),
+        None => (session.check(Read, Topic, &topic.name)).and_then(|()| {
+            image
+                .topic(&topic.name)
+                .ok_or(ErrorCode::UnknownTopicOrPartition)
+        }),
+    };
+    let code = found.err().unwrap_or(ErrorCode::UnknownTopicOrPartition);
+    let exists = |number: i32| found.is_ok_and(|topic| topic.partition(number).is_some());
     let (there, absent): (Vec<_>, Vec<_>) = topic
         .partitions
         .into_iter()
@@ -103,11 +118,17 @@ fn known(
                 TxnOffsetCommitResponsePartition::default().with_partition_index(p.partition_index);
             response.with_error_code(code.code())
         });
-        let response = TxnOffsetCommitResponseTopic::default().with_name(topic.name.clone());
-        refused.push(response.with_partitions(partitions.collect()));
+        let response = TxnOffsetCommitResponseTopic::default()
+            .with_name(topic.name.clone())
+            .with_partitions(partitions.collect());
+        refused.push((asked_id.unwrap_or_default(), response));
     }
+    let found = found.ok().filter(|_| !there.is_empty())?;
     topic.partitions = there;
-    (!topic.partitions.is_empty()).then_some(topic)
+    if asked_id.is_some() {
+        topic.name = owned(&found.name).into();
+    }
+    Some((found.id, topic))
 }
 
 /// Verifies that the transaction includes the group's partition, unless it is already open there.
@@ -165,10 +186,15 @@ async fn verify(
 
 fn merged(
     mut response: TxnOffsetCommitResponse,
-    refused: Vec<TxnOffsetCommitResponseTopic>,
+    ids: &HashMap<TopicName, TopicId>,
+    refused: Refused,
     version: i16,
-) -> TxnOffsetCommitResponse {
-    response.topics.extend(refused);
+) -> supplement::TxnOffsetCommitResponse {
+    let mut topic_ids = Vec::from_iter(response.topics.iter().map(|topic| ids[&topic.name]));
+    for (id, topic) in refused {
+        topic_ids.push(id);
+        response.topics.push(topic);
+    }
     if version < LOAD_IN_PROGRESS_SINCE {
         let loading = ErrorCode::CoordinatorLoadInProgress.code();
         let partitions = response
@@ -179,5 +205,8 @@ fn merged(
             .filter(|p| p.error_code == loading)
             .for_each(|p| p.error_code = ErrorCode::CoordinatorNotAvailable.code());
     }
-    response
+    supplement::TxnOffsetCommitResponse {
+        response,
+        topic_ids,
+    }
 }

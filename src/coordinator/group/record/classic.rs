@@ -7,7 +7,7 @@
 //!            member_id string · [3+] instance_id string? · client_id string · client_host string
 //!            · [1+] rebalance_timeout i32 · session_timeout i32 · subscription bytes · assignment bytes }
 //! ```
-//! Version 4 is flexible: compact lengths, tagged fields. Like Kafka 4.3, klamm writes version 3. It
+//! Version 4 is flexible: compact lengths, tagged fields. Like Kafka, klamm writes version 3. It
 //! reads all versions.
 
 use bytes::{BufMut, Bytes};

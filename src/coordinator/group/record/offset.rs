@@ -5,7 +5,7 @@
 //! value  i16 version · offset i64 · [3+] leader_epoch i32 · metadata string · commit_timestamp i64
 //!        · [1] expire_timestamp i64 · [4+] tagged { 0: topic_id uuid }
 //! ```
-//! Version 4 is flexible: compact lengths, tagged fields. Like Kafka 4.3, klamm writes type 1 and
+//! Version 4 is flexible: compact lengths, tagged fields. Like Kafka, klamm writes type 1 and
 //! version 4, or version 1 if the commit has its own expiry. It reads all versions.
 
 use bytes::{BufMut, Bytes};

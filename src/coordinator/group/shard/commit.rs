@@ -32,6 +32,8 @@ use klamm_storage::producer_state::VerificationGuard;
 const GROUP_ID_NOT_FOUND_SINCE: i16 = 9;
 /// From this version on, OffsetCommit has member epochs.
 const MEMBER_EPOCHS_SINCE: i16 = 9;
+/// From this version on, TxnOffsetCommit has the errors of both (KIP-1319).
+const TRANSACTIONAL_ERRORS_SINCE: i16 = 6;
 /// `retention_time_ms` of a commit that uses the broker's retention.
 const DEFAULT_RETENTION: i64 = -1;
 
@@ -77,8 +79,8 @@ impl Committer<'_> {
         match version {
             Some(..MEMBER_EPOCHS_SINCE) if !is_classic => Err(ErrorCode::UnsupportedVersion),
             _ if is_valid => Ok(()),
-            Some(_) if !is_classic => Err(ErrorCode::StaleMemberEpoch),
-            // Producers and classic members know no member epochs.
+            _ if !is_classic => Err(ErrorCode::StaleMemberEpoch),
+            // Classic members know no member epochs.
             _ => Err(ErrorCode::IllegalGeneration),
         }
     }
@@ -280,6 +282,7 @@ impl GroupShard {
         &mut self,
         at: &At,
         id: RequestId,
+        version: i16,
         request: &TxnOffsetCommitRequest,
         topic_ids: &HashMap<TopicName, TopicId>,
         guard: Option<VerificationGuard>,
@@ -300,9 +303,14 @@ impl GroupShard {
                 committer.validate(group, None, partitions)
             }
             None if committer.generation < 0 => Ok(()),
-            None => Err(ErrorCode::IllegalGeneration),
+            None => Err(ErrorCode::GroupIdNotFound),
         };
-        if let Err(error) = validated {
+        if let Err(mut error) = validated {
+            let is_new =
+                error == ErrorCode::StaleMemberEpoch || !self.groups.contains_key(group_id);
+            if is_new && version < TRANSACTIONAL_ERRORS_SINCE {
+                error = ErrorCode::IllegalGeneration;
+            }
             return Effects::reply(id, refuse_transactional_commit(request, error).into());
         }
         let mut records = Vec::new();

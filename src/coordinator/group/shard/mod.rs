@@ -345,9 +345,10 @@ impl Shard for GroupShard {
             }
             GroupRequest::TxnOffsetCommit {
                 request,
+                version,
                 topic_ids,
                 guard,
-            } => self.commit_transactional_offsets(at, id, &request, &topic_ids, guard),
+            } => self.commit_transactional_offsets(at, id, version, &request, &topic_ids, guard),
             GroupRequest::OffsetFetch {
                 request,
                 require_stable,

@@ -35,6 +35,7 @@ pub fn describe(group: StreamsGroup, metadata: &MetadataImage) -> DescribedGroup
         DescribedMember {
             member_id,
             member_epoch: member.current.member_epoch,
+            instance_id: member.metadata.instance_id,
             rack_id: member.metadata.rack_id,
             client_id: member.metadata.client_id,
             client_host: member.metadata.client_host,
@@ -59,6 +60,7 @@ pub fn describe(group: StreamsGroup, metadata: &MetadataImage) -> DescribedGroup
             subtopologies: Some(parts.collect()),
         }),
         members: members.collect(),
+        assignor_name: Some("sticky".into()),
         ..DescribedGroup::default()
     }
 }

@@ -586,7 +586,7 @@ async fn errors_are_translated_for_clients() {
         .with_group_id(text("g").into())
         .with_topics(vec![topic]);
     let response = coordinator
-        .commit_transactional_offsets(request, HashMap::new(), None)
+        .commit_transactional_offsets(5, request, HashMap::new(), None)
         .await;
     assert_eq!(
         response.topics[0].partitions[0].error_code,
@@ -621,7 +621,7 @@ async fn transactional_offsets_do_not_apply_to_a_recreated_topic() {
         .with_topics(vec![topic]);
     let ids = HashMap::from([(text("t").into(), Uuid::from_u128(1))]);
     let response = coordinator
-        .commit_transactional_offsets(request, ids, None)
+        .commit_transactional_offsets(5, request, ids, None)
         .await;
     assert_eq!(response.topics[0].partitions[0].error_code, 0);
     let end = EndOfTransaction {

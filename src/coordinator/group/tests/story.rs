@@ -236,6 +236,7 @@ impl World {
                 who,
                 GroupRequest::TxnOffsetCommit {
                     request,
+                    version: 5,
                     topic_ids: HashMap::new(),
                     guard: None,
                 },

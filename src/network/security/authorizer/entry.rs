@@ -11,6 +11,11 @@ pub(super) fn applies(acl: &Acl, host: IpAddr, operation: AclOperation) -> bool 
     covers(acl, operation) && includes(&acl.host, host)
 }
 
+/// Whether the host of an ACL is a network in CIDR notation.
+pub fn is_network(hosts: &str) -> bool {
+    hosts.parse::<IpNet>().is_ok()
+}
+
 /// A text that is not an address includes none. Kafka accepts such ACLs, too.
 fn includes(hosts: &str, host: IpAddr) -> bool {
     hosts == "*"

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use self::entry::applies;
+pub use self::entry::is_network;
 use super::Principal;
 use klamm_base::config::def::authorizer::AuthorizerConfig;
 use klamm_base::metadata::access::{

@@ -144,6 +144,7 @@ pub fn validate_counting(
             // A codec does not tell how far it got before an error.
             *decompressed += if result.is_ok() { buffer.len() } else { max };
             result?;
+            check_record_sizes(buffer, config)?;
             finish(&rules, batch.header, &bytes, buffer, target)
         })?
     };
@@ -258,6 +259,24 @@ fn check_size(size: usize, config: &TopicConfig) -> Result<(), Refusal> {
                 config.max_message_bytes
             ),
         ));
+    }
+    Ok(())
+}
+
+/// Applies `max.decompressed.message.bytes`, which does not count the length before a record.
+fn check_record_sizes(body: &[u8], config: &TopicConfig) -> Result<(), Refusal> {
+    let max = config.max_decompressed_message_bytes as usize;
+    let mut at = 0;
+    while body.len() - at > max {
+        let start = at;
+        RawRecord::take(body, &mut at)?;
+        let continued = body[start..].iter().take_while(|byte| **byte >= 0x80);
+        let size = at - start - continued.count() - 1;
+        if size > max {
+            return Err(Refusal::invalid(format!(
+                "A record has {size} bytes after decompression, but max.decompressed.message.bytes is {max}."
+            )));
+        }
     }
     Ok(())
 }

@@ -186,3 +186,25 @@ fn listed_record_errors_are_limited() {
     assert_eq!(refusal.record_errors.len(), 1000);
     assert!(refusal.message.contains("5000"), "{refusal}");
 }
+
+#[test]
+fn records_of_compressed_batches_have_a_size_limit() {
+    let batch = |codec: Codec, sizes: &[usize]| {
+        let mut builder = BatchBuilder::new(codec);
+        for size in sizes {
+            builder.push_plain(NOW, None, Some(&vec![b'v'; *size]));
+        }
+        builder.build()
+    };
+    // A record has 7 bytes beside such a value.
+    let config = TopicConfig {
+        max_decompressed_message_bytes: 1007,
+        ..topic()
+    };
+    assert!(check(&batch(Codec::Gzip, &[1000, 1000, 1000]), &config).is_ok());
+    assert!(check(&batch(Codec::None, &[5000]), &config).is_ok());
+    for sizes in [&[1001][..], &[1, 1001], &[1001, 1]] {
+        let refusal = refused(&batch(Codec::Lz4, sizes), &config, ErrorCode::InvalidRecord);
+        assert!(refusal.message.contains("1008 bytes"), "{refusal}");
+    }
+}
