@@ -12,7 +12,7 @@ import subprocess
 import time
 from pathlib import Path
 
-KAFKA_VERSION = "4.3.1"
+KAFKA_VERSION = "4.4.0"
 # bin/kafka-run-class.sh and bin/kafka-server-start.sh of the distribution.
 KAFKA_JVM = [
     "-Xms1g",

@@ -253,10 +253,11 @@ def run(root, doc):
         brokers = [broker for broker in everyone if broker.name in args.brokers.split(",")]
         if not args.rows:
             state = {"rows": {}}
+        for kept in state["rows"].values():
+            kept.setdefault("kafka_version", state["kafka"])
         state |= {
             "machine": machine(),
             "quick": args.quick,
-            "kafka": servers.KAFKA_VERSION,
             "seconds": settings.seconds,
             "warmup": settings.warmup,
         }
@@ -268,7 +269,13 @@ def run(root, doc):
         ]
 
         def keep(row, result):
-            state["rows"][row.id] = result | {"date": time.strftime("%Y-%m-%d")}
+            state["rows"][row.id] = result | {
+                "date": time.strftime("%Y-%m-%d"),
+                "kafka_version": servers.KAFKA_VERSION,
+            }
+            # Rows that were not measured again may come from an older Kafka.
+            versions = {it["kafka_version"] for it in state["rows"].values()}
+            state["kafka"] = " or ".join(sorted(versions))
             stored.write_text(as_json(state), encoding="utf-8")
 
         try:

@@ -25,12 +25,13 @@ REGIONS = ("north", "east", "south", "west", "centre")
 EXACTLY = "exactly_once_v2"
 GUARANTEES = {"at-least-once": "at_least_once", "exactly-once": EXACTLY}
 PROTOCOLS = ("classic", "streams")
+TOOL = "org.apache.kafka.tools.streams.StreamsGroupCommand"
 
 
 class Shop:
     """One application: its orders and customers, its expected results and its instances."""
 
-    def __init__(self, name: str, guarantee: str, protocol: str, jars: str = FRAMEWORKS):
+    def __init__(self, name: str, guarantee: str, protocol: str, jars: str = NEWER_STREAMS):
         self.name, self.guarantee, self.protocol, self.jars = name, guarantee, protocol, jars
         chance = random.Random(name)
         begin = int(time.time() * 1000) - 2 * 3_600_000
@@ -64,8 +65,9 @@ class Shop:
         moved = [(f"c{n:03d}", chance.choice(REGIONS), when + 1) for n in range(0, 200, 2)]
         return first + moved + [(f"c{n:03d}", None, when + 2) for n in range(200, 220)]
 
-    def add_instance(self, letter: str) -> Program:
+    def add_instance(self, letter: str, is_static: bool = False) -> Program:
         words = (topics.BOOTSTRAP, self.name, self.guarantee, self.state(letter), self.protocol)
+        words += (letter,) if is_static else ()
         name = f"{self.name}-{letter}"
         self.instances.append(Program(name, "klamm.frameworks.Orders", *words, jars=self.jars))
         return self.instances[-1]
@@ -235,12 +237,12 @@ def says(instance: Program, words: str) -> None:
 
 def standby() -> None:
     """The standby tasks of one instance become active when the other is killed. Kafka's tool shows them."""
+    # The older Kafka Streams uses version 0 of the heartbeat.
     shop = with_state_at_one_instance("shop-standby", FRAMEWORKS, streams_num_standby_replicas="1")
     second = shop.add_instance("b")
     says(second, "standby task has read")
     words = ("--bootstrap-server", topics.BOOTSTRAP, "--describe", "--group", shop.name)
-    tool = "org.apache.kafka.tools.streams.StreamsGroupCommand"
-    members = "\n".join(Program.answer(tool, *words, "--members", jars=KAFKA_TOOLS))
+    members = "\n".join(Program.answer(TOOL, *words, "--members", jars=KAFKA_TOOLS))
     assert re.search("ACTIVE: .*STANDBY: ", members), members
     first = shop.instances.pop(0)
     first.kill9()
@@ -265,6 +267,29 @@ def warm_up() -> None:
     shop.check()
 
 
+def static() -> None:
+    """A static member gets its tasks back after a restart, without a rebalance."""
+    shop = Shop("shop-static", EXACTLY, "streams")
+    topics.configure(shop.name, kind=ResourceType.GROUP, streams_session_timeout_ms="60000")
+    instance = shop.add_instance("a", is_static=True)
+    words = ("--bootstrap-server", topics.BOOTSTRAP, "--describe", "--group", shop.name)
+
+    def group() -> list:
+        return Program.answer(TOOL, *words, "--state", "--verbose", jars=KAFKA_TOOLS)
+
+    shop.order(ORDERS // 2)
+    shop.completes()
+    before = group()
+    assert "Stable" in before[-1], before
+    instance.stop()
+    instance.start()
+    shop.order(ORDERS)
+    shop.completes()
+    equal(before, group(), "the epochs of the group")
+    shop.stop()
+    shop.check()
+
+
 CHECKS = {"app-kill9": app_killed, "broker-kill9": broker_killed, "restored": restored}
 CASES = [
     (words, what, protocol)
@@ -280,5 +305,5 @@ PROMISES = {
 }
 NEEDS = {name: "transactions" for name in PROMISES if name.startswith("exactly-once")}
 NEEDS |= {name: "streams-groups" for name in PROMISES if name.endswith("streams")}
-PROMISES |= {"standby": standby, "warm-up": warm_up}
-NEEDS |= {"standby": "streams-groups", "warm-up": "warm-up-tasks"}
+PROMISES |= {"standby": standby, "static": static, "warm-up": warm_up}
+NEEDS |= {"standby": "streams-groups", "static": "streams-groups", "warm-up": "warm-up-tasks"}

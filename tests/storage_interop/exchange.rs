@@ -96,9 +96,7 @@ fn klamm_and_kafka_continue_each_others_logs() {
         opened.log.set_high_watermark(end);
     }
     close(opened);
-    assert!(
-        data.join("__cluster_metadata-0").is_dir() && data.join("bootstrap.checkpoint").is_file()
-    );
+    assert!(data.join("__cluster_metadata-0/quorum-state").is_file());
 
     // Kafka opens the logs with klamm's records, and is killed.
     let kafka = installed.start();

@@ -26,7 +26,7 @@ pub fn jars() -> Option<String> {
     match (dir, java) {
         (Some(dir), Ok(status)) if status.success() => Some(format!("{}/*", dir.display())),
         _ => {
-            skip("it needs java, and KAFKA_JARS must name the libs of Apache Kafka 4.3.1");
+            skip("it needs java, and KAFKA_JARS must name the libs of Apache Kafka 4.4.0");
             None
         }
     }

@@ -1,7 +1,7 @@
 //! File compatibility with Kafka: Kafka's tools read klamm's files, klamm opens Kafka's, and Kafka
 //! continues with logs that klamm has written to.
 //!
-//! Needs Java and the jars of Apache Kafka 4.3.1, in the directory that `KAFKA_JARS` names. Without
+//! Needs Java and the jars of Apache Kafka 4.4.0, in the directory that `KAFKA_JARS` names. Without
 //! them the tests are skipped with a message.
 
 mod exchange;

@@ -12,7 +12,9 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent.parent
 CACHE = HERE / ".cache"
-KAFKA = "4.3.1"
+KAFKA = "4.4.0"
+# The newest version whose connect-file and connect-mirror are available. They do not run on 4.4.
+CONNECT = "4.3.1"
 OLDER_KAFKA = "2.8.2"
 TRIES = 3
 
@@ -29,7 +31,7 @@ def kafka_jars() -> Path:
             "dependency:copy-dependencies",
         )
 
-    _stamped("Kafka's tools", target, [HERE / "tools" / "pom.xml"], build)
+    _stamped("Kafka's tools", target, [HERE / "tools" / "pom.xml"], build, KAFKA)
     return target / "lib"
 
 
@@ -65,7 +67,7 @@ def frameworks() -> str:
     """Kafka's frameworks and the programs of `tests/frameworks` compiled against them; returns their class path."""
     folder, target = HERE.parent / "frameworks" / "java", CACHE / "frameworks"
     words = [
-        f"-Dkafka.version={KAFKA}",
+        f"-Dkafka.version={CONNECT}",
         f"-Doutput={target}",
         f"-DoutputDirectory={target / 'lib'}",
     ]
@@ -73,23 +75,24 @@ def frameworks() -> str:
     def build():
         _maven(folder, *words, "compile", "dependency:copy-dependencies")
 
-    _stamped("Kafka's frameworks", target, sorted(folder.rglob("*.*")), build)
+    _stamped("Kafka's frameworks", target, sorted(folder.rglob("*.*")), build, CONNECT)
     return f"{target / 'classes'}:{target / 'lib'}/*"
 
 
 def newer_streams() -> str:
-    """The class path of the programs in `frameworks` with a newer Kafka Streams."""
+    """The class path of the programs in `frameworks` with the newest Kafka Streams."""
     folder, target = HERE.parent / "frameworks" / "newer-streams", CACHE / "newer-streams"
 
     def build():
         _maven(
             folder,
+            f"-Dkafka.version={KAFKA}",
             f"-Doutput={target}",
             f"-DoutputDirectory={target}",
             "dependency:copy-dependencies",
         )
 
-    _stamped("the newer Kafka Streams", target, [folder / "pom.xml"], build)
+    _stamped("the newer Kafka Streams", target, [folder / "pom.xml"], build, KAFKA)
     return f"{CACHE / 'frameworks' / 'classes'}:{target}/*"
 
 
@@ -156,8 +159,8 @@ def _retried(command: list, cwd: Path = HERE) -> None:
         time.sleep(3)
 
 
-def _stamped(what: str, target: Path, sources: list, build) -> None:
-    digest = hashlib.sha256()
+def _stamped(what: str, target: Path, sources: list, build, version: str = "") -> None:
+    digest = hashlib.sha256(version.encode())
     for source in sources:
         digest.update(source.name.encode() + b"\0" + source.read_bytes())
     stamp = target / ".stamp"

@@ -1,7 +1,7 @@
 """The tools for share groups: set the start offset, consume, describe and delete."""
 
 from suite import unique
-from tool import has, made, produce, run
+from tool import consume, has, made, produce, run
 
 
 def share_group():
@@ -21,5 +21,29 @@ def share_group():
     has(run("share-groups", "--delete", "--group", group), "was successful")
 
 
-PROMISES = {"share-group": share_group}
-NEEDS = {"share-group": "share-groups"}
+def dead_letters():
+    topic, group = made("jobs"), unique("workers")
+    dead = made("dlq.jobs", 1, "errors.deadletterqueue.group.enable=true")
+    settings = (
+        "share.auto.offset.reset=earliest",
+        f"errors.deadletterqueue.topic.name={dead}",
+        "errors.deadletterqueue.copy.record.enable=true",
+    )
+    run("configs", "--alter", "--group", group, "--add-config", ",".join(settings))
+    produce(topic, ["job"])
+    both = ("--group", group, "--topic", topic)
+    run("console-share-consumer", *both, "--reject", "--max-messages", 1, "--timeout-ms", 30_000)
+    headers = {
+        "topic": topic,
+        "partition": 0,
+        "offset": 0,
+        "group": group,
+        "delivery.count": 1,
+        "message": "Offset rejected by client.",
+    }
+    printed = "\n".join(consume(dead, 1, "--formatter-property", "print.headers=true"))
+    has(printed, ",".join(f"__dlq.errors.{name}:{it}" for name, it in headers.items()), "\tjob$")
+
+
+PROMISES = {"share-group": share_group, "dead-letters": dead_letters}
+NEEDS = dict.fromkeys(PROMISES, "share-groups")

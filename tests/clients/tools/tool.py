@@ -27,6 +27,7 @@ CLASSES = {
     "broker-api-versions": "BrokerApiVersionsCommand",
     "client-metrics": "ClientMetricsCommand",
     "cluster": "ClusterTool",
+    "configs": "ConfigCommand",
     "console-consumer": "consumer.ConsoleConsumer",
     "console-producer": "ConsoleProducer",
     "console-share-consumer": "consumer.ConsoleShareConsumer",
@@ -53,11 +54,7 @@ CLASSES = {
 
 
 def command(tool: str, *words: str, bootstrap: bool = True) -> list:
-    main = (
-        "kafka.admin.ConfigCommand"
-        if tool == "configs"
-        else f"org.apache.kafka.tools.{CLASSES[tool]}"
-    )
+    main = f"org.apache.kafka.tools.{CLASSES[tool]}"
     where = ["--bootstrap-server", ADDRESSES] if bootstrap else []
     options = [*words, *where] if tool == "cluster" else [*where, *words]  # its verb comes first
     return [*JAVA, f"-XX:SharedArchiveFile={LOADED}", "-cp", JARS, main, *map(str, options)]

@@ -3,12 +3,12 @@
   <groupId>klamm.frameworks</groupId>
   <artifactId>newer-streams</artifactId>
   <version>1</version>
-  <name>The first Kafka Streams that reports the progress of warm-up tasks</name>
+  <name>The newest Kafka Streams, which is newer than Kafka Connect and MirrorMaker</name>
   <dependencies>
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>kafka-streams</artifactId>
-      <version>4.4.0</version>
+      <version>${kafka.version}</version>
     </dependency>
     <dependency>
       <groupId>org.slf4j</groupId>

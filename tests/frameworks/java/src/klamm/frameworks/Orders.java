@@ -88,6 +88,9 @@ public final class Orders {
             settings.put(StreamsConfig.consumerPrefix("session.timeout.ms"), 6000);
             settings.put(StreamsConfig.consumerPrefix("heartbeat.interval.ms"), 1000);
         }
+        if (args.length > 5) {
+            settings.put(StreamsConfig.consumerPrefix("group.instance.id"), args[5]);
+        }
         KafkaStreams streams = new KafkaStreams(topology(args[1]), settings);
         streams.setStateListener((now, before) -> System.out.println("state " + now));
         streams.setStandbyUpdateListener(new Standbys());

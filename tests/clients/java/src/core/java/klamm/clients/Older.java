@@ -1,14 +1,12 @@
 package klamm.clients;
 
-import org.apache.kafka.common.utils.AppInfoParser;
-
 /** Runs the tests that old Java clients support too. */
 public final class Older {
     private Older() {
     }
 
     public static void main(String[] args) {
-        core(new Suite("java-" + AppInfoParser.getVersion()));
+        core(new Suite());
         System.exit(0);
     }
 

@@ -1,5 +1,9 @@
 package klamm.clients;
 
+import java.io.IOException;
+import java.io.InputStream;
+import java.io.UncheckedIOException;
+import java.util.Properties;
 import java.util.Set;
 import java.util.regex.Pattern;
 
@@ -15,8 +19,15 @@ final class Suite {
     private final Set<String> done = Set.of(System.getenv().getOrDefault("DONE", "").split(","));
     private final Set<String> capabilities = Set.of(System.getenv().getOrDefault("CAPABILITIES", "").split(","));
 
-    Suite(String client) {
-        this.client = client;
+    /** Named after the version of kafka-clients. Its class AppInfoParser has no stable package. */
+    Suite() {
+        Properties release = new Properties();
+        try (InputStream file = Suite.class.getResourceAsStream("/kafka/kafka-version.properties")) {
+            release.load(file);
+        } catch (IOException error) {
+            throw new UncheckedIOException(error);
+        }
+        client = "java-" + release.getProperty("version");
     }
 
     void promise(String name, Promise promise) {

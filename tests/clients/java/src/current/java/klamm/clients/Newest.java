@@ -17,7 +17,6 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.Uuid;
 import org.apache.kafka.common.errors.GroupIdNotFoundException;
 import org.apache.kafka.common.errors.UnknownTopicOrPartitionException;
-import org.apache.kafka.common.utils.AppInfoParser;
 
 /** Runs the core tests, and those that need the newest client. */
 public final class Newest {
@@ -25,7 +24,7 @@ public final class Newest {
     }
 
     public static void main(String[] args) {
-        Suite suite = new Suite("java-" + AppInfoParser.getVersion());
+        Suite suite = new Suite();
         Older.core(suite);
         suite.promise("max-timestamp", Newest::maxTimestamp);
         suite.promise("admin-describe-topics", Newest::describeTopics);

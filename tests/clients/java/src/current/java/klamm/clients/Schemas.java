@@ -24,7 +24,6 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import klamm.clients.Registry.Format;
 import klamm.clients.Registry.Mode;
 import org.apache.kafka.clients.producer.ProducerRecord;
-import org.apache.kafka.common.utils.AppInfoParser;
 
 /** Confluent's serializers register, find and read schemas, also while a node is killed. */
 public final class Schemas {
@@ -36,7 +35,7 @@ public final class Schemas {
     }
 
     public static void main(String[] args) {
-        Suite suite = new Suite("java-" + AppInfoParser.getVersion());
+        Suite suite = new Suite();
         for (Format format : Format.values()) {
             String name = format.name().toLowerCase(Locale.ROOT);
             suite.needs("schema-registry", "schema-" + name, () -> evolution(format));
