@@ -172,7 +172,10 @@ impl Client {
         if self.address_of(id).is_none() {
             self.metadata(Topics::None, false).await?;
         }
-        let address = self.address_of(id).ok_or(ClientError::UnknownBroker(id))?;
+        let address = match self.address_of(id) {
+            Some(address) => address,
+            None => Box::pin(self.address_of_unlisted(id)).await?,
+        };
         let advertised = |source: ClientError| ClientError::Advertised {
             id,
             address: address.clone(),

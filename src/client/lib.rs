@@ -44,6 +44,7 @@ pub mod share;
 pub mod status;
 pub mod times;
 pub mod transactions;
+pub mod voters;
 pub mod watch;
 pub mod words;
 

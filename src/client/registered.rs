@@ -8,8 +8,10 @@ use kafka_protocol::messages::DescribeClusterRequest;
 use super::cluster::{Client, Topics};
 use super::metadata::Broker;
 use klamm_base::ids::BrokerId;
+use klamm_base::metadata::{Roles, Voting};
 use klamm_network::connection::Address;
 use klamm_network::connection::ClientError;
+use klamm_protocol::voters::ALL_NODES_TAG;
 
 /// First version that also returns fenced brokers (KIP-1073).
 const FENCED: i16 = 2;
@@ -20,24 +22,55 @@ pub struct Registered {
     pub broker: Broker,
     /// Fenced: stopped, or not serving clients yet.
     pub fenced: bool,
+    pub roles: Roles,
+    pub voting: Voting,
+}
+
+impl Registered {
+    /// `codes` is the field [`ALL_NODES_TAG`], which Kafka and older nodes do not send.
+    fn new(broker: Broker, fenced: bool, codes: &[u8]) -> Self {
+        let code = |at: usize| codes.get(at).copied();
+        Self {
+            broker,
+            fenced,
+            roles: code(0).and_then(Roles::from_code).unwrap_or_default(),
+            voting: code(1).and_then(Voting::from_code).unwrap_or_default(),
+        }
+    }
 }
 
 impl Client {
     /// Returns all registered brokers. Older clusters do not return fenced ones.
     pub async fn registered_brokers(&self) -> Result<BTreeMap<BrokerId, Registered>, ClientError> {
+        let mut nodes = self.registered_nodes().await?;
+        nodes.retain(|_, node| node.roles != Roles::Controller);
+        Ok(nodes)
+    }
+
+    /// The address of a running node without partitions. Metadata does not list it.
+    pub(crate) async fn address_of_unlisted(&self, id: BrokerId) -> Result<Address, ClientError> {
+        let node = self
+            .registered_nodes()
+            .await
+            .ok()
+            .and_then(|mut all| all.remove(&id));
+        let node = node.filter(|node| node.roles == Roles::Controller && !node.fenced);
+        Ok(node.ok_or(ClientError::UnknownBroker(id))?.broker.address)
+    }
+
+    /// Returns all registered nodes, also those that hold no partitions.
+    pub async fn registered_nodes(&self) -> Result<BTreeMap<BrokerId, Registered>, ClientError> {
         let connection = self.any().await?;
         let version = connection.version_of::<DescribeClusterRequest>();
         let Some(version) = version.ok().filter(|version| *version >= FENCED) else {
             let brokers = self.metadata(Topics::None, false).await?.brokers;
-            let active = |(id, broker)| {
-                let fenced = false;
-                (id, Registered { broker, fenced })
-            };
+            let active = |(id, broker)| (id, Registered::new(broker, false, &[]));
             return Ok(brokers.into_iter().map(active).collect());
         };
         let request = DescribeClusterRequest::default()
             .with_endpoint_type(1)
-            .with_include_fenced_brokers(true);
+            .with_include_fenced_brokers(true)
+            .with_unknown_tagged_field(ALL_NODES_TAG, Default::default());
         let response = connection.send_version(&request, version).await?;
         if let Some(code) = response.error_code.err() {
             return Err(ClientError::refused_with(
@@ -52,8 +85,11 @@ impl Client {
                 address: Address::new(&*b.host, port),
                 rack: b.rack.map(|rack| rack.to_string()),
             };
-            let fenced = b.is_fenced;
-            (b.broker_id.0, Registered { broker, fenced })
+            let codes = b.unknown_tagged_fields.get(&ALL_NODES_TAG);
+            (
+                b.broker_id.0,
+                Registered::new(broker, b.is_fenced, codes.map_or(&[][..], |it| &it[..])),
+            )
         });
         Ok(brokers.collect())
     }

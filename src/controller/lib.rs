@@ -45,6 +45,7 @@ use self::access::token_index::TokenIndex;
 use brokers::flapping::Failures;
 use brokers::heartbeat_manager::BrokerHeartbeatManager;
 use cluster::own_level::raise_own_level;
+use cluster::voters::VoterNews;
 use events::Circumstances;
 use klamm_base::config::{BrokerConfig, Overrides, Settings, TopicConfig};
 use klamm_base::events::{Actor, Events};
@@ -94,6 +95,7 @@ pub struct Controller {
     next_election: Mono,
     /// Stopped nodes that must also leave the metadata quorum.
     departed: Vec<BrokerId>,
+    voter_news: VoterNews,
     /// When to raise `klamm.version`, or to add replicas to the topics of coordinators.
     next_raise: Option<Mono>,
     /// When to look at the planned moves.
@@ -139,6 +141,7 @@ impl Controller {
             next_raise: None,
             next_moves: None,
             departed: Vec::new(),
+            voter_news: VoterNews::default(),
         };
         controller.load_settings(image);
         controller.look_for_raise(image, now);
@@ -186,6 +189,7 @@ impl Controller {
     /// to the draft.
     pub fn observe(&mut self, record: &MetadataRecord, draft: &MetadataImage, now: Mono) {
         self.comparisons.reconsider(now);
+        self.voter_news.observe(record);
         match record {
             MetadataRecord::RegisterBroker(broker) => {
                 self.heartbeats.register(broker.id, broker.fenced, now);

@@ -27,6 +27,7 @@ use klamm_protocol::agreement::PublishDefaultsRequest;
 use klamm_protocol::balance::BalanceRequest;
 use klamm_protocol::peer::Purpose;
 use klamm_protocol::replicas::ReportReplicasRequest;
+use klamm_protocol::voters::AlterVoterRequest;
 use klamm_protocol::{ApiMessage, ApiRequest, decode_request, encode_response};
 
 /// What a decision depends on beside the request and the controller's own state.
@@ -214,6 +215,7 @@ requests! {
     Change ElectLeadersRequest |c, request, at, _| c.elect_leaders(at.draft, at.now, request);
     Change UpdateFeaturesRequest |c, request, at, call| Ok(c.update_features(at.draft, request, call.version));
     Change UnregisterBrokerRequest |c, request, at, _| Ok(c.unregister_broker(at.draft, request));
+    Change AlterVoterRequest |c, request, at, _| c.alter_voter(at.draft, &(at.quorum)(), request);
     Change CreateAclsRequest |c, request, at, _| Ok(c.create_acls(at.draft, request));
     Change DeleteAclsRequest |c, request, at, _| Ok(c.delete_acls(at.draft, request));
     Change AlterUserScramCredentialsRequest |c, request, at, _| Ok(c.alter_user_scram_credentials(at.draft, request));

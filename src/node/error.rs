@@ -83,6 +83,10 @@ pub enum StartError {
         .0.display()
     )]
     JoinInterrupted(PathBuf),
+    #[error(
+        "this node would create a new cluster, but with process.roles=broker it never votes, and a cluster needs a voter. To join a cluster, use --join HOST:PORT, or put a node with the role controller first in controller.quorum.bootstrap.servers. To create one, leave process.roles out"
+    )]
+    FounderMustVote,
     #[error("cannot start a thread: {0}")]
     Thread(io::Error),
 }

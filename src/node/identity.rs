@@ -14,6 +14,7 @@ use klamm_base::config::protection::Protection;
 use klamm_base::config::{BrokerConfig, Settings};
 use klamm_base::disk::Disk;
 use klamm_base::ids::BrokerId;
+use klamm_base::metadata::Roles;
 use klamm_controller::quorum::{Start, inspect};
 use klamm_network::connection::Address;
 use klamm_network::peer::kept_secret::KeptSecret;
@@ -64,7 +65,7 @@ pub(super) async fn find(
     if seeds.is_empty() {
         return match joining::was_joining(&**disk, dir) {
             true => Err(StartError::JoinInterrupted(dir.to_owned())),
-            false => Ok((identity, sockets)),
+            false => may_found(&config).map(|()| (identity, sockets)),
         };
     }
     let listening = sockets.listen()?;
@@ -88,8 +89,17 @@ pub(super) async fn find(
         };
         identity.cluster_id = Some(joined.cluster_id);
         identity.members = joined.members;
+    } else {
+        may_found(&config)?;
     }
     Ok((identity, Sockets::Listening(listening)))
+}
+
+fn may_found(config: &BrokerConfig) -> Result<(), StartError> {
+    match Roles::of(&config.node.process_roles) {
+        Roles::Broker => Err(StartError::FounderMustVote),
+        Roles::Both | Roles::Controller => Ok(()),
+    }
 }
 
 impl Identity {

@@ -258,7 +258,7 @@ fn cluster(image: &MetadataImage, this: BrokerId, offline: &OfflinePartitions) -
         topics: image.topics().len(),
         ..ClusterGauges::default()
     };
-    for broker in image.brokers().values() {
+    for broker in image.brokers().values().filter(|it| it.holds_partitions()) {
         if broker.fenced {
             cluster.fenced_brokers += 1;
         } else {

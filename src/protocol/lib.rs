@@ -23,6 +23,7 @@ pub mod streams;
 pub mod supplement;
 pub mod node_state;
 pub mod outbox;
+pub mod voters;
 
 pub use codec::{ApiMessage, ApiRequest, CodecError};
 pub use messages::{decode_request, encode_response};

@@ -17,3 +17,4 @@ mod rights;
 mod row;
 mod share_requests;
 mod topic_requests;
+mod voters;

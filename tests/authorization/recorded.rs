@@ -23,7 +23,9 @@ const RECORDED: &str = include_str!("kafka-4.4.0.tsv");
 const DENIED: [&str; 5] = ["29", "30", "31", "53", "65"];
 
 /// APIs that need no rights, or whose rights other tests check.
-const EXEMPT: [&str; 9] = [
+const EXEMPT: [&str; 11] = [
+    "AddRaftVoter",
+    "RemoveRaftVoter",
     "GetTelemetrySubscriptions",
     "PushTelemetry",
     "SaslHandshake",

@@ -18,3 +18,4 @@ mod operator;
 mod partitions;
 mod quorum;
 mod recovery;
+mod voters;

@@ -130,6 +130,14 @@ const NOTES: &[(&str, &str)] = &[
         "Members that use version 1 get warm-up tasks. A group without running members accepts a new topology; Kafka needs a new group.",
     ),
     (
+        "AddRaftVoter",
+        "The node must have joined; the endpoints in the request are ignored. Only Kafka's controllers send version 1.",
+    ),
+    (
+        "RemoveRaftVoter",
+        "Another node may get the vote. A change that would leave no live majority is refused.",
+    ),
+    (
         "DescribeQuorum",
         "Voters have the endpoints of their brokers: the quorum uses the same listeners.",
     ),
@@ -148,10 +156,6 @@ const ABSENT: &[(&[&str], &str)] = &[
     (
         &["AlterReplicaLogDirs"],
         "klamm does not move replicas between directories yet",
-    ),
-    (
-        &["AddRaftVoter", "RemoveRaftVoter"],
-        "the cluster chooses its voters itself; `klamm cluster remove` removes a node",
     ),
 ];
 

@@ -15,3 +15,4 @@ mod retries;
 mod share;
 mod told;
 mod topics;
+mod voters;

@@ -136,11 +136,20 @@ impl Cluster {
 
     /// The metadata quorum, as the first node reports it.
     pub fn quorum(&self) -> Option<describe_quorum_response::PartitionData> {
+        self.quorum_at(0)
+    }
+
+    pub fn quorum_at(&self, node: usize) -> Option<describe_quorum_response::PartitionData> {
         let topic = TopicData::default()
             .with_topic_name(topic_name("__cluster_metadata"))
             .with_partitions(vec![PartitionData::default()]);
         let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
-        let partition = self.ask(0, 2, &request)?.topics.pop()?.partitions.pop()?;
+        let partition = self
+            .ask(node, 2, &request)?
+            .topics
+            .pop()?
+            .partitions
+            .pop()?;
         (partition.error_code == 0).then_some(partition)
     }
 

@@ -116,9 +116,8 @@ fn every_key_of_the_configuration_is_read() {
             .skip(1)
             .filter_map(|declaration| declaration.split_once("\" = "));
         for (key, rest) in keys {
-            // A default of a key of topics is read by its name; `process.roles` has one value,
-            // which says what a node is.
-            if topic.contains(&format!("\"{key}\"")) || key == "process.roles" {
+            // A default of a key of topics is read by its name.
+            if topic.contains(&format!("\"{key}\"")) {
                 continue;
             }
             // A key without a field is documented as having no effect.

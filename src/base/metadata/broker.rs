@@ -88,6 +88,24 @@ impl Roles {
     }
 }
 
+/// Whether an operator has decided that a node votes. Needs level 1 of `klamm.version`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[repr(u8)]
+pub enum Voting {
+    /// The cluster decides.
+    #[default]
+    Automatic = 0,
+    Always = 1,
+    Never = 2,
+}
+
+impl Voting {
+    pub fn from_code(code: u8) -> Option<Self> {
+        let all = [Self::Automatic, Self::Always, Self::Never];
+        all.into_iter().find(|voting| *voting as u8 == code)
+    }
+}
+
 /// State of a broker (Kafka's `BrokerRegistration`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerRegistration {
@@ -111,6 +129,8 @@ pub struct BrokerRegistration {
     /// Until this incarnation is unfenced for the first time: the epoch of the last one that was.
     pub last_served_epoch: Option<i64>,
     pub roles: Roles,
+    /// Later incarnations keep it.
+    pub voting: Voting,
 }
 
 impl BrokerRegistration {

@@ -25,7 +25,7 @@ pub const SHARE_VERSION: &str = "share.version";
 pub const STREAMS_VERSION: &str = "streams.version";
 
 /// Feature for the metadata records and messages that only klamm has. Level 1 adds the reports of
-/// replicas, the defaults of topics, the comparison of clocks, and what the HTTP interfaces need. The
+/// replicas, the defaults of topics, the comparison of clocks, the roles of nodes, and what the HTTP interfaces need. The
 /// controller raises it when all nodes support it.
 pub const KLAMM_VERSION: &str = "klamm.version";
 

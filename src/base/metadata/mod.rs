@@ -34,7 +34,7 @@ mod wire;
 pub use batch::{Applied, RecordBatch};
 pub use broker::{
     BrokerRegistration, DIRECTORY_LOST, DIRECTORY_MIGRATING, DIRECTORY_UNASSIGNED, Endpoint, Roles,
-    VersionRange,
+    VersionRange, Voting,
 };
 pub use configs::{ConfigMap, ConfigResource, ConfigsImage, ResourceType};
 pub use defaults::{NodeDefaults, PublishedDefaults};

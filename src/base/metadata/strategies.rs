@@ -123,6 +123,7 @@ fn any_broker() -> impl Strategy<Value = BrokerRegistration> {
                     registered_at: registered_at.unwrap_or(-1),
                     last_served_epoch: fenced.then_some(epoch / 2),
                     roles: super::Roles::from_code((port % 3) as u8).unwrap(),
+                    voting: super::Voting::from_code((port / 3 % 3) as u8).unwrap(),
                 }
             },
         )

@@ -30,6 +30,7 @@ pub fn broker(id: i32) -> BrokerRegistration {
         registered_at: -1,
         last_served_epoch: None,
         roles: Roles::Both,
+        voting: Voting::Automatic,
     }
 }
 

@@ -16,6 +16,7 @@ use klamm_protocol::share::{
 use klamm_protocol::share_state::StateResponse;
 use klamm_protocol::streams::{StreamsGroupDescribeResponse, StreamsGroupHeartbeatResponse};
 use klamm_protocol::supplement;
+use klamm_protocol::voters::AlterVoterResponse;
 
 /// A response that may have an error code.
 pub trait FirstError {
@@ -95,6 +96,9 @@ first_errors! {
     DescribeClusterResponse: own;
     DescribeProducersResponse: [topics / partitions];
     UnregisterBrokerResponse: own;
+    AddRaftVoterResponse: own;
+    RemoveRaftVoterResponse: own;
+    AlterVoterResponse: own;
     DescribeTransactionsResponse: [transaction_states];
     ListTransactionsResponse: own;
     ConsumerGroupHeartbeatResponse: own;

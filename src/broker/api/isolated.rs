@@ -74,5 +74,5 @@ impl SentAway {
 fn knows_another(broker: &Broker) -> bool {
     let image = broker.metadata.image();
     let mut others = image.brokers().values().filter(|it| it.id != broker.id);
-    others.any(|it| !it.fenced)
+    others.any(|it| !it.fenced && it.holds_partitions())
 }

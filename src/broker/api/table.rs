@@ -35,6 +35,7 @@ pub(super) mod requests {
     pub use klamm_protocol::supplement::{
         ApiVersionsRequest, TxnOffsetCommitRequest, WriteTxnMarkersRequest,
     };
+    pub use klamm_protocol::voters::AlterVoterRequest;
 }
 
 pub const API_VERSIONS: i16 = 18;
@@ -137,6 +138,8 @@ macro_rules! each_api {
         ShareGroupDescribe(ShareGroupDescribeRequest) 1..=1 => share::describe;
         ShareFetch(ShareFetchRequest) 1..=2 => share::fetch [slices: share::fetch::each_slice];
         ShareAcknowledge(ShareAcknowledgeRequest) 1..=2 => share::acknowledge;
+        AddRaftVoter(AddRaftVoterRequest) 0..=0 => cluster::raft_voter::add [needs Alter];
+        RemoveRaftVoter(RemoveRaftVoterRequest) 0..=0 => cluster::raft_voter::remove [needs Alter];
         InitializeShareGroupState(InitializeShareGroupStateRequest) 0..=0 => share::state [needs ClusterAction];
         ReadShareGroupState(ReadShareGroupStateRequest) 0..=0 => share::state [needs ClusterAction];
         WriteShareGroupState(WriteShareGroupStateRequest) 0..=1 => share::state [needs ClusterAction];
@@ -163,6 +166,7 @@ macro_rules! each_api {
         Balance(BalanceRequest) 0..=0 => cluster::balance [access: Commands] [needs Describe];
         DescribeEvents(DescribeEventsRequest) 0..=0 => cluster::describe_events [access: Commands] [needs Describe];
         CopyEvents(CopyEventsRequest) 0..=0 => peer::copy_events [access: Nodes];
+        AlterVoter(AlterVoterRequest) 0..=0 => cluster::alter_voter [access: Commands] [needs Alter];
     } };
 }
 pub(super) use each_api;

@@ -22,8 +22,8 @@ use klamm_base::ApiError;
 use klamm_base::ErrorCode;
 use klamm_base::concerns::Concern;
 use klamm_base::ids::Offset;
-use klamm_base::metadata::features::SUPPORTED;
-use klamm_base::metadata::{BrokerRegistration, MetadataImage};
+use klamm_base::metadata::features::{KLAMM_VERSION, SUPPORTED};
+use klamm_base::metadata::{BrokerRegistration, MetadataImage, Roles};
 use klamm_base::time::Mono;
 use klamm_network::peer::COPY_ADVICE;
 
@@ -147,12 +147,26 @@ pub async fn register(broker: &Broker, registration: &Registration) -> Result<i6
                 return Err(ApiError::new(code, message));
             }
             code if code.is_retriable() => duplicate_since = None,
-            code => {
-                let message = "the controller rejected the registration of this broker";
-                return Err(ApiError::new(code, message));
-            }
+            code => return Err(ApiError::new(code, why_rejected(code, roles(broker)))),
         }
         sleep(RETRY_AFTER).await;
+    }
+}
+
+fn roles(broker: &Broker) -> Roles {
+    Roles::of(&broker.config().node.process_roles)
+}
+
+/// The response to a registration has no message.
+fn why_rejected(code: ErrorCode, roles: Roles) -> &'static str {
+    match code {
+        ErrorCode::UnsupportedVersion if roles != Roles::Both => {
+            "a node can have a single role only after all nodes are upgraded. Start it without process.roles until then"
+        }
+        ErrorCode::InvalidReplicaAssignment => {
+            "this node has process.roles=controller, but still has replicas. Start it without that key, and move its replicas to other nodes first"
+        }
+        _ => "the controller rejected the registration of this broker",
     }
 }
 
@@ -413,10 +427,14 @@ fn request(broker: &Broker, registration: &Registration) -> BrokerRegistrationRe
             .with_port(*port)
             .with_security_protocol(0)
     });
+    let roles = roles(broker);
+    let role_field = (roles != Roles::Both).then(|| (Roles::REQUEST_TAG, vec![roles as u8].into()));
     let features = SUPPORTED.iter().map(|f| {
+        // An older controller would ignore the roles. It rejects a node that needs level 1.
+        let needs_level = f.name == KLAMM_VERSION && roles != Roles::Both;
         Feature::default()
             .with_name(text(f.name))
-            .with_min_supported_version(f.min)
+            .with_min_supported_version(f.min.max(needs_level.into()))
             .with_max_supported_version(f.max)
     });
     BrokerRegistrationRequest::default()
@@ -428,4 +446,5 @@ fn request(broker: &Broker, registration: &Registration) -> BrokerRegistrationRe
         .with_rack(registration.rack.as_deref().map(text))
         .with_log_dirs(registration.log_dirs.clone())
         .with_previous_broker_epoch(registration.previous_epoch)
+        .with_unknown_tagged_fields(role_field.into_iter().collect())
 }

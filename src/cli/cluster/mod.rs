@@ -15,6 +15,7 @@ mod recover;
 mod remove;
 mod status;
 mod token;
+mod voters;
 
 use clap::{Args, Subcommand};
 
@@ -64,6 +65,8 @@ enum ClusterCommand {
     Brokers(brokers::Brokers),
     /// Show the metadata quorum: leader, voters and their positions
     Quorum(quorum::Quorum),
+    /// Show which nodes vote in the metadata quorum, or add and remove voters
+    Voters(voters::Voters),
     /// List the cluster's feature levels
     Features(features::Features),
     /// Show log directories of brokers, or the disk space of topics
@@ -91,6 +94,7 @@ pub fn run(args: ClusterArgs) -> Result {
             ClusterCommand::Info(command) => command.run(client, format).await,
             ClusterCommand::Brokers(command) => command.run(client, format).await,
             ClusterCommand::Quorum(command) => command.run(client, format).await,
+            ClusterCommand::Voters(command) => command.run(client, format).await,
             ClusterCommand::Features(command) => command.run(client, format).await,
             ClusterCommand::LogDirs(command) => command.run(client, format).await,
             ClusterCommand::Connections(command) => command.run(client, format).await,

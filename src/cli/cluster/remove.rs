@@ -70,6 +70,7 @@ impl Remove {
     pub async fn run(self, client: &Client, format: Format) -> Result {
         let layout = Layout::of(client).await?;
         // A node may be a member without being registered, for example if it stopped while it joined.
+        // A node that holds no partitions is no host, either.
         let is_registered = layout.hosts.iter().any(|host| host.id == self.node);
         let is_only_member = !is_registered && !directories(client, self.node).await?.is_empty();
         let plan_for = |layout| match is_only_member {
@@ -108,6 +109,7 @@ impl Remove {
                 break;
             } else {
                 if !asked {
+                    super::voters::pass_on_only_vote(client, self.node).await?;
                     note(format!(
                         "The others can do without node {} now. Stop it, and this command removes it.",
                         self.node
@@ -142,7 +144,7 @@ async fn forget_min_isr(client: &Client, topic: String) -> Result {
 async fn is_stopped(client: &Client, node: BrokerId) -> Result<bool> {
     // The connection may lead to this very node.
     let registered = client
-        .retrying(async || client.registered_brokers().await)
+        .retrying(async || client.registered_nodes().await)
         .await?;
     Ok(registered.get(&node).is_none_or(|node| node.fenced))
 }

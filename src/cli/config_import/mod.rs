@@ -177,10 +177,10 @@ fn without_use(name: &str, value: &str, given: &Given) -> Option<&'static str> {
         "inter.broker.listener.name" if value.eq_ignore_ascii_case("PLAINTEXT") => {
             "nodes use the listener PLAINTEXT or the first one; set the key again if they need another"
         }
-        // Most Kafka clusters separate the roles, but every klamm node has both. This needs a note,
-        // not an error.
+        // Most Kafka clusters separate the roles, but a new klamm cluster could not start with one of
+        // them. This needs a note, not an error.
         "process.roles" if value.split(',').count() < 2 => {
-            "every node is both broker and controller"
+            "a node has both roles by default; set the key again for a large cluster"
         }
         _ if listeners::is_for_controllers(name, given) => listeners::SHARED,
         _ => return None,

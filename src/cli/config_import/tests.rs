@@ -78,7 +78,7 @@ fn unsupported_keys_become_notes() {
         ),
         (
             "process.roles=broker",
-            "process.roles: every node is both broker and controller",
+            "process.roles: a node has both roles by default; set the key again for a large cluster",
         ),
         (
             "log.dir=/k",

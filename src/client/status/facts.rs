@@ -18,6 +18,7 @@ use crate::registered::Registered;
 use crate::{Client, ClusterMetadata};
 use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId, TimestampMs, TopicPartition};
+use klamm_base::metadata::Roles;
 use klamm_network::connection::ClientError;
 use klamm_protocol::node_state::{DescribeNodeResponse, NodeConcern};
 
@@ -44,6 +45,7 @@ pub struct Facts {
 #[derive(Clone, Debug)]
 pub struct Node {
     pub broker: Broker,
+    pub roles: Roles,
     /// Registered, but stopped or not serving clients yet.
     pub fenced: bool,
     /// Whether this command could connect to it.
@@ -89,7 +91,7 @@ pub struct Replicated {
 impl Facts {
     pub async fn collect(client: &Client) -> Result<Self, ClientError> {
         let metadata = client.metadata(Topics::All, false).await?;
-        let registered = client.registered_brokers().await?;
+        let registered = client.registered_nodes().await?;
         let names = metadata.topics.keys().map(String::as_str);
         let (min_isr, reports) = join(
             client.describe_key(MIN_INSYNC_REPLICAS, names),
@@ -133,6 +135,7 @@ impl Facts {
         let node = |((id, registered), report): ((BrokerId, Registered), Report)| {
             let node = Node {
                 broker: registered.broker,
+                roles: registered.roles,
                 fenced: registered.fenced,
                 answers: report.answers,
                 runs: report.runs,
@@ -222,7 +225,10 @@ impl Report {
             }
         }
         report.answers = serves;
-        if serves && let Ok(Ok(dirs)) = timeout(PATIENCE, dirs_of(client, id, None)).await {
+        if serves
+            && node.roles != Roles::Controller
+            && let Ok(Ok(dirs)) = timeout(PATIENCE, dirs_of(client, id, None)).await
+        {
             report.sizes = Some(dirs.iter().flat_map(Dir::replicas).collect());
         }
         report

@@ -1,20 +1,17 @@
 //! Judges the state of a cluster from the facts: what is wrong, which node may stop, and what to do
 //! next. Pure.
-//!
-//! A node may stop if everybody can still read and write everything without it: each partition
-//! keeps a replica in sync and `min.insync.replicas` of them, and the metadata quorum its majority.
 
 use std::collections::BTreeSet;
 
 use serde::Serialize;
 
-use super::facts::{Facts, Replicated};
+use super::facts::{Facts, Node, Replicated};
+use super::tolerance::{Tolerance, named, stops_without};
 use crate::words::{list, plural, size};
 use klamm_base::ids::BrokerId;
+use klamm_base::metadata::Roles;
 use klamm_protocol::node_state::{END_SET_ASIDE, UNCLEAN_ELECTION};
 
-/// Number of partitions that a sentence names.
-const NAMED: usize = 3;
 /// Number of replicas that survives the loss of a node without rejecting writes.
 const SAFE_REPLICAS: usize = 3;
 pub const RECOVER: &str =
@@ -30,6 +27,7 @@ pub struct Status {
     /// The state in one sentence.
     pub summary: String,
     pub nodes: Vec<NodeStatus>,
+    pub tolerance: Tolerance,
     pub problems: Vec<Problem>,
     /// What has happened and is over, such as unclean elections.
     pub events: Vec<Problem>,
@@ -45,6 +43,8 @@ pub struct NodeStatus {
     pub rack: Option<String>,
     /// `controller` (the active one), `voter` or `broker`.
     pub role: &'static str,
+    /// As in `process.roles`.
+    pub process_roles: &'static str,
     /// `ok`, `behind` (not all of its replicas are in sync), `down`, or `unreachable` (it serves the
     /// cluster, as far as known, but not this command).
     pub state: &'static str,
@@ -102,6 +102,7 @@ pub fn judge(facts: &Facts) -> Status {
         summary: summary(&nodes, &problems),
         next_step: next_step(facts, &nodes, &problems),
         nodes,
+        tolerance: Tolerance::of(facts),
         problems,
         events: found_by_nodes(facts, true),
     }
@@ -140,7 +141,7 @@ fn node(facts: &Facts, id: BrokerId) -> NodeStatus {
     let stops_with_it = if node.fenced {
         Vec::new()
     } else {
-        stops_with(facts, id)
+        stops_without(facts, &[id])
     };
     let role = match &facts.quorum {
         Some(quorum) if quorum.leader == id => "controller",
@@ -154,6 +155,7 @@ fn node(facts: &Facts, id: BrokerId) -> NodeStatus {
         port: node.broker.address.port,
         rack: node.broker.rack.clone(),
         role,
+        process_roles: node.roles.name(),
         state: match (node.fenced, node.answers, count) {
             (true, _, _) => "down",
             (_, false, _) => "unreachable",
@@ -183,50 +185,6 @@ fn bytes_behind<'a>(
         Some((leader.get(&p.name)? - present).max(0))
     });
     Some(missing.sum())
-}
-
-/// What would stop working without this node.
-fn stops_with(facts: &Facts, id: BrokerId) -> Vec<String> {
-    let mut reasons = Vec::new();
-    if facts.hides_topics {
-        reasons.push("it may be needed for topics that this user may not describe".into());
-    }
-    if facts.quorum.is_none() {
-        reasons.push("the cluster has no active controller".into());
-    }
-    if let Some(quorum) = facts.quorum.as_ref().filter(|q| q.voters.contains(&id)) {
-        let left: Vec<_> = quorum.live.iter().filter(|voter| **voter != id).collect();
-        if quorum.voters.len() == 1 {
-            reasons.push("it is the only voter of the metadata quorum".into());
-        } else if left.len() <= quorum.voters.len() / 2 {
-            reasons.push(format!(
-                "the metadata quorum would lose its majority: only {} of {} voters would remain",
-                left.len(),
-                quorum.voters.len()
-            ));
-        }
-    }
-    let held = || facts.partitions.iter().filter(|p| p.isr.contains(&id));
-    let only: Vec<_> = held().filter(|p| p.isr.len() == 1).collect();
-    if !only.is_empty() {
-        let count = plural(only.len() as i64, "partition");
-        let have = if only.len() == 1 { "has" } else { "have" };
-        reasons.push(format!(
-            "{count} {have} no other replica in sync: {}",
-            named(&only)
-        ));
-    }
-    let short: Vec<_> = held()
-        .filter(|p| p.isr.len() > 1 && p.isr.len() <= p.min_isr)
-        .collect();
-    if !short.is_empty() {
-        reasons.push(format!(
-            "{} would have fewer replicas in sync than min.insync.replicas and reject writes: {}",
-            plural(short.len() as i64, "partition"),
-            named(&short)
-        ));
-    }
-    reasons
 }
 
 fn problems(facts: &Facts, nodes: &[NodeStatus]) -> Vec<Problem> {
@@ -478,7 +436,9 @@ fn next_step(facts: &Facts, nodes: &[NodeStatus], problems: &[Problem]) -> Optio
         // More replicas would make the loss final if a disk is only not mounted.
         return Some("check the events above before you change any replicas".into());
     }
-    match nodes.len() {
+    let holds_partitions = |node: &&Node| node.roles != Roles::Controller;
+    match facts.nodes.values().filter(holds_partitions).count() {
+        0 => return Some("add nodes that hold partitions: all have process.roles=controller. `klamm cluster token` shows how".into()),
         1 => return Some("`klamm cluster token` shows how to add nodes. With three, the cluster survives the loss of any one".into()),
         2 => return Some("add a third node, and the cluster survives the loss of any one. `klamm cluster token` shows how".into()),
         _ => {}
@@ -502,17 +462,4 @@ fn next_step(facts: &Facts, nodes: &[NodeStatus], problems: &[Problem]) -> Optio
         "{} {have} fewer than {SAFE_REPLICAS} replicas. `klamm topic replicate {which} -r {SAFE_REPLICAS}` adds them",
         plural(few.len() as i64, "topic")
     ))
-}
-
-/// `orders-0, orders-1 and 7 more`.
-fn named(partitions: &[&Replicated]) -> String {
-    let some: Vec<String> = partitions
-        .iter()
-        .take(NAMED)
-        .map(|p| p.name.to_string())
-        .collect();
-    match partitions.len() - some.len() {
-        0 => some.join(", "),
-        more => format!("{} and {more} more", some.join(", ")),
-    }
 }

@@ -4,3 +4,4 @@ pub mod facts;
 pub mod judgement;
 #[cfg(test)]
 mod tests;
+pub mod tolerance;

@@ -25,6 +25,7 @@ fn facts(nodes: &str, partitions: &[&str]) -> Facts {
         let sizes = (!fenced).then(BTreeMap::new);
         let node = Node {
             broker,
+            roles: Default::default(),
             fenced,
             answers: !fenced,
             runs: !fenced,
@@ -254,4 +255,38 @@ fn removed_end_of_a_log_is_reported_only_after_an_unclean_election() {
     assert_eq!(judge(&facts).events.len(), 0);
     facts.nodes.get_mut(&1).unwrap().concerns = vec![concern("unclean-election", true)];
     assert_eq!(judge(&facts).events.len(), 2);
+}
+
+#[test]
+fn rack_may_fail_if_the_quorum_and_all_partitions_work_without_it() {
+    let tolerance = |voters: [BrokerId; 3], partitions: &[&str]| {
+        let mut facts = facts("1 2 3 4 5 6", partitions);
+        for (node, rack) in facts.nodes.values_mut().zip("aabbcc".chars()) {
+            node.broker.rack = Some(rack.into());
+        }
+        let quorum = facts.quorum.as_mut().unwrap();
+        (quorum.voters, quorum.live) = (voters.into(), voters.into());
+        judge(&facts).tolerance
+    };
+    let spread = tolerance([1, 3, 5], &["135/135/2", "14/14/1"]);
+    assert!(spread.racks.iter().all(|rack| rack.may_fail));
+    assert_eq!(
+        (spread.spare_voters, spread.topics_in_too_few_racks.len()),
+        (1, 0)
+    );
+    let crowded = tolerance([1, 2, 3], &["345/345/2", "56/56/1"]);
+    let reasons: Vec<_> = crowded
+        .racks
+        .iter()
+        .map(|it| it.stops_with_it.join("; "))
+        .collect();
+    assert_eq!(
+        reasons,
+        [
+            "the metadata quorum would lose its majority: only 1 of 3 voters would remain",
+            "1 partition would have fewer replicas in sync than min.insync.replicas and reject writes: t-0",
+            "1 partition has no other replica in sync: t-1",
+        ]
+    );
+    assert_eq!(crowded.topics_in_too_few_racks, ["t"]);
 }

@@ -27,6 +27,9 @@ impl Controller {
             }
         };
         self.unheard.remove(&id);
+        if request.want_shut_down {
+            self.voter_news.on_stop(id);
+        }
         let wish = Wish {
             fence: request.want_fence,
             shut_down: request.want_shut_down,

@@ -121,7 +121,8 @@ impl Controller {
             in_controlled_shutdown: false,
             registered_at: -1,
             last_served_epoch: existing.map(|b| *b.complete_epochs().start()),
-            roles: Roles::Both,
+            roles: check_roles(draft, request)?,
+            voting: existing.map(|b| b.voting).unwrap_or_default(),
         };
         let mut records = Vec::new();
         match existing {
@@ -207,6 +208,29 @@ fn replaces(existing: &BrokerRegistration, request: &BrokerRegistrationRequest) 
             .log_dirs
             .iter()
             .any(|dir| request.log_dirs.contains(dir))
+}
+
+/// The roles of a node. One that has replicas cannot become a node without partitions.
+fn check_roles(
+    draft: &MetadataImage,
+    request: &BrokerRegistrationRequest,
+) -> Result<Roles, ApiError> {
+    let roles = match request.unknown_tagged_fields.get(&Roles::REQUEST_TAG) {
+        None => Some(Roles::Both),
+        Some(field) => field.first().copied().and_then(Roles::from_code),
+    };
+    let roles =
+        roles.ok_or_else(|| ApiError::new(ErrorCode::InvalidRegistration, "Unknown roles"))?;
+    let id = request.broker_id.0;
+    let mut partitions = draft.topics().iter_by_id().flat_map(|it| &it.partitions);
+    if roles == Roles::Controller
+        && draft.broker(id).is_none_or(|node| node.holds_partitions())
+        && partitions.any(|partition| partition.replicas.contains(&id))
+    {
+        let message = "The node has process.roles=controller, but still has replicas";
+        return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message));
+    }
+    Ok(roles)
 }
 
 fn check_log_dirs(

@@ -147,6 +147,7 @@ mod tests {
             high_watermark: 41,
             log_end: 42,
             voters,
+            members: Default::default(),
             learners: vec![
                 (member(2), VoterNode::default()),
                 (member(3), VoterNode::default()),

@@ -5,3 +5,4 @@ pub(crate) mod defaults;
 pub(crate) mod describe_quorum;
 pub(crate) mod features;
 pub(super) mod own_level;
+pub(crate) mod voters;

@@ -28,6 +28,12 @@ pub(crate) fn check_manual_assignment(
         if draft.broker(*id).is_none() {
             return refuse(format!("broker {id}, but no such broker is registered."));
         }
+        if draft
+            .broker(*id)
+            .is_some_and(|node| !node.holds_partitions())
+        {
+            return refuse(format!("node {id}, which has process.roles=controller."));
+        }
         if previous == Some(id) {
             return refuse(format!("the broker {id} more than once."));
         }

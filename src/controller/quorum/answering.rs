@@ -22,6 +22,7 @@ impl Shared {
             // This is no sign of life: a leader without a majority repeats its entries, too.
             Request::Append(append) => {
                 self.check_entries(from, &append).await?;
+                self.check_demotion(&append)?;
                 let answer = self.raft.append_entries(append).await.map_err(stopped)?;
                 Ok(Response::Appended(answer))
             }

@@ -11,13 +11,14 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use openraft::ChangeMembers;
 
+use super::choice::Change;
 use super::elections::Action;
 use super::health::doubt;
 use super::history::{Poll, Verdict};
 use super::lead::Lead;
 use super::log::format::next_index;
-use super::members::{Change, next_change};
 use super::message::{Heartbeat, LeaderNews, Request, Response};
+use super::port::QuorumPort;
 use super::raft::{Held, LogId, VoterKey};
 use super::shared::{Shared, State};
 use klamm_base::time::Mono;
@@ -134,6 +135,7 @@ fn next_heartbeat(shared: &Shared, now: Mono) -> Heartbeat {
     let term = shared.raft.server_metrics().borrow().vote.leader_id.term;
     let matched = shared.raft.metrics().borrow().replication.clone();
     let matched = matched.unwrap_or_default();
+    let busy = shared.busy_disks();
     let mut guard = shared.state.lock();
     let state = &mut *guard;
     let voters = state.elections.voters();
@@ -146,7 +148,8 @@ fn next_heartbeat(shared: &Shared, now: Mono) -> Heartbeat {
     }
     let own = shared.disks.state().delay;
     let lead = state.lead.as_ref();
-    let usual_delay = lead.and_then(|lead| lead.usual_delay(voters, own, now));
+    let compared = [voters, busy.as_slice()].concat();
+    let usual_delay = lead.and_then(|lead| lead.usual_delay(&compared, own, now));
     state.usual_delay = usual_delay.map(|it| (it, now)).or(state.usual_delay);
     let news = Some(LeaderNews {
         log_end,
@@ -260,21 +263,24 @@ async fn purge(shared: Arc<Shared>, snapshot: LogId) {
 
 /// Begins a change of the members if one is due and none is being made.
 fn maintain_members(shared: &Arc<Shared>) {
-    let due = |shared: &Shared| next_change(shared.key, &shared.voters(), &shared.members());
-    if due(shared).is_none() || shared.changing.try_lock().is_err() {
+    if shared.due_change().is_none() || shared.changing.try_lock().is_err() {
         return;
     }
     let shared = shared.clone();
     tokio::spawn(async move {
         let _changing = shared.changing.lock().await;
-        let changed = match due(&shared) {
-            None => return,
-            Some(Change::Voters(voters)) => {
-                let ids: Vec<_> = voters.iter().map(|voter| voter.id).collect();
-                tracing::info!(voters = ?ids, "changing the voters of the metadata quorum");
-                shared.change(ChangeMembers::ReplaceAllVoters(voters)).await
-            }
+        let changed = match shared.due_change() {
+            Some(Change::Voters(voters, cause)) => shared.change_voters(voters, &cause).await,
             Some(Change::Remove(left)) => shared.change(ChangeMembers::RemoveNodes(left)).await,
+            Some(Change::HandOver(to)) if shared.may_hand_over() => {
+                tracing::info!(
+                    node = to.id,
+                    "handing the controller over: this node will stop voting"
+                );
+                let shared = shared.clone();
+                return QuorumPort { shared }.hand_over_to(to).await;
+            }
+            Some(Change::HandOver(_)) | None => return,
         };
         if let Err(error) = changed {
             tracing::debug!(%error, "the members of the metadata quorum were not changed");

@@ -33,7 +33,7 @@ pub struct Answers {
     since: Mono,
     is_asked: bool,
     /// The last heartbeat was answered.
-    is_reached: bool,
+    pub is_reached: bool,
     /// The last reported state.
     is_silent: bool,
 }

@@ -1,186 +1,196 @@
-//! Decides who votes. The target is three voters; the other members follow without a vote.
-//!
-//! The number of voters is odd. Two voters would be worse than one, because the loss of either stops
-//! the quorum. So a second member gets its vote together with the third.
+//! What the leader knows when it chooses the voters (`choice.rs`): the rules that the controller has
+//! set, and for how long each member has been silent.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
 
+use super::elections::is_majority;
 use super::raft::VoterKey;
 use klamm_base::ids::BrokerId;
+use klamm_base::metadata::{BrokerRegistration, Roles, Voting};
+use klamm_base::time::Mono;
 
-/// The number of voters of a cluster that has enough members.
-const TARGET: usize = 3;
+/// A node that was stopped cleanly may be silent this many times longer. It is probably restarting.
+const STOPPED_FACTOR: u32 = 10;
+/// A longer time between two looks does not count as silence: the leader itself was not attentive.
+const LONGEST_LOOK: Duration = Duration::from_secs(1);
+/// Time for the members to answer a new leader.
+const SETTLING: Duration = Duration::from_secs(2);
+/// Time between two attempts to hand over. The cluster has no controller during an attempt.
+const HAND_OVER_PAUSE: Duration = Duration::from_secs(15);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemberView {
     /// It answers.
     pub is_alive: bool,
     /// It has nearly all entries.
     pub is_caught_up: bool,
+    /// Set by [`Watch::look`].
+    pub silent_for: Duration,
 }
 
-#[derive(Debug, PartialEq, Eq)]
-pub enum Change {
-    Voters(BTreeSet<VoterKey>),
-    /// These members have no vote and will not return.
-    Remove(BTreeSet<VoterKey>),
-}
-
-/// The next change that the leader must make, if any. `voters` has several sets while a change is
-/// not complete.
-pub fn next_change(
-    leader: VoterKey,
-    voters: &[BTreeSet<VoterKey>],
-    members: &BTreeMap<VoterKey, MemberView>,
-) -> Option<Change> {
-    let [current] = voters else {
-        // The leader that began the change could not complete it.
-        return voters.last().cloned().map(Change::Voters);
-    };
-    let is_replaced = |old: &VoterKey| is_replaced(old, members);
-    let next = choose(leader, current, members, |member| !is_replaced(member));
-    if next != *current {
-        return Some(Change::Voters(next));
+impl MemberView {
+    pub fn is_ready(&self) -> bool {
+        self.is_alive && self.is_caught_up
     }
-    let left: BTreeSet<VoterKey> = members
-        .keys()
-        .filter(|member| !current.contains(member) && is_replaced(member))
-        .copied()
-        .collect();
-    (!left.is_empty()).then_some(Change::Remove(left))
 }
 
-/// The voters without the node `id`.
-pub fn without(
-    leader: VoterKey,
-    voters: &[BTreeSet<VoterKey>],
-    members: &BTreeMap<VoterKey, MemberView>,
-    id: BrokerId,
-) -> BTreeSet<VoterKey> {
-    let current = voters.last().cloned().unwrap_or_default();
-    choose(leader, &current, members, |member| member.id != id)
+pub type Members = BTreeMap<VoterKey, MemberView>;
+
+/// What the configuration and the metadata say about voters.
+#[derive(Clone, Debug)]
+pub struct Rules {
+    /// `cluster.voters`
+    pub count: usize,
+    /// `cluster.voter.timeout.ms`
+    pub timeout: Duration,
+    /// A member without a registration gets no vote, because its roles are unknown.
+    pub nodes: BTreeMap<BrokerId, Arc<BrokerRegistration>>,
+    /// The nodes that have announced their stop, and have not started again.
+    pub stopped: BTreeSet<BrokerId>,
 }
 
-/// Keeps the voters that may stay, and adds members until the number is right.
-fn choose(
-    leader: VoterKey,
-    current: &BTreeSet<VoterKey>,
-    members: &BTreeMap<VoterKey, MemberView>,
-    may_vote: impl Fn(&VoterKey) -> bool,
-) -> BTreeSet<VoterKey> {
-    let is_ready = |member: &VoterKey| {
-        members
-            .get(member)
-            .is_some_and(|m| m.is_alive && m.is_caught_up)
-    };
-    let staying = current.iter().filter(|voter| may_vote(voter));
-    let joining = members
-        .keys()
-        .filter(|member| !current.contains(member) && may_vote(member) && is_ready(member));
-    let mut candidates: Vec<VoterKey> = staying.chain(joining).copied().collect();
-    // The leader comes first, because fewer voters than before may remain.
-    candidates.sort_by_key(|member| *member != leader);
-    let most = TARGET.max(current.len());
-    let count = candidates.len().min(most);
-    candidates.truncate(if count.is_multiple_of(2) {
-        count.saturating_sub(1)
-    } else {
-        count
-    });
-    candidates.into_iter().collect()
+impl Rules {
+    pub fn roles(&self, id: BrokerId) -> Roles {
+        self.nodes.get(&id).map_or(Roles::Both, |node| node.roles)
+    }
+
+    pub fn voting(&self, id: BrokerId) -> Voting {
+        let node = self.nodes.get(&id);
+        node.map_or(Voting::Automatic, |node| node.voting)
+    }
+
+    pub fn rack(&self, id: BrokerId) -> Option<&str> {
+        self.nodes.get(&id)?.rack.as_deref()
+    }
+
+    /// The silence after which a voter is replaced.
+    pub fn patience(&self, id: BrokerId) -> Duration {
+        match self.stopped.contains(&id) {
+            true => self.timeout.saturating_mul(STOPPED_FACTOR),
+            false => self.timeout,
+        }
+    }
+
+    /// These rules after a decision of the operator.
+    pub fn with_voting(mut self, id: BrokerId, voting: Voting) -> Self {
+        if let Some(node) = self.nodes.get_mut(&id) {
+            Arc::make_mut(node).voting = voting;
+        }
+        self
+    }
 }
 
-/// Whether the same node has returned with another directory.
-fn is_replaced(old: &VoterKey, members: &BTreeMap<VoterKey, MemberView>) -> bool {
-    let is_new = |(member, view): (&VoterKey, &MemberView)| {
-        member.id == old.id && member.dir != old.dir && view.is_alive && view.is_caught_up
-    };
-    members.get(old).is_none_or(|view| !view.is_alive) && members.iter().any(is_new)
+/// The observations of one active controller. The next one starts again.
+#[derive(Debug)]
+pub struct Watch {
+    pub rules: Arc<Rules>,
+    silences: BTreeMap<VoterKey, Duration>,
+    last_look: Option<Mono>,
+    watched_for: Duration,
+    next_hand_over: Mono,
+}
+
+impl Watch {
+    pub fn new(rules: Arc<Rules>) -> Self {
+        Self {
+            rules,
+            silences: BTreeMap::new(),
+            last_look: None,
+            watched_for: Duration::ZERO,
+            next_hand_over: Mono::ZERO,
+        }
+    }
+
+    /// Fills in the silences. Returns whether the views are complete enough for a choice.
+    pub fn look(
+        &mut self,
+        voters: &[BTreeSet<VoterKey>],
+        members: &mut Members,
+        now: Mono,
+    ) -> bool {
+        let last = self.last_look.replace(now);
+        let passed = last.map_or(Duration::ZERO, |last| now.since(last).min(LONGEST_LOOK));
+        self.watched_for += passed;
+        let is_alive = |key: &&VoterKey| members.get(key).is_some_and(|view| view.is_alive);
+        let alive = voters.iter().flatten().filter(is_alive).copied().collect();
+        // Without a majority, the cause is probably common to all nodes.
+        let counted = match is_majority(voters, &alive) {
+            true => passed,
+            false => Duration::ZERO,
+        };
+        let before = std::mem::take(&mut self.silences);
+        for (key, view) in members.iter_mut().filter(|(_, view)| !view.is_alive) {
+            view.silent_for = before.get(key).map_or(Duration::ZERO, |it| *it + counted);
+            self.silences.insert(*key, view.silent_for);
+        }
+        self.watched_for >= SETTLING || members.values().all(MemberView::is_ready)
+    }
+
+    /// Whether the leader may try to hand over now. Counts the attempt.
+    pub fn may_hand_over(&mut self, now: Mono) -> bool {
+        let is_due = now >= self.next_hand_over;
+        if is_due {
+            self.next_hand_over = now + HAND_OVER_PAUSE;
+        }
+        is_due
+    }
+}
+
+/// Whether a node would lose its vote by an entry that is not committed. `entries` has, for each new
+/// membership, whether the node votes in it and whether it is committed.
+///
+/// The node must not store such an entry yet. If the leader then failed, the node might have the
+/// longest log, so it would vote for no other node, and it could not campaign itself.
+pub fn is_demoted_early(mut votes: bool, entries: impl IntoIterator<Item = (bool, bool)>) -> bool {
+    entries.into_iter().any(|(votes_then, is_committed)| {
+        std::mem::replace(&mut votes, votes_then) && !votes_then && !is_committed
+    })
 }
 
 #[cfg(test)]
 mod tests {
-    use uuid::Uuid;
-
     use super::*;
+    use crate::quorum::testing::{key, rules};
 
-    /// Node `id` with its directory number `dir`.
-    fn key((id, dir): (i32, u128)) -> VoterKey {
-        let dir = Uuid::from_u128(dir);
-        VoterKey { id, dir }
-    }
-
-    fn set(keys: &[(i32, u128)]) -> BTreeSet<VoterKey> {
-        keys.iter().copied().map(key).collect()
-    }
-
-    /// Members: node, directory, whether it is alive and caught up.
-    fn change(voters: &[(i32, u128)], members: &[(i32, u128, bool)]) -> Option<Change> {
-        let view = |ready| MemberView {
-            is_alive: ready,
-            is_caught_up: ready,
-        };
-        let members = members
-            .iter()
-            .map(|(id, dir, ready)| (key((*id, *dir)), view(*ready)));
-        next_change(key(voters[0]), &[set(voters)], &members.collect())
-    }
-
-    #[test]
-    fn second_and_third_member_get_their_votes_together() {
-        assert_eq!(change(&[(1, 0)], &[(1, 0, true)]), None);
-        assert_eq!(change(&[(1, 0)], &[(1, 0, true), (2, 0, true)]), None);
-        let three = |ready| [(1, 0, true), (2, 0, true), (3, 0, ready)];
-        assert_eq!(change(&[(1, 0)], &three(false)), None);
-        let all = [(1, 0), (2, 0), (3, 0)];
-        assert_eq!(
-            change(&[(1, 0)], &three(true)),
-            Some(Change::Voters(set(&all)))
-        );
-        assert_eq!(
-            change(&all, &three(false)),
-            None,
-            "a silent voter keeps its vote"
-        );
-        let four = [(1, 0, true), (2, 0, true), (3, 0, false), (4, 0, true)];
-        assert_eq!(change(&all, &four), None);
-    }
-
-    #[test]
-    fn returned_node_replaces_its_old_member() {
-        let members = [(1, 0, true), (2, 0, false), (2, 9, true), (3, 0, true)];
-        assert_eq!(
-            change(&[(1, 0), (2, 0), (3, 0)], &members),
-            Some(Change::Voters(set(&[(1, 0), (2, 9), (3, 0)])))
-        );
-        assert_eq!(
-            change(&[(1, 0), (2, 9), (3, 0)], &members),
-            Some(Change::Remove(set(&[(2, 0)])))
-        );
-    }
-
-    #[test]
-    fn incomplete_change_is_completed() {
-        let voters = [set(&[(1, 0)]), set(&[(1, 0), (2, 0), (3, 0)])];
-        assert_eq!(
-            next_change(key((1, 0)), &voters, &BTreeMap::new()),
-            Some(Change::Voters(voters[1].clone()))
-        );
-    }
-
-    #[test]
-    fn removal_leaves_an_odd_number_of_voters() {
-        let voters = [set(&[(1, 0), (2, 0), (3, 0)])];
-        let ready = MemberView {
-            is_alive: true,
+    /// Whether a choice is possible, and the silence of node 3 in milliseconds.
+    fn look(watch: &mut Watch, alive: [bool; 3], at_ms: u64) -> (bool, u128) {
+        let view = |is_alive| MemberView {
+            is_alive,
             is_caught_up: true,
+            ..MemberView::default()
         };
-        let mut members: BTreeMap<_, _> = voters[0].iter().map(|k| (*k, ready)).collect();
-        assert_eq!(without(key((3, 0)), &voters, &members, 1), set(&[(3, 0)]));
-        members.insert(key((4, 0)), ready);
-        assert_eq!(
-            without(key((3, 0)), &voters, &members, 1),
-            set(&[(2, 0), (3, 0), (4, 0)])
-        );
+        let keys = [1, 2, 3].map(key);
+        let mut members: Members = keys.into_iter().zip(alive.map(view)).collect();
+        let is_settled = watch.look(&[keys.into()], &mut members, Mono::from_millis(at_ms));
+        (is_settled, members[&key(3)].silent_for.as_millis())
+    }
+
+    #[test]
+    fn silence_counts_only_while_the_leader_is_attentive_and_has_a_majority() {
+        let watch = &mut Watch::new(rules().into());
+        let without_3 = [true, true, false];
+        assert_eq!(look(watch, without_3, 0), (false, 0));
+        assert_eq!(look(watch, without_3, 400), (false, 400));
+        assert_eq!(look(watch, without_3, 120_000), (false, 1400));
+        assert_eq!(look(watch, [true, false, false], 121_000), (true, 1400));
+        assert_eq!(look(watch, [true; 3], 121_100), (true, 0));
+        assert_eq!(look(watch, without_3, 121_200), (true, 0));
+    }
+
+    #[test]
+    fn failed_hand_over_is_not_repeated_at_once() {
+        let mut watch = Watch::new(rules().into());
+        let attempts = [0, 3000, 15_000].map(|ms| watch.may_hand_over(Mono::from_millis(ms)));
+        assert_eq!(attempts, [true, false, true]);
+    }
+
+    #[test]
+    fn voter_learns_of_its_demotion_only_after_the_commit() {
+        assert!(is_demoted_early(true, [(true, true), (false, false)]));
+        assert!(is_demoted_early(false, [(true, true), (false, false)]));
+        assert!(!is_demoted_early(true, [(false, true), (false, false)]));
+        assert!(!is_demoted_early(false, [(false, false), (true, false)]));
     }
 }

@@ -7,7 +7,7 @@
 //! - every node applies each entry once, in order
 //! - purged ≤ snapshot ≤ applied ≤ committed ≤ last entry
 //!
-//! Every node is a member: up to three vote (`members.rs`), the others only follow. openraft decides
+//! Every node is a member: a few vote (`choice/`), the others only follow. openraft decides
 //! what is committed, klamm when to hold an election (`elections.rs`, `lead.rs`). `heartbeat.rs` is the
 //! task that runs both. `answering.rs` answers the messages of other members, on their threads.
 //!
@@ -20,6 +20,7 @@
 
 mod admission;
 mod answering;
+mod choice;
 mod disk_watch;
 mod elections;
 mod entry;
@@ -52,9 +53,12 @@ mod tests;
 mod timeouts;
 mod troubles;
 mod voter_files;
+mod voting;
 
+pub use choice::outcome;
 pub use error::QuorumError;
 pub use log::space::{RESERVE, Room};
+pub use members::{MemberView, Rules};
 pub use metadata_quorum::{MemberState, MetadataQuorum, QuorumDescription, QuorumOptions, Start};
 pub use port::QuorumPort;
 pub use raft::{VoterKey, VoterNode};

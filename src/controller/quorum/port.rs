@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use super::answering::PROBE;
 use super::error::QuorumError;
-use super::members;
+use super::members::{Rules, Watch};
 use super::message::{Envelope, Request};
 use super::raft::{VoterKey, VoterNode};
 use super::shared::Shared;
@@ -95,10 +95,13 @@ impl QuorumPort {
 
     /// Gives the lead to another voter, if there is one that has everything.
     pub async fn hand_over(&self) {
+        if let Some((successor, _)) = self.shared.successor() {
+            self.hand_over_to(successor).await;
+        }
+    }
+
+    pub(super) async fn hand_over_to(&self, successor: VoterKey) {
         let shared = &self.shared;
-        let Some((successor, _)) = shared.successor() else {
-            return;
-        };
         shared.leave(true);
         let handing = async {
             let mut metrics = shared.raft.metrics();
@@ -147,6 +150,19 @@ impl QuorumPort {
         self.shared.changed.notify_one();
     }
 
+    /// Sets the rules for the choice of voters. Without rules, the voters do not change.
+    pub fn set_rules(&self, rules: Option<Rules>) {
+        match (&mut *self.shared.watch.lock(), rules.map(Arc::new)) {
+            (Some(watch), Some(rules)) => watch.rules = rules,
+            (watch, rules) => *watch = rules.map(Watch::new),
+        }
+    }
+
+    /// Waits until node `id` votes, or until it does not.
+    pub async fn wait_for_vote(&self, id: BrokerId, votes: bool) {
+        self.shared.wait_for_vote(id, votes).await;
+    }
+
     /// Removes a node from the members.
     ///
     /// # Errors
@@ -170,8 +186,7 @@ impl QuorumPort {
         }
         let voters = shared.voters();
         if voters.iter().flatten().any(|voter| voter.id == id) {
-            let next = members::without(shared.key, &voters, &shared.members(), id);
-            shared.change(ChangeMembers::ReplaceAllVoters(next)).await?;
+            shared.remove_voter(id).await?;
         }
         shared.change(ChangeMembers::RemoveNodes(removed)).await
     }

@@ -19,7 +19,7 @@ use super::health::{DiskState, Trouble};
 use super::lead::Lead;
 use super::log::format::next_index;
 use super::log_store::LogStore;
-use super::members::MemberView;
+use super::members::{MemberView, Watch};
 use super::message::Witness;
 use super::network::Sender;
 use super::raft::{Held, LogId, Membership, Meta, Vote, VoterKey, VoterNode};
@@ -64,6 +64,8 @@ pub(super) struct Shared {
     pub applicants: Mutex<Option<Vec<Applicant>>>,
     /// Held while the members are changed.
     pub changing: tokio::sync::Mutex<()>,
+    /// Present while this node is the active controller.
+    pub watch: Mutex<Option<Watch>>,
     /// Whether this process has skipped terms. Held while it begins an election.
     pub has_skipped: tokio::sync::Mutex<bool>,
 }
@@ -263,6 +265,7 @@ impl Shared {
                     .as_ref()
                     .is_some_and(|l| l.is_answering(key, now)),
                 is_caught_up: has > 0 && has + CAUGHT_UP > metrics.last_log_index.unwrap_or(0),
+                ..MemberView::default()
             }
         };
         let membership = metrics.membership_config.membership();

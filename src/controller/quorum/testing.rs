@@ -73,3 +73,14 @@ impl Wires {
         }
     }
 }
+
+/// The default rules, for nodes without racks.
+pub fn rules() -> super::Rules {
+    let node = |id| (id, klamm_base::metadata::testing::broker(id).into());
+    super::Rules {
+        count: 3,
+        timeout: std::time::Duration::from_secs(30),
+        nodes: (1..=10).map(node).collect(),
+        stopped: Default::default(),
+    }
+}

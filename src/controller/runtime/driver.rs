@@ -75,6 +75,7 @@ impl Driver {
                 Ok(false) => continue,
                 Err(error) => Err(error),
             };
+            self.quorum.port().set_rules(None);
             match term {
                 Ok(End::LeadershipLost) => {
                     tracing::info!("this node is no longer the active controller")
@@ -183,6 +184,10 @@ impl Driver {
             let upkeep = self.upkeep().await?;
             if !self.leads() {
                 return Ok(End::LeadershipLost);
+            }
+            if controller.take_voter_news() {
+                let rules = controller.voter_rules(&self.quorum.image());
+                self.quorum.port().set_rules(Some(rules));
             }
             let wake = [Some(controller.next_deadline()), upkeep];
             let submission = tokio::select! {

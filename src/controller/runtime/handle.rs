@@ -37,6 +37,7 @@ use klamm_network::peer::Peers;
 use klamm_protocol::agreement::{PublishDefaultsRequest, PublishDefaultsResponse};
 use klamm_protocol::balance::{BalanceRequest, BalanceResponse};
 use klamm_protocol::replicas::{ReportReplicasRequest, ReportReplicasResponse};
+use klamm_protocol::voters::{AlterVoterRequest, AlterVoterResponse};
 
 /// Sends requests to the active controller. Cheap to clone.
 ///
@@ -226,6 +227,13 @@ impl ControllerHandle {
         &self,
         request: UnregisterBrokerRequest,
     ) -> Result<UnregisterBrokerResponse, ApiError> {
+        self.ask(request).await
+    }
+
+    pub async fn alter_voter(
+        &self,
+        request: AlterVoterRequest,
+    ) -> Result<AlterVoterResponse, ApiError> {
         self.ask(request).await
     }
 

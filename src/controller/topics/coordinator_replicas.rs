@@ -84,7 +84,8 @@ impl Controller {
         {
             return None;
         }
-        let active = draft.brokers().values().filter(|b| b.is_active()).count();
+        let brokers = draft.brokers().values().filter(|b| b.holds_partitions());
+        let active = brokers.filter(|b| b.is_active()).count();
         topics.into_iter().find_map(|topic| {
             let factor = match &*topic.name {
                 TRANSACTION_STATE => self.config.transaction.state_log_replication_factor,
@@ -157,6 +158,7 @@ fn hosts(draft: &MetadataImage, topics: Vec<&TopicImage>) -> Vec<Host> {
     };
     let brokers = draft.brokers().values();
     brokers
+        .filter(|broker| broker.holds_partitions())
         .map(|broker| Host {
             id: broker.id,
             rack: broker.rack.clone(),

@@ -224,7 +224,8 @@ impl Controller {
     fn default_replication_factor(&self, draft: &MetadataImage) -> i32 {
         let is_chosen = self.settings.is_set_by_all("default.replication.factor");
         let configured = self.config.log.default_replication_factor;
-        match draft.brokers().len() {
+        let brokers = draft.brokers().values();
+        match brokers.filter(|b| b.holds_partitions()).count() {
             3.. if !is_chosen => configured.max(SAFE_REPLICAS as i32),
             _ => configured,
         }

@@ -70,7 +70,7 @@ impl<'a> Racks<'a> {
     fn of(image: &MetadataImage, random: &'a mut Random) -> Self {
         let mut by_name: BTreeMap<Option<Arc<str>>, Rack> = BTreeMap::new();
         let (mut brokers, mut unfenced) = (0, 0);
-        let usable = image.brokers().values();
+        let usable = image.brokers().values().filter(|b| b.holds_partitions());
         let usable = usable.filter(|b| !b.in_controlled_shutdown && !image.is_cordoned(b.id));
         // A drained broker counts as fenced, unless no other one can lead.
         let is_drained = |id| image.balance().is_drained(id);

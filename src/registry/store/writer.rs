@@ -250,7 +250,7 @@ async fn create_topic(reader: &Reader) -> Result<(), Error> {
         .image()
         .brokers()
         .values()
-        .filter(|it| it.is_active())
+        .filter(|it| it.is_active() && it.holds_partitions())
         .count();
     let wanted = broker.config().group.offsets_topic_replication_factor;
     let configs = [

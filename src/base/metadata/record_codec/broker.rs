@@ -1,7 +1,7 @@
 //! The body of a RegisterBroker record: identity, endpoints, features, rack and log directories.
 //! Flags are tagged fields. Also the defaults that a broker publishes.
 
-use crate::metadata::broker::{BrokerRegistration, Endpoint, Roles, VersionRange};
+use crate::metadata::broker::{BrokerRegistration, Endpoint, Roles, VersionRange, Voting};
 use crate::metadata::defaults::NodeDefaults;
 use crate::metadata::wire::{DecodeError, Reader, Writer};
 
@@ -12,6 +12,7 @@ mod tag {
     pub const REGISTERED_AT: u64 = 2;
     pub const LAST_SERVED_EPOCH: u64 = 3;
     pub const ROLES: u64 = 4;
+    pub const VOTING: u64 = 5;
 }
 
 pub fn write_broker(w: &mut Writer<'_>, broker: &BrokerRegistration) {
@@ -50,6 +51,9 @@ pub fn write_broker(w: &mut Writer<'_>, broker: &BrokerRegistration) {
         (tag::ROLES, broker.roles != Roles::Both, &|w| {
             w.uvarint(broker.roles as u64)
         }),
+        (tag::VOTING, broker.voting != Voting::Automatic, &|w| {
+            w.uvarint(broker.voting as u64)
+        }),
     ]);
 }
 
@@ -82,6 +86,7 @@ pub fn read_broker(r: &mut Reader<'_>) -> Result<BrokerRegistration, DecodeError
         registered_at: -1,
         last_served_epoch: None,
         roles: Roles::Both,
+        voting: Voting::Automatic,
     };
     r.tagged(|tag, field| {
         match tag {
@@ -91,6 +96,9 @@ pub fn read_broker(r: &mut Reader<'_>) -> Result<BrokerRegistration, DecodeError
             tag::LAST_SERVED_EPOCH => broker.last_served_epoch = Some(field.i64()?),
             tag::ROLES => {
                 broker.roles = Roles::from_code(field.u8()?).ok_or(DecodeError::OutOfRange)?
+            }
+            tag::VOTING => {
+                broker.voting = Voting::from_code(field.u8()?).ok_or(DecodeError::OutOfRange)?
             }
             _ => {}
         }

@@ -3,6 +3,8 @@
 //!
 //! - v1: endpoint type (KIP-919)
 //! - v2: fenced brokers (KIP-1073)
+//!
+//! Nodes with `process.roles=controller` are no brokers. They answer for both endpoint types.
 
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
@@ -12,14 +14,18 @@ use crate::api::reply::Reply;
 use crate::api::session::Context;
 use klamm_base::ErrorCode;
 use klamm_base::ids::NO_LEADER;
+use klamm_base::metadata::{BrokerRegistration, Roles};
+use klamm_protocol::voters::ALL_NODES_TAG;
 
 /// Value of `EndpointType` for brokers.
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
 pub fn handle(cx: &Context, request: DescribeClusterRequest) -> Reply<DescribeClusterResponse> {
+    let is_controller = || Roles::of(&cx.broker().config().node.process_roles) == Roles::Controller;
     let (code, message) = match request.endpoint_type {
         BROKERS => return Reply::Now(describe(cx, &request)),
+        CONTROLLERS if is_controller() => return Reply::Now(describe(cx, &request)),
         CONTROLLERS => (
             ErrorCode::MismatchedEndpointType,
             "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of type CONTROLLER".to_owned(),
@@ -38,15 +44,26 @@ fn describe(cx: &Context, request: &DescribeClusterRequest) -> DescribeClusterRe
     let registered = broker
         .endpoints
         .registered(&image, &session.listener, session.local);
+    let wants_all = request.unknown_tagged_fields.contains_key(&ALL_NODES_TAG);
+    let is_of_type =
+        |node: &BrokerRegistration| node.holds_partitions() == (request.endpoint_type == BROKERS);
     let told = registered
-        .filter(|(_, fenced)| !fenced || request.include_fenced_brokers)
-        .map(|(broker, fenced)| {
+        .filter(|(_, node)| wants_all || is_of_type(node))
+        .filter(|(_, node)| !node.fenced || request.include_fenced_brokers)
+        .map(|(broker, node)| {
+            let roles = wants_all.then(|| {
+                (
+                    ALL_NODES_TAG,
+                    vec![node.roles as u8, node.voting as u8].into(),
+                )
+            });
             DescribeClusterBroker::default()
                 .with_broker_id(BrokerId(broker.id))
                 .with_host(broker.host)
                 .with_port(broker.port)
                 .with_rack(broker.rack)
-                .with_is_fenced(fenced)
+                .with_is_fenced(node.fenced)
+                .with_unknown_tagged_fields(roles.into_iter().collect())
         });
     let brokers: Vec<_> = told.collect();
     // Every broker accepts administrative requests. The client can reach this one.
@@ -60,6 +77,7 @@ fn describe(cx: &Context, request: &DescribeClusterRequest) -> DescribeClusterRe
         .map(|c| StrBytes::from_string(c.cluster_id.to_string()));
     let response = DescribeClusterResponse::default()
         .with_cluster_id(cluster_id.unwrap_or_default())
+        .with_endpoint_type(request.endpoint_type)
         .with_controller_id(controller)
         .with_brokers(brokers);
     match request.include_cluster_authorized_operations {

@@ -190,7 +190,7 @@ impl Answer {
             |id| !self.topics.is_empty() && failovers.lock().has_just_failed(id, clock.mono());
         let registered = endpoints.registered(&image, &session.listener, session.local);
         let listed = registered
-            .filter(|(broker, is_fenced)| !is_fenced || stays_listed(broker.id))
+            .filter(|(_, node)| node.holds_partitions() && (!node.fenced || stays_listed(node.id)))
             .filter(|(broker, _)| !self.hides_this_broker || broker.id != session.broker.id);
         let brokers = listed.map(|(broker, _)| {
             let response = MetadataResponseBroker::default()

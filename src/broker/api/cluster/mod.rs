@@ -1,5 +1,6 @@
 //! APIs for the cluster and its brokers: versions, features, metadata, quorum and log directories.
 
+pub mod alter_voter;
 pub mod api_versions;
 pub mod balance;
 pub mod describe_cluster;
@@ -10,5 +11,6 @@ pub mod describe_quorum;
 pub mod metadata;
 pub mod get_telemetry_subscriptions;
 pub mod push_telemetry;
+pub mod raft_voter;
 pub mod unregister_broker;
 pub mod update_features;

@@ -15,6 +15,7 @@ use klamm_protocol::share::{
 use klamm_protocol::share_state::StateResponse;
 use klamm_protocol::streams::{StreamsGroupDescribeResponse, StreamsGroupHeartbeatResponse};
 use klamm_protocol::supplement;
+use klamm_protocol::voters::AlterVoterResponse;
 
 /// A response that may have the field `throttle_time_ms`. Versions without it ignore the value.
 pub trait ThrottleTime {
@@ -86,6 +87,8 @@ throttle_times! {
         DescribeClusterResponse
         DescribeProducersResponse
         UnregisterBrokerResponse
+        AddRaftVoterResponse
+        RemoveRaftVoterResponse
         DescribeTransactionsResponse
         ListTransactionsResponse
         ListConfigResourcesResponse
@@ -105,6 +108,7 @@ throttle_times! {
         SaslHandshakeResponse
         SaslAuthenticateResponse
         WriteTxnMarkersResponse
+        AlterVoterResponse
         DescribeQuorumResponse
         DescribeNodeResponse
         BalanceResponse

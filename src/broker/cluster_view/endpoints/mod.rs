@@ -17,7 +17,7 @@ pub use container::reached_at;
 use crate::Broker;
 use klamm_base::config::listeners::{AdvertisedHost, AdvertisedListener};
 use klamm_base::ids::BrokerId;
-use klamm_base::metadata::{Endpoint, MetadataImage};
+use klamm_base::metadata::{BrokerRegistration, Endpoint, MetadataImage};
 use klamm_network::connection::Address;
 
 /// A broker with an address that the client can reach.
@@ -54,14 +54,14 @@ impl Endpoints {
         }
     }
 
-    /// All brokers for a client on `listener` whose connection arrived at the address `local`, and
-    /// whether they are fenced.
+    /// All nodes for a client on `listener` whose connection arrived at the address `local`, with
+    /// their registrations.
     pub fn registered<'a>(
         &'a self,
         image: &'a MetadataImage,
         listener: &'a str,
         local: SocketAddr,
-    ) -> impl Iterator<Item = (Reachable, bool)> + 'a {
+    ) -> impl Iterator<Item = (Reachable, &'a BrokerRegistration)> + 'a {
         let brokers = image
             .brokers()
             .values()
@@ -69,7 +69,7 @@ impl Endpoints {
         brokers.map(move |(broker, endpoint)| {
             (
                 self.reachable(broker.id, broker.rack.as_deref(), endpoint, local),
-                broker.fenced,
+                &**broker,
             )
         })
     }

@@ -53,7 +53,7 @@ pub struct Recover {
     /// Data directory of a stopped node, or its `log.dirs` with commas; repeat it for further nodes
     #[arg(long, value_name = "DIR", required = true)]
     data: Vec<String>,
-    /// Nodes that will not return [default on a voter: the other voters]
+    /// Nodes that will not return [default on one of three voters: the other two]
     #[arg(
         long,
         value_name = "IDS",

@@ -3,7 +3,8 @@
 use crate::output::{Table, or_dash};
 use klamm_base::visible::escaped;
 use klamm_client::status::judgement::{NodeStatus, Problem, Status};
-use klamm_client::words::{plural, size};
+use klamm_client::status::tolerance::{RackStatus, some_of};
+use klamm_client::words::{list, plural, size};
 
 /// Most nodes of a cluster that is always shown in full.
 const SMALL: usize = 12;
@@ -53,6 +54,7 @@ pub fn of(status: &Status, shows_all: bool) -> String {
     if status.nodes.len() > 1 {
         text.push_str(&needed(&status.nodes, limits));
     }
+    text.push_str(&tolerance(status, limits));
     if let Some(step) = &status.next_step {
         text.push_str(&format!("\nNext step: {}.\n", escaped(step)));
     }
@@ -108,6 +110,43 @@ fn needed(nodes: &[NodeStatus], limits: Limits) -> String {
     text + &rest(needed.len().saturating_sub(limits.similar))
 }
 
+/// The lines about voters and racks. Small clusters without racks need none.
+fn tolerance(status: &Status, limits: Limits) -> String {
+    let tolerance = &status.tolerance;
+    let mut lines = Vec::new();
+    if status.nodes.len() > 3 && !tolerance.voters.is_empty() {
+        let (voters, spare) = (list(&tolerance.voters), tolerance.spare_voters);
+        lines.push(format!(
+            "Voters: {voters}. The quorum survives the loss of {spare} more."
+        ));
+    }
+    if tolerance.racks.len() > 1 {
+        let (spare, needed): (Vec<&RackStatus>, Vec<_>) =
+            tolerance.racks.iter().partition(|rack| rack.may_fail);
+        if needed.is_empty() {
+            lines.push("Any one rack may fail.".into());
+        } else if !spare.is_empty() {
+            let names = list(spare.iter().map(|rack| &rack.name));
+            lines.push(format!("One of these racks may fail: {names}."));
+        }
+        lines.extend(needed.iter().take(limits.items).map(|rack| {
+            let (name, reasons) = (escaped(&rack.name), rack.stops_with_it.join("; "));
+            format!("Rack {name} must not fail: {reasons}.")
+        }));
+    }
+    if let topics @ [_, ..] = &tolerance.topics_in_too_few_racks[..] {
+        lines.push(format!(
+            "Replicas share a rack in {}: {}. `klamm cluster rebalance` spreads them.",
+            plural(topics.len() as i64, "topic"),
+            some_of(topics.iter())
+        ));
+    }
+    match lines.is_empty() {
+        true => String::new(),
+        false => format!("\n{}\n", lines.join("\n")),
+    }
+}
+
 fn rest(count: usize) -> String {
     match count {
         0 => String::new(),
@@ -158,6 +197,7 @@ mod tests {
     fn status_of_120_nodes_without_one_rack_fits_on_a_screen() {
         let is_up = |id: &i32| id % 3 != 0;
         let node = |id| Node {
+            roles: Default::default(),
             broker: Broker {
                 address: Address::new("node", 9092),
                 rack: Some((id % 3).to_string()),

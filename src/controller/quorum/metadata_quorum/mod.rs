@@ -22,6 +22,7 @@ use crate::quorum::log::MetadataLog;
 use crate::quorum::log::format::next_index;
 use crate::quorum::log::space::Room;
 use crate::quorum::log_store::LogStore;
+use crate::quorum::members::Members;
 use crate::quorum::network::{Network, Sender};
 use crate::quorum::port::QuorumPort;
 use crate::quorum::probing::{probe_metadata, probe_other};
@@ -100,6 +101,8 @@ pub struct QuorumDescription {
     pub learners: Vec<(VoterKey, VoterNode)>,
     /// The state of the other members, if this node leads.
     pub states: BTreeMap<VoterKey, MemberState>,
+    /// All members as candidates for a vote, if this node leads.
+    pub members: Members,
 }
 
 pub struct MetadataQuorum {
@@ -205,6 +208,7 @@ impl MetadataQuorum {
             receiving: Receiving::default(),
             applicants: Mutex::default(),
             changing: tokio::sync::Mutex::new(()),
+            watch: Mutex::new(None),
             has_skipped: tokio::sync::Mutex::new(false),
         });
         tokio::spawn(heartbeat::run(shared.clone()));
@@ -329,6 +333,7 @@ impl MetadataQuorum {
         let voters = shared.machine.voters();
         let members = membership.nodes().map(|(key, _)| *key);
         let learners = members.filter(|key| !voters.contains(key));
+        let members = shared.candidates();
         let now = shared.clock.mono();
         let state = shared.state.lock();
         let states = metrics.replication.iter().flatten().map(|(key, matched)| {
@@ -347,6 +352,7 @@ impl MetadataQuorum {
             voters: voters.iter().copied().map(node).collect(),
             learners: learners.map(node).collect(),
             states: states.filter(|(key, _)| *key != shared.key).collect(),
+            members,
         }
     }
 

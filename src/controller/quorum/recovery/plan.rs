@@ -125,11 +125,11 @@ impl<'a> Survivors<'a> {
         let absent: BTreeSet<BrokerId> = registered.chain(members.clone()).collect();
         let voters: Vec<BrokerId> = metadata.members.voter_ids().map(|key| key.id).collect();
         // A minority of the voters may remain, with records that no other node has.
-        let is_unclear = voters.len() > 1 && voters.iter().all(is_absent);
+        let is_unclear = voters.iter().filter(|id| is_absent(id)).count() > voters.len() / 2 + 1;
         if is_unclear && wish.lost.is_none() && !wish.new_cluster {
             let voters: Vec<_> = voters.iter().map(BrokerId::to_string).collect();
             return Err(refused(
-                "this node is no voter, so it is not clear which voters are lost",
+                "some of the other voters may remain, so it is not clear which ones are lost",
                 format!(
                     "name the lost nodes with --lost; the voters are {}",
                     voters.join(",")
@@ -157,12 +157,27 @@ impl<'a> Survivors<'a> {
                 "start these voters, and remove lost nodes with 'klamm cluster remove'",
             ));
         }
-        Ok(Self {
+        let survivors = Self {
             given,
             lost: &absent - &returning,
             returning,
             is_new_cluster: wish.new_cluster,
-        })
+        };
+        if survivors.is_new_cluster && survivors.host().is_none() {
+            return Err(refused(
+                "all given nodes have process.roles=controller, so none can hold the partitions",
+                "add --data for a node with partitions",
+            ));
+        }
+        Ok(survivors)
+    }
+
+    /// The node that gets the partitions without a remaining replica.
+    fn host(&self) -> Option<BrokerId> {
+        let image = &self.given[0].metadata.image;
+        let given = self.given.iter().map(|node| node.key.id);
+        let mut remaining = given.chain(self.returning.iter().copied());
+        remaining.find(|id| image.broker(*id).is_none_or(|node| node.holds_partitions()))
     }
 
     fn remains(&self, id: BrokerId) -> bool {
@@ -253,10 +268,10 @@ impl<'a> Survivors<'a> {
             })
             .unzip();
         let has_none = !before.replicas.iter().any(|id| self.remains(*id));
-        if has_none {
+        if has_none && let Some(host) = self.host() {
             after.replicas.pop();
             after.directories.pop();
-            after.replicas.insert(0, self.given[0].key.id);
+            after.replicas.insert(0, host);
             after.directories.insert(0, DIRECTORY_UNASSIGNED);
         }
         let [adding, removing] = match after.replicas == before.replicas {

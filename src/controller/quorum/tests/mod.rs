@@ -7,6 +7,7 @@ mod lease;
 mod members;
 mod messages;
 mod restarts;
+mod voters;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use std::time::{Duration, Instant};
 use uuid::Uuid;
 
 use super::links::Links;
-use super::testing::{Net, Wires};
+use super::testing::{Net, Wires, rules};
 use super::{MetadataQuorum, QuorumError, QuorumOptions, Start, VoterNode};
 use klamm_base::concerns::Concern;
 use klamm_base::disk::Disk;
@@ -102,6 +103,7 @@ impl Cluster {
         let quorum = MetadataQuorum::open_linked(disk, options, links, Mono::ZERO)
             .await
             .unwrap();
+        quorum.port().set_rules(Some(rules()));
         self.net.lock().ports.insert(id, quorum.port());
         self.nodes.insert(id, quorum);
     }
