@@ -1,6 +1,7 @@
 //! The machines of a run, and what their operator does to bring the cluster back.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,10 +12,11 @@ use super::clients::admin;
 use super::clients::client::{Client, Recorder};
 use super::commands::klamm;
 use super::history::{Event, Loss};
-use super::machine::{Machine, data_dir};
+use super::machine::{Machine, data_dirs};
 use super::network::Network;
+use super::operations::Operations;
 use super::patience::Patience;
-use super::plan::Plan;
+use super::plan::{Plan, Workload};
 use super::process::{Conditions, State};
 use super::wire::View;
 use klamm_base::ids::BrokerId;
@@ -23,6 +25,7 @@ use klamm_controller::quorum::recovery::{Recovery, Wish};
 /// The operator asks for the status if the cluster has not healed by itself in this time.
 const SELF_HEALING: Duration = Duration::from_secs(3);
 const RECOVER: &str = "klamm cluster recover";
+const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 const UNCLEAN_ELECTION: &str = "klamm cluster elect --unclean";
 
 pub struct Cluster {
@@ -33,6 +36,7 @@ pub struct Cluster {
     /// Machines that run on a copy of another one's disk.
     pub copies: Vec<Machine>,
     pub operator: Client,
+    pub operations: Operations,
     pub patience: Patience,
     /// For all nodes.
     settings: Vec<String>,
@@ -52,6 +56,7 @@ impl Cluster {
             copies: Vec::new(),
             network,
             operator: Client::new(&Rc::new(View::default()), recorder, plan.seed),
+            operations: Operations::default(),
             patience,
             settings,
             plan,
@@ -68,11 +73,24 @@ impl Cluster {
         recorder.history().events.push((recorder.now(), event));
     }
 
+    fn data_dirs(&self) -> Vec<PathBuf> {
+        data_dirs()[..1 + usize::from(self.plan.has(Workload::DiskMoves))].to_vec()
+    }
+
     /// The settings with which a node on this machine starts.
     pub fn settings_of(&self, machine: &Machine) -> Vec<String> {
         let was_alone = self.plan.first_was_alone && !machine.joins;
         let journal = u32::from(self.plan.has_journal) << 20;
         let mut settings = vec![format!("log.journal.bytes={journal}")];
+        let dirs = self
+            .data_dirs()
+            .into_iter()
+            .map(|it| it.display().to_string());
+        settings.push(format!("log.dirs={}", dirs.collect::<Vec<_>>().join(",")));
+        if self.plan.has(Workload::FollowerReads) {
+            settings.push(format!("broker.rack={}", machine.id()));
+            settings.push(format!("replica.selector.class={RACK_AWARE}"));
+        }
         settings.extend_from_slice(&self.settings);
         if self.plan.nodes > 1 && !was_alone {
             let addresses = self.machines.iter().map(|it| it.address.to_string());
@@ -143,6 +161,7 @@ impl Cluster {
     /// Ends all mishaps, and waits until all nodes report that all replicas are in sync.
     pub async fn heal(&mut self) -> Result<(), String> {
         self.network.mend();
+        self.operations.interrupt();
         for mut copy in std::mem::take(&mut self.copies) {
             copy.kill();
             // The original node lacks the data that the copy received instead.
@@ -180,6 +199,11 @@ impl Cluster {
             let whole = admin::check_whole(&mut self.operator, &self.plan, machine.address);
             whole.await.map_err(|failure| failure.to_string())?;
         }
+        if !self.operations.are_complete() {
+            let options = self.options();
+            self.operations.complete(&options).await?;
+            return Err("the operations have only just ended".into());
+        }
         let controller = admin::controller(&mut self.operator, &self.plan).await;
         controller.map(drop).map_err(|failure| failure.to_string())
     }
@@ -193,7 +217,7 @@ impl Cluster {
             self.stop(n).await?;
             // The command itself would look for the directory on the real disk.
             let disk = Arc::new(self.machines[n].disk.clone());
-            let recovery = Recovery::read(disk, &[vec![data_dir()]], Wish::default());
+            let recovery = Recovery::read(disk, &[self.data_dirs()], Wish::default());
             let report = recovery.and_then(Recovery::apply);
             info!("{RECOVER} on node {}: {report:?}", n + 1);
         }
@@ -225,9 +249,14 @@ impl Cluster {
     }
 
     async fn command(&self, line: &str) -> String {
+        klamm(format!("{line} {}", self.options())).await
+    }
+
+    /// Those that every command needs.
+    pub fn options(&self) -> String {
         let mut machines = self.machines.iter();
         let serving = machines.rfind(|it| it.state() == State::Serving);
         let node = serving.map_or(self.operator.wire.view.any(), |it| it.address);
-        klamm(format!("{line} --timeout 5 --bootstrap-server {node}")).await
+        format!("--timeout 5 --bootstrap-server {node}")
     }
 }

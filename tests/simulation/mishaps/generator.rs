@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use super::plan::{Flush, Hang, Nth, Plan, Step, Target, Topic, Workload};
+use super::plan::{Flush, Hang, Nth, Operation, Plan, Step, Target, Topic, Workload};
 use klamm_base::random::Random;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -38,6 +38,10 @@ pub enum Mishap {
     Cut,
     Isolated,
     Reassignment,
+    // Half of these operations meet a kill or a power failure.
+    Rebalance,
+    Drain,
+    VoterChange,
 }
 
 use Mishap::*;
@@ -72,6 +76,9 @@ impl Mishap {
         Cut,
         Isolated,
         Reassignment,
+        Rebalance,
+        Drain,
+        VoterChange,
     ];
 
     fn fits(self, plan: &Plan) -> bool {
@@ -81,6 +88,7 @@ impl Mishap {
             // The last copy of a damaged record stays unreadable.
             Damage => plan.replicas == 3,
             MajorityLost => plan.nodes == 3,
+            VoterChange => plan.nodes == 5,
             _ => plan.nodes > 1,
         }
     }
@@ -108,7 +116,7 @@ const OUTAGES: [Mishap; 3] = [KillAll, StopAll, PowerAll];
 /// The plan has only mishaps among `allowed`, and none if its cluster allows none of them.
 pub fn plan(seed: u64, allowed: &[Mishap]) -> Plan {
     let mut random = Random(seed);
-    let nodes = random.pick(&[1, 3, 3, 3, 3, 3, 3, 5]);
+    let nodes = random.pick(&[1, 3, 3, 3, 3, 3, 5, 5]);
     let (replicas, flush) = match nodes {
         1 => (
             1,
@@ -273,6 +281,31 @@ impl Generator {
             Cut => self.add([Step::Cut(victim, next), Step::Cut(next, victim)]),
             Isolated => self.add([Step::Isolate(victim)]),
             Reassignment => self.add([Step::Reassign]),
+            Rebalance => {
+                self.add([Step::Crowd(next), Step::Wait(700)]);
+                self.operate(Operation::Rebalance, victim);
+            }
+            Drain => self.operate(Operation::Drain, victim),
+            VoterChange => {
+                let change = [
+                    Operation::FiveVoters,
+                    Operation::AddVoter,
+                    Operation::RemoveVoter,
+                ];
+                let change = self.random.pick(&change);
+                self.operate(change, victim);
+            }
+        }
+    }
+
+    fn operate(&mut self, operation: Operation, node: Nth) {
+        self.add([Step::Begin(operation, node)]);
+        self.wait(0, 500);
+        let victim = self.random.pick(&[node, node + 1]) % self.plan.nodes;
+        match self.random.below(4) {
+            0 => self.add([Step::Kill(victim)]),
+            1 => self.add([Step::PowerOff(victim)]),
+            _ => {}
         }
     }
 

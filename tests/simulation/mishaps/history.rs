@@ -20,6 +20,8 @@ pub struct History {
     pub lookups: Vec<Lookup>,
     /// Where a consumer at `read_committed` first got a record during the run, and when.
     pub consumed: BTreeMap<RecordId, (Offset, Time)>,
+    /// The number of records that consumers got from followers.
+    pub read_from_followers: usize,
     /// The records that the share group got.
     pub delivered: BTreeSet<RecordId>,
     /// In the order of their times.

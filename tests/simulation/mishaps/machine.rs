@@ -27,6 +27,8 @@ const SECRET: &str = "the-secret-of-the-mishaps";
 const SETTINGS: &[&str] = &[
     "auto.create.topics.enable=false",
     "auto.leader.rebalance.enable=false",
+    "auto.balance.enable=false",
+    "cluster.voter.timeout.ms=2000",
     "broker.heartbeat.interval.ms=250",
     "broker.session.timeout.ms=1250",
     "controller.quorum.fetch.timeout.ms=1000",
@@ -129,7 +131,6 @@ impl Machine {
         // A new port, because the previous runtime may not have closed its sockets yet.
         let listener = self.network.new_address();
         let own = [
-            format!("log.dirs={}", data_dir().display()),
             format!("cluster.secret={SECRET}"),
             format!("listeners=PLAINTEXT://{listener}"),
             format!("advertised.listeners=PLAINTEXT://{}", self.address),
@@ -229,7 +230,7 @@ impl Machine {
 
     /// Changes one of the segments of a topic's first partition, if the machine has one with records.
     pub fn damage(&self, topic: Topic, choice: u64, change: impl FnOnce(&mut Vec<u8>)) {
-        let dir = directory(topic);
+        let dir = self.directory(topic);
         let mut segments = self.disk.list(&dir).unwrap_or_default();
         segments.retain(|file| file.name.ends_with(".log") && file.len > 0);
         if let Some(n) = choice.checked_rem(segments.len() as u64) {
@@ -240,8 +241,20 @@ impl Machine {
     }
 
     pub fn delete_directory(&self, topic: Topic) {
-        if self.disk.remove_dir_all(&directory(topic)).is_ok() {
-            self.disk.sync_dir(&data_dir()).expect("it exists");
+        let dir = self.directory(topic);
+        if self.disk.remove_dir_all(&dir).is_ok() {
+            self.disk
+                .sync_dir(dir.parent().unwrap())
+                .expect("it exists");
+        }
+    }
+
+    /// That of a topic's first partition.
+    fn directory(&self, topic: Topic) -> PathBuf {
+        let [first, second] = data_dirs().map(|it| it.join(Partition(topic, 0).to_string()));
+        match self.disk.exists(&second) {
+            true => second,
+            false => first,
         }
     }
 
@@ -250,19 +263,15 @@ impl Machine {
     }
 }
 
-fn directory(topic: Topic) -> PathBuf {
-    data_dir().join(Partition(topic, 0).to_string())
-}
-
-/// The path of the data directory on every simulated disk.
-pub fn data_dir() -> PathBuf {
-    std::env::current_dir().expect("it exists").join("data")
+/// The paths of the data directories on every simulated disk. Most plans use only the first one.
+pub fn data_dirs() -> [PathBuf; 2] {
+    ["data", "more-data"].map(|name| std::env::current_dir().expect("it exists").join(name))
 }
 
 /// The secret is the only file that a node does not reach through [`Disk`]. If it exists, no node
 /// writes it.
 pub fn keep_secret() -> std::io::Result<()> {
-    let dir = data_dir().join("metadata");
+    let dir = data_dirs()[0].join("metadata");
     std::fs::create_dir_all(&dir)?;
     std::fs::write(dir.join(kept_secret::FILE_NAME), SECRET)
 }

@@ -25,6 +25,7 @@ mod judge;
 mod known;
 mod machine;
 mod network;
+mod operations;
 mod patience;
 mod plan;
 mod process;

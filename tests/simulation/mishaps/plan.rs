@@ -35,7 +35,7 @@ impl Plan {
             Workload::Compaction => Some(Topic::Compacted),
             Workload::Deletions => Some(Topic::Trimmed),
             Workload::ShareGroup => Some(Topic::Queue),
-            Workload::Group | Workload::Settings => None,
+            _ => None,
         };
         let others = self.workloads.iter().filter_map(of_workload);
         std::iter::once(Topic::Plain).chain(others).collect()
@@ -60,16 +60,22 @@ pub enum Workload {
     ShareGroup,
     /// Changes of the configuration of a topic.
     Settings,
+    /// Each node has a rack of its own, and consumers read from the replica in theirs.
+    FollowerReads,
+    /// Each node has two log directories, and replicas move between them all the time.
+    DiskMoves,
 }
 
 impl Workload {
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 8] = [
         Self::Transactions,
         Self::Compaction,
         Self::Deletions,
         Self::Group,
         Self::ShareGroup,
         Self::Settings,
+        Self::FollowerReads,
+        Self::DiskMoves,
     ];
 }
 
@@ -137,6 +143,16 @@ pub enum Hang {
     Changes,
 }
 
+/// A command of the operator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Operation {
+    Rebalance,
+    Drain,
+    FiveVoters,
+    AddVoter,
+    RemoveVoter,
+}
+
 /// A step that needs a stopped node kills it first. A step that does not apply has no effect, for
 /// example the start of a running node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -193,4 +209,8 @@ pub enum Step {
     Reassign,
     /// Starts to give every partition a replica on each node.
     Replicate,
+    /// Starts to move all replicas to this node and the next ones, with this one first.
+    Crowd(Nth),
+    /// Begins a command about a node. `Heal` kills it, and completes or undoes it.
+    Begin(Operation, Nth),
 }

@@ -49,6 +49,7 @@ pub async fn run(
         transactions = history.transactions.len(),
         updates = history.updates.len(),
         readings = history.readings.len(),
+        from_followers = history.read_from_followers,
         "the run has ended"
     );
     let violations = judge(&run.cluster.plan, &history);
@@ -217,7 +218,25 @@ impl Run {
                 let lead = async || admin::lead(operator, id, address).await;
                 patience.until("the node leads", lead).await?;
             }
-            Step::Reassign => self.reassign().await,
+            Step::Reassign => {
+                let ids: Vec<BrokerId> = self.cluster.machines.iter().map(Machine::id).collect();
+                let shifted = |replicas: &[BrokerId]| {
+                    let other = ids.iter().find(|id| !replicas.contains(id));
+                    [&replicas[1..], &[*other.unwrap_or(&replicas[0])]].concat()
+                };
+                self.reassign(shifted).await;
+            }
+            Step::Crowd(n) => {
+                let ids: Vec<BrokerId> = (n..n + self.cluster.plan.nodes)
+                    .map(|n| self.id(n))
+                    .collect();
+                self.reassign(|replicas| ids[..replicas.len()].to_vec())
+                    .await;
+            }
+            Step::Begin(operation, n) => {
+                let (id, options) = (self.id(n), self.cluster.options());
+                self.cluster.operations.begin(operation, id, &options);
+            }
             Step::Replicate => self.replicate().await?,
         }
         Ok(())
@@ -270,15 +289,10 @@ impl Run {
     }
 
     /// One attempt, because another mishap may prevent it.
-    async fn reassign(&mut self) {
-        let (nodes, operator) = (self.cluster.nodes(), &mut self.cluster.operator);
+    async fn reassign(&mut self, change: impl Fn(&[BrokerId]) -> Vec<BrokerId>) {
+        let operator = &mut self.cluster.operator;
         let metadata = operator.wire.view.metadata.borrow().clone();
-        let shifted = |replicas: &[BrokerId]| {
-            let mut ids = nodes.iter().map(|(id, _)| *id);
-            let other = ids.find(|id| !replicas.contains(id));
-            [&replicas[1..], &[other.unwrap_or(replicas[0])]].concat()
-        };
-        if let Err(failure) = admin::reassign(operator, &metadata, shifted).await {
+        if let Err(failure) = admin::reassign(operator, &metadata, change).await {
             info!("no reassignment: {failure}");
         }
     }

@@ -19,7 +19,7 @@ use tokio::time::timeout;
 
 use super::plan::{Partition, Topic};
 use klamm_base::ErrorCode;
-use klamm_base::ids::LeaderEpoch;
+use klamm_base::ids::{BrokerId, LeaderEpoch};
 use klamm_base::random::Random;
 use klamm_network::connection::{Address, ClientOptions, Connection};
 use klamm_protocol::ApiRequest;
@@ -80,12 +80,20 @@ impl View {
         answering.unwrap_or(picks[0])
     }
 
+    pub fn broker(&self, id: BrokerId) -> Attempt<SocketAddr> {
+        let metadata = self.metadata.borrow();
+        let broker = metadata.brokers.iter().find(|broker| broker.node_id == id);
+        let found = broker.and_then(|broker| address(&broker.host, broker.port));
+        found.ok_or(Failure::Refused("Metadata", ErrorCode::LeaderNotAvailable))
+    }
+
     pub fn leader(&self, partition: Partition) -> Attempt<(SocketAddr, LeaderEpoch)> {
         let metadata = self.metadata.borrow();
         let found = partition_in(&metadata, partition).and_then(|partition| {
-            let mut brokers = metadata.brokers.iter();
-            let leader = brokers.find(|broker| broker.node_id == partition.leader_id)?;
-            Some((address(&leader.host, leader.port)?, partition.leader_epoch))
+            Some((
+                self.broker(partition.leader_id.0).ok()?,
+                partition.leader_epoch,
+            ))
         });
         found.ok_or(Failure::Refused("Metadata", ErrorCode::LeaderNotAvailable))
     }

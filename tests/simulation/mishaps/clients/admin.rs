@@ -5,20 +5,24 @@ use std::net::SocketAddr;
 use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
+use kafka_protocol::messages::alter_replica_log_dirs_request::{
+    AlterReplicaLogDir, AlterReplicaLogDirTopic,
+};
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use kafka_protocol::messages::{
-    AlterPartitionReassignmentsRequest, CreateTopicsRequest, DescribeConfigsRequest,
-    DescribeQuorumRequest, ElectLeadersRequest, IncrementalAlterConfigsRequest, MetadataResponse,
-    describe_quorum_request,
+    AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, CreateTopicsRequest,
+    DescribeConfigsRequest, DescribeQuorumRequest, ElectLeadersRequest,
+    IncrementalAlterConfigsRequest, MetadataResponse, describe_quorum_request,
 };
 
 use super::client::Client;
 use super::groups::SHARE_GROUP;
 use crate::mishaps::history::Register;
+use crate::mishaps::machine::data_dirs;
 use crate::mishaps::plan::{Flush, Plan, Topic};
 use crate::mishaps::wire::{Attempt, Failure, check, text};
 use klamm_base::ErrorCode;
@@ -167,6 +171,36 @@ pub async fn reassign(
     check("AlterPartitionReassignments", response.error_code)?;
     let mut results = response.responses.iter().flat_map(|it| &it.partitions);
     results.try_for_each(|result| check("AlterPartitionReassignments", result.error_code))
+}
+
+/// Starts to move a random replica to a random directory of its node, which cancels some moves.
+pub async fn move_between_disks(client: &mut Client) -> Attempt<()> {
+    let metadata = client.wire.view.metadata.borrow().clone();
+    let mut replicas = Vec::new();
+    for topic in &metadata.topics {
+        for partition in &topic.partitions {
+            let ids = partition.replica_nodes.iter();
+            replicas.extend(ids.map(|id| (&topic.name, partition.partition_index, id.0)));
+        }
+    }
+    if replicas.is_empty() {
+        return Err(Failure::Other("no replica is known".into()));
+    }
+    let (name, partition, node) = client.random.pick(&replicas);
+    let topic = AlterReplicaLogDirTopic::default()
+        .with_name(name.clone().expect("all topics have names"))
+        .with_partitions(vec![partition]);
+    let path = &data_dirs()[client.random.below(2) as usize];
+    let dir = AlterReplicaLogDir::default()
+        .with_path(text(&path.to_string_lossy()))
+        .with_topics(vec![topic]);
+    let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]);
+    let node = client.wire.view.broker(node)?;
+    let response = client.wire.send(node, 2, &request).await?;
+    check(
+        "AlterReplicaLogDirs",
+        response.results[0].partitions[0].error_code,
+    )
 }
 
 /// Makes a node the leader of all partitions that it has a replica of. Succeeds when the node itself

@@ -18,7 +18,7 @@ use crate::mishaps::history::{
 };
 use crate::mishaps::plan::{Partition, Topic};
 use crate::mishaps::wire::{Attempt, Coordinator, Failure, View, Wire, check, text};
-use klamm_base::ids::{Offset, ProducerEpoch, ProducerId};
+use klamm_base::ids::{BrokerId, Offset, ProducerEpoch, ProducerId};
 use klamm_base::random::Random;
 use klamm_base::time::Clock;
 use klamm_client::aborted::AbortedTransactions;
@@ -73,6 +73,14 @@ pub struct Client {
     pub wire: Wire,
     pub recorder: Rc<Recorder>,
     pub random: Random,
+    /// Set for a consumer that reads from followers.
+    pub near: Option<Near>,
+}
+
+pub struct Near {
+    pub rack: u64,
+    /// The follower that the leader has named. It is used until a fetch fails.
+    pub replica: Option<BrokerId>,
 }
 
 impl Client {
@@ -81,6 +89,7 @@ impl Client {
             wire: Wire::new(view),
             recorder: recorder.clone(),
             random: Random(seed),
+            near: None,
         }
     }
 
@@ -190,13 +199,24 @@ impl Client {
         let topic = FetchTopic::default()
             .with_topic(topic_name(partition.0.name()))
             .with_partitions(vec![wanted]);
+        let rack = self.near.as_ref().map(|near| text(&near.rack.to_string()));
         let request = FetchRequest::default()
             .with_isolation_level(isolation as i8)
+            .with_rack_id(rack.unwrap_or_default())
             .with_topics(vec![topic]);
-        let mut response = self.wire.ask_leader(partition, 12, &request).await?;
+        let follower = self.near.as_mut().and_then(|near| near.replica.take());
+        let node = match follower {
+            Some(id) => self.wire.view.broker(id)?,
+            None => self.wire.view.leader(partition)?.0,
+        };
+        let mut response = self.wire.send(node, 12, &request).await?;
         check("Fetch", response.error_code)?;
         let result = response.responses[0].partitions.remove(0);
         check("Fetch", result.error_code)?;
+        if let Some(near) = &mut self.near {
+            let named = Some(result.preferred_read_replica.0).filter(|id| *id >= 0);
+            near.replica = named.or(follower);
+        }
         let aborted = result.aborted_transactions.into_iter().flatten();
         let mut aborted =
             AbortedTransactions::new(aborted.map(|it| (it.first_offset, it.producer_id.0)));
@@ -206,6 +226,9 @@ impl Client {
                 records.extend(records_of(&batch).filter(|(offset, _)| offset >= position));
             }
             *position = batch.header.next_offset().max(*position);
+        }
+        if follower.is_some() {
+            self.recorder.history().read_from_followers += records.len();
         }
         Ok(records)
     }

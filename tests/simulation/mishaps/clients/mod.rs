@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use self::client::{Client, Recorder};
+use self::client::{Client, Near, Recorder};
 use self::groups::{GroupMember, ShareMember};
 use self::records::IdempotentProducer;
 use self::transactions::TransactionalProducer;
@@ -58,8 +58,16 @@ impl Clients {
                 clients.add(format!("producer of {partition}"), 150, round);
             }
             if matches!(partition, Partition(Topic::Plain | Topic::Ledger, 0)) {
-                let mut position = 0;
+                let (mut position, reads_near) = (0, plan.has(Workload::FollowerReads));
+                let racks = plan.nodes as u64;
                 let round = async move |client: &mut Client| {
+                    if reads_near && (client.near.is_none() || client.random.chance(20)) {
+                        let rack = 1 + client.random.below(racks);
+                        client.near = Some(Near {
+                            rack,
+                            replica: None,
+                        });
+                    }
                     records::consume(client, partition, &mut position).await
                 };
                 clients.add(format!("consumer of {partition}"), 250, round);
@@ -86,6 +94,9 @@ impl Clients {
             }
             // This workload needs only the producer of the compacted topic.
             Workload::Compaction => {}
+            // The usual consumers do this.
+            Workload::FollowerReads => {}
+            Workload::DiskMoves => self.add(name, 300, admin::move_between_disks),
             Workload::Deletions => {
                 let mut epoch = 0;
                 let round = async move |client: &mut Client| {
