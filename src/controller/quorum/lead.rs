@@ -192,6 +192,11 @@ impl Lead {
         *member == self.own || confirmed.is_some_and(|at| now.since(at) < self.silence)
     }
 
+    /// Whether a member answers so fast that the lead would not end if it depended on that member.
+    pub fn is_prompt(&self, member: &VoterKey, now: Mono) -> bool {
+        self.is_answering(member, now + self.silence / 3)
+    }
+
     /// Whether this node may still call itself leader.
     pub fn holds(&self, voters: &[BTreeSet<VoterKey>], now: Mono) -> bool {
         !self.is_leaving && self.is_confirmed(voters, now)

@@ -24,7 +24,7 @@ const HAND_OVER_PAUSE: Duration = Duration::from_secs(15);
 pub struct MemberView {
     /// It answers.
     pub is_alive: bool,
-    /// It has nearly all entries.
+    /// It has nearly all entries, and answers promptly.
     pub is_caught_up: bool,
     /// Set by [`Watch::look`].
     pub silent_for: Duration,

@@ -259,12 +259,12 @@ impl Shared {
         let view = |key: &VoterKey| {
             let matched = metrics.replication.as_ref().and_then(|r| *r.get(key)?);
             let has = next_index(&matched);
+            let lead = state.lead.as_ref();
             MemberView {
-                is_alive: state
-                    .lead
-                    .as_ref()
-                    .is_some_and(|l| l.is_answering(key, now)),
-                is_caught_up: has > 0 && has + CAUGHT_UP > metrics.last_log_index.unwrap_or(0),
+                is_alive: lead.is_some_and(|lead| lead.is_answering(key, now)),
+                is_caught_up: has > 0
+                    && has + CAUGHT_UP > metrics.last_log_index.unwrap_or(0)
+                    && lead.is_some_and(|lead| lead.is_prompt(key, now)),
                 ..MemberView::default()
             }
         };
