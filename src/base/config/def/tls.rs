@@ -13,7 +13,8 @@ keys! {
     /// they change, without closing connections.
     pub struct TlsConfig "TLS" {
         /// PEM or PKCS12 file with the private key and the certificates of this broker, in any
-        /// order.
+        /// order. It can also be a directory with `tls.key` and `tls.crt`, as Kubernetes mounts a
+        /// TLS secret.
         "ssl.keystore.location" = null => ssl_keystore_location: Option<String> { paths, cluster_wide, example("/etc/klamm/broker.pem") }
 
         /// Format of the key store. klamm recognizes PEM and PKCS12 by their contents, whatever is

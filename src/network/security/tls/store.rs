@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, Read};
+use std::path::Path;
 
 use p12_keystore::error::Error as Pkcs12Error;
 use p12_keystore::{CertificateBag, Pkcs12Archive};
@@ -81,7 +82,21 @@ pub(super) fn trusted(config: &TlsConfig) -> Result<Option<Vec<CertificateDer<'s
     trusted.map(Some).map_err(|why| format!("{what}: {why}"))
 }
 
+/// The bytes of a store. A directory is a TLS secret of Kubernetes, which has the key and the
+/// certificates in two files.
 pub(super) fn read(path: &str) -> io::Result<Vec<u8>> {
+    let path = Path::new(path);
+    if !path.is_dir() {
+        return read_file(path);
+    }
+    let part = |name: &str| {
+        let named = |error| io::Error::other(format!("{name} in this directory: {error}"));
+        read_file(&path.join(name)).map_err(named)
+    };
+    Ok([part("tls.key")?, part("tls.crt")?].join(&b'\n'))
+}
+
+fn read_file(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     File::open(path)?
         .take(LARGEST + 1)
