@@ -11,7 +11,9 @@ use kafka_protocol::messages::describe_configs_response::{
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
-use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
+use kafka_protocol::messages::{
+    DescribeConfigsRequest, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+};
 use kafka_protocol::protocol::StrBytes;
 
 use super::cluster::Client;
@@ -260,7 +262,7 @@ impl Client {
             .with_validate_only(validate_only);
         let response = match resource {
             ConfigResource::Broker(id) | ConfigResource::BrokerLogger(id) => {
-                self.broker(*id).await?.send(&request).await?
+                self.alter_at_broker(*id, &request).await?
             }
             _ => self.send_controller(&request).await?,
         };
@@ -276,6 +278,25 @@ impl Client {
             )),
             None => Ok(()),
         }
+    }
+
+    /// A broker that needs a new advertised address cannot be reached at the old one, so the broker at
+    /// the bootstrap address is tried first. Another broker rejects the request.
+    async fn alter_at_broker(
+        &self,
+        id: BrokerId,
+        request: &IncrementalAlterConfigsRequest,
+    ) -> Result<IncrementalAlterConfigsResponse, ClientError> {
+        let mut configs = request.resources.iter().flat_map(|it| &it.configs);
+        if configs.any(|it| it.name.as_str() == "advertised.listeners") {
+            let response = self.any().await?.send(request).await?;
+            let why = response.responses.first();
+            let why = why.and_then(|it| it.error_message.as_deref());
+            if !why.is_some_and(|why| why.starts_with("Unexpected broker id")) {
+                return Ok(response);
+            }
+        }
+        self.broker(id).await?.send(request).await
     }
 }
 

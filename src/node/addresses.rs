@@ -57,15 +57,19 @@ impl OwnListeners {
 
     /// Names, hosts and ports for the registration. `used` is the address of this machine that other
     /// nodes have used.
-    pub(super) fn registered(&self, used: Option<IpAddr>) -> Vec<(String, String, u16)> {
-        let address = |(advertised, bound): &(AdvertisedListener, SocketAddr)| {
-            (
-                advertised.name.clone(),
-                registered_host(advertised, *bound, used),
-                advertised.port.unwrap_or(bound.port()),
-            )
-        };
-        self.all.iter().map(address).collect()
+    fn registered(&self, used: Option<IpAddr>) -> Vec<(String, String, u16)> {
+        let all = self.all.iter();
+        all.map(|(advertised, bound)| entry(advertised, *bound, used))
+            .collect()
+    }
+
+    /// The same with the addresses that were set while the broker ran.
+    pub(super) fn to_register(&self, broker: &Broker) -> Vec<(String, String, u16)> {
+        let used = broker.peers.own().changes().borrow().ip;
+        let advertised = broker.endpoints.advertised.changes().borrow().clone();
+        let all = advertised.iter().zip(&self.all);
+        all.map(|(advertised, (_, bound))| entry(advertised, *bound, used))
+            .collect()
     }
 
     /// The address for other nodes.
@@ -81,11 +85,22 @@ impl OwnListeners {
     }
 }
 
+fn entry(
+    advertised: &AdvertisedListener,
+    bound: SocketAddr,
+    used: Option<IpAddr>,
+) -> (String, String, u16) {
+    let host = registered_host(advertised, bound, used);
+    let port = advertised.port.unwrap_or(bound.port());
+    (advertised.name.clone(), host, port)
+}
+
 /// Takes the addresses of all nodes from the metadata on the disk, as they were when this node
 /// stopped.
 pub(super) async fn learn(broker: &Broker, own: &OwnListeners) -> Result<(), StartError> {
     let image = broker.controller.image();
     broker.learn_addresses(&image);
+    broker.follow_advertised(&image);
     let others = broker.peers.addresses();
     if others.is_empty() {
         return Ok(());
@@ -166,9 +181,10 @@ pub(super) async fn keep_registered(
     stop: CancellationToken,
 ) {
     let mut changes = broker.peers.own().changes();
+    let mut advertised = broker.endpoints.advertised.changes();
     loop {
         let used = changes.borrow_and_update().ip;
-        let listening = listeners.registered(used);
+        let listening = listeners.to_register(&broker);
         if listening != registration.listeners {
             registration.listeners = listening;
             let address = listeners.for_nodes(used);
@@ -176,7 +192,7 @@ pub(super) async fn keep_registered(
             tokio::select! {
                 () = stop.cancelled() => return,
                 registered = registering => match registered {
-                    Ok(_) => info!(%address, "registered the address at which other nodes reach this one"),
+                    Ok(_) => info!(for_nodes = %address, "registered the new addresses of this node"),
                     Err(error) => warn!(%address, %error, "cannot register the new address of this node"),
                 }
             }
@@ -184,6 +200,7 @@ pub(super) async fn keep_registered(
         tokio::select! {
             () = stop.cancelled() => return,
             changed = changes.changed() => if changed.is_err() { return },
+            changed = advertised.changed() => if changed.is_err() { return },
         }
     }
 }

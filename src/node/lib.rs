@@ -13,6 +13,7 @@
 mod addresses;
 mod assembly;
 mod contacts;
+mod catching_up;
 mod copies;
 mod data_dirs;
 mod error;

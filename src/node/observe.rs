@@ -6,9 +6,11 @@
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
+use super::catching_up::{self, CatchingUp};
 use klamm_base::ids::{BrokerId, NO_LEADER, TopicPartition};
 use klamm_base::logging::EventCounts;
 use klamm_base::metadata::MetadataImage;
@@ -22,7 +24,7 @@ use klamm_base::time::Clock;
 use klamm_broker::Broker;
 use klamm_broker::server::connections::Connections;
 use klamm_broker::server::limits::RequestMemory;
-use klamm_http::monitoring::{App, Check, Readiness};
+use klamm_http::monitoring::{App, Check, Probe, Readiness};
 use klamm_network::quota::QuotaKind;
 use klamm_replica::manager::OfflinePartitions;
 use klamm_replica::partition::Partition;
@@ -59,8 +61,15 @@ pub(super) fn app(
         exporter = exporter.source(move |out| out.log_events(&log));
     }
     let (ready, connected) = (place.clone(), place.clone());
-    let readiness = move || match ready.get() {
-        Some(observed) => observed.readiness(),
+    let catching_up = Mutex::new(CatchingUp::default());
+    let readiness = move |probe| match ready.get() {
+        Some(observed) => {
+            let mut checks = observed.checks();
+            if probe == Probe::InSync {
+                checks.extend(observed.progress(&mut catching_up.lock()));
+            }
+            Readiness::of(checks)
+        }
         None => Readiness::of(vec![Check::new(
             "started",
             false,
@@ -209,7 +218,17 @@ impl Observed {
         }
     }
 
-    fn readiness(&self) -> Readiness {
+    /// Whether the replicas and the vote of this node are complete again.
+    fn progress(&self, catching_up: &mut CatchingUp) -> [Check; 2] {
+        let Broker { id, controller, .. } = &*self.broker;
+        let members = controller.quorum().member_keys();
+        [
+            catching_up.check(&self.broker.metadata.image(), *id),
+            catching_up::check_vote(members.iter().map(|member| member.id), *id),
+        ]
+    }
+
+    fn checks(&self) -> Vec<Check> {
         let image = self.broker.metadata.image();
         let registered = image.broker(self.broker.id);
         let mut checks = vec![
@@ -247,7 +266,7 @@ impl Observed {
                     )
                 }),
         );
-        Readiness::of(checks)
+        checks
     }
 }
 

@@ -269,8 +269,9 @@ impl Start {
         let early = (is_member && learned.is_ok()).then(&mut serve);
         let registration = Registration {
             incarnation_id: broker.peers.process_id(),
-            listeners: own.registered(broker.peers.own().changes().borrow().ip),
-            rack: config.node.broker_rack.clone(),
+            listeners: own.to_register(&broker),
+            // Kubernetes sets an empty variable for a missing label.
+            rack: config.node.broker_rack.clone().filter(|it| !it.is_empty()),
             log_dirs,
             previous_epoch,
         };

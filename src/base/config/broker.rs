@@ -326,6 +326,15 @@ impl NetworkConfig {
         listeners::advertised(&self.listeners(), self.advertised_listeners.as_deref())
     }
 
+    /// The addresses that these elements of `advertised.listeners` set: those of the named listeners,
+    /// or those of all listeners for a host or `auto`.
+    pub fn advertised_by(&self, elements: &[String]) -> Vec<AdvertisedListener> {
+        let named = listeners::listeners(elements);
+        let mut all = listeners::advertised(&self.listeners(), Some(elements));
+        all.retain(|one| named.is_empty() || named.iter().any(|it| it.name == one.name));
+        all
+    }
+
     /// Connection limits by address, as configured: an IP address or a host name.
     pub fn max_connections_per_ip_overrides(&self) -> BTreeMap<String, i32> {
         listeners::overrides(&self.max_connections_per_ip_overrides).unwrap_or_default()

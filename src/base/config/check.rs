@@ -174,7 +174,7 @@ impl Key {
 }
 
 /// Elements of a list, in plain form or as the user wrote it. An empty text is the empty list.
-pub(super) fn elements_of(text: &str) -> impl Iterator<Item = &str> {
+pub fn elements_of(text: &str) -> impl Iterator<Item = &str> {
     text.split(',')
         .map(|element| element.trim_matches(|c| c <= ' '))
         .filter(|element| !element.is_empty())

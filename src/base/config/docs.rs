@@ -96,7 +96,8 @@ cannot have placeholders.
 ## Changing values while the cluster runs
 
 Use `klamm config`, `kafka-configs.sh` or any admin client. All topic keys can be changed. Broker
-keys marked *cluster-wide* can be set for one broker or for all (the broker with the empty name).
+keys marked *cluster-wide* can be set for one broker or for all (the broker with the empty name),
+and those marked *per-broker* for one broker only.
 Changes take effect at once. `append` and `subtract` work on lists.
 
 klamm applies a request completely or rejects it completely. For an unknown key, it names the
@@ -222,6 +223,7 @@ fn update(key: &Key) -> &'static str {
     match key.update {
         Update::ReadOnly => "restart",
         Update::ClusterWide => "cluster-wide",
+        Update::PerBroker => "per-broker",
     }
 }
 

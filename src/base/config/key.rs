@@ -51,6 +51,8 @@ pub enum Update {
     ReadOnly,
     /// For one broker, or as the default of all brokers.
     ClusterWide,
+    /// For one broker only.
+    PerBroker,
 }
 
 /// The valid values of a key, beyond its type.
@@ -185,6 +187,11 @@ impl Key {
 
     pub(super) const fn cluster_wide(mut self) -> Self {
         self.update = Update::ClusterWide;
+        self
+    }
+
+    pub(super) const fn per_broker(mut self) -> Self {
+        self.update = Update::PerBroker;
         self
     }
 

@@ -35,7 +35,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ("log.dir", "Kafka's default is in `/tmp`, which many systems empty at boot."),
     ("listeners", "By default, Kafka listens on all interfaces, and klamm only on localhost. Cannot be changed while the broker runs."),
     ("listener.security.protocol.map", "Cannot be changed while the broker runs."),
-    ("advertised.listeners", "Without an entry, a listener on `localhost` or all interfaces advertises the address through which the client reached the node. Kafka advertises the host name."),
+    ("advertised.listeners", "Without an entry, a listener on `localhost` or all interfaces advertises the address through which the client reached the node. Kafka advertises the host name, and cannot change the key while it runs."),
     ("super.users", "Kafka's DescribeConfigs does not show this key of the authorizer."),
     ("allow.everyone.if.no.acl.found", "Kafka's DescribeConfigs does not show this key of the authorizer."),
     ("sasl.enabled.mechanisms", "Kafka's default is GSSAPI, which klamm does not support."),

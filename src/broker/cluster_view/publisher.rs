@@ -119,6 +119,7 @@ pub fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
     if compares {
         broker.prepare_agreement(new);
         configured |= broker.effective.follow(new);
+        broker.follow_advertised(new);
     }
     if configured {
         broker

@@ -4,6 +4,15 @@ use std::fmt::Write;
 
 use serde::Serialize;
 
+/// What a supervisor asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Probe {
+    /// `/readyz`: the broker serves clients.
+    Ready,
+    /// `/in-sync`: it has also caught up since its start, so that the next node may restart.
+    InSync,
+}
+
 /// A condition for accepting clients.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Check {

@@ -7,7 +7,7 @@ mod health;
 mod routes;
 mod server;
 
-pub use health::{Check, Readiness};
+pub use health::{Check, Probe, Readiness};
 pub use routes::App;
 pub use server::HttpListener;
 

@@ -11,7 +11,7 @@ use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 use tokio::sync::Semaphore;
 
-use super::health::Readiness;
+use super::health::{Probe, Readiness};
 use klamm_base::metrics::{Exporter, Format};
 use klamm_base::time::Clock;
 
@@ -23,6 +23,7 @@ const INDEX: &str = "<!doctype html><html lang=\"en\"><title>klamm</title><h1>kl
 <li><a href=\"/metrics\">metrics</a>, for Prometheus\
 <li><a href=\"/healthz\">healthz</a>: the process lives\
 <li><a href=\"/readyz\">readyz</a>: the broker serves\
+<li><a href=\"/in-sync\">in-sync</a>: it has caught up since its start\
 <li><a href=\"/connections\">connections</a>: the connected clients\
 </ul></html>\n";
 
@@ -33,7 +34,7 @@ const WORTH_COMPRESSING: usize = 1024;
 pub struct App {
     exporter: Exporter,
     clock: Clock,
-    readiness: Box<dyn Fn() -> Readiness + Send + Sync>,
+    readiness: Box<dyn Fn(Probe) -> Readiness + Send + Sync>,
     connections: Box<dyn Fn() -> String + Send + Sync>,
     /// Metrics of a broker with many partitions are expensive, so they are collected for one
     /// request at a time.
@@ -41,12 +42,12 @@ pub struct App {
 }
 
 impl App {
-    /// `readiness` is called for each request to `/readyz` and must not block. `connections`
+    /// `readiness` is called for each probe and must not block. `connections`
     /// returns the JSON of `/connections`.
     pub fn new(
         exporter: Exporter,
         clock: Clock,
-        readiness: impl Fn() -> Readiness + Send + Sync + 'static,
+        readiness: impl Fn(Probe) -> Readiness + Send + Sync + 'static,
         connections: impl Fn() -> String + Send + Sync + 'static,
     ) -> Arc<Self> {
         Arc::new(App {
@@ -74,25 +75,28 @@ impl App {
                 respond(StatusCode::OK, JSON, r#"{"alive":true}"#)
             }
             "/healthz" => respond(StatusCode::OK, TEXT, "alive\n"),
-            "/readyz" => {
-                let readiness = (self.readiness)();
-                let status = if readiness.is_ready() {
-                    StatusCode::OK
-                } else {
-                    StatusCode::SERVICE_UNAVAILABLE
-                };
-                if wants_json(request.headers()) {
-                    respond(status, JSON, readiness.json())
-                } else {
-                    respond(status, TEXT, readiness.text())
-                }
-            }
+            "/readyz" => self.probe(Probe::Ready, request.headers()),
+            "/in-sync" => self.probe(Probe::InSync, request.headers()),
             "/connections" => self.connections().await,
             _ => respond(
                 StatusCode::NOT_FOUND,
                 TEXT,
-                "not found; available are /metrics, /healthz, /readyz and /connections\n",
+                "not found; available are /metrics, /healthz, /readyz, /in-sync and /connections\n",
             ),
+        }
+    }
+
+    fn probe(&self, probe: Probe, headers: &HeaderMap) -> Response<Full<Bytes>> {
+        let readiness = (self.readiness)(probe);
+        let status = if readiness.is_ready() {
+            StatusCode::OK
+        } else {
+            StatusCode::SERVICE_UNAVAILABLE
+        };
+        if wants_json(headers) {
+            respond(status, JSON, readiness.json())
+        } else {
+            respond(status, TEXT, readiness.text())
         }
     }
 

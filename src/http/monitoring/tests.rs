@@ -32,7 +32,7 @@ async fn start() -> Server {
         Clock::system(),
         {
             let online = online.clone();
-            move || {
+            move |_| {
                 Readiness::of(vec![Check::new(
                     "log directory /data",
                     online.load(SeqCst),

@@ -250,6 +250,11 @@ fn judge(
         if of_broker && key.update == Update::ReadOnly {
             fixed.push(key.name);
         }
+        if resource == Resource::BrokerDefault && key.update == Update::PerBroker {
+            return Err(Refused::request(format!(
+                "Cannot update these configs at default cluster level, broker id must be specified: [{name}]"
+            )));
+        }
         if of_broker && placeholder::is_in(value) {
             let why = placeholder::NOT_DYNAMIC;
             return Err(Refused::request(format!(

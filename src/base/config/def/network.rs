@@ -14,9 +14,10 @@ keys! {
         /// Addresses for clients, by listener. A host without a port applies to all listeners, with
         /// their ports. With `auto`, and for listeners without an entry, klamm uses the host in
         /// `listeners`. If that is `localhost` or all interfaces, it uses the address through which
-        /// the client reached the node.
+        /// the client reached the node. A dynamic value changes only the listeners that it names,
+        /// and in a cluster not the one for other nodes.
         "advertised.listeners" = null => advertised_listeners: Option<Vec<String>>
-            { form("auto, a host, or NAME://host:port", listeners::check_advertised), example("PLAINTEXT://kafka.example.org:9092") }
+            { form("auto, a host, or NAME://host:port", listeners::check_advertised), per_broker, example("PLAINTEXT://kafka.example.org:9092") }
 
         /// Security protocol of each listener name: PLAINTEXT, SSL (TLS), SASL_PLAINTEXT or SASL_SSL.
         "listener.security.protocol.map" = "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT" =>

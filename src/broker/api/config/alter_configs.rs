@@ -7,7 +7,7 @@ use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceRespon
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 
 use super::alteration::{Preprocessed, respond};
-use super::dead_letters;
+use super::{advertised, dead_letters};
 use crate::api::forward::{FORWARD_TIMEOUT_MS, mutate};
 use crate::api::reply::Reply;
 use crate::api::session::Context;
@@ -28,6 +28,8 @@ pub fn handle(cx: &Context, mut request: AlterConfigsRequest) -> Reply<AlterConf
         |_| None,
     );
     preprocessed.retain(&mut request.resources, |resource| {
+        let values = resource.configs.iter().map(|it| (&it.name, &it.value));
+        advertised::check(cx.broker(), resource.resource_type, values)?;
         dead_letters::on_replacement(cx.session, resource)
     });
     mutate(

@@ -8,7 +8,7 @@ use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterC
 
 use super::alteration::{Preprocessed, respond};
 use super::broker_logger;
-use super::dead_letters;
+use super::{advertised, dead_letters};
 use crate::api::forward::{FORWARD_TIMEOUT_MS, mutate};
 use crate::api::reply::Reply;
 use crate::api::session::Context;
@@ -42,6 +42,11 @@ pub fn handle(
         },
     );
     preprocessed.retain(&mut request.resources, |resource| {
+        let adds = |operation| matches!(Op::of(operation), Ok(Op::Set | Op::Append));
+        let added = resource.configs.iter();
+        let added = added.filter(|it| adds(it.config_operation));
+        let values = added.map(|it| (&it.name, &it.value));
+        advertised::check(cx.broker(), resource.resource_type, values)?;
         dead_letters::on_alteration(cx.session, resource)
     });
     mutate(

@@ -1,5 +1,6 @@
 //! APIs for the configurations of topics, brokers and groups.
 
+mod advertised;
 pub mod alter_configs;
 mod alteration;
 mod broker_logger;

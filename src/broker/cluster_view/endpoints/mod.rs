@@ -5,6 +5,7 @@
 //! names and networks are in between. [`reached_at`] makes the exception for containers on macOS and
 //! Windows.
 
+mod advertised;
 mod container;
 
 use std::collections::BTreeMap;
@@ -12,6 +13,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use kafka_protocol::protocol::StrBytes;
 
+pub use advertised::Advertised;
 pub use container::reached_at;
 
 use crate::Broker;
@@ -34,23 +36,17 @@ pub struct Endpoints {
     id: BrokerId,
     /// The listener that nodes use among each other.
     for_nodes: String,
-    /// Listeners whose address depends on the client's connection.
-    as_reached: Vec<String>,
+    pub advertised: Advertised,
 }
 
 impl Endpoints {
     /// `for_nodes` is the position of the listener that nodes use among each other.
     pub fn new(id: BrokerId, advertised: &[AdvertisedListener], for_nodes: usize) -> Self {
-        let as_reached = advertised
-            .iter()
-            .filter(|a| a.host == AdvertisedHost::AsReached)
-            .map(|a| a.name.clone())
-            .collect();
-        let for_nodes = advertised.get(for_nodes).map(|a| a.name.clone());
+        let name = advertised.get(for_nodes).map(|a| a.name.clone());
         Self {
             id,
-            for_nodes: for_nodes.unwrap_or_default(),
-            as_reached,
+            for_nodes: name.unwrap_or_default(),
+            advertised: Advertised::new(advertised, for_nodes),
         }
     }
 
@@ -100,17 +96,13 @@ impl Endpoints {
         local: SocketAddr,
     ) -> Reachable {
         let text = |t: &str| StrBytes::from_string(t.to_owned());
-        let (host, port) =
-            match id == self.id && self.as_reached.iter().any(|name| **name == *endpoint.name) {
-                true => (
-                    StrBytes::from_string(local.ip().to_canonical().to_string()),
-                    local.port(),
-                ),
-                false => (text(&endpoint.host), endpoint.port),
-            };
+        // The registration follows a change of this broker's addresses a moment later.
+        let own = (id == self.id).then(|| self.advertised.address(endpoint, local));
+        let registered = || (endpoint.host.to_string(), endpoint.port);
+        let (host, port) = own.flatten().unwrap_or_else(registered);
         Reachable {
             id,
-            host,
+            host: StrBytes::from_string(host),
             port: i32::from(port),
             rack: rack.map(text),
         }
@@ -122,6 +114,13 @@ impl Broker {
     pub fn learn_addresses(&self, image: &MetadataImage) {
         let addresses = addresses_of_nodes(image, self.id, &self.endpoints.for_nodes);
         self.peers.follow(addresses);
+    }
+
+    /// Applies a dynamic value of `advertised.listeners`, after the configuration has followed `image`.
+    pub fn follow_advertised(&self, image: &MetadataImage) {
+        let is_alone = image.brokers().len() <= 1;
+        let advertised = &self.endpoints.advertised;
+        advertised.follow(&self.config().network, is_alone);
     }
 }
 
@@ -189,7 +188,7 @@ mod tests {
             format!("{}:{}", r.host, r.port)
         };
         assert_eq!(told(1, "OUT"), "10.1.2.3:9092");
-        assert_eq!(told(1, "IN"), "registered:5");
+        assert_eq!(told(1, "IN"), "k1:9");
         assert_eq!(
             told(2, "OUT"),
             "registered:5",
