@@ -15,6 +15,7 @@ mod dump;
 mod error;
 mod files;
 mod group;
+mod health;
 mod man;
 mod moves;
 mod outcome;
@@ -30,6 +31,7 @@ mod schema;
 pub mod serve;
 mod settings;
 mod share;
+mod startup;
 mod tips;
 mod topic;
 mod transaction;
@@ -92,6 +94,8 @@ enum Command {
     Quota(quota::QuotaArgs),
     /// Show the cluster: brokers, quorum, features and disks
     Cluster(cluster::ClusterArgs),
+    /// Check that the node in this container serves clients
+    Health(health::HealthArgs),
     /// Show or verify the files of a data directory, without a broker
     Dump(dump::DumpArgs),
     /// Measure one broker, or compare several
@@ -134,6 +138,7 @@ pub fn run(words: Vec<OsString>, source: Source) -> ExitCode {
         Command::User(args) => user::run(args),
         Command::Quota(args) => quota::run(args),
         Command::Cluster(args) => cluster::run(args),
+        Command::Health(args) => health::run(args),
         Command::Dump(args) => dump::run(args),
         Command::Bench(args) => bench::run(args).map_err(error::CliError::from),
         Command::Completion(args) => completion::run(args, Cli::command()),

@@ -5,6 +5,7 @@ mod bench;
 mod brokerless;
 mod clusters;
 mod configs;
+mod containers;
 mod copies;
 mod dumps;
 mod endings;

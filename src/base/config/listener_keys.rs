@@ -64,7 +64,7 @@ pub fn stored_name(name: &str, key: &'static Key) -> &'static str {
 
 /// The name that an environment variable without `KLAMM_` stands for. Names of listeners with a `-`
 /// cannot be written as a variable.
-pub(super) fn name_of_variable(variable: &str) -> Option<String> {
+pub fn name_of_variable(variable: &str) -> Option<String> {
     let as_variable = |name: &str| name.replace(['.', '-'], "_").to_ascii_uppercase();
     let rest = variable.strip_prefix(VARIABLE_PREFIX)?;
     let keys = TlsConfig::AREA.keys.iter().chain(SaslConfig::AREA.keys);

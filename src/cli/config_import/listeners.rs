@@ -6,7 +6,7 @@ use klamm_base::config::placeholder;
 
 pub(super) const SHARED: &str = "brokers and controllers share the listeners of a node";
 
-const MAP: &str = "listener.security.protocol.map";
+pub(super) const MAP: &str = "listener.security.protocol.map";
 
 /// The listeners that klamm supports, separated by commas, and the others with the reason why not.
 pub(super) fn usable(value: &str, given: &Given) -> (String, Vec<(String, String)>) {
@@ -57,18 +57,18 @@ fn listener_in(key: &str) -> Option<String> {
     Some(name.to_ascii_uppercase())
 }
 
-fn name_of(listener: &str) -> String {
+pub(super) fn name_of(listener: &str) -> String {
     let name = listener.split("://").next().unwrap_or_default();
     name.to_ascii_uppercase()
 }
 
-fn is_of_controllers(name: &str, given: &Given) -> bool {
+pub(super) fn is_of_controllers(name: &str, given: &Given) -> bool {
     let names = given.get("controller.listener.names");
     names.is_some_and(|names| elements(names).any(|it| it.eq_ignore_ascii_case(name)))
 }
 
 /// In upper case.
-fn protocol_of(name: &str, given: &Given) -> Option<String> {
+pub(super) fn protocol_of(name: &str, given: &Given) -> Option<String> {
     let pairs = given.get(MAP).into_iter().flat_map(|map| elements(map));
     let mut pairs = pairs.filter_map(|pair| pair.rsplit_once(':'));
     let mapped = pairs.find(|(own, _)| own.trim().eq_ignore_ascii_case(name));
@@ -76,6 +76,6 @@ fn protocol_of(name: &str, given: &Given) -> Option<String> {
     mapped.or_else(|| PROTOCOLS.contains(&name).then(|| name.to_owned()))
 }
 
-fn elements(list: &str) -> impl Iterator<Item = &str> {
+pub(super) fn elements(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|it| !it.is_empty())
 }

@@ -9,6 +9,7 @@ pub(crate) mod properties;
 mod providers;
 mod restrictions;
 mod security;
+pub(crate) mod variables;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

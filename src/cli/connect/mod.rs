@@ -3,6 +3,7 @@
 mod client_properties;
 mod login;
 mod options;
+mod own_node;
 pub mod password;
 pub mod profile;
 mod registry;
@@ -17,13 +18,13 @@ use clap::{ArgMatches, Args, FromArgMatches};
 
 use self::login::Login;
 use self::options::{LoginOptions, own_broker};
+use self::own_node::OwnNode;
 pub use self::registry::RegistryOptions;
 use super::error::{CliError, Result};
 use super::partitions::TopicPartitions;
 use super::tips;
 use crate::when;
 use klamm_base::ErrorCode;
-use klamm_base::config::listeners::Listener;
 use klamm_base::ids::TopicPartition;
 use klamm_base::nearest::nearest;
 use klamm_client::Client;
@@ -35,11 +36,10 @@ use klamm_network::connection::{Address, ClientError, ClientOptions};
 /// The default broker.
 pub const DEFAULT_BROKER: &str = "127.0.0.1:9092";
 
-/// The variable that configures the listeners of a broker in a container.
-const LISTENERS: &str = "KLAMM_LISTENERS";
-
 /// The variable for another default broker.
 pub const BOOTSTRAP_SERVER: &str = "KLAMM_BOOTSTRAP_SERVER";
+
+const CLIENT_ID: &str = "klamm-cli";
 
 /// Timeout for connecting to a broker.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -59,7 +59,7 @@ struct Options {
         value_name = "HOST:PORT",
         env = BOOTSTRAP_SERVER,
         hide_env_values = true,
-        default_value = default_broker(std::env::var(LISTENERS).ok()),
+        default_value = DEFAULT_BROKER,
         value_delimiter = ',',
         value_parser = login::AddressParser
     )]
@@ -86,7 +86,7 @@ impl Connect {
     /// Creates a client of the cluster. It connects later.
     pub fn client(&self) -> Arc<Client> {
         let options = ClientOptions {
-            client_id: "klamm-cli".into(),
+            client_id: CLIENT_ID.into(),
             credentials: self.login.identity.as_ref().map(|it| it.sasl.clone()),
             tls: self.login.tls.clone(),
             connect_timeout: self.timeout.min(CONNECT_TIMEOUT),
@@ -122,8 +122,8 @@ impl FromArgMatches for Connect {
         let mut login = Login::default();
         if !WITHOUT_BROKER.contains(&tips::command()) {
             login = options.login.resolve().map_err(wrong)?;
-            if login.is_empty() && source == Some(ValueSource::DefaultValue) {
-                login = own_broker().map_err(wrong)?;
+            if login.servers.is_empty() && source == Some(ValueSource::DefaultValue) {
+                login = at_own_node(login).map_err(wrong)?;
             }
         }
         let user = login
@@ -150,17 +150,34 @@ impl FromArgMatches for Connect {
     }
 }
 
-/// The first listener in the environment. In a container, health checks and `docker exec` thus use
-/// the container's own broker, whatever its port.
-fn default_broker(listeners: Option<String>) -> &'static str {
-    let first = listeners.as_deref().and_then(|all| all.split(',').next());
-    match first.map(|first| Listener::parse(first.trim())) {
-        Some(Ok(Listener { host, port, .. })) if port != 0 => {
-            let host = host.unwrap_or_else(|| "127.0.0.1".into());
-            Address::new(host, port).to_string().leak()
-        }
-        _ => DEFAULT_BROKER,
+/// Completes a login for the node in this container, if there is one.
+fn at_own_node(login: Login) -> Result<Login> {
+    let login = match login.is_empty() {
+        true => own_broker()?,
+        false => login,
+    };
+    let own = OwnNode::find();
+    Ok(Login {
+        servers: own.address.into_iter().collect(),
+        identity: login.identity,
+        tls: login.tls.or(own.tls),
+    })
+}
+
+/// A client of the node in this container, or of the default broker. It does not log in.
+pub fn to_own_node() -> Result<Client> {
+    let Login {
+        mut servers, tls, ..
+    } = at_own_node(Login::default())?;
+    if servers.is_empty() {
+        servers.extend(DEFAULT_BROKER.parse::<Address>());
     }
+    let options = ClientOptions {
+        client_id: CLIENT_ID.into(),
+        tls,
+        ..ClientOptions::default()
+    };
+    Ok(Client::new(servers, options))
 }
 
 /// More than 0 seconds, up to one day.
@@ -231,20 +248,6 @@ pub async fn meant_partitions(
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn default_broker_comes_from_the_environment() {
-        for (listeners, broker) in [
-            (None, DEFAULT_BROKER),
-            (Some("HOST://:19092,IN://:9092"), "127.0.0.1:19092"),
-            (Some("PLAINTEXT://0.0.0.0:9093"), "127.0.0.1:9093"),
-            (Some("PLAINTEXT://[::1]:9094"), "[::1]:9094"),
-            (Some("PLAINTEXT://:0"), DEFAULT_BROKER),
-            (Some("nonsense"), DEFAULT_BROKER),
-        ] {
-            assert_eq!(default_broker(listeners.map(str::to_owned)), broker);
-        }
-    }
 
     #[test]
     fn timeout_is_positive_and_limited() {

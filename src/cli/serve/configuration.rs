@@ -3,11 +3,12 @@
 
 use std::path::Path;
 
-use super::given::Given;
+use super::ServeArgs;
 use super::join::Join;
 use super::secure::{self, Options, Security};
-use super::{ServeArgs, providers};
-use crate::{config_import, files};
+use crate::startup::given::Given;
+use crate::startup::kafka_variables::KafkaVariables;
+use crate::{config_import, files, startup};
 use klamm_base::config::protection::Protection;
 use klamm_base::config::{BrokerConfig, Inputs, Settings, load};
 use klamm_network::peer::secret::Secrets;
@@ -19,6 +20,7 @@ const LISTENERS: &str = "listeners";
 pub(super) struct Configuration {
     pub settings: Settings,
     pub security: Option<Security>,
+    pub variables: KafkaVariables,
 }
 
 pub(super) fn read(args: &ServeArgs) -> Result<Configuration, String> {
@@ -39,17 +41,12 @@ pub(super) fn read(args: &ServeArgs) -> Result<Configuration, String> {
         .into_iter()
         .flat_map(|it| secure::settings_of(&it));
     set.extend(secrets.map(|(key, value)| format!("{key}={value}")));
-    // Ignores variables that are not valid Unicode; klamm has none.
-    let text = |(name, value): (std::ffi::OsString, std::ffi::OsString)| {
-        Some((name.into_string().ok()?, value.into_string().ok()?))
-    };
-    let environment = std::env::vars_os().filter_map(text).collect();
     let mut inputs = Inputs {
         file: file.map(|(path, text)| (path.display().to_string(), text)),
-        environment,
         set,
-        providers: Some(providers::value_of),
+        ..startup::of_environment()
     };
+    let variables = KafkaVariables::add_to(&mut inputs, args.kafka_variables)?;
     let given = Given::of(&inputs);
     // If this fails, loading all of it reports the reason.
     let data = given.data_dir();
@@ -90,6 +87,7 @@ pub(super) fn read(args: &ServeArgs) -> Result<Configuration, String> {
         Some(_) => loaded(inputs)?.with_implied_listeners(),
         None => loaded(inputs)?,
     };
+    variables.check(&settings)?;
     let config = BrokerConfig::of(&settings);
     if args.secure
         && let Some(open) = open_listener(&config)
@@ -114,7 +112,11 @@ pub(super) fn read(args: &ServeArgs) -> Result<Configuration, String> {
     }
     match unexpanded(config.node.data_dirs()) {
         Some(problem) => Err(problem),
-        None => Ok(Configuration { settings, security }),
+        None => Ok(Configuration {
+            settings,
+            security,
+            variables,
+        }),
     }
 }
 
@@ -142,7 +144,9 @@ fn listener_to_move(settings: &Settings) -> String {
 
 /// Why a listener cannot use its certificate. A secured data directory creates its own at each start.
 pub(super) fn unusable_certificate(
-    Configuration { settings, security }: &Configuration,
+    Configuration {
+        settings, security, ..
+    }: &Configuration,
 ) -> Option<String> {
     if security.is_some() {
         return None;

@@ -6,7 +6,7 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use super::providers;
+use crate::startup::providers;
 use klamm_base::base64;
 use klamm_base::config::placeholder;
 use klamm_base::metadata::MetadataRecord;

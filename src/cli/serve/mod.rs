@@ -2,11 +2,9 @@
 
 mod configuration;
 mod first_users;
-mod given;
 mod greeting;
 mod join;
 mod private;
-mod providers;
 mod secure;
 mod signals;
 
@@ -20,7 +18,7 @@ use clap::Args;
 use clap::builder::BoolishValueParser;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
-use tracing::info;
+use tracing::{info, warn};
 
 use self::configuration::Configuration;
 use self::greeting::{greet, listening, say};
@@ -29,13 +27,15 @@ use self::secure::{ADMINISTRATOR, Prepared, Security};
 use self::signals::Signals;
 use super::files;
 use super::output::note;
+use super::startup::kafka_variables::SWITCH;
 use klamm_base::config::listeners::Listener;
 use klamm_base::config::protection::Protection;
-use klamm_base::config::{BrokerConfig, Settings, render};
+use klamm_base::config::{BrokerConfig, render};
 use klamm_base::disk::RealDisk;
 use klamm_base::logging::{Levels, LogFormat, Logging};
 use klamm_base::metadata::MetadataRecord;
 use klamm_base::supervisor;
+use klamm_base::visible::escaped;
 use klamm_node::{Failure, Launch, Machine, Node, StartError, last_start};
 
 /// Longest time for a starting node to close its logs after a signal. Docker waits 10 s.
@@ -93,6 +93,10 @@ pub struct ServeArgs {
     /// Set a configuration key; can be repeated
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
+    /// Apply the KAFKA_* variables of Kafka's container images, or ignore them [default: apply them
+    /// to a new node without a configuration file, and at its later starts]
+    #[arg(long, value_name = "BOOL", env = SWITCH, value_parser = BoolishValueParser::new())]
+    kafka_variables: Option<bool>,
     /// Check the configuration, print every value with its source, and exit
     #[arg(long)]
     check: bool,
@@ -130,7 +134,11 @@ pub fn run(args: ServeArgs) -> ExitCode {
         Ok(configuration) => configuration,
         Err(problem) => return wrong(problem),
     };
+    let warnings = configuration.variables.warnings();
     if args.check {
+        for warning in warnings {
+            note(format!("warning: {}", escaped(&warning)));
+        }
         say(&render::effective_toml(&configuration.settings));
         let more_open = last_start::check(&RealDisk, configuration.settings.clone()).err();
         let more_open = more_open.map(|error| format!("error: {error}"));
@@ -139,7 +147,6 @@ pub fn run(args: ServeArgs) -> ExitCode {
             None => ExitCode::SUCCESS,
         };
     }
-    let Configuration { settings, security } = configuration;
     let first_users: Result<Vec<_>, String> = args
         .add_scram
         .iter()
@@ -157,6 +164,9 @@ pub fn run(args: ServeArgs) -> ExitCode {
         Ok(logging) => logging,
         Err(problem) => return wrong(format!("error: {problem}")),
     };
+    for warning in warnings {
+        warn!("{warning}");
+    }
     let runtime = match tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .thread_name("worker")
@@ -168,7 +178,7 @@ pub fn run(args: ServeArgs) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    runtime.block_on(serve(settings, logging, (security, password), first_users))
+    runtime.block_on(serve(configuration, logging, password, first_users))
 }
 
 fn start_logging(args: &ServeArgs) -> Result<Arc<Logging>, String> {
@@ -176,9 +186,13 @@ fn start_logging(args: &ServeArgs) -> Result<Arc<Logging>, String> {
 }
 
 async fn serve(
-    settings: Settings,
+    Configuration {
+        settings,
+        security,
+        variables,
+    }: Configuration,
     logging: Arc<Logging>,
-    (security, password): (Option<Security>, Option<String>),
+    password: Option<String>,
     mut first_records: Vec<MetadataRecord>,
 ) -> ExitCode {
     let failed = |error: &dyn Display| {
@@ -199,6 +213,9 @@ async fn serve(
     };
     if Protection::of(&settings).is_secured() {
         private::keep_from_others(config.node.data_dirs());
+    }
+    if let Err(error) = variables.mark_directory() {
+        return failed(&error);
     }
     // Users of --add-scram come last, so that they can replace the administrator's password.
     if let Some(secured) = &secured {

@@ -19,6 +19,8 @@ use crate::home;
 /// The texts that configure a node.
 #[derive(Clone, Debug, Default)]
 pub struct Inputs {
+    /// Values from the variables of Kafka's images. Every other source overrides them.
+    pub translated: Vec<Translated>,
     /// Path and contents of the file, if there is one.
     pub file: Option<(String, String)>,
     /// The environment. Only variables that begin with `KLAMM_` are used.
@@ -29,6 +31,14 @@ pub struct Inputs {
     pub providers: Option<Providers>,
 }
 
+/// The value of a key, from a variable that does not have klamm's name for the key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Translated {
+    pub variable: String,
+    pub key: String,
+    pub value: String,
+}
+
 const PREFIX: &str = "KLAMM_";
 
 /// Variables with the prefix that belong to arguments of the command line, not to keys.
@@ -37,6 +47,7 @@ const ARGUMENTS: &[&str] = &[
     "KLAMM_BOOTSTRAP_SERVER",
     "KLAMM_COMMAND_CONFIG",
     "KLAMM_CONFIG",
+    "KLAMM_KAFKA_VARIABLES",
     "KLAMM_LOG",
     "KLAMM_LOG_FORMAT",
     "KLAMM_PASSWORD",
@@ -53,6 +64,18 @@ pub fn load(inputs: Inputs) -> Result<Settings, Problems> {
     let mut problems = Vec::new();
     let mut fixed = BTreeMap::new();
     let providers = inputs.providers;
+    for one in inputs.translated {
+        let place = Place::Environment {
+            variable: one.variable,
+        };
+        fixed.extend(accept(
+            &one.key,
+            &one.value,
+            place,
+            providers,
+            &mut problems,
+        ));
+    }
     if let Some((path, text)) = inputs.file {
         fixed.extend(file::read(
             &Arc::new(SourceFile { path, text }),
@@ -146,7 +169,7 @@ fn from_environment(
 /// Kubernetes sets variables with the addresses of all services in every container. A service
 /// called klamm leads to variables with our prefix: `KLAMM_SERVICE_HOST`,
 /// `KLAMM_PORT_9092_TCP_ADDR`.
-fn is_service_link(name: &str) -> bool {
+pub fn is_service_link(name: &str) -> bool {
     let tail = |marker: &str| name.rfind(marker).map(|at| &name[at + marker.len()..]);
     name == "PORT"
         || name.ends_with("_PORT")

@@ -359,7 +359,7 @@ proptest! {
 
     #[test]
     fn any_argument_and_variable_is_read_or_refused(argument in ".{0,60}", name in "[A-Z_0-9]{0,30}", value in ".{0,30}") {
-        let inputs = Inputs { providers: None, file: None, environment: vec![(format!("KLAMM_{name}"), value)], set: vec![argument] };
+        let inputs = Inputs { environment: vec![(format!("KLAMM_{name}"), value)], set: vec![argument], ..Inputs::default() };
         let _ = load(inputs).map_err(|problems| problems.to_string());
     }
 }

@@ -6,7 +6,7 @@ use crate::config_import::properties;
 use crate::files::{read_properties, read_text};
 use klamm_base::config::placeholder::Placeholder;
 
-pub(super) fn value_of(placeholder: Placeholder<'_>) -> Result<String, String> {
+pub fn value_of(placeholder: Placeholder<'_>) -> Result<String, String> {
     let Placeholder {
         provider,
         path,

@@ -10,7 +10,7 @@ use klamm_base::config::{BrokerConfig, Inputs, load};
 const DATA: [&str; 2] = ["log.dirs", "log.dir"];
 const NODES: &str = "controller.quorum.bootstrap.servers";
 
-pub(super) struct Given<'a> {
+pub struct Given<'a> {
     inputs: &'a Inputs,
     /// The values of the file, by the whole name of their key.
     file: BTreeMap<String, toml::Value>,
@@ -18,7 +18,7 @@ pub(super) struct Given<'a> {
 
 impl<'a> Given<'a> {
     /// A file that is not TOML has no keys here. Loading the configuration reports it.
-    pub(super) fn of(inputs: &'a Inputs) -> Self {
+    pub fn of(inputs: &'a Inputs) -> Self {
         let mut file = BTreeMap::new();
         if let Some((_, text)) = &inputs.file
             && let Ok(table) = text.parse::<toml::Table>()
@@ -29,7 +29,7 @@ impl<'a> Given<'a> {
     }
 
     /// Whether the user has set a key.
-    pub(super) fn has(&self, key: &str) -> bool {
+    pub fn has(&self, key: &str) -> bool {
         let variable = variable_of(key);
         self.file.contains_key(key)
             || self
@@ -38,6 +38,7 @@ impl<'a> Given<'a> {
                 .iter()
                 .any(|(name, _)| *name == variable)
             || self.set(key).next().is_some()
+            || self.inputs.translated.iter().any(|it| it.key == key)
     }
 
     fn set(&self, key: &str) -> impl Iterator<Item = &'a String> {
@@ -49,12 +50,12 @@ impl<'a> Given<'a> {
     }
 
     /// Whether the node has other nodes in its configuration.
-    pub(super) fn joins(&self) -> bool {
+    pub fn joins(&self) -> bool {
         self.has(NODES)
     }
 
     /// The first data directory. `None` if the values for it are not valid.
-    pub(super) fn data_dir(&self) -> Option<PathBuf> {
+    pub fn data_dir(&self) -> Option<PathBuf> {
         let in_file = DATA.iter().filter_map(|key| {
             let value = self.file.get(*key)?;
             Some(format!("\"{key}\" = {value}\n"))
@@ -69,6 +70,7 @@ impl<'a> Given<'a> {
                 .cloned()
                 .collect(),
             set: DATA.iter().flat_map(|key| self.set(key)).cloned().collect(),
+            ..Inputs::default()
         };
         let settings = load(inputs).ok()?;
         BrokerConfig::of(&settings)
@@ -101,7 +103,7 @@ mod tests {
             file: Some(("klamm.toml".into(), file.to_owned())),
             environment: environment.iter().map(owned).collect(),
             set: set.iter().map(|text| (*text).to_owned()).collect(),
-            providers: None,
+            ..Inputs::default()
         }
     }
 
