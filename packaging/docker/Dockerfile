@@ -14,8 +14,10 @@ RUN target="$(rustc -vV | sed -n 's/^host: //p')" \
 # No shell, no packages, CA certificates, and a user that is not root.
 FROM gcr.io/distroless/static-debian12:nonroot
 COPY --from=build --chown=root:root /image/usr/bin/klamm /usr/bin/klamm
-COPY --from=build --chown=nonroot:nonroot /image/var/lib/klamm /var/lib/klamm
-USER nonroot:nonroot
+COPY --from=build --chown=65532:65532 /image/var/lib/klamm /var/lib/klamm
+# Kubernetes can check runAsNonRoot only for a number.
+USER 65532:65532
+# KAFKA_LISTENERS replaces exactly this value of KLAMM_LISTENERS (src/cli/startup/kafka_variables.rs).
 ENV KLAMM_LOG_DIRS=/var/lib/klamm \
     KLAMM_LISTENERS=PLAINTEXT://0.0.0.0:9092 \
     KLAMM_HTTP_LISTENER=0.0.0.0:8080
@@ -23,7 +25,7 @@ WORKDIR /var/lib/klamm
 VOLUME /var/lib/klamm
 EXPOSE 9092 8080
 STOPSIGNAL SIGTERM
-# Asks the first of KLAMM_LISTENERS. A start after a crash may have to read the ends of all logs first.
-HEALTHCHECK --interval=10s --timeout=10s --start-period=30m CMD ["/usr/bin/klamm", "cluster", "api-versions", "--timeout", "5"]
+# Asks KLAMM_HTTP_LISTENER. A start after a crash may have to read the ends of all logs first.
+HEALTHCHECK --interval=10s --timeout=10s --start-period=30m CMD ["/usr/bin/klamm", "health"]
 ENTRYPOINT ["/usr/bin/klamm"]
 CMD ["serve"]

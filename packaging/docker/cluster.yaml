@@ -1,7 +1,8 @@
 # A cluster of three nodes. Any one of them may fail.
 #   docker compose -f packaging/docker/cluster.yaml up --wait
+#   docker compose -f packaging/docker/cluster.yaml exec klamm1 klamm cluster status
 # Programs on this machine use localhost:9092,localhost:9093,localhost:9094; other containers use klamm1:29092 and so on.
-# The nodes differ only in their advertised addresses. On empty volumes, klamm1 creates the cluster
+# The nodes differ only in their ids and advertised addresses. On empty volumes, klamm1 creates the cluster
 # when the other two have answered.
 x-node: &node
   image: klamm
@@ -10,6 +11,12 @@ x-node: &node
     dockerfile: packaging/docker/Dockerfile
   stop_grace_period: 2m
   restart: unless-stopped
+  # Healthy when the node has caught up, so that the next one may restart.
+  healthcheck:
+    test: ["CMD", "/usr/bin/klamm", "health", "--in-sync"]
+    interval: 5s
+    timeout: 10s
+    start_period: 30m
 
 x-environment: &environment
   KLAMM_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS: klamm1:29092,klamm2:29092,klamm3:29092
@@ -24,6 +31,7 @@ services:
     <<: *node
     environment:
       <<: *environment
+      KLAMM_NODE_ID: 1
       KLAMM_ADVERTISED_LISTENERS: HOST://127.0.0.1:9092,CONTAINERS://klamm1:29092
     ports: ["127.0.0.1:9092:9092"]
     volumes: ["data1:/var/lib/klamm"]
@@ -31,6 +39,7 @@ services:
     <<: *node
     environment:
       <<: *environment
+      KLAMM_NODE_ID: 2
       KLAMM_ADVERTISED_LISTENERS: HOST://127.0.0.1:9093,CONTAINERS://klamm2:29092
     ports: ["127.0.0.1:9093:9092"]
     volumes: ["data2:/var/lib/klamm"]
@@ -38,6 +47,7 @@ services:
     <<: *node
     environment:
       <<: *environment
+      KLAMM_NODE_ID: 3
       KLAMM_ADVERTISED_LISTENERS: HOST://127.0.0.1:9094,CONTAINERS://klamm3:29092
     ports: ["127.0.0.1:9094:9092"]
     volumes: ["data3:/var/lib/klamm"]

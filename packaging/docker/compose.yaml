@@ -10,6 +10,7 @@ services:
     environment:
       KLAMM_LISTENERS: HOST://:9092,CONTAINERS://:29092
       KLAMM_LISTENER_SECURITY_PROTOCOL_MAP: HOST:PLAINTEXT,CONTAINERS:PLAINTEXT
+      KLAMM_INTER_BROKER_LISTENER_NAME: CONTAINERS
       KLAMM_ADVERTISED_LISTENERS: HOST://127.0.0.1:9092,CONTAINERS://klamm:29092
     ports:
       # For clients on other machines: "9092:9092" here, and the name of this machine after HOST:// above.
