@@ -1,0 +1,69 @@
+# docs/kubernetes.md describes the chart.
+
+# Build packaging/docker/Dockerfile, and push the image to a registry that the cluster can read.
+image: klamm:latest
+imagePullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# The number of nodes. Before you lower it, remove the last node from the cluster.
+replicas: 3
+
+storage:
+  size: 20Gi
+  # Empty means the default class.
+  className: ""
+
+# klamm reads through the page cache, so more memory makes it faster.
+resources:
+  requests:
+    cpu: 500m
+    memory: 1Gi
+
+# Keys of klamm for all nodes, such as `num.partitions: 6`.
+config: {}
+
+# Further variables of the container, such as keys whose values are in secrets.
+env: []
+
+# A secret with the keys cluster-secret and, with security, admin-password. If this is empty, the
+# chart creates one. Argo CD and `helm template` need your own: they would create a new one each time.
+existingSecret: ""
+
+security:
+  # TLS, passwords and access control. Decide before the first installation.
+  enabled: false
+  # A secret with tls.key and tls.crt.
+  tlsSecret: ""
+
+# The label of machines whose value becomes broker.rack. Pods are spread over its values.
+# Empty means no racks.
+rackLabel: topology.kubernetes.io/zone
+
+# One service for each pod, for clients outside of Kubernetes.
+external:
+  enabled: false
+  # NodePort or LoadBalancer
+  type: NodePort
+  # The host at which clients reach a pod, such as $(POD_NAME).kafka.example.org.
+  host: $(HOST_IP)
+  # With NodePort, the port of pod 0. The other pods get the next ones. A load balancer has port 9094.
+  firstNodePort: 31090
+  # Annotations of the services. $(POD_NAME) is replaced.
+  annotations: {}
+  # Allows access from outside without security.
+  allowOpen: false
+
+podAnnotations: {}
+nodeSelector: {}
+tolerations: []
+# By default, the scheduler prefers to put the pods on different machines.
+affinity: {}
+
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
