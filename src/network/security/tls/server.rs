@@ -194,7 +194,8 @@ impl Source {
         ];
         let hash = |path: &Option<String>| {
             // A pipe can be read only once.
-            let path = path.as_ref().filter(|path| Path::new(path).is_file())?;
+            let is_store = |path: &Path| path.is_file() || path.is_dir();
+            let path = path.as_ref().filter(|path| is_store(Path::new(path)))?;
             Some(Sha256::digest(store::read(path).ok()?).to_vec())
         };
         Self {
