@@ -286,7 +286,7 @@ impl Controller {
             records = self.compare_logs(draft, now);
         } else if self.next_election <= now {
             self.because(
-                "the regular election prefers the first replica, and otherwise one that may lead",
+                "the regular election chose the preferred replica, or one for a partition without a leader",
             );
             let all = self.run_periodic_elections(draft, now, &mut records);
             self.next_election = match all {

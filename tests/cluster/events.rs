@@ -57,6 +57,24 @@ fn events_outlive_their_controller_and_need_no_new_one() {
         "copies are shown once: {kinds}"
     );
 
+    wait_for_event(
+        &cluster,
+        "",
+        &["The voters changed from [1] to [1, 2, 3], because"],
+    );
+    cluster.runs(&format!("cluster drain {first}"));
+    wait_for_event(
+        &cluster,
+        "",
+        &[&format!("Node {first} was drained"), "By User:ANONYMOUS"],
+    );
+    cluster.runs(&format!("cluster resume {first}"));
+    wait_for_event(
+        &cluster,
+        " --topic orders",
+        &["The leader changed", "a node was resumed"],
+    );
+
     cluster.nodes[controller].kill();
     let ended = format!("because the process of node {first} has ended");
     let of_node = format!(" --node {first}");

@@ -4,12 +4,14 @@
 mod changes;
 mod nodes;
 mod partitions;
+mod plans;
 #[cfg(test)]
 mod tests;
 
 use self::changes::Changes;
 use self::partitions::PartitionEvents;
-use klamm_base::events::{Actor, Event};
+use klamm_base::events::{Actor, Event, Kind};
+use klamm_base::metadata::balance::{BalanceRecord, MoveCause};
 use klamm_base::metadata::{MetadataImage, MetadataRecord};
 
 /// What is known about the current decision beside its records.
@@ -48,7 +50,32 @@ impl Report {
     /// `before` is the metadata to which the record is about to be applied.
     pub fn add(&mut self, record: &MetadataRecord, before: &MetadataImage) {
         match record {
-            MetadataRecord::PartitionChange(change) => self.partitions.add(change, before),
+            MetadataRecord::PartitionChange(change) => {
+                // The steps of planned moves share a decision, but not their causes.
+                let planned = plans::because(change, before).filter(|_| self.because.is_empty());
+                self.partitions.add(change, before, planned);
+            }
+            MetadataRecord::Balance(BalanceRecord::State(state)) => {
+                let events = plans::drain_events(state, before);
+                if let Some(event) = events.first() {
+                    let done = if event.kind == Kind::NodeDrained {
+                        "drained"
+                    } else {
+                        "resumed"
+                    };
+                    self.because = format!(", because a node was {done}");
+                }
+                self.nodes.extend(events);
+            }
+            MetadataRecord::Balance(BalanceRecord::Move {
+                topic_id,
+                partition,
+                planned: Some(planned),
+            }) if planned.cause == MoveCause::Rebalance => {
+                if let Some(topic) = before.topic_by_id(*topic_id) {
+                    self.partitions.add_planned(&topic.name, *partition);
+                }
+            }
             _ => {
                 self.nodes
                     .extend(nodes::event(record, before, &self.because));

@@ -12,6 +12,8 @@ const NAMED: usize = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum What {
+    /// The moves begin later, in decisions that have no client.
+    Planned,
     MoveBegun,
     MoveCancelled,
     /// A change of the replicas that had nothing to copy.
@@ -34,11 +36,22 @@ struct Affected {
     to: BTreeSet<BrokerId>,
 }
 
+/// By what happens, and by the cause if it is not that of the whole decision.
 #[derive(Default)]
-pub struct PartitionEvents(BTreeMap<What, Affected>);
+pub struct PartitionEvents(BTreeMap<(What, Option<&'static str>), Affected>);
 
 impl PartitionEvents {
-    pub fn add(&mut self, change: &PartitionChange, image: &MetadataImage) {
+    pub fn add_planned(&mut self, topic: &str, partition: i32) {
+        let affected = self.0.entry((What::Planned, None)).or_default();
+        affected.topics.add(topic, Some(partition));
+    }
+
+    pub fn add(
+        &mut self,
+        change: &PartitionChange,
+        image: &MetadataImage,
+        because: Option<&'static str>,
+    ) {
         let Some(topic) = image.topic_by_id(change.topic_id) else {
             return;
         };
@@ -47,7 +60,7 @@ impl PartitionEvents {
         };
         let new = old.merge(change);
         let mut note = |what, from: &[BrokerId], to: &[BrokerId]| {
-            let affected = self.0.entry(what).or_default();
+            let affected = self.0.entry((what, because)).or_default();
             affected.topics.add(&topic.name, Some(change.partition));
             affected.from.extend(from.iter().filter(|id| **id >= 0));
             affected.to.extend(to.iter().filter(|id| **id >= 0));
@@ -90,8 +103,8 @@ impl PartitionEvents {
 
     /// `because` continues each sentence that has no cause of its own.
     pub fn finish(self, because: &str) -> impl Iterator<Item = Event> {
-        self.0.into_iter().map(move |(what, affected)| {
-            let (kind, message) = sentence(what, &affected, because);
+        self.0.into_iter().map(move |((what, own), affected)| {
+            let (kind, message) = sentence(what, &affected, own.unwrap_or(because));
             Event {
                 nodes: affected.from.union(&affected.to).copied().collect(),
                 topics: affected.topics,
@@ -120,6 +133,10 @@ fn sentence(what: What, affected: &Affected, because: &str) -> (Kind, String) {
     let from = nodes(" from", &affected.from);
     let to = nodes(" to", &affected.to);
     let (kind, text) = match what {
+        What::Planned => (
+            Kind::MoveBegun,
+            format!("A rebalance of replicas and leaders was planned{because}"),
+        ),
         What::MoveBegun => (
             Kind::MoveBegun,
             format!("Replicas began to move{from}{to}{because}"),

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use tokio::time::timeout;
 
 use klamm_base::ErrorCode;
+use klamm_base::events::Event;
 use klamm_base::ids::BrokerId;
 use klamm_network::connection::{Address, ClientError};
 use klamm_network::peer::{Peers, Probe};
@@ -31,6 +32,15 @@ pub enum Links {
 }
 
 impl Links {
+    /// Adds to the events of this node.
+    pub fn record(&self, event: Event) {
+        match self {
+            Self::Peers(peers) => peers.events().record(event),
+            #[cfg(test)]
+            Self::Wires(_) => {}
+        }
+    }
+
     /// Sends a message and waits for the response.
     pub async fn send(
         &self,

@@ -13,6 +13,7 @@ use super::lead::Answers;
 use super::members::{Members, Rules, is_demoted_early};
 use super::raft::{Membership, Meta, VoterKey};
 use super::shared::Shared;
+use klamm_base::events::{Event, Kind};
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::Roles;
 
@@ -72,6 +73,10 @@ impl Shared {
         let (before, after) = (ids(&self.machine.voters()), ids(&voters));
         self.change(ChangeMembers::ReplaceAllVoters(voters)).await?;
         tracing::info!(?before, voters = ?after, "changed the voters of the metadata quorum: {cause}");
+        let message = format!("The voters changed from {before:?} to {after:?}, because {cause}.");
+        let mut event = Event::new(Kind::VotersChanged, message);
+        event.nodes = Vec::from_iter(BTreeSet::from_iter(before.into_iter().chain(after)));
+        self.sender.links.record(event);
         Ok(())
     }
 

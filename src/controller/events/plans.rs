@@ -1,0 +1,35 @@
+//! The events of balancing: drained nodes, and the causes of planned moves. Pure.
+
+use klamm_base::events::{Event, Kind};
+use klamm_base::metadata::balance::{BalanceState, MoveCause};
+use klamm_base::metadata::{MetadataImage, PartitionChange};
+
+/// The nodes that a new state drains or resumes.
+pub fn drain_events(new: &BalanceState, before: &MetadataImage) -> Vec<Event> {
+    let old = &before.balance().state().drained;
+    let changed = new.drained.symmetric_difference(old).map(|id| {
+        let (kind, what) = match old.contains(id) {
+            false => (
+                Kind::NodeDrained,
+                "was drained, so it leads only if no other replica can",
+            ),
+            true => (Kind::NodeResumed, "was resumed, so it may lead again"),
+        };
+        Event::new(kind, format!("Node {id} {what}.")).node(*id)
+    });
+    changed.collect()
+}
+
+/// Why the controller changes a partition by itself, if that is a step of a planned move. It continues
+/// a sentence.
+pub fn because(change: &PartitionChange, image: &MetadataImage) -> Option<&'static str> {
+    let planned = (image.balance().moves()).get(&(change.topic_id, change.partition))?;
+    if planned.added().any(|id| image.broker(id).is_none()) {
+        return Some(", because a node of the move was removed");
+    }
+    Some(match planned.cause {
+        MoveCause::NewNode => ", because a new node gets its share (auto.balance.enable)",
+        MoveCause::Rebalance => ", because `klamm cluster rebalance` planned it",
+        MoveCause::Reassign => ", because `klamm topic reassign` requested it",
+    })
+}
