@@ -57,6 +57,12 @@ impl Room {
             || self.budget.load(Ordering::Relaxed) >= (bytes as i64).saturating_mul(4)
     }
 
+    /// Whether `bytes` fit above the floor. True if the file system does not report its free space.
+    pub fn fits(&self, bytes: u64, disk: &dyn Disk, path: &Path) -> bool {
+        let measured = self.look(disk, path).ok();
+        measured.is_none_or(|Measured { free, floor }| free.saturating_sub(floor) >= bytes)
+    }
+
     /// Checks whether a client may write `bytes`.
     pub fn admit(&self, bytes: u64, disk: &dyn Disk, path: &Path) -> Result<(), NoRoom> {
         if self.min_free.load(Ordering::Relaxed) == 0 {

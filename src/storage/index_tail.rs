@@ -8,7 +8,7 @@
 /// Bytes written to the file at once; a multiple of both entry lengths.
 const BLOCK: usize = 4080;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct IndexTail {
     entry_len: usize,
     file_len: u64,

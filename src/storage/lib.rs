@@ -6,6 +6,7 @@
 //! LogManager::open(disk, config, topic_config, now)? → Opened { manager, logs: [{ log, loss }] }
 //!     manager.create_log(partition, topic_id, config, now)? → Log        manager.delete_logs(logs, now) → failures   .put_aside(log, now)?
 //!     manager.unopened(partition) → UnopenedLog   .unopened_logs()   .delete_unopened(…)?  .put_unopened_aside(…)?   .unusable_directories()
+//!     manager.request_moves(partition → directory)  .advance_moves(budget, …)  .future_logs()
 //!     manager.set_aside_records() → [SetAsideRecords]
 //!     manager.tick(now)  .expire_set_aside(now)  .checkpoint_{recovery_points, high_watermarks, log_start_offsets}()  .shutdown(owners, close, broker_epoch)
 //!     manager.logs() → [Arc<LogShared>]   .directories() → Arc<LogDirectory>   .previous_run()   .last_epoch()   .set_offline_listener(…)
@@ -76,8 +77,8 @@ pub use log::{
     FetchDataInfo, Log, LogAppendInfo, LogSettings, ReadPlan, TimestampAndOffset, TimestampSearch,
 };
 pub use log_manager::{
-    LogManager, LogManagerConfig, OpenError, Opened, OpenedLog, PreviousRun, UnopenedLog,
-    UnusableDirectory, boot_id_of_machine,
+    FailedMove, FutureLog, LogManager, LogManagerConfig, OpenError, Opened, OpenedLog, PreviousRun,
+    UnopenedLog, UnusableDirectory, boot_id_of_machine,
 };
 pub use recovery::Loss;
 pub use segment::Segment;

@@ -3,8 +3,10 @@
 //! ```text
 //! topic-partition/  00000000000000000042.{log,index,timeindex,txnindex,snapshot}  leader-epoch-checkpoint  partition.metadata
 //! suffixes          .N.deleted (to be removed), .cleaned (being written by the cleaner), .swap (complete, about to replace old segments)
-//! directories       topic-partition.<32 hex digits>-delete, -stray, -future
+//! directories       topic-partition.<32 hex digits>-delete, -stray, -future, -moving, -moved
 //! ```
+
+use uuid::Uuid;
 
 use klamm_base::ids::{Offset, TopicPartition};
 
@@ -210,6 +212,46 @@ pub fn stray_dir_name(log: &TopicPartition, unique: u128) -> String {
 pub fn partition_of_stray(name: &str) -> Option<i32> {
     let (log, _) = name.strip_suffix("-stray")?.rsplit_once('.')?;
     log.rsplit_once('-')?.1.parse().ok()
+}
+
+/// A directory that exists only during a move between log directories. Its name contains the ID of
+/// the move's other log directory. Unlike Kafka's `-future`, a copy is no valid log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum MoveTrace {
+    /// The copy, before the switch.
+    Copy,
+    /// The original, from the switch on.
+    Original,
+}
+
+impl MoveTrace {
+    fn suffix(self) -> &'static str {
+        match self {
+            MoveTrace::Copy => "moving",
+            MoveTrace::Original => "moved",
+        }
+    }
+}
+
+/// Name of a directory of a move. The topic is never shortened; see [`can_move`].
+pub fn trace_dir_name(log: &TopicPartition, kind: MoveTrace, other: Uuid) -> String {
+    format!("{log}.{:032x}-{}", other.as_u128(), kind.suffix())
+}
+
+/// The arguments of [`trace_dir_name`].
+pub fn parse_trace_dir_name(name: &str) -> Option<(TopicPartition, MoveTrace, Uuid)> {
+    let (rest, suffix) = name.rsplit_once('-')?;
+    let kinds = [MoveTrace::Copy, MoveTrace::Original];
+    let kind = kinds.into_iter().find(|kind| kind.suffix() == suffix)?;
+    let (log, other) = rest.rsplit_once('.')?;
+    let other = Uuid::from_u128(u128::from_str_radix(other, 16).ok()?);
+    let log = parse_log_name(log)?;
+    (trace_dir_name(&log, kind, other) == name).then_some((log, kind, other))
+}
+
+/// Whether the topic's name is short enough for a move. Kafka has the same limit.
+pub fn can_move(log: &TopicPartition) -> bool {
+    trace_dir_name(log, MoveTrace::Copy, Uuid::nil()).len() <= NAME_MAX
 }
 
 fn unique_dir_name(log: &TopicPartition, unique: u128, state: &str) -> String {

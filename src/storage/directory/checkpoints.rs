@@ -99,11 +99,9 @@ impl LogDirectory {
         let mut new = offsets();
         if let Some(old) = &*old {
             let unopened = self.checkpoints.unopened.lock();
-            new.extend(
-                unopened
-                    .iter()
-                    .filter_map(|log| Some((log.clone(), *old.get(log)?))),
-            );
+            for (log, kept) in unopened.iter().filter_map(|log| old.get_key_value(log)) {
+                new.entry(log.clone()).or_insert(*kept);
+            }
         }
         if old.as_ref() != Some(&new) {
             self.write(name, &new)?;
@@ -127,7 +125,8 @@ impl LogDirectory {
         Ok(())
     }
 
-    /// Preserves the checkpointed values of a log that could not be opened.
+    /// Preserves the checkpointed values of a log while writers do not list it: it could not be
+    /// opened, or it moves here.
     pub(crate) fn keep_checkpoints_of(&self, log: TopicPartition) {
         self.checkpoints.unopened.lock().insert(log);
     }

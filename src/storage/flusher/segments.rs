@@ -142,7 +142,9 @@ pub(crate) fn sync(log: &Arc<LogShared>) -> Synced {
         (end, sync.truncations, dirty)
     };
     if log.is_deleted() {
-        release(log, rounds);
+        if let Some(key) = log.journal_key() {
+            log.flusher.journal.release_deleted(key, log, rounds);
+        }
         return Ok(None);
     }
     let has_epochs = write_epochs(log)?;

@@ -279,6 +279,15 @@ impl<L> Journal<L> {
         self.ring.lock().release(key, sequence);
     }
 
+    /// Like [`Self::release`] for a deleted log. Does nothing if the key has a new log, which needs
+    /// its entries.
+    pub fn release_deleted(&self, key: LogKey, log: &Arc<L>, sequence: u64) {
+        let mut ring = self.ring.lock();
+        if ring.log(key).map(Weak::as_ptr) == Some(Arc::as_ptr(log)) {
+            ring.release(key, sequence);
+        }
+    }
+
     /// Invalidates the entries of a log from `offset` on, if there are any. On return this is
     /// durable, and no round with such entries is being written.
     pub fn forget(&self, key: LogKey, offset: Offset) -> Result<(), NotWritten> {

@@ -136,6 +136,11 @@ impl<L: Clone> Ring<L> {
         self.drop_unused();
     }
 
+    /// The handle of the log that has written the last entry with this key.
+    pub fn log(&self, key: LogKey) -> Option<&L> {
+        self.logs.get(&key).map(|known| &known.log)
+    }
+
     fn drop_unused(&mut self) {
         while self.rounds.len() > 1 && self.rounds[0].first_of == 0 {
             self.rounds.pop_front();

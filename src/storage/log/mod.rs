@@ -20,6 +20,7 @@ mod completeness;
 mod list_offsets;
 mod lifecycle;
 mod mending;
+mod moving;
 mod offsets;
 mod read;
 mod replicate;
@@ -45,6 +46,7 @@ pub use append::LogAppendInfo;
 pub(super) use compaction::CleanerView;
 pub(super) use completeness::{Condition, store_damage};
 pub use list_offsets::{TimestampAndOffset, TimestampSearch};
+pub(super) use moving::MoveView;
 pub use read::{FetchDataInfo, ReadPlan};
 
 /// Broker settings shared by all logs.

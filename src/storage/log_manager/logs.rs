@@ -66,8 +66,10 @@ impl LogManager {
                 .exists(&dir.directory.path().join(&name))
         };
         let count = |dir: &&ManagedDir| known.count_in(&dir.directory);
+        let preferred = self.take_preferred(partition);
         let Some(dir) = online()
             .find(is_left)
+            .or_else(|| online().find(|dir| Some(dir.directory.id()) == preferred))
             .or_else(|| online().min_by_key(|dir| (dir.directory.is_full(), count(dir))))
         else {
             let first = &self.dirs[0].directory;

@@ -15,6 +15,7 @@ mod checkpoints;
 mod dirs;
 mod known;
 mod logs;
+mod moves;
 mod opening;
 mod page_cache;
 mod shutdown;
@@ -45,6 +46,7 @@ use klamm_base::ids::{BrokerId, TimestampMs, TopicId, TopicPartition};
 
 pub use dirs::{OpenError, UnusableDirectory};
 pub use known::UnopenedLog;
+pub use moves::{FailedMove, FutureLog};
 pub use stop_marker::{PreviousRun, boot_id_of_machine};
 
 /// Configuration of the manager at start.
@@ -98,6 +100,7 @@ pub struct LogManager {
     /// Makes the directory names of deleted logs unique.
     renames: AtomicU64,
     last_tick: AtomicI64,
+    moves: moves::Moves,
 }
 
 /// The losses that the controller does not know yet.

@@ -14,6 +14,7 @@ use rustix::io::Errno;
 use super::checkpoints::{DirCheckpoints, read_checkpoints};
 use super::dirs::{self, AsideLog, Claimed, Contents, OpenError, UnusableDirectory};
 use super::known::{KnownLogs, UnopenedLog};
+use super::moves::Traces;
 use super::stop_marker::{self, Epochs, LastRun};
 use super::threads::in_parallel;
 use super::verdicts::Evidence;
@@ -74,6 +75,7 @@ impl LogManager {
         now: TimestampMs,
     ) -> Result<Opened, OpenError> {
         let claim = dirs::claim(&disk, &config)?;
+        let traces = Traces::find(&*disk, &claim.dirs);
         let cache = FileCache::new(disk, config.open_files);
         let mut manager = LogManager {
             cluster_id: claim.cluster_id,
@@ -90,12 +92,13 @@ impl LogManager {
             undeleted: Mutex::default(),
             renames: AtomicU64::new(0),
             last_tick: AtomicI64::new(now),
+            moves: Default::default(),
         };
         let (mut logs, mut known, mut unusable) =
             (Vec::new(), KnownLogs::default(), claim.unusable);
         for claimed in claim.dirs {
             let path = claimed.path.clone();
-            match manager.open_dir(claimed, &cache, topic_config, now) {
+            match manager.open_dir(claimed, &cache, &traces, topic_config, now) {
                 Ok(opened) => {
                     for OpenedLog { log, .. } in &opened.logs {
                         enter(
@@ -123,6 +126,7 @@ impl LogManager {
             );
         }
         manager.known = Mutex::new(known);
+        manager.resume_moves(&traces);
         Ok(Opened { manager, logs })
     }
 
@@ -154,6 +158,7 @@ impl LogManager {
         &self,
         claimed: Claimed,
         cache: &Arc<FileCache>,
+        traces: &Traces,
         topic_config: &(dyn Fn(&str) -> Arc<TopicConfig> + Sync),
         now: TimestampMs,
     ) -> Result<OpenedDir, FileError> {
@@ -161,6 +166,7 @@ impl LogManager {
         let disk = &**cache.disk();
         let mut last_run = stop_marker::begin(disk, &path, &self.boot_id)?;
         let directory = LogDirectory::new(path, id, cache.clone());
+        let mut unopened = traces.settle(&directory)?;
         let Contents {
             logs: partitions,
             deleted,
@@ -199,7 +205,7 @@ impl LogManager {
             earlier: earlier.as_ref(),
             is_journal_intact: !replay.is_damaged(),
         };
-        let (mut opened, mut unopened) = (Vec::new(), Vec::new());
+        let mut opened = Vec::new();
         let threads = self.threads_per_dir.load(Ordering::Relaxed);
         for (partition, result) in in_parallel(&partitions, threads, |partition| {
             let config = topic_config(&partition.topic);
@@ -219,7 +225,7 @@ impl LogManager {
         }
         report_unwritable(&directory, unwritable);
         begin_journal(&flusher, &last_run, &opened, unopened.is_empty())?;
-        let missing = missing_logs(&directory, &checkpoints, &partitions);
+        let missing = missing_logs(&directory, &checkpoints, &partitions, traces);
         let logs = || opened.iter().map(|opened| &opened.log);
         let is_complete = earlier.is_none()
             && missing.is_empty()
@@ -406,11 +412,14 @@ fn missing_logs(
     directory: &LogDirectory,
     checkpoints: &DirCheckpoints,
     found: &[TopicPartition],
+    traces: &Traces,
 ) -> BTreeSet<TopicPartition> {
     if has_bug(Bug::MissingLogIsComplete) {
         return BTreeSet::new();
     }
-    let is_missing = |log: &&TopicPartition| found.binary_search(log).is_err();
+    let moving = traces.logs_in(directory);
+    let is_missing =
+        |log: &&TopicPartition| found.binary_search(log).is_err() && !moving.contains(log);
     let missing: BTreeSet<_> = checkpoints.logs().filter(is_missing).cloned().collect();
     for partition in &missing {
         let log_end_offset = checkpoints.of(partition).promised();

@@ -12,6 +12,7 @@ use klamm_protocol::record::batch::{BatchHeader, HEADER_LEN};
 
 use super::SegmentFiles;
 
+#[derive(Clone)]
 pub(super) struct SegmentIndex {
     pub offset: IndexTail,
     pub time: IndexTail,

@@ -18,6 +18,7 @@ mod lookup;
 mod order;
 mod repair;
 mod truncate;
+mod twin;
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
@@ -37,6 +38,7 @@ use klamm_base::ids::{Offset, TimestampMs};
 
 pub(super) use lookup::LookupError;
 pub(super) use order::{Expected, Flaw};
+pub(super) use twin::{Stamp, Twin};
 
 /// A segment of a log; see the module.
 pub struct Segment {

@@ -190,7 +190,7 @@ impl Segment {
         Ok(largest)
     }
 
-    fn read_index(&self, kind: FileKind, len: u64) -> Result<Vec<u8>, FileError> {
+    pub(super) fn read_index(&self, kind: FileKind, len: u64) -> Result<Vec<u8>, FileError> {
         let mut entries = vec![0; len as usize];
         if len > 0 {
             let file = self.file(kind, OpenMode::Read)?;

@@ -14,6 +14,7 @@ mod left_alone;
 mod manager;
 mod many_logs;
 mod model;
+mod moves;
 mod order;
 mod reading;
 mod set_aside;
