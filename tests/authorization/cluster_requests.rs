@@ -13,6 +13,7 @@ use kafka_protocol::messages::*;
 use crate::authorization::rights::{self, ALLOW, ANY, acl};
 use crate::authorization::row::{Row, new, row, shown};
 use crate::support::everyday::{text, topic_name};
+use crate::support::log_dirs::alter_log_dirs_request;
 
 pub fn rows() -> Vec<Row> {
     const ALTER: &str = "ALTER cluster kafka-cluster";
@@ -41,6 +42,9 @@ pub fn rows() -> Vec<Row> {
                 )
             },
         ),
+        row("AlterReplicaLogDirs 2", ALTER, |_| {
+            alter_log_dirs_request(&[("t", 0, "/no/log/directory")])
+        }),
         row(
             "DescribeLogDirs 4",
             DESCRIBE,

@@ -86,9 +86,10 @@ const NOTES: &[(&str, &str)] = &[
         "`__consumer_offsets`, `__transaction_state` and `__share_group_state` get no new partitions: INVALID_PARTITIONS. Kafka adds them, and groups lose their committed offsets.",
     ),
     (
-        "DescribeLogDirs",
-        "A node has all of its directories cordoned, or none. klamm has no future replicas.",
+        "AlterReplicaLogDirs",
+        "Moves also start while another log directory is offline, and on a cordoned node. They run one after the other, and a restart begins the copy again.",
     ),
+    ("DescribeLogDirs", "A node has all of its directories cordoned, or none."),
     (
         "DescribeTopicPartitions",
         "For an empty topic name, klamm returns INVALID_TOPIC_EXCEPTION for that name; Kafka returns UNKNOWN_SERVER_ERROR for all.",
@@ -152,10 +153,6 @@ const ABSENT: &[(&[&str], &str)] = &[
     (
         &["UnregisterController"],
         "a node has one registration for all its roles; UnregisterBroker and `klamm cluster remove` remove it",
-    ),
-    (
-        &["AlterReplicaLogDirs"],
-        "klamm does not move replicas between directories yet",
     ),
 ];
 

@@ -10,6 +10,7 @@ mod configs;
 mod documentation;
 mod every_version;
 mod fetch;
+mod log_moves;
 mod redrive;
 mod retries;
 mod share;

@@ -3,6 +3,7 @@
 
 pub mod cluster;
 pub mod everyday;
+pub mod log_dirs;
 pub mod node;
 pub mod process;
 pub mod share;

@@ -115,7 +115,7 @@ pub(super) const ABSENT: &[(&str, &str)] = &[
     ("metrics.", REPORTERS),
     ("num.io.threads", THREADS),
     ("num.network.threads", THREADS),
-    ("num.replica.alter.log.dirs.threads", "klamm does not move partitions between the directories of a node yet"),
+    ("num.replica.alter.log.dirs.threads", "one thread moves the partitions of a node, one after the other"),
     ("num.replica.fetchers", FETCHER),
     ("offsets.load.buffer.size", BUFFER),
     ("offsets.topic.compression.codec", "klamm does not compress committed offsets"),

@@ -104,6 +104,7 @@ macro_rules! each_api {
         DeleteAcls(DeleteAclsRequest) 1..=3 => access::delete_acls [needs Alter];
         DescribeConfigs(DescribeConfigsRequest) 1..=4 => config::describe_configs;
         AlterConfigs(AlterConfigsRequest) 0..=2 => config::alter_configs;
+        AlterReplicaLogDirs(AlterReplicaLogDirsRequest) 1..=2 => cluster::alter_replica_log_dirs [needs Alter];
         DescribeLogDirs(DescribeLogDirsRequest) 1..=5 => cluster::describe_log_dirs [needs Describe];
         SaslAuthenticate(SaslAuthenticateRequest) 0..=2 => access::sasl_authenticate;
         CreatePartitions(CreatePartitionsRequest) 0..=3 => topic::create_partitions;

@@ -96,6 +96,31 @@ pub fn events(broker: &Broker) -> Vec<(&'static str, Concern)> {
             ),
         );
     }
+    let failed = broker.replicas.logs.failed_moves(broker.clock.wall_ms());
+    if let Some(first) = failed.first() {
+        let names = named(failed.iter().map(|it| it.partition.to_string()));
+        add(
+            "failed-move",
+            format!(
+                "Node {id} could not move {names} to another log directory: {}.",
+                first.reason
+            ),
+            "Fix the cause, and repeat `klamm cluster move-logs`.".into(),
+        );
+    }
+    let orphans = broker.replicas.logs.orphans_of_moves();
+    if !orphans.is_empty() {
+        let paths = named(orphans.iter().map(|path| path.display().to_string()));
+        add(
+            "interrupted-move",
+            format!(
+                "Node {id} keeps copies of logs that it was moving from or to a log directory that is missing: {paths}."
+            ),
+            format!(
+                "Restore that log directory, and restart node {id}. If it is lost, `klamm dump` reads the copies, and you can delete them."
+            ),
+        );
+    }
     let strays = broker.replicas.strays();
     if broker.membership.joined.is_set() && !strays.is_empty() {
         let paths = named(strays.iter().map(|path| path.display().to_string()));

@@ -245,14 +245,17 @@ struct Assigned {
     /// The offset of the metadata. `None` if changes do not matter: the broker has one directory.
     offset: Option<Offset>,
     failed_logs: u64,
+    finished_moves: u64,
 }
 
-/// Reports the log directories of replicas after each change of the metadata, and each failed log.
+/// Reports the log directories of replicas after each change of the metadata, and each failed or
+/// moved log.
 async fn assign_directories(broker: &Broker, epoch: i64, assigned: &mut Option<Assigned>) {
     let (image, logs) = (broker.metadata.image(), &broker.replicas.logs);
     let current = Assigned {
         offset: (logs.directories().count() > 1).then(|| image.offset()),
         failed_logs: logs.directories().map(|it| it.failed_logs()).sum(),
+        finished_moves: logs.finished_moves(),
     };
     if *assigned == Some(current) {
         return;

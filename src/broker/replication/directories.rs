@@ -5,7 +5,8 @@
 //! A replica whose directory is gone, for example after its disk was replaced, has been created again,
 //! empty. The controller must know that before the replica may lead.
 //!
-//! The only broker of a cluster reports nothing, because no other broker could take over.
+//! The only broker of a cluster reports no failures, because no other broker could take over. It reports
+//! only the logs that it has moved: its next start looks for them in the directory that the metadata names.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,7 @@ use kafka_protocol::messages::assign_replicas_to_dirs_request::{
 use kafka_protocol::messages::{AssignReplicasToDirsRequest, BrokerId};
 use uuid::Uuid;
 
-use klamm_base::ids::{self, TopicId};
+use klamm_base::ids::{self, TopicId, TopicPartition};
 use klamm_base::metadata::{DIRECTORY_LOST, MetadataImage};
 use klamm_replica::manager::ReplicaManager;
 
@@ -37,7 +38,8 @@ pub fn assignments(
     broker_id: ids::BrokerId,
     broker_epoch: i64,
 ) -> Option<AssignReplicasToDirsRequest> {
-    if is_alone(image) {
+    let moved = is_alone(image).then(|| replicas.logs.unconfirmed_moves());
+    if moved.as_ref().is_some_and(|moved| moved.is_empty()) {
         return None;
     }
     let mut found: BTreeMap<Uuid, BTreeMap<TopicId, Vec<PartitionData>>> = BTreeMap::new();
@@ -46,6 +48,12 @@ pub fn assignments(
             continue;
         };
         for partition in hosted.partitions().into_iter().flatten() {
+            if moved
+                .as_ref()
+                .is_some_and(|it| !it.contains(partition.name()))
+            {
+                continue;
+            }
             let number = partition.name().partition;
             let registered = topic.partition(number);
             let known = registered.and_then(|registered| registered.directory_of(broker_id));
@@ -80,6 +88,24 @@ pub fn assignments(
             .with_broker_epoch(broker_epoch)
             .with_directories(directories)
     })
+}
+
+/// Whether the metadata names the directory of this replica, or this broker has no such replica.
+pub fn is_known(
+    replicas: &ReplicaManager,
+    image: &MetadataImage,
+    broker_id: ids::BrokerId,
+    name: &TopicPartition,
+) -> bool {
+    let registered = image
+        .topic(&name.topic)
+        .and_then(|it| it.partition(name.partition));
+    registered
+        .and_then(|it| it.directory_of(broker_id))
+        .is_none_or(|known| {
+            let partition = replicas.partition(&name.topic, name.partition);
+            partition.and_then(|it| it.with_log(|log| log.directory().id())) == Some(known)
+        })
 }
 
 fn is_alone(image: &MetadataImage) -> bool {

@@ -1,4 +1,6 @@
-//! Work on all logs that no request asks for: retention, checkpoints and compaction.
+//! Work on all logs that no request asks for: retention, checkpoints and compaction. Also the
+//! moves between log directories.
 
 pub mod cleaning;
+pub mod moving;
 pub mod periodic;

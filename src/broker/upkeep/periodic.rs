@@ -8,6 +8,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 use super::cleaning::CleanerThreads;
+use super::moving::MoverThread;
 use crate::{Broker, cluster_view::publisher};
 use klamm_base::time::{ExpiryClock, Mono};
 use klamm_storage::{Log, cleaner};
@@ -32,11 +33,13 @@ pub fn run(broker: &Arc<Broker>, stop: &Receiver<()>) {
     let mut producer_expiry = ExpiryClock::new(start, broker.clock.wall_ms());
     let mut cleaners = CleanerThreads::default();
     cleaners.adjust(broker);
+    let mut mover = MoverThread::default();
     while let Err(RecvTimeoutError::Timeout) = stop.recv_timeout(STEP) {
         let now = broker.clock.mono();
         let config = broker.config();
         let (upkeep, logs) = (&config.log_upkeep, &broker.replicas.logs);
         cleaners.adjust(broker);
+        mover.start_if_needed(broker);
         logs.expire_set_aside(broker.deletion_time());
         logs.tick(broker.clock.wall_ms());
         publisher::retry(broker);
@@ -76,6 +79,7 @@ pub fn run(broker: &Arc<Broker>, stop: &Receiver<()>) {
             });
         }
     }
+    mover.stop();
     cleaners.stop(broker);
 }
 

@@ -22,8 +22,8 @@ use crate::api::session::Context;
 use klamm_base::ErrorCode;
 use klamm_base::ids::TopicPartition;
 use klamm_protocol::supplement::{CompactionLag, DescribeLogDirsResponse, FullDisk};
-use klamm_storage::LogShared;
 use klamm_storage::cleaner::CleanerLag;
+use klamm_storage::{FutureLog, LogShared};
 
 pub fn handle(cx: &Context, request: DescribeLogDirsRequest) -> Reply<DescribeLogDirsResponse> {
     let (broker, version) = (cx.broker().clone(), cx.version());
@@ -74,17 +74,18 @@ fn describe(
             })
             .collect()
     });
-    let is_asked_for = |log: &LogShared| {
-        let TopicPartition { topic, partition } = log.partition();
+    let is_asked_for = |TopicPartition { topic, partition }: &TopicPartition| {
         asked
             .as_ref()
             .is_none_or(|asked| asked.contains(&(&**topic, *partition)))
     };
     let logs = &broker.replicas.logs;
+    let mut futures = logs.future_logs();
+    futures.retain(|future| is_asked_for(&future.partition));
     let mut all: Vec<Arc<LogShared>> = logs
         .logs()
         .into_iter()
-        .filter(|log| is_asked_for(log))
+        .filter(|log| is_asked_for(log.partition()))
         .collect();
     all.sort_by(|a, b| a.partition().cmp(b.partition()));
     let config = broker.config();
@@ -107,6 +108,7 @@ fn describe(
                         broker,
                         all.iter()
                             .filter(|log| Arc::ptr_eq(log.directory(), directory)),
+                        (futures.iter()).filter(|it| Arc::ptr_eq(&it.directory, directory)),
                     ));
                 if directory.is_full() {
                     FullDisk.put_into(&mut result);
@@ -122,6 +124,7 @@ fn describe(
 fn topics<'a>(
     broker: &Broker,
     logs: impl Iterator<Item = &'a Arc<LogShared>>,
+    futures: impl Iterator<Item = &'a FutureLog>,
 ) -> Vec<DescribeLogDirsTopic> {
     let mut topics: BTreeMap<&str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     for log in logs {
@@ -149,6 +152,19 @@ fn topics<'a>(
             .or_default()
             .push(partition);
     }
+    for future in futures {
+        let number = future.partition.partition;
+        let partitions = topics.entry(&future.partition.topic).or_default();
+        // If the log is listed here, its move has just ended.
+        if let Err(at) = partitions.binary_search_by_key(&number, |it| it.partition_index) {
+            let copy = DescribeLogDirsPartition::default()
+                .with_partition_index(number)
+                .with_partition_size(i64::try_from(future.size).unwrap_or(i64::MAX))
+                .with_offset_lag(future.lag)
+                .with_is_future_key(true);
+            partitions.insert(at, copy);
+        }
+    }
     let topic = |(name, partitions): (&str, _)| {
         DescribeLogDirsTopic::default()
             .with_name(TopicName(StrBytes::from_string(name.to_owned())))
@@ -157,7 +173,7 @@ fn topics<'a>(
     topics.into_iter().map(topic).collect()
 }
 
-fn absolute(path: &Path) -> StrBytes {
+pub(super) fn absolute(path: &Path) -> StrBytes {
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     StrBytes::from_string(path.display().to_string())
 }

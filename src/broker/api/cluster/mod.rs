@@ -1,5 +1,6 @@
 //! APIs for the cluster and its brokers: versions, features, metadata, quorum and log directories.
 
+pub mod alter_replica_log_dirs;
 pub mod alter_voter;
 pub mod api_versions;
 pub mod balance;

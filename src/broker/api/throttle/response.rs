@@ -69,6 +69,7 @@ throttle_times! {
         DeleteAclsResponse
         DescribeConfigsResponse
         AlterConfigsResponse
+        AlterReplicaLogDirsResponse
         CreatePartitionsResponse
         CreateDelegationTokenResponse
         RenewDelegationTokenResponse
