@@ -27,6 +27,7 @@ pub mod input;
 mod leaders;
 pub mod load;
 pub mod log_dirs;
+pub mod log_moves;
 pub mod metadata;
 pub mod name;
 pub mod nodes;

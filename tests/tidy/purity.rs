@@ -32,6 +32,7 @@ const PURE: &[&str] = &[
     "cli/schema/reasons.rs",
     "cli/startup/given.rs",
     "client/input/encoder.rs",
+    "client/log_moves/plan.rs",
     "client/redrive/progress.rs",
     "client/registry/login.rs",
     "console/messages/decoder.rs",

@@ -9,6 +9,7 @@ mod events;
 mod features;
 mod info;
 mod log_dirs;
+mod move_logs;
 mod quorum;
 mod rebalance;
 mod recover;
@@ -71,6 +72,8 @@ enum ClusterCommand {
     Features(features::Features),
     /// Show log directories of brokers, or the disk space of topics
     LogDirs(log_dirs::LogDirs),
+    /// Move replicas between the log directories of a node
+    MoveLogs(move_logs::MoveLogs),
     /// List client connections with their requests and bytes per second
     Connections(connections::Connections),
     /// List the APIs of a broker and their versions
@@ -97,6 +100,7 @@ pub fn run(args: ClusterArgs) -> Result {
             ClusterCommand::Voters(command) => command.run(client, format).await,
             ClusterCommand::Features(command) => command.run(client, format).await,
             ClusterCommand::LogDirs(command) => command.run(client, format).await,
+            ClusterCommand::MoveLogs(command) => command.run(client, format).await,
             ClusterCommand::Connections(command) => command.run(client, format).await,
             ClusterCommand::ApiVersions(command) => command.run(client, format).await,
         }
