@@ -1,10 +1,12 @@
 //! Clusters of real processes: nodes join, leaders are killed, nodes restart one after the other.
 //! Acknowledged records stay, and all replicas are equal.
 
+mod absences;
 mod agreement;
 mod balance;
 mod coordinators;
 mod copies;
+mod disks;
 mod elections;
 mod events;
 mod failover;

@@ -89,7 +89,10 @@ const NOTES: &[(&str, &str)] = &[
         "AlterReplicaLogDirs",
         "Moves also start while another log directory is offline, and on a cordoned node. They run one after the other, and a restart begins the copy again.",
     ),
-    ("DescribeLogDirs", "A node has all of its directories cordoned, or none."),
+    (
+        "DescribeLogDirs",
+        "A node has all of its directories cordoned, or none.",
+    ),
     (
         "DescribeTopicPartitions",
         "For an empty topic name, klamm returns INVALID_TOPIC_EXCEPTION for that name; Kafka returns UNKNOWN_SERVER_ERROR for all.",
