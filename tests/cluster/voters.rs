@@ -158,7 +158,8 @@ fn decisions_by_hand_outlast_the_controller() {
 #[test]
 fn controller_holds_no_partitions_and_broker_never_votes() {
     let (controller, broker) = (["process.roles=controller"], ["process.roles=broker"]);
-    let founder = Launch::with(&broker).in_memory();
+    let empty = tempfile::tempdir().unwrap();
+    let founder = Launch::with(&broker).data(empty.path());
     founder.refused().says(&["process.roles=broker", "--join"]);
     let mut cluster = cluster_of(&[&controller, &broker, &[]]);
     let listed = cluster.wait_for("two brokers", || {
