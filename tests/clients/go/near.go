@@ -44,7 +44,6 @@ func readFromFollower(client Client) error {
 	readUpTo(1)
 	step("check")
 	step("kill9")
-	sendNumbers(client, topic, 0, 0, 2)
 	readUpTo(3)
 	equal([]string{"committed", "0", "1"}, got, "values")
 	step("end")

@@ -1,7 +1,6 @@
 """A consumer reads from the follower in its rack (KIP-392). Of Python's clients, librdkafka is tested."""
 
 from confluent_kafka import Consumer, TopicPartition
-from reading import send_numbers
 from suite import control, equal, eventually, unique
 from transactions import transactional
 
@@ -36,7 +35,6 @@ def read_from_follower(client):
     eventually("the committed record", lambda: has(1))
     control(f"followers/check/{topic}")
     control(f"followers/kill9/{topic}")
-    send_numbers(client, topic, 0, 2)
     eventually("the records after the kill", lambda: has(3))
     equal([b"committed", b"0", b"1"], values, "values")
     consumer.close()

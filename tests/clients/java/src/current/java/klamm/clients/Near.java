@@ -33,7 +33,6 @@ final class Near {
             Expect.equal(List.of("committed"), Cluster.values(Cluster.take(consumer, 1)), "values from the follower");
             Cluster.control("followers/check/" + topic);
             Cluster.control("followers/kill9/" + topic);
-            Cluster.sendNumbers(topic, 0, 0, 2);
             Expect.equal(Cluster.numbers(0, 2), Cluster.values(Cluster.take(consumer, 2)), "values after the kill");
         }
         Cluster.control("followers/end/" + topic);
