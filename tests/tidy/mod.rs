@@ -125,7 +125,8 @@ fn every_key_of_the_configuration_is_read() {
                 continue;
             };
             let field = field.split(':').next().unwrap_or_default();
-            if !read.iter().any(|names| names.contains(field)) {
+            let has_accessor = text.contains(&format!("self.{field}"));
+            if !has_accessor && !read.iter().any(|names| names.contains(field)) {
                 decorative.push(format!("{path}: {key}"));
             }
         }
