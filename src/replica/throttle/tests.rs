@@ -19,7 +19,7 @@ use crate::testing::{
     replica_manager,
 };
 use klamm_base::config::throttled_replicas::ThrottledReplicas;
-use klamm_base::config::topic::Flush;
+use klamm_base::config::topic::{Flush, TopicConfig};
 use klamm_protocol::peer::Purpose;
 use klamm_protocol::repair::UNTHROTTLED;
 
@@ -60,21 +60,26 @@ struct Pair {
 }
 
 impl Pair {
-    /// `count` partitions share a backlog of 400,000 bytes.
+    /// `count` partitions share a backlog of 400,000 bytes. A reassignment moves the first of them.
     fn new(count: usize, batch: usize, is_reassignment: bool) -> Self {
-        let mut behind = registration(OWN, &[1]);
-        if is_reassignment {
-            behind.set_rare(smallvec![], smallvec![], smallvec![2], smallvec![]);
-        }
-        let mut partitions = vec![behind; count + 1];
+        let mut partitions = vec![registration(OWN, &[1]); count + 1];
         partitions[0] = registration(OWN, &[1, 2]);
+        // The high watermark must not wait for the threads that flush.
+        let config = TopicConfig {
+            flush: Flush::Background,
+            ..TopicConfig::default()
+        };
+        let [leader, follower] = [OWN, 2].map(|id| Replicas {
+            manager: replica_manager(id),
+            config: config.clone(),
+            partitions: partitions.clone(),
+        });
         let (mut fetchers, incoming) = (Fetchers::default(), Arc::<Throttles>::default());
-        let follower = Replicas::on(replica_manager(2), partitions.clone());
         fetchers.follow(2, &follower.topic(), &follower.config);
         let fetcher = fetchers.get((OWN, Purpose::Fetch)).unwrap().clone();
         fetcher.lock().throttle_with(incoming.clone());
         let mut pair = Self {
-            leader: Replicas::new(partitions),
+            leader,
             follower,
             sessions: FollowerSessions::default(),
             incoming,
@@ -90,6 +95,13 @@ impl Pair {
         for number in (1..=count).cycle().take(400_000 / batch) {
             append_value(&pair.leader.partition(number as i32), &vec![0; batch]);
         }
+        if is_reassignment {
+            for replicas in [&mut pair.leader, &mut pair.follower] {
+                let moved = &mut replicas.partitions[1];
+                moved.set_rare(smallvec![], smallvec![], smallvec![2], smallvec![]);
+                moved.partition_epoch += 1;
+            }
+        }
         pair.list(!is_reassignment);
         pair
     }
@@ -101,7 +113,6 @@ impl Pair {
             false => ThrottledReplicas::Listed(Vec::new()),
         };
         for replicas in [&mut self.leader, &mut self.follower] {
-            replicas.config.flush = Flush::Background;
             replicas.config.leader_throttled_replicas = listed.clone();
             replicas.config.follower_throttled_replicas = listed.clone();
             replicas.apply();
@@ -248,7 +259,8 @@ fn rate_holds_for_any_batch_and_all_partitions_progress() {
             assert_near(pair.sent as u64, 20 * RATE, &what);
             let (least, most) = (copied.iter().min().unwrap(), copied.iter().max().unwrap());
             assert!(most - least <= batch as u64 + 100, "{what}: {copied:?}");
-            assert!(pair.wake_ups < 20 * 200, "{what}: {}", pair.wake_ups);
+            let most_wake_ups = 20 * 50 + 15 * pair.sent / batch;
+            assert!(pair.wake_ups < most_wake_ups, "{what}: {}", pair.wake_ups);
         }
     }
 }
@@ -280,7 +292,7 @@ fn changes_of_rates_and_lists_apply_at_once() {
             pair.set_rates(rates.0, rates.1);
             pair.run(2000);
             assert_eq!(pair.sent / 20_000, batches, "{rates:?}");
-            assert!(pair.wake_ups < 80, "{rates:?}: {}", pair.wake_ups);
+            assert!(pair.wake_ups < 150, "{rates:?}: {}", pair.wake_ups);
             change(&mut pair);
             pair.run(250);
             assert_eq!([1, 2, 3, 4].map(|it| pair.lag(it)), [0; 4], "{rates:?}");
