@@ -106,6 +106,14 @@ fn disk_is_emptied_under_load_although_its_node_is_killed_in_a_switch() {
     let cancelled = cluster.runs("cluster move-logs 3 --cancel");
     assert!(cancelled.starts_with("Cancelled the move of 3 replicas"));
     assert_eq!(disks.logs(1), [""; 0]);
+    let events = cluster.runs("cluster events --node 3");
+    for words in [
+        "began to move logs",
+        "finished moving logs",
+        "cancelled the move of logs",
+    ] {
+        assert!(events.contains(words), "{words}: {events}");
+    }
     load.wait_for_each_partition();
     load.finish(&cluster);
     cluster.wait_until_in_sync(TOPIC, 3);

@@ -227,10 +227,15 @@ impl Session {
 
     /// The controller, for changes that are recorded as those of this client.
     pub fn controller(&self) -> ControllerHandle {
-        self.broker.controller.on_behalf_of(Actor {
+        self.broker.controller.on_behalf_of(self.actor())
+    }
+
+    /// This client, as events name it.
+    pub fn actor(&self) -> Actor {
+        Actor {
             principal: shortened(&self.principal().to_string()),
             address: self.peer.ip().to_canonical().to_string(),
-        })
+        }
     }
 
     /// Stores who the client is; later calls have no effect.

@@ -2,5 +2,6 @@
 //! moves between log directories.
 
 pub mod cleaning;
+pub mod move_events;
 pub mod moving;
 pub mod periodic;

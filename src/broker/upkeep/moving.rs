@@ -1,11 +1,14 @@
 //! The thread that moves logs between the log directories of this node, at
 //! `replica.alter.log.dirs.io.max.bytes.per.second`.
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use super::move_events;
 use crate::Broker;
 use crate::replication::directories;
 use klamm_base::ids::TopicPartition;
@@ -46,7 +49,11 @@ impl MoverThread {
 
 fn run(broker: &Broker, stop: &Receiver<()>) {
     let logs = &broker.replicas.logs;
+    let (worked_on, mut failed) = (RefCell::new(Vec::new()), BTreeSet::new());
     let owner_of = |name: &TopicPartition| {
+        if let Some((directory, _)) = move_events::place_of(broker, name) {
+            worked_on.borrow_mut().push((name.clone(), directory));
+        }
         let partition = broker.replicas.partition(&name.topic, name.partition);
         partition.map(|partition| partition as Arc<dyn LogOwner>)
     };
@@ -68,6 +75,7 @@ fn run(broker: &Broker, stop: &Receiver<()>) {
         last = now;
         let finished = logs.finished_moves();
         let copied = logs.advance_moves(budget, &owner_of, &is_confirmed, broker.clock.wall_ms());
+        move_events::after_round(broker, worked_on.take(), &mut failed);
         allowance.bytes -= copied as f64;
         let is_limited = copied >= budget && (budget as f64) < LARGEST_ROUND;
         if !is_limited && (copied > 0 || logs.finished_moves() > finished) {

@@ -20,7 +20,9 @@ use super::describe_log_dirs::absolute;
 use crate::Broker;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
+use crate::upkeep::move_events;
 use klamm_base::ErrorCode;
+use klamm_base::events::Actor;
 use klamm_base::ids::TopicPartition;
 use klamm_storage::names::can_move;
 
@@ -48,9 +50,10 @@ pub fn handle(
     if access.is_err() {
         return Reply::Now(response(asked));
     }
+    let by = cx.session.actor();
     // A later request of the connection may cancel these moves.
     Reply::alone(async move {
-        let altered = tokio::task::spawn_blocking(move || alter(&broker, asked));
+        let altered = tokio::task::spawn_blocking(move || alter(&broker, asked, &by));
         response(altered.await.unwrap_or_default())
     })
 }
@@ -67,7 +70,7 @@ fn directories(broker: &Broker) -> BTreeMap<StrBytes, Result<Uuid, ErrorCode>> {
     all
 }
 
-fn alter(broker: &Broker, mut asked: Asked) -> Asked {
+fn alter(broker: &Broker, mut asked: Asked, by: &Actor) -> Asked {
     let mut moves = BTreeMap::new();
     for (partition, result) in &mut asked {
         *result = match can_move(partition) {
@@ -76,7 +79,15 @@ fn alter(broker: &Broker, mut asked: Asked) -> Asked {
         };
         moves.extend(result.ok().map(|to| (partition.clone(), to)));
     }
-    let errors = broker.replicas.logs.request_moves(&moves).into_iter();
+    let events = move_events::of_request(broker, &moves, by);
+    let errors = broker.replicas.logs.request_moves(&moves);
+    for (_, event) in events
+        .into_iter()
+        .filter(|(name, _)| !errors.contains_key(name))
+    {
+        broker.events().record(event);
+    }
+    let errors = errors.into_iter();
     asked.extend(errors.map(|(partition, code)| (partition, Err(code))));
     asked
 }
