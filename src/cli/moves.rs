@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep};
 use super::error::{CliError, Result};
 use super::outcome::tell_failures;
 use super::output::{Format, note, report};
+use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_client::cluster::Topics;
 use klamm_client::configs::{ConfigChange, ConfigResource, ConfigSource};
@@ -167,7 +168,16 @@ pub async fn cancel_and_tell(
         .into_iter()
         .map(|partition| (partition, None))
         .collect();
-    conclude(client.reassign(&changes).await?, changes.len())?;
+    let refused = match client.reassign(&changes).await {
+        // The controller has changed, and may have cancelled the moves before.
+        Err(error) if error.is_retriable() => {
+            let mut refused = client.retrying(|| client.reassign(&changes)).await?;
+            refused.retain(|it| it.code() != Some(ErrorCode::NoReassignmentInProgress));
+            refused
+        }
+        answer => answer?,
+    };
+    conclude(refused, changes.len())?;
     format.print(&serde_json::json!({ "cancelled": partitions }), || {
         let count = plural(partitions.len() as i64, "partition");
         format!("Restored the previous replicas of {count}.\n")

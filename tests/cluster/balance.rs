@@ -152,11 +152,7 @@ fn rebalance_after_growth_survives_kills_and_leaves_no_throttle() {
     assert_eq!((state.moves_left, state.rate), (6, 1024));
     load.wait_for_each_partition();
     let done = cluster.json("cluster rebalance --raise 3 --rate 50MiB");
-    assert_eq!(
-        done["moves"],
-        json!([]),
-        "the first plan has done everything"
-    );
+    assert_eq!(done["copied_replicas"], 0, "the first plan has done that");
     assert_eq!(cluster.counts("t"), (vec![2, 2, 2], vec![6, 6, 6]));
     cluster.wait_for_balance("the default rate", |it| it.rate == 100 << 20);
     load.wait_for_each_partition();
