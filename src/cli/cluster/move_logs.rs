@@ -29,6 +29,7 @@ const TELL_AFTER: Duration = Duration::from_secs(5);
 #[derive(Args)]
 #[command(
     group = ArgGroup::new("what").args(["partitions", "from", "even", "cancel"]).multiple(true).required(true),
+    override_usage = "klamm cluster move-logs [OPTIONS] <ID> [TOPIC[:PARTITIONS]]...",
     after_help = "Partitions can be read and written while they move. If the command is interrupted or the node restarts, the node continues; --cancel stops it. 'klamm cluster log-dirs' lists the directories.
 
 Examples:
@@ -244,7 +245,7 @@ impl MoveLogs {
             }
             _ if self.no_wait => {
                 format!(
-                    "{amount} will move. Repeat this command without --no-wait to see the progress.\n"
+                    "{amount} will move. 'klamm cluster log-dirs --topic NAME' shows the progress.\n"
                 )
             }
             _ => format!("Moved {amount} on node {node}.\n"),
