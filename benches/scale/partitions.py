@@ -130,7 +130,7 @@ def create(cluster: clusters.Cluster, count: int, per_topic: int) -> list[Partit
     per_topic = min(per_topic, count)
     topics = [f"topic-{number}" for number in range(count // per_topic)]
     with Connection(cluster.nodes[0].port) as connection:
-        for names in chunks(topics, max(PARTITIONS_PER_REQUEST // per_topic, 1)):
+        for names in chunks(topics, min(max(PARTITIONS_PER_REQUEST // per_topic, 1), 100)):
             connection.create(names, per_topic)
     for node in cluster.nodes:
         with Connection(node.port) as connection:

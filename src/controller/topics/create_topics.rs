@@ -37,6 +37,9 @@ use klamm_base::topic_name::{CLUSTER_METADATA_TOPIC, validate_topic_name};
 /// With this many replicas, a partition loses neither records nor availability with one broker.
 const SAFE_REPLICAS: usize = 3;
 
+/// The configurations in one response. Describing one takes longer than creating its topic.
+type Described = BTreeMap<Overrides, Vec<CreatableTopicConfigs>>;
+
 impl Controller {
     /// # Errors
     /// POLICY_VIOLATION if the request creates more than 10,000 partitions, or more records than
@@ -51,7 +54,7 @@ impl Controller {
         ApiError::check_limit(request.topics.len(), MAX_RECORDS_PER_USER_OP, "topics")?;
         let duplicates = duplicate_names(request.topics.iter().map(|t| &*t.name.0));
         let mut records = Vec::new();
-        let mut results = Vec::new();
+        let (mut results, mut described) = (Vec::new(), Described::new());
         // The names in this request, unified. They may collide with each other, not only with
         // existing topics.
         let mut unified: HashMap<Arc<str>, &str> = HashMap::new();
@@ -61,7 +64,7 @@ impl Controller {
                 continue;
             }
             let outcome = check_name(draft, &mut unified, name)
-                .and_then(|()| self.create_topic(draft, topic, &mut records));
+                .and_then(|()| self.create_topic(draft, topic, &mut records, &mut described));
             results.push(outcome.unwrap_or_else(|error| refused(name, &error)));
             if records.len() > MAX_RECORDS_PER_USER_OP {
                 return Err(ApiError::too_many_records());
@@ -99,6 +102,7 @@ impl Controller {
         draft: &MetadataImage,
         topic: &CreatableTopic,
         records: &mut Vec<MetadataRecord>,
+        described: &mut Described,
     ) -> Result<CreatableTopicResult, ApiError> {
         let asked: Vec<(&str, Option<&str>)> = topic
             .configs
@@ -136,30 +140,15 @@ impl Controller {
                 registration,
             });
         }
-        Ok(self.created(
-            topic,
-            topic_id,
-            num_partitions,
-            replication_factor,
-            &configs,
-        ))
-    }
-
-    fn created(
-        &self,
-        topic: &CreatableTopic,
-        id: uuid::Uuid,
-        partitions: i32,
-        factor: i16,
-        configs: &Overrides,
-    ) -> CreatableTopicResult {
-        CreatableTopicResult::default()
+        let configs = described.entry(configs);
+        let configs = configs.or_insert_with_key(|configs| self.describe_topic(configs));
+        Ok(CreatableTopicResult::default()
             .with_name(topic.name.clone())
-            .with_topic_id(id)
+            .with_topic_id(topic_id)
             .with_error_message(None)
-            .with_num_partitions(partitions)
-            .with_replication_factor(factor)
-            .with_configs(Some(self.describe_topic(configs)))
+            .with_num_partitions(num_partitions)
+            .with_replication_factor(replication_factor)
+            .with_configs(Some(configs.clone())))
     }
 
     fn describe_topic(&self, configs: &Overrides) -> Vec<CreatableTopicConfigs> {
