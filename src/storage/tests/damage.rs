@@ -354,6 +354,7 @@ fn opening_an_intact_log_creates_no_files() {
         append_at(&mut log, &[(&format!("{epoch}"), NOW)], epoch).unwrap();
     }
     let epochs = log.epochs().to_vec();
+    flusher::sync(log.shared()).unwrap();
     drop(log);
     bench.disk.crash(Crash::Process);
     let made = Arc::new(Mutex::new(Vec::new()));
