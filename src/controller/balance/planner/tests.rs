@@ -222,7 +222,11 @@ fn growth_copies_only_what_the_new_nodes_must_have() {
         }
         let (copies, _) = cluster.run(Goal::Even);
         let replicas = cluster.replicas();
-        assert_eq!(copies as u64, replicas[old..].iter().sum(), "{racks}");
+        assert_eq!(
+            copies as u64,
+            replicas[old..].iter().sum::<u64>(),
+            "{racks}"
+        );
         assert!(
             spread(&replicas) <= 1 && spread(&cluster.leads()) <= 1,
             "{racks}"
