@@ -135,7 +135,13 @@ impl World {
 
 fn world(brokers: &[i32], replicas: &[&[i32]]) -> World {
     let mut world = World::with_settings(brokers, TWO_AT_A_TIME);
-    world.create_on("t", replicas);
+    // The partitions of a new topic must have equal numbers of replicas.
+    let leaders: Vec<&[i32]> = replicas.iter().map(|ids| &ids[..1]).collect();
+    world.create_on("t", &leaders);
+    for (index, ids) in replicas.iter().enumerate() {
+        assert_eq!(world.by_hand(index as i32, Some(*ids)), 0);
+        world.catch_up(index);
+    }
     world
 }
 
