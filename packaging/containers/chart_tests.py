@@ -175,7 +175,12 @@ def cluster_grows_and_shrinks(network: Network) -> None:
     release.pods[3].klamm("topic create last --replica-assignment 3:0:1")
     command = first.command("klamm cluster remove 3".split())
     removal = subprocess.Popen(command, env=first.env, stderr=subprocess.PIPE, text=True)
-    assert removal.stderr and any("Stop it" in line for line in removal.stderr)
+    assert removal.stderr
+    said = ""
+    while "Stop it" not in said:
+        line = removal.stderr.readline()
+        assert line, f"the command has ended early: {said}"
+        said += line
     release.apply(values | {"replicas": 3})
     release.delete(3)
     assert removal.wait(PATIENCE) == 0, removal.stderr.read()
