@@ -200,7 +200,7 @@ mod tests {
             roles: Default::default(),
             broker: Broker {
                 address: Address::new("node", 9092),
-                rack: Some((id % 3).to_string()),
+                rack: Some(format!("{}", id % 3)),
             },
             fenced: !is_up(&id),
             answers: is_up(&id),
