@@ -29,6 +29,8 @@ pub struct Promised {
     /// The first offset of the aborted transaction.
     aborted: Offset,
     count: usize,
+    /// The cleaner's checkpoint then does not explain all gaps.
+    is_compaction_interrupted: bool,
 }
 
 /// The owner of the log. While it is busy, a record arrives before each visit.
@@ -191,6 +193,7 @@ impl World {
         let cleaner = LogCleaner::new(Clock::manual(NOW).0, cleaner_config());
         let owner: Arc<dyn LogOwner> = self.partition.clone();
         cleaner.clean_filthiest(0, &mut OffsetMap::new(1), &[owner]);
+        self.partition.promised.lock().is_compaction_interrupted = self.disk.has_stopped();
     }
 
     /// Removes the records that are not acknowledged, as a follower does for a new leader.
@@ -248,8 +251,11 @@ impl World {
     #[track_caller]
     pub fn check(&self, case: &str) {
         let promised = self.partition.promised.lock();
-        let log = self.partition.log.lock();
-        let log = log.as_ref().unwrap_or_else(|| panic!("{case}: no log"));
+        let mut log = self.partition.log.lock();
+        let log = log.as_mut().unwrap_or_else(|| panic!("{case}: no log"));
+        if promised.is_compaction_interrupted {
+            log.accept_gaps();
+        }
         let (start, end) = (log.log_start_offset(), log.log_end_offset());
         assert!(start >= promised.log_start, "{case}: starts at {start}");
         assert!(!log.is_damaged(), "{case}");
@@ -258,7 +264,7 @@ impl World {
         let mut offset = start;
         while offset < end {
             let mut plan = log.read(offset, 1 << 20, true, end).unwrap();
-            let read = plan.finish().unwrap().records;
+            let read = plan.finish().expect(case).records;
             aborted.extend(plan.aborted_transactions().unwrap());
             assert!(!read.is_empty(), "{case}: nothing at {offset}");
             for batch in batches(&read).map(Result::unwrap) {
