@@ -196,7 +196,7 @@ mod tests {
     #[test]
     fn status_of_120_nodes_without_one_rack_fits_on_a_screen() {
         let is_up = |id: &i32| id % 3 != 0;
-        let node = |id| Node {
+        let node = |id: i32| Node {
             roles: Default::default(),
             broker: Broker {
                 address: Address::new("node", 9092),
