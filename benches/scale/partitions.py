@@ -244,7 +244,7 @@ def delete(cluster: clusters.Cluster, partitions: Sequence[Partition]) -> None:
 
 
 def many(bench: Bench) -> Iterator[Row]:
-    count = 100_000 // bench.shrink
+    count = max(1000 // bench.shrink, 1) * 100
     name = f"{count:,} partitions with three replicas on 3 nodes"
     with bench.cluster() as cluster:
         nodes, partitions = cluster.nodes, []
@@ -253,7 +253,7 @@ def many(bench: Bench) -> Iterator[Row]:
             nodes[-1].kill(how)
             start(nodes[-1:])
             wait_for(lambda: sees_all(nodes[-1]), "the node to serve clients")
-            wait_until_in_sync(nodes[-1], count)
+            wait_until_in_sync(nodes[-1], len(partitions))
 
         seconds = timed(lambda: partitions.extend(create(cluster, count, 100)))
         yield Row(f"{name}: create", f"{seconds:.1f} s", "works")
