@@ -265,7 +265,8 @@ async fn remove_member(client: &Client, node: BrokerId) -> Result {
 /// Removes the registration of the node. The controller then removes it from the metadata quorum.
 async fn unregister(client: &Client, node: BrokerId) -> Result {
     let request = UnregisterBrokerRequest::default().with_broker_id(node.into());
-    let response = client.send_controller(&request).await?;
+    // The connection may lead to the node that is stopping.
+    let response = client.retrying(|| client.send_controller(&request)).await?;
     match response.error_code.err() {
         None | Some(ErrorCode::BrokerIdNotRegistered) => Ok(()),
         Some(code) => {

@@ -68,7 +68,12 @@ impl Facts {
         let (origins, partitions) = self.partitions(raise);
         let mut changes = BTreeMap::from_iter(plan(&nodes, &partitions, Goal::Even));
         let mut loads: BTreeMap<BrokerId, [Load; 2]> = BTreeMap::new();
-        let mut plan = Plan::default();
+        let topics = self.metadata.topics.values();
+        let mut plan = Plan {
+            skipped_partitions: topics.map(|it| it.partitions.len()).sum::<usize>()
+                - partitions.len(),
+            ..Plan::default()
+        };
         for (at, (origin, partition)) in origins.iter().zip(&partitions).enumerate() {
             let replicas = changes.remove(&at).unwrap_or(partition.replicas.clone());
             if partition.is_movable && replicas.len() < partition.least_replicas {
