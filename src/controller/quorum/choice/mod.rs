@@ -118,7 +118,10 @@ fn step_towards(seats: &Seats, next: Voters, aim: Aim) -> Option<Change> {
                 return Some(Change::HandOver(*successor));
             }
             // Only a voter can take the lead.
-            seats.fill_with_leader(next.len().max(2), aim)
+            match next.len() {
+                ..3 => next.iter().copied().chain([seats.leader]).collect(),
+                size => seats.fill_with_leader(size, aim),
+            }
         }
     };
     let is_step = step != *seats.current && seats.tolerance(&step).has_majority();

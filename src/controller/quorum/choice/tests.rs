@@ -303,7 +303,13 @@ fn voters_survive_any_rack_whenever_three_racks_are_ready() {
         racks.extend((0..random.below(6)).map(|_| ["a", "aC", "b", "bC"][random.below(4)]));
         random.shuffle(&mut racks);
         // The nodes join one after the other.
-        let count = [3, 5][random.below(2)];
+        // Five voters can survive any rack only with at most two in each.
+        let has_two = |rack| racks.iter().filter(|it| it.starts_with(rack)).count() > 1;
+        let count = if has_two('a') && has_two('b') {
+            [3, 5][random.below(2)]
+        } else {
+            3
+        };
         let mut world = World::new(count, &format!("V{}", racks.join(" ")));
         for (key, view) in std::mem::take(&mut world.members) {
             world.members.insert(key, view);

@@ -129,7 +129,7 @@ impl<'a> Survivors<'a> {
         if is_unclear && wish.lost.is_none() && !wish.new_cluster {
             let voters: Vec<_> = voters.iter().map(BrokerId::to_string).collect();
             return Err(refused(
-                "some of the other voters may remain, so it is not clear which ones are lost",
+                "other voters may remain, so it is not clear which voters are lost",
                 format!(
                     "name the lost nodes with --lost; the voters are {}",
                     voters.join(",")
