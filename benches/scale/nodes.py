@@ -162,7 +162,7 @@ def rebalance(bench: Bench, nodes: Sequence[Node]) -> Row:
     with Connection(nodes[0].port) as connection:
         connection.create(["crowded"], count, only_on=1)
         write_to_each(nodes, [("crowded", number) for number in range(count)])
-        took = timed(lambda: bench.klamm(nodes[0], "cluster", "rebalance", "--yes"))
+        took = timed(lambda: bench.klamm(nodes[0], "cluster", "rebalance"))
         leaders = [it.leader for it in connection.metadata().partitions.values()]
     most = max(map(leaders.count, set(leaders)))
     result = f"{took:.1f} s; a node leads at most {most} of {len(leaders)}"

@@ -18,10 +18,7 @@ impl Operations {
         let voters =
             |count| format!("config alter --broker-defaults --add-config cluster.voters={count}");
         let (first, last) = match operation {
-            Operation::Rebalance => (
-                "cluster rebalance --yes".into(),
-                "cluster rebalance --yes".into(),
-            ),
+            Operation::Rebalance => ("cluster rebalance".into(), "cluster rebalance".into()),
             Operation::Drain => (
                 format!("cluster drain {node}"),
                 format!("cluster resume {node}"),
