@@ -94,16 +94,18 @@ impl Shared {
     /// Rejects entries that this node may store only later. The leader sends them again.
     pub fn check_demotion(&self, append: &AppendEntriesRequest<Meta>) -> Result<(), QuorumError> {
         let votes_in = |members: &Membership| members.voter_ids().any(|voter| voter == self.key);
-        let changes = append
-            .entries
-            .iter()
-            .filter_map(|entry| match &entry.payload {
-                EntryPayload::Membership(members) => Some((
-                    votes_in(members),
-                    Some(entry.log_id) <= append.leader_commit,
-                )),
-                _ => None,
-            });
+        let last = self.last();
+        let new = append.entries.iter().filter(|it| Some(it.log_id) > last);
+        let changes = new.filter_map(|entry| {
+            let EntryPayload::Membership(members) = &entry.payload else {
+                return None;
+            };
+            // An entry of an earlier term may be long outdated, although the leader does not know that
+            // it is committed. The leader may then need this node for its first commit.
+            let is_old = entry.log_id.leader_id.term < append.vote.leader_id.term;
+            let is_committed = Some(entry.log_id) <= append.leader_commit;
+            Some((votes_in(members), is_old || is_committed))
+        });
         let mut changes = changes.peekable();
         if changes.peek().is_some() && is_demoted_early(self.with_membership(votes_in), changes) {
             let why = "this node keeps its vote until the change is committed";
