@@ -12,10 +12,11 @@ use tokio::time::{Instant, sleep};
 use super::error::{CliError, Result};
 use super::outcome::tell_failures;
 use super::output::{Format, note, report};
+use super::tips;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_client::cluster::Topics;
-use klamm_client::configs::{ConfigChange, ConfigResource, ConfigSource};
+use klamm_client::configs::{ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
 use klamm_client::reassignments::Reassignment;
 use klamm_client::registered::Registered;
 use klamm_client::words::{list, plural};
@@ -63,19 +64,21 @@ pub struct Layout {
 impl Layout {
     pub async fn of(client: &Client) -> Result<Self> {
         let metadata = client.metadata(Topics::All, false).await?;
-        let ongoing = client.reassignments().await?;
+        let ongoing = client.retrying(|| client.reassignments()).await?;
         let mut replicas = BTreeMap::new();
         for topic in metadata.topics.values() {
             for p in &topic.partitions {
                 let name = TopicPartition::new(topic.name.as_str(), p.partition);
                 let mut target = p.replicas.clone();
                 if let Some(ongoing) = ongoing.get(&name) {
+                    // The move may have begun after the metadata was read.
+                    target.clone_from(&ongoing.replicas);
                     target.retain(|id| !ongoing.removing.contains(id));
                 }
                 replicas.insert(name, target);
             }
         }
-        let registered = client.registered_brokers().await?;
+        let registered = client.retrying(|| client.registered_brokers()).await?;
         let closed = client.closed_nodes().await;
         let host = |(id, registered): (BrokerId, Registered)| Host {
             id,
@@ -143,6 +146,18 @@ impl Layout {
     }
 }
 
+/// Fails if the user may not describe all topics. A plan would miss their replicas. `refusal` says
+/// what cannot be done.
+pub async fn require_all_topics(client: &Client, refusal: &str) -> Result {
+    match client.hides_topics().await? {
+        false => Ok(()),
+        true => Err(CliError::failed_with_tip(
+            format!("{refusal}: this user may not describe all topics"),
+            tips::describe_all_topics(),
+        )),
+    }
+}
+
 /// Starts the moves. Reports refused partitions, and fails if there are any.
 pub async fn start(client: &Client, moves: &[Move]) -> Result {
     let changes: Vec<_> = moves
@@ -201,9 +216,14 @@ pub async fn require_two(client: &Client, names: &BTreeSet<&str>) -> Result<Vec<
     let values = client
         .describe_key(MIN_INSYNC_REPLICAS, names.iter().copied())
         .await?;
+    for topic in names.iter().filter(|name| !values.contains_key(**name)) {
+        note(format!(
+            "warning: cannot read {MIN_INSYNC_REPLICAS} of topic {topic}, so it stays unchanged"
+        ));
+    }
     let mut set = Vec::new();
     for (topic, entry) in values {
-        if entry.source == ConfigSource::Topic || entry.value.as_deref() != Some("1") {
+        if !is_one_by_default(&entry) {
             continue;
         }
         let change = ConfigChange::Set {
@@ -217,6 +237,10 @@ pub async fn require_two(client: &Client, names: &BTreeSet<&str>) -> Result<Vec<
         }
     }
     Ok(set)
+}
+
+pub fn is_one_by_default(entry: &ConfigEntry) -> bool {
+    entry.source != ConfigSource::Topic && entry.value.as_deref() == Some("1")
 }
 
 fn conclude(mut refused: Vec<ClientError>, all: usize) -> Result {
@@ -235,7 +259,7 @@ pub async fn wait(client: &Client, moves: &[Move]) -> Result {
     let names: BTreeSet<TopicPartition> = moves.iter().map(Move::name).collect();
     let (mut told_at, mut told) = (Instant::now(), String::new());
     loop {
-        let mut ongoing = client.reassignments().await?;
+        let mut ongoing = client.retrying(|| client.reassignments()).await?;
         ongoing.retain(|name, _| names.contains(name));
         if ongoing.is_empty() {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Tips for errors about logins, TLS and missing rights.
+//! Tips for errors about logins, TLS, missing rights and older nodes.
 
 use std::sync::OnceLock;
 
@@ -12,6 +12,8 @@ static USER: OnceLock<String> = OnceLock::new();
 
 /// The principal of a connection without a login.
 const ANONYMOUS: &str = "ANONYMOUS";
+
+const UPGRADE: &str = "this command needs a current release of klamm: upgrade all nodes first";
 
 pub fn remember_command(matches: &clap::ArgMatches) {
     let mut words = Vec::new();
@@ -38,8 +40,23 @@ pub fn of(error: &ClientError) -> Option<String> {
     tip(error, command(), user)
 }
 
+/// The command with which an administrator lets the user see all topics.
+pub fn describe_all_topics() -> String {
+    let user = quoted(USER.get().map_or(ANONYMOUS, String::as_str));
+    format!("an administrator can allow this: klamm acl allow {user} describe '*'")
+}
+
 fn tip(error: &ClientError, command: &str, user: &str) -> Option<String> {
     match error {
+        ClientError::Refused {
+            code: ErrorCode::UnsupportedVersion,
+            ..
+        } if moves_or_votes(command) => Some(UPGRADE.into()),
+        // A node closes the connection on a request that it does not know.
+        ClientError::Closed {
+            api: Some("Balance" | "AlterVoter"),
+            ..
+        } => Some(format!("the node has stopped or is older; {UPGRADE}")),
         ClientError::Refused {
             code: ErrorCode::SaslAuthenticationFailed,
             ..
@@ -152,6 +169,12 @@ fn right(code: ErrorCode, subject: &str, command: &str, user: &str) -> Option<St
             };
             (operation, format!("--transactional-id {}", quoted(id)))
         }
+        // The option --throttle changes the configuration of the broker.
+        ErrorCode::ClusterAuthorizationFailed
+            if command == "cluster move-logs" && subject.starts_with("broker ") =>
+        {
+            ("alter-configs", "--cluster".into())
+        }
         ErrorCode::ClusterAuthorizationFailed => (on_cluster(command), "--cluster".into()),
         _ => return None,
     };
@@ -212,6 +235,18 @@ fn on_group(command: &str) -> &'static str {
     }
 }
 
+/// Whether the command moves replicas, leads or votes. Older nodes cannot do that.
+fn moves_or_votes(command: &str) -> bool {
+    let moving = [
+        "cluster rebalance",
+        "cluster drain",
+        "cluster resume",
+        "cluster move-logs",
+        "topic reassign",
+    ];
+    moving.contains(&command) || command.starts_with("cluster voters ")
+}
+
 fn on_cluster(command: &str) -> &'static str {
     match command {
         "produce" | "share redrive" | "topic copy" => "idempotent-write",
@@ -219,6 +254,7 @@ fn on_cluster(command: &str) -> &'static str {
         "config alter" | "quota set" | "quota remove" => "alter-configs",
         "config describe" | "quota list" => "describe-configs",
         "acl list" | "acl why" | "user list" => "describe",
+        _ if moves_or_votes(command) => "alter",
         _ if [
             "acl ",
             "user ",

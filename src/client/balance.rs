@@ -49,7 +49,7 @@ impl Client {
         let connection = self.any().await?;
         let features = &connection.versions().supported_features;
         if !features.contains_key(KLAMM_VERSION) {
-            let why = Some("this needs a current release of klamm on all nodes");
+            let why = Some("the broker is Kafka, or an older klamm");
             let code = ErrorCode::UnsupportedVersion;
             return Err(ClientError::refused_with(SUBJECT, code, why));
         }

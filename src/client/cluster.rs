@@ -326,9 +326,14 @@ impl Client {
         let Some(inside) = &self.inside else {
             return connect(address, &self.options).await.ok();
         };
-        let id = {
+        let listed = {
             let state = self.state.lock();
-            *state.brokers.iter().find(|(_, at)| *at == address)?.0
+            let found = state.brokers.iter().find(|(_, at)| *at == address);
+            found.map(|(id, _)| *id)
+        };
+        let id = match listed {
+            Some(id) => id,
+            None => Box::pin(self.unlisted_at(address)).await?,
         };
         (inside.connect)(id, self.options.clone()).await.ok()
     }

@@ -116,7 +116,7 @@ async fn nodes(
         return Ok((None, addresses.map(|at| (None, at.clone())).collect()));
     }
     let metadata = client.metadata(crate::cluster::Topics::None, false).await?;
-    let registered = client.registered_brokers().await?.into_iter();
+    let registered = client.registered_nodes().await?.into_iter();
     let nodes = registered.map(|(id, node)| (Some(id), node.broker.address));
     Ok((metadata.cluster_id, nodes.collect()))
 }

@@ -60,6 +60,10 @@ pub async fn dirs_of(
 ) -> Result<Vec<Dir>, ClientError> {
     let request = DescribeLogDirsRequest::default().with_topics(topics);
     let response = client.broker(broker).await?.send(&request).await?;
+    if let Some(code) = response.response.error_code.err() {
+        let subject = format!("the log directories of broker {broker}");
+        return Err(ClientError::refused(subject, code));
+    }
     Ok(dirs(broker, response))
 }
 

@@ -5,8 +5,9 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::cluster::Client;
+use klamm_base::ErrorCode;
 use klamm_base::metadata::features::KLAMM_VERSION;
-use klamm_network::connection::Address;
+use klamm_network::connection::{Address, ClientError};
 use klamm_protocol::node_state::{DescribeNodeRequest, DescribeNodeResponse};
 use klamm_protocol::peer::VERSION;
 
@@ -45,5 +46,31 @@ impl Client {
         };
         let answer = timeout(PATIENCE, asking).await;
         answer.ok().flatten().unwrap_or(Answer::Nothing)
+    }
+
+    /// Whether there are topics that this user may not describe. Metadata responses omit them. Kafka
+    /// and older nodes do not tell; the result is `false` then.
+    pub async fn hides_topics(&self) -> Result<bool, ClientError> {
+        self.retrying(|| self.try_hides_topics()).await
+    }
+
+    async fn try_hides_topics(&self) -> Result<bool, ClientError> {
+        let connection = self.any().await?;
+        let features = &connection.versions().supported_features;
+        if !features.contains_key(KLAMM_VERSION) {
+            return Ok(false);
+        }
+        let node = connection
+            .send_version(&DescribeNodeRequest {}, VERSION)
+            .await?;
+        let error = match node.has_joined {
+            true => ErrorCode::try_from_code(node.error_code),
+            // It does not know the topics yet. This error is retried.
+            false => Some(ErrorCode::NotController),
+        };
+        match error {
+            None => Ok(node.hides_topics),
+            Some(code) => Err(ClientError::refused("the state of the cluster", code)),
+        }
     }
 }

@@ -27,6 +27,11 @@ pub struct Registered {
 }
 
 impl Registered {
+    /// Whether it runs and holds no partitions. Metadata does not list such a node.
+    fn is_unlisted(&self) -> bool {
+        self.roles == Roles::Controller && !self.fenced
+    }
+
     /// `codes` is the field [`ALL_NODES_TAG`], which Kafka and older nodes do not send.
     fn new(broker: Broker, fenced: bool, codes: &[u8]) -> Self {
         let code = |at: usize| codes.get(at).copied();
@@ -54,8 +59,15 @@ impl Client {
             .await
             .ok()
             .and_then(|mut all| all.remove(&id));
-        let node = node.filter(|node| node.roles == Roles::Controller && !node.fenced);
+        let node = node.filter(Registered::is_unlisted);
         Ok(node.ok_or(ClientError::UnknownBroker(id))?.broker.address)
+    }
+
+    /// The id of the running node without partitions that has this address.
+    pub(crate) async fn unlisted_at(&self, address: &Address) -> Option<BrokerId> {
+        let mut nodes = self.registered_nodes().await.ok()?.into_iter();
+        let found = nodes.find(|(_, node)| node.is_unlisted() && node.broker.address == *address);
+        found.map(|(id, _)| id)
     }
 
     /// Returns all registered nodes, also those that hold no partitions.

@@ -123,6 +123,44 @@ fn locked_out_administrator_sets_a_password_through_one_node() {
 }
 
 #[test]
+fn commands_do_not_overlook_topics_that_the_user_may_not_describe() {
+    let (at, places) = (Terminal::without_broker(), places());
+    let (_nodes, admin) = secure_cluster(&at, &places);
+    at.file("pw", "password-of-bob");
+    at.ok(&format!(
+        "topic create hidden --replica-assignment 2 {admin}"
+    ));
+    at.ok(&format!("user create bob --new-password-file pw {admin}"));
+    let login = "--user bob --password-file pw --ca data0/security/ca.pem";
+    let bob = |command: &str| format!("{command} -b {} {login}", places[0].1);
+    let allow = |right: &str| at.ok(&format!("acl allow bob {right} {admin}"));
+    let refuses = |command: &str, words: &str| {
+        let deadline = Instant::now() + Duration::from_secs(60);
+        loop {
+            let ran = at.run(&bob(command));
+            if ran.code == Some(1) && ran.stderr.contains(words) {
+                return;
+            }
+            assert!(Instant::now() < deadline, "klamm {command}: {ran:?}");
+        }
+    };
+    refuses("cluster move-logs 1 --even", "allow bob alter --cluster");
+    allow("alter --cluster");
+    for command in ["cluster remove 2", "cluster rebalance --raise 3"] {
+        refuses(command, "allow bob describe '*'");
+    }
+    assert_eq!(
+        at.json(&bob("cluster drain 2 --dry-run"))["hides_topics"],
+        true
+    );
+    allow("describe '*'");
+    refuses(
+        "cluster rebalance --raise 3",
+        "could not set min.insync.replicas=2",
+    );
+}
+
+#[test]
 fn secret_changes_node_by_node_while_clients_write() {
     let (at, places) = (Terminal::without_broker(), places());
     let (mut nodes, login) = secure_cluster(&at, &places);

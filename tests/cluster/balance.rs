@@ -2,6 +2,7 @@
 //! by `topic reassign`, and to a new node by themselves. Drained nodes lead nothing.
 
 use std::collections::BTreeSet;
+use std::io::{BufRead, BufReader};
 use std::ops::{Deref, DerefMut};
 use std::process::{Child, Command, Stdio};
 
@@ -38,15 +39,33 @@ impl Moving {
         serde_json::from_str(&self.runs(&format!("{line} --output json"))).unwrap()
     }
 
-    /// Starts a command, and returns when its moves are under way.
-    fn begin_moves(&self, line: &str) -> Child {
-        let child = Command::new(env!("CARGO_BIN_EXE_klamm"))
+    fn refuses(&self, line: &str, words: &str) {
+        let output = self.klamm(&Vec::from_iter(line.split(' ')), "");
+        let says_it = String::from_utf8_lossy(&output.stderr).contains(words);
+        assert!(says_it && !output.status.success(), "{line}: {output:?}");
+    }
+
+    /// Starts a command, and returns when it has written these words to standard error.
+    fn begin(&self, line: &str, words: &str) -> Child {
+        let mut child = self.command(line).stderr(Stdio::piped()).spawn().unwrap();
+        let mut lines = BufReader::new(child.stderr.as_mut().unwrap()).lines();
+        assert!(lines.any(|it| it.unwrap().contains(words)), "{line}");
+        child
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_klamm"));
+        command
             .args(line.split(' '))
             .env_clear()
             .env("KLAMM_BOOTSTRAP_SERVER", self.bootstrap())
-            .stdout(Stdio::null())
-            .spawn()
-            .unwrap();
+            .stdout(Stdio::null());
+        command
+    }
+
+    /// Starts a command, and returns when its moves are under way.
+    fn begin_moves(&self, line: &str) -> Child {
+        let child = self.command(line).spawn().unwrap();
         self.wait_for_balance("a copy", |it| {
             it.moves_left > it.moves_waiting && it.bytes_left > 0
         });
@@ -126,8 +145,7 @@ fn rebalance_after_growth_survives_kills_and_leaves_no_throttle() {
         "{plan}"
     );
     assert!(plan["copied_bytes"].as_i64() > Some(3_600_000) && plan["seconds"].as_i64() >= Some(4));
-    let refused = cluster.klamm(&["cluster", "rebalance", "--raise", "4"], "");
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("the cluster has 3 nodes"));
+    cluster.refuses("cluster rebalance --raise 4", "the cluster has 3 nodes");
     assert_eq!(cluster.counts("t").1, [6, 0, 0]);
 
     let command = format!("cluster rebalance --raise 3 --rate {CRAWL}");
@@ -137,11 +155,16 @@ fn rebalance_after_growth_survives_kills_and_leaves_no_throttle() {
         (1..=2).contains(&listed.as_array().unwrap().len()),
         "{listed}"
     );
+    cluster.refuses("cluster rebalance --raise 2 --no-wait", "added no replicas");
+    let mut watching = cluster.begin("cluster rebalance", "under way");
+    let mut raising = cluster.begin("cluster rebalance --raise 3", "under way");
     assert_eq!(
         cluster.json("cluster rebalance --cancel")["cancelled_moves"],
         6
     );
     assert!(!cancelled.wait().unwrap().success());
+    assert!(watching.wait().unwrap().success());
+    assert!(!raising.wait().unwrap().success());
     assert_eq!(cluster.counts("t").1, [6, 0, 0]);
 
     let mut killed = cluster.begin_moves(&command);
@@ -293,4 +316,25 @@ fn reassignment_keeps_the_old_replica_until_the_new_one_is_in_sync() {
     });
     load.wait_for_each_partition();
     load.finish_after(&cluster, 10);
+}
+
+#[test]
+fn node_with_the_only_complete_replica_is_not_removed() {
+    let mut cluster = Moving(Cluster::start(2, &[]));
+    cluster.runs("topic create t --replica-assignment 2");
+    cluster.fill("t", 1);
+    cluster.runs(&format!(
+        "topic reassign t --replicas 1 --rate {CRAWL} --no-wait"
+    ));
+    let planned = cluster.json("cluster remove 2 --dry-run");
+    assert_eq!(planned["partitions"][0]["replicas"], json!([1]));
+
+    let mut removing = cluster.command("cluster remove 2").spawn().unwrap();
+    cluster.nodes[1].stop();
+    assert!(!removing.wait().unwrap().success());
+    cluster.refuses("cluster remove 2", "t-0 is offline");
+
+    cluster.nodes[1].start_again();
+    cluster.runs("cluster rebalance --rate 50MiB");
+    assert_eq!(cluster.layout("t"), [(1, vec![1])]);
 }

@@ -1,10 +1,12 @@
 //! Which nodes vote: racks, silent voters, roles, and changes by hand.
 
+use std::fs;
+
 use kafka_protocol::messages::{
     AddRaftVoterRequest, DescribeClusterRequest, RemoveRaftVoterRequest,
 };
 use klamm_base::ErrorCode;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::cluster::load::Load;
 use crate::support::cluster::Cluster;
@@ -194,10 +196,23 @@ fn controller_holds_no_partitions_and_broker_never_votes() {
         "process.roles=controller",
     );
     refuses(&cluster, "cluster voters add 2", "process.roles=broker");
+    refuses(
+        &cluster,
+        "topic reassign orders:0 --replicas 1",
+        "process.roles=controller",
+    );
     let status = cluster.wait_for_status("everything works");
     assert_eq!(status["nodes"][0]["process_roles"], "controller");
     assert_eq!(status["tolerance"]["voters"], json!([1]));
     cluster.runs("config describe --broker 1");
+    // The first event is older than the other nodes, so they have no copy.
+    let kept = fs::read_to_string(cluster.nodes[0].data().join("events.jsonl")).unwrap();
+    let first: Value = serde_json::from_str(kept.lines().next().unwrap()).unwrap();
+    let shown = cluster.runs("cluster events --limit 1000");
+    assert!(
+        shown.contains(first["message"].as_str().unwrap()),
+        "{first}: {shown}"
+    );
 
     cluster.nodes[1].stop();
     let data = cluster.nodes[1].data().to_owned();

@@ -17,6 +17,7 @@ use klamm_protocol::balance::{Action, BalanceRequest, BalanceResponse};
 
 /// Number of partitions that a sentence names.
 const NAMED: usize = 3;
+const INCOMPLETE: &str = "This user may not describe all topics, so these numbers leave some out.";
 
 #[derive(Args)]
 #[command(
@@ -59,6 +60,8 @@ struct Drained {
     moved_leads: usize,
     /// Partitions that no other node can lead.
     remaining_leads: Vec<String>,
+    /// The user may not describe some topics. Their partitions are missing above.
+    hides_topics: bool,
 }
 
 #[derive(Serialize)]
@@ -67,12 +70,15 @@ struct Resumed {
     leads: usize,
     /// Partitions of which the node is the preferred leader, but not the leader yet.
     missing_leads: usize,
+    /// The user may not describe some topics. Their partitions are missing above.
+    hides_topics: bool,
 }
 
 impl Drain {
     pub async fn run(self, client: &Client, format: Format) -> Result {
         let node = self.node;
         let state = state_with(client, node).await?;
+        let hides_topics = client.hides_topics().await?;
         let can_lead = |id: &BrokerId| state.nodes.iter().any(|it| it.id == *id && !it.is_drained);
         let led = partitions(client, |p| p.leader == Some(node)).await?;
         let has_successor = |p: &Partition| p.isr.iter().any(|id| *id != node && can_lead(id));
@@ -82,8 +88,9 @@ impl Drain {
             .cloned()
             .collect();
         if !self.dry_run {
+            let least = if hides_topics { "at least " } else { "" };
             note(format!(
-                "Draining node {node}, which leads {}.",
+                "Draining node {node}, which leads {least}{}.",
                 plural(led.len() as i64, "partition")
             ));
             client.balance(&request(Action::Drain, node)).await?;
@@ -94,6 +101,7 @@ impl Drain {
             drained: !self.dry_run,
             moved_leads: led.len().saturating_sub(remaining.len()),
             remaining_leads: remaining.into_iter().map(|(name, _)| name).collect(),
+            hides_topics,
         };
         format.print(&answer, || answer.text())
     }
@@ -114,6 +122,9 @@ impl Drained {
                 plural(self.remaining_leads.len() as i64, "lead"),
                 list(self.remaining_leads.iter().take(NAMED))
             );
+        }
+        if self.hides_topics {
+            text += &format!("{INCOMPLETE} The node may still lead other partitions.\n");
         }
         text
     }
@@ -152,6 +163,7 @@ impl Resume {
             node,
             leads: led.len(),
             missing_leads: other.iter().filter(|it| is_own(&it.1)).count(),
+            hides_topics: client.hides_topics().await?,
         };
         format.print(&answer, || {
             let leads = plural(answer.leads as i64, "partition");
@@ -161,7 +173,11 @@ impl Resume {
                     " It gets {count} more from the periodic elections, once it is in sync."
                 ),
             };
-            format!("Node {node} is no longer drained, and leads {leads}.{later}\n")
+            let text = format!("Node {node} is no longer drained, and leads {leads}.{later}\n");
+            match answer.hides_topics {
+                true => format!("{text}{INCOMPLETE}\n"),
+                false => text,
+            }
         })
     }
 }

@@ -12,7 +12,7 @@ use crate::outcome::tell_failures;
 use crate::output::{Format, Table, note, report};
 use crate::partitions::TopicPartitions;
 use klamm_base::ids::BrokerId;
-use klamm_base::units;
+use klamm_base::{ErrorCode, units};
 use klamm_client::Client;
 use klamm_client::configs::{ConfigChange, ConfigResource};
 use klamm_client::log_dirs::{Dir, Replica, dirs_of};
@@ -194,6 +194,9 @@ impl MoveLogs {
                         size(now.missing_bytes),
                     );
                     format!("copying: {done} of {all} done, {left} left")
+                }
+                Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
+                    return Err(error.into());
                 }
                 Err(error) => format!("waiting for node {}: {error}", self.node),
             };

@@ -20,9 +20,11 @@ use crate::moves::{self, Layout, Move};
 use crate::output::{Format, note};
 use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId, TopicPartition};
-use klamm_client::Client;
+use klamm_client::cluster::Topics;
 use klamm_client::configs::{ConfigChange, ConfigResource};
+use klamm_client::metadata::Partition;
 use klamm_client::words::plural;
+use klamm_client::{Client, ClusterMetadata};
 use klamm_network::connection::ClientError;
 
 /// Pause between two looks at the node.
@@ -34,7 +36,7 @@ const ATTEMPTS: usize = 10;
 #[command(
     after_help = "For a node that is running: the command moves its replicas to other nodes, asks to stop it, and then removes it. For a node that is lost for good: the other nodes get new replicas from those that are left.
 
-If there are too few nodes for all replicas, the command changes nothing and says what would help.
+If there are too few nodes for all replicas, the command changes nothing and says what would help. It also refuses if a partition of the node is offline, or if the user may not describe all topics.
 
 Examples:
   klamm cluster remove 3 --dry-run
@@ -64,6 +66,9 @@ struct Plan {
     /// Internal topics get fewer replicas. Only once the node has stopped: until then, the cluster
     /// would add the replicas again.
     reductions: Vec<Move>,
+    /// Moves away from the node that have already begun. Until they end, it may have the only
+    /// complete replica.
+    under_way: Vec<Move>,
 }
 
 impl Remove {
@@ -73,19 +78,15 @@ impl Remove {
         // A node that holds no partitions is no host, either.
         let is_registered = layout.hosts.iter().any(|host| host.id == self.node);
         let is_only_member = !is_registered && !directories(client, self.node).await?.is_empty();
-        let plan_for = |layout| match is_only_member {
-            true => Ok(Plan::default()),
-            false => plan(layout, self.node),
-        };
-        let mut plan = plan_for(layout)?;
+        let plan_for = |layout| checked_plan(client, layout, self.node, is_only_member);
         let mut answer = Removed {
             node: self.node,
             removed: !self.dry_run,
             partitions: Vec::new(),
         };
         if self.dry_run {
-            answer.partitions = plan.moves;
-            answer.partitions.append(&mut plan.reductions);
+            let plan = plan_for(layout).await?;
+            answer.partitions = [plan.moves, plan.reductions, plan.under_way].concat();
             return format.print(&answer, || {
                 let count = plural(answer.partitions.len() as i64, "replica");
                 format!("Node {} would be removed, with {count}.\n", self.node)
@@ -96,29 +97,32 @@ impl Remove {
         // Topics that are created meanwhile may get replicas on the node.
         loop {
             let stopped = is_stopped(client, self.node).await?;
+            // After that look, so that the last plan has all replicas of the stopped node.
+            let mut plan = plan_for(Layout::of(client).await?).await?;
             let mut moves = plan.moves;
             if stopped {
                 reduced.extend(plan.reductions.iter().map(|planned| planned.topic.clone()));
                 moves.append(&mut plan.reductions);
             }
+            moves::start(client, &moves).await?;
+            moves.append(&mut plan.under_way);
             if !moves.is_empty() {
-                moves::start(client, &moves).await?;
-                moves::wait(client, &moves).await?;
+                tokio::select! {
+                    ended = moves::wait(client, &moves) => ended?,
+                    stuck = fail_when_offline(client, self.node) => stuck?,
+                }
                 answer.partitions.append(&mut moves);
             } else if stopped {
                 break;
-            } else {
-                if !asked {
-                    super::voters::pass_on_only_vote(client, self.node).await?;
-                    note(format!(
-                        "The others can do without node {} now. Stop it, and this command removes it.",
-                        self.node
-                    ));
-                    asked = true;
-                }
-                sleep(INTERVAL).await;
+            } else if !asked {
+                super::voters::pass_on_only_vote(client, self.node).await?;
+                note(format!(
+                    "The others can do without node {} now. Stop it, and this command removes it.",
+                    self.node
+                ));
+                asked = true;
             }
-            plan = plan_for(Layout::of(client).await?)?;
+            sleep(INTERVAL).await;
         }
         for topic in reduced {
             forget_min_isr(client, topic).await?;
@@ -149,6 +153,50 @@ async fn is_stopped(client: &Client, node: BrokerId) -> Result<bool> {
     Ok(registered.get(&node).is_none_or(|node| node.fenced))
 }
 
+async fn checked_plan(
+    client: &Client,
+    layout: Layout,
+    node: BrokerId,
+    is_only_member: bool,
+) -> Result<Plan> {
+    if is_only_member {
+        return Ok(Plan::default());
+    }
+    moves::require_all_topics(client, &format!("node {node} cannot be removed")).await?;
+    plan(layout, node)
+}
+
+/// Fails when the node has stopped and one of its partitions has no leader. Its move cannot end then.
+async fn fail_when_offline(client: &Client, node: BrokerId) -> Result {
+    loop {
+        sleep(INTERVAL).await;
+        if is_stopped(client, node).await? {
+            require_leaders(&client.metadata(Topics::All, false).await?, node)?;
+        }
+    }
+}
+
+/// Fails if a partition with a replica on the node has no leader, also if it is moving away.
+fn require_leaders(metadata: &ClusterMetadata, node: BrokerId) -> Result {
+    let mut offline = held(metadata, node).filter(|(_, p)| p.leader.is_none());
+    match offline.next() {
+        None => Ok(()),
+        Some((first, _)) => Err(no_records(node, &first, 1 + offline.count())),
+    }
+}
+
+/// The partitions that have a replica on the node now.
+fn held(
+    metadata: &ClusterMetadata,
+    node: BrokerId,
+) -> impl Iterator<Item = (TopicPartition, &Partition)> {
+    metadata.topics.iter().flat_map(move |(topic, it)| {
+        let partitions = it.partitions.iter();
+        let held = partitions.filter(move |p| p.replicas.contains(&node));
+        held.map(move |p| (TopicPartition::new(topic.as_str(), p.partition), p))
+    })
+}
+
 fn plan(mut layout: Layout, node: BrokerId) -> Result<Plan> {
     if !layout.hosts.iter().any(|host| host.id == node) {
         return Err(ClientError::UnknownBroker(node).into());
@@ -164,28 +212,30 @@ fn plan(mut layout: Layout, node: BrokerId) -> Result<Plan> {
             .contains(&node)
             .then(|| (name.clone(), replicas.len()))
     };
-    let held: Vec<_> = layout.replicas.iter().filter_map(holds).collect();
+    require_leaders(&layout.metadata, node)?;
     let mut plan = Plan::default();
-    let (mut offline, mut unplaced) = (Vec::new(), Vec::new());
-    for (partition, factor) in held {
-        let topic = &layout.metadata.topics[&*partition.topic];
-        let is_offline = topic
-            .partitions
-            .iter()
-            .any(|p| p.partition == partition.partition && p.leader.is_none());
-        let may_shrink = topic.internal && factor > 1;
-        if is_offline {
-            offline.push(partition);
-        } else if let Some(planned) = layout.plan(&partition, factor) {
+    for (name, partition) in held(&layout.metadata, node) {
+        let target = &layout.replicas[&name];
+        if !target.contains(&node) {
+            plan.under_way.push(Move {
+                topic: name.topic.to_string(),
+                partition: name.partition,
+                replicas_before: partition.replicas.clone(),
+                replicas: target.clone(),
+            });
+        }
+    }
+    let staying: Vec<_> = layout.replicas.iter().filter_map(holds).collect();
+    let mut unplaced = Vec::new();
+    for (partition, factor) in staying {
+        let may_shrink = layout.metadata.topics[&*partition.topic].internal && factor > 1;
+        if let Some(planned) = layout.plan(&partition, factor) {
             plan.moves.push(planned);
         } else if may_shrink && let Some(planned) = layout.plan(&partition, factor - 1) {
             plan.reductions.push(planned);
         } else {
             unplaced.push((partition, factor));
         }
-    }
-    if let Some(first) = offline.first() {
-        return Err(no_records(node, first, offline.len()));
     }
     match unplaced.first() {
         None => Ok(plan),
@@ -281,8 +331,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use klamm_client::ClusterMetadata;
-    use klamm_client::metadata::{Partition, Topic};
+    use klamm_client::metadata::Topic;
     use klamm_controller::reassign_placement::Host;
 
     /// Nodes 1 to `nodes`, and a partition of `t` and of the internal topic `i` with replicas.
@@ -294,9 +343,10 @@ mod tests {
             is_available: true,
         };
         let mut metadata = ClusterMetadata::default();
-        for (name, internal) in [("t", false), ("i", true)] {
+        for (name, internal, ids) in [("t", false, t), ("i", true, i)] {
             let partition = Partition {
                 leader: Some(1),
+                replicas: ids.to_vec(),
                 ..Default::default()
             };
             let topic = Topic {

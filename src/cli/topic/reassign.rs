@@ -14,6 +14,7 @@ use crate::partitions::TopicPartitions;
 use crate::planned::{self, Effort, Planned, rate_of};
 use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId, TopicPartition};
+use klamm_base::metadata::Roles;
 use klamm_client::Client;
 use klamm_client::reassignments::Reassignment;
 use klamm_client::words::{list, plural};
@@ -175,18 +176,23 @@ impl Reassign {
     }
 
     async fn check_nodes(&self, client: &Client) -> Result {
-        let registered = client.registered_brokers().await?;
+        let registered = client.registered_nodes().await?;
         for (at, id) in self.replicas.iter().enumerate() {
             if self.replicas[..at].contains(id) {
                 return Err(CliError::failed(format!(
                     "--replicas names node {id} twice"
                 )));
             }
-            if !registered.contains_key(id) {
+            let Some(node) = registered.get(id) else {
                 return Err(CliError::failed_with_tip(
                     format!("the cluster has no node {id}"),
                     "'klamm cluster brokers' lists the nodes",
                 ));
+            };
+            if node.roles == Roles::Controller {
+                return Err(CliError::failed(format!(
+                    "node {id} holds no partitions, because it has process.roles=controller"
+                )));
             }
         }
         Ok(())

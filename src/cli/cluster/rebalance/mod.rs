@@ -2,17 +2,16 @@
 //! The controller makes them, with or without the command.
 
 mod plan;
-
-use std::collections::BTreeSet;
+mod raise;
 
 use clap::Args;
 use serde::Serialize;
 
 use self::plan::{Facts, Plan};
 use crate::error::{CliError, Result};
-use crate::moves::{MIN_INSYNC_REPLICAS, SAFE_REPLICAS, require_two};
+use crate::moves::{MIN_INSYNC_REPLICAS, SAFE_REPLICAS, require_all_topics};
 use crate::output::{self, Format, Table, note, or_dash};
-use crate::planned::{self, Effort, rate_of};
+use crate::planned::{self, Effort, Planned, rate_of};
 use klamm_base::config::balance::DEFAULT_RATE;
 use klamm_base::ids::BrokerId;
 use klamm_client::Client;
@@ -20,11 +19,13 @@ use klamm_client::cluster::Topics;
 use klamm_client::words::{list, plural, size};
 use klamm_protocol::balance::{Action, BalanceRequest, BalanceResponse};
 
+const REFUSAL: &str = "the cluster cannot be rebalanced";
+
 #[derive(Args)]
 #[command(
     after_help = "The plan spreads the replicas of each partition over the racks and each topic over the nodes. It gives all nodes equal numbers of replicas and leaders, and similar numbers of bytes. Topics can be read and written meanwhile.
 
-The cluster makes the moves itself, a few per node at a time. If the command is interrupted, they continue, and running it again shows their progress. --cancel ends them, also those for a new node.
+The cluster makes the moves itself, a few per node at a time. If the command is interrupted, they continue, and running it again shows their progress. It makes no new plan while or after it shows the progress of earlier moves. --cancel ends them, also those for a new node.
 
 Examples:
   klamm cluster rebalance --plan
@@ -36,7 +37,7 @@ pub struct Rebalance {
     /// Show the moves, their bytes and their time; change nothing
     #[arg(long, visible_alias = "dry-run")]
     plan: bool,
-    /// Give each partition at least this many replicas; from 3 on, also set min.insync.replicas=2 as 'klamm topic replicate' does
+    /// Give each partition at least this many replicas, or fail; from 3 on, also set min.insync.replicas=2 as 'klamm topic replicate' does
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..))]
     raise: Option<u8>,
     /// Bytes per second into, and out of, each node until the moves have ended [default: reassignment.throttled.rate, or 100MiB]
@@ -69,26 +70,17 @@ impl Rebalance {
         if self.cancel {
             return cancel(client, format).await;
         }
-        let describe = BalanceRequest::of(Action::Describe);
-        let mut state = client.balance(&describe).await?;
+        let state = client
+            .balance(&BalanceRequest::of(Action::Describe))
+            .await?;
+        if state.moves_left == 0 || self.raise.is_some() {
+            require_all_topics(client, REFUSAL).await?;
+        }
         if state.moves_left > 0 {
-            if self.rate.is_some() && !self.plan {
-                // `Rebalance` would end the wait of new nodes.
-                state = planned::submit(client, Action::Reassign, self.rate, &[]).await?;
-            }
-            let text = format!("Moves are under way: {}.", planned::progress(&state, 0));
-            if self.plan || self.no_wait {
-                let answer = self.answer(&state, Plan::default());
-                return format.print(&answer, || {
-                    format!("{text} Plan again when they have ended.\n")
-                });
-            }
-            note(text);
-            planned::follow(client, &state, &[]).await?;
-            state = client.balance(&describe).await?;
+            return self.follow_earlier(client, state, format).await;
         }
         let facts = collect(client, &state).await?;
-        let mut answer = self.answer(&state, facts.plan(self.raise.map_or(0, usize::from))?);
+        let answer = self.answer(&state, facts.plan(self.raise.map_or(0, usize::from))?);
         if self.plan {
             return format.print(&answer, || plan_text(&answer, true));
         }
@@ -96,8 +88,58 @@ impl Rebalance {
             true => note(summary(&answer)),
             false => output::print(&plan_text(&answer, false))?,
         }
-        self.execute(client, &state, &mut answer).await?;
-        format.print(&answer, || self.result_text(&answer))
+        self.execute(client, &state, &answer.plan.moves).await?;
+        self.conclude(client, answer, format).await
+    }
+
+    /// Shows the moves of an earlier plan. No new plan follows, because it would undo a `--cancel`.
+    async fn follow_earlier(
+        &self,
+        client: &Client,
+        mut state: BalanceResponse,
+        format: Format,
+    ) -> Result {
+        if self.rate.is_some() && !self.plan {
+            // `Rebalance` would end the wait of new nodes.
+            state = planned::submit(client, Action::Reassign, self.rate, &[]).await?;
+        }
+        let text = format!("Moves are under way: {}.", planned::progress(&state, 0));
+        if self.plan || self.no_wait {
+            let answer = self.answer(&state, Plan::default());
+            format.print(&answer, || {
+                format!("{text} Plan again when they have ended.\n")
+            })?;
+            return match self.raise.is_some() && !self.plan {
+                false => Ok(()),
+                true => Err(CliError::failed_with_tip(
+                    "--raise has added no replicas, because earlier moves are under way",
+                    "run the command again when they have ended, or end them with --cancel",
+                )),
+            };
+        }
+        note(text);
+        planned::follow(client, &state, &[]).await?;
+        note(
+            "The moves have finished, or were cancelled. Running the command again makes a new plan.",
+        );
+        state.moves_left = 0;
+        self.conclude(client, self.answer(&state, Plan::default()), format)
+            .await
+    }
+
+    /// Prints the result. Fails if `--raise` is incomplete.
+    async fn conclude(&self, client: &Client, mut answer: Rebalanced, format: Format) -> Result {
+        let mut verdict = Ok(());
+        if let Some(least) = self.raise.map(usize::from) {
+            let topics = client.metadata(Topics::All, false).await?.topics;
+            verdict = raise::check_replicas(client, &topics, least, &answer.plan.moves).await;
+            if verdict.is_ok() && !self.no_wait && least >= SAFE_REPLICAS {
+                let set = &mut answer.min_insync_replicas_set;
+                verdict = raise::set_min_isr(client, &topics, set).await;
+            }
+        }
+        format.print(&answer, || self.result_text(&answer))?;
+        verdict
     }
 
     fn answer(&self, state: &BalanceResponse, plan: Plan) -> Rebalanced {
@@ -115,13 +157,7 @@ impl Rebalance {
         }
     }
 
-    async fn execute(
-        &self,
-        client: &Client,
-        state: &BalanceResponse,
-        answer: &mut Rebalanced,
-    ) -> Result {
-        let moves = &answer.plan.moves;
+    async fn execute(&self, client: &Client, state: &BalanceResponse, moves: &[Planned]) -> Result {
         // A limit of the cluster is not copied, so that a change of its key has an effect.
         let rate = self
             .rate
@@ -132,23 +168,7 @@ impl Rebalance {
             return Ok(());
         }
         planned::follow(client, &started, &[]).await?;
-        planned::check_result(client, moves).await?;
-        if self
-            .raise
-            .is_some_and(|raise| usize::from(raise) >= SAFE_REPLICAS)
-        {
-            let topics = client.metadata(Topics::All, false).await?.topics;
-            let raised = topics.values().filter(|topic| {
-                !topic.internal
-                    && topic
-                        .partitions
-                        .iter()
-                        .all(|p| p.isr.len() >= SAFE_REPLICAS)
-            });
-            let names: BTreeSet<&str> = raised.map(|topic| topic.name.as_str()).collect();
-            answer.min_insync_replicas_set = require_two(client, &names).await?;
-        }
-        Ok(())
+        planned::check_result(client, moves).await
     }
 
     fn result_text(&self, answer: &Rebalanced) -> String {
@@ -174,7 +194,7 @@ async fn collect(client: &Client, state: &BalanceResponse) -> Result<Facts> {
     if let Some(down) = holders().find(|it| !it.is_active) {
         let id = down.id;
         return Err(CliError::failed_with_tip(
-            format!("the cluster cannot be rebalanced while node {id} is down"),
+            format!("{REFUSAL} while node {id} is down"),
             format!(
                 "start it; if it is lost for good, 'klamm cluster remove {id}' moves its replicas"
             ),
