@@ -1,4 +1,4 @@
-"""The few Kafka requests that partitions.py needs, for very many partitions at once.
+"""The few Kafka requests that the benchmark needs, for very many partitions at once.
 
 Client libraries need seconds and gigabytes for 100,000 partitions, which would be measured too.
 """

@@ -11,8 +11,8 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from statistics import median
 
+from scale.bench import Bench, Row, poll, timed, write_to_each
 from scale.bulk_client import Connection
-from scale.partitions import Bench, Row, poll, timed, write_to_each
 from versus.brokers import Broker, usage
 
 NODES, RACKS, PARTITIONS_PER_NODE = 120, 3, 3

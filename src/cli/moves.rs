@@ -63,15 +63,16 @@ pub struct Layout {
 
 impl Layout {
     pub async fn of(client: &Client) -> Result<Self> {
+        // Before and after: the metadata may show a move that ends, or begins, in between.
+        let mut ongoing = client.retrying(|| client.reassignments()).await?;
         let metadata = client.metadata(Topics::All, false).await?;
-        let ongoing = client.retrying(|| client.reassignments()).await?;
+        ongoing.append(&mut client.retrying(|| client.reassignments()).await?);
         let mut replicas = BTreeMap::new();
         for topic in metadata.topics.values() {
             for p in &topic.partitions {
                 let name = TopicPartition::new(topic.name.as_str(), p.partition);
                 let mut target = p.replicas.clone();
                 if let Some(ongoing) = ongoing.get(&name) {
-                    // The move may have begun after the metadata was read.
                     target.clone_from(&ongoing.replicas);
                     target.retain(|id| !ongoing.removing.contains(id));
                 }
