@@ -36,10 +36,16 @@ pub struct Voters {
 #[derive(Subcommand)]
 enum Change {
     /// Give a node a vote, and keep it
+    #[command(after_help = "Examples:
+  klamm cluster voters add 4 --dry-run")]
     Add(Target),
     /// Take the vote from a node; it stays in the cluster
+    #[command(after_help = "Examples:
+  klamm cluster voters remove 1")]
     Remove(Target),
     /// Let the cluster decide again whether a node votes
+    #[command(after_help = "Examples:
+  klamm cluster voters auto 1")]
     Auto(Target),
 }
 
