@@ -85,7 +85,7 @@ fn unknown_apis_and_versions_close_the_connection_except_api_versions() {
                 .is_closed();
         }
     }
-    for version in [5, 100, i16::MAX, -1, i16::MIN] {
+    for version in [6, 100, i16::MAX, -1, i16::MIN] {
         let mut attacker = victim.attacker();
         let answer = attacker
             .send_frame(&header(table::API_VERSIONS, version))
