@@ -13,6 +13,7 @@ use kafka_protocol::messages::offset_commit_request::{
 use kafka_protocol::messages::{
     DescribeGroupsRequest, DescribeProducersRequest, FetchRequest, GroupId, JoinGroupRequest,
     ListOffsetsRequest, MetadataRequest, OffsetCommitRequest, ProduceRequest, SyncGroupRequest,
+    UnregisterBrokerRequest,
 };
 use klamm_base::ErrorCode;
 use klamm_broker::api::table;
@@ -62,6 +63,10 @@ impl Visit for Bombs<'_> {
                     .send_frame(&[header(), lie.repeat(8)].concat());
                 let body = encode::<R>(&dream(self.random.number(), version), version);
                 let at = self.random.below(body.len() as u64 + 1) as usize;
+                // The body may stay valid, and would then remove the broker from its cluster.
+                if R::KEY == UnregisterBrokerRequest::KEY && body.starts_with(&[0, 0, 0, 1]) {
+                    continue;
+                }
                 self.victim
                     .attacker()
                     .send_frame(&[&header()[..], &body[..at], lie, &body[at..]].concat());

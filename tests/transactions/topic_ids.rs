@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use crate::support::everyday::{error, text, topic_name};
 use crate::support::{Client, TestNode};
-use crate::transactions::by_hand::{Speaks, Txn, stable_offset};
+use crate::transactions::by_hand::{Speaks, Txn, patiently, stable_offset};
 
 /// A commit of offset 42 by a member with this epoch. All topics are named `t`.
 fn request(
@@ -98,5 +98,5 @@ fn offsets_are_committed_by_topic_id() {
     }
 
     txn.end(&mut client, true);
-    assert_eq!(stable_offset(&mut client, "g", "t"), Ok(42));
+    assert_eq!(patiently(|| stable_offset(&mut client, "g", "t")), Ok(42));
 }

@@ -59,6 +59,8 @@ pub struct Note {
 }
 
 const LEFT_OUT: &str = "<left out>";
+/// The beginning of the note about a value that is not valid for its key.
+const REJECTED: &str = "klamm rejects this value";
 
 /// The result so far.
 struct Conversion<'a> {
@@ -137,7 +139,7 @@ impl Conversion<'_> {
         };
         match plain(key, &value) {
             Ok(plain) => drop(self.kept.insert(stored_name(name, key), (key, plain))),
-            Err(why) => self.leave_out(name, &value, format!("klamm rejects this value: {why}")),
+            Err(why) => self.leave_out(name, &value, format!("{REJECTED}: {why}")),
         }
     }
 

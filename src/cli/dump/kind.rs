@@ -41,6 +41,8 @@ pub enum Kind {
     /// A file of a log with one number, or with nothing but its name.
     Mark,
     MetaProperties,
+    /// What the cluster did, one JSON object on each line.
+    Events,
     /// Records that the segments of a log directory may lack after a power failure.
     Journal,
     /// klamm's metadata: its log, its snapshots, and the small files beside them.
@@ -97,6 +99,7 @@ pub fn of(path: &Path) -> Option<Kind> {
         partition_metadata::FILE_NAME => Kind::PartitionMetadata,
         meta_properties::FILE_NAME => Kind::MetaProperties,
         DAMAGED | PURGED_OFFSET => Kind::Mark,
+        "events.jsonl" => Kind::Events,
         journal::FILE_NAME => Kind::Journal,
         _ if offsets::ALL.contains(&name) => Kind::OffsetCheckpoint,
         "voter" | "committed" if is_metadata => Kind::QuorumState,

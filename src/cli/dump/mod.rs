@@ -27,7 +27,7 @@ use klamm_storage::names::SET_ASIDE;
 #[derive(Args)]
 #[command(
     after_help = "The name of a file determines its format: *.log, *.index, *.timeindex, *.txnindex, *.snapshot, *.checkpoint, leader-epoch-checkpoint,
-the offset checkpoints, partition.metadata, meta.properties, journal, and klamm's metadata (metadata/*.log, *.snapshot, voter,
+the offset checkpoints, partition.metadata, meta.properties, journal, events.jsonl, and klamm's metadata (metadata/*.log, *.snapshot, voter,
 committed).
 With --output json, each batch or entry is one JSON object on one line.
 
@@ -174,6 +174,7 @@ impl DumpArgs {
             Kind::LeaderEpochs => small::leader_epochs(path, sink),
             Kind::OffsetCheckpoint => small::offset_checkpoint(path, sink),
             Kind::PartitionMetadata => small::partition_metadata(path, sink),
+            Kind::Events => small::events(path, sink),
             Kind::Mark => small::mark(path, sink),
             Kind::MetaProperties => small::meta_properties(path, sink),
             Kind::Journal => journal::dump(path, sink),

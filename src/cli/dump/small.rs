@@ -252,6 +252,16 @@ pub fn mark(path: &Path, sink: &mut Sink) -> Result {
     })
 }
 
+/// Skips lines that a crash has torn, as the node does.
+pub fn events(path: &Path, sink: &mut Sink) -> Result {
+    let bytes = read(path)?;
+    let lines = bytes.split(|byte| *byte == b'\n');
+    for event in lines.flat_map(serde_json::from_slice::<serde_json::Value>) {
+        sink.put(&event, || event.to_string())?;
+    }
+    Ok(())
+}
+
 pub fn meta_properties(path: &Path, sink: &mut Sink) -> Result {
     #[derive(Serialize)]
     struct Line {

@@ -165,7 +165,7 @@ impl Applying<'_> {
                 partition
             }
             (None, false) => {
-                let moved = manager.take_moved(self.hosted, number);
+                let moved = manager.take_moved(self.hosted, number, self.now);
                 return self.applied.stopped.extend(moved);
             }
         };

@@ -97,8 +97,14 @@ impl ReplicaManager {
     }
 
     /// The log that was found at the start for a partition that has moved to other brokers meanwhile.
-    /// The caller deletes it.
-    pub(super) fn take_moved(&self, topic: &HostedTopic, number: i32) -> Option<Arc<Partition>> {
+    /// The caller deletes it. Its records are set aside: the move may have ended after an unclean
+    /// election, for example while this disk was not mounted.
+    pub(super) fn take_moved(
+        &self,
+        topic: &HostedTopic,
+        number: i32,
+        now: TimestampMs,
+    ) -> Option<Arc<Partition>> {
         let mut found = self.found.lock();
         if found.is_empty() {
             return None;
@@ -111,6 +117,9 @@ impl ReplicaManager {
         drop(found);
         log.set_config(topic.config.load_full());
         info!(partition = %name, path = %log.dir().display(), "the partition has moved to other brokers; deleting its log here");
+        if let Err(error) = log.set_all_aside(now) {
+            warn!(partition = %name, %error, "cannot set the records of a moved partition aside");
+        }
         Some(Partition::new(name, topic.id, log, topic.metrics.clone()))
     }
 

@@ -48,7 +48,8 @@ impl Log {
             return Ok(true);
         }
         self.check_room_to_truncate()?;
-        self.set_aside(target, self.floor_segment(target) + 1, now)?;
+        let first_removed = self.floor_segment(target) + 1;
+        self.set_aside(target, first_removed, self.high_watermark(), now)?;
         self.cut_to(target, now)
             .map_err(|error| self.no_way_back(error))?;
         Ok(true)
@@ -66,12 +67,19 @@ impl Log {
         }
     }
 
+    /// Sets all records aside, before the log is deleted without proof that other replicas have them.
+    /// They probably do, so the records are not reported as committed ones.
+    pub fn set_all_aside(&self, now: TimestampMs) -> Result<(), LogError> {
+        self.set_aside(0, 0, 0, now)
+    }
+
     /// Sets aside the records from `target` on. The segments from the index `first_removed` on will
     /// be removed, and not cut.
     fn set_aside(
         &self,
         target: Offset,
         first_removed: usize,
+        high_watermark: Offset,
         now: TimestampMs,
     ) -> Result<(), LogError> {
         let (from, end) = (target.max(self.log_start_offset()), self.log_end_offset());
@@ -101,7 +109,7 @@ impl Log {
         let cut = Cut {
             partition: self.partition(),
             offsets: from..end,
-            high_watermark: self.high_watermark(),
+            high_watermark,
             pieces: pieces.collect(),
         };
         let directory = self.directory();
@@ -144,7 +152,7 @@ impl Log {
         self.check_online()?;
         self.check_room_to_truncate()?;
         tracing::info!(partition = %self.partition(), offset, "truncating fully");
-        self.set_aside(offset, 0, now)?;
+        self.set_aside(offset, 0, self.high_watermark(), now)?;
         self.restart_at(offset, now)
             .map_err(|error| self.no_way_back(error))
     }

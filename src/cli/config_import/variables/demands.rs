@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use crate::config_import::{Given, listeners};
 use klamm_base::config::BrokerConfig;
-use klamm_base::config::listeners::{PROTOCOLS, Protocol};
+use klamm_base::config::listeners::{Listener, PROTOCOLS, Protocol};
 
 pub(super) const AUTHORIZER: &str = "authorizer.class.name";
 
@@ -26,6 +26,10 @@ const SIGNS: [(&str, &str); 8] = [
 pub struct Demands {
     /// The variable with the listeners, and the protocols of those for clients by their names.
     listeners: (String, BTreeMap<String, String>),
+    /// The protocols of those listeners by their ports.
+    ports: BTreeMap<u16, String>,
+    /// The variable with the protocols of listeners, and its entries by their names.
+    mapped: (String, BTreeMap<String, String>),
     /// The variable that names an authorizer.
     authorizer: Option<String>,
     /// A variable that is pointless on an open node.
@@ -37,11 +41,20 @@ impl Demands {
     pub(super) fn of(given: &Given, variable_of: impl Fn(&str) -> String) -> Self {
         let list = given.get("listeners").map_or("", String::as_str);
         let names = listeners::elements(list).map(listeners::name_of);
-        let names = names.filter(|name| !listeners::is_of_controllers(name, given));
         let protocol = |name: String| {
+            if listeners::is_of_controllers(&name, given) {
+                return None;
+            }
             let protocol = listeners::protocol_of(&name, given)?;
             PROTOCOLS.contains(&&*protocol).then_some((name, protocol))
         };
+        let with_port = |text: &str| {
+            let port = Listener::parse(text).ok()?.port;
+            Some((port, protocol(listeners::name_of(text))?.1))
+        };
+        let map = given.get(listeners::MAP).map_or("", String::as_str);
+        let pairs = listeners::elements(map).filter_map(|pair| pair.rsplit_once(':'));
+        let mapped = pairs.filter_map(|(name, _)| protocol(name.trim().to_ascii_uppercase()));
         let is_sign = |(key, value): &(&String, &String)| {
             let asks = |(name, nothing): &(&str, &str)| {
                 key.ends_with(name) && !value.eq_ignore_ascii_case(nothing)
@@ -56,6 +69,8 @@ impl Demands {
                 variable_of("listeners"),
                 names.filter_map(protocol).collect(),
             ),
+            ports: listeners::elements(list).filter_map(with_port).collect(),
+            mapped: (variable_of(listeners::MAP), mapped.collect()),
             authorizer: authorizer.map(|_| variable_of(AUTHORIZER)),
             sign: given.iter().find(is_sign).map(|(key, _)| variable_of(key)),
         }
@@ -64,17 +79,30 @@ impl Demands {
     /// What a node lacks. `is_secured`: it has an authorizer, or a listener with TLS or SASL.
     pub fn unmet(&self, config: &BrokerConfig, is_secured: bool) -> Option<String> {
         let (variable, asked) = &self.listeners;
+        let bound = config.network.listeners();
         for (name, own) in &config.listener_security {
-            let is_met = match asked.get(name) {
-                Some(protocol) => covers(own.protocol, protocol),
-                None => asked.is_empty() || asked.values().any(|it| covers(own.protocol, it)),
+            let lacks = |protocol: &String| !covers(own.protocol, protocol);
+            let port = bound.iter().find(|it| it.name == *name).map(|it| it.port);
+            let is_weaker = match asked.get(name) {
+                Some(protocol) => lacks(protocol),
+                None => !asked.is_empty() && asked.values().all(lacks),
             };
-            if !is_met {
-                return Some(format!(
-                    "{variable} asks for TLS or a login, but the listener {name} would use {}",
-                    own.protocol.name()
-                ));
-            }
+            let unmet = if is_weaker
+                || port
+                    .and_then(|port| self.ports.get(&port))
+                    .is_some_and(lacks)
+                || (!is_secured && asked.values().any(lacks))
+            {
+                variable
+            } else if self.mapped.1.get(name).is_some_and(lacks) {
+                &self.mapped.0
+            } else {
+                continue;
+            };
+            return Some(format!(
+                "{unmet} asks for TLS or a login, but the listener {name} would use {}",
+                own.protocol.name()
+            ));
         }
         if let Some(variable) = &self.authorizer
             && !config.authorizer.is_enabled()

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 pub use self::cluster::is_open_secret;
 pub use self::demands::Demands;
 use self::names::{CLUSTER_IDS, Meaning};
-use super::{Conversion, Given, Kept, listeners};
+use super::{Conversion, Given, Kept, REJECTED, listeners};
 use klamm_base::config::listener_keys::find;
 use klamm_base::config::load::Translated;
 use klamm_base::config::unsupported::why_absent;
@@ -174,6 +174,9 @@ impl Translator<'_> {
                 self.result.refusals.push(format!(
                     "{variable}: {what}\n = help: without this restriction, klamm would be more open than Kafka; remove the variable to accept that"
                 ));
+            } else if what.starts_with(REJECTED) && !note.value.is_empty() {
+                // The default in its place may keep records for a shorter time, or in fewer copies.
+                self.result.refusals.push(format!("{variable}: {what}"));
             } else if ["listeners", ADVERTISED].contains(&&*note.key) {
                 let name = listeners::name_of(&note.value);
                 self.ignore(&format!("{name} in {variable}"), &what);

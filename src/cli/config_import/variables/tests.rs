@@ -143,6 +143,7 @@ fn variables_that_would_split_or_open_the_cluster_are_refused() {
 #[test]
 fn demands_are_met_only_by_an_equally_secured_node() {
     const SASL: &str = "KAFKA_ADVERTISED_LISTENERS=SASL_PLAINTEXT://h:9092";
+    const MIXED: &str = "KAFKA_LISTENERS=SASL_PLAINTEXT://:1,PLAINTEXT://:2";
     for (variables, own, is_met) in [
         (SASL, "listeners=SASL_PLAINTEXT://:9092", true),
         (SASL, "listeners=PLAINTEXT://:9092", false),
@@ -159,6 +160,14 @@ fn demands_are_met_only_by_an_equally_secured_node() {
         ),
         ("KAFKA_SSL_KEYSTORE_FILENAME=k.p12", "node.id=1", false),
         ("KAFKA_CLIENT_USERS=alice", "node.id=1", false),
+        (MIXED, "listeners=PLAINTEXT://:1,SASL_PLAINTEXT://:2", false),
+        (MIXED, "listeners=PLAINTEXT://:3", false),
+        (MIXED, "listeners=SASL_PLAINTEXT://:1,PLAINTEXT://:2", true),
+        (
+            "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=PLAINTEXT:SASL_PLAINTEXT",
+            "node.id=1",
+            false,
+        ),
         (
             "KAFKA_SSL_CLIENT_AUTH=none KAFKA_AUTHORIZER_CLASS_NAME=",
             "node.id=1",
@@ -180,4 +189,10 @@ fn demands_are_met_only_by_an_equally_secured_node() {
         let unmet = demands.unmet(&BrokerConfig::of(&settings), is_secured);
         assert_eq!(unmet.is_none(), is_met, "{variables} and {own}: {unmet:?}");
     }
+}
+
+#[test]
+fn invalid_value_is_refused() {
+    let refusals = translated("KAFKA_LOG_RETENTION_MS='-1'", &[]).refusals;
+    assert!(refusals[0].starts_with("KAFKA_LOG_RETENTION_MS: klamm rejects"));
 }

@@ -54,11 +54,12 @@ fn partition_without_a_log_is_no_longer_offline_after_it_has_moved_away() {
 }
 
 #[test]
-fn log_of_a_partition_that_moved_away_while_the_broker_was_down_is_deleted() {
+fn log_of_a_partition_that_moved_away_while_the_broker_was_down_is_set_aside() {
     let disk = SimulatedDisk::default();
     let replicas = start(&disk, &["/a"]);
     let known = topic(7, &[DIRECTORY_UNASSIGNED; 2]);
     apply(&replicas, &known, true);
+    write(&replicas, 0);
     replicas.close(1);
     drop(replicas);
     let replicas = start(&disk, &["/a"]);
@@ -74,6 +75,10 @@ fn log_of_a_partition_that_moved_away_while_the_broker_was_down_is_deleted() {
     assert_eq!(apply(&replicas, &moved_away(&known), false), [1]);
     assert!(!names(&disk, "/a").contains(&"t-0".to_owned()));
     assert_eq!(ends(&replicas), [None, Some(0)]);
+    let kept = replicas.logs.set_aside_records();
+    assert_eq!((kept.len(), kept[0].offsets.start), (1, 0));
+    let segment = kept[0].path.join("00000000000000000000.log");
+    assert_eq!(disk.read(&segment).unwrap().len() as u64, kept[0].bytes);
 }
 
 #[test]
