@@ -34,6 +34,7 @@ use klamm_base::metadata::{Applied, MetadataImage, MetadataRecord, RecordBatch};
 use klamm_base::metrics::controller::ControllerMetrics;
 use klamm_base::time::{Clock, Mono};
 use klamm_network::peer::{Peers, Probe};
+use klamm_protocol::peer::Purpose;
 
 /// Time for a broker to return after it has closed its connection.
 const RETURN_WITHIN: Duration = Duration::from_millis(300);
@@ -331,6 +332,10 @@ async fn remove_member(quorum: QuorumPort, id: BrokerId) {
 }
 
 async fn probe(peers: Arc<Peers>, suspect: Suspect) -> (Suspect, Probe) {
+    // A new leader has just connected to each node that runs.
+    if suspect.disconnected.is_none() && peers.is_connected(suspect.id, Purpose::QuorumHeartbeat) {
+        return (suspect, Probe::Alive);
+    }
     let returned = tokio::time::sleep(RETURN_WITHIN);
     let found = peers.probe(suspect.id, RETURN_WITHIN).await;
     if found == Probe::Silent {
