@@ -97,7 +97,14 @@ def timed(work: Callable[[], object]) -> float:
 
 def poll(condition: Callable[[], bool], what: str, pause: float = 0.25) -> None:
     """Like `wait_for`, for conditions whose check takes time from the nodes."""
-    wait_for(lambda: condition() or bool(time.sleep(pause)), what)
+
+    def check() -> bool:
+        if condition():
+            return True
+        time.sleep(pause)
+        return False
+
+    wait_for(check, what)
 
 
 def chunks(items: Sequence, size: int) -> list[Sequence]:
@@ -113,7 +120,7 @@ def create(cluster: clusters.Cluster, count: int, per_topic: int) -> list[Partit
             connection.create(names, per_topic)
     for node in cluster.nodes:
         with Connection(node.port) as connection:
-            poll(lambda it=connection: bool(it.metadata(topics[-1:]).partitions), "new logs", 0.05)
+            poll(lambda: bool(connection.metadata(topics[-1:]).partitions), "new logs", 0.05)
     return list(itertools.product(topics, range(per_topic)))
 
 

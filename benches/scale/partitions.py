@@ -97,14 +97,15 @@ def delete(cluster: clusters.Cluster, partitions: Sequence[Partition]) -> None:
         for names in chunks(sorted({topic for topic, _ in partitions}), 100):
             connection.delete(names)
     for node in cluster.nodes:
-        poll(lambda it=node: not any(it.data.glob("topic-*")), "the logs to be removed", 1)
+        poll(lambda: not any(node.data.glob("topic-*")), "the logs to be removed", 1)
 
 
 def many(bench: Bench) -> Iterator[Row]:
     count = max(1000 // bench.shrink, 1) * 100
     name = f"{count:,} partitions with three replicas on 3 nodes"
     with bench.cluster() as cluster:
-        nodes, partitions = cluster.nodes, []
+        nodes = cluster.nodes
+        partitions: list[Partition] = []
 
         def restart(how: signal.Signals) -> None:
             nodes[-1].kill(how)
@@ -121,7 +122,7 @@ def many(bench: Bench) -> Iterator[Row]:
         yield Row("the same: processor time of an idle node", f"{share:.1%} of a core", "little")
         yield Row("the same: /metrics", f"{scrape(nodes[0]) / 1024:,.0f} KiB", "works")
         for what, how in [("restart", signal.SIGTERM), ("kill -9 and restart", signal.SIGKILL)]:
-            seconds = timed(lambda it=how: restart(it))
+            seconds = timed(lambda: restart(how))
             yield Row(f"the same: {what} a node, until it is in sync", f"{seconds:.1f} s", "works")
             write_to_each(nodes, partitions)
         idle(nodes, IDLE_SECONDS)
