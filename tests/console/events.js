@@ -5,14 +5,16 @@ import { HOSTILE, node, scenario } from "./harness.js";
 
 scenario("events say who created a topic and why a group rebalanced", async (user) => {
   node.fill("eventful", [{ value: "v" }]);
-  const consumer = node.consumer("eventful", `--group=${HOSTILE}`);
+  // Other scenarios use the plain name on the same node.
+  const group = `${HOSTILE}-eventful`;
+  const consumer = node.consumer("eventful", `--group=${group}`);
   await user.open("events?topic=eventful");
   await user.seesColumn("Events", "By", ["User:ANONYMOUS from 127.0.0.1"]);
   assert.match(node.shell(await user.command()), /eventful: The topic was created/);
 
-  await user.field("Group").fill(HOSTILE);
+  await user.field("Group").fill(group);
   await user.field("Group").press("Enter");
-  await user.seesColumn("Events", "About", [`group ${HOSTILE}`]);
+  await user.seesColumn("Events", "About", [`group ${group}`]);
   await user.sees(/A rebalance .* because member .* joined/);
   consumer.kill();
 });
