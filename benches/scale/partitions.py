@@ -181,6 +181,10 @@ def copy(bench: Bench) -> Iterator[Row]:
     size, copied = 5 * 1024 * MIB // bench.shrink, {}
     for name in ("kafka", "klamm"):
         with bench.cluster(name, on_disk=True) as cluster:
+            if name == "klamm":
+                # A cluster that balances itself throttles all moves, and Kafka does not.
+                with Connection(cluster.nodes[0].port) as connection:
+                    connection.configure(BROKER, "", {"auto.balance.enable": "false"})
             # A JVM is slow at the start.
             copy_topic(cluster, "warm-up", size // 10)
             copied[name] = copy_topic(cluster, "copied", size)
