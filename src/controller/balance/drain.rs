@@ -34,10 +34,10 @@ impl Controller {
             replayed.expect("the state of balancing can always be replayed");
         }
         if is_drained {
-            let nobody = Move::default();
+            let no_move = Move::default();
             self.leader_and_isr_updates(
                 &draft,
-                nobody,
+                no_move,
                 |p| nodes.contains(&p.leader),
                 &mut records,
             );

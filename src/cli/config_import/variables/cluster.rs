@@ -153,7 +153,7 @@ fn port_for_nodes(given: &Given) -> Option<u16> {
     found.map(|it| it.port)
 }
 
-/// A cluster secret that all nodes with this cluster id share. It keeps nobody out, like an open cluster
+/// A cluster secret that all nodes with this cluster id share. It gives no protection, like an open cluster
 /// of Kafka.
 pub(super) fn open_secret(cluster_id: &str) -> String {
     format!("{OPEN_SECRET}{:08x}", crc32c::crc32c(cluster_id.as_bytes()))
