@@ -14,10 +14,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
+from scale.bulk_client import Connection, Partition, batch, produce_request
 from versus import clusters
 from versus.brokers import Broker, fetch_kafka, usage, wait_for
-
-from scale.bulk_client import Connection, Partition, batch, produce_request
 
 ROOT = Path(__file__).resolve().parents[2]
 # Kafka and klamm accept 10,000 metadata records in one request.

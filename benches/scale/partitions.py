@@ -9,9 +9,6 @@ from http.client import HTTPConnection
 from pathlib import Path
 from typing import NamedTuple
 
-from versus import clusters
-from versus.brokers import Broker, wait_for
-
 from scale.bench import (
     Bench,
     Row,
@@ -27,6 +24,8 @@ from scale.bench import (
     write_to_each,
 )
 from scale.bulk_client import BROKER, TOPIC, Connection, Partition, batch, produce_request
+from versus import clusters
+from versus.brokers import Broker, wait_for
 
 MIB = 1 << 20
 COPIED_PARTITIONS, THROTTLED_SECONDS, IDLE_SECONDS = 8, 20, 10
