@@ -284,7 +284,8 @@ async fn progress(
 ) -> Result<String> {
     let awaited: BTreeSet<BrokerId> = ongoing
         .values()
-        .flat_map(|ongoing| ongoing.adding.iter().copied())
+        .flat_map(|it| it.replicas.iter().filter(|id| !it.removing.contains(id)))
+        .copied()
         .collect();
     let registered = client.registered_brokers().await?;
     let is_down = |id: &BrokerId| registered.get(id).is_none_or(|node| node.fenced);

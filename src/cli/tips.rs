@@ -3,6 +3,7 @@
 use std::sync::OnceLock;
 
 use klamm_base::ErrorCode;
+use klamm_client::balance::STATE_SUBJECT;
 use klamm_client::registry::RegistryError;
 use klamm_network::connection::ClientError;
 
@@ -175,6 +176,9 @@ fn right(code: ErrorCode, subject: &str, command: &str, user: &str) -> Option<St
         {
             ("alter-configs", "--cluster".into())
         }
+        ErrorCode::ClusterAuthorizationFailed if subject == STATE_SUBJECT => {
+            ("describe", "--cluster".into())
+        }
         ErrorCode::ClusterAuthorizationFailed => (on_cluster(command), "--cluster".into()),
         _ => return None,
     };
@@ -314,6 +318,12 @@ mod tests {
                 "the brokers",
                 "user create",
                 "alice alter --cluster",
+            ),
+            (
+                ClusterAuthorizationFailed,
+                STATE_SUBJECT,
+                "cluster rebalance",
+                "alice describe --cluster",
             ),
         ] {
             let tip = right(code, subject, command, "alice").unwrap();

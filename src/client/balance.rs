@@ -24,6 +24,8 @@ use klamm_protocol::balance::{
 use klamm_protocol::peer::VERSION;
 
 const SUBJECT: &str = "the balancing of the cluster";
+/// The subject of errors of requests that change nothing.
+pub const STATE_SUBJECT: &str = "the planned moves of the cluster";
 /// Longest wait for details that a command can do without.
 const PATIENCE: Duration = Duration::from_secs(3);
 
@@ -54,10 +56,14 @@ impl Client {
             return Err(ClientError::refused_with(SUBJECT, code, why));
         }
         let response = connection.send_version(request, VERSION).await?;
+        let subject = match request.action == Action::Describe as i8 {
+            true => STATE_SUBJECT,
+            false => SUBJECT,
+        };
         match response.error_code.err() {
             None => Ok(response),
             Some(code) => Err(ClientError::refused_with(
-                SUBJECT,
+                subject,
                 code,
                 Some(&response.error_message),
             )),

@@ -129,29 +129,27 @@ impl Client {
         }
     }
 
-    /// Returns a connection to any broker: an existing one, or the first that can be opened.
+    /// Returns a connection to any broker: an existing one, or the first that can be opened. A
+    /// broker that has left a request unanswered comes last, because it may be frozen.
     pub async fn any(&self) -> Result<Arc<Connection>, ClientError> {
         if let Some(inside) = &self.inside {
             return self.open_inside(inside, inside.own).await;
         }
-        let (open, known) = {
+        let addresses = {
             let state = self.state.lock();
-            let open = state
-                .connections
-                .values()
-                .find(|connection| !connection.is_broken())
-                .cloned();
-            (open, state.brokers.values().cloned().collect::<Vec<_>>())
+            let open = state.connections.values();
+            let open = open.filter(|it| !it.is_broken() && !it.is_stalled());
+            if let Some(connection) = open.min_by_key(|it| it.unanswered()) {
+                return Ok(connection.clone());
+            }
+            let known = state.brokers.values();
+            let known = known.filter(|address| !self.bootstrap.contains(address));
+            let mut all: Vec<Address> = self.bootstrap.iter().chain(known).cloned().collect();
+            all.sort_by_key(|at| state.connections.get(at).is_some_and(|it| it.is_stalled()));
+            all
         };
-        if let Some(connection) = open {
-            return Ok(connection);
-        }
         let mut tried = Vec::new();
-        for address in self.bootstrap.iter().chain(
-            known
-                .iter()
-                .filter(|address| !self.bootstrap.contains(address)),
-        ) {
+        for address in &addresses {
             match self.open(address).await {
                 Ok(connection) => return Ok(connection),
                 Err(error) => tried.push(error),

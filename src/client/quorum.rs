@@ -32,7 +32,11 @@ impl Client {
             .with_topic_name(topic_name(METADATA))
             .with_partitions(vec![PartitionData::default()]);
         let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
-        let response = self.send_controller(&request).await?;
+        let response = match self.send_controller(&request).await {
+            // A wrong address must not look like a cluster without a controller.
+            Err(ClientError::Advertised { .. }) => self.send_any(&request).await?,
+            response => response?,
+        };
         let check = |code: i16, message: Option<&str>| match code.err() {
             Some(code) => Err(ClientError::refused_with(
                 "the metadata quorum",

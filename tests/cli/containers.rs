@@ -30,6 +30,9 @@ fn advertised_address_of_a_single_node_can_be_set_and_corrected() {
     node.stop();
     node.start_again();
     assert_eq!(advertised(&at, &own), second);
+    let status = at.run("cluster status").stdout;
+    assert!(status.contains("advertised.listeners"), "{status}");
+    assert!(!status.contains("recover"), "{status}");
     at.ok("config alter --broker 1 --delete-config advertised.listeners");
     assert_eq!(advertised(&at, &own), own);
 

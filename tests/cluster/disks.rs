@@ -155,6 +155,25 @@ fn move_to_a_new_disk_fails_no_request_and_leaves_no_empty_log_when_that_disk_is
 }
 
 #[test]
+fn replicas_of_a_directory_that_leaves_log_dirs_are_copied_again_with_a_warning() {
+    let (mut cluster, disks) = (Cluster::start(1, &[]), Disks::new());
+    join(&mut cluster, disks.launch(&[]));
+    cluster.runs(&format!("topic create {TOPIC} --replica-assignment 1:2"));
+    cluster.write(TOPIC, 5);
+    cluster.runs(&format!(
+        "cluster move-logs 2 {TOPIC} --to {}",
+        disks.name(1)
+    ));
+    cluster.wait_for("the move", || disks.logs(0).is_empty().then_some(()));
+    cluster.nodes[1].stop();
+    let with_one_disk = Launch::default().on_own_port().data(disks.dir(0));
+    cluster.nodes[1] = with_one_disk.start();
+    cluster.nodes[1].wait_until_it_says("no longer in log.dirs");
+    cluster.wait_until_in_sync(TOPIC, 2);
+    cluster.assert_replicas_are_equal(TOPIC);
+}
+
+#[test]
 fn failed_directory_loses_only_its_partitions_also_if_the_controller_has_missed_a_move() {
     let settings = [
         "broker.session.timeout.ms=60000",

@@ -11,6 +11,7 @@ mod elections;
 mod events;
 mod failover;
 mod followers;
+mod frozen;
 mod growth;
 mod identity;
 mod large;

@@ -196,6 +196,8 @@ fn controller_holds_no_partitions_and_broker_never_votes() {
         "process.roles=controller",
     );
     refuses(&cluster, "cluster voters add 2", "process.roles=broker");
+    let even = "config alter --broker-defaults --add-config cluster.voters=4";
+    refuses(&cluster, even, "must be 1, 3 or 5");
     refuses(
         &cluster,
         "topic reassign orders:0 --replicas 1",
@@ -229,4 +231,15 @@ fn controller_holds_no_partitions_and_broker_never_votes() {
     });
     assert!(removed.status.success(), "{removed:?}");
     cluster.wait_for_records("orders", 8);
+}
+
+#[test]
+fn only_possible_voter_is_not_removed() {
+    let cluster = cluster_of(&[&[], &["process.roles=broker"]]);
+    cluster.wait_for_status("2 nodes");
+    cluster.runs("topic create orders --replica-assignment 1");
+    refuses(&cluster, "cluster remove 1 --dry-run", "vote");
+    refuses(&cluster, "cluster remove 1", "vote");
+    let partitions = cluster.partitions("orders").unwrap();
+    assert_eq!(partitions[0].replica_nodes, [1]);
 }

@@ -147,8 +147,7 @@ impl Key {
                     "Value must be between {min} and {max} or equal to {or}"
                 ))
             }
-            Allowed::Only(value, why) if number.to_string() != value => Err(why.to_owned()),
-            _ => Ok(()),
+            _ => self.check_text(&number.to_string()),
         }
     }
 

@@ -36,13 +36,17 @@ impl EventFile {
             }
             Vec::new()
         });
-        let mut is_intact = bytes.ends_with(b"\n");
+        let mut unreadable = 0;
         for line in bytes.split_inclusive(|byte| *byte == b'\n') {
             match Event::from_json(line) {
                 Some(event) => keep(event),
-                None => is_intact = false,
+                None => unreadable += 1,
             }
         }
+        if unreadable > 0 {
+            tracing::warn!(path = %path.display(), lines = unreadable, "some earlier events of this node cannot be read, and are dropped");
+        }
+        let is_intact = unreadable == 0 && bytes.ends_with(b"\n");
         Self {
             disk,
             dir: dir.to_owned(),

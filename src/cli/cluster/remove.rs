@@ -84,8 +84,9 @@ impl Remove {
             removed: !self.dry_run,
             partitions: Vec::new(),
         };
+        let plan = plan_for(layout).await?;
+        super::voters::require_other_voter(client, self.node).await?;
         if self.dry_run {
-            let plan = plan_for(layout).await?;
             answer.partitions = [plan.moves, plan.reductions, plan.under_way].concat();
             return format.print(&answer, || {
                 let count = plural(answer.partitions.len() as i64, "replica");

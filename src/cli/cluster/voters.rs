@@ -164,6 +164,14 @@ async fn decide(client: &Client, node: BrokerId, voting: Voting) -> Result<Vec<B
     }
 }
 
+/// Fails if the node is the only voter, and no other node can get its vote.
+pub(super) async fn require_other_voter(client: &Client, node: BrokerId) -> Result {
+    if client.voters().await? == [node].into() {
+        client.alter_voter(node, Voting::Never, true).await?;
+    }
+    Ok(())
+}
+
 /// Gives the vote of the only voter to another node, so that it can stop.
 pub(super) async fn pass_on_only_vote(client: &Client, node: BrokerId) -> Result {
     if client.voters().await? == [node].into() {

@@ -67,9 +67,12 @@ impl Membership {
     /// Joins the group and looks up the committed offsets. A partition without one is read from its
     /// end or its beginning.
     pub async fn join(&mut self) -> Result<Assigned> {
-        let partitions = self.member.join().await?;
-        let committed = self.client.committed_offsets(&self.group).await?;
-        let bounds = bounds(&self.client, &partitions, self.isolation).await?;
+        let partitions = again_after_timeout(async || self.member.join().await).await?;
+        let (client, isolation) = (&self.client, self.isolation);
+        let committed =
+            again_after_timeout(async || client.committed_offsets(&self.group).await).await?;
+        let bounds =
+            again_after_timeout(async || bounds(client, &partitions, isolation).await).await?;
         let mut positions = BTreeMap::new();
         let (mut new, mut later) = (0, 0);
         for (partition, bounds) in &bounds {
@@ -148,7 +151,7 @@ impl Membership {
         if self.pending.is_empty() {
             return Ok(());
         }
-        let answers = self.member.commit(&self.pending).await?;
+        let answers = again_after_timeout(async || self.member.commit(&self.pending).await).await?;
         self.pending.clear();
         for (partition, answer) in answers {
             if let Err(code) = answer {
@@ -181,5 +184,15 @@ impl Membership {
         let left: Result<(), ClientError> = self.member.leave().await;
         committed?;
         Ok(left?)
+    }
+}
+
+/// A frozen broker uses up the whole time of an operation. Another one has taken over by then.
+async fn again_after_timeout<T>(
+    mut operation: impl AsyncFnMut() -> Result<T, ClientError>,
+) -> Result<T, ClientError> {
+    match operation().await {
+        Err(ClientError::Timeout { .. }) => operation().await,
+        result => result,
     }
 }

@@ -31,6 +31,7 @@ use super::{group_id, protocol};
 use crate::cluster::{Client, Topics};
 use crate::coordinator::Coordinated;
 use crate::leaders::PerPartition;
+use crate::retry::is_temporary;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_network::connection::ClientError;
@@ -376,7 +377,7 @@ async fn keep_alive(
             },
             Err(error) => error,
         };
-        let passes = error.code().map_or(error.is_retriable(), coordinator_moved);
+        let passes = error.code().map_or(is_temporary(&error), coordinator_moved);
         if !passes || heard.elapsed() > options.session_timeout {
             return error;
         }

@@ -40,6 +40,8 @@ pub struct Facts {
     /// Whether the user may not describe some topics. Their partitions are missing above.
     pub hides_topics: bool,
     pub drained: BTreeSet<BrokerId>,
+    /// For each partition that moves to other nodes, those that copy it. The old replicas stay meanwhile.
+    pub arriving: BTreeMap<TopicPartition, Vec<BrokerId>>,
 }
 
 #[derive(Clone, Debug)]
@@ -129,6 +131,12 @@ impl Facts {
                 all.map(|member| member.replica_id.0)
                     .collect::<BTreeSet<_>>()
             });
+        let moves = match described {
+            Some(_) => timeout(PATIENCE, client.reassignments()).await.ok(),
+            None => None,
+        };
+        let moves = moves.and_then(Result::ok).into_iter().flatten();
+        let moves = moves.filter(|(_, it)| it.adding.len() <= it.removing.len());
         let is_stopped = |id| registered.get(&id).is_some_and(|node| node.fenced);
         let quorum = described.and_then(|described| Quorum::of(described, is_stopped));
         let nodes = registered.into_iter().zip(reports);
@@ -153,6 +161,7 @@ impl Facts {
             quorum,
             hides_topics,
             drained,
+            arriving: moves.map(|(name, it)| (name, it.adding)).collect(),
             // Some clusters let only administrators read the configuration.
             partitions: partitions(&metadata, &min_isr.unwrap_or_default()),
         })

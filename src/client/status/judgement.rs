@@ -17,7 +17,7 @@ const SAFE_REPLICAS: usize = 3;
 pub const RECOVER: &str =
     "If the majority is lost for good, `klamm cluster recover` continues from a node that remains";
 /// The kind of the problem that the user lacks rights. It says nothing about the cluster.
-pub const HIDDEN_TOPICS: &str = "hidden_topics";
+const HIDDEN_TOPICS: &str = "hidden_topics";
 /// Kinds of concerns with which the replicas of a node do not catch up.
 const STOP_COPYING: [&str; 4] = ["stuck-replica", "full-disk", "failed-disk", "unopened-log"];
 
@@ -41,7 +41,8 @@ pub struct NodeStatus {
     pub host: String,
     pub port: u16,
     pub rack: Option<String>,
-    /// `controller` (the active one), `voter` or `broker`.
+    /// `controller` (the active one), `voter`, `broker`, or `observer` (it has neither a vote nor
+    /// the role of a broker).
     pub role: &'static str,
     /// As in `process.roles`.
     pub process_roles: &'static str,
@@ -66,6 +67,8 @@ pub struct Problem {
     pub message: String,
     /// What to do about it; null if the next step says that.
     pub advice: Option<String>,
+    /// False for what is planned, and for what is only missing in this status.
+    pub is_fault: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -96,6 +99,7 @@ pub fn judge(facts: &Facts) -> Status {
         kind: Kind::Found(HIDDEN_TOPICS.into()),
         message: "This user may not describe all topics, so this status leaves some out.".into(),
         advice: Some("An administrator can allow it: `klamm acl allow USER describe '*'`.".into()),
+        is_fault: false,
     }));
     Status {
         cluster_id: facts.cluster_id.clone(),
@@ -119,6 +123,7 @@ fn found_by_nodes(facts: &Facts, is_past: bool) -> Vec<Problem> {
         kind: Kind::Found(concern.kind.replace('-', "_")),
         message: concern.problem.to_string(),
         advice: Some(concern.advice.to_string()),
+        is_fault: true,
     });
     problems.collect()
 }
@@ -134,6 +139,15 @@ fn is_copying(facts: &Facts, id: BrokerId) -> bool {
             .any(|p| p.leader.is_some() && is_behind(p))
 }
 
+/// Whether all replicas that are out of sync are new ones that replace others.
+fn only_moves_are_behind(facts: &Facts) -> bool {
+    facts.partitions.iter().all(|p| {
+        let arriving = facts.arriving.get(&p.name).map_or(&[][..], Vec::as_slice);
+        let mut replicas = p.replicas.iter();
+        replicas.all(|id| p.isr.contains(id) || arriving.contains(id))
+    })
+}
+
 fn node(facts: &Facts, id: BrokerId) -> NodeStatus {
     let node = &facts.nodes[&id];
     let hosted = || facts.partitions.iter().filter(|p| p.replicas.contains(&id));
@@ -146,6 +160,7 @@ fn node(facts: &Facts, id: BrokerId) -> NodeStatus {
     let role = match &facts.quorum {
         Some(quorum) if quorum.leader == id => "controller",
         Some(quorum) if quorum.voters.contains(&id) => "voter",
+        _ if node.roles == Roles::Controller => "observer",
         _ => "broker",
     };
     let count = out_of_sync.clone().count();
@@ -189,8 +204,10 @@ fn bytes_behind<'a>(
 
 fn problems(facts: &Facts, nodes: &[NodeStatus]) -> Vec<Problem> {
     let mut problems = Vec::new();
+    let is_planned = only_moves_are_behind(facts);
     let mut add = |kind, message| {
         problems.push(Problem {
+            is_fault: kind != Kind::CatchingUp || !is_planned,
             kind,
             message,
             advice: None,
@@ -341,6 +358,10 @@ fn summary(nodes: &[NodeStatus], problems: &[Problem]) -> String {
         "existing topics work, but nothing can be changed"
     } else if has(Kind::BelowMinIsr) {
         "some partitions reject writes"
+    } else if nodes.iter().any(|node| node.state == "unreachable") {
+        "some nodes do not answer this command"
+    } else if has(Kind::CatchingUp) && !problems.iter().any(|problem| problem.is_fault) {
+        "everything works, and some partitions are being moved"
     } else if found < problems.len() {
         "everything works, but some replicas are not in sync"
     } else if nodes.len() == 1 {

@@ -290,3 +290,24 @@ fn rack_may_fail_if_the_quorum_and_all_partitions_work_without_it() {
     );
     assert_eq!(crowded.topics_in_too_few_racks, ["t"]);
 }
+
+#[test]
+fn partition_that_moves_is_no_fault_until_an_old_replica_is_behind() {
+    let faults = |partition| {
+        let mut facts = facts("1 2 3", &[partition]);
+        facts.arriving.insert(TopicPartition::new("t", 0), vec![3]);
+        let status = judge(&facts);
+        assert!(!status.problems.is_empty());
+        status.problems.iter().any(|problem| problem.is_fault)
+    };
+    assert!(!faults("123/12/1"));
+    assert!(faults("123/1/1"));
+}
+
+#[test]
+fn controller_without_a_vote_is_not_called_a_broker() {
+    let mut facts = facts("1 2", &[]);
+    facts.quorum.as_mut().unwrap().voters.remove(&2);
+    facts.nodes.get_mut(&2).unwrap().roles = klamm_base::metadata::Roles::Controller;
+    assert_eq!(judge(&facts).nodes[1].role, "observer");
+}

@@ -128,7 +128,8 @@ fn alter(
         return Ok(merged);
     }
     if let Err(code) = check(scope.draft, partition, sender, data, members) {
-        tracing::info!(
+        // Usual during a failover, for each partition. The leader asks again.
+        tracing::debug!(
             topic = &*scope.topic.name,
             partition = data.partition_index,
             broker = sender,

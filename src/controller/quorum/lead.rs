@@ -13,7 +13,8 @@ use klamm_base::time::Mono;
 const HEARTBEAT: Duration = Duration::from_millis(100);
 /// The same for a member without a vote, while it answers and is not among the first [`FEW`].
 const RARE_HEARTBEAT: Duration = Duration::from_millis(400);
-const FEW: usize = 8;
+/// A cluster is large if a node has more others than this.
+pub const FEW: usize = 8;
 /// How long an answer proves that a voter follows. No voter agrees to another leader within
 /// [`Timeouts::SHORTEST`](super::Timeouts::SHORTEST), so this leaves time for clocks that run at
 /// different speeds. Without a lease, the leader only asks the voters again.

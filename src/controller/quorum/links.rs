@@ -79,6 +79,15 @@ impl Links {
         }
     }
 
+    /// Opens the connection for later messages, unless it is open. Those report any failure.
+    pub async fn prepare(&self, to: BrokerId, purpose: Purpose) {
+        match self {
+            Self::Peers(peers) => drop(peers.connection(to, purpose).await),
+            #[cfg(test)]
+            Self::Wires(_) => {}
+        }
+    }
+
     /// Finds out whether the process of a member still runs.
     pub async fn probe(&self, id: BrokerId, patience: Duration) -> Probe {
         match self {

@@ -45,6 +45,7 @@ pub mod recovery;
 mod runtime;
 mod shared;
 mod snapshot_file;
+mod standby;
 mod state_machine;
 #[cfg(test)]
 mod testing;

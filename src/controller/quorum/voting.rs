@@ -73,7 +73,10 @@ impl Shared {
         let (before, after) = (ids(&self.machine.voters()), ids(&voters));
         self.change(ChangeMembers::ReplaceAllVoters(voters)).await?;
         tracing::info!(?before, voters = ?after, "changed the voters of the metadata quorum: {cause}");
-        let message = format!("The voters changed from {before:?} to {after:?}, because {cause}.");
+        let message = match before == after {
+            true => format!("A vote passed to another disk of its node, because {cause}."),
+            false => format!("The voters changed from {before:?} to {after:?}, because {cause}."),
+        };
         let mut event = Event::new(Kind::VotersChanged, message);
         event.nodes = Vec::from_iter(BTreeSet::from_iter(before.into_iter().chain(after)));
         self.sender.links.record(event);

@@ -230,6 +230,20 @@ impl Connection {
         self.shared.state.lock().broken.is_some()
     }
 
+    /// Whether a caller has given up waiting for the next response. New requests would wait behind it.
+    pub fn is_stalled(&self) -> bool {
+        let state = self.shared.state.lock();
+        state
+            .waiters
+            .front()
+            .is_some_and(|it| it.answer.is_closed())
+    }
+
+    /// The number of requests that wait for their responses.
+    pub fn unanswered(&self) -> usize {
+        self.shared.state.lock().waiters.len()
+    }
+
     /// Returns the version in which `R` is sent, for requests whose fields depend on it.
     pub fn version_of<R: ApiRequest>(&self) -> Result<i16, ClientError> {
         self.version_at_most::<R>(i16::MAX)

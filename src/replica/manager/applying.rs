@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use parking_lot::RwLock;
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
 use super::opening::NoLog;
 use super::{HostedTopic, OfflinePartitions, ReplicaManager};
 use crate::partition::{Partition, RoleChange};
 use klamm_base::config::topic::TopicConfig;
 use klamm_base::ids::{LeaderEpoch, TimestampMs, TopicPartition};
-use klamm_base::metadata::{PartitionRegistration, TopicImage};
+use klamm_base::metadata::{DIRECTORY_UNASSIGNED, PartitionRegistration, TopicImage};
 use klamm_storage::LogError;
 
 /// Effects of a metadata change on the local partitions of a topic.
@@ -44,6 +44,8 @@ struct Applying<'a> {
     offline: Vec<i32>,
     /// Those of them whose logs may be in an unavailable directory.
     missing: Vec<i32>,
+    /// Partitions that begin empty, because their log directory is gone, and have other replicas.
+    emptied: Vec<i32>,
 }
 
 impl ReplicaManager {
@@ -107,6 +109,7 @@ impl ReplicaManager {
             replaced: Vec::new(),
             offline: Vec::new(),
             missing: Vec::new(),
+            emptied: Vec::new(),
         };
         for number in numbers.clone() {
             if let Some(registration) = topic.partition(number) {
@@ -190,12 +193,13 @@ impl Applying<'_> {
         let (manager, id, metrics) = (self.manager, self.hosted.id, self.hosted.metrics.clone());
         let name = TopicPartition::new(self.hosted.name.clone(), number);
         let directory = registration.directory_of(manager.broker_id);
-        let is_lost =
-            !self.is_new && registration.replicas.len() == 1 && manager.is_gone(&name, directory);
+        let is_gone = !self.is_new && manager.is_gone(&name, directory);
         match manager.open(&name, id, directory, &self.config, self.is_new, self.now) {
             Ok(log) => {
-                if is_lost {
+                if is_gone && registration.replicas.len() == 1 {
                     manager.note_loss(&name, 0, self.now);
+                } else if is_gone && directory.is_some_and(|id| id != DIRECTORY_UNASSIGNED) {
+                    self.emptied.push(number);
                 }
                 Some(Partition::new(name, id, log, metrics))
             }
@@ -226,6 +230,12 @@ impl Applying<'_> {
             error!(
                 topic = %name, partitions = ?self.missing, directories = ?unusable,
                 "partitions are not served, because their logs may be in an unavailable log directory. Repair the directory and restart, or remove it from log.dirs to create these partitions again, empty"
+            );
+        }
+        if !self.emptied.is_empty() {
+            warn!(
+                topic = %name, partitions = ?self.emptied,
+                "replicas begin empty, because their log directory is new or no longer in log.dirs; they copy their records from other nodes"
             );
         }
         let mut partitions = self.hosted.partitions.write();

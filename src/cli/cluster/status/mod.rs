@@ -12,7 +12,7 @@ use crate::output::Format;
 use klamm_base::ids::BrokerId;
 use klamm_client::Client;
 use klamm_client::status::facts::{Facts, waiting_nodes};
-use klamm_client::status::judgement::{HIDDEN_TOPICS, Kind, RECOVER, Status, judge};
+use klamm_client::status::judgement::{RECOVER, Status, judge};
 use klamm_client::words::{list, plural};
 use klamm_network::connection::ClientError;
 
@@ -21,7 +21,7 @@ const STARTING: Duration = Duration::from_secs(5);
 
 #[derive(Args)]
 #[command(
-    after_help = "The exit code is 1 if the cluster has a problem. Topics that the user may not describe are listed as a problem, but do not change the exit code. For more than 12 nodes, the text is shortened to what needs attention.
+    after_help = "The exit code is 1 if the cluster has a problem. Partitions that move to other nodes, and topics that the user may not describe, are listed as problems but do not change the exit code. For more than 12 nodes, the text is shortened to what needs attention.
 
 A node may stop if all partitions can still be read and written without it, and the cluster can still be changed. With --can-stop, the exit code is 0 if the node may stop, and 1 if not. A loop can thus restart one node after the other.
 
@@ -65,15 +65,9 @@ impl StatusCommand {
     }
 }
 
-/// Fails if the cluster has a problem. Topics that the user may not see are not one.
+/// Fails if the cluster has a fault.
 fn verdict(status: &Status) -> Result {
-    let hidden = Kind::Found(HIDDEN_TOPICS.into());
-    match status
-        .problems
-        .iter()
-        .filter(|it| it.kind != hidden)
-        .count()
-    {
+    match status.problems.iter().filter(|it| it.is_fault).count() {
         0 => Ok(()),
         count => Err(CliError::failed(format!(
             "found {}",

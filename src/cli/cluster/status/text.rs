@@ -37,8 +37,9 @@ pub fn of(status: &Status, shows_all: bool) -> String {
     let mut nodes: Vec<&NodeStatus> = status.nodes.iter().collect();
     if is_short {
         text.push_str(&totals(&status.nodes));
-        nodes.retain(|node| node.state != "ok" || node.drained || node.role != "broker");
-        nodes.sort_by_key(|node| (node.role == "broker", node.state == "behind"));
+        let votes = |node: &NodeStatus| matches!(node.role, "controller" | "voter");
+        nodes.retain(|node| node.state != "ok" || node.drained || votes(node));
+        nodes.sort_by_key(|node| (!votes(node), node.state == "behind"));
         nodes.truncate(limits.nodes);
     }
     if !nodes.is_empty() {

@@ -33,7 +33,7 @@ use crate::quorum::snapshot_file::SnapshotDir;
 use crate::quorum::state_machine::{MetadataChange, StateMachine};
 use crate::quorum::timeouts::Timeouts;
 use crate::quorum::voter_files::{RECOVERING, VoterFiles, read_held};
-use crate::quorum::{heartbeat, troubles};
+use crate::quorum::{heartbeat, standby, troubles};
 use klamm_base::disk::Disk;
 use klamm_base::ids::{BrokerId, Offset};
 use klamm_base::metadata::{Applied, MetadataImage, RecordBatch, uuid64};
@@ -212,7 +212,7 @@ impl MetadataQuorum {
             has_skipped: tokio::sync::Mutex::new(false),
         });
         tokio::spawn(heartbeat::run(shared.clone()));
-        tokio::spawn(watch_disks(shared.clone(), disk, options.clone()));
+        tokio::spawn(keep_watch(shared.clone(), disk, options.clone()));
         Ok(Self {
             shared,
             unsnapshotted,
@@ -372,8 +372,8 @@ impl Drop for MetadataQuorum {
     }
 }
 
-/// Probes the disks and acts on the results, until raft stops.
-async fn watch_disks(shared: Arc<Shared>, disk: Arc<dyn Disk>, options: QuorumOptions) {
+/// Probes the disks, acts on the results, and stays ready to lead, until raft stops.
+async fn keep_watch(shared: Arc<Shared>, disk: Arc<dyn Disk>, options: QuorumOptions) {
     let others = options.other_dirs.into_iter();
     let others = join_all(others.map(|dir| probe_other(&shared, disk.clone(), dir)));
     let watching = async {
@@ -381,6 +381,7 @@ async fn watch_disks(shared: Arc<Shared>, disk: Arc<dyn Disk>, options: QuorumOp
             probe_metadata(&shared, disk.clone(), options.dir),
             others,
             troubles::watch(&shared, options.peers.concerns()),
+            standby::stay_connected(&shared),
         )
     };
     tokio::select! {
