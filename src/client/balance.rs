@@ -101,6 +101,11 @@ impl Client {
             .await
     }
 
+    /// The nodes to which planned moves will add replicas; none if the cluster does not tell.
+    pub async fn receiving_nodes(&self) -> BTreeSet<BrokerId> {
+        self.nodes_that(|it| it.moves_waiting > 0).await
+    }
+
     async fn nodes_that(&self, test: fn(&BalancedNode) -> bool) -> BTreeSet<BrokerId> {
         let request = BalanceRequest::of(Action::Describe);
         let state = timeout(PATIENCE, self.try_balance(&request)).await;

@@ -64,6 +64,8 @@ fields! {
         holds_partitions: bool,
         is_cordoned: bool,
         is_drained: bool,
+        /// Moves that will add a replica to it, and have not started.
+        moves_waiting: i32,
     }
 
     /// The state after the request.

@@ -11,6 +11,7 @@
 //! Invariant: `records.json` is written last, and is durable before the truncation begins. Without
 //! it, the log still has the records, and the next start removes the copy.
 
+use std::collections::HashSet;
 use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -219,6 +220,7 @@ impl SetAside {
         }
         let space = disk.space(directory).ok();
         let count = removable(&mut all, space, now);
+        let mut removed = HashSet::new();
         for (n, records) in all.iter().enumerate() {
             // Only the status shows committed records, so only their removal must be noticed early.
             let is_gone = || records.were_committed() && !disk.exists(&records.path);
@@ -232,9 +234,12 @@ impl SetAside {
                 }
                 Ok(()) | Err(_) => {
                     tracing::info!(partition = %records.partition, path = %dir.display(), "removed set-aside records");
-                    self.all.lock().retain(|kept| kept.path != records.path);
+                    removed.insert(&records.path);
                 }
             }
+        }
+        if !removed.is_empty() {
+            self.all.lock().retain(|kept| !removed.contains(&kept.path));
         }
     }
 }

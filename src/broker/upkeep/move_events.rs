@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use crate::Broker;
 use klamm_base::events::{Actor, Event, Kind};
-use klamm_base::ids::TopicPartition;
+use klamm_base::ids::{TimestampMs, TopicPartition};
 
 /// The id and the path of the directory in which a log is now.
 pub fn place_of(broker: &Broker, name: &TopicPartition) -> Option<(Uuid, PathBuf)> {
@@ -66,7 +66,7 @@ pub fn of_request(
 pub(super) fn after_round(
     broker: &Broker,
     before: Vec<(TopicPartition, Uuid)>,
-    failed: &mut BTreeSet<TopicPartition>,
+    failed: &mut BTreeSet<(TopicPartition, TimestampMs)>,
 ) {
     for (name, old) in before {
         if let Some((_, path)) = place_of(broker, &name).filter(|(new, _)| *new != old) {
@@ -76,10 +76,13 @@ pub(super) fn after_round(
         }
     }
     let all = broker.replicas.logs.failed_moves(broker.clock.wall_ms());
-    for new in all.iter().filter(|it| !failed.contains(&it.partition)) {
+    for new in all
+        .iter()
+        .filter(|it| !failed.contains(&(it.partition.clone(), it.at)))
+    {
         let what = format!("gave up moving logs to another directory: {}", new.reason);
         let cancelled = event(broker, &new.partition, Kind::DiskMoveCancelled, &what);
         broker.events().record(cancelled);
     }
-    *failed = all.into_iter().map(|it| it.partition).collect();
+    *failed = all.into_iter().map(|it| (it.partition, it.at)).collect();
 }

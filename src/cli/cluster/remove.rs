@@ -164,6 +164,16 @@ async fn checked_plan(
         return Ok(Plan::default());
     }
     moves::require_all_topics(client, &format!("node {node} cannot be removed")).await?;
+    let is_running = layout
+        .hosts
+        .iter()
+        .any(|it| it.id == node && it.is_available);
+    if is_running && client.receiving_nodes().await.contains(&node) {
+        return Err(CliError::failed_with_tip(
+            format!("node {node} cannot be removed: planned moves will give it more replicas"),
+            "end them first: 'klamm cluster rebalance --cancel'",
+        ));
+    }
     plan(layout, node)
 }
 

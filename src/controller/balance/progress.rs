@@ -18,6 +18,7 @@ pub fn describe(image: &MetadataImage, only: &[RequestedMove]) -> BalanceRespons
         holds_partitions: broker.holds_partitions(),
         is_cordoned: image.is_cordoned(broker.id),
         is_drained: image.balance().is_drained(broker.id),
+        moves_waiting: 0,
     });
     let mut response = BalanceResponse {
         metadata_offset: image.offset(),
@@ -36,6 +37,11 @@ pub fn describe(image: &MetadataImage, only: &[RequestedMove]) -> BalanceRespons
             let bytes = queued.planned.bytes.saturating_mul(copies);
             response.bytes_left = response.bytes_left.saturating_add(bytes);
             response.moves_waiting += i32::from(stage == Stage::Waiting);
+            for id in queued.planned.added().filter(|_| stage == Stage::Waiting) {
+                if let Ok(at) = response.nodes.binary_search_by_key(&id, |node| node.id) {
+                    response.nodes[at].moves_waiting += 1;
+                }
+            }
             awaited.extend(queued.awaited(image));
         }
     }

@@ -72,6 +72,12 @@ impl Controller {
     ) -> bool {
         let Queued { topic, index, .. } = *queued;
         let is_removed = |id| draft.broker(id).is_none();
+        let cannot_store = |id| {
+            let has_failed = !self
+                .scope(draft, topic)
+                .has_online_dir(queued.partition, id);
+            has_failed || self.full_directories.has(draft, queued.partition, id)
+        };
         let nodes = queued.planned.before.iter().chain(&queued.planned.replicas);
         match queued.stage() {
             Stage::Superseded => false,
@@ -79,7 +85,12 @@ impl Controller {
                 records.extend(self.elect_preferred(draft, topic, index));
                 false
             }
-            Stage::Copying if queued.planned.added().any(is_removed) => {
+            Stage::Copying if queued.planned.added().any(cannot_store) => {
+                tracing::warn!(
+                    topic = &*topic.name,
+                    partition = index,
+                    "gave up a planned move: its new node was removed, or has a full or failed disk"
+                );
                 records.extend(self.undo_move(draft, topic, index, &queued.planned.before));
                 false
             }

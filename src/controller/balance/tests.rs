@@ -20,6 +20,7 @@ use klamm_base::config::BrokerConfig;
 use klamm_base::metadata::{MetadataImage, PartitionRegistration, ResourceType};
 use klamm_protocol::agreement::{PublishDefaultsRequest, StartupValue};
 use klamm_protocol::balance::{Action, BalanceRequest, RequestedMove};
+use klamm_protocol::replicas::ReportReplicasRequest;
 
 const TWO_AT_A_TIME: &str =
     "reassignment.max.moves.per.node = 2\nbroker.session.timeout.ms = 3600000";
@@ -126,6 +127,17 @@ impl World {
     fn share(&mut self) -> Vec<BalanceRequest> {
         let rooms: BTreeMap<_, _> = self.image.brokers().keys().map(|id| (*id, 1)).collect();
         share_requests(&self.image, &HashMap::new(), &rooms)
+    }
+
+    fn fill_disk(&mut self, id: i32) {
+        let request = ReportReplicasRequest {
+            broker_id: id.into(),
+            broker_epoch: self.epoch_of(id),
+            full_directories: self.image.broker(id).unwrap().log_dirs.to_vec(),
+            ..ReportReplicasRequest::default()
+        };
+        let decision = (self.controller).report_replicas(&self.image, self.now, &request);
+        self.take(decision);
     }
 
     fn replace_controller(&mut self) {
@@ -418,4 +430,26 @@ fn a_cordoned_node_gets_no_new_replicas() {
         world.by_hand(1, Some(&[1, 3])),
         ErrorCode::InvalidReplicaAssignment.code()
     );
+}
+
+#[test]
+fn leads_of_a_drained_node_do_not_pass_to_a_full_disk() {
+    let mut world = world(&[1, 2, 3], &[&[2, 1, 3], &[2, 1]]);
+    world.fill_disk(1);
+    world.drain(Action::Drain, 2);
+    assert_eq!([0, 1].map(|index| world.of(index).leader), [3, 2]);
+}
+
+#[test]
+fn a_copy_to_a_disk_that_becomes_full_makes_way_for_others() {
+    let mut world = world(&[1, 2, 3], &[&[1], &[1], &[1]]);
+    world
+        .plan(Action::Rebalance, 0, &[&[2], &[2], &[3]])
+        .unwrap();
+    let arriving = |world: &World| describe(&world.image, &[]).nodes[2].moves_waiting;
+    assert_eq!((world.look(), arriving(&world)), (vec![0, 1], 1));
+    world.fill_disk(2);
+    world.look();
+    assert_eq!((world.look(), arriving(&world)), (vec![2], 0));
+    assert_eq!(world.of(0).replicas[..], [1]);
 }

@@ -5,9 +5,12 @@
 //! updated with every change, and would save only about a millisecond per 10,000 partitions in rare
 //! events.
 
+use std::borrow::Cow;
+
 use uuid::Uuid;
 
 use super::partition_change::{Election, PartitionChangeBuilder};
+use super::report_replicas::FullDirectories;
 use crate::Controller;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::BrokerId;
@@ -35,6 +38,8 @@ pub(crate) struct TopicScope<'a> {
     unclean_leader_election: bool,
     elr_enabled: bool,
     has_follower_reads: bool,
+    /// Only while a broker is drained. Its leads must not pass to replicas without room.
+    full: FullDirectories,
 }
 
 impl<'a> TopicScope<'a> {
@@ -86,14 +91,20 @@ impl<'a> TopicScope<'a> {
             self.min_isr,
             self.elr_enabled,
         );
-        let builder = builder.drained(&self.draft.balance().state().drained);
+        let mut avoided = Cow::Borrowed(&self.draft.balance().state().drained);
+        for id in &partition.replicas {
+            if self.full.has(self.draft, partition, *id) {
+                avoided.to_mut().insert(*id);
+            }
+        }
+        let builder = builder.drained(&avoided);
         let builder = builder.follower_reads(self.has_follower_reads);
         shape(builder.comparing_logs(self.compares_logs()))
             .build()
             .map(|change| MetadataRecord::PartitionChange(Box::new(change)))
     }
 
-    fn has_online_dir(&self, partition: &PartitionRegistration, id: BrokerId) -> bool {
+    pub fn has_online_dir(&self, partition: &PartitionRegistration, id: BrokerId) -> bool {
         match (self.draft.broker(id), partition.directory_of(id)) {
             (Some(broker), Some(directory)) => broker.has_online_dir(directory),
             _ => false,
@@ -122,6 +133,10 @@ impl Controller {
             unclean_leader_election: rules.unclean_leader_election,
             elr_enabled: draft.feature_level(ELIGIBLE_LEADER_REPLICAS_VERSION) > 0,
             has_follower_reads: self.config.replication.replica_selector.is_some(),
+            full: match draft.balance().state().drained.is_empty() {
+                true => FullDirectories::default(),
+                false => self.full_directories.of_full_brokers(),
+            },
         }
     }
 

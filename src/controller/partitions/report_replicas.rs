@@ -25,6 +25,12 @@ use klamm_protocol::replicas::{ReportReplicasRequest, ReportReplicasResponse};
 pub(crate) struct FullDirectories(BTreeMap<BrokerId, (i64, Vec<Uuid>)>);
 
 impl FullDirectories {
+    /// A copy without the brokers that have room.
+    pub(super) fn of_full_brokers(&self) -> Self {
+        let full = self.0.iter().filter(|(_, (_, full))| !full.is_empty());
+        Self(full.map(|(id, full)| (*id, full.clone())).collect())
+    }
+
     /// Whether this broker has a full directory.
     pub(crate) fn has_any(&self, draft: &MetadataImage, id: BrokerId) -> bool {
         let reported = self.0.get(&id).zip(draft.broker(id));
@@ -32,7 +38,7 @@ impl FullDirectories {
     }
 
     /// Whether the replica of this broker is in a full directory.
-    pub(super) fn has(
+    pub(crate) fn has(
         &self,
         draft: &MetadataImage,
         partition: &PartitionRegistration,

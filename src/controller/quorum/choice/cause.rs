@@ -18,6 +18,9 @@ pub fn of(seats: &Seats, next: &BTreeSet<VoterKey>) -> String {
     }
     match next.len().cmp(&seats.current.len()) {
         std::cmp::Ordering::Equal => "the new voters are spread better over the racks".into(),
+        std::cmp::Ordering::Less if seats.rules.count > 3 && seats.has_racks_only_for_three() => {
+            "three voters survive the loss of any rack, and five would not".into()
+        }
         std::cmp::Ordering::Less => format!("cluster.voters is {}", seats.rules.count),
         std::cmp::Ordering::Greater => format!(
             "cluster.voters is {}, and enough nodes are ready for {}",

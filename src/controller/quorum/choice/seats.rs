@@ -62,6 +62,16 @@ impl<'a> Seats<'a> {
         pool.retain(|old| seats.view(old).is_alive || others.iter().all(|new| new.id != old.id));
         others.retain(|new| pool.iter().all(|old| old.id != new.id));
         pool.append(&mut others);
+        // A voter with the role of a broker stays, if the quorum would shrink without it.
+        let has_wrong_role = |key: &&VoterKey| {
+            members.contains_key(key)
+                && rules.roles(key.id) == Roles::Broker
+                && rules.voting(key.id) != Voting::Never
+        };
+        let mut brokers: Vec<_> = current.iter().filter(has_wrong_role).copied().collect();
+        brokers.sort_by_key(|key| !seats.is_ready(key));
+        let lacking = odd(rules.count.min(current.len())).saturating_sub(pool.len());
+        pool.extend(brokers.get(..lacking).unwrap_or_default());
         seats.pool = pool;
         seats
     }
@@ -108,13 +118,17 @@ impl<'a> Seats<'a> {
     /// Whether the voters contradict the roles, or a decision of the operator.
     pub fn breaks_a_rule(&self) -> bool {
         let is_missing = |key| self.is_added_by_hand(key) && !self.current.contains(key);
-        self.current.iter().any(|voter| !self.may_vote(voter)) || self.pool.iter().any(is_missing)
+        let must_go = |key| !self.may_vote(key) && !self.pool.contains(key);
+        self.current.iter().any(must_go) || self.pool.iter().any(is_missing)
     }
 
     /// The number of voters. An operator who adds or removes one changes no other.
     pub fn size(&self) -> usize {
-        let possible = self.rules.count.min(self.pool.len());
-        let odd = possible.saturating_sub(usize::from(possible.is_multiple_of(2)));
+        let most = match self.has_racks_only_for_three() {
+            true => self.rules.count.min(3),
+            false => self.rules.count,
+        };
+        let odd = odd(most.min(self.pool.len()));
         let is_decided = |key: &VoterKey| self.rules.voting(key.id) != Voting::Automatic;
         if !self.members.keys().any(is_decided) {
             return odd;
@@ -123,6 +137,27 @@ impl<'a> Seats<'a> {
             self.pool.iter().partition(|key| self.is_added_by_hand(key));
         let seated = others.into_iter().filter(|key| self.is_seated(key)).count();
         odd.max(added.len() + seated.min(self.rules.count))
+    }
+
+    /// Whether three voters could survive the loss of any rack, but five could not. A voter that is away
+    /// for a moment counts.
+    pub fn has_racks_only_for_three(&self) -> bool {
+        let present = self.pool.iter().filter(|key| !self.is_lost(key));
+        let mut seen = Vec::new();
+        let (mut firsts, mut seconds) = (0, 0);
+        for key in present {
+            // Five seats are enough to decide, and the pool may have a thousand nodes.
+            if firsts + seconds == 5 {
+                return false;
+            }
+            match self.in_rack_of(key, seen.iter()) {
+                0 => firsts += 1,
+                1 => seconds += 1,
+                _ => continue,
+            }
+            seen.push(*key);
+        }
+        firsts >= 3 && firsts + seconds < 5
     }
 
     /// The best members for `size` seats.
@@ -178,4 +213,9 @@ impl<'a> Seats<'a> {
         let any_rack = live().all(|voter| self.in_rack_of(voter, live()) as isize <= nodes);
         Tolerance { nodes, any_rack }
     }
+}
+
+/// The largest odd number up to this one, or 0.
+fn odd(most: usize) -> usize {
+    most.saturating_sub(usize::from(most.is_multiple_of(2)))
 }

@@ -108,6 +108,8 @@ fn voters_follow_the_rules() {
         (3, "aV aV aV b", "124"),
         (3, "aV aV? bV c", "123"),
         (5, "aV bV cV a a", "123"),
+        (5, "aV bV cV? a a", "123"),
+        (5, "aV aV aV aV bV c", "156"),
         (5, "aV bV cV a a b", "12346"),
         // Silence
         (3, "V V V? .", "123"),
@@ -123,6 +125,9 @@ fn voters_follow_the_rules() {
         (3, "V B B", "1"),
         (3, "VB V V .", "234"),
         (3, "VB B", "1"),
+        (3, "V V VB", "123"),
+        (3, "V V VB ~", "123"),
+        (3, "V VB VB .", "124"),
         // By hand
         (3, "V V V +", "1234"),
         (3, "V V V + +", "12345"),

@@ -125,7 +125,8 @@ impl<'a> Survivors<'a> {
         let absent: BTreeSet<BrokerId> = registered.chain(members.clone()).collect();
         let voters: Vec<BrokerId> = metadata.members.voter_ids().map(|key| key.id).collect();
         // A minority of the voters may remain, with records that no other node has.
-        let is_unclear = voters.iter().filter(|id| is_absent(id)).count() > voters.len() / 2 + 1;
+        let is_unclear =
+            voters.iter().filter(|id| is_absent(id)).count() > voters.len().div_ceil(2);
         if is_unclear && wish.lost.is_none() && !wish.new_cluster {
             let voters: Vec<_> = voters.iter().map(BrokerId::to_string).collect();
             return Err(refused(

@@ -35,6 +35,10 @@ fn dir(node: BrokerId) -> PathBuf {
 
 /// Writes the directory of a node. Its log ends with `blanks` further entries.
 fn write_node(disk: &SimulatedDisk, node: BrokerId, blanks: usize) {
+    write_node_of(&[1, 2, 3], disk, node, blanks);
+}
+
+fn write_node_of(voters: &[BrokerId], disk: &SimulatedDisk, node: BrokerId, blanks: usize) {
     let mut batch = claim(1);
     batch.records.push(MetadataRecord::ClusterInit {
         cluster_id: CLUSTER.into(),
@@ -62,7 +66,7 @@ fn write_node(disk: &SimulatedDisk, node: BrokerId, blanks: usize) {
     }
     let at = VoterNode::at(&Address::new("original", 1));
     let members = Membership::new(
-        vec![[1, 2, 3].map(key).into()],
+        vec![voters.iter().copied().map(key).collect()],
         BTreeMap::from([1, 2, 3, 4, 5].map(|id| (key(id), at.clone()))),
     );
     let mut payloads = vec![
@@ -271,4 +275,15 @@ fn recovery_is_refused_unless_it_is_safe() {
     );
     let _running = disk.lock(&dir(1).join(".lock"), "klamm process 5, node 1");
     assert!(refusal(&[1], &[2, 3]).contains("in use (klamm process 5, node 1)"));
+}
+
+#[test]
+fn voters_that_may_remain_are_not_taken_for_lost() {
+    // The loss of half of them has stopped the quorum already.
+    for (voters, node) in [(&[1, 2][..], 3), (&[1, 2, 3, 4], 1)] {
+        let disk = SimulatedDisk::default();
+        write_node_of(voters, &disk, node, 0);
+        let refusal = read(&disk, &[node], Wish::default()).err().unwrap();
+        assert!(refusal.to_string().contains("not clear"), "{refusal}");
+    }
 }

@@ -15,6 +15,7 @@
 
 mod classic;
 mod consumer;
+mod events;
 mod offsets;
 mod random;
 mod records;

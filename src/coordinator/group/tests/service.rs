@@ -27,8 +27,6 @@ use crate::memory_log::MemoryLog;
 use crate::shard::{EndOfTransaction, Producer, TransactionResult};
 use klamm_base::ErrorCode;
 use klamm_base::cluster_clock::ClusterClock;
-use klamm_base::disk::simulated::SimulatedDisk;
-use klamm_base::events::Events;
 use klamm_base::time::Clock;
 
 fn coordinator() -> GroupCoordinator {
@@ -54,13 +52,13 @@ async fn leading() -> (GroupCoordinator, Vec<Arc<MemoryLog>>) {
     (coordinator, logs)
 }
 
-async fn loaded(coordinator: &GroupCoordinator) {
+pub(super) async fn loaded(coordinator: &GroupCoordinator) {
     while coordinator.list_groups(&[], &[]).await == Err(ErrorCode::CoordinatorLoadInProgress) {
         tokio::task::yield_now().await;
     }
 }
 
-fn join(group: &str) -> JoinGroupRequest {
+pub(super) fn join(group: &str) -> JoinGroupRequest {
     let protocol = JoinGroupRequestProtocol::default()
         .with_name(text("range"))
         .with_metadata(subscription("t"));
@@ -72,7 +70,7 @@ fn join(group: &str) -> JoinGroupRequest {
         .with_protocols(vec![protocol])
 }
 
-fn client() -> Client {
+pub(super) fn client() -> Client {
     Client {
         id: text("me"),
         host: text("/127.0.0.1"),
@@ -679,33 +677,4 @@ async fn shutdown_answers_all_waiting_requests() {
     assert!((&mut waiting).now_or_never().is_none());
     coordinator.shutdown();
     assert_eq!(waiting.await.error_code, ErrorCode::NotCoordinator.code());
-}
-
-#[tokio::test]
-async fn rebalance_is_recorded_only_after_its_commit() {
-    let (events, disk) = (Arc::new(Events::default()), SimulatedDisk::default());
-    events.open(1, Clock::system(), Arc::new(disk), "/".as_ref());
-    let config = config_with(|it| it.offsets_topic_num_partitions = 1);
-    let clock = ClusterClock::new(Clock::system());
-    let (coordinator, log) = (
-        GroupCoordinator::new(config, clock, events.clone()),
-        MemoryLog::new(),
-    );
-    coordinator.on_elected(0, 1, log.clone());
-    loaded(&coordinator).await;
-    log.withhold_commits();
-    let _joining = coordinator.join(client(), 3, join("g"), Arc::default());
-    while log.appends() == 0 {
-        tokio::task::yield_now().await;
-    }
-    assert_eq!(events.newest_first(), []);
-    log.commit();
-    while events.newest_first().is_empty() {
-        tokio::task::yield_now().await;
-    }
-    let message = &events.newest_first()[0].message;
-    assert!(
-        message.ends_with("(client id me, from 127.0.0.1) joined."),
-        "{message}"
-    );
 }

@@ -63,6 +63,12 @@ pub(super) fn trusted(config: &TlsConfig) -> Result<Option<Vec<CertificateDer<'s
         &config.ssl_truststore_certificates,
     ) {
         (None, None) => return Ok(None),
+        // The certificates of a key store's directory are not those to trust.
+        (Some(path), None) if Path::new(path).is_dir() => {
+            return Err(format!(
+                "ssl.truststore.location={path} is a directory; name the file with the trusted certificates, such as ca.crt"
+            ));
+        }
         (Some(path), None) => {
             let password = config.ssl_truststore_password.as_ref();
             open(path, password, "ssl.truststore")?

@@ -22,8 +22,10 @@ use crate::log_manager::logs::judge;
 use crate::shared::Flusher;
 use klamm_base::ids::{TimestampMs, TopicPartition};
 
-/// The most logs that switch in a round. Requests wait for the end of a round.
-const SWITCHES_PER_ROUND: usize = 64;
+/// The most logs that switch in a round: a part of all, within limits. Each round writes whole
+/// checkpoints, but requests wait for its end.
+const ROUNDS: usize = 50;
+const SWITCHES_PER_ROUND: (usize, usize) = (64, 512);
 /// A log is locked for its switch when the copy lacks at most this many bytes.
 const SHORT_PAUSE: u64 = 256 << 10;
 /// If appends are too fast for that, this many are accepted after [`CATCH_UPS`] passes.
@@ -93,6 +95,7 @@ impl LogManager {
         let held: BTreeSet<_> = remains.iter().map(|it| it.partition.clone()).collect();
         drop(remains);
         let all: Vec<_> = self.moves.pending.lock().values().cloned().collect();
+        let most = (all.len() / ROUNDS).clamp(SWITCHES_PER_ROUND.0, SWITCHES_PER_ROUND.1);
         let mut due = Vec::new();
         for pending in all {
             let online = (pending.log.check_online()).and(pending.to.directory.check_online());
@@ -100,7 +103,7 @@ impl LogManager {
                 self.interrupt(&pending, MoveError::Gone, now);
             } else if let Err(offline) = online {
                 self.interrupt(&pending, offline.into(), now);
-            } else if due.len() < SWITCHES_PER_ROUND && !held.contains(pending.partition()) {
+            } else if due.len() < most && !held.contains(pending.partition()) {
                 due.push(pending);
             }
         }

@@ -42,6 +42,8 @@ impl LogManager {
                 &current
             }
         };
+        // In this order: the creation of a log holds `known` while it may sync other logs.
+        let mut known = self.known.lock();
         // A sync takes a file that it cannot find for a deleted one.
         let no_sync = old.syncing.lock();
         let renamed = exchange_names(&old.home, &mirror.home, pending);
@@ -54,10 +56,10 @@ impl LogManager {
         let (home, segments) = (mirror.home.clone(), mirror.segments());
         log.continue_in(home, pending.to.clone(), segments, carried.has_flush_mark());
         let new = Known::Open(log.shared().clone());
-        self.known.lock().insert(partition.clone(), new);
+        known.insert(partition.clone(), new);
         // Ends compactions and repairs of the original. Reads in progress continue on it.
         old.deleted.store(true, Ordering::Release);
-        drop(no_sync);
+        drop((no_sync, known));
         self.moves.pending.lock().remove(partition);
         self.moves.remains.lock().push(Remains {
             partition: partition.clone(),

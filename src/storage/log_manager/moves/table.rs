@@ -105,5 +105,5 @@ pub struct FutureLog {
 pub struct FailedMove {
     pub partition: TopicPartition,
     pub reason: String,
-    pub(super) at: TimestampMs,
+    pub at: TimestampMs,
 }

@@ -265,6 +265,14 @@ fn unusable_stores_are_rejected_with_a_solution() {
             ],
             "ssl.truststore.location",
         ),
+        (
+            &[
+                (KEY_STORE, "broker.pem"),
+                (TRUST_STORE, "."),
+                ("ssl.client.auth", "required"),
+            ],
+            "is a directory",
+        ),
     ] {
         let error = ServerTls::open(&files.config(config)).err().unwrap();
         assert!(error.contains(why), "{config:?}: {error}");
