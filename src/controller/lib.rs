@@ -57,7 +57,7 @@ use klamm_base::metrics::controller::{ControllerMetrics, FencingCause};
 use klamm_base::time::Mono;
 use klamm_base::{ApiError, ErrorCode};
 use partitions::comparison::Comparisons;
-use partitions::report_replicas::FullDirectories;
+use partitions::full_directories::FullDirectories;
 use random::Random;
 
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";

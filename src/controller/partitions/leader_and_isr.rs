@@ -9,8 +9,8 @@ use std::borrow::Cow;
 
 use uuid::Uuid;
 
+use super::full_directories::FullDirectories;
 use super::partition_change::{Election, PartitionChangeBuilder};
-use super::report_replicas::FullDirectories;
 use crate::Controller;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::BrokerId;

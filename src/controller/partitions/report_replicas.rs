@@ -4,57 +4,17 @@
 //! Invariant: a broker names its incomplete replicas before it asks to be unfenced. So an active broker
 //! in the ELR or in the last known ELR has proven that it has every committed record.
 
-use std::collections::{BTreeMap, HashSet};
-
-use uuid::Uuid;
+use std::collections::HashSet;
 
 use super::leader_and_isr::TopicScope;
 use crate::Controller;
 use crate::decision::Decision;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{BrokerId, TopicId};
-use klamm_base::metadata::{
-    DIRECTORY_UNASSIGNED, MetadataImage, MetadataRecord, PartitionRegistration,
-};
+use klamm_base::metadata::{MetadataImage, MetadataRecord, PartitionRegistration};
 use klamm_base::time::Mono;
 use klamm_protocol::fields::ByTopic;
 use klamm_protocol::replicas::{ReportReplicasRequest, ReportReplicasResponse};
-
-/// The log directories without room, as each broker has last reported them. Soft state.
-#[derive(Debug, Default)]
-pub(crate) struct FullDirectories(BTreeMap<BrokerId, (i64, Vec<Uuid>)>);
-
-impl FullDirectories {
-    /// A copy without the brokers that have room.
-    pub(super) fn of_full_brokers(&self) -> Self {
-        let full = self.0.iter().filter(|(_, (_, full))| !full.is_empty());
-        Self(full.map(|(id, full)| (*id, full.clone())).collect())
-    }
-
-    /// Whether this broker has a full directory.
-    pub(crate) fn has_any(&self, draft: &MetadataImage, id: BrokerId) -> bool {
-        let reported = self.0.get(&id).zip(draft.broker(id));
-        reported.is_some_and(|((epoch, full), broker)| broker.epoch == *epoch && !full.is_empty())
-    }
-
-    /// Whether the replica of this broker is in a full directory.
-    pub(crate) fn has(
-        &self,
-        draft: &MetadataImage,
-        partition: &PartitionRegistration,
-        id: BrokerId,
-    ) -> bool {
-        let (Some((epoch, full)), Some(broker)) = (self.0.get(&id), draft.broker(id)) else {
-            return false;
-        };
-        broker.epoch == *epoch
-            && match partition.directory_of(id) {
-                // The broker may have found no room for the log.
-                Some(DIRECTORY_UNASSIGNED) => broker.log_dirs.iter().all(|it| full.contains(it)),
-                directory => directory.is_some_and(|it| full.contains(&it)),
-            }
-    }
-}
 
 impl Controller {
     pub fn report_replicas(
@@ -79,7 +39,7 @@ impl Controller {
             }
         }
         let full = request.full_directories.clone();
-        self.full_directories.0.insert(id, (broker.epoch, full));
+        self.full_directories.set(id, broker.epoch, full);
         let mut records = Vec::new();
         if broker.fenced {
             self.because(format!("node {id} lost records while it was stopped"));
