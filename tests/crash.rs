@@ -267,13 +267,17 @@ fn records_return_from_the_journal_after_a_power_failure() {
         count += 1;
         assert!(count < 100_000, "there is no journal");
     }
-    for _ in 0..2 {
+    // If the broker has just made room in the journal, some partitions have nothing to lose.
+    let (mut failures, mut of_all_partitions) = (0, 0);
+    while of_all_partitions < 2 {
+        failures += 1;
+        assert!(failures <= 10, "the journal is not used for all partitions");
         for n in count..count + 200 {
             produce(&mut client, n);
         }
         count += 200;
         broker.kill();
-        assert_eq!(lose_power(&broker, "t"), PARTITIONS as usize);
+        of_all_partitions += usize::from(lose_power(&broker, "t") == PARTITIONS as usize);
         broker.start_again();
         client = Client::connect(broker.address());
         for partition in 0..PARTITIONS {
