@@ -180,7 +180,7 @@ fn status_does_not_say_that_everything_works_while_a_node_has_a_problem() {
             .starts_with("3 nodes: 1 problem needs attention; the cluster runs")
     );
     let json = serde_json::to_value(&status.problems).unwrap();
-    let expected = serde_json::json!([{"kind": "wrong_clock", "message": "It has happened.", "advice": "Do this."}]);
+    let expected = serde_json::json!([{"kind": "wrong_clock", "message": "It has happened.", "advice": "Do this.", "is_fault": true}]);
     assert_eq!(json, expected);
 }
 
