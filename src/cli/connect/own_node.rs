@@ -1,6 +1,8 @@
 //! The node in the same container as a command. The environment configures it, so `docker exec` and
 //! `kubectl exec` need no options.
 
+use std::path::Path;
+
 use clap::builder::{BoolishValueParser, TypedValueParser};
 
 use crate::startup::kafka_variables::{KafkaVariables, SWITCH};
@@ -74,7 +76,11 @@ fn address(Listener { host, port, .. }: Listener) -> Option<Address> {
 fn tls_client(own: &TlsConfig) -> Option<TlsClient> {
     let mut config = own.clone();
     if own.ssl_truststore_location.is_none() && own.ssl_truststore_certificates.is_none() {
-        config.ssl_truststore_location = own.ssl_keystore_location.clone();
+        let certificates = |store: &String| match Path::new(store).is_dir() {
+            true => format!("{store}/tls.crt"),
+            false => store.clone(),
+        };
+        config.ssl_truststore_location = own.ssl_keystore_location.as_ref().map(certificates);
         config.ssl_truststore_password = own.ssl_keystore_password.clone();
         config.ssl_truststore_certificates = own.ssl_keystore_certificate_chain.clone();
     }
