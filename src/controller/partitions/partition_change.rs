@@ -8,8 +8,8 @@
 //!   [comparison](super::comparison). The winner of an unclean election is marked as recovering
 //! - the ELR and the last known ELR are empty whenever the leader may commit records: they would not get
 //!   them. So the minimum ISR is the one that the leader uses
-//! - a drained broker leads only if no other replica in the ISR or ELR may lead. So any change of a
-//!   partition passes its lead on as soon as that is possible
+//! - a drained broker leads only if no other replica in the ISR or ELR may lead and has room. So
+//!   any change of a partition passes its lead on as soon as that is possible
 //! - without ELR, the ISR never becomes empty
 //! - a change without effect writes no record
 
@@ -114,6 +114,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         self
     }
 
+    /// Brokers that lead only if no other can: the drained ones, and with them those without room.
     pub fn drained(mut self, brokers: &'a BTreeSet<BrokerId>) -> Self {
         self.drained = brokers;
         self

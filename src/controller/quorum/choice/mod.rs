@@ -6,8 +6,9 @@
 //!
 //! Invariants:
 //! - most of the new voters are alive, and the leader is one of them
-//! - the new voters tolerate as much as the old ones, unless the operator has asked for the change.
-//!   During the change, raft needs a majority of both
+//! - the new voters tolerate as much as the old ones, unless the operator has asked for the change,
+//!   or three voters survive any rack and five do not. During the change, raft needs a majority of
+//!   both
 //! - while nothing else changes, the changes end
 
 mod cause;
