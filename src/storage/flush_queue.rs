@@ -10,6 +10,9 @@ use super::segment::Segment;
 
 /// From this many logs on, one sync of their file system replaces the syncs of their files.
 pub(super) const MANY_LOGS: usize = 1000;
+/// Most bytes to give the disk at once in the background. A round of the journal waits behind them,
+/// which takes a few milliseconds.
+pub(super) const BACKGROUND_BURST: u64 = 1 << 20;
 /// Most logs to sync before other background work has its turn.
 const MOST_LOGS: usize = 10_000;
 
@@ -30,6 +33,8 @@ struct Work<L> {
     expected: usize,
     background: VecDeque<Arc<L>>,
     hints: Vec<Hint>,
+    /// The last work was hints. Under a high load there are always more, so they take turns with syncs.
+    gave_hints: bool,
     /// Logs whose flush mark has to change.
     marks: Vec<Arc<L>>,
     /// The journal must be created or removed, or needs space.
@@ -68,6 +73,7 @@ impl<L> FlushQueue<L> {
                 expected: 0,
                 background: VecDeque::new(),
                 hints: Vec::new(),
+                gave_hints: false,
                 marks: Vec::new(),
                 upkeep: false,
                 stopped: false,
@@ -182,7 +188,9 @@ impl<L> Work<L> {
         if !self.marks.is_empty() {
             return Some(Background::Marks(std::mem::take(&mut self.marks)));
         }
-        if !self.hints.is_empty() {
+        let syncs_wait = self.upkeep || !self.background.is_empty();
+        self.gave_hints = !(self.hints.is_empty() || (self.gave_hints && syncs_wait));
+        if self.gave_hints {
             return Some(Background::Hints(std::mem::take(&mut self.hints)));
         }
         if std::mem::take(&mut self.upkeep) {

@@ -6,11 +6,13 @@
 //! flusher also writes the first two of these, under `sync`. A reader without the log's lock sees
 //! valid single values, but not a consistent set.
 
+use std::io::IoSlice;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
+use smallvec::SmallVec;
 
 use super::directory::{DirectoryOffline, LogDirectory, LogHome, is_refusal};
 use super::file_error::FileError;
@@ -105,7 +107,7 @@ pub(super) struct SyncState {
     /// Incremented by every truncation: a sync that started before it proves nothing.
     pub truncations: u64,
     /// Records for the next round of the journal, in offset order.
-    pub appended: Vec<Appended>,
+    pub appended: SmallVec<[Appended; 1]>,
 }
 
 /// Records in one segment that were appended since the last round of the journal.
@@ -113,6 +115,33 @@ pub(super) struct Appended {
     pub segment: Arc<Segment>,
     pub bytes: Range<u64>,
     pub offsets: Range<Offset>,
+    /// Their bytes; empty if there are more than [`LARGEST_KEPT`].
+    pub kept: Vec<u8>,
+}
+
+/// Keeping this many bytes for the journal costs less than the system call that reads them back.
+const LARGEST_KEPT: u64 = 2 << 10;
+
+impl Appended {
+    pub fn len(&self) -> u64 {
+        self.bytes.end - self.bytes.start
+    }
+
+    /// Adds the records that follow, up to the offset `end`.
+    fn extend(&mut self, written: &[IoSlice<'_>], end: Offset) {
+        let len: usize = written.iter().map(|part| part.len()).sum();
+        self.bytes.end += len as u64;
+        self.offsets.end = end;
+        if self.len() > LARGEST_KEPT {
+            self.kept.clear();
+            return;
+        }
+        self.kept.reserve(len);
+        for part in written {
+            self.kept.extend_from_slice(part);
+        }
+        debug_assert_eq!(self.kept.len() as u64, self.len());
+    }
 }
 
 impl LogShared {
@@ -277,11 +306,12 @@ impl LogShared {
         self.is_rooted.store(true, Ordering::Release);
     }
 
-    /// Notes appended records for the next round of the journal.
+    /// Notes the records that were `written` at `position` for the next round of the journal.
     pub(super) fn note_appended(
         &self,
         segment: &Arc<Segment>,
-        bytes: Range<u64>,
+        position: u64,
+        written: &[IoSlice<'_>],
         offsets: Range<Offset>,
     ) {
         let appended = &mut self.sync.lock().appended;
@@ -290,16 +320,18 @@ impl LogShared {
                 // Records were appended while no producer waited for the disk. The next sync of the
                 // segments covers everything up to here.
                 appended.clear();
-            } else if Arc::ptr_eq(&last.segment, segment) && last.bytes.end == bytes.start {
-                (last.bytes.end, last.offsets.end) = (bytes.end, offsets.end);
-                return;
+            } else if Arc::ptr_eq(&last.segment, segment) && last.bytes.end == position {
+                return last.extend(written, offsets.end);
             }
         }
-        appended.push(Appended {
+        let mut new = Appended {
             segment: segment.clone(),
-            bytes,
-            offsets,
-        });
+            bytes: position..position,
+            offsets: offsets.start..offsets.start,
+            kept: Vec::new(),
+        };
+        new.extend(written, offsets.end);
+        appended.push(new);
     }
 
     /// Records that `segment` has bytes that are not durable.

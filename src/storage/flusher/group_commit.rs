@@ -91,7 +91,7 @@ pub(super) fn run(flusher: &Flusher, waiting: Vec<Arc<LogShared>>) -> Option<Wri
 
 fn sync_segments(flusher: &Flusher, logs: &[Arc<LogShared>]) {
     let dequeue = |log: &LogShared| log.queued_urgent.store(false, Ordering::Release);
-    for (log, synced) in sync_each(flusher, logs, dequeue) {
+    for (log, synced) in sync_each(flusher, logs, u64::MAX, dequeue) {
         if let Some(result) = synced.transpose() {
             tell(log, result);
         }
@@ -124,8 +124,7 @@ fn add(log: &Arc<LogShared>, round: &mut Round<'_, LogShared>) -> Need {
                 Need::Segments
             };
         };
-        let size = |part: &Appended| part.bytes.end - part.bytes.start;
-        let bytes: u64 = sync.appended.iter().map(size).sum();
+        let bytes: u64 = sync.appended.iter().map(Appended::len).sum();
         // The entries of a log must have no gap.
         if first.offsets.start > durable_end || bytes > LARGEST_PART {
             return Need::Segments;
@@ -141,8 +140,12 @@ fn add(log: &Arc<LogShared>, round: &mut Round<'_, LogShared>) -> Need {
     );
     let mut end = 0;
     for part in &appended {
-        let len = (part.bytes.end - part.bytes.start) as usize;
+        let len = part.len() as usize;
         let copy = |memory: &mut [u8]| {
+            if !part.kept.is_empty() {
+                memory.copy_from_slice(&part.kept);
+                return Ok(());
+            }
             let file = part.segment.log_file()?;
             file.read_exact_at(memory, part.bytes.start)
                 .map_err(|error| FileError::io("read", &part.segment.path())(error))

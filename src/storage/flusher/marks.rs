@@ -32,7 +32,7 @@ pub(super) fn run(flusher: &Flusher, logs: Vec<Arc<LogShared>>) {
         (logs, left) = left.split_at(count.min(left.len()));
         count *= GROWTH;
         let mut synced = Vec::new();
-        for (log, result) in sync_each(flusher, logs, |_| ()) {
+        for (log, result) in sync_each(flusher, logs, u64::MAX, |_| ()) {
             if flusher.queue.is_stopped() {
                 return;
             }

@@ -7,7 +7,7 @@
 //! - **Background** (second thread): syncs the segments of logs that rolled a segment, whose
 //!   `flush.ms` has passed, or whose recovery point is to be checkpointed; keeps space free in the
 //!   journal ([`upkeep`]); records which logs wait for the disk ([`marks`]).
-//! - **Hints**, also in the background: write-back every 8 MiB, to limit the number of dirty pages,
+//! - **Hints**, also in the background: write-back of new bytes, to keep later syncs short,
 //!   and space reservations after the end of the log.
 //!
 //! Invariants: data is published as durable only if it was written before the sync began and the
@@ -23,8 +23,9 @@ mod upkeep;
 use std::sync::atomic::Ordering;
 
 use self::gathering::Gathering;
+use self::segments::sync_each;
 use super::directory::DirectoryOffline;
-use super::flush_queue::{Background, Hint};
+use super::flush_queue::{BACKGROUND_BURST, Background, Hint};
 use super::shared::{Flusher, LogShared};
 use klamm_base::ids::Offset;
 
@@ -71,7 +72,7 @@ fn perform(flusher: &Flusher, work: Background<LogShared>) {
         Background::Upkeep => upkeep::run(flusher),
         Background::Sync(logs) => {
             let dequeue = |log: &LogShared| log.queued.store(false, Ordering::Release);
-            for (log, synced) in segments::sync_each(flusher, &logs, dequeue) {
+            for (log, synced) in sync_each(flusher, &logs, BACKGROUND_BURST, dequeue) {
                 if let Some(result) = synced.transpose() {
                     tell(log, result);
                 }

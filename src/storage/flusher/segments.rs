@@ -36,21 +36,32 @@ struct Covered {
 
 /// Like [`sync`] for logs of one directory. Logs that are synced alone are synced when the iterator
 /// reaches them. `before` is called before the sync of a log starts.
+///
+/// The disk gets several logs at once, up to about `burst` bytes. It writes them in parallel, and each
+/// sync is short. But a round of the journal waits behind all of them.
 pub(super) fn sync_each<'a>(
     flusher: &Flusher,
     logs: &'a [Arc<LogShared>],
+    burst: u64,
     before: fn(&LogShared),
 ) -> impl Iterator<Item = (&'a Arc<LogShared>, Synced)> + use<'a> {
     let mut covered = sync_together(flusher, logs, before).into_iter();
-    if covered.len() == 0 && logs.len() > 1 {
-        // The disk then writes the logs in parallel, and each sync is short.
-        logs.iter().for_each(|log| start_writing(log));
-    }
-    logs.iter().map(move |log| match covered.next().flatten() {
-        Some(covered) => (log, publish(log, &covered)),
-        None => {
-            before(log);
-            (log, sync(log))
+    let is_needless = covered.len() > 0 || logs.len() == 1;
+    let mut started = if is_needless { logs.len() } else { 0 };
+    logs.iter().enumerate().map(move |(at, log)| {
+        if at == started {
+            let mut bytes = 0;
+            while started < logs.len() && bytes < burst {
+                bytes += start_writing(&logs[started]);
+                started += 1;
+            }
+        }
+        match covered.next().flatten() {
+            Some(covered) => (log, publish(log, &covered)),
+            None => {
+                before(log);
+                (log, sync(log))
+            }
         }
     })
 }
@@ -107,8 +118,10 @@ fn sync_together(
     covered
 }
 
-fn start_writing(log: &LogShared) {
+/// Returns the number of bytes that the disk begins to write.
+fn start_writing(log: &LogShared) -> u64 {
     let dirty = log.sync.lock().dirty.clone();
+    let mut bytes = 0;
     for segment in dirty {
         let size = segment.size();
         let from = segment.written_back.swap(size, Ordering::Relaxed);
@@ -119,8 +132,10 @@ fn start_writing(log: &LogShared) {
                 len: size - from,
             }
             .follow();
+            bytes += size - from;
         }
     }
+    bytes
 }
 
 /// Syncs the segments of a log up to its current end and returns the new durable end; `None` if the

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::segments::{sync, sync_each};
 use crate::directory::DirectoryOffline;
+use crate::flush_queue::BACKGROUND_BURST;
 use crate::journal::NotWritten;
 use crate::journal::format::LogKey;
 use crate::shared::{Flusher, LogShared};
@@ -52,7 +53,7 @@ fn free_space(flusher: &Flusher) -> Result<(), DirectoryOffline> {
     }
     // Does not call the listeners: a truncation may hold the lock of its log. Logs with waiting
     // producers are queued for the group commit, which calls them.
-    sync_each(flusher, &logs, |_| ()).for_each(drop);
+    sync_each(flusher, &logs, BACKGROUND_BURST, |_| ()).for_each(drop);
     flusher.directory.check_online()
 }
 

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::Log;
 use crate::error::{AppendError, LogError};
 use crate::file_error::FileError;
-use crate::flush_queue::Hint;
+use crate::flush_queue::{BACKGROUND_BURST, Hint};
 use crate::offset_index::relative_offset;
 use crate::producer_state::{AppendOrigin, ProducerUpdates, VerificationGuard};
 use crate::segment::Segment;
@@ -19,9 +19,6 @@ use crate::transaction_marker::marker_of;
 use klamm_base::ids::*;
 use klamm_protocol::record::batch::{BatchHeader, HEADER_LEN};
 use klamm_protocol::record::validate::Validated;
-
-/// Write-back is requested each time this many bytes have been written to a segment.
-const WRITE_BACK_STEP: u64 = 8 << 20;
 
 /// The result of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -130,7 +127,8 @@ impl Log {
         }
         self.make_room(&header, size, now)?;
         self.reserve_transactions(&updates)?;
-        let position = self.write(&[IoSlice::new(stamped), IoSlice::new(body)])?;
+        let written = [IoSlice::new(stamped), IoSlice::new(body)];
+        let position = self.write(&written)?;
         self.active()
             .index_batch(&header, position, &self.config, now);
         let appended = LogAppendInfo {
@@ -145,7 +143,7 @@ impl Log {
             duplicate: false,
         };
         self.note_epoch(&header);
-        self.complete(position + size as u64, header.next_offset(), &updates, now)?;
+        self.complete(&written, header.next_offset(), &updates, now)?;
         Ok(appended)
     }
 
@@ -237,13 +235,14 @@ impl Log {
     /// flusher.
     pub(super) fn complete(
         &mut self,
-        end: u64,
+        written: &[IoSlice<'_>],
         log_end: Offset,
         updates: &ProducerUpdates,
         now: TimestampMs,
     ) -> Result<(), AppendError> {
         let segment = self.active().clone();
-        let grown = end - segment.size();
+        let grown: u64 = written.iter().map(|part| part.len() as u64).sum();
+        let end = segment.size() + grown;
         segment.publish(end);
         self.shared.size.fetch_add(grown, Ordering::Relaxed);
         self.shared.active_size.store(end, Ordering::Relaxed);
@@ -268,7 +267,7 @@ impl Log {
         let before = self.shared.log_end.swap(log_end, Ordering::AcqRel);
         if self.flush_on_ack() {
             self.shared
-                .note_appended(&segment, end - grown..end, before..log_end);
+                .note_appended(&segment, end - grown, written, before..log_end);
         }
         self.help_the_disk(&segment, end)?;
         self.ask_for_flush(log_end, now);
@@ -283,7 +282,7 @@ impl Log {
             .write_index_blocks()
             .map_err(|error| self.must_not_fail(error))?;
         let from = segment.written_back.load(Ordering::Relaxed);
-        if end - from >= WRITE_BACK_STEP {
+        if end - from >= BACKGROUND_BURST {
             segment.written_back.store(end, Ordering::Relaxed);
             self.shared.flusher.queue.push_hint(Hint::WriteBack {
                 segment: segment.clone(),

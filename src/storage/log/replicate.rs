@@ -4,6 +4,7 @@
 use std::io::IoSlice;
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 use super::Log;
 use super::append::LogAppendInfo;
@@ -25,7 +26,7 @@ impl Log {
         now: TimestampMs,
     ) -> Result<Option<LogAppendInfo>, AppendError> {
         self.check_open()?;
-        let mut all = Vec::new();
+        let mut all = SmallVec::<[Batch; 4]>::new();
         let mut last = self.log_end_offset() - 1;
         for batch in batches(fetched) {
             let batch = batch?;
@@ -103,7 +104,8 @@ impl Log {
         }
         let run = &all[..count];
         self.reserve_transactions(&updates)?;
-        let mut position = self.write(&[IoSlice::new(&bytes[..size])])?;
+        let written = [IoSlice::new(&bytes[..size])];
+        let mut position = self.write(&written)?;
         for batch in run {
             self.active()
                 .index_batch(&batch.header, position, &self.config, now);
@@ -115,7 +117,7 @@ impl Log {
             .expect("at least one batch is appended")
             .header
             .next_offset();
-        self.complete(position, end, &updates, now)?;
+        self.complete(&written, end, &updates, now)?;
         Ok((count, size))
     }
 }

@@ -6,7 +6,8 @@ use parking_lot::Mutex;
 
 use super::manager::{config, create};
 use super::*;
-use crate::flush_queue::MANY_LOGS;
+use crate::flush_queue::{Background, FlushQueue, Hint, MANY_LOGS};
+use crate::segment::Segment;
 use crate::{LogManager, Opened};
 use klamm_base::disk::OpenMode;
 use klamm_base::disk::simulated::{Crash, Operation};
@@ -136,4 +137,24 @@ fn unloaded_read_reserves_little_more_than_it_can_return() {
         assert!(plan.finish().unwrap().records.len() <= reserved && reserved <= most);
         log.segments()[0].close_files();
     }
+}
+
+#[test]
+fn endless_hints_do_not_keep_the_journal_and_the_logs_from_their_syncs() {
+    let log = Bench::small_segments(1000).create();
+    let segment = Segment::create(&log.shared().home, 10, 1000, NOW).unwrap();
+    let queue = FlushQueue::new();
+    queue.push_upkeep();
+    queue.push(Arc::new(()));
+    let work = [(); 4].map(|()| {
+        queue.push_hint(Hint::WriteBack {
+            segment: segment.clone(),
+            from: 0,
+            len: 0,
+        });
+        queue.take_background().unwrap()
+    });
+    assert!(work.iter().any(|it| matches!(it, Background::Upkeep)));
+    assert!(work.iter().any(|it| matches!(it, Background::Sync(_))));
+    assert!(work.iter().any(|it| matches!(it, Background::Hints(_))));
 }

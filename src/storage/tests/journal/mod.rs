@@ -142,6 +142,32 @@ fn one_write_makes_many_logs_durable() {
     }
 }
 
+/// Few new bytes of a log reach the journal from memory, more from the segment.
+#[test]
+fn rounds_with_small_and_large_records_survive_a_power_failure() {
+    let rounds: [&[usize]; 5] = [&[10, 10], &[3000], &[10, 3000, 10], &[900; 3], &[10]];
+    for (seed, segment_bytes) in (0..8).zip([3500, 1 << 20].into_iter().cycle()) {
+        let mut world = World::new();
+        let config = TopicConfig {
+            segment_bytes,
+            ..TopicConfig::default()
+        };
+        world.logs.get_mut(&0).unwrap().set_config(Arc::new(config));
+        world.step(Step::Append { log: 0, size: 10 });
+        world.step(Step::Flush);
+        for sizes in rounds {
+            sizes.iter().for_each(|size| world.append(0, *size));
+            world.step(Step::Flush);
+        }
+        assert!(
+            world.logs[&0].recovery_point() < 11,
+            "the journal is needed"
+        );
+        world.step(Step::Crash { power: Some(seed) });
+        assert_eq!(world.logs[&0].log_end_offset(), 11);
+    }
+}
+
 #[test]
 fn full_journal_is_emptied_by_syncing_segments() {
     let mut world = World::new();
