@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
 use futures_util::task::AtomicWaker;
+use smallvec::SmallVec;
 
 use klamm_base::ids::Offset;
 
@@ -49,7 +50,7 @@ impl Signal {
 }
 
 /// Signals to raise when no lock is held.
-pub type Signals = Vec<Arc<Signal>>;
+pub type Signals = SmallVec<[Arc<Signal>; 2]>;
 
 /// A position in [`OffsetWaiters`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -129,7 +130,7 @@ mod tests {
             .map(|(o, s)| waiters.add(*o, s.clone()))
             .collect();
         waiters.remove(tickets[2]);
-        let mut woken = Vec::new();
+        let mut woken = Signals::new();
         waiters.reached(2, &mut woken);
         assert!(woken.is_empty());
         waiters.reached(8, &mut woken);

@@ -23,7 +23,7 @@ use klamm_protocol::record::batches::batches;
 use klamm_protocol::share::AcquiredRecords;
 use klamm_protocol::share_state::StateBatch;
 use klamm_replica::partition::{Partition, PartitionRead};
-use klamm_replica::waiters::{OffsetWaiters, Signal, Ticket};
+use klamm_replica::waiters::{OffsetWaiters, Signal, Signals, Ticket};
 
 /// Bounds for the bytes that a fetch looks at. Within them, it is twice what the last fetch took.
 const READ_BYTES: RangeInclusive<usize> = 64 << 10..=16 << 20;
@@ -293,7 +293,7 @@ impl SharePartition {
 }
 
 fn wake_fetches(mut inner: MutexGuard<'_, Inner>) {
-    let mut signals = Vec::new();
+    let mut signals = Signals::new();
     inner.fetches.all(&mut signals);
     drop(inner);
     signals.iter().for_each(|signal| signal.raise());

@@ -133,25 +133,32 @@ impl Connection {
 
     /// Serves the connection until it ends, or returns it if its client speaks HTTP. `received` was read
     /// from the stream before.
-    pub async fn serve(mut self, received: BytesMut) -> Result<Closed, HttpConnection> {
+    ///
+    /// The future of an `async fn` would have room for the connection twice.
+    pub fn serve(
+        mut self,
+        received: BytesMut,
+    ) -> impl Future<Output = Result<Closed, HttpConnection>> {
         self.input.begin_with(received);
-        let closed = poll_fn(|cx| {
-            self.turn.begin();
-            let polled = self.poll(cx);
-            self.turn.end();
-            polled
-        });
-        let closed = closed.await;
-        if let Closed::Http = closed {
-            return Err(HttpConnection {
-                received: Bytes::copy_from_slice(self.input.unread()),
-                io: self.stream.into_io(),
-                session: self.session,
-                only: None,
+        async move {
+            let closed = poll_fn(|cx| {
+                self.turn.begin();
+                let polled = self.poll(cx);
+                self.turn.end();
+                polled
             });
+            let closed = closed.await;
+            if let Closed::Http = closed {
+                return Err(HttpConnection {
+                    received: Bytes::copy_from_slice(self.input.unread()),
+                    io: self.stream.into_io(),
+                    session: self.session,
+                    only: None,
+                });
+            }
+            self.stream.say_goodbye().await;
+            Ok(closed)
         }
-        self.stream.say_goodbye().await;
-        Ok(closed)
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Closed> {

@@ -148,7 +148,10 @@ impl Input {
                     0 => SMALL_BUFFER,
                     size => (size + SMALL_BUFFER / 4).clamp(BELIEVED, LARGE_BUFFER),
                 };
-                self.buffer.reserve(room.max(rest));
+                // Making room moves the incomplete frame, so not before every read.
+                if self.buffer.capacity() - self.buffer.len() < rest.max(room / 4) {
+                    self.buffer.reserve(room.max(rest));
+                }
                 stream.poll_read(cx, &mut self.buffer)
             };
             if read.is_ready() {

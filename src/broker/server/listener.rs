@@ -252,7 +252,8 @@ impl Listener {
         let (tls, shared) = (self.tls.clone(), shared.clone());
         let (http, only) = (self.http.clone(), self.only);
         let connections = shared.connections.clone();
-        let connecting = async move {
+        // Without the box, the task would have room for this future twice.
+        let connecting = Box::pin(async move {
             let arriving = Box::pin(arrive(stream, entry, tls.as_deref(), &session));
             let arrived = shared.stop.run_until_cancelled(arriving).await;
             let (stream, received, admission) = match arrived.unwrap_or(Err(Closed::Stopping)) {
@@ -280,7 +281,7 @@ impl Listener {
             };
             serving.await;
             Closed::ByPeer
-        };
+        });
         connections.spawn(async move {
             let why = match connecting.await {
                 Closed::Refused(reason) => {

@@ -34,8 +34,8 @@ use klamm_storage::{Log, LogManager};
 
 #[derive(Default)]
 struct Hosted {
-    by_name: HashMap<Arc<str>, Arc<HostedTopic>>,
-    by_id: HashMap<TopicId, Arc<HostedTopic>>,
+    by_name: foldhash::HashMap<Arc<str>, Arc<HostedTopic>>,
+    by_id: foldhash::HashMap<TopicId, Arc<HostedTopic>>,
     /// Set at shutdown. No log is created or deleted afterwards, so that the clean-shutdown state
     /// of the directories stays correct.
     closed: bool,
