@@ -26,9 +26,10 @@ KAFKA_JVM = [
     "-Djava.awt.headless=true",
 ]
 STOP_SECONDS = 120
+SERVE = ["serve", "--config", "{config}"]
 
 # Delete each measurement's data before the next starts. Several GB/s would fill the disk.
-DELETE_DELAY_MS = 1000
+DELETE_DELAY_MS = 200
 
 
 class Broker:
@@ -81,9 +82,8 @@ class Broker:
             f"{self.name} to listen on {self.port}; see {self.log}",
         )
 
-    def adopt(self, pid):
-        """Takes over a process that was started elsewhere."""
-        self.pid = pid
+    def cpu_seconds(self):
+        return usage(self.pid)[0]
 
     def send(self, how):
         """Sends a signal to its process, if it has one."""
@@ -179,21 +179,20 @@ class Klamm(Broker):
             "listeners": f"PLAINTEXT://127.0.0.1:{self.port}",
             "log.dirs": [str(self.data)],
             "log.segment.delete.delay.ms": DELETE_DELAY_MS,
-            # Match Kafka's durability in topics without their own policy, mainly the transaction
-            # log.
-            "log.flush.policy": "background",
         } | self.own_settings
         lines = [f"{key} = {json.dumps(value)}\n" for key, value in settings.items()]
         self.config.write_text("".join(lines))
 
 
 class Floor(Broker):
-    def __init__(self, port, work, binary):
-        super().__init__("floor", port, work)
-        self.binary = binary
+    """The minimal server. Uses two ports."""
 
-    def command(self):
-        return [str(self.binary), self.address, str(self.data)]
+    def __init__(self, port: int, work: Path, binary: Path, *options: str) -> None:
+        super().__init__("floor", port, work, f"floor-{port}")
+        self.binary, self.options = binary, options
+
+    def command(self) -> list[str]:
+        return [str(self.binary), str(self.data), str(self.port), *self.options]
 
 
 class Redis(Broker):
@@ -269,22 +268,6 @@ def fetch_kafka(here, cache):
         )
         (lib / "complete").touch()
     return lib
-
-
-def built(root):
-    """The paths of the release builds of klamm and the floor."""
-    target = Path(os.environ.get("CARGO_TARGET_DIR", root / "target")) / "dist"
-    return target / "klamm", target / "examples" / "floor"
-
-
-def build(root):
-    """Builds klamm and the floor, and returns their paths."""
-    subprocess.run(
-        ["cargo", "build", "--profile", "dist", "--bin", "klamm", "--example", "floor"],
-        cwd=root,
-        check=True,
-    )
-    return built(root)
 
 
 def listens(pid, port):

@@ -1,8 +1,11 @@
 """Three-node clusters with the same interface as a single broker."""
 
 import signal
+import socket
+import struct
+from pathlib import Path
 
-from .brokers import Kafka, Klamm, wait_for
+from .brokers import SERVE, Floor, Kafka, Klamm, wait_for
 
 NODES = 3
 
@@ -36,16 +39,19 @@ class Cluster:
             node.wait()
         wait_for(self.is_complete, f"three nodes of {self.name} to find each other")
 
+    def cpu_seconds(self) -> float:
+        return sum(node.cpu_seconds() for node in self.nodes)
+
     def is_complete(self):
         """Whether clients see all nodes."""
-        # pylint: disable-next=import-outside-toplevel  (installed after the start of this program)
-        from confluent_kafka import KafkaException
-        from confluent_kafka.admin import AdminClient  # pylint: disable=import-outside-toplevel
-
-        admin = AdminClient({"bootstrap.servers": self.address, "log_level": 2})
+        # Metadata v4 without a client id, for no topics.
+        request = struct.pack(">hhihi?", 3, 4, 0, -1, 0, False)
         try:
-            return len(admin.list_topics(timeout=5).brokers) == NODES
-        except KafkaException:
+            with socket.create_connection(("127.0.0.1", self.nodes[0].port), 5) as connection:
+                connection.sendall(struct.pack(">i", len(request)) + request)
+                # Length, correlation id, throttle time and the number of brokers.
+                return struct.unpack(">4i", connection.makefile("rb").read(16))[3] == NODES
+        except (OSError, struct.error):
             return False
 
     def kill(self, how=signal.SIGTERM):
@@ -75,18 +81,18 @@ def kafka(port, work, lib):
     )
 
 
-def klamm(port, work, binary):
+def klamm(port, work, binary, settings=None):
     """The first node creates the cluster, the others join it."""
-    serve = ["serve", "--config", "{config}"]
     join = ["--join", f"127.0.0.1:{port}"]
-    return Cluster(
-        [
-            Klamm(port + 2 * n, work, binary, serve + (join if n else []), f"klamm-{n + 1}")
-            for n in range(NODES)
-        ]
-    )
+
+    def node(n: int) -> Klamm:
+        arguments = SERVE + (join if n else [])
+        return Klamm(port + 2 * n, work, binary, arguments, f"klamm-{port + 2 * n}", settings)
+
+    return Cluster([node(n) for n in range(NODES)])
 
 
-def clusters(port, work, lib, binary):
-    """Both clusters, on twelve ports from `port`."""
-    return [kafka(port, work, lib), klamm(port + 2 * NODES, work, binary)]
+def floor(port: int, work: Path, binary: Path) -> Cluster:
+    ports = [port + 2 * n for n in range(NODES)]
+    others = {own: [str(other) for other in ports if other != own] for own in ports}
+    return Cluster([Floor(own, work, binary, *others[own]) for own in ports])

@@ -14,9 +14,10 @@ from pathlib import Path
 from confluent_kafka import ElectionType, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from .brokers import usage, wait_for
-from .measure import summary
-from .rows import CLUSTER_IDLE, FAILOVER, ROLLING, SILENCE
+from .brokers import fetch_kafka, usage, wait_for
+from .clusters import Cluster
+from .measure import Run
+from .results import Figures
 
 HERE = Path(__file__).resolve().parent
 TOPIC = "steady"
@@ -25,6 +26,7 @@ STEADY_SECONDS = 1.0
 # librdkafka doubles its pause before each new connection to a broker, until it has made none for
 # 10 s. Failures that are closer together measure this pause instead of the cluster.
 CALM_SECONDS = 12
+IDLE_SECONDS = 10
 
 
 class Client:
@@ -121,10 +123,10 @@ def pauses_since(clients, since):
     return {client.name: round(client.longest_pause(since) * 1000, 1) for client in clients}
 
 
-def controller(generator, cluster):
+def controller(run, cluster):
     """The id of the active controller. Kafka's Metadata names a random broker instead."""
-    command = [generator.binary, "cluster", "quorum", "--output", "json", "-b", cluster.address]
-    return json.loads(subprocess.run(command, check=True, capture_output=True).stdout)["leader"]
+    quorum = run.klamm("cluster", "quorum", "--output", "json", "-b", cluster.address)
+    return json.loads(quorum)["leader"]
 
 
 def make_leader(admin, cluster, lib, leader):
@@ -143,34 +145,32 @@ def make_leader(admin, cluster, lib, leader):
     wait_for(lambda: partition(admin)[0].leader == leader, f"node {leader} to lead {TOPIC}")
 
 
-def fail_leaders(generator, cluster, lib, times, fail, repair, settings=()):
+def fail_leaders(run, cluster, times, fail, repair, settings=()):
     """Fails the leader of the partition again and again. Every second one is the controller."""
-    pauses, of_controller = [], []
+    pauses, lib = [], fetch_kafka(HERE, run.work)
     with under_load(cluster, lib, *settings) as (admin, clients):
         for number in range(times):
-            active = controller(generator, cluster)
+            active = controller(run, cluster)
             other = next(id_ for id_ in partition(admin)[0].replicas if id_ != active)
             make_leader(admin, cluster, lib, active if number % 2 else other)
             time.sleep(CALM_SECONDS)
             found, ports = partition(admin)
             node = next(node for node in cluster.nodes if node.port == ports[found.leader])
-            is_controller = controller(generator, cluster) == found.leader
+            is_controller = controller(run, cluster) == found.leader
             since = time.time()
             fail(node)
             pauses.append(pauses_since(clients, since))
             print(f"  {cluster.name}, controller: {is_controller}, ms: {pauses[-1]}", flush=True)
-            if is_controller:
-                of_controller.extend(pauses[-1].values())
             repair(node)
             wait_until_in_sync(admin)
             pauses_since(clients, since)
-    return figures(pauses) | ({"controller_ms": max(of_controller)} if of_controller else {})
+    return figures(pauses)
 
 
-def restart_all(cluster, lib, times):
+def restarts(run: Run, cluster: Cluster) -> Figures:
     pauses = []
-    with under_load(cluster, lib) as (admin, clients):
-        for node in cluster.nodes * times:
+    with under_load(cluster, fetch_kafka(HERE, run.work)) as (admin, clients):
+        for node in cluster.nodes:
             since = time.time()
             node.kill()
             node.start()
@@ -189,55 +189,32 @@ def figures(pauses):
     return out
 
 
-def of_each(row, clusters, measure):
-    return {"title": row.title, **{one.name: summary([measure(one)]) for one in clusters}}
+def kills(run: Run, cluster: Cluster) -> Figures:
+    # Each time takes Kafka the same session timeout.
+    times = 2 if cluster.name == "kafka" else 2 * run.slow_rounds
+    kill, start = methodcaller("kill", signal.SIGKILL), methodcaller("start")
+    return fail_leaders(run, cluster, times, kill, start)
 
 
-def kills(generator, clusters, lib):
-    def measure(cluster):
-        # Each time takes Kafka the same session timeout.
-        times = 3 if generator.settings.quick else 5 if cluster.name == "kafka" else 20
-        kill, start = methodcaller("kill", signal.SIGKILL), methodcaller("start")
-        return fail_leaders(generator, cluster, lib, times, kill, start)
-
-    return of_each(FAILOVER, clusters, measure)
-
-
-def silences(generator, clusters, lib):
-    def measure(cluster):
-        pause, resume = methodcaller("send", signal.SIGSTOP), methodcaller("send", signal.SIGCONT)
-        # By default, clients wait 30 s or more for a silent broker, whatever the cluster does.
-        impatient = (
-            "request.timeout.ms=1000",
-            "socket.timeout.ms=1000",
-            "socket.connection.setup.timeout.ms=1000",
-        )
-        return fail_leaders(generator, cluster, lib, 3, pause, resume, impatient)
-
-    return of_each(SILENCE, clusters, measure)
+def silences(run: Run, cluster: Cluster) -> Figures:
+    pause, resume = methodcaller("send", signal.SIGSTOP), methodcaller("send", signal.SIGCONT)
+    # By default, clients wait 30 s or more for a silent broker, whatever the cluster does.
+    impatient = (
+        "request.timeout.ms=1000",
+        "socket.timeout.ms=1000",
+        "socket.connection.setup.timeout.ms=1000",
+    )
+    return fail_leaders(run, cluster, 2, pause, resume, impatient)
 
 
-def restarts(generator, clusters, lib):
-    def measure(cluster):
-        times = 1 if generator.settings.quick or cluster.name == "kafka" else 5
-        return restart_all(cluster, lib, times)
-
-    return of_each(ROLLING, clusters, measure)
-
-
-def idle(generator, clusters, _lib):
-    """Memory and CPU time of three nodes without clients, after they have settled."""
-    rounds = {}
-    for cluster in clusters:
-        cluster.format()
-        cluster.start()
-        time.sleep(10)
-        before = [usage(node.pid) for node in cluster.nodes]
-        seconds = 10 if generator.settings.quick else 20
-        time.sleep(seconds)
-        after = [usage(node.pid) for node in cluster.nodes]
-        cluster.kill(signal.SIGKILL)
-        cpu = sum(later[0] - earlier[0] for earlier, later in zip(before, after))
-        memory = sum(mib for _, mib in after)
-        rounds[cluster.name] = summary([{"rss_mib": memory, "cpu_percent": 100 * cpu / seconds}])
-    return {"title": CLUSTER_IDLE.title, **rounds}
+def idle(_run: Run, cluster: Cluster) -> Figures:
+    """Memory and processor time of three nodes without clients, after they have settled."""
+    cluster.format()
+    cluster.start()
+    time.sleep(IDLE_SECONDS)
+    before = cluster.cpu_seconds()
+    time.sleep(IDLE_SECONDS)
+    cpu = cluster.cpu_seconds() - before
+    memory = sum(usage(node.pid)[1] for node in cluster.nodes)
+    cluster.kill(signal.SIGKILL)
+    return {"rss_mib": memory, "cpu_percent": 100 * cpu / IDLE_SECONDS}

@@ -1,224 +1,42 @@
-"""One plot for each family: throughput, CPU, latency, memory against partitions."""
+"""Draws how far klamm is ahead of Kafka, or behind it, in each row with a load."""
 
-import textwrap
+from pathlib import Path
 
 import matplotlib
+from matplotlib.figure import Figure
+from matplotlib.ticker import NullFormatter
 
-matplotlib.use("svg")
-matplotlib.rcParams.update(
-    {
-        "svg.hashsalt": "klamm",  # the same results give the same file
-        "svg.fonttype": "none",
-        "font.family": "sans-serif",
-        "font.size": 10,
-        "axes.spines.top": False,
-        "axes.spines.right": False,
-        "axes.axisbelow": True,
-        "axes.grid": True,
-        "grid.color": "#dddddd",
-        "legend.frameon": False,
-        "figure.constrained_layout.use": True,
-    }
-)
+from .page import Results, trouble
+from .results import number, ratio
+from .rows import CLUSTER, SINGLE
 
-import matplotlib.pyplot as plt  # noqa: E402  (the backend must be chosen first)
-from matplotlib.ticker import FixedLocator, FuncFormatter, NullFormatter  # noqa: E402
-
-from .rows import PARTITIONS, ROWS  # noqa: E402
-
-COLOURS = {"kafka": "#8a8f98", "klamm": "#0b6e99", "floor": "#d9b44a"}
-NAMES = {"kafka": "Apache Kafka", "klamm": "klamm", "floor": "minimal server"}
-QUANTILES = (0.5, 0.9, 0.99, 0.999, 0.9999)
+AHEAD, BEHIND = "#0b6e99", "#c4561d"
 
 
-def save(figure, folder, name):
-    figure.savefig(folder / f"{name}.svg", metadata={"Date": None})
-    plt.close(figure)
-
-
-def short(value):
-    """Formats a number for a short label: 1.2 M, 34 k, 5.6."""
-    for limit, unit in ((1e6, " M"), (1e3, " k")):
-        if value >= limit:
-            return f"{value / limit:.3g}{unit}"
-    return f"{value:.3g}"
-
-
-def dots(axes, state, key, unit):
-    """Draws a line per row with this figure: a dot per broker, with whiskers for the spread.
-
-    The scale is logarithmic because the loads differ by orders of magnitude.
-    """
-    rows = [
-        row
-        for row in ROWS
-        if row.id in state["rows"] and any(figure.key == key for figure in row.figures)
-    ]
-    for index, row in enumerate(rows):
-        measured = {
-            broker: one["median"] | {"low": one["min"].get(key), "high": one["max"].get(key)}
-            for broker, one in state["rows"][row.id].items()
-            if broker in COLOURS and key in one["median"]
-        }
-        middles = [one[key] for one in measured.values()]
-        axes.plot([min(middles), max(middles)], [index, index], color="#cccccc", zorder=1)
-        for broker, one in measured.items():
-            axes.errorbar(
-                one[key],
-                index,
-                xerr=[[one[key] - one["low"]], [one["high"] - one[key]]],
-                fmt="o",
-                markersize=7,
-                color=COLOURS[broker],
-                elinewidth=1,
-                capsize=2,
-                zorder=2,
-            )
-            above = 7 if broker == "klamm" else -14
-            axes.annotate(
-                short(one[key]),
-                (one[key], index),
-                xytext=(0, above),
-                textcoords="offset points",
-                ha="center",
-                fontsize=8,
-                color=COLOURS[broker],
-            )
-    axes.set_yticks(range(len(rows)), [textwrap.fill(row.title, 44) for row in rows], fontsize=9)
-    axes.set_ylim(len(rows) - 0.4, -0.6)
-    axes.grid(axis="y", visible=False)
+def draw(results: Results, path: Path) -> None:
+    rows = [row for row in (*SINGLE, *CLUSTER) if not trouble(row, results[row.id])]
+    picture = Figure(figsize=(11, 1 + 0.32 * len(rows)), layout="constrained")
+    axes = picture.subplots()
+    for place, row in enumerate(rows):
+        figure = row.figures[0]
+        pair = ("klamm", "kafka") if figure.more_is_better else ("kafka", "klamm")
+        times = ratio(results[row.id], *pair, figure.key)
+        assert times, f"{row.id} was not measured on both"
+        colour = AHEAD if times.median >= 1 else BEHIND
+        axes.plot([times.least, times.most], [place, place], color=colour, alpha=0.4, linewidth=3)
+        axes.plot(times.median, place, "o", color=colour)
+        beside = {"xytext": (7, -3), "textcoords": "offset points"}
+        axes.annotate(number(times.median), (times.most, place), color=colour, **beside)
+    titles = [f"{row.section.value}: {row.title.replace('`', '')}" for row in rows]
+    axes.set_yticks(range(len(rows)), titles, fontsize=8)
+    axes.set_ylim(len(rows) - 0.5, -0.5)
+    axes.axvline(1, color="#555555", linewidth=1)
     axes.set_xscale("log")
-    axes.xaxis.set_major_formatter(FuncFormatter(lambda value, _: short(value)))
-    axes.set_xlabel(unit)
-    axes.margins(x=0.08)
-
-
-def legend(figure, brokers):
-    handles = [
-        plt.Rectangle((0, 0), 1, 1, color=colour)
-        for broker, colour in COLOURS.items()
-        if broker in brokers
-    ]
-    figure.legend(
-        handles,
-        [NAMES[broker] for broker in COLOURS if broker in brokers],
-        loc="outside upper center",
-        ncols=3,
-    )
-
-
-def brokers_of(state, ids):
-    return {broker for id in ids for broker in state["rows"].get(id, {})}
-
-
-def draw_dots(state, folder, name, panels):
-    ids = {
-        key: [
-            row.id
-            for row in ROWS
-            if row.id in state["rows"] and any(f.key == key for f in row.figures)
-        ]
-        for key, _ in panels
-    }
-    panels = [(key, unit) for key, unit in panels if ids[key]]
-    if not panels:
-        return
-    figure, axes = plt.subplots(
-        len(panels),
-        1,
-        figsize=(10, 1 + sum(0.5 + 0.55 * len(ids[key]) for key, _ in panels)),
-        squeeze=False,
-        gridspec_kw={"height_ratios": [len(ids[key]) for key, _ in panels]},
-    )
-    for panel, (key, unit) in zip(axes[:, 0], panels):
-        dots(panel, state, key, unit)
-    legend(figure, brokers_of(state, sum(ids.values(), [])))
-    save(figure, folder, name)
-
-
-def draw_latency(state, folder):
-    """Plots latency on a log scale against percentiles, with 90, 99, 99.9 % evenly spaced."""
-    wanted = (
-        ("latency-small", ""),
-        ("latency-16k", ""),
-        ("end-to-end", "end to end"),
-        ("flush", ""),
-    )
-    rows = {row.id: row for row in ROWS}
-    panels = [(rows[id], name) for id, name in wanted if id in state["rows"]]
-    if not panels:
-        return
-    figure, axes = plt.subplots(
-        -(-len(panels) // 2),
-        2,
-        figsize=(10, 0.6 + 3.2 * -(-len(panels) // 2)),
-        squeeze=False,
-    )
-    for panel, (row, name) in zip(axes.flat, panels):
-        for broker, colour in COLOURS.items():
-            series = [
-                s
-                for s in state["rows"][row.id].get(broker, {}).get("latencies", ())
-                if s["name"] == name
-            ]
-            points = [(1 / (1 - q), us) for s in series for q, us in s["quantiles_us"] if q < 1]
-            panel.plot(*zip(*points), color=colour, linewidth=1.8) if points else None
-        panel.set_xscale("log")
-        panel.set_yscale("log")
-        panel.set_xlim(1, 1e5)
-        panel.xaxis.set_major_locator(FixedLocator([1 / (1 - q) for q in QUANTILES]))
-        panel.xaxis.set_major_formatter(FuncFormatter(lambda x, _: f"{100 * (1 - 1 / x):.6g} %"))
-        panel.xaxis.set_minor_formatter(NullFormatter())
-        panel.yaxis.set_major_formatter(
-            FuncFormatter(lambda us, _: f"{us / 1000:g} ms" if us >= 1000 else f"{us:g} µs")
-        )
-        panel.set_title(textwrap.fill(row.title, 52), fontsize=9)
-    for panel in list(axes.flat)[len(panels) :]:
-        panel.set_visible(False)
-    legend(figure, brokers_of(state, [row.id for row, _ in panels]))
-    save(figure, folder, "latency")
-
-
-def draw_memory(state, folder):
-    memory = state["rows"].get(PARTITIONS.id, {}).get("memory")
-    if not memory:
-        return
-    figure, axes = plt.subplots(figsize=(7, 4))
-    for broker, points in memory.items():
-        axes.plot(
-            [p[0] for p in points],
-            [p[1] for p in points],
-            marker="o",
-            color=COLOURS[broker],
-        )
-        axes.annotate(
-            f"{points[-1][1]:.0f} MiB",
-            (points[-1][0], points[-1][1]),
-            xytext=(6, 0),
-            textcoords="offset points",
-            va="center",
-        )
-    axes.set_xlabel("partitions, one record in each")
-    axes.set_ylabel("anonymous memory, MiB")
-    axes.set_ylim(bottom=0)
-    axes.margins(x=0.12)
-    axes.xaxis.set_major_formatter(FuncFormatter(lambda x, _: f"{x:,.0f}"))
-    legend(figure, memory)
-    save(figure, folder, "memory")
-
-
-def draw_all(state, folder):
-    draw_dots(
-        state,
-        folder,
-        "throughput",
-        (("requests_per_second", "requests/s"), ("mib_per_second", "MiB/s")),
-    )
-    draw_dots(
-        state,
-        folder,
-        "cpu",
-        (("cpu_us_per_request", "CPU µs a request"), ("cpu_s_per_gib", "CPU s a GiB")),
-    )
-    draw_latency(state, folder)
-    draw_memory(state, folder)
+    axes.set_xticks([0.5, 1, 2, 5, 10, 20], ["0.5", "1", "2", "5", "10", "20"])
+    axes.xaxis.set_minor_formatter(NullFormatter())
+    axes.set_xlabel("times as fast as Kafka: median and range of the rounds")
+    axes.grid(color="#e4e4e4")
+    axes.spines[["top", "right"]].set_visible(False)
+    # The same results give the same file.
+    with matplotlib.rc_context({"svg.hashsalt": "klamm", "svg.fonttype": "none"}):
+        picture.savefig(path, metadata={"Date": None})

@@ -3,15 +3,19 @@
 import os
 import subprocess
 import time
+from collections.abc import Sequence
+from functools import partial
+from pathlib import Path
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from .brokers import Kafka, Klamm, usage
-from .measure import summary
-from .rows import TLS
+from .brokers import Broker, Kafka, Klamm
+from .measure import Run, in_turn
+from .results import Figures, Rounds
 
-TOPIC, PARTITIONS = "tls", 4
+PARTITIONS, MIB = 4, 1024
+WARM_UPS = 3
 RECORD = os.urandom(64 << 10)
 
 
@@ -35,7 +39,7 @@ def secured(broker, pem):
     listener = f"SSL://127.0.0.1:{broker.port}"
     store = {"ssl.keystore.type": "PEM", "ssl.keystore.location": str(pem)}
     if broker.name == "klamm":
-        settings = store | {"listeners": listener}
+        settings = broker.own_settings | store | {"listeners": listener}
         return Klamm(
             broker.port, broker.work, broker.binary, broker.arguments, "klamm-tls", settings
         )
@@ -50,7 +54,7 @@ def secured(broker, pem):
     return Kafka(broker.port, broker.work, broker.lib, "kafka-tls", settings)
 
 
-def produce(client, count):
+def produce(client, topic, count):
     producer = Producer(client | {"linger.ms": 5, "queue.buffering.max.messages": 1000})
     failures = []
 
@@ -62,7 +66,7 @@ def produce(client, count):
         while True:
             try:
                 producer.produce(
-                    TOPIC, RECORD, partition=number % PARTITIONS, on_delivery=delivered
+                    topic, RECORD, partition=number % PARTITIONS, on_delivery=delivered
                 )
                 break
             except BufferError:
@@ -72,11 +76,11 @@ def produce(client, count):
         raise SystemExit(f"records were not delivered: {failures[:1]}")
 
 
-def fetch(client, count):
+def fetch(client, topic, count):
     consumer = Consumer(
         client | {"group.id": "tls", "enable.auto.commit": False, "fetch.queue.backoff.ms": 1}
     )
-    consumer.assign([TopicPartition(TOPIC, partition, 0) for partition in range(PARTITIONS)])
+    consumer.assign([TopicPartition(topic, partition, 0) for partition in range(PARTITIONS)])
     deadline = time.monotonic() + 60
     while count > 0:
         messages = consumer.consume(min(count, 100), timeout=1)
@@ -89,47 +93,39 @@ def fetch(client, count):
     consumer.close()
 
 
-def measure(broker, pem, mib):
-    """One round: MiB/s, and the broker's CPU time for a GiB, for producing and for fetching."""
-    broker.format()
-    broker.start()
+def once(broker: Broker, pem: Path) -> Figures:
+    """MiB/s, and the broker's processor time for a GiB, for producing and for fetching."""
     client = {
         "bootstrap.servers": broker.address,
         "security.protocol": "ssl",
         "ssl.ca.location": str(pem),
-        # Hide the disconnect messages when the broker stops.
         "log_level": 2,
     }
     # Keep a reference: the client closes when it is garbage-collected.
-    admin = AdminClient(client)
-    admin.create_topics([NewTopic(TOPIC, PARTITIONS, 1)])[TOPIC].result(60)
-    # Warm up Kafka's JIT compiler.
-    produce(client, 4 * mib)
-    fetch(client, 4 * mib)
-    count = (mib << 20) // len(RECORD)
+    admin, topic = AdminClient(client), f"tls-{time.time_ns()}"
+    admin.create_topics([NewTopic(topic, PARTITIONS, 1)])[topic].result(60)
     figures = {}
     for name, work in (("produce", produce), ("fetch", fetch)):
-        before, begin = usage(broker.pid)[0], time.monotonic()
-        work(client, count)
-        cpu, seconds = usage(broker.pid)[0] - before, time.monotonic() - begin
-        figures[f"{name}_mib_per_second"] = mib / seconds
-        figures[f"{name}_cpu_s_per_gib"] = cpu * 1024 / mib
-    broker.kill()
+        before, begin = broker.cpu_seconds(), time.monotonic()
+        work(client, topic, (MIB << 20) // len(RECORD))
+        cpu, seconds = broker.cpu_seconds() - before, time.monotonic() - begin
+        figures[f"{name}_mib_per_second"] = MIB / seconds
+        figures[f"{name}_cpu_s_per_gib"] = cpu * 1024 / MIB
+    admin.delete_topics([topic])[topic].result(60)
     return figures
 
 
-def compare(generator, brokers):
-    mib = 128 if generator.settings.quick else 1024
-    rounds = {broker.name: [] for broker in brokers}
-    for _ in range(generator.settings.slow_rounds):
+def compare(run: Run, plain: Sequence[Broker]) -> Rounds:
+    pem = certificate(run.work)
+    brokers = [secured(broker, pem) for broker in plain]
+    try:
         for broker in brokers:
-            pem = certificate(broker.work)
-            with_tls = secured(broker, pem)
-            try:
-                rounds[broker.name].append(measure(with_tls, pem, mib))
-            finally:
-                with_tls.kill()
-    return {
-        "title": TLS.title,
-        **{name: summary(figures) for name, figures in rounds.items()},
-    }
+            broker.format()
+            broker.start()
+        columns = {broker.name: partial(once, broker, pem) for broker in brokers}
+        for _ in range(WARM_UPS if "kafka" in columns else 0):
+            columns["kafka"]()
+        return in_turn(run.slow_rounds, columns)
+    finally:
+        for broker in brokers:
+            broker.kill()

@@ -10,6 +10,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"log"
+	"maps"
 	"os"
 	"slices"
 	"strconv"
@@ -32,7 +33,7 @@ type load struct {
 var (
 	ctx   = context.Background()
 	value = make([]byte, 100)
-	loads = map[string]func(load) figures{"synced": synced, "commits": commits, "queue": queue, "queue-in-memory": queueInMemory, "settle": settle}
+	loads = map[string]func(load) figures{"synced": synced, "commits": commits, "queue": queue, "settle": settle}
 )
 
 func main() {
@@ -67,6 +68,12 @@ func (l load) kafka(options ...kgo.Opt) *kgo.Client {
 func (l load) createTopic(partitions int32, configs map[string]*string) {
 	admin := kadm.NewClient(l.kafka())
 	defer admin.Close()
+	if partitions >= 64 {
+		// See SMALL_INDEXES in rows.py.
+		small := map[string]*string{"segment.index.bytes": new("65536")}
+		maps.Copy(small, configs)
+		configs = small
+	}
 	get(admin.CreateTopic(ctx, partitions, 1, configs, l.name))
 	for {
 		if ends, err := admin.ListEndOffsets(ctx, l.name); err == nil && ends.Error() == nil {
@@ -90,8 +97,9 @@ func each[T any](l load, work func(client int) T) []T {
 func (l load) latencies(byClient [][]time.Duration) figures {
 	all := slices.Sorted(slices.Values(slices.Concat(byClient...)))
 	return figures{
-		"per_second": float64(len(all)) / l.duration.Seconds(),
-		"p50_ms":     all[len(all)/2].Seconds() * 1000,
-		"p99_ms":     all[len(all)*99/100].Seconds() * 1000,
+		"records":            float64(len(all)),
+		"records_per_second": float64(len(all)) / l.duration.Seconds(),
+		"p50_ms":             all[len(all)/2].Seconds() * 1000,
+		"p99_ms":             all[len(all)*99/100].Seconds() * 1000,
 	}
 }

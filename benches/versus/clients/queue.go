@@ -8,7 +8,6 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/redis/go-redis/v9"
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -28,22 +27,6 @@ func queue(l load) figures {
 		return l.drain(100_000, l.quorumQueue)
 	}
 	return l.drain(2_000_000, l.shareGroup)
-}
-
-// queueInMemory: like Kafka, klamm does not wait for the disk before it confirms an acknowledgement.
-func queueInMemory(l load) figures {
-	if l.system == "klamm" {
-		client := l.kafka()
-		// This request creates the topic.
-		get(client.Request(ctx, &kmsg.FindCoordinatorRequest{CoordinatorType: 2, CoordinatorKeys: []string{"g:AAAAAAAAAAAAAAAAAAAABw:0"}}))
-		alter := func(op kadm.IncrementalOp) {
-			flush := []kadm.AlterConfig{{Op: op, Name: "flush", Value: new("background")}}
-			check(get(kadm.NewClient(client).AlterTopicConfigs(ctx, flush, "__share_group_state"))[0].Err)
-		}
-		alter(kadm.SetConfig)
-		defer alter(kadm.DeleteConfig)
-	}
-	return queue(l)
 }
 
 // drain measures from the moment when all workers have records until the time is over or nine tenths are done.
@@ -68,7 +51,7 @@ func (l load) drain(records int, fill func(records int) func(client int) worker)
 	}
 	<-running.Done()
 	count := float64(done.Load())
-	return figures{"records": count, "per_second": count / time.Since(begin).Seconds()}
+	return figures{"records": count, "records_per_second": count / time.Since(begin).Seconds()}
 }
 
 func (l load) shareGroup(records int) func(int) worker {

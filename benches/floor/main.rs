@@ -1,33 +1,44 @@
 //! A minimal server that shows the lower bound of a broker's cost. It only reads frames, checks the
 //! CRC, writes (`pwritev`), responds, and serves fetches from a memory map. It has no metadata
-//! store, retention, recovery or replication.
+//! store, retention or recovery. Before it responds, it can wait for the disk ([`journal`]) or for
+//! two other nodes ([`followers`]).
 //!
-//! `cargo run --release --example floor -- 127.0.0.1:9092 DIRECTORY`
+//! `cargo run --release -p klamm-floor -- DIRECTORY 9092`
+
+mod followers;
+mod journal;
+mod partition;
+mod wire;
 
 use std::collections::HashMap;
-use std::fs::{self, File};
-use std::io::{self, IoSlice};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, RwLock};
+use std::sync::{Arc, RwLock};
 use std::time::Duration;
+use std::{fs, io};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use clap::Parser;
 use kafka_protocol::messages::{
     ApiKey, ApiVersionsRequest, ApiVersionsResponse, BrokerId, CreateTopicsRequest,
     CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse, FetchRequest, MetadataRequest,
-    MetadataResponse, ProduceRequest, ProduceResponse, RequestHeader, ResponseHeader,
+    MetadataResponse, ProduceRequest, ProduceResponse, RequestHeader,
     api_versions_response::ApiVersion, create_topics_response::CreatableTopicResult,
-    delete_topics_response::DeletableTopicResult, fetch_request::FetchPartition,
-    metadata_response::*, produce_response::*,
+    delete_topics_response::DeletableTopicResult, metadata_response::*, produce_response::*,
 };
-use kafka_protocol::protocol::{
-    Encodable, HeaderVersion, Request, StrBytes, decode_request_header_from_buffer,
-};
-use klamm_protocol::record::batch::{self, BatchHeader};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use kafka_protocol::protocol::{StrBytes, decode_request_header_from_buffer};
+use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Notify;
 
+use followers::Followers;
+use journal::Journal;
+use partition::Partition;
+use wire::{Fallible, decode, frame, put_uvarint, take_frame, write_all};
+
+/// The allocator of klamm, so that the difference is the work.
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
+const HOST: &str = "127.0.0.1";
 /// The supported APIs, with their lowest and highest version.
 const APIS: [(ApiKey, i16, i16); 6] = [
     (ApiKey::Produce, 9, 12),
@@ -40,49 +51,51 @@ const APIS: [(ApiKey, i16, i16); 6] = [
 /// Address space that the maps of one topic may take together, in bytes.
 const MAPPED_MAX: usize = 16 << 40;
 
-struct Partition {
-    file: File,
-    /// Maps the file at its maximum size. Only the written part may be read.
-    map: Bytes,
-    written: Mutex<Written>,
-    arrived: Notify,
-}
-
-#[derive(Default)]
-struct Written {
-    end: usize,
-    next_offset: i64,
-    /// First offset and position of every batch.
-    index: Vec<(i64, usize)>,
+#[derive(Parser)]
+struct Options {
+    directory: PathBuf,
+    /// The port for clients. The other nodes use the next one
+    port: u16,
+    /// The ports of the other nodes, which get a copy of every record
+    others: Vec<u16>,
+    /// Respond when the records are on the disk
+    #[arg(long)]
+    durable: bool,
 }
 
 struct Floor {
     directory: PathBuf,
-    port: u16,
+    /// The ports of all nodes, in the order of their ids.
+    ports: Vec<u16>,
+    journal: Option<Arc<Journal>>,
     topics: RwLock<HashMap<String, Arc<Vec<Partition>>>>,
 }
 
-type Fallible<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
-
-#[tokio::main(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::main]
 async fn main() -> Fallible<()> {
-    let mut args = std::env::args().skip(1);
-    let (Some(address), Some(directory)) = (args.next(), args.next()) else {
-        return Err("usage: floor HOST:PORT DIRECTORY".into());
-    };
-    let listener = TcpListener::bind(&address).await?;
-    fs::create_dir_all(&directory)?;
-    let port = listener.local_addr()?.port();
+    let options = Options::parse();
+    fs::create_dir_all(&options.directory)?;
+    let journal = || Journal::start(&options.directory.join("journal"));
+    let mut ports = [&[options.port], &options.others[..]].concat();
+    ports.sort_unstable();
     let floor = Arc::new(Floor {
-        directory: directory.into(),
-        port,
+        journal: options.durable.then(journal).transpose()?,
+        directory: options.directory,
+        ports,
         topics: RwLock::default(),
     });
+    let leaders = TcpListener::bind((HOST, options.port + 1)).await?;
+    let clients = TcpListener::bind((HOST, options.port)).await?;
     loop {
-        let (stream, _) = listener.accept().await?;
+        let (accepted, others) = tokio::select! {
+            accepted = clients.accept() => (accepted?, &options.others[..]),
+            accepted = leaders.accept() => (accepted?, &[][..]),
+        };
+        let addresses = others.iter().map(|port| (HOST, port + 1));
+        let followers = Followers::connect(addresses).await?;
         let floor = floor.clone();
         tokio::spawn(async move {
-            if let Err(error) = floor.serve(stream).await {
+            if let Err(error) = floor.serve(accepted.0, followers).await {
                 eprintln!("connection: {error}");
             }
         });
@@ -90,18 +103,17 @@ async fn main() -> Fallible<()> {
 }
 
 impl Floor {
-    async fn serve(&self, mut stream: TcpStream) -> Fallible<()> {
+    async fn serve(&self, mut stream: TcpStream, mut followers: Followers) -> Fallible<()> {
         stream.set_nodelay(true)?;
         let mut input = BytesMut::with_capacity(64 << 10);
-        let mut out: Vec<Bytes> = Vec::new();
+        let (mut frames, mut out) = (Vec::new(), Vec::new());
         while stream.read_buf(&mut input).await? > 0 {
-            while let Some(length) = input
-                .first_chunk()
-                .map(|l| u32::from_be_bytes(*l) as usize)
-                .filter(|l| input.len() >= 4 + l)
-            {
-                input.advance(4);
-                let mut frame = input.split_to(length).freeze();
+            frames.extend(std::iter::from_fn(|| take_frame(&mut input)));
+            followers.send(&frames).await?;
+            let round = self.journal.as_ref().map(|journal| journal.add(&frames));
+            let count = frames.len();
+            for mut frame in frames.drain(..) {
+                frame.advance(4);
                 let header = decode_request_header_from_buffer(&mut frame)?;
                 if header.request_api_key == ApiKey::Fetch as i16 {
                     self.fetch(&mut stream, &header, frame, &mut out).await?;
@@ -109,6 +121,10 @@ impl Floor {
                     out.push(answer);
                 }
             }
+            if let Some((journal, round)) = self.journal.as_ref().zip(round) {
+                journal.written(round).await;
+            }
+            followers.responded(count).await?;
             write_all(&mut stream, &mut out).await?;
             input.reserve(64 << 10);
         }
@@ -172,15 +188,16 @@ impl Floor {
     }
 
     fn metadata(&self) -> MetadataResponse {
-        let host = StrBytes::from_static_str("127.0.0.1");
-        let broker = MetadataResponseBroker::default()
-            .with_node_id(BrokerId(1))
-            .with_host(host)
-            .with_port(self.port.into());
+        let broker = |(id, port): (i32, &u16)| {
+            MetadataResponseBroker::default()
+                .with_node_id(BrokerId(id))
+                .with_host(StrBytes::from_static_str(HOST))
+                .with_port((*port).into())
+        };
         let partition = |index| {
             MetadataResponsePartition::default()
                 .with_partition_index(index)
-                .with_leader_id(BrokerId(1))
+                .with_leader_id(BrokerId(1 + index % self.ports.len() as i32))
         };
         let topic = |(name, partitions): (&String, &Arc<Vec<Partition>>)| {
             MetadataResponseTopic::default()
@@ -195,34 +212,15 @@ impl Floor {
             .map(topic)
             .collect();
         MetadataResponse::default()
-            .with_brokers(vec![broker])
+            .with_brokers((1..).zip(&self.ports).map(broker).collect())
             .with_topics(topics)
     }
 
     fn create(&self, name: &str, count: usize) -> Fallible<()> {
         let directory = self.directory.join(name);
         fs::create_dir_all(&directory)?;
-        let open = |index: usize| -> io::Result<Partition> {
-            let file = File::options()
-                .create(true)
-                .truncate(true)
-                .read(true)
-                .write(true)
-                .open(directory.join(index.to_string()))?;
-            // SAFETY: no other process touches the file, and it only grows.
-            let map = unsafe {
-                memmap2::MmapOptions::new()
-                    .len(MAPPED_MAX / count.max(64))
-                    .map(&file)?
-            };
-            map.advise(memmap2::Advice::Random)?;
-            Ok(Partition {
-                file,
-                map: Bytes::from_owner(map),
-                written: Mutex::default(),
-                arrived: Notify::new(),
-            })
-        };
+        let size = MAPPED_MAX / count.max(64);
+        let open = |index: usize| Partition::create(&directory.join(index.to_string()), size);
         let partitions = (0..count).map(open).collect::<io::Result<Vec<_>>>()?;
         self.topics
             .write()
@@ -321,117 +319,4 @@ impl Floor {
         out.extend([head.freeze(), records, tail]);
         Ok(())
     }
-}
-
-impl Partition {
-    fn append(&self, records: &[u8]) -> Fallible<i64> {
-        let header = BatchHeader::parse(records).ok_or("no batch")?;
-        if header.size() != records.len() || batch::checksum(records) != header.crc {
-            return Err("a damaged batch".into());
-        }
-        let mut written = self.written.lock().expect("no panics");
-        let base = written.next_offset;
-        let mut stamp = [0; batch::STAMP_LEN];
-        stamp.copy_from_slice(
-            &BatchHeader {
-                base_offset: base,
-                leader_epoch: 0,
-                ..header
-            }
-            .encode()[..batch::STAMP_LEN],
-        );
-        let slices = [
-            IoSlice::new(&stamp),
-            IoSlice::new(&records[batch::STAMP_LEN..]),
-        ];
-        if rustix::io::pwritev(&self.file, &slices, written.end as u64)? != records.len() {
-            return Err("a short write".into());
-        }
-        let at = written.end;
-        written.index.push((base, at));
-        written.end += records.len();
-        written.next_offset = base + i64::from(header.last_offset_delta) + 1;
-        drop(written);
-        self.arrived.notify_waiters();
-        Ok(base)
-    }
-
-    /// Returns whole batches from the requested offset up to the size limit, but at least one, and
-    /// the log end offset.
-    fn read(&self, wanted: &FetchPartition) -> (Bytes, i64) {
-        let written = self.written.lock().expect("no panics");
-        if wanted.fetch_offset >= written.next_offset {
-            return (Bytes::new(), written.next_offset);
-        }
-        let first = written
-            .index
-            .partition_point(|(base, _)| *base <= wanted.fetch_offset)
-            - 1;
-        let from = written.index[first].1;
-        let limit = from + wanted.partition_max_bytes.max(0) as usize;
-        let starts_within = written.index.partition_point(|(_, at)| *at <= limit);
-        let fits = if written.end <= limit {
-            written.end
-        } else {
-            written.index[starts_within - 1].1
-        };
-        let to = fits.max(
-            written
-                .index
-                .get(first + 1)
-                .map_or(written.end, |(_, at)| *at),
-        );
-        (self.map.slice(from..to), written.next_offset)
-    }
-}
-
-fn decode<R: Request>(header: &RequestHeader, mut body: Bytes) -> Fallible<R> {
-    Ok(R::decode(&mut body, header.request_api_version)?)
-}
-
-fn frame<R: Request>(header: &RequestHeader, response: &R::Response) -> Fallible<Bytes> {
-    let mut buf = BytesMut::with_capacity(256);
-    buf.put_u32(0);
-    let version = header.request_api_version;
-    ResponseHeader::default()
-        .with_correlation_id(header.correlation_id)
-        .encode(
-            &mut buf,
-            <R::Response as HeaderVersion>::header_version(version),
-        )?;
-    response.encode(&mut buf, version)?;
-    let length = (buf.len() - 4) as u32;
-    buf[..4].copy_from_slice(&length.to_be_bytes());
-    Ok(buf.freeze())
-}
-
-fn put_uvarint(out: &mut BytesMut, value: usize) {
-    let mut rest = value;
-    while rest >= 0x80 {
-        out.put_u8(rest as u8 | 0x80);
-        rest >>= 7;
-    }
-    out.put_u8(rest as u8);
-}
-
-/// Writes all responses with as few `writev` calls as possible.
-async fn write_all(stream: &mut TcpStream, out: &mut Vec<Bytes>) -> io::Result<()> {
-    let mut from = 0;
-    while from < out.len() {
-        let slices: Vec<IoSlice<'_>> = out[from..]
-            .iter()
-            .take(64)
-            .map(|bytes| IoSlice::new(bytes))
-            .collect();
-        let mut sent = stream.write_vectored(&slices).await?;
-        while from < out.len() && sent >= out[from].len() {
-            sent -= out[from].len();
-            from += 1;
-        }
-        if sent > 0 {
-            out[from].advance(sent);
-        }
-    }
-    out.clear();
-    Ok(())
 }

@@ -1,0 +1,144 @@
+"""Runs the tool of a row against running servers."""
+
+import json
+import re
+import signal
+import subprocess
+import time
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import replace
+from functools import cache, partial
+from pathlib import Path
+
+from .brokers import Broker, fetch_kafka
+from .clusters import Cluster
+from .measure import Run, in_turn, output
+from .results import Figures, Rounds, number
+from .rows import KAFKA, Column, Row, Tool
+
+HERE = Path(__file__).resolve().parent
+Server = Broker | Cluster
+# Kafka is warm when two rounds in a row are not this much faster than all earlier ones.
+STILL_FASTER = 1.05
+MOST_WARM_UPS = 12
+
+
+@contextmanager
+def running(servers: Mapping[str, Server]) -> Iterator[Mapping[str, Server]]:
+    """Starts the servers without data."""
+    try:
+        for server in servers.values():
+            server.format()
+            server.start()
+        yield servers
+    finally:
+        for server in servers.values():
+            server.kill(signal.SIGKILL)
+
+
+@contextmanager
+def topic(run: Run, server: Server, partitions: str, replicas: str) -> Iterator[str]:
+    name, where = f"perf-{time.time_ns()}", ["--bootstrap-server", server.address]
+    shape = ["--partitions", partitions, "--replication-factor", replicas]
+    shape += ["--config", "min.insync.replicas=2"] if int(replicas) > 1 else []
+    run.klamm("topic", "create", name, *shape, *where)
+    yield name
+    run.klamm("topic", "delete", name, "--yes", *where)
+
+
+def kafka_tool(
+    run: Run, server: Server, name: str, records: str, *options: str
+) -> tuple[str, Figures]:
+    """What the tool prints, and the processor time of the server. The heap is that of its script."""
+    java = ["java", "-Xmx512m", "-cp", f"{fetch_kafka(HERE, run.work)}/*"]
+    common = ["--bootstrap-server", server.address, "--num-records", records]
+    before = server.cpu_seconds()
+    printed = output([*java, f"org.apache.kafka.tools.{name}", *common, *options])
+    return printed, {"cpu_us_per_record": (server.cpu_seconds() - before) * 1e6 / int(records)}
+
+
+def producer_perf_test(run: Run, load: str, server: Server) -> Figures:
+    partitions, replicas, size, records = load.split()
+    with topic(run, server, partitions, replicas) as name:
+        options = ["--topic", name, "--record-size", size, "--throughput", "-1"]
+        printed, cpu = kafka_tool(run, server, "ProducerPerformance", records, *options)
+    rate, p99 = re.findall(r"([\d.]+) records/sec.* (\d+) ms 99th", printed)[-1]
+    return {"records_per_second": float(rate), "p99_ms": float(p99)} | cpu
+
+
+def consumer_perf_test(run: Run, load: str, server: Server) -> Figures:
+    """The rate does not count the time to join the group, for which Kafka waits three seconds."""
+    partitions, records = load.split()
+    with topic(run, server, partitions, "1") as name:
+        # Batches of the size that the Java producer makes.
+        fill = f"produce --topic {name} --records 15 --record-size 1KiB --rate 25000"
+        seconds = round(int(records) / 15 / 25000 + 0.2, 1)
+        replace(run, seconds=seconds, warmup=0).bench(fill, server.address)
+        printed, cpu = kafka_tool(run, server, "ConsumerPerformance", records, "--topic", name)
+    result = dict(zip(*(line.split(", ") for line in printed.splitlines()[-2:])))
+    if int(result["data.consumed.in.nMsg"]) < int(records):
+        raise SystemExit(f"{server.name} returned too few records:\n{printed}")
+    return {"records_per_second": float(result["fetch.nMsg.sec"])} | cpu
+
+
+@cache
+def go_program(work: Path) -> Path:
+    subprocess.run(["go", "build", "-o", work / "clients"], cwd=HERE / "clients", check=True)
+    return work / "clients"
+
+
+def go_clients(run: Run, load: str, server: Server) -> Figures:
+    name, clients = load.split()
+    where = [server.name, server.address]
+    command = [str(go_program(run.work)), name, *where, clients, str(run.seconds)]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+        assert process.stdout
+        process.stdout.readline()
+        before = server.cpu_seconds()
+        line = process.stdout.readline()
+        cpu = server.cpu_seconds() - before
+    if process.returncode:
+        raise SystemExit(f"the load {name} failed on {server.name}")
+    figures = json.loads(line)
+    if "records" in figures:
+        figures["cpu_us_per_record"] = cpu * 1e6 / figures["records"]
+    return figures
+
+
+def once(run: Run, row: Row, column: Column, server: Server) -> Figures:
+    match row.tool:
+        case Tool.PRODUCER:
+            return producer_perf_test(run, row.load, server)
+        case Tool.CONSUMER:
+            return consumer_perf_test(run, row.load, server)
+        case Tool.GO:
+            return go_clients(run, row.load, server)
+    figures = run.bench(f"{row.load} {column.options}", server.address)
+    kept = ("cpu_us_per_request", *(figure.key for figure in row.figures))
+    return {key: figures[key] for key in kept if key in figures}
+
+
+def warm_up(run: Run, row: Row, kafka: Server) -> None:
+    """Repeats a load while Kafka's JVMs still make it faster."""
+    column = next(column for column in row.columns if column.name == KAFKA.name)
+    rates = [0.0, 0.0]
+    for _ in range(MOST_WARM_UPS):
+        longer = replace(run, seconds=3 * run.seconds)
+        rates.append(once(longer, row, column, kafka)[row.figures[0].key])
+        print(f"  warming up Kafka: {number(rates[-1])} {row.figures[0].unit}", flush=True)
+        if max(rates[-2:]) < STILL_FASTER * max(rates[:-2]):
+            return
+
+
+def measure(run: Run, row: Row, servers: Mapping[str, Server]) -> Rounds:
+    """Leaves out the columns whose servers do not run."""
+    columns = {
+        column.name: partial(once, run, row, column, servers[column.server])
+        for column in row.columns
+        if column.server in servers
+    }
+    if KAFKA.name in columns:
+        # Each load has paths of its own for the JVM to compile.
+        columns[KAFKA.name]()
+    return in_turn(run.slow_rounds if row.is_slow else run.rounds, columns)
