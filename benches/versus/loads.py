@@ -11,7 +11,7 @@ from dataclasses import replace
 from functools import cache, partial
 from pathlib import Path
 
-from .brokers import Broker, fetch_kafka
+from .brokers import Broker, fetch_kafka, wait_for
 from .clusters import Cluster
 from .measure import Run, in_turn, output
 from .results import Figures, Rounds, number
@@ -43,6 +43,11 @@ def topic(run: Run, server: Server, partitions: str, replicas: str) -> Iterator[
     shape = ["--partitions", partitions, "--replication-factor", replicas]
     shape += ["--config", "min.insync.replicas=2"] if int(replicas) > 1 else []
     run.klamm("topic", "create", name, *shape, *where)
+    ask = [str(run.binary), "consume", name, "--exit-at-end", *where]
+    wait_for(
+        lambda: subprocess.run(ask, capture_output=True, check=False).returncode == 0,
+        f"all partitions of {name} to answer",
+    )
     yield name
     run.klamm("topic", "delete", name, "--yes", *where)
 
@@ -124,7 +129,7 @@ def warm_up(run: Run, row: Row, kafka: Server) -> None:
     column = next(column for column in row.columns if column.name == KAFKA.name)
     rates = [0.0, 0.0]
     for _ in range(MOST_WARM_UPS):
-        longer = replace(run, seconds=3 * run.seconds)
+        longer = replace(run, seconds=4 * run.seconds)
         rates.append(once(longer, row, column, kafka)[row.figures[0].key])
         print(f"  warming up Kafka: {number(rates[-1])} {row.figures[0].unit}", flush=True)
         if max(rates[-2:]) < STILL_FASTER * max(rates[:-2]):

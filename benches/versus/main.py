@@ -4,6 +4,7 @@ import argparse
 import json
 import os
 import platform
+import shutil
 import signal
 import subprocess
 import time
@@ -37,6 +38,7 @@ def arguments(doc: str) -> argparse.Namespace:
     add("--quick", action="store_true", help="one round of each row")
     add("--profile", default="release", help="the build profile (default: %(default)s)")
     add("--binaries", nargs=2, type=Path, metavar=("KLAMM", "FLOOR"), help="do not build")
+    add("--resume", action="store_true", help="continue a whole run that has failed today")
     add("--report", action="store_true", help="only write the page again from the stored results")
     add("--port", type=int, default=19700, help="first of fifty ports (default: %(default)s)")
     return parser.parse_args()
@@ -88,8 +90,9 @@ def measure_loads(run: Run, chosen: Sequence[Row], all: Mapping[str, Server], ke
             keep(row, loads.measure(run, row, servers))
 
 
-def measure_all(run: Run, args: argparse.Namespace, floor: Path, keep: Keep) -> None:
-    chosen = [row for row in ROWS.values() if row.id in (args.rows or ROWS)]
+def measure_all(
+    run: Run, args: argparse.Namespace, chosen: Sequence[Row], floor: Path, keep: Keep
+) -> None:
     work, port, lib = run.work, args.port, fetch_kafka(HERE, run.work)
 
     def wanted(servers: dict[str, Any]) -> dict[str, Any]:
@@ -136,6 +139,15 @@ def measure_all(run: Run, args: argparse.Namespace, floor: Path, keep: Keep) -> 
                 server.kill(signal.SIGKILL)
 
 
+def earlier_part(path: Path, facts: dict[str, Any]) -> tuple[dict[str, Rounds], int]:
+    """The rows of an unfinished run, and its minutes."""
+    earlier = json.loads(path.read_text(encoding="utf-8")) if path.exists() else {"about": {}}
+    minutes = earlier["about"].pop("minutes", 0)
+    if earlier["about"] != facts:
+        raise SystemExit(f"{path} has no run of this day, commit and machine: leave out --resume")
+    return earlier["rows"], minutes
+
+
 def publish(root: Path) -> None:
     stored = json.loads((root / "docs/performance/results.json").read_text(encoding="utf-8"))
     plots.draw(stored["rows"], root / "docs/performance/ratios.svg")
@@ -148,23 +160,29 @@ def main(root: Path, work: Path, doc: str) -> None:
     if args.report:
         return publish(root)
     klamm, floor = args.binaries or build(root, work.parent, args.profile)
-    run = Run(klamm.resolve(), work, rounds=5, slow_rounds=3, seconds=3, warmup=1)
+    run = Run(klamm.resolve(), work, rounds=5, slow_rounds=3, seconds=2, warmup=1)
     if args.quick:
         run = replace(run, rounds=1, slow_rounds=1)
     run.check_room()
+    # The page has the figures of one whole run, never a mixture.
+    is_whole = not (args.rows or args.without or args.quick or args.binaries)
+    stored = work / ("whole.json" if is_whole else "results.json")
     facts, began = about(run, args.profile), time.monotonic()
     measured: dict[str, Rounds] = {}
+    if args.resume:
+        measured, minutes = earlier_part(stored, facts)
+        began -= 60 * minutes
 
     def keep(row: Row, rounds: Rounds) -> None:
         measured[row.id] = rounds
         facts["minutes"] = round((time.monotonic() - began) / 60)
-        (work / "results.json").write_text(as_json(facts, measured), encoding="utf-8")
+        stored.write_text(as_json(facts, measured), encoding="utf-8")
         print(page.table([row], measured), end="\n\n", flush=True)
 
-    measure_all(run, args, floor.resolve(), keep)
-    # The page has the figures of one whole run, never a mixture.
-    if args.rows or args.without or args.quick or args.binaries:
-        print("\n".join(goals.verdicts(measured)))
-    else:
-        (root / "docs/performance/results.json").write_text(as_json(facts, measured), "utf-8")
+    chosen = [ROWS[id] for id in ROWS if id in (args.rows or ROWS) and id not in measured]
+    measure_all(run, args, chosen, floor.resolve(), keep)
+    if is_whole:
+        shutil.copy(stored, root / "docs/performance/results.json")
         publish(root)
+    else:
+        print("\n".join(goals.verdicts(measured)))
