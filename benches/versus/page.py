@@ -26,7 +26,6 @@ README = (
     ("perf-test-1024-1", "records_per_second", "`kafka-producer-perf-test`, 1 KiB, 1 partition"),
     ("perf-test-1024-1", "p99_ms", "its latency"),
     ("consumer-perf-test", "records_per_second", "`kafka-consumer-perf-test`, 1 KiB"),
-    ("cluster-perf-test", "records_per_second", "`kafka-producer-perf-test`, three nodes, 1 KiB"),
     ("tls", "produce_mib_per_second", "librdkafka over TLS"),
     ("queue", "records_per_second", "work queue, 10 Go clients"),
     ("durable-small", "requests_per_second", "`klamm bench`, one 100 B record per request"),
@@ -37,9 +36,13 @@ README = (
 )
 
 
-def trouble(row: Row, rounds: Rounds) -> str | None:
+def trouble(row: Row, results: Results) -> str | None:
+    """Why a row has no ratio. Small requests show whether the machine is too small for three Kafkas."""
+    if row.section == Section.CLUSTER:
+        if why := kafka_trouble(results.get("cluster-small", {}), "requests_per_second"):
+            return why
     first = row.figures[0]
-    return kafka_trouble(rounds, first.key) if first.more_is_better else None
+    return kafka_trouble(results[row.id], first.key) if first.more_is_better else None
 
 
 def with_range(spread: Spread | None) -> str:
@@ -49,10 +52,10 @@ def with_range(spread: Spread | None) -> str:
     return number(spread.median) + ("" if least == most else f" [{least}–{most}]")
 
 
-def versus_kafka(row: Row, rounds: Rounds, figure: Figure) -> str:
+def versus_kafka(row: Row, results: Results, figure: Figure) -> str:
     """In parentheses if each was ahead in some round, and bold if klamm was behind in all."""
-    spread = ratio(rounds, "klamm", "kafka", figure.key)
-    if spread is None or trouble(row, rounds):
+    spread = ratio(results[row.id], "klamm", "kafka", figure.key)
+    if spread is None or trouble(row, results):
         return "†" if spread else "–"
     if spread.least <= 1 <= spread.most:
         return f"({number(spread.median)})"
@@ -78,12 +81,12 @@ def table(rows: Sequence[Row], results: Results) -> str:
             )
             title = row.title if figure == row.figures[0] else ""
             lines.append(
-                [title, figure.unit, kafka, klamm, versus_kafka(row, rounds, figure), *rest]
+                [title, figure.unit, kafka, klamm, versus_kafka(row, results, figure), *rest]
             )
-        if why := trouble(row, rounds):
-            notes.append(f"† {row.title}: no ratio, because {why}.")
+        if why := trouble(row, results):
+            notes.append(f"† No ratio, because {why}.")
     head = ["Load", "Unit", "Kafka", "klamm", "klamm ÷ Kafka", *(NAMES[name] for name in others)]
-    return "\n\n".join([markdown(head, lines), *notes])
+    return "\n\n".join([markdown(head, lines), *dict.fromkeys(notes)])
 
 
 def readme_table(results: Results) -> str:
@@ -92,9 +95,9 @@ def readme_table(results: Results) -> str:
         row, rounds = ROWS[id], results[id]
         figure = next(it for it in row.figures if it.key == key)
         medians = [Spread.of(values(rounds, name, key)) for name in ("kafka", "klamm")]
-        if not trouble(row, rounds):
+        if not trouble(row, results):
             cells = [number(it.median) for it in medians if it]
-            lines.append([title, figure.unit, *cells, versus_kafka(row, rounds, figure)])
+            lines.append([title, figure.unit, *cells, versus_kafka(row, results, figure)])
     return markdown(["Default settings", "Unit", "Kafka", "klamm", "klamm ÷ Kafka"], lines)
 
 

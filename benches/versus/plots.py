@@ -14,7 +14,7 @@ AHEAD, BEHIND = "#0b6e99", "#c4561d"
 
 
 def draw(results: Results, path: Path) -> None:
-    rows = [row for row in (*SINGLE, *CLUSTER) if not trouble(row, results[row.id])]
+    rows = [row for row in (*SINGLE, *CLUSTER) if not trouble(row, results)]
     picture = Figure(figsize=(11, 1 + 0.32 * len(rows)), layout="constrained")
     axes = picture.subplots()
     for place, row in enumerate(rows):

@@ -40,7 +40,7 @@ def kafka_trouble(rounds: Rounds, key: str) -> str | None:
     """Why a comparison with Kafka would mislead. `key` is the throughput of the row."""
     cpu = Spread.of(values(rounds, "kafka", "cpu_us_per_request"))
     if key == "requests_per_second" and cpu and cpu.median > TROUBLE_CPU_US:
-        return f"Kafka used {cpu.median:,.0f} µs of processor time for each request"
+        return f"Kafka used {cpu.median:,.0f} µs of processor time for each small request"
     rate = Spread.of(values(rounds, "kafka", key))
     if rate and rate.most > TROUBLE_SPREAD * rate.least:
         return f"Kafka's fastest round was more than {TROUBLE_SPREAD} times as fast as its slowest"
