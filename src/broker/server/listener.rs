@@ -315,7 +315,10 @@ impl Listener {
             {
                 match purpose {
                     Purpose::Control => broker.controller.node_disconnected(id),
-                    Purpose::QuorumHeartbeat => broker.controller.quorum().disconnected(id).await,
+                    // This future is large, and every connection would have room for it.
+                    Purpose::QuorumHeartbeat => {
+                        Box::pin(broker.controller.quorum().disconnected(id)).await
+                    }
                     _ => {}
                 }
             }
