@@ -24,8 +24,8 @@ fn manifest(folder: &str) -> toml::Table {
 fn crates() -> Vec<String> {
     let workspace = manifest(".");
     let members = workspace["workspace"]["members"].as_array().unwrap().iter();
-    let folder = |member: &toml::Value| member.as_str().unwrap().replace("src/", "");
-    members.map(folder).collect()
+    let folders = members.filter_map(|member| member.as_str().unwrap().strip_prefix("src/"));
+    folders.map(str::to_owned).collect()
 }
 
 /// The other crates of klamm that a crate uses.

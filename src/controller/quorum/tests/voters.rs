@@ -61,7 +61,9 @@ async fn leader_may_fail_at_any_step_of_a_change() {
         let mut cluster = Cluster::of(4).await;
         let leader = cluster.leader_id().await;
         let shared = cluster.nodes[&leader].port().shared;
-        let voters = shared.machine.voters();
+        // The nodes know their voters before the last step is applied.
+        let applied = || Some(shared.machine.voters()).filter(|voters| voters.len() == 3);
+        let voters = until("three applied voters", applied).await;
         let demoted = voters.iter().find(|it| it.id != leader).unwrap().id;
         let rules = rules().with_voting(demoted, Voting::Never);
         cluster.set_rules(&rules);
