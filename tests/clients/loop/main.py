@@ -80,6 +80,19 @@ def copied(group, source):
         consumer.close()
 
 
+def end_offsets(topic, isolation):
+    """The end offset of each partition, as a consumer with this isolation level sees it."""
+    places = {ck.TopicPartition(topic, it): ca.OffsetSpec.latest() for it in range(PARTITIONS)}
+    admin = ca.AdminClient({"bootstrap.servers": BOOTSTRAP})
+    answers = admin.list_offsets(places, isolation_level=isolation)
+    return {place.partition: answer.result(30).offset for place, answer in answers.items()}
+
+
+def has_no_open_transaction(topic):
+    stable = end_offsets(topic, ck.IsolationLevel.READ_COMMITTED)
+    return stable == end_offsets(topic, ck.IsolationLevel.READ_UNCOMMITTED)
+
+
 def read_committed(target):
     """Reads all committed values of each partition with a new consumer."""
     settings = {
@@ -149,6 +162,9 @@ def exactly_once(language, command):
     finally:
         for copier in copiers:
             copier.kill()
+    # A killed copier's transaction stays open until it times out, unless its successor gets records
+    # to copy: franz-go does not contact the coordinator before. Until then, readers stop at it.
+    eventually("all transactions have ended", lambda: has_no_open_transaction(target), PATIENCE)
     for partition, values in read_committed(target).items():
         there, expected = sorted(values), list(range(partition, RECORDS, PARTITIONS))
         note = f"partition {partition}: {len(there)} records, {len(set(there))} different, {len(expected)} expected"
