@@ -20,6 +20,10 @@ use klamm_base::ids::*;
 use klamm_protocol::record::batch::{BatchHeader, HEADER_LEN};
 use klamm_protocol::record::validate::Validated;
 
+/// Bytes that a log collects before their write-back, if its acknowledgements do not wait for the
+/// disk. Fewer, larger writes cost less processor time, and a short burst stays in memory.
+const UNHURRIED_WRITE_BACK: u64 = 8 << 20;
+
 /// The result of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogAppendInfo {
@@ -282,7 +286,11 @@ impl Log {
             .write_index_blocks()
             .map_err(|error| self.must_not_fail(error))?;
         let from = segment.written_back.load(Ordering::Relaxed);
-        if end - from >= BACKGROUND_BURST {
+        let step = match self.flush_on_ack() {
+            true => BACKGROUND_BURST,
+            false => UNHURRIED_WRITE_BACK,
+        };
+        if end - from >= step {
             segment.written_back.store(end, Ordering::Relaxed);
             self.shared.flusher.queue.push_hint(Hint::WriteBack {
                 segment: segment.clone(),

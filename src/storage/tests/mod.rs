@@ -21,6 +21,7 @@ mod set_aside;
 mod space;
 mod times;
 mod unreadable;
+mod write_back;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
