@@ -23,13 +23,13 @@ fn seeds() -> Range<u64> {
     range.unwrap_or(0..60)
 }
 
-fn random_step(random: &mut Random) -> Step {
+fn random_step(random: &mut Random, scale: usize) -> Step {
     let log = random.below(LOGS as u64) as i32;
     let by = random.below(12) as Offset;
     match random.below(40) {
         0..14 => Step::Append {
             log,
-            size: random.pick(&[0, 10, 100, 400]),
+            size: scale * random.pick(&[0, 10, 100, 400]),
         },
         14..24 => Step::Flush,
         24..27 => Step::Background { log },
@@ -55,7 +55,9 @@ fn random_step(random: &mut Random) -> Step {
 fn random_operations_lose_no_acknowledged_record_and_revive_no_removed_one() {
     for seed in seeds() {
         let mut random = Random(seed);
-        let mut world = World::new();
+        // Small records reach the journal from memory, large ones from their segment.
+        let scale = if seed % 2 == 0 { 1 } else { 8 };
+        let mut world = World::with_segments_of(600 * scale as i32);
         world.trace.push(format!("seed {seed}"));
         for _ in 0..60 {
             if random.chance(8) && !world.disk.has_stopped() {
@@ -64,7 +66,7 @@ fn random_operations_lose_no_acknowledged_record_and_revive_no_removed_one() {
             if random.chance(4) {
                 world.interruptions.push(random.below(30));
             }
-            let step = random_step(&mut random);
+            let step = random_step(&mut random, scale);
             world.step(step);
         }
     }

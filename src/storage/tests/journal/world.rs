@@ -72,19 +72,15 @@ pub struct World {
     pub trace: Vec<String>,
     /// After how many changes each following recovery is interrupted.
     pub interruptions: Vec<u64>,
-}
-
-fn topic_config() -> Arc<TopicConfig> {
-    Arc::new(TopicConfig {
-        segment_bytes: 600,
-        index_interval_bytes: 256,
-        retention_bytes: 1800,
-        ..TopicConfig::default()
-    })
+    topic_config: Arc<TopicConfig>,
 }
 
 impl World {
     pub fn new() -> Self {
+        Self::with_segments_of(600)
+    }
+
+    pub fn with_segments_of(segment_bytes: i32) -> Self {
         let mut world = Self {
             disk: SimulatedDisk::default(),
             manager: None,
@@ -96,6 +92,12 @@ impl World {
             topics: 0,
             trace: Vec::new(),
             interruptions: Vec::new(),
+            topic_config: Arc::new(TopicConfig {
+                segment_bytes,
+                index_interval_bytes: 256,
+                retention_bytes: 3 * i64::from(segment_bytes),
+                ..TopicConfig::default()
+            }),
         };
         world.open();
         world.create_missing();
@@ -110,7 +112,8 @@ impl World {
         };
         let disk = Arc::new(self.disk.clone());
         let opened =
-            LogManager::open_without_flushers(disk, config, &|_| topic_config(), NOW).ok()?;
+            LogManager::open_without_flushers(disk, config, &|_| self.topic_config.clone(), NOW)
+                .ok()?;
         opened.manager.create_journals(JOURNAL_BYTES)?;
         Some(opened)
     }
@@ -156,7 +159,7 @@ impl World {
         let partition = TopicPartition::new("t", n);
         let created = self
             .manager()
-            .create_log(&partition, id, &topic_config(), NOW);
+            .create_log(&partition, id, &self.topic_config, NOW);
         if let Ok(mut log) = created {
             log.set_flush_on_ack(true);
             self.logs.insert(n, log);
