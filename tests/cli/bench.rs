@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::cli::terminal::Terminal;
 use crate::support::TestNode;
+use crate::support::cluster::Cluster;
 
 const BRIEFLY: &str = "--warmup 0.1 --seconds 0.3 --rounds 1 --no-sync";
 
@@ -76,6 +77,26 @@ fn interrupted_benchmark_deletes_its_topic() {
         );
         assert_eq!(at.ok("topic list --names"), "", "{workload:?}");
     }
+}
+
+#[test]
+fn benchmark_of_an_existing_topic_waits_for_its_leader() {
+    let mut cluster = Cluster::start(3, &[]);
+    cluster.create_topic(0, "orders", 1, 1);
+    let leader = cluster.leader("orders", 0);
+    let other = cluster.nodes[(leader + 1) % 3].bootstrap();
+    let at = Terminal::of(other.clone());
+    let bench = |topic| format!("bench produce --topic {topic} -b {other} {BRIEFLY}");
+    at.fails(1, &bench("absent"), &["no topic absent"]);
+
+    cluster.nodes[leader].stop();
+    cluster.wait_for("the partition has no leader", || {
+        (cluster.partitions("orders")?[0].leader_id.0 < 0).then_some(())
+    });
+    std::thread::scope(|scope| {
+        scope.spawn(|| at.ok(&bench("orders")));
+        cluster.nodes[leader].start_again();
+    });
 }
 
 #[test]

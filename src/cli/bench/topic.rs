@@ -77,12 +77,12 @@ impl TopicOptions {
         let mut admin = Admin::connect(&broker.address)?;
         let name = match &self.topic {
             Some(name) => {
-                let leaders = admin.leaders(name)?.ok_or_else(|| {
+                let partitions = admin.partitions(name)?.ok_or_else(|| {
                     BenchError::Usage(format!("{}: no topic {name}", broker.address))
                 })?;
                 return measure(&BenchTopic {
                     name: name.clone(),
-                    leaders,
+                    leaders: admin.wait_until_ready(name, partitions)?,
                 });
             }
             None => fresh_name(),

@@ -14,8 +14,8 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseBroker;
 use kafka_protocol::messages::{
     ApiKey, ApiVersionsRequest, BrokerId, CreateTopicsRequest, DeleteTopicsRequest,
-    InitProducerIdRequest, ListOffsetsRequest, MetadataRequest, ProducerId as WireProducerId,
-    ResponseHeader,
+    InitProducerIdRequest, ListOffsetsRequest, MetadataRequest, MetadataResponse,
+    ProducerId as WireProducerId, ResponseHeader,
 };
 use kafka_protocol::protocol::{Decodable, HeaderVersion, Request, StrBytes};
 
@@ -220,15 +220,26 @@ impl Admin {
         Ok(())
     }
 
-    /// Leaders of a topic's partitions in order; `None` while the topic or one of its leaders is
-    /// missing.
-    pub fn leaders(&mut self, topic: &str) -> Result<Option<Vec<Leader>>> {
+    fn metadata(&mut self, topic: &str) -> Result<MetadataResponse> {
         let request = MetadataRequest::default()
             .with_topics(Some(vec![
                 MetadataRequestTopic::default().with_name(Some(topic_name(topic))),
             ]))
             .with_allow_auto_topic_creation(false);
-        let answer = self.call(&request, 4, 12)?;
+        self.call(&request, 4, 12)
+    }
+
+    /// The number of partitions of a topic; `None` if it does not exist.
+    pub fn partitions(&mut self, topic: &str) -> Result<Option<i32>> {
+        let answer = self.metadata(topic)?;
+        let mut counts = answer.topics.iter().map(|t| t.partitions.len() as i32);
+        Ok(counts.find(|count| *count > 0))
+    }
+
+    /// Leaders of a topic's partitions in order; `None` while the topic or one of its leaders is
+    /// missing.
+    pub fn leaders(&mut self, topic: &str) -> Result<Option<Vec<Leader>>> {
+        let answer = self.metadata(topic)?;
         let Some(found) = answer
             .topics
             .iter()
