@@ -238,7 +238,7 @@ impl Admin {
 
     /// Leaders of a topic's partitions in order; `None` while the topic or one of its leaders is
     /// missing.
-    pub fn leaders(&mut self, topic: &str) -> Result<Option<Vec<Leader>>> {
+    fn leaders(&mut self, topic: &str) -> Result<Option<Vec<Leader>>> {
         let answer = self.metadata(topic)?;
         let Some(found) = answer
             .topics

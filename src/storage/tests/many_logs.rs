@@ -12,7 +12,7 @@ use crate::{LogManager, Opened};
 use klamm_base::disk::OpenMode;
 use klamm_base::disk::simulated::{Crash, Operation};
 
-fn open(disk: &SimulatedDisk, dirs: &[&str]) -> Opened {
+pub(super) fn open(disk: &SimulatedDisk, dirs: &[&str]) -> Opened {
     let disk = Arc::new(disk.clone());
     LogManager::open_without_flushers(disk, config(dirs), &|_| Arc::default(), NOW).unwrap()
 }

@@ -5,19 +5,13 @@ use std::sync::atomic::Ordering;
 
 use parking_lot::Mutex;
 
-use super::manager::{config, create};
+use super::manager::create;
+use super::many_logs::open;
 use super::*;
-use crate::LogManager;
 use crate::segment::Segment;
 use klamm_base::disk::simulated::Operation;
 
 const MIB: u64 = 1 << 20;
-
-fn open(disk: &SimulatedDisk) -> LogManager {
-    let disk = Arc::new(disk.clone());
-    let opened = LogManager::open_without_flushers(disk, config(&["/a"]), &|_| Arc::default(), NOW);
-    opened.unwrap().manager
-}
 
 fn given_to_the_disk(segment: &Segment) -> u64 {
     segment.written_back.load(Ordering::Relaxed)
@@ -27,7 +21,7 @@ fn given_to_the_disk(segment: &Segment) -> u64 {
 fn write_back_starts_after_one_mib_if_acknowledgements_wait_and_after_eight_otherwise() {
     let value = "x".repeat(100_000);
     for (waits, expected) in [(true, 1), (false, 8)] {
-        let manager = open(&SimulatedDisk::default());
+        let manager = open(&SimulatedDisk::default(), &["/a"]).manager;
         let mut log = create(&manager, 0);
         log.set_flush_on_ack(waits);
         for _ in 0..100 {
@@ -42,7 +36,7 @@ fn write_back_starts_after_one_mib_if_acknowledgements_wait_and_after_eight_othe
 #[test]
 fn journal_that_needs_space_gives_the_disk_about_one_mib_at_a_time() {
     let disk = SimulatedDisk::default();
-    let manager = open(&disk);
+    let manager = open(&disk, &["/a"]).manager;
     manager.create_journals(8 * MIB).unwrap();
     let mut logs: Vec<Log> = (0..16).map(|n| create(&manager, n)).collect();
     logs.iter_mut().for_each(|log| log.set_flush_on_ack(true));
