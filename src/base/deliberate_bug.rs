@@ -65,6 +65,18 @@ pub enum Bug {
     EmptyNodeFoundsCluster,
     /// Damaged records are not repaired from other replicas.
     DamageStays,
+    /// A new replica joins the ISR before the records that it has copied are on its disk.
+    UnsyncedNewReplica,
+    /// A replica serves although the replay of its producers has stopped at a damaged batch.
+    IncompleteProducerState,
+    /// A controller that the other nodes cannot reach keeps the lead.
+    UnreachableControllerLeads,
+    /// A drained node passes its lead to a replica that is not in sync.
+    DrainElectsAnyReplica,
+    /// The voters change in one step, without a majority of both the old and the new ones.
+    VotersChangeWithoutMajority,
+    /// A follower serves records above the high watermark.
+    FollowerServesUncommitted,
 }
 
 #[cfg(debug_assertions)]

@@ -15,7 +15,8 @@ pub(crate) fn raise_own_level(draft: &MetadataImage) -> Option<Vec<MetadataRecor
 /// Sets the level. A last known leader of level 0 has proven nothing, so level 1 starts without it.
 pub(super) fn level_records(draft: &MetadataImage, level: i16) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
-    for topic in draft.topics().iter_by_id() {
+    let is_first = draft.klamm_version() == 0;
+    for topic in draft.topics().iter_by_id().filter(|_| is_first) {
         let named = topic.iter().filter(|(_, p)| !p.last_known_elr().is_empty());
         records.extend(named.map(|(partition, _)| {
             MetadataRecord::PartitionChange(Box::new(PartitionChange {

@@ -1,0 +1,1 @@
+//! A replica is safe before another one is given up for it.

@@ -1,0 +1,1 @@
+//! Nodes leave a cluster, and topics get more or fewer replicas.

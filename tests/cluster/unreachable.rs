@@ -1,0 +1,1 @@
+//! Nodes that can connect to the others, but accept no connections.
