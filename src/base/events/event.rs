@@ -47,6 +47,9 @@ pub enum Kind {
     QuotaChanged,
     AclCreated,
     AclDeleted,
+    OffsetsReset,
+    OffsetsDeleted,
+    GroupDeleted,
 
     GroupRebalance,
     MemberRemoved,
@@ -79,7 +82,8 @@ impl Kind {
                 Part::Partitions
             }
             TopicCreated | PartitionsAdded | TopicDeleted | ConfigChanged | UserChanged
-            | UserDeleted | QuotaChanged | AclCreated | AclDeleted => Part::Changes,
+            | UserDeleted | QuotaChanged | AclCreated | AclDeleted | OffsetsReset
+            | OffsetsDeleted | GroupDeleted => Part::Changes,
             GroupRebalance | MemberRemoved => Part::Groups,
         }
     }
@@ -144,6 +148,11 @@ impl Event {
 
     pub fn group(mut self, group: &str) -> Self {
         self.group = Some(group.to_owned());
+        self
+    }
+
+    pub fn by(mut self, actor: Actor) -> Self {
+        self.by = Some(actor);
         self
     }
 
