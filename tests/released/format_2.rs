@@ -1,20 +1,9 @@
 //! Data directories of commit 3c3aa91 open with everything in them. `3c3aa91/make` wrote the
 //! fixtures with that commit's binary, and describes them.
 
-use serde_json::Value;
-
-use super::{holds, json, klamm, reads, unpack};
+use super::{klamm, login, prints_the_same, reads, unpack};
 use crate::support::cluster::Cluster;
-use crate::support::process::{BrokerProcess, Launch};
-
-/// Asserts that the commands print all that they printed for this fixture.
-fn prints_the_same(broker: &BrokerProcess, fixture: &str, login: &str) {
-    let contents = json("3c3aa91/contents.json");
-    for (command, then) in contents[fixture].as_object().unwrap() {
-        let now = reads(broker, format!("{command} --output json {login}").trim());
-        holds(&serde_json::from_str::<Value>(&now).unwrap(), then, command);
-    }
-}
+use crate::support::process::Launch;
 
 #[test]
 fn cluster_keeps_its_groups_and_hides_aborted_records_despite_a_wrong_index() {
@@ -29,7 +18,7 @@ fn cluster_keeps_its_groups_and_hides_aborted_records_despite_a_wrong_index() {
     }
     cluster.wait_for_members();
     cluster.wait_until_in_sync("payments", 3);
-    prints_the_same(&cluster.nodes[0], "cluster", "");
+    prints_the_same(&cluster.nodes[0], "3c3aa91", "cluster", "");
     // Whichever eligible replica returned first is the leader now.
     cluster.wait_for("the preferred leader", || {
         klamm(Some(&cluster.nodes[0]), "cluster elect");
@@ -47,7 +36,7 @@ fn records_return_from_the_journal() {
     let dir = unpack("3c3aa91/journal.tar.gz");
     let broker = Launch::default().data(dir.path().join("1")).start();
     broker.wait_until_it_says("completed a log from the journal");
-    prints_the_same(&broker, "journal", "");
+    prints_the_same(&broker, "3c3aa91", "journal", "");
     let read = reads(&broker, "consume events -p 5 --from-beginning -e");
     let expected = (0..).map(|n| format!("event {n}"));
     assert!(read.lines().count() > 20 && read.lines().zip(expected).all(|(a, b)| a == b));
@@ -56,22 +45,9 @@ fn records_return_from_the_journal() {
 #[test]
 fn secured_node_keeps_its_users_rules_and_quotas() {
     let dir = unpack("3c3aa91/secure.tar.gz");
-    let (data, password) = (dir.path().join("1"), dir.path().join("password"));
-    let broker = Launch::default().data(&data).start();
-    let login = |user: &str, secret: &str| {
-        std::fs::write(&password, secret).unwrap();
-        let (password, ca) = (password.display(), data.join("security/ca.pem"));
-        format!(
-            "--user {user} --password-file {password} --ca {}",
-            ca.display()
-        )
-    };
-    let client = std::fs::read_to_string(data.join("security/librdkafka.properties")).unwrap();
-    let admin = client
-        .lines()
-        .find_map(|line| line.strip_prefix("sasl.password="));
-    prints_the_same(&broker, "secure", &login("admin", admin.unwrap()));
-    let alice = login("alice", "alice-secret");
+    let broker = Launch::default().data(dir.path().join("1")).start();
+    prints_the_same(&broker, "3c3aa91", "secure", &login(&dir, "admin", None));
+    let alice = login(&dir, "alice", Some("alice-secret"));
     let read = reads(
         &broker,
         &format!("consume orders --from-beginning -e {alice}"),

@@ -1,12 +1,14 @@
-//! Compatibility with the release at commit 09f4566. Its data directories open without loss, and
-//! its commands, JSON fields, configuration keys, metrics and API versions all still exist. `make`
-//! wrote the fixtures with that commit's binary. [`format_2`] covers the data of the next release.
+//! Compatibility with the released commits. Their data directories open without loss: this file
+//! covers 09f4566, whose binary wrote the fixtures through `make`, and [`format_2`] and [`format_3`]
+//! cover the later ones. [`interface`] covers what programs rely on.
 
 mod format_2;
+mod format_3;
+mod interface;
 
 use crate::support;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
@@ -75,6 +77,27 @@ fn holds(now: &Value, then: &Value, place: &str) {
         }
         _ => assert_eq!(now, then, "{place}"),
     }
+}
+
+/// Asserts that the commands print all that they printed for this fixture of a commit.
+fn prints_the_same(broker: &BrokerProcess, commit: &str, fixture: &str, login: &str) {
+    let contents = json(&format!("{commit}/contents.json"));
+    for (command, then) in contents[fixture].as_object().unwrap() {
+        let now = reads(broker, format!("{command} --output json {login}").trim());
+        holds(&serde_json::from_str::<Value>(&now).unwrap(), then, command);
+    }
+}
+
+/// The options with which a user logs in to the secured node of a fixture. Without a password, the
+/// user is the one of its files for clients.
+fn login(dir: &TempDir, user: &str, password: Option<&str>) -> String {
+    let (security, file) = (dir.path().join("1/security"), dir.path().join(user));
+    let client = std::fs::read_to_string(security.join("librdkafka.properties")).unwrap();
+    let mut lines = client.lines();
+    let stored = lines.find_map(|line| line.strip_prefix("sasl.password="));
+    std::fs::write(&file, password.or(stored).unwrap()).unwrap();
+    let (file, ca) = (file.display(), security.join("ca.pem"));
+    format!("--user {user} --password-file {file} --ca {}", ca.display())
 }
 
 /// The last value of each key.
@@ -174,112 +197,4 @@ fn data_of_a_killed_broker_opens_with_everything_in_it() {
     broker.kill();
     broker.start_again();
     everything_is_there(&broker);
-}
-
-/// The paths of all fields in a JSON value; the elements of an array share one path.
-fn fields(value: &Value, path: &str, found: &mut BTreeSet<String>) {
-    match value {
-        Value::Object(object) => {
-            for (name, value) in object {
-                let path = format!("{path}.{name}");
-                fields(value, &path, found);
-                found.insert(path);
-            }
-        }
-        Value::Array(array) => {
-            for value in array {
-                fields(value, &format!("{path}[]"), found);
-            }
-        }
-        _ => {}
-    }
-}
-
-#[test]
-fn json_output_has_the_released_fields() {
-    let (broker, _dir) = open("clean.tar.gz");
-    // The producers of the fixture have expired.
-    let mut producer = Command::new(env!("CARGO_BIN_EXE_klamm"));
-    producer.args([
-        "produce",
-        "committed",
-        "--partition",
-        "0",
-        "-b",
-        &broker.bootstrap(),
-    ]);
-    let lines = std::fs::File::open(fixture("mod.rs")).unwrap();
-    assert!(producer.stdin(lines).output().unwrap().status.success());
-    for (name, released) in json("interface.json")["json"].as_object().unwrap() {
-        let line = format!("{} --output json", released["command"].as_str().unwrap());
-        let mut now = BTreeSet::new();
-        fields(
-            &serde_json::from_str(&reads(&broker, &line)).unwrap(),
-            "",
-            &mut now,
-        );
-        for field in released["fields"].as_array().unwrap() {
-            assert!(
-                now.contains(field.as_str().unwrap()),
-                "{name}: {field} is missing"
-            );
-        }
-    }
-}
-
-#[test]
-fn released_api_versions_are_served() {
-    let (broker, _dir) = open("clean.tar.gz");
-    let now = reads(&broker, "cluster api-versions --output json");
-    let now: Vec<Value> = serde_json::from_str(&now).unwrap();
-    for then in json("interface.json")["apis"].as_array().unwrap() {
-        let served = now.iter().any(|now| {
-            now["key"] == then["key"]
-                && now["min_version"].as_i64() <= then["min_version"].as_i64()
-                && now["max_version"].as_i64() >= then["max_version"].as_i64()
-        });
-        assert!(served, "{then} is not served any more");
-    }
-}
-
-#[test]
-fn released_options_are_accepted() {
-    for (command, options) in json("interface.json")["options"].as_object().unwrap() {
-        for option in options.as_array().unwrap() {
-            let option = option.as_str().unwrap();
-            // An option with a value may take the first --help for it. Nothing is run either way.
-            let output = klamm(None, &format!("{command} {option} --help --help"));
-            let stderr = String::from_utf8_lossy(&output.stderr);
-            let is_unknown =
-                stderr.contains("unexpected argument") || stderr.contains("unrecognized");
-            assert!(!is_unknown, "klamm {command} {option}: {stderr}");
-        }
-    }
-}
-
-#[test]
-fn released_configuration_keys_exist() {
-    let keys = String::from_utf8(klamm(None, "config keys --output json").stdout).unwrap();
-    let keys: Vec<Value> = serde_json::from_str(&keys).unwrap();
-    for name in json("interface.json")["keys"].as_array().unwrap() {
-        let exists = keys.iter().any(|key| key["name"] == *name);
-        assert!(exists, "the configuration key {name} is gone");
-    }
-}
-
-#[test]
-fn released_metrics_are_exported_with_their_labels() {
-    // Another test checks this page against the metrics of a running broker.
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/metrics.md");
-    let page = std::fs::read_to_string(page).unwrap();
-    for (name, labels) in json("interface.json")["metrics"].as_object().unwrap() {
-        let row = page
-            .lines()
-            .find(|line| line.starts_with(&format!("| `{name}` |")));
-        let row = row.unwrap_or_else(|| panic!("the metric {name} is gone"));
-        for label in labels.as_array().unwrap() {
-            let label = format!("`{}`", label.as_str().unwrap());
-            assert!(row.contains(&label), "{name} has lost its label {label}");
-        }
-    }
 }
