@@ -44,12 +44,14 @@ pub use topics::coordinator_topics::check_deletion as check_coordinator_topic_de
 use self::access::token_index::TokenIndex;
 use brokers::flapping::Failures;
 use brokers::heartbeat_manager::BrokerHeartbeatManager;
-use cluster::own_level::raise_own_level;
+use cluster::own_level::higher_level;
 use cluster::voters::VoterNews;
 use events::Circumstances;
+use klamm_base::config::replicas::{MIN_INSYNC_REPLICAS, MinIsr};
 use klamm_base::config::{BrokerConfig, Overrides, Settings, TopicConfig};
 use klamm_base::events::{Actor, Events};
 use klamm_base::ids::{BrokerId, NO_LEADER};
+use klamm_base::metadata::features::KLAMM_VERSION;
 use klamm_base::metadata::{
     BrokerRegistration, ConfigMap, MetadataImage, MetadataRecord, ResourceType,
 };
@@ -60,13 +62,12 @@ use partitions::comparison::Comparisons;
 use partitions::full_directories::FullDirectories;
 use random::Random;
 
-const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 const UNCLEAN_LEADER_ELECTION: &str = "unclean.leader.election.enable";
 
 /// The topic settings that affect decisions about partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct TopicRules {
-    min_insync_replicas: i32,
+    min_insync_replicas: MinIsr,
     unclean_leader_election: bool,
 }
 
@@ -120,7 +121,7 @@ impl Controller {
             next_election: now + election_interval(&config),
             config,
             topic_defaults: TopicRules {
-                min_insync_replicas: 1,
+                min_insync_replicas: MinIsr::Set(1),
                 unclean_leader_election: false,
             },
             heartbeats,
@@ -193,10 +194,8 @@ impl Controller {
         match record {
             MetadataRecord::RegisterBroker(broker) => {
                 self.heartbeats.register(broker.id, broker.fenced, now);
-                if !draft.defaults().is_empty() && draft.defaults_of(broker.id).is_none() {
-                    // The broker may have replaced a node with other defaults.
-                    self.load_settings(draft);
-                }
+                // The number of brokers and their defaults may have changed.
+                self.load_settings(draft);
             }
             MetadataRecord::NodeDefaults { .. } => {
                 let before = self.topic_defaults;
@@ -227,7 +226,10 @@ impl Controller {
                 self.load_settings(draft);
                 self.look_for_raise(draft, now);
             }
-            MetadataRecord::FeatureLevel { .. } => self.look_for_raise(draft, now),
+            MetadataRecord::FeatureLevel { name, .. } if **name == *KLAMM_VERSION => {
+                self.load_settings(draft);
+                self.look_for_raise(draft, now);
+            }
             MetadataRecord::Balance(_) => self.watch_moves(draft, now),
             MetadataRecord::Config { resource, key, .. } => {
                 if resource.kind == ResourceType::Broker {
@@ -296,8 +298,8 @@ impl Controller {
         } else if self.next_moves.take_if(|at| *at <= now).is_some() {
             records = self.advance_moves(draft, now);
         } else if self.next_raise.take_if(|at| *at <= now).is_some() {
-            records = match raise_own_level(draft) {
-                Some(raise) => raise,
+            records = match higher_level(draft) {
+                Some(level) => self.level_records(draft, level),
                 None => {
                     self.because(
                         "the cluster now has enough nodes for more replicas of its internal topics",
@@ -335,8 +337,7 @@ impl Controller {
     /// Called after changes that may allow a higher `klamm.version`, or more replicas for the topics of
     /// coordinators.
     fn look_for_raise(&mut self, draft: &MetadataImage, now: Mono) {
-        let can_raise =
-            raise_own_level(draft).is_some() || self.can_raise_coordinator_topics(draft);
+        let can_raise = higher_level(draft).is_some() || self.can_raise_coordinator_topics(draft);
         self.next_raise = can_raise.then_some(now);
     }
 
@@ -360,7 +361,8 @@ impl Controller {
         let configs = draft.configs().get(ResourceType::Topic, topic);
         let min_isr = configs
             .get(MIN_INSYNC_REPLICAS)
-            .and_then(|text| text.trim().parse().ok());
+            .and_then(|text| text.trim().parse().ok())
+            .map(MinIsr::Set);
         let unclean = configs
             .get(UNCLEAN_LEADER_ELECTION)
             .map(|text| text.trim().eq_ignore_ascii_case("true"));

@@ -20,6 +20,7 @@ use klamm_base::metadata::features::SUPPORTED;
 use klamm_base::metadata::{
     BrokerRegistration, MetadataDelta, MetadataImage, RecordBatch, testing::broker,
 };
+use klamm_protocol::agreement::{PublishDefaultsRequest, StartupValue};
 use klamm_protocol::replicas::ReportReplicasRequest;
 
 pub use super::brokers::failure_detection::Suspect;
@@ -33,7 +34,7 @@ pub fn activation(
     cluster_id: Uuid,
     wall_ms: klamm_base::ids::TimestampMs,
 ) -> RecordBatch {
-    runtime::activation_batch(image, controller_id, cluster_id, 1, wall_ms, &[])
+    runtime::activation_batch(image, controller_id, cluster_id, wall_ms, &[])
 }
 
 /// Creates an image with these brokers, given as (id, rack, fenced).
@@ -114,7 +115,7 @@ impl World {
 
     pub fn with_settings(brokers: &[i32], file: &str) -> Self {
         let mut image = MetadataImage::default();
-        let activation = runtime::activation_batch(&image, 1, Uuid::from_u128(7000), 1, 0, &[]);
+        let activation = runtime::activation_batch(&image, 1, Uuid::from_u128(7000), 0, &[]);
         image
             .apply(0, &activation, &mut MetadataDelta::default())
             .unwrap();
@@ -137,7 +138,7 @@ impl World {
 
     pub fn take<T>(&mut self, decision: Decision<T>) -> T {
         if !decision.records.is_empty() {
-            let batch = RecordBatch {
+            let mut batch = RecordBatch {
                 claim_epoch: self.image.claim_epoch(),
                 seq: self.image.last_seq() + 1,
                 records: decision.records,
@@ -149,9 +150,14 @@ impl World {
                     &mut MetadataDelta::default(),
                 )
                 .unwrap();
+            let min_isr = self.controller.topic_defaults.min_insync_replicas;
             for record in &batch.records {
                 self.controller.observe(record, &self.image, self.now);
             }
+            let cleared = self
+                .controller
+                .clear_outdated_elrs(&mut self.image, min_isr);
+            batch.records.extend(cleared);
             self.log.push(batch);
         }
         decision.response
@@ -208,6 +214,21 @@ impl World {
             .report_replicas(&self.image, self.now, &request);
         assert_eq!(self.take(decision).error_code, 0);
         self.settle();
+    }
+
+    /// Publishes the startup configuration of broker `id`.
+    pub fn publish(&mut self, id: i32, values: &[(&str, &str)]) {
+        let value = |(key, value): &(&str, &str)| StartupValue {
+            key: text(key),
+            value: text(value),
+        };
+        let request = PublishDefaultsRequest {
+            broker_id: id,
+            broker_epoch: self.epoch_of(id),
+            values: values.iter().map(value).collect(),
+        };
+        let decision = self.controller.publish_defaults(&self.image, &request);
+        self.take(decision.unwrap());
     }
 
     /// Decides everything that is due now.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::StartError;
 use super::addresses::OwnListeners;
-use super::joining::{self, Joiner};
+use super::joining::{self, Joiner, Outcome};
 use super::listening::Sockets;
 use klamm_base::config::protection::Protection;
 use klamm_base::config::{BrokerConfig, Settings};
@@ -29,6 +29,8 @@ pub(super) struct Identity {
     pub cluster_id: Option<String>,
     /// The other nodes of that cluster.
     pub members: Vec<(BrokerId, Address)>,
+    /// If this node creates a cluster: the nodes that will form it, with this one.
+    pub listed_nodes: usize,
 }
 
 /// Finds out who this node is. With an empty directory and other nodes in the configuration, this
@@ -53,6 +55,7 @@ pub(super) async fn find(
         start: Start::Found,
         cluster_id: None,
         members: Vec::new(),
+        listed_nodes: 1,
     };
     if let Some(member) = inspect::member(&**disk, dir)? {
         identity.take_id(member.id);
@@ -82,15 +85,19 @@ pub(super) async fn find(
         disk: disk.clone(),
         dir: dir.to_owned(),
     };
-    if let Some(joined) = joiner.run(&listening).await? {
-        identity.take_id(joined.node_id);
-        identity.start = Start::Join {
-            directory_id: joined.directory_id,
-        };
-        identity.cluster_id = Some(joined.cluster_id);
-        identity.members = joined.members;
-    } else {
-        may_found(&config)?;
+    match joiner.run(&listening).await? {
+        Outcome::Joined(joined) => {
+            identity.take_id(joined.node_id);
+            identity.start = Start::Join {
+                directory_id: joined.directory_id,
+            };
+            identity.cluster_id = Some(joined.cluster_id);
+            identity.members = joined.members;
+        }
+        Outcome::Create { nodes } => {
+            may_found(&config)?;
+            identity.listed_nodes = nodes;
+        }
     }
     Ok((identity, Sockets::Listening(listening)))
 }

@@ -21,7 +21,7 @@ use super::{
     last_start, observe, others, stages, standing,
 };
 use klamm_base::config::{BrokerConfig, Settings};
-use klamm_base::metadata::uuid64;
+use klamm_base::metadata::{MetadataRecord, uuid64};
 use klamm_base::metrics::Metrics;
 use klamm_broker::Broker;
 use klamm_broker::api::table::APIS;
@@ -176,10 +176,15 @@ impl Start {
         for (member, address) in identity.members {
             peers.suggest(member, address);
         }
+        let mut first_records = self.launch.first_records.clone();
+        if identity.listed_nodes > 1 {
+            let count = u16::try_from(identity.listed_nodes).unwrap_or(u16::MAX);
+            first_records.push(MetadataRecord::AwaitedNodes { count });
+        }
         let options = ControllerOptions {
             settings: Arc::new(settings.clone()),
             cluster_id: uuid64::parse(logs.cluster_id()).unwrap_or_else(Uuid::new_v4),
-            first_records: self.launch.first_records.clone(),
+            first_records,
             dir: self.metadata_dir(),
             node: VoterNode::default(),
             peers: peers.clone(),

@@ -223,10 +223,7 @@ impl Settings {
         if nodes.len() < 2 || has_bug(Bug::OwnTopicDefaults) {
             return (self, differences);
         }
-        let dynamic_default = self.dynamic_default.iter();
-        let dynamic_default: Overrides = dynamic_default
-            .map(|(name, value)| ((*name).to_owned(), value.clone()))
-            .collect();
+        let dynamic_default = self.dynamic_defaults();
         for family in families() {
             let candidates = family.candidates(nodes, &dynamic_default);
             let own = candidates.iter().find(|it| it.node == id && !it.is_gone);
@@ -263,6 +260,23 @@ impl Settings {
             self.agreed.insert(family.name(), agreed);
         }
         (self, differences)
+    }
+
+    /// The cluster's value of a key, unless it is the declared default. That value counts as chosen only
+    /// if it is dynamic, or if every node is configured with it.
+    pub(super) fn chosen(&self, name: &str, nodes: &[NodeValues]) -> Option<Agreed> {
+        let family = families().find(|family| family.name() == name)?;
+        let candidates = family.candidates(nodes, &self.dynamic_defaults());
+        let agreed = family.rule().combine(&candidates)?;
+        let is_dynamic = !matches!(agreed.source, Source::StaticBroker | Source::Default);
+        let differs = declared(name).default != Some(&agreed.value);
+        (differs || is_dynamic || family.is_set_by_all(nodes)).then_some(agreed)
+    }
+
+    fn dynamic_defaults(&self) -> Overrides {
+        let all = self.dynamic_default.iter();
+        all.map(|(name, value)| ((*name).to_owned(), value.clone()))
+            .collect()
     }
 
     /// Whether the startup configuration of every node sets this key.

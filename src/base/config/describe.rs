@@ -11,6 +11,7 @@
 use super::def::{BROKER, TOPIC};
 use super::key::{Key, Type, Update};
 use super::listener_keys;
+use super::replicas::{MIN_INSYNC_REPLICAS, MinIsr};
 use super::resource::Resource;
 use super::settings::{Overrides, Settings, Source};
 
@@ -70,6 +71,28 @@ pub fn describe(
             .filter_map(|key| of_broker_default(key, settings))
             .collect(),
     }
+}
+
+/// The keys of a topic whose partitions have up to this number of replicas.
+pub fn describe_topic(
+    settings: &Settings,
+    overrides: &Overrides,
+    replicas: usize,
+    wanted: impl Fn(&str) -> bool,
+) -> Vec<Described> {
+    let mut keys = describe(Resource::Topic, settings, overrides, wanted);
+    let min_isr = keys.iter_mut().find(|key| key.name == MIN_INSYNC_REPLICAS);
+    if let Some(key) = min_isr.filter(|_| settings.derives_min_isr()) {
+        key.synonyms.retain(|it| it.source == Source::Topic);
+        key.synonyms.push(SynonymValue {
+            name: key.name,
+            value: MinIsr::Derived.value(replicas).to_string(),
+            source: Source::Default,
+        });
+        key.value = Some(key.synonyms[0].value.clone());
+        key.source = key.synonyms[0].source;
+    }
+    keys
 }
 
 fn of_resource(

@@ -48,6 +48,7 @@ impl Settings {
     fn alone(&self) -> Settings {
         let mut settings = self.clone();
         settings.agreed.clear();
+        settings.derived.clear();
         settings.not_set_by_all.clear();
         settings
     }

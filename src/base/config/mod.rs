@@ -27,6 +27,7 @@ pub mod placeholder;
 pub mod problem;
 pub mod protection;
 pub mod render;
+pub mod replicas;
 pub mod resource;
 pub mod secrets;
 pub mod settings;

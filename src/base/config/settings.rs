@@ -64,6 +64,8 @@ pub struct Settings {
     pub(super) dynamic_own: Layer,
     /// Only values that differ from this node's own.
     pub(super) agreed: BTreeMap<&'static str, Agreed>,
+    /// Replace the declared defaults (`replicas.rs`).
+    pub(super) derived: Layer,
     /// Keys that the startup configuration of some node does not set.
     pub(super) not_set_by_all: BTreeSet<&'static str>,
     /// Whether klamm has composed `listeners` from an address.
@@ -132,7 +134,12 @@ impl Settings {
     pub(super) fn own_text(&self, key: &Key) -> Option<&str> {
         self.dynamic(key)
             .or_else(|| self.fixed.get(key.name).map(|fixed| fixed.value.as_str()))
-            .or(key.default)
+            .or_else(|| self.default_text(key))
+    }
+
+    fn default_text(&self, key: &Key) -> Option<&str> {
+        let derived = self.derived.get(key.name);
+        derived.map(String::as_str).or(key.default)
     }
 
     fn dynamic(&self, key: &Key) -> Option<&str> {
@@ -193,7 +200,7 @@ impl Settings {
             .map(|fixed| (Source::StaticBroker, fixed.value.as_str()));
         let declared = BROKER
             .find(name)
-            .and_then(|key| key.default)
+            .and_then(|key| self.default_text(key))
             .map(|text| (Source::Default, text));
         [own, default, fixed, declared].into_iter().flatten()
     }

@@ -5,15 +5,20 @@ use super::def::TOPIC;
 pub use super::def::topic::{
     CompressionName, CompressionType, Flush, SubjectStrategy, TimestampType, TopicConfig,
 };
+use super::replicas::{MIN_INSYNC_REPLICAS, MinIsr};
 use super::settings::{Overrides, Settings};
 
 impl TopicConfig {
     /// The configuration of a topic with `overrides`, on a broker with these settings.
     pub fn resolve(settings: &Settings, overrides: &Overrides) -> Self {
-        TopicConfig::read(|name| {
+        let mut config = TopicConfig::read(|name| {
             let key = TOPIC.find(name).expect("TopicConfig declares its keys");
             settings.resource_text(key, overrides)
-        })
+        });
+        if settings.derives_min_isr() && !overrides.contains_key(MIN_INSYNC_REPLICAS) {
+            config.min_insync_replicas = MinIsr::Derived;
+        }
+        config
     }
 
     /// Maximum age of the active segment (`LogConfig.maxSegmentMs`). The active segment is not

@@ -35,6 +35,8 @@ pub struct MetadataImage {
     pub(super) last_seq: u64,
     pub(super) controller_id: BrokerId,
     pub(super) cluster: Option<Arc<ClusterInfo>>,
+    /// 0 once the cluster has formed.
+    pub(super) awaited_nodes: u16,
     pub(super) features: Arc<BTreeMap<Arc<str>, i16>>,
     pub(super) brokers: Arc<BTreeMap<BrokerId, Arc<BrokerRegistration>>>,
     pub(super) topics: TopicsImage,
@@ -54,6 +56,7 @@ impl Default for MetadataImage {
             last_seq: 0,
             controller_id: -1,
             cluster: None,
+            awaited_nodes: 0,
             features: Arc::default(),
             brokers: Arc::default(),
             topics: TopicsImage::default(),
@@ -92,6 +95,11 @@ impl MetadataImage {
     /// `None` only before the first claim in a new cluster.
     pub fn cluster(&self) -> Option<&Arc<ClusterInfo>> {
         self.cluster.as_ref()
+    }
+
+    /// How many of the nodes that were listed when the cluster was created have not registered yet.
+    pub fn unregistered_nodes(&self) -> usize {
+        usize::from(self.awaited_nodes).saturating_sub(self.brokers.len())
     }
 
     /// The finalized features that are on, with their levels.

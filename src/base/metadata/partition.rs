@@ -90,6 +90,11 @@ impl PartitionRegistration {
         self.rare.as_ref().map_or(&[], |r| &r.adding)
     }
 
+    /// The number of replicas without those that are being added.
+    pub fn settled_replicas(&self) -> usize {
+        self.replicas.len() - self.adding().len()
+    }
+
     /// Replicas that the current reassignment removes (KIP-455).
     pub fn removing(&self) -> &[BrokerId] {
         self.rare.as_ref().map_or(&[], |r| &r.removing)

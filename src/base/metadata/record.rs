@@ -31,6 +31,11 @@ pub enum MetadataRecord {
         cluster_id: Arc<str>,
         created_ms: TimestampMs,
     },
+    /// The cluster was created from a list of this many nodes. It holds until they have registered, or
+    /// until a node is removed. Needs level 2 of `klamm.version`.
+    AwaitedNodes {
+        count: u16,
+    },
     /// The level of a finalized feature; 0 disables the feature (KIP-584).
     FeatureLevel {
         name: Arc<str>,

@@ -100,6 +100,7 @@ impl MetadataImage {
                     created_ms: *created_ms,
                 }));
             }
+            MetadataRecord::AwaitedNodes { count } => self.awaited_nodes = *count,
             MetadataRecord::FeatureLevel { name, level } => {
                 let features = Arc::make_mut(&mut self.features);
                 match level {
@@ -116,6 +117,9 @@ impl MetadataImage {
                 self.next_broker_epoch = self.next_broker_epoch.max(broker.epoch + 1);
                 delta.brokers.insert(broker.id);
                 Arc::make_mut(&mut self.brokers).insert(broker.id, Arc::new(broker));
+                if self.brokers.len() >= self.awaited_nodes.into() {
+                    self.awaited_nodes = 0;
+                }
             }
             MetadataRecord::BrokerRegistrationChange {
                 broker_id,
@@ -144,6 +148,7 @@ impl MetadataImage {
                 self.broker_with_epoch(*broker_id, *broker_epoch)?;
                 Arc::make_mut(&mut self.brokers).remove(broker_id);
                 self.balance.forget_node(*broker_id);
+                self.awaited_nodes = 0;
                 delta.brokers.insert(*broker_id);
             }
             MetadataRecord::Topic { topic_id, name } => {

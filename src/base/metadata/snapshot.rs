@@ -60,6 +60,8 @@ pub fn records(image: &MetadataImage) -> impl Iterator<Item = MetadataRecord> {
         cluster_id: c.cluster_id.clone(),
         created_ms: c.created_ms,
     });
+    let count = image.awaited_nodes;
+    let cluster = cluster.chain((count > 0).then_some(MetadataRecord::AwaitedNodes { count }));
     let features = image
         .features
         .iter()

@@ -274,6 +274,7 @@ pub fn any_record() -> impl Strategy<Value = MetadataRecord> {
                 created_ms,
             }
         }),
+        any::<u16>().prop_map(|count| MetadataRecord::AwaitedNodes { count }),
         (any_text(), any::<i16>())
             .prop_map(|(name, level)| MetadataRecord::FeatureLevel { name, level }),
         any_broker().prop_map(|b| MetadataRecord::RegisterBroker(Box::new(b))),

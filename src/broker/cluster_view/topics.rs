@@ -46,10 +46,17 @@ impl Broker {
         let request = CreateTopicsRequest::default()
             .with_topics(topics)
             .with_timeout_ms(TIMEOUT_MS);
+        let is_forming = self.metadata.image().unregistered_nodes() > 0;
         let failed = match controller.create_topics(request).await {
             Ok(response) => {
                 let failed = response.topics.into_iter().filter_map(|topic| {
-                    let code = ErrorCode::try_from_code(topic.error_code)?;
+                    let code = match ErrorCode::try_from_code(topic.error_code)? {
+                        // Clients retry this one.
+                        ErrorCode::InvalidReplicationFactor if is_forming => {
+                            ErrorCode::LeaderNotAvailable
+                        }
+                        code => code,
+                    };
                     // The topic was created at the same time by another request.
                     (code != ErrorCode::TopicAlreadyExists)
                         .then(|| (Arc::from(topic.name.as_str()), code))

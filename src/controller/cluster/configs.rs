@@ -205,20 +205,17 @@ impl Controller {
                         "Broker-level min.insync.replicas cannot be altered while ELR is enabled.",
                     );
                 }
-                Resource::BrokerDefault if change.value.is_none() => {
+                Resource::BrokerDefault if change.value.is_none() && draft.klamm_version() < 2 => {
                     return refuse(
                         "Cluster-level min.insync.replicas cannot be removed while ELR is enabled.",
                     );
-                }
-                Resource::BrokerDefault => {
-                    let topics = draft.topics().iter_by_id().map(|t| &**t);
-                    clear_elrs(topics, has_isr, records)
                 }
                 Resource::Topic => {
                     let topic = draft.topic(name).map(|t| &**t);
                     clear_elrs(topic.into_iter(), has_isr, records)
                 }
-                Resource::Group | Resource::ClientMetrics => {}
+                // `clear_outdated_elrs` follows every change of the default.
+                Resource::BrokerDefault | Resource::Group | Resource::ClientMetrics => {}
             }
         }
         check_exists(draft, kind, name)?;

@@ -39,6 +39,15 @@ impl ClusterSettings {
             is_gone: false,
         });
         let (settings, differences) = settings.agree(id, &nodes);
+        let brokers = image.brokers().values().filter(|b| b.holds_partitions());
+        let brokers = brokers.count() + image.unregistered_nodes();
+        let mut settings = settings.with_replication_factor(brokers);
+        if image.klamm_version() >= 2 {
+            if let Some((own, (_, published))) = nodes.last_mut().zip(image.defaults_of(id)) {
+                own.started_with = &published.values;
+            }
+            settings = settings.with_min_isr(&nodes);
+        }
         let balance = image.balance().state();
         Self {
             settings: settings.with_balance(balance.is_automatic_by_default, balance.rate),
@@ -147,23 +156,8 @@ mod tests {
     use kafka_protocol::messages::UnregisterBrokerRequest;
 
     use super::*;
-    use crate::testing::{World, text, topic};
+    use crate::testing::{World, topic};
     use klamm_base::config::TopicConfig;
-    use klamm_protocol::agreement::StartupValue;
-
-    fn publish(world: &mut World, id: BrokerId, values: &[(&'static str, &'static str)]) {
-        let value = |&(key, value): &(&'static str, &'static str)| StartupValue {
-            key: text(key),
-            value: text(value),
-        };
-        let request = PublishDefaultsRequest {
-            broker_id: id,
-            broker_epoch: world.epoch_of(id),
-            values: values.iter().map(value).collect(),
-        };
-        let decision = world.controller.publish_defaults(&world.image, &request);
-        world.take(decision.unwrap());
-    }
 
     #[test]
     fn removal_of_a_node_does_not_shorten_retention() {
@@ -172,15 +166,15 @@ mod tests {
             let settings = ClusterSettings::of(1, &Settings::default(), &world.image).settings;
             TopicConfig::resolve(&settings, &Overrides::new()).retention_ms
         };
-        publish(&mut world, 1, &[]);
-        publish(&mut world, 2, &[("log.retention.hours", "-1")]);
+        world.publish(1, &[]);
+        world.publish(2, &[("log.retention.hours", "-1")]);
         assert_eq!(retention(&world), -1);
         let request = UnregisterBrokerRequest::default().with_broker_id(2.into());
         let removal = world.controller.unregister_broker(&world.image, &request);
         world.take(removal);
         assert_eq!(retention(&world), -1);
-        publish(&mut world, 1, &[("log.retention.hours", "1")]);
-        publish(&mut world, 1, &[]);
+        world.publish(1, &[("log.retention.hours", "1")]);
+        world.publish(1, &[]);
         assert_eq!(retention(&world), 604_800_000);
         assert_eq!(world.image.defaults().len(), 1);
     }
@@ -189,14 +183,14 @@ mod tests {
     fn new_topics_do_not_depend_on_which_node_is_the_controller() {
         let weak = "default.replication.factor = 1\nmin.insync.replicas = 1";
         let mut world = World::with_settings(&[1, 2, 3], weak);
-        publish(&mut world, 2, &[("num.partitions", "4")]);
+        world.publish(2, &[("num.partitions", "4")]);
         let created = world.create(
             topic("t")
                 .with_num_partitions(-1)
                 .with_replication_factor(-1),
         );
         assert_eq!((created.num_partitions, created.replication_factor), (4, 3));
-        let configs = world.image.configs().get(ResourceType::Topic, "t");
-        assert_eq!(configs.get("min.insync.replicas"), Some("2"));
+        let rules = world.controller.topic_rules(&world.image, "t");
+        assert_eq!(rules.min_insync_replicas.required(3), 2);
     }
 }

@@ -7,13 +7,13 @@ use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
 use kafka_protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use super::own_level::level_records;
 use crate::Controller;
 use crate::MIN_INSYNC_REPLICAS;
 use crate::decision::{Decision, code_and_text};
 use crate::partitions::elr::clear_elrs;
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
+use klamm_base::config::replicas::SAFE_REPLICAS;
 use klamm_base::metadata::features::{KLAMM_VERSION, supported};
 use klamm_base::metadata::{
     ConfigResource, ELIGIBLE_LEADER_REPLICAS_VERSION, METADATA_VERSION, MetadataImage,
@@ -122,7 +122,7 @@ impl Controller {
                 return refuse("The metadata may contain records that lower levels do not know.");
             }
             KLAMM_VERSION if level > present => {
-                records.extend(level_records(draft, level));
+                records.extend(self.level_records(draft, level));
                 return Ok(());
             }
             ELIGIBLE_LEADER_REPLICAS_VERSION if level != present => {
@@ -186,15 +186,11 @@ impl Controller {
                     .filter(|(name, _)| !name.is_empty())
                     .map(|(name, _)| set(name, None)),
             );
-            if !draft
-                .configs()
-                .get(ResourceType::Broker, "")
-                .contains_key(MIN_INSYNC_REPLICAS)
-            {
-                records.push(set(
-                    "",
-                    Some(self.topic_defaults.min_insync_replicas.to_string()),
-                ));
+            let stored = draft.configs().get(ResourceType::Broker, "");
+            if draft.klamm_version() < 2 && !stored.contains_key(MIN_INSYNC_REPLICAS) {
+                // From level 2 on, the nodes agree on the value without a stored one.
+                let value = self.topic_defaults.min_insync_replicas.value(SAFE_REPLICAS);
+                records.push(set("", Some(value.to_string())));
             }
         }
         clear_elrs(draft.topics().iter_by_id().map(|t| &**t), |_| true, records);

@@ -12,6 +12,7 @@ use uuid::Uuid;
 use super::full_directories::FullDirectories;
 use super::partition_change::{Election, PartitionChangeBuilder};
 use crate::Controller;
+use klamm_base::config::replicas::MinIsr;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::{
@@ -34,7 +35,7 @@ pub(crate) struct Move {
 pub(crate) struct TopicScope<'a> {
     pub draft: &'a MetadataImage,
     pub topic: &'a TopicImage,
-    min_isr: usize,
+    min_isr: MinIsr,
     unclean_leader_election: bool,
     elr_enabled: bool,
     has_follower_reads: bool,
@@ -54,8 +55,7 @@ impl<'a> TopicScope<'a> {
 
     /// The replicas that the leader needs in the ISR to commit records.
     pub fn min_isr(&self, partition: &PartitionRegistration) -> usize {
-        let replicas = partition.replicas.len() - partition.adding().len();
-        self.min_isr.min(replicas).max(1)
+        self.min_isr.required(partition.settled_replicas())
     }
 
     /// Whether the broker is active, and the directory of its replica online.
@@ -129,7 +129,7 @@ impl Controller {
         TopicScope {
             draft,
             topic,
-            min_isr: usize::try_from(rules.min_insync_replicas).unwrap_or(0),
+            min_isr: rules.min_insync_replicas,
             unclean_leader_election: rules.unclean_leader_election,
             elr_enabled: draft.feature_level(ELIGIBLE_LEADER_REPLICAS_VERSION) > 0,
             has_follower_reads: self.config.replication.replica_selector.is_some(),

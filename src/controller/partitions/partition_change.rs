@@ -17,6 +17,7 @@ use std::collections::BTreeSet;
 
 use uuid::Uuid;
 
+use klamm_base::config::replicas::MinIsr;
 use klamm_base::ids::{BrokerId, NO_LEADER, TopicId};
 use klamm_base::metadata::{Directories, PartitionChange, PartitionRegistration, Replicas};
 
@@ -44,7 +45,7 @@ pub struct PartitionChangeBuilder<'a> {
     index: i32,
     acceptable: &'a dyn Fn(BrokerId) -> bool,
     default_dir: &'a dyn Fn(BrokerId) -> Uuid,
-    min_isr: usize,
+    min_isr: MinIsr,
     elr_enabled: bool,
     election: Election,
     isr: Replicas,
@@ -76,7 +77,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         index: i32,
         acceptable: &'a dyn Fn(BrokerId) -> bool,
         default_dir: &'a dyn Fn(BrokerId) -> Uuid,
-        min_isr: usize,
+        min_isr: MinIsr,
         elr_enabled: bool,
     ) -> Self {
         Self {
@@ -252,7 +253,7 @@ impl<'a> PartitionChangeBuilder<'a> {
     /// replicas that are not being added. The leader calculates the same.
     fn commits(&self) -> bool {
         let replicas = self.replicas.len().saturating_sub(self.adding.len());
-        self.isr.len() >= self.min_isr.min(replicas).max(1)
+        self.isr.len() >= self.min_isr.required(replicas)
     }
 
     /// Updates the ELR. Replicas that leave an ISR below the minimum join the ELR, because they

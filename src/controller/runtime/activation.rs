@@ -4,9 +4,7 @@
 use klamm_base::ids::{BrokerId, TimestampMs};
 use klamm_base::metadata::balance::{BalanceRecord, BalanceState};
 use klamm_base::metadata::features::SUPPORTED;
-use klamm_base::metadata::{
-    ConfigResource, MetadataImage, MetadataRecord, RecordBatch, ResourceType, uuid64,
-};
+use klamm_base::metadata::{MetadataImage, MetadataRecord, RecordBatch, uuid64};
 
 /// Feature levels of a new cluster: the highest supported ones.
 fn bootstrap_features() -> impl Iterator<Item = (&'static str, i16)> {
@@ -19,7 +17,6 @@ pub(crate) fn activation_batch(
     image: &MetadataImage,
     controller_id: BrokerId,
     cluster_id: uuid::Uuid,
-    min_insync_replicas: i32,
     wall_ms: TimestampMs,
     first_records: &[MetadataRecord],
 ) -> RecordBatch {
@@ -39,13 +36,6 @@ pub(crate) fn activation_batch(
                 level,
             }),
         );
-        // With ELR, all nodes must use the same value, so it is stored as the cluster's default
-        // (KIP-966).
-        records.push(MetadataRecord::Config {
-            resource: ConfigResource::new(ResourceType::Broker, ""),
-            key: "min.insync.replicas".into(),
-            value: Some(min_insync_replicas.to_string().into()),
-        });
         let balance = BalanceState {
             is_automatic_by_default: true,
             ..BalanceState::default()

@@ -27,7 +27,7 @@ use crate::quorum::{MetadataQuorum, QuorumError, QuorumPort};
 use crate::request::Moment;
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
-use klamm_base::config::{Overrides, Settings, TopicConfig};
+use klamm_base::config::Settings;
 use klamm_base::events::{Event, Kind};
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::{Applied, MetadataImage, MetadataRecord, RecordBatch};
@@ -127,12 +127,10 @@ impl Driver {
 
     /// Claims the role of active controller. Returns false if another node claimed it first.
     async fn claim(&mut self, image: &MetadataImage) -> Result<bool, QuorumError> {
-        let min_isr = TopicConfig::resolve(&self.settings, &Overrides::new()).min_insync_replicas;
         let batch = activation_batch(
             image,
             self.quorum.key().id,
             self.cluster_id,
-            min_isr,
             self.clock.wall_ms(),
             &self.first_records,
         );

@@ -78,7 +78,7 @@ impl Round {
     /// Adds a decision that was made on [`draft`](Self::draft).
     pub fn take(&mut self, controller: &mut Controller, now: Mono, decided: Decided) {
         let Decided {
-            records,
+            mut records,
             atomic,
             reply,
         } = decided;
@@ -93,9 +93,13 @@ impl Round {
                 return reply(Err(ApiError::from(ErrorCode::UnknownServerError)));
             }
         }
+        let min_isr = controller.topic_defaults.min_insync_replicas;
         for record in &records {
             controller.observe(record, &next, now);
         }
+        let cleared = controller.clear_outdated_elrs(&mut next, min_isr);
+        let atomic = atomic || !cleared.is_empty();
+        records.extend(cleared);
         self.draft = next;
         self.add(records, atomic);
         let reply = recording(controller, report.finish(), reply);

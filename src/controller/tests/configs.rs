@@ -155,26 +155,13 @@ fn operations_change_the_listed_keys() {
             "42: Invalid negative broker ID.",
             "",
         ),
-        (
-            4,
-            "",
-            "log.retention.ms=7",
-            "0",
-            "log.retention.ms=7 min.insync.replicas=1",
-        ),
+        (4, "", "log.retention.ms=7", "0", "log.retention.ms=7"),
         (
             4,
             "1",
             "min.insync.replicas=2",
             "40: Broker-level min.insync.replicas cannot be altered while ELR is enabled.",
             "",
-        ),
-        (
-            4,
-            "",
-            "-min.insync.replicas",
-            "40: Cluster-level min.insync.replicas cannot be removed while ELR is enabled.",
-            "min.insync.replicas=1",
         ),
         (4, "", "min.insync.replicas=2", "0", "min.insync.replicas=2"),
         (
@@ -317,6 +304,16 @@ fn dynamic_broker_value_affects_the_next_decision() {
         "1@0 [1] [2]/[] 1",
         "the ISR is below the minimum, so the removed replica joins the ELR"
     );
+}
+
+#[test]
+fn deleting_the_default_of_min_insync_replicas_clears_the_elr() {
+    let mut world = world();
+    alter(&mut world, 4, "", "min.insync.replicas=2");
+    world.beat(2, true, false);
+    alter(&mut world, 4, "", "-min.insync.replicas");
+    assert_eq!(set(&world, 4, ""), "");
+    assert_eq!(world.state("t", 0), "1@0 [1] []/[] 2");
 }
 
 #[test]

@@ -150,8 +150,8 @@ fn response_has_the_topic_id_and_configuration() {
     assert_eq!(of("cleanup.policy"), Some((Some("delete"), 5)), "default");
     assert_eq!(
         of("min.insync.replicas"),
-        Some((Some("1"), 3)),
-        "the cluster default, which ELR needs"
+        Some((Some("1"), 5)),
+        "default for one replica"
     );
     assert!(configs.is_sorted_by(|a, b| a.name < b.name));
     assert_eq!(
@@ -272,46 +272,4 @@ fn too_large_requests_are_rejected_as_a_whole() {
         ApiError::too_many_records(),
         "10,000 partitions and the topic itself"
     );
-}
-
-#[test]
-fn topics_are_replicated_by_default_in_a_cluster_of_three() {
-    let default = || topic("t").with_replication_factor(-1);
-    let chosen = || topic("t").with_replication_factor(3);
-    let min_isr = |value| vec![config("min.insync.replicas", Some(value))];
-    for (brokers, file, topic, expected) in [
-        (2, "", default(), (1, None)),
-        (3, "", default(), (3, Some("2"))),
-        (4, "", default(), (3, Some("2"))),
-        (3, "", chosen(), (3, Some("2"))),
-        (3, "", topic("t").with_replication_factor(2), (2, None)),
-        (3, "", manual(&[(0, &[1, 2, 3])]), (3, Some("2"))),
-        (3, "", default().with_configs(min_isr("1")), (3, Some("1"))),
-        (3, "default.replication.factor = 1", default(), (1, None)),
-        (
-            3,
-            "default.replication.factor = 3",
-            default(),
-            (3, Some("2")),
-        ),
-        (3, "min.insync.replicas = 1", default(), (3, None)),
-    ] {
-        let ids: Vec<i32> = (1..=brokers).collect();
-        let mut world = World::with_settings(&ids, file);
-        let asked = format!("{brokers} brokers, {file}, {topic:?}");
-        let result = world.create(topic);
-        assert_eq!(result.error_code, 0, "{asked}");
-        let configs = world.image.configs().get(ResourceType::Topic, "t");
-        let own = configs.get("min.insync.replicas");
-        assert_eq!((result.replication_factor, own), expected, "{asked}");
-    }
-}
-
-#[test]
-fn dynamic_default_above_one_counts_as_chosen() {
-    let mut world = World::new(&[1, 2, 3]);
-    world.set(ResourceType::Broker, "", "min.insync.replicas", "3");
-    world.create(topic("t").with_replication_factor(-1));
-    let configs = world.image.configs().get(ResourceType::Topic, "t");
-    assert_eq!(configs.get("min.insync.replicas"), None);
 }

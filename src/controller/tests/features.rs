@@ -155,7 +155,7 @@ fn switching_elr_leaves_one_min_insync_replicas_and_clears_elrs() {
             .get(MIN_INSYNC_REPLICAS)
             .map(str::to_owned)
     };
-    assert_eq!((of(""), of("2")), (Some("1".into()), None));
+    assert_eq!((of(""), of("2")), (None, None));
 }
 
 #[test]

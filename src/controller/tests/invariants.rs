@@ -279,8 +279,7 @@ fn check_elrs(world: &World) {
     for topic in world.image.topics().iter() {
         let rules = world.controller.topic_rules(&world.image, &topic.name);
         for (index, p) in topic.iter().filter(|(_, p)| !p.elr().is_empty()) {
-            let needed =
-                (p.replicas.len() - p.adding().len()).min(rules.min_insync_replicas as usize);
+            let needed = rules.min_insync_replicas.required(p.settled_replicas());
             assert!(
                 p.isr.len() < needed,
                 "{}-{index} commits records that its ELR does not get: {p:?}",

@@ -5,6 +5,7 @@ mod comparison;
 mod configs;
 mod create_partitions;
 mod create_topics;
+mod default_replicas;
 mod delete_topics;
 mod elect_leaders;
 mod features;

@@ -3,6 +3,7 @@
 use uuid::Uuid;
 
 use crate::partitions::partition_change::{Election, PartitionChangeBuilder};
+use klamm_base::config::replicas::MinIsr;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::{PartitionChange, PartitionRegistration, Replicas};
 
@@ -56,7 +57,7 @@ struct Ask {
     isr: Option<&'static [i32]>,
     alive: &'static [i32],
     election: Election,
-    min_isr: usize,
+    min_isr: i32,
     elr: bool,
     unclean: Option<i32>,
 }
@@ -83,7 +84,7 @@ fn change(before: Before, ask: Ask) -> String {
         0,
         &acceptable,
         &default_dir,
-        ask.min_isr,
+        MinIsr::Set(ask.min_isr),
         ask.elr,
     )
     .election(ask.election)
@@ -566,8 +567,17 @@ fn directories_move_with_their_replicas() {
     let partition = BEFORE.partition();
     let all = |_: BrokerId| true;
     let dir = |id: BrokerId| Uuid::from_u128(900 + id as u128);
-    let builder =
-        || PartitionChangeBuilder::new(&partition, Uuid::from_u128(1000), 0, &all, &dir, 1, true);
+    let builder = || {
+        PartitionChangeBuilder::new(
+            &partition,
+            Uuid::from_u128(1000),
+            0,
+            &all,
+            &dir,
+            MinIsr::Set(1),
+            true,
+        )
+    };
     let change = builder()
         .directory(1, Uuid::from_u128(700))
         .build()

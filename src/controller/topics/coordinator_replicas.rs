@@ -131,7 +131,7 @@ impl Controller {
             TRANSACTION_STATE => self.config.transaction.state_log_min_isr.to_string(),
             SHARE_GROUP_STATE => self.config.share.state_topic_min_isr.to_string(),
             _ if current.is_some() => return None,
-            _ => self.own_min_isr(factor)?.to_owned(),
+            _ => self.own_min_isr(draft, factor)?.to_owned(),
         };
         (current != Some(&wanted)).then(|| MetadataRecord::Config {
             resource: ConfigResource::new(ResourceType::Topic, topic.name.clone()),
@@ -249,7 +249,8 @@ mod tests {
         assert_eq!(copied(&mut world), [(CONSUMER_OFFSETS, 0)]);
         complete(&mut world, CONSUMER_OFFSETS, 0);
         assert_eq!(copied(&mut world), [(CONSUMER_OFFSETS, 1)]);
-        assert_eq!(min_isr(&world, CONSUMER_OFFSETS).as_deref(), Some("2"));
+        let rules = world.controller.topic_rules(&world.image, CONSUMER_OFFSETS);
+        assert_eq!(rules.min_insync_replicas.required(3), 2);
         complete(&mut world, CONSUMER_OFFSETS, 1);
         assert_eq!(copied(&mut world), [(TRANSACTION_STATE, 0)]);
         assert_eq!(min_isr(&world, TRANSACTION_STATE).as_deref(), Some("2"));

@@ -26,19 +26,17 @@ use crate::partitions::manual_assignment::{check_manual_assignment, check_uncord
 use crate::{Controller, MIN_INSYNC_REPLICAS};
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
-use klamm_base::config::describe::describe;
-use klamm_base::config::{Overrides, Resource, alter};
+use klamm_base::config::describe::describe_topic;
+use klamm_base::config::replicas::{MinIsr, SAFE_REPLICAS};
+use klamm_base::config::{Overrides, alter};
 use klamm_base::metadata::balance::ALL_PARTITIONS;
 use klamm_base::metadata::{
     ConfigResource, MetadataImage, MetadataRecord, PartitionRegistration, Replicas,
 };
 use klamm_base::topic_name::{CLUSTER_METADATA_TOPIC, validate_topic_name};
 
-/// With this many replicas, a partition loses neither records nor availability with one broker.
-const SAFE_REPLICAS: usize = 3;
-
-/// The configurations in one response. Describing one takes longer than creating its topic.
-type Described = BTreeMap<Overrides, Vec<CreatableTopicConfigs>>;
+/// The configurations in one response, by number of replicas. Describing one takes longer than creating its topic.
+type Described = BTreeMap<(Overrides, usize), Vec<CreatableTopicConfigs>>;
 
 impl Controller {
     /// # Errors
@@ -113,7 +111,7 @@ impl Controller {
         coordinator_topics::complete(&topic.name.0, &mut configs)?;
         let assignments = self.assign(draft, topic)?;
         let replicas = assignments.first().map_or(0, |p| p.replicas.len());
-        if let Some(min_isr) = self.own_min_isr(replicas) {
+        if let Some(min_isr) = self.own_min_isr(draft, replicas) {
             let key = configs.entry(MIN_INSYNC_REPLICAS.to_owned());
             key.or_insert_with(|| min_isr.to_owned());
         }
@@ -140,8 +138,9 @@ impl Controller {
                 registration,
             });
         }
-        let configs = described.entry(configs);
-        let configs = configs.or_insert_with_key(|configs| self.describe_topic(configs));
+        let configs = described.entry((configs, replicas));
+        let configs =
+            configs.or_insert_with_key(|(configs, _)| self.describe_topic(configs, replicas));
         Ok(CreatableTopicResult::default()
             .with_name(topic.name.clone())
             .with_topic_id(topic_id)
@@ -151,8 +150,8 @@ impl Controller {
             .with_configs(Some(configs.clone())))
     }
 
-    fn describe_topic(&self, configs: &Overrides) -> Vec<CreatableTopicConfigs> {
-        let mut described: Vec<_> = describe(Resource::Topic, &self.settings, configs, |_| true)
+    fn describe_topic(&self, configs: &Overrides, replicas: usize) -> Vec<CreatableTopicConfigs> {
+        let mut described: Vec<_> = describe_topic(&self.settings, configs, replicas, |_| true)
             .into_iter()
             .map(|d| {
                 CreatableTopicConfigs::default()
@@ -187,10 +186,16 @@ impl Controller {
         let partitions = or_default(topic.num_partitions, self.config.log.num_partitions);
         let factor = or_default(
             topic.replication_factor.into(),
-            self.default_replication_factor(draft),
+            self.config.log.default_replication_factor,
         ) as i16;
         let refuse = |reason: &str| {
-            let message = format!("Unable to replicate the partition {factor} time(s): {reason}");
+            let mut message =
+                format!("Unable to replicate the partition {factor} time(s): {reason}");
+            if let missing @ 1.. = draft.unregistered_nodes() {
+                message += &format!(
+                    " The cluster still waits for {missing} of the nodes in controller.quorum.bootstrap.servers. Start them, or ask for fewer replicas."
+                );
+            }
             ApiError::new(ErrorCode::InvalidReplicationFactor, message)
         };
         let placed =
@@ -205,31 +210,18 @@ impl Controller {
             })
             .collect()
     }
-}
 
-impl Controller {
-    /// The replication factor of topics that are created without one. In a cluster of three or more
-    /// brokers it is 3, unless all nodes are configured with fewer, or one with more.
-    fn default_replication_factor(&self, draft: &MetadataImage) -> i32 {
-        let is_chosen = self.settings.is_set_by_all("default.replication.factor");
-        let configured = self.config.log.default_replication_factor;
-        let brokers = draft.brokers().values();
-        match brokers.filter(|b| b.holds_partitions()).count() {
-            3.. if !is_chosen => configured.max(SAFE_REPLICAS as i32),
-            _ => configured,
-        }
-    }
-
-    /// The `min.insync.replicas` that a topic with this number of replicas gets for itself, so that
-    /// an acknowledged record survives the loss of a broker. `None` if the default applies: there
-    /// are fewer replicas, or the user has chosen the default.
-    ///
-    /// Every cluster has a dynamic default, because all nodes must use the same one (KIP-966). It
-    /// is 1 from the start, so this value counts as not chosen.
-    pub(crate) fn own_min_isr(&self, replicas: usize) -> Option<&'static str> {
-        let is_chosen = self.topic_defaults.min_insync_replicas != 1
+    /// The `min.insync.replicas` that a topic with this number of replicas must store, because older
+    /// nodes do not derive it. Before level 2 of `klamm.version`, every cluster has a dynamic default
+    /// of 1 from the start, so that value counts as not chosen.
+    pub(crate) fn own_min_isr(
+        &self,
+        draft: &MetadataImage,
+        replicas: usize,
+    ) -> Option<&'static str> {
+        let is_chosen = self.topic_defaults.min_insync_replicas != MinIsr::Set(1)
             || self.settings.is_set_by_all(MIN_INSYNC_REPLICAS);
-        (replicas >= SAFE_REPLICAS && !is_chosen).then_some("2")
+        (draft.klamm_version() < 2 && replicas >= SAFE_REPLICAS && !is_chosen).then_some("2")
     }
 }
 

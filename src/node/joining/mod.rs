@@ -9,6 +9,7 @@
 mod answering;
 mod seeds;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::sync::Arc;
@@ -71,10 +72,19 @@ pub(super) struct Joined {
     pub members: Vec<(BrokerId, Address)>,
 }
 
+pub(super) enum Outcome {
+    Joined(Joined),
+    /// This node must create a cluster, which the listed nodes will join. `nodes` includes this one.
+    Create {
+        nodes: usize,
+    },
+}
+
 /// What an address in the configuration leads to.
 enum Found {
     Own,
-    Searching,
+    /// With the nonce that identifies the process. The list may have several addresses of one.
+    Searching(Uuid),
     Member(Box<Connection>, Greeted),
     Unreachable(ClientError),
 }
@@ -88,8 +98,7 @@ enum Refusal {
 }
 
 impl Joiner<'_> {
-    /// Returns the cluster that has admitted this node; `None` if the node must create one.
-    pub(super) async fn run(&self, listening: &[Listener]) -> Result<Option<Joined>, StartError> {
+    pub(super) async fn run(&self, listening: &[Listener]) -> Result<Outcome, StartError> {
         let nonce = Uuid::new_v4();
         tokio::select! {
             joined = self.search(nonce) => joined,
@@ -97,16 +106,21 @@ impl Joiner<'_> {
         }
     }
 
-    async fn search(&self, nonce: Uuid) -> Result<Option<Joined>, StartError> {
+    async fn search(&self, nonce: Uuid) -> Result<Outcome, StartError> {
         let mut told = String::new();
         loop {
             let mut found = join_all(self.seeds.iter().map(|seed| self.ask(seed, nonce))).await;
             let seen: Vec<Seed> = found.iter().map(Found::seed).collect();
             let waits_for = match next_step(&seen) {
-                Step::Found => return Ok(None),
+                Step::Found => {
+                    let others: BTreeSet<Uuid> = found.iter().filter_map(Found::searcher).collect();
+                    return Ok(Outcome::Create {
+                        nodes: others.len() + 1,
+                    });
+                }
                 Step::Wait => self.awaited(&found),
                 Step::Join(at) => match self.enter(found.swap_remove(at), nonce).await {
-                    Ok(joined) => return Ok(Some(joined)),
+                    Ok(joined) => return Ok(Outcome::Joined(joined)),
                     Err(Refusal::Final(error)) => return Err(error),
                     Err(Refusal::Now(why)) => why,
                 },
@@ -128,7 +142,7 @@ impl Joiner<'_> {
         };
         match timeout(ASKING, asking).await {
             Ok(Ok((_, greeted))) if greeted.nonce() == nonce => Found::Own,
-            Ok(Ok((_, greeted))) if greeted.node_id < 0 => Found::Searching,
+            Ok(Ok((_, greeted))) if greeted.node_id < 0 => Found::Searching(greeted.nonce()),
             Ok(Ok((connection, greeted))) => Found::Member(Box::new(connection), greeted),
             Ok(Err(error)) => Found::Unreachable(error),
             Err(_) => Found::Unreachable(ClientError::ConnectTimeout {
@@ -152,7 +166,7 @@ impl Joiner<'_> {
                 "this node creates the cluster when all others in controller.quorum.bootstrap.servers have answered; {}",
                 unreachable.join("; ")
             ),
-            (Found::Searching, _) => format!("{} has no cluster yet, either", self.seeds[0]),
+            (Found::Searching(_), _) => format!("{} has no cluster yet, either", self.seeds[0]),
             (_, []) => format!("waiting for {}", self.seeds[0]),
             (_, unreachable) => {
                 let hint = match self.seeds.iter().all(|seed| is_loopback(&seed.host)) {
@@ -249,10 +263,17 @@ impl Joiner<'_> {
 }
 
 impl Found {
+    fn searcher(&self) -> Option<Uuid> {
+        match self {
+            Found::Searching(nonce) => Some(*nonce),
+            _ => None,
+        }
+    }
+
     fn seed(&self) -> Seed {
         match self {
             Found::Own => Seed::Own,
-            Found::Searching => Seed::Searching,
+            Found::Searching(_) => Seed::Searching,
             Found::Member(..) => Seed::Member,
             Found::Unreachable(_) => Seed::Unreachable,
         }

@@ -141,7 +141,7 @@ impl Partition {
         let leader = state.role.leadership().ok().map(|leadership| LeaderGauges {
             replicas: leadership.replicas,
             in_sync: leadership.isr.len(),
-            min_in_sync: state.min_insync_replicas().min(leadership.replicas),
+            min_in_sync: state.min_insync_replicas().required(leadership.replicas),
             late_transaction: state.log.as_ref().is_some_and(is_late),
         });
         Some(PartitionGauges {

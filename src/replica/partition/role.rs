@@ -8,6 +8,7 @@ use smallvec::SmallVec;
 
 use super::followers::Followers;
 use klamm_base::ErrorCode;
+use klamm_base::config::replicas::MinIsr;
 use klamm_base::ids::{BrokerId, LeaderEpoch, NO_LEADER, NO_LEADER_EPOCH, Offset};
 use klamm_base::metadata::PartitionRegistration;
 
@@ -148,8 +149,7 @@ impl Leadership {
         }
     }
 
-    /// `min.insync.replicas`, but at most the number of replicas (`Partition.effectiveMinIsr`).
-    pub(super) fn is_under_min_isr(&self, min_insync_replicas: usize) -> bool {
-        self.isr.len() < min_insync_replicas.min(self.replicas)
+    pub(super) fn is_under_min_isr(&self, min_isr: MinIsr) -> bool {
+        self.isr.len() < min_isr.required(self.replicas)
     }
 }

@@ -7,6 +7,7 @@ use parking_lot::MutexGuard;
 use super::role::Role;
 use crate::waiters::{OffsetWaiters, Signals};
 use klamm_base::ErrorCode;
+use klamm_base::config::replicas::MinIsr;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{BrokerId, LeaderEpoch, Offset};
 use klamm_base::metadata::Replicas;
@@ -79,10 +80,10 @@ impl State {
         }
     }
 
-    pub(super) fn min_insync_replicas(&self) -> usize {
+    pub(super) fn min_insync_replicas(&self) -> MinIsr {
         self.log
             .as_ref()
-            .map_or(1, |log| log.config().min_insync_replicas.max(1) as usize)
+            .map_or(MinIsr::Set(1), |log| log.config().min_insync_replicas)
     }
 
     /// The offset up to which records are acknowledged: the high watermark, or the end of this
@@ -134,7 +135,7 @@ impl State {
         let own = own_progress(log);
         // Below min.insync.replicas, nothing new becomes visible (KIP-966).
         let is_below = leadership.followers.is_some()
-            && leadership.is_under_min_isr(log.config().min_insync_replicas.max(1) as usize);
+            && leadership.is_under_min_isr(log.config().min_insync_replicas);
         let moved = match &mut leadership.followers {
             None => log.maybe_increment_high_watermark(own),
             Some(followers) => {

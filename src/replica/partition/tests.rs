@@ -10,6 +10,7 @@ use crate::testing::{
 };
 use crate::waiters::Signal;
 use klamm_base::ErrorCode;
+use klamm_base::config::replicas::MinIsr;
 use klamm_base::config::topic::Flush;
 use klamm_base::ids::{LeaderEpoch, Offset};
 use klamm_base::time::Mono;
@@ -114,7 +115,7 @@ fn records_wait_for_the_disk_only_while_the_isr_has_one_member() {
 #[test]
 fn high_watermark_stands_still_below_min_isr() {
     let mut replicas = Replicas::new(vec![registration(OWN, &[1, 2])]);
-    replicas.config.min_insync_replicas = 2;
+    replicas.config.min_insync_replicas = MinIsr::Set(2);
     replicas.apply();
     let partition = replicas.partition(0);
     append(&partition);
@@ -136,7 +137,7 @@ fn high_watermark_stands_still_below_min_isr() {
     replicas.change(|partition| partition.isr = [1].into_iter().collect());
     replicas.manager.logs.flush_pending();
     assert_eq!(is_acknowledged(&partition, 0, 3), Ok(false));
-    replicas.config.min_insync_replicas = 1;
+    replicas.config.min_insync_replicas = MinIsr::Set(1);
     replicas.apply();
     assert_eq!(is_acknowledged(&partition, 0, 3), Ok(true));
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use klamm_base::config::Settings;
+use klamm_base::config::replicas::MinIsr;
 use klamm_base::config::topic::{Flush, TopicConfig};
 use klamm_base::random::Random;
 use klamm_controller::testing::settings;
@@ -38,7 +39,7 @@ impl Plan {
             has_elr: !random.chance(4),
             topic: TopicConfig {
                 flush,
-                min_insync_replicas,
+                min_insync_replicas: MinIsr::Set(min_insync_replicas),
                 segment_bytes: random.pick(&[300, 1000, 4096]),
                 index_interval_bytes: 200,
                 flush_ms: random.pick(&[200, 1000, i64::MAX]),

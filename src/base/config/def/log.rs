@@ -113,7 +113,7 @@ keys! {
         "compression.zstd.level" = "3" => compression_zstd_level: i32 { between(-131_072, 22), cluster_wide }
 
         /// In-sync replicas that a write with `acks=all` requires.
-        "min.insync.replicas" = "1" => min_insync_replicas: i32 { at_least(1), cluster_wide }
+        "min.insync.replicas" = "1": i32 { at_least(1), cluster_wide }
 
         /// Allow a replica that is not in sync to become leader if no other is available. This
         /// loses records.

@@ -2,6 +2,7 @@
 
 use super::keys;
 use crate::config::key::{Allowed, Synonym};
+use crate::config::replicas::MinIsr;
 use crate::config::throttled_replicas::ThrottledReplicas;
 use crate::config::value::words;
 
@@ -179,8 +180,9 @@ keys! {
         "min.compaction.lag.ms" = "0" => min_compaction_lag_ms: i64
             { millis, at_least(0), synonyms(&[same("log.cleaner.min.compaction.lag.ms")]) }
 
-        /// In-sync replicas that a write with `acks=all` requires.
-        "min.insync.replicas" = "1" => min_insync_replicas: i32 { at_least(1), synonyms(&[same("min.insync.replicas")]) }
+        /// In-sync replicas that a write with `acks=all` requires. If neither the topic nor the brokers
+        /// set it, a partition with three or more replicas requires 2.
+        "min.insync.replicas" = "1": i32 { at_least(1), synonyms(&[same("min.insync.replicas")]) }
 
         /// Allocate the disk space of a whole segment when klamm creates it.
         "preallocate" = "false" => preallocate: bool { synonyms(&[same("log.preallocate")]) }
@@ -257,6 +259,9 @@ keys! {
             { one_of(SubjectStrategy::WORDS) }
     }
     combined |values| {
+        /// `min.insync.replicas`. [`TopicConfig::resolve`] finds out whether it is derived.
+        min_insync_replicas: MinIsr = MinIsr::Set(values.get("min.insync.replicas")),
+
         /// Whether old segments are deleted: `cleanup.policy` contains `delete`.
         cleanup_delete: bool = values.get::<Vec<String>>("cleanup.policy").iter().any(|policy| policy == "delete"),
 

@@ -42,6 +42,7 @@ mod kind {
     pub const REMOVE_DELEGATION_TOKEN: u64 = 18;
     pub const NODE_DEFAULTS: u64 = 19;
     pub const BALANCE: u64 = 20;
+    pub const AWAITED_NODES: u64 = 21;
 }
 
 /// All types are still at their first version.
@@ -71,6 +72,10 @@ impl MetadataRecord {
             } => framed(kind::CLUSTER_INIT, &|w| {
                 w.str(cluster_id);
                 w.i64(*created_ms);
+                w.tagged(&[]);
+            }),
+            Self::AwaitedNodes { count } => framed(kind::AWAITED_NODES, &|w| {
+                w.uvarint(u64::from(*count));
                 w.tagged(&[]);
             }),
             Self::FeatureLevel { name, level } => framed(kind::FEATURE_LEVEL, &|w| {
@@ -200,7 +205,7 @@ impl MetadataRecord {
         let version = input.uvarint()?;
         let len = input.len(1)?;
         let r = &mut Reader::new(input.bytes(len)?);
-        if !(kind::CLAIM_CONTROLLER..=kind::BALANCE).contains(&kind) {
+        if !(kind::CLAIM_CONTROLLER..=kind::AWAITED_NODES).contains(&kind) {
             return Err(DecodeError::UnknownType(kind));
         }
         if version != VERSION {
@@ -214,6 +219,9 @@ impl MetadataRecord {
             kind::CLUSTER_INIT => Self::ClusterInit {
                 cluster_id: r.text()?,
                 created_ms: r.i64()?,
+            },
+            kind::AWAITED_NODES => Self::AwaitedNodes {
+                count: u16::try_from(r.uvarint()?).map_err(|_| DecodeError::OutOfRange)?,
             },
             kind::FEATURE_LEVEL => Self::FeatureLevel {
                 name: r.text()?,

@@ -25,7 +25,7 @@ use crate::api::session::Context;
 use crate::cluster_view::current_config::overrides;
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
-use klamm_base::config::describe::{Described, describe};
+use klamm_base::config::describe::{Described, describe, describe_topic};
 use klamm_base::config::key::Type;
 use klamm_base::config::{Overrides, Refused, Resource};
 use klamm_base::metadata::access::AclOperation::DescribeConfigs;
@@ -140,10 +140,15 @@ fn describe_resource(
         }
         _ => Overrides::new(),
     };
-    Ok(describe(
-        resource,
-        &broker.effective.settings(),
+    let settings = broker.effective.settings();
+    let Some(topic) = image.topic(name).filter(|_| resource == Resource::Topic) else {
+        return Ok(describe(resource, &settings, &own, wanted(asked)));
+    };
+    let replicas = topic.partitions.iter().map(|p| p.settled_replicas()).max();
+    Ok(describe_topic(
+        &settings,
         &own,
+        replicas.unwrap_or(0),
         wanted(asked),
     ))
 }

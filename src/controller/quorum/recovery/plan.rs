@@ -227,6 +227,7 @@ impl<'a> Survivors<'a> {
     fn convert(&self, mut record: MetadataRecord, new_id: &str) -> Option<MetadataRecord> {
         match &mut record {
             MetadataRecord::ClusterInit { cluster_id, .. } => *cluster_id = new_id.into(),
+            MetadataRecord::AwaitedNodes { .. } => return None,
             MetadataRecord::RegisterBroker(broker) => {
                 if self.is_new_cluster && !self.remains(broker.id) {
                     return None;

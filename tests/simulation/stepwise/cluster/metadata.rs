@@ -129,7 +129,11 @@ impl Cluster {
                 replicas.rotate_left(number as usize % ids.len());
                 assignment(number, &replicas[..plan.replicas])
             });
-            let min_isr = plan.topic.min_insync_replicas.to_string();
+            let min_isr = plan
+                .topic
+                .min_insync_replicas
+                .value(plan.replicas)
+                .to_string();
             let wanted = topic(TOPIC)
                 .with_num_partitions(-1)
                 .with_replication_factor(-1)
