@@ -16,6 +16,11 @@ pub enum ThrottledReplicas {
 impl ThrottledReplicas {
     pub(super) const FORM: &str = "`*`, or a list of partition:broker";
 
+    /// `None` if the text is invalid.
+    pub fn parse(text: &str) -> Option<Self> {
+        Self::read(Some(text))
+    }
+
     pub fn contains(&self, partition: i32, broker: BrokerId) -> bool {
         match self {
             Self::All => true,
