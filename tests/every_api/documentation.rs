@@ -67,7 +67,7 @@ const NOTES: &[(&str, &str)] = &[
     ),
     (
         "AlterConfigs",
-        "klamm rejects unknown broker keys; Kafka stores them.",
+        "klamm rejects unknown broker keys; Kafka stores them. A cluster has no dynamic default of `min.insync.replicas` until one is set, and it can be deleted; Kafka always keeps one.",
     ),
     (
         "IncrementalAlterConfigs",
