@@ -16,7 +16,7 @@ use super::machine::{Machine, data_dirs};
 use super::network::Network;
 use super::operations::Operations;
 use super::patience::Patience;
-use super::plan::{Plan, Workload};
+use super::plan::{Operation, Plan, Workload};
 use super::process::{Conditions, State};
 use super::wire::View;
 use klamm_base::ids::BrokerId;
@@ -27,6 +27,13 @@ const SELF_HEALING: Duration = Duration::from_secs(3);
 const RECOVER: &str = "klamm cluster recover";
 const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 const UNCLEAN_ELECTION: &str = "klamm cluster elect --unclean";
+const BALANCING: [&str; 2] = ["auto.balance.enable=true", "auto.balance.delay.ms=200"];
+/// The recovery point follows the end of a long segment, as it does within minutes on a real node.
+const LONG_SEGMENTS: [&str; 3] = [
+    "log.index.interval.bytes=0",
+    "log.flush.interval.messages=200",
+    "log.flush.offset.checkpoint.interval.ms=500",
+];
 
 pub struct Cluster {
     pub plan: Plan,
@@ -74,7 +81,7 @@ impl Cluster {
     }
 
     fn data_dirs(&self) -> Vec<PathBuf> {
-        data_dirs()[..1 + usize::from(self.plan.has(Workload::DiskMoves))].to_vec()
+        data_dirs()[..self.plan.log_dirs()].to_vec()
     }
 
     /// The settings with which a node on this machine starts.
@@ -90,6 +97,12 @@ impl Cluster {
         if self.plan.has(Workload::FollowerReads) {
             settings.push(format!("broker.rack={}", machine.id()));
             settings.push(format!("replica.selector.class={RACK_AWARE}"));
+        }
+        if self.plan.balances() {
+            settings.extend(BALANCING.map(String::from));
+        }
+        if self.plan.has_long_segments() {
+            settings.extend(LONG_SEGMENTS.map(String::from));
         }
         settings.extend_from_slice(&self.settings);
         if self.plan.nodes > 1 && !was_alone {
@@ -145,6 +158,14 @@ impl Cluster {
         patience.until("all nodes start", start).await
     }
 
+    /// Adds a node, and waits until all nodes serve clients.
+    pub async fn join(&mut self) -> Result<(), String> {
+        self.plan.nodes += 1;
+        let machine = Machine::new(self.plan.nodes as BrokerId, &self.network);
+        self.machines.push(machine);
+        self.start_all().await
+    }
+
     async fn try_to_start_all(&mut self) -> Result<(), String> {
         let mut result = Ok(());
         for n in 0..self.machines.len() {
@@ -172,11 +193,17 @@ impl Cluster {
         // Only the operator knows that the other nodes are lost for good.
         let mut survivor = (remaining.len() == 1 && self.plan.nodes > 1).then(|| remaining[0]);
         for machine in &mut self.machines {
-            if machine.is_lost {
+            if machine.is_lost && self.operations.leaving != Some(machine.id()) {
                 *machine = machine.replacement();
             }
             machine.disk.set_capacity(None);
             machine.change(|conditions| *conditions = Conditions::default());
+        }
+        for n in 0..self.machines.len() {
+            // A failed directory stays offline until the next start.
+            if self.machines[n].repair_log_dir() {
+                self.stop(n).await?;
+            }
         }
         let patience = self.patience.clone();
         let mut ask_at = patience.now() + SELF_HEALING;
@@ -194,6 +221,9 @@ impl Cluster {
     }
 
     async fn check_whole(&mut self) -> Result<(), String> {
+        if let Some(id) = self.operations.leaving {
+            self.complete_removal(id).await?;
+        }
         self.try_to_start_all().await?;
         for machine in &self.machines {
             let whole = admin::check_whole(&mut self.operator, &self.plan, machine.address);
@@ -206,6 +236,38 @@ impl Cluster {
         }
         let controller = admin::controller(&mut self.operator, &self.plan).await;
         controller.map(drop).map_err(|failure| failure.to_string())
+    }
+
+    /// One attempt. It repeats the command, stops the node when it is empty, and finally gives its id to an
+    /// empty machine. The old disk is then gone, and the judge excuses nothing for that.
+    async fn complete_removal(&mut self, id: BrokerId) -> Result<(), String> {
+        let (leaving, count) = (id as usize - 1, self.machines.len());
+        for other in (0..count).filter(|n| *n != leaving) {
+            self.start(other).await?;
+        }
+        let witness = self.machines[(leaving + 1) % count].address;
+        let metadata = self.operator.wire.metadata(witness).await;
+        let assignment = admin::assignment(&metadata.map_err(|it| it.to_string())?);
+        let is_empty = !assignment.is_empty() && !assignment.values().any(|it| it.contains(&id));
+        if is_empty {
+            self.stop(leaving).await?;
+        } else if !self.machines[leaving].is_lost {
+            self.start(leaving).await?;
+        }
+        if self.operations.are_running() {
+            return Err(format!("the removal of node {id} still runs"));
+        }
+        let is_member = admin::is_member(&mut self.operator, id, witness).await;
+        if is_member.map_err(|it| it.to_string())? {
+            self.operations
+                .begin(Operation::Remove, id, &options_for(witness));
+            return Err(format!("node {id} is still a member"));
+        }
+        info!("node {id} is removed, and an empty machine gets its id");
+        self.machines[leaving].kill();
+        self.machines[leaving] = self.machines[leaving].replacement();
+        self.operations.leaving = None;
+        Ok(())
     }
 
     /// Runs the commands that the status names. They excuse no loss, except on a disk that was set back:
@@ -257,6 +319,10 @@ impl Cluster {
         let mut machines = self.machines.iter();
         let serving = machines.rfind(|it| it.state() == State::Serving);
         let node = serving.map_or(self.operator.wire.view.any(), |it| it.address);
-        format!("--timeout 5 --bootstrap-server {node}")
+        options_for(node)
     }
+}
+
+fn options_for(node: SocketAddr) -> String {
+    format!("--timeout 5 --bootstrap-server {node}")
 }

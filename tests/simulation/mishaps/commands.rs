@@ -48,6 +48,12 @@ pub fn begin(line: &str) -> Running {
     Running(klamm_process(line).spawn().expect("the test binary starts"))
 }
 
+impl Running {
+    pub fn has_ended(&mut self) -> bool {
+        self.0.try_wait().expect("it is a child").is_some()
+    }
+}
+
 impl Drop for Running {
     fn drop(&mut self) {
         let _ = self.0.kill();

@@ -26,7 +26,12 @@ pub enum Mishap {
     Wipe,
     Full,
     Hung,
+    /// One of two log directories.
+    FailedLogDir,
+    WipedLogDir,
     Damage,
+    /// In a long segment.
+    ZeroedSector,
     Shortened,
     DeletedDirectory,
     RollBack,
@@ -37,11 +42,20 @@ pub enum Mishap {
     Misconfigured,
     Cut,
     Isolated,
+    /// For incoming connections only.
+    ClosedPort,
     Reassignment,
     // Half of these operations meet a kill or a power failure.
     Rebalance,
     Drain,
     VoterChange,
+    // Most of these meet a failure right after their moves.
+    /// All replicas move to other nodes.
+    Relocation,
+    /// A node joins, and gets its share automatically.
+    Growth,
+    /// `klamm cluster remove`, of a running or a lost node.
+    Removal,
 }
 
 use Mishap::*;
@@ -65,7 +79,10 @@ impl Mishap {
         Wipe,
         Full,
         Hung,
+        FailedLogDir,
+        WipedLogDir,
         Damage,
+        ZeroedSector,
         Shortened,
         DeletedDirectory,
         RollBack,
@@ -75,18 +92,26 @@ impl Mishap {
         Misconfigured,
         Cut,
         Isolated,
+        ClosedPort,
         Reassignment,
         Rebalance,
         Drain,
         VoterChange,
+        Relocation,
+        Growth,
+        Removal,
     ];
 
     fn fits(self, plan: &Plan) -> bool {
         match self {
             Kill | Pause | Stop | PowerAll | Remount | FailedWriteBack => true,
-            Full | Hung | RollBack => true,
+            Full | Hung | FailedLogDir | RollBack => true,
             // The last copy of a damaged record stays unreadable.
-            Damage => plan.replicas == 3,
+            Damage | ZeroedSector => plan.replicas == 3,
+            Shortened => plan.replicas > 1,
+            // A log that was moving to the lost directory would wait for a decision of the operator.
+            WipedLogDir => plan.nodes > 1 && !plan.has(Workload::DiskMoves),
+            Relocation => plan.replicas < plan.nodes,
             MajorityLost => plan.nodes == 3,
             VoterChange => plan.nodes == 5,
             _ => plan.nodes > 1,
@@ -96,10 +121,24 @@ impl Mishap {
     /// Whether the other nodes must serve all clients meanwhile, if partitions have three replicas.
     fn is_tolerated(self) -> bool {
         !self.destroys_the_majority()
-            && !matches!(self, KillAll | StopAll | PowerTwo | PowerAll | Cut | Damage)
+            && !self.damages()
+            && !matches!(self, KillAll | StopAll | PowerTwo | PowerAll | Cut)
+            // These may end in a power failure of all nodes.
+            && !matches!(self, Relocation | Growth | Removal)
     }
 
-    /// These happen alone.
+    fn happens_alone(self) -> bool {
+        self.destroys_the_majority() || self.adds_a_node()
+    }
+
+    fn adds_a_node(self) -> bool {
+        matches!(self, Growth | Removal)
+    }
+
+    fn damages(self) -> bool {
+        matches!(self, Damage | ZeroedSector)
+    }
+
     fn destroys_the_majority(self) -> bool {
         matches!(self, MajorityLost | RollBackAll)
     }
@@ -115,6 +154,30 @@ const OUTAGES: [Mishap; 3] = [KillAll, StopAll, PowerAll];
 
 /// The plan has only mishaps among `allowed`, and none if its cluster allows none of them.
 pub fn plan(seed: u64, allowed: &[Mishap]) -> Plan {
+    generate(seed, allowed).plan
+}
+
+/// Few seeds, in which every kind of mishap begins an episode. As the second one of an episode, a
+/// mishap may have no effect.
+pub fn covering_seeds() -> Vec<u64> {
+    let leading = |seed| (seed, generate(seed, Mishap::ALL).leading);
+    let candidates: Vec<(u64, Vec<Mishap>)> = (0..1000).map(leading).collect();
+    let mut missing = Mishap::ALL.to_vec();
+    let mut seeds = Vec::new();
+    while let Some(next) = missing.first() {
+        let gain = |mishaps: &[Mishap]| missing.iter().filter(|it| mishaps.contains(it)).count();
+        let with_next = candidates
+            .iter()
+            .filter(|(_, mishaps)| mishaps.contains(next));
+        let best = with_next.max_by_key(|(_, mishaps)| gain(mishaps));
+        let (seed, mishaps) = best.unwrap_or_else(|| panic!("no seed has the mishap {next:?}"));
+        missing.retain(|mishap| !mishaps.contains(mishap));
+        seeds.push(*seed);
+    }
+    seeds
+}
+
+fn generate(seed: u64, allowed: &[Mishap]) -> Generator {
     let mut random = Random(seed);
     let nodes = random.pick(&[1, 3, 3, 3, 3, 3, 5, 5]);
     let (replicas, flush) = match nodes {
@@ -122,7 +185,11 @@ pub fn plan(seed: u64, allowed: &[Mishap]) -> Plan {
             1,
             random.pick(&[Flush::Auto, Flush::OnAck, Flush::Background]),
         ),
-        _ if random.chance(8) => (2, Flush::Auto),
+        _ if random.chance(7) => (
+            1,
+            random.pick(&[Flush::Auto, Flush::Auto, Flush::Background]),
+        ),
+        _ if random.chance(7) => (2, Flush::Auto),
         _ => (3, random.pick(&[Flush::Auto, Flush::OnAck])),
     };
     let workloads = Workload::ALL.into_iter().filter(|_| random.chance(2));
@@ -139,6 +206,7 @@ pub fn plan(seed: u64, allowed: &[Mishap]) -> Plan {
             steps: Vec::new(),
         },
         random,
+        leading: Vec::new(),
     };
     let mut possible = allowed.to_vec();
     possible.retain(|mishap| mishap.fits(&generator.plan));
@@ -147,17 +215,23 @@ pub fn plan(seed: u64, allowed: &[Mishap]) -> Plan {
             let mishaps = generator.choose(&possible);
             generator.episode(&mishaps);
             // A plan cannot know when damage is repaired, so these could leave no intact copy.
-            if mishaps.contains(&Damage) {
-                possible.retain(|mishap| *mishap != Damage && !mishap.destroys_the_majority());
+            if mishaps.iter().any(|mishap| mishap.damages()) {
+                possible.retain(|mishap| !mishap.damages() && !mishap.destroys_the_majority());
+            }
+            // A plan cannot know when the new node gets its share, which would disturb later steps.
+            if mishaps[0].adds_a_node() {
+                break;
             }
         }
     }
-    generator.plan
+    generator
 }
 
 struct Generator {
     plan: Plan,
     random: Random,
+    /// The first mishap of each episode.
+    leading: Vec<Mishap>,
 }
 
 impl Generator {
@@ -165,10 +239,11 @@ impl Generator {
         let first = self.random.pick(possible);
         let outage = self.random.pick(&OUTAGES);
         let second = self.random.pick(possible);
-        let is_too_much = second.destroys_the_majority()
+        let is_too_much = second.happens_alone()
+            || (first.damages() && second.damages())
             || (first.destroys_a_member() && second.destroys_a_member());
         match self.random.below(5) {
-            _ if first.destroys_the_majority() => vec![first],
+            _ if first.happens_alone() => vec![first],
             0 if possible.contains(&outage) && outage != first => vec![outage, first],
             1 | 2 if first != second && !is_too_much => vec![first, second],
             _ => vec![first],
@@ -180,6 +255,11 @@ impl Generator {
         let node = Target::Node(1 + self.random.below(nodes as u64) as i32);
         let leader = Target::Leader(self.topic());
         let target = self.random.pick(&[node, leader, Target::Controller]);
+        self.leading.push(mishaps[0]);
+        if mishaps.contains(&ZeroedSector) {
+            // Nodes store their recovery points once a second.
+            self.add([Step::Lengthen(self.long_topic()), Step::Wait(1200)]);
+        }
         self.add([Step::Aim(target)]);
         let other = self.random.below(nodes as u64) as Nth;
         let victims = || mishaps.iter().copied().zip([0, other]);
@@ -188,6 +268,10 @@ impl Generator {
         }
         for (mishap, victim) in victims() {
             self.wait(0, 600);
+            if self.random.chance(4) {
+                self.add([Step::WriteBack]);
+                self.wait(0, 200);
+            }
             self.strike(mishap, victim, mishaps.len() == 1);
         }
         match mishaps {
@@ -254,6 +338,24 @@ impl Generator {
                     .pick(&[Hang::Syncs, Hang::RecordSyncs, Hang::Changes]);
                 self.add([Step::Hang(victim, hang)]);
             }
+            FailedLogDir => {
+                let position = self.random.pick(&[0, 1, 1]);
+                self.add([Step::FailLogDir(victim, position), Step::Wait(500)]);
+            }
+            WipedLogDir => self.add([end, Step::WipeLogDir(victim)]),
+            ZeroedSector if self.random.chance(3) => {
+                // An isolated leader must truncate its log later, and then reads its producers again.
+                self.add([Step::Isolate(victim), Step::Wait(2000)]);
+                self.add([Step::ZeroSector(victim, self.long_topic())]);
+            }
+            ZeroedSector => {
+                let crash = self
+                    .random
+                    .pick(&[Step::Kill(victim), Step::PowerOff(victim)]);
+                let zero = Step::ZeroSector(victim, self.long_topic());
+                self.add([crash, zero, Step::Start(victim)]);
+                self.lead_for_a_while(victim, is_alone);
+            }
             Damage if self.random.chance(2) => self.add([Step::Damage(victim, topic)]),
             Damage => self.add([end, Step::Damage(victim, topic)]),
             Shortened => self.add([end, Step::Shorten(victim, topic)]),
@@ -280,6 +382,16 @@ impl Generator {
             Cut if self.random.chance(2) => self.add([Step::Cut(victim, next)]),
             Cut => self.add([Step::Cut(victim, next), Step::Cut(next, victim)]),
             Isolated => self.add([Step::Isolate(victim)]),
+            ClosedPort => {
+                if self.random.chance(2) {
+                    self.add([Step::ClosePort(victim)]);
+                } else {
+                    // Clients still reach the node.
+                    self.add(all.skip(1).map(|other| Step::Cut(other, victim)));
+                }
+                // Longer than a session: a controller has fenced the nodes that it no longer hears.
+                self.add([Step::Wait(2500)]);
+            }
             Reassignment => self.add([Step::Reassign]),
             Rebalance => {
                 self.add([Step::Crowd(next), Step::Wait(700)]);
@@ -295,6 +407,65 @@ impl Generator {
                 let change = self.random.pick(&change);
                 self.operate(change, victim);
             }
+            Relocation => {
+                self.add([Step::SlowDown(victim)]);
+                let replicas = self.plan.replicas;
+                for _ in 0..replicas.div_ceil(nodes - replicas) {
+                    self.add([Step::Relocate(victim), Step::AwaitMoves]);
+                }
+                self.fail_after_moves(victim, nodes, is_alone);
+            }
+            Growth => {
+                // Otherwise no node may have a replica to spare.
+                if self.plan.replicas < nodes {
+                    self.add([Step::Crowd(victim), Step::AwaitMoves]);
+                }
+                self.add([Step::Join, Step::Aim(Target::Node(nodes as i32 + 1))]);
+                self.add([Step::SlowDown(0)]);
+                self.wait_for_some_moves();
+                self.fail_after_moves(0, nodes + 1, is_alone);
+            }
+            Removal => {
+                // The topics of the coordinators need three nodes that stay.
+                self.add((nodes == 3).then_some(Step::Join));
+                let remove = Step::Begin(Operation::Remove, victim);
+                if self.plan.replicas == 3 && self.random.chance(4) {
+                    self.add([Step::Lose(victim), remove, Step::Serve]);
+                } else {
+                    self.add([remove]);
+                    self.wait_for_some_moves();
+                    let any = self.random.below(nodes as u64) as Nth;
+                    self.fail_after_moves(any, nodes.max(4), is_alone);
+                }
+            }
+        }
+    }
+
+    fn wait_for_some_moves(&mut self) {
+        if self.random.chance(3) {
+            self.wait(0, 500);
+        } else {
+            self.add([Step::AwaitMoves]);
+        }
+    }
+
+    /// `nodes` includes a node that has joined.
+    fn fail_after_moves(&mut self, victim: Nth, nodes: usize, is_alone: bool) {
+        match self.random.below(6) {
+            0..3 => return self.add((0..nodes).map(|n| Step::PowerOff(victim + n))),
+            3 => self.add([Step::PowerOff(victim)]),
+            4 => self.add([Step::Kill(victim)]),
+            _ => {}
+        }
+        self.add((is_alone && self.plan.replicas == 3).then_some(Step::Serve));
+    }
+
+    /// The state of transactions is the most fragile one.
+    fn long_topic(&self) -> Topic {
+        if self.plan.has(Workload::Transactions) {
+            Topic::Ledger
+        } else {
+            Topic::Plain
         }
     }
 
@@ -361,6 +532,26 @@ mod tests {
             let printed = serde_json::to_string(&plan).unwrap();
             assert_eq!(serde_json::from_str::<Plan>(&printed).unwrap(), plan);
             assert_eq!(plan.steps.last(), Some(&Step::Heal));
+        }
+    }
+
+    #[test]
+    fn covering_seeds_have_every_mishap_and_every_number_of_replicas() {
+        let generated = covering_seeds()
+            .into_iter()
+            .map(|it| generate(it, Mishap::ALL));
+        let generated: Vec<Generator> = generated.collect();
+        assert!(generated.len() <= 25, "CI has no time for more");
+        for mishap in Mishap::ALL {
+            let is_covered = generated.iter().any(|it| it.leading.contains(mishap));
+            assert!(is_covered, "{mishap:?}");
+        }
+        for replicas in 1..=3 {
+            let fits = |it: &Generator| it.plan.nodes > 1 && it.plan.replicas == replicas;
+            assert!(
+                generated.iter().any(fits),
+                "{replicas} replicas in a cluster"
+            );
         }
     }
 }

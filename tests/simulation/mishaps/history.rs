@@ -2,6 +2,7 @@
 //! node.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 use super::plan::Partition;
@@ -20,6 +21,8 @@ pub struct History {
     pub lookups: Vec<Lookup>,
     /// Where a consumer at `read_committed` first got a record during the run, and when.
     pub consumed: BTreeMap<RecordId, (Offset, Time)>,
+    /// The fetches of these consumers that moved their positions forward.
+    pub fetches: Vec<Fetch>,
     /// The number of records that consumers got from followers.
     pub read_from_followers: usize,
     /// The records that the share group got.
@@ -85,6 +88,17 @@ pub enum Outcome {
     Committed(Time),
 }
 
+#[derive(Clone, Debug)]
+pub struct Fetch {
+    pub partition: Partition,
+    pub asked: Time,
+    /// From the consumer's position before the fetch to its position afterwards.
+    pub offsets: Range<Offset>,
+    /// From the response.
+    pub high_watermark: Offset,
+    pub records: Vec<(Offset, RecordId)>,
+}
+
 /// A number in the cluster that a single client raises.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Register {
@@ -116,13 +130,16 @@ pub enum Event {
     Harm(BrokerId, Loss),
     /// All replicas were in sync, and have written back what they had then.
     Settled,
+    /// All machines have written back their page caches. Earlier records are no longer among "the last
+    /// seconds".
+    WrittenBack,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
     /// What was only in the page cache.
     Unflushed,
-    /// What was written after this time.
+    /// What was written after this time, or was only in the page cache then.
     Since(Time),
     Anything,
     /// As `Anything`, but the node may notice it at any later time.

@@ -137,11 +137,13 @@ async fn fetch_all(
         (Topic::Ledger | Topic::Compacted, Isolation::Committed) => SMALL_FETCH,
         _ => LARGER_FETCH,
     };
+    // A long log would need thousands of fetches.
+    let largest = largest * (1 + (end - position) as u64 / 500);
     let mut records = Vec::new();
     while position < end {
         let (before, max_bytes) = (position, 1 + client.random.below(largest) as i32);
         let fetching = client.fetch(partition, isolation, &mut position, max_bytes);
-        records.extend(fetching.await?);
+        records.extend(fetching.await?.records);
         if position == before {
             let what = format!("a fetch at {position} is empty, but the log ends at {end}");
             return Err(Failure::Other(what));

@@ -1,7 +1,7 @@
 //! Fixed plans: one for each deliberate bug, and those that no seed produces.
 
 use super::plan::Step::*;
-use super::plan::{Flush, Hang, Plan, Step, Target, Topic, Workload};
+use super::plan::{Flush, Hang, Operation, Plan, Step, Target, Topic, Workload};
 use klamm_base::deliberate_bug::Bug;
 
 const ALL_OFF: [Step; 3] = [PowerOff(0), PowerOff(1), PowerOff(2)];
@@ -12,6 +12,17 @@ pub fn plans() -> Vec<(Bug, Plan)> {
     let leader = |topic| Aim(Target::Leader(topic));
     let plain = leader(Topic::Plain);
     let away = |node| [Stop(node), Serve, Serve, Serve, Serve, Heal];
+    let zeroed = |n| {
+        [
+            Kill(n),
+            ZeroSector(n, Topic::Ledger),
+            Start(n),
+            Lead(n),
+            Serve,
+            Serve,
+            Heal,
+        ]
+    };
     let outage = [Serve, Serve, PowerOff(0), Heal];
     vec![
         (
@@ -142,6 +153,69 @@ pub fn plans() -> Vec<(Bug, Plan)> {
         (
             Bug::EmptyNodeFoundsCluster,
             plan(3, Auto, &[], &[&[Wipe(0)]]),
+        ),
+        (
+            Bug::UnsyncedNewReplica,
+            Plan {
+                replicas: 1,
+                ..plan(3, Background, &[], &[&[Relocate(0), AwaitMoves], &ALL_OFF])
+            },
+        ),
+        (
+            Bug::IncompleteProducerState,
+            plan(
+                3,
+                Auto,
+                &[Transactions],
+                &[
+                    &[Serve, Serve, Lengthen(Topic::Ledger), Wait(1200)],
+                    &zeroed(0),
+                    &zeroed(1),
+                ],
+            ),
+        ),
+        (
+            Bug::UnreachableControllerLeads,
+            plan(
+                3,
+                Auto,
+                &[Settings],
+                &[&[Aim(Target::Controller), ClosePort(0), Wait(2500), Serve]],
+            ),
+        ),
+        (
+            Bug::DrainElectsAnyReplica,
+            plan(
+                3,
+                Auto,
+                &[],
+                &[
+                    // The second replica falls behind, and the controller still reaches its node.
+                    &[Aim(Target::Controller), Crowd(1), Lead(1), Cut(2, 1)],
+                    &[Wait(2000), Serve, Begin(Operation::Drain, 1), Wait(1500)],
+                ],
+            ),
+        ),
+        (
+            Bug::VotersChangeWithoutMajority,
+            plan(
+                3,
+                Auto,
+                &[Settings],
+                &[&[Aim(Target::Controller), Kill(1), Wait(3500), Serve]],
+            ),
+        ),
+        (
+            Bug::FollowerServesUncommitted,
+            plan(
+                3,
+                Auto,
+                &[FollowerReads],
+                &[
+                    &[Aim(Target::Controller), Lead(0), Serve, Serve],
+                    &[Pause(1), Wait(1000), Heal, Pause(2), Wait(1000)],
+                ],
+            ),
         ),
     ]
 }

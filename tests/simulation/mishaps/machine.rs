@@ -15,7 +15,7 @@ use super::plan::{Partition, Topic};
 use super::process::{Conditions, Process, Signal, State};
 use klamm_base::config::{Inputs, load};
 use klamm_base::disk::Disk;
-use klamm_base::disk::simulated::{Crash, SimulatedDisk};
+use klamm_base::disk::simulated::{Crash, Operation, SimulatedDisk};
 use klamm_base::ids::BrokerId;
 use klamm_base::random::Random;
 use klamm_base::time::Clock;
@@ -72,6 +72,8 @@ pub struct Machine {
     pub was_set_back: bool,
     /// Its node has no `node.id`, and must get its old one by its address.
     pub was_wiped: bool,
+    /// The position of the log directory in which all changes fail.
+    failed_log_dir: Option<usize>,
     boots: u64,
     starts: u64,
     conditions: Conditions,
@@ -93,6 +95,7 @@ impl Machine {
             joins: place != 1,
             was_set_back: false,
             was_wiped: false,
+            failed_log_dir: None,
             boots: 0,
             starts: 0,
             conditions: Conditions::default(),
@@ -149,6 +152,7 @@ impl Machine {
         });
         self.network.open(self.place, self.address, listener).await;
         self.disk.set_now(Clock::system().wall_ms());
+        self.inject_failure();
         self.starts += 1;
         let kind = if self.place < 0 { "copy" } else { "node" };
         let process = Process::start(
@@ -228,6 +232,32 @@ impl Machine {
         self.network.set(self.place, presence);
     }
 
+    pub fn fail_log_dir(&mut self, position: usize) {
+        self.failed_log_dir = Some(position);
+        if self.process.is_some() {
+            self.inject_failure();
+        }
+    }
+
+    /// Returns whether a directory had failed.
+    pub fn repair_log_dir(&mut self) -> bool {
+        self.disk.fail_no_more();
+        self.failed_log_dir.take().is_some()
+    }
+
+    /// The failure ends with the process, so that steps can still change the disk.
+    fn inject_failure(&self) {
+        let Some(position) = self.failed_log_dir else {
+            return;
+        };
+        let dir = data_dirs()[position].clone();
+        self.disk.fail_when(move |operation, path| {
+            use Operation::{List, Load, Map, Open, Read, Touch};
+            let is_change = !matches!(operation, Open | List | Read | Map | Load | Touch);
+            (is_change && path.starts_with(&dir)).then_some(rustix::io::Errno::IO)
+        });
+    }
+
     /// Changes one of the segments of a topic's first partition, if the machine has one with records.
     pub fn damage(&self, topic: Topic, choice: u64, change: impl FnOnce(&mut Vec<u8>)) {
         let dir = self.directory(topic);
@@ -241,8 +271,15 @@ impl Machine {
     }
 
     pub fn delete_directory(&self, topic: Topic) {
-        let dir = self.directory(topic);
-        if self.disk.remove_dir_all(&dir).is_ok() {
+        self.delete(&self.directory(topic));
+    }
+
+    pub fn wipe_log_dir(&self) {
+        self.delete(&data_dirs()[1]);
+    }
+
+    fn delete(&self, dir: &Path) {
+        if self.disk.remove_dir_all(dir).is_ok() {
             self.disk
                 .sync_dir(dir.parent().unwrap())
                 .expect("it exists");

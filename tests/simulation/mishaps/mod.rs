@@ -72,17 +72,33 @@ fn seeds() {
     let chosen = chosen_seeds().or(written.as_ref().map(|plan| plan.seed..plan.seed + 1));
     let allowed = variants("MISHAPS_ONLY").unwrap_or(Mishap::ALL.to_vec());
     let bug = variants("MISHAPS_BUG").map(|bugs| bugs[0]);
-    let (begun, results) = (Instant::now(), Mutex::new(Vec::new()));
-    in_parallel(|n| {
+    let begun = Instant::now();
+    assert_plans_pass(bug, |n| {
         let seed = match &chosen {
-            Some(seeds) => seeds.clone().nth(n),
-            None => (begun.elapsed() < DEFAULT_TIME).then_some(n as u64),
+            Some(seeds) => seeds.clone().nth(n)?,
+            None => (begun.elapsed() < DEFAULT_TIME).then_some(n as u64)?,
         };
-        let Some(seed) = seed else { return false };
-        let plan = match written.clone() {
+        Some(match written.clone() {
             Some(plan) => Plan { seed, ..plan },
             None => generator::plan(seed, &allowed),
-        };
+        })
+    });
+}
+
+#[test]
+#[ignore = "takes a minute, so only .ci/run runs it"]
+fn every_kind_of_mishap() {
+    let seeds = generator::covering_seeds();
+    println!("seeds with every kind of mishap: {seeds:?}");
+    assert_plans_pass(None, |n| Some(generator::plan(*seeds.get(n)?, Mishap::ALL)));
+}
+
+/// Runs the plans that `nth` returns for 0, 1, 2, …, until it returns `None`.
+fn assert_plans_pass(bug: Option<Bug>, nth: impl Fn(usize) -> Option<Plan> + Sync) {
+    let (begun, results) = (Instant::now(), Mutex::new(Vec::new()));
+    in_parallel(|n| {
+        let Some(plan) = nth(n) else { return false };
+        let seed = plan.seed;
         let has_passed = passes(&Trial::run(plan, bug));
         results.lock().push((seed, has_passed));
         true
@@ -124,21 +140,12 @@ fn deliberate_bugs_are_found() {
 }
 
 fn assert_all_pass(plans: &[Plan]) {
-    let failed = Mutex::new(Vec::new());
-    in_parallel(|n| {
-        let Some(plan) = plans.get(n) else {
-            return false;
-        };
-        let plan = Plan {
+    assert_plans_pass(None, |n| {
+        Some(Plan {
             seed: n as u64,
-            ..plan.clone()
-        };
-        if !passes(&Trial::run(plan, None)) {
-            failed.lock().push(n);
-        }
-        true
+            ..plans.get(n)?.clone()
+        })
     });
-    assert_eq!(failed.into_inner(), [0_usize; 0]);
 }
 
 #[test]

@@ -37,6 +37,8 @@ struct Links {
     places: BTreeMap<Place, (u32, Presence)>,
     /// Callers, and the nodes that they cannot reach.
     cuts: BTreeSet<(Place, Place)>,
+    /// Nodes that neither nodes nor clients can reach.
+    closed_ports: BTreeSet<Place>,
 }
 
 #[derive(Default)]
@@ -93,8 +95,17 @@ impl Network {
         });
     }
 
+    pub fn close_port(&self, called: Place) {
+        self.links.send_modify(|links| {
+            links.closed_ports.insert(called);
+        });
+    }
+
     pub fn mend(&self) {
-        self.links.send_modify(|links| links.cuts.clear());
+        self.links.send_modify(|links| {
+            links.cuts.clear();
+            links.closed_ports.clear();
+        });
     }
 }
 
@@ -107,7 +118,8 @@ struct Route {
 impl Route {
     fn presence(&self, links: &Links) -> Presence {
         let is_cut = |(caller, _)| links.cuts.contains(&(caller, self.called.0));
-        let mut worst = match self.caller.is_some_and(is_cut) {
+        let is_closed = links.closed_ports.contains(&self.called.0);
+        let mut worst = match is_closed || self.caller.is_some_and(is_cut) {
             true => Presence::Silent,
             false => Presence::Running,
         };

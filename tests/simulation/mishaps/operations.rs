@@ -10,6 +10,8 @@ pub struct Operations {
     running: Vec<Running>,
     /// The commands that end them.
     left: Vec<String>,
+    /// The node that is being removed. The operator must also stop it, so the cluster completes this.
+    pub leaving: Option<BrokerId>,
 }
 
 impl Operations {
@@ -18,6 +20,11 @@ impl Operations {
         let voters =
             |count| format!("config alter --broker-defaults --add-config cluster.voters={count}");
         let (first, last) = match operation {
+            Operation::Remove => {
+                self.leaving = Some(node);
+                let removal = begin(&format!("klamm cluster remove {node} {options}"));
+                return self.running.push(removal);
+            }
             Operation::Rebalance => ("cluster rebalance".into(), "cluster rebalance".into()),
             Operation::Drain => (
                 format!("cluster drain {node}"),
@@ -40,6 +47,11 @@ impl Operations {
 
     pub fn interrupt(&mut self) {
         self.running.clear();
+    }
+
+    pub fn are_running(&mut self) -> bool {
+        self.running.retain_mut(|command| !command.has_ended());
+        !self.running.is_empty()
     }
 
     pub fn are_complete(&self) -> bool {

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 pub struct Plan {
     /// For the choices within the steps, such as the writes that a power failure loses.
     pub seed: u64,
+    /// At the start. [`Step::Join`] adds one.
     pub nodes: usize,
     /// Of the topics of the workloads.
     pub replicas: usize,
@@ -22,6 +23,37 @@ pub struct Plan {
 impl Plan {
     pub fn min_in_sync(&self) -> usize {
         self.replicas.div_ceil(2)
+    }
+
+    /// The number of replicas of a partition that is not moving.
+    pub fn replicas_of(&self, is_internal: bool) -> usize {
+        if is_internal {
+            self.nodes.min(3)
+        } else {
+            self.replicas
+        }
+    }
+
+    /// The number of log directories of each node.
+    pub fn log_dirs(&self) -> usize {
+        let needs_two = |step: &Step| matches!(step, Step::FailLogDir(..) | Step::WipeLogDir(_));
+        1 + usize::from(self.has(Workload::DiskMoves) || self.steps.iter().any(needs_two))
+    }
+
+    /// A roll flushes the old segment, which would hide that a moved replica was never flushed.
+    pub fn rolls_segments(&self) -> bool {
+        !self.has_long_segments() && !self.steps.contains(&Step::AwaitMoves)
+    }
+
+    pub fn has_long_segments(&self) -> bool {
+        (self.steps.iter()).any(|step| matches!(step, Step::Lengthen(_)))
+    }
+
+    /// Whether new nodes get their share of the replicas automatically.
+    pub fn balances(&self) -> bool {
+        let adds_node =
+            |step: &Step| matches!(step, Step::Join | Step::Begin(Operation::Remove, _));
+        self.steps.iter().any(adds_node)
     }
 
     pub fn has(&self, workload: Workload) -> bool {
@@ -151,6 +183,8 @@ pub enum Operation {
     FiveVoters,
     AddVoter,
     RemoveVoter,
+    /// `Heal` completes the removal, and lets an empty machine join with the same id.
+    Remove,
 }
 
 /// A step that needs a stopped node kills it first. A step that does not apply has no effect, for
@@ -166,6 +200,8 @@ pub enum Step {
     /// Ends all mishaps and starts all nodes. All replicas must get in sync, and every client must
     /// be served. Then the page caches are written back.
     Heal,
+    /// All systems write their page caches back, as they do every few seconds.
+    WriteBack,
     /// Does not wait until the node serves clients.
     Start(Nth),
     /// An orderly stop.
@@ -184,8 +220,19 @@ pub enum Step {
     /// Leaves this number of bytes free.
     Fill(Nth, u64),
     Hang(Nth, Hang),
+    /// Syncs of records take much longer, so that a power failure can interrupt them.
+    SlowDown(Nth),
+    /// All changes in one of two log directories fail. The first one has the metadata. `Heal` repairs
+    /// the directory, and restarts the node.
+    FailLogDir(Nth, usize),
+    /// Replaces the second log directory with an empty one.
+    WipeLogDir(Nth),
     /// Changes a byte of a segment, also while the node runs.
     Damage(Nth, Topic),
+    /// Appends so many batches that a recovery does not read the beginning of the segment.
+    Lengthen(Topic),
+    /// Fills a sector of a segment with zeros, also while the node runs.
+    ZeroSector(Nth, Topic),
     /// Cuts off the second half of a segment.
     Shorten(Nth, Topic),
     DeleteDirectory(Nth, Topic),
@@ -203,6 +250,8 @@ pub enum Step {
     Cut(Nth, Nth),
     /// Cuts all links of a node. Clients still reach it.
     Isolate(Nth),
+    /// Blocks the connections that nodes and clients open to a node. Its own connections work.
+    ClosePort(Nth),
     /// Makes the node the leader of all partitions that it has a replica of.
     Lead(Nth),
     /// Starts to move one replica of each partition, or changes their order if all nodes have one.
@@ -211,6 +260,14 @@ pub enum Step {
     Replicate,
     /// Starts to move all replicas to this node and the next ones, with this one first.
     Crowd(Nth),
+    /// Starts to move the replicas to nodes that have none of their partition, as far as there are such
+    /// nodes. This node is the first choice.
+    Relocate(Nth),
+    /// Adds a node, and waits until it serves clients.
+    Join,
+    /// Waits until replicas have moved and none is moving. Gives up soon, because another mishap may
+    /// hold up the moves.
+    AwaitMoves,
     /// Begins a command about a node. `Heal` kills it, and completes or undoes it.
     Begin(Operation, Nth),
 }

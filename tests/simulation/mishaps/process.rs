@@ -22,12 +22,15 @@ use klamm_node::{Failure, Launch, Machine, Node};
 
 /// Syncs take time, so that other events can happen meanwhile.
 const SYNC_TIME: Duration = Duration::from_millis(1);
+/// In addition, for the records on a slow disk.
+const SLOW_SYNC_TIME: Duration = Duration::from_millis(20);
 
 /// How a machine treats its process.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Conditions {
     pub is_paused: bool,
     pub hang: Option<Hang>,
+    pub is_slow: bool,
     pub clock_error_ms: i64,
 }
 
@@ -71,7 +74,10 @@ impl Process {
                 if change == Operation::Sync {
                     thread::sleep(SYNC_TIME);
                 }
-                for_disk.pass(Some((change, path)));
+                let conditions = for_disk.pass(Some((change, path)));
+                if change == Operation::Sync && conditions.is_slow && !is_metadata(path) {
+                    thread::sleep(SLOW_SYNC_TIME);
+                }
             })),
             clock: Clock::disturbed(move || for_clock.pass(None).clock_error_ms),
             boot_id,
@@ -113,6 +119,10 @@ impl Process {
             let _ = sender.send(signal);
         }
     }
+}
+
+fn is_metadata(path: &Path) -> bool {
+    path.iter().any(|name| name == "metadata")
 }
 
 /// Does what `klamm serve` does. Returns its error message.
@@ -174,8 +184,7 @@ impl Gate {
         let is_closed = |conditions: &mut Conditions| match (conditions.hang, change) {
             (Some(Hang::Changes), Some(_)) => true,
             (Some(hang), Some((Operation::Sync | Operation::SyncDir, path))) => {
-                let is_metadata = path.iter().any(|name| name == "metadata");
-                hang == Hang::Syncs || !is_metadata || conditions.is_paused
+                hang == Hang::Syncs || !is_metadata(path) || conditions.is_paused
             }
             _ => conditions.is_paused,
         };

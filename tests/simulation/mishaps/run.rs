@@ -7,8 +7,9 @@ use std::time::{Duration, Instant};
 use tokio::time::sleep;
 use tracing::info;
 
+use super::clients::admin::Assignment;
 use super::clients::client::Recorder;
-use super::clients::{Clients, admin};
+use super::clients::{Clients, admin, records};
 use super::cluster::Cluster;
 use super::history::{Event, Loss, Time};
 use super::inspection::inspect;
@@ -22,6 +23,11 @@ use klamm_base::ids::BrokerId;
 use klamm_base::random::Random;
 
 const DAY_MS: i64 = 86_400_000;
+const SECTOR: usize = 512;
+/// The longest wait of [`Step::AwaitMoves`].
+const MOVES_TIMEOUT: Duration = Duration::from_millis(2500);
+/// Short, so that the next step comes right after the last move.
+const MOVES_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Returns the violations. `limit` is the time that the cluster has for each expectation, and
 /// `settings` apply to all nodes.
@@ -38,6 +44,7 @@ pub async fn run(
         clients: None,
         first: 0,
         snapshots: BTreeMap::new(),
+        assignment: Assignment::new(),
     };
     let stuck = run.take_steps().await.err();
     if stuck.is_some() {
@@ -48,6 +55,7 @@ pub async fn run(
         records = history.writes.len(),
         transactions = history.transactions.len(),
         updates = history.updates.len(),
+        fetches = history.fetches.len(),
         readings = history.readings.len(),
         from_followers = history.read_from_followers,
         "the run has ended"
@@ -63,6 +71,8 @@ struct Run {
     /// The machine that the steps call 0.
     first: usize,
     snapshots: BTreeMap<usize, (Time, SimulatedDisk)>,
+    /// After the last `Heal` or `AwaitMoves`.
+    assignment: Assignment,
 }
 
 impl Run {
@@ -114,6 +124,12 @@ impl Run {
         self.cluster.machines[self.index(nth)].id()
     }
 
+    /// The ids of all nodes, beginning with this one.
+    fn ids_from(&self, nth: Nth) -> Vec<BrokerId> {
+        let all = nth..nth + self.cluster.machines.len();
+        all.map(|n| self.id(n)).collect()
+    }
+
     fn machine(&mut self, nth: Nth) -> &mut Machine {
         let n = self.index(nth);
         &mut self.cluster.machines[n]
@@ -130,6 +146,10 @@ impl Run {
             Step::Wait(ms) => sleep(Duration::from_millis(ms)).await,
             Step::Serve => self.serve().await?,
             Step::Heal => self.heal().await?,
+            Step::WriteBack => {
+                self.cluster.record(Event::WrittenBack);
+                self.cluster.machines.iter().for_each(Machine::write_back);
+            }
             Step::Start(n) if self.machine(n).is_lost => {}
             Step::Start(n) => self.cluster.start(self.index(n)).await?,
             Step::Stop(n) => self.cluster.stop(self.index(n)).await?,
@@ -162,6 +182,33 @@ impl Run {
                 disk.set_capacity(Some(disk.used() + free));
             }
             Step::Hang(n, hang) => self.machine(n).change(|it| it.hang = Some(hang)),
+            Step::SlowDown(n) => self.machine(n).change(|it| it.is_slow = true),
+            Step::FailLogDir(n, position) => self.machine(n).fail_log_dir(position),
+            Step::WipeLogDir(n) => {
+                self.machine(n).kill();
+                self.machine(n).wipe_log_dir();
+                self.harm(n, Loss::Anything);
+            }
+            Step::Lengthen(topic) => {
+                let Cluster {
+                    operator, patience, ..
+                } = &mut self.cluster;
+                let lengthen = async || {
+                    let result = records::lengthen(operator, Partition(topic, 0)).await;
+                    operator.refreshing(result).await
+                };
+                patience.until("the segment grows", lengthen).await?;
+            }
+            Step::ZeroSector(n, topic) => {
+                self.machine(n).damage(topic, random.number(), |bytes| {
+                    // Half of the time among the first records, which are those of the workloads.
+                    let sectors = bytes.len().div_ceil(SECTOR).max(1) as u64;
+                    let among = random.pick(&[sectors, sectors.min(6)]);
+                    let first = random.below(among) as usize * SECTOR;
+                    (bytes.iter_mut().skip(first).take(SECTOR)).for_each(|byte| *byte = 0);
+                });
+                self.harm(n, Loss::Unnoticed);
+            }
             Step::Damage(n, topic) => {
                 self.machine(n).damage(topic, random.number(), |bytes| {
                     if let Some(at) = random.number().checked_rem(bytes.len() as u64) {
@@ -210,6 +257,7 @@ impl Run {
                     self.cluster.network.cut(other, self.id(n));
                 }
             }
+            Step::ClosePort(n) => self.cluster.network.close_port(self.id(n)),
             Step::Lead(n) => {
                 let (id, address) = (self.id(n), self.machine(n).address);
                 let Cluster {
@@ -227,12 +275,25 @@ impl Run {
                 self.reassign(shifted).await;
             }
             Step::Crowd(n) => {
-                let ids: Vec<BrokerId> = (n..n + self.cluster.plan.nodes)
-                    .map(|n| self.id(n))
-                    .collect();
+                let ids = self.ids_from(n);
                 self.reassign(|replicas| ids[..replicas.len()].to_vec())
                     .await;
             }
+            Step::Relocate(n) => {
+                let ids = self.ids_from(n);
+                // The new replicas come first, so that the next such step replaces the other ones.
+                let relocated = |replicas: &[BrokerId]| {
+                    let others = ids.iter().filter(|id| !replicas.contains(id));
+                    others
+                        .chain(replicas)
+                        .take(replicas.len())
+                        .copied()
+                        .collect()
+                };
+                self.reassign(relocated).await;
+            }
+            Step::Join => self.cluster.join().await?,
+            Step::AwaitMoves => self.await_moves().await,
             Step::Begin(operation, n) => {
                 let (id, options) = (self.id(n), self.cluster.options());
                 self.cluster.operations.begin(operation, id, &options);
@@ -247,7 +308,6 @@ impl Run {
     fn restore(&self, nth: Nth) -> SimulatedDisk {
         let (taken, snapshot) = &self.snapshots[&self.index(nth)];
         self.harm(nth, Loss::Since(*taken));
-        self.harm(nth, Loss::Unflushed);
         snapshot.copy()
     }
 
@@ -263,9 +323,39 @@ impl Run {
         let whole = self.now();
         self.serve().await?;
         self.cluster.machines.iter().for_each(Machine::write_back);
-        let mut history = self.cluster.operator.recorder.history();
-        history.events.push((whole, Event::Settled));
+        let Cluster {
+            operator, patience, ..
+        } = &mut self.cluster;
+        let settled = (whole, Event::Settled);
+        operator.recorder.history().events.push(settled);
+        let read = async || operator.wire.metadata(operator.wire.view.any()).await;
+        let metadata = patience.until("a node answers", read).await?;
+        self.assignment = admin::assignment(&metadata);
+        operator.wire.view.metadata.replace(metadata);
         Ok(())
+    }
+
+    async fn await_moves(&mut self) {
+        let Cluster {
+            plan,
+            operator,
+            patience,
+            ..
+        } = &mut self.cluster;
+        let deadline = patience.now() + MOVES_TIMEOUT;
+        while patience.now() < deadline {
+            if let Ok(metadata) = operator.wire.metadata(operator.wire.view.any()).await {
+                let assignment = admin::assignment(&metadata);
+                let has_changed = !assignment.is_empty() && assignment != self.assignment;
+                if has_changed && !admin::has_moves(&metadata, plan) {
+                    self.assignment = assignment;
+                    operator.wire.view.metadata.replace(metadata);
+                    return;
+                }
+            }
+            sleep(MOVES_INTERVAL).await;
+        }
+        info!("the moves have not ended, or there are none");
     }
 
     async fn find(&mut self, target: Target) -> Result<BrokerId, String> {
@@ -290,8 +380,15 @@ impl Run {
 
     /// One attempt, because another mishap may prevent it.
     async fn reassign(&mut self, change: impl Fn(&[BrokerId]) -> Vec<BrokerId>) {
-        let operator = &mut self.cluster.operator;
-        let metadata = operator.wire.view.metadata.borrow().clone();
+        let Cluster { plan, operator, .. } = &mut self.cluster;
+        let mut metadata = operator.wire.view.metadata.borrow().clone();
+        // A partition that is moving must not keep both its old and its new replicas.
+        for topic in &mut metadata.topics {
+            let count = plan.replicas_of(topic.is_internal);
+            for partition in &mut topic.partitions {
+                partition.replica_nodes.truncate(count);
+            }
+        }
         if let Err(failure) = admin::reassign(operator, &metadata, change).await {
             info!("no reassignment: {failure}");
         }

@@ -21,7 +21,7 @@ use super::plan::{Partition, Topic};
 use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId, LeaderEpoch};
 use klamm_base::random::Random;
-use klamm_network::connection::{Address, ClientOptions, Connection};
+use klamm_network::connection::{Address, ClientError, ClientOptions, Connection};
 use klamm_protocol::ApiRequest;
 
 /// The time for a response adapts between these limits, so that a slow machine makes progress, too.
@@ -53,6 +53,11 @@ pub fn check(api: &'static str, code: i16) -> Attempt<()> {
 
 pub fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
+}
+
+pub async fn connect(to: SocketAddr) -> Result<Connection, ClientError> {
+    let address = Address::new(to.ip().to_string(), to.port());
+    Connection::open(&address, &ClientOptions::default()).await
 }
 
 /// What the clients know about the cluster. It may be outdated.
@@ -149,10 +154,7 @@ impl Wire {
         let exchange = async {
             let connection = match open {
                 Some(connection) => connection,
-                None => {
-                    let address = Address::new(to.ip().to_string(), to.port());
-                    Connection::open(&address, &ClientOptions::default()).await?
-                }
+                None => connect(to).await?,
             };
             let response = connection.send_version(request, version).await;
             response.map(|response| (connection, response))

@@ -1,5 +1,6 @@
 //! The requests of an administrator: topics, settings, replicas and leaders.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use kafka_protocol::messages::alter_partition_reassignments_request::{
@@ -15,8 +16,9 @@ use kafka_protocol::messages::incremental_alter_configs_request::{
 };
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, CreateTopicsRequest,
-    DescribeConfigsRequest, DescribeQuorumRequest, ElectLeadersRequest,
+    DescribeClusterRequest, DescribeConfigsRequest, DescribeQuorumRequest, ElectLeadersRequest,
     IncrementalAlterConfigsRequest, MetadataResponse, describe_quorum_request,
+    describe_quorum_response,
 };
 
 use super::client::Client;
@@ -29,6 +31,7 @@ use klamm_base::ErrorCode;
 use klamm_base::ids::BrokerId;
 use klamm_base::topic_name::CLUSTER_METADATA_TOPIC;
 use klamm_client::cluster::topic_name;
+use klamm_protocol::balance::{Action, BalanceRequest};
 
 const TIMEOUT_MS: i32 = 10_000;
 /// Resource types.
@@ -54,7 +57,8 @@ pub async fn create_topics(client: &mut Client, plan: &Plan) -> Attempt<()> {
                 ("delete.retention.ms", "200"),
                 ("min.cleanable.dirty.ratio", "0.01"),
             ],
-            _ => &[("segment.ms", "2000")],
+            _ if plan.rolls_segments() => &[("segment.ms", "2000")],
+            _ => &[],
         };
         let common = [("flush", flush), ("min.insync.replicas", &min_in_sync)];
         let configs = common.iter().chain(own).map(|(key, value)| {
@@ -173,6 +177,29 @@ pub async fn reassign(
     results.try_for_each(|result| check("AlterPartitionReassignments", result.error_code))
 }
 
+/// The replicas of each partition, by topic and index.
+pub type Assignment = BTreeMap<(String, i32), Vec<BrokerId>>;
+
+pub fn assignment(metadata: &MetadataResponse) -> Assignment {
+    let mut assignment = Assignment::new();
+    for topic in &metadata.topics {
+        let name = topic.name.as_ref().expect("all topics have names");
+        for partition in &topic.partitions {
+            let replicas = partition.replica_nodes.iter().map(|id| id.0).collect();
+            assignment.insert((name.to_string(), partition.partition_index), replicas);
+        }
+    }
+    assignment
+}
+
+/// Whether a partition has both its old and its new replicas.
+pub fn has_moves(metadata: &MetadataResponse, plan: &Plan) -> bool {
+    metadata.topics.iter().any(|topic| {
+        let expected = plan.replicas_of(topic.is_internal);
+        (topic.partitions.iter()).any(|it| it.replica_nodes.len() > expected)
+    })
+}
+
 /// Starts to move a random replica to a random directory of its node, which cancels some moves.
 pub async fn move_between_disks(client: &mut Client) -> Attempt<()> {
     let metadata = client.wire.view.metadata.borrow().clone();
@@ -232,8 +259,7 @@ fn not_led_by(metadata: &MetadataResponse, id: BrokerId) -> Option<String> {
     })
 }
 
-/// Returns the leader of the metadata quorum, if it has as many voters as the plan allows.
-pub async fn controller(client: &mut Client, plan: &Plan) -> Attempt<BrokerId> {
+async fn quorum(client: &mut Client) -> Attempt<describe_quorum_response::PartitionData> {
     let topic = describe_quorum_request::TopicData::default()
         .with_topic_name(topic_name(CLUSTER_METADATA_TOPIC))
         .with_partitions(vec![Default::default()]);
@@ -243,15 +269,37 @@ pub async fn controller(client: &mut Client, plan: &Plan) -> Attempt<BrokerId> {
         .send(client.wire.view.any(), 1, &request)
         .await?;
     check("DescribeQuorum", response.error_code)?;
-    let quorum = &response.topics[0].partitions[0];
+    let quorum = response.topics[0].partitions[0].clone();
     check("DescribeQuorum", quorum.error_code)?;
+    Ok(quorum)
+}
+
+/// Whether a node is a member of the metadata quorum, or is registered according to `witness`.
+pub async fn is_member(client: &mut Client, id: BrokerId, witness: SocketAddr) -> Attempt<bool> {
+    let request = DescribeClusterRequest::default()
+        .with_endpoint_type(1)
+        .with_include_fenced_brokers(true);
+    let cluster = client.wire.send(witness, 2, &request).await?;
+    check("DescribeCluster", cluster.error_code)?;
+    let quorum = quorum(client).await?;
+    let mut members = quorum.current_voters.iter().chain(&quorum.observers);
+    Ok(
+        cluster.brokers.iter().any(|it| it.broker_id == id)
+            || members.any(|it| it.replica_id == id),
+    )
+}
+
+/// Returns the leader of the metadata quorum, if it has as many voters as the plan allows.
+pub async fn controller(client: &mut Client, plan: &Plan) -> Attempt<BrokerId> {
+    let quorum = quorum(client).await?;
     match quorum.current_voters.len() {
         voters if voters == plan.nodes.min(3) => Ok(quorum.leader_id.0),
         voters => Err(Failure::Other(format!("the quorum has {voters} voters"))),
     }
 }
 
-/// Succeeds if a node reports that all nodes run, and that all replicas are in sync.
+/// Succeeds if a node reports that all nodes run, that all replicas are in sync, and that no planned
+/// move is left.
 pub async fn check_whole(client: &mut Client, plan: &Plan, node: SocketAddr) -> Attempt<()> {
     let metadata = client.wire.metadata(node).await?;
     let fail = |what: String| Err(Failure::Other(format!("{node} reports {what}")));
@@ -262,10 +310,7 @@ pub async fn check_whole(client: &mut Client, plan: &Plan, node: SocketAddr) -> 
         return fail("no topics".into());
     }
     for topic in &metadata.topics {
-        let expected = match topic.is_internal {
-            true => plan.nodes.min(3),
-            false => plan.replicas,
-        };
+        let expected = plan.replicas_of(topic.is_internal);
         for partition in &topic.partitions {
             let (replicas, in_sync) = (&partition.replica_nodes, &partition.isr_nodes);
             if partition.leader_id.0 < 0 || replicas.len() != expected || in_sync.len() != expected
@@ -277,6 +322,14 @@ pub async fn check_whole(client: &mut Client, plan: &Plan, node: SocketAddr) -> 
                     partition.leader_id.0,
                 ));
             }
+        }
+    }
+    if plan.balances() {
+        let describe = BalanceRequest::of(Action::Describe);
+        let state = client.wire.send(node, 0, &describe).await?;
+        check("Balance", state.error_code)?;
+        if state.moves_left > 0 {
+            return fail(format!("{} planned moves", state.moves_left));
         }
     }
     Ok(())

@@ -69,6 +69,27 @@ pub struct Batch {
     bytes: Bytes,
 }
 
+impl Batch {
+    pub fn request(&self, acks: i16) -> ProduceRequest {
+        let Partition(topic, index) = self.partition;
+        let partition = PartitionProduceData::default()
+            .with_index(index)
+            .with_records(Some(self.bytes.clone()));
+        let topic = TopicProduceData::default()
+            .with_name(topic_name(topic.name()))
+            .with_partition_data(vec![partition]);
+        ProduceRequest::default()
+            .with_acks(acks)
+            .with_timeout_ms(10_000)
+            .with_topic_data(vec![topic])
+    }
+}
+
+pub struct Fetched {
+    pub records: Vec<(Offset, RecordId)>,
+    pub high_watermark: Offset,
+}
+
 pub struct Client {
     pub wire: Wire,
     pub recorder: Rc<Recorder>,
@@ -160,18 +181,8 @@ impl Client {
         version: i16,
         transactional_id: Option<&str>,
     ) -> Attempt<Offset> {
-        let Partition(topic, index) = batch.partition;
-        let partition = PartitionProduceData::default()
-            .with_index(index)
-            .with_records(Some(batch.bytes.clone()));
-        let topic = TopicProduceData::default()
-            .with_name(topic_name(topic.name()))
-            .with_partition_data(vec![partition]);
-        let request = ProduceRequest::default()
-            .with_transactional_id(transactional_id.map(|id| text(id).into()))
-            .with_acks(-1)
-            .with_timeout_ms(10_000)
-            .with_topic_data(vec![topic]);
+        let transactional_id = transactional_id.map(|id| text(id).into());
+        let request = batch.request(-1).with_transactional_id(transactional_id);
         let asking = self.wire.ask_leader(batch.partition, version, &request);
         let response = asking.await?;
         let result = &response.responses[0].partition_responses[0];
@@ -191,7 +202,7 @@ impl Client {
         isolation: Isolation,
         position: &mut Offset,
         max_bytes: i32,
-    ) -> Attempt<Vec<(Offset, RecordId)>> {
+    ) -> Attempt<Fetched> {
         let wanted = FetchPartition::default()
             .with_partition(partition.1)
             .with_fetch_offset(*position)
@@ -230,7 +241,10 @@ impl Client {
         if follower.is_some() {
             self.recorder.history().read_from_followers += records.len();
         }
-        Ok(records)
+        Ok(Fetched {
+            records,
+            high_watermark: result.high_watermark,
+        })
     }
 
     pub async fn list_offset(

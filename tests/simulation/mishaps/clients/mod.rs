@@ -4,7 +4,7 @@
 pub mod admin;
 pub mod client;
 pub mod groups;
-mod records;
+pub mod records;
 pub mod transactions;
 
 use std::cell::RefCell;
@@ -58,25 +58,43 @@ impl Clients {
                 clients.add(format!("producer of {partition}"), 150, round);
             }
             if matches!(partition, Partition(Topic::Plain | Topic::Ledger, 0)) {
-                let (mut position, reads_near) = (0, plan.has(Workload::FollowerReads));
-                let racks = plan.nodes as u64;
-                let round = async move |client: &mut Client| {
-                    if reads_near && (client.near.is_none() || client.random.chance(20)) {
-                        let rack = 1 + client.random.below(racks);
-                        client.near = Some(Near {
-                            rack,
-                            replica: None,
-                        });
-                    }
-                    records::consume(client, partition, &mut position).await
-                };
-                clients.add(format!("consumer of {partition}"), 250, round);
+                clients.add_consumer(plan, partition, false);
             }
         }
+        let has_ledger = plan.has(Workload::Transactions);
+        let reread = if has_ledger {
+            Topic::Ledger
+        } else {
+            Topic::Plain
+        };
+        clients.add_consumer(plan, Partition(reread, 0), true);
         for workload in &plan.workloads {
             clients.add_workload(plan, *workload);
         }
         clients
+    }
+
+    /// One that `rereads` often goes back. It notices wrong answers about old records that a repair would
+    /// correct before the end of the run.
+    fn add_consumer(&mut self, plan: &Plan, partition: Partition, rereads: bool) {
+        let (mut position, reads_near) = (0, plan.has(Workload::FollowerReads));
+        let racks = plan.nodes as u64;
+        let round = async move |client: &mut Client| {
+            if reads_near && (client.near.is_none() || client.random.chance(20)) {
+                let rack = 1 + client.random.below(racks);
+                client.near = Some(Near {
+                    rack,
+                    replica: None,
+                });
+            }
+            if rereads && client.random.chance(2) {
+                let earlier = client.random.below(position as u64 + 1) as i64;
+                position = client.random.pick(&[0, earlier]);
+            }
+            records::consume(client, partition, &mut position).await
+        };
+        let kind = if rereads { "rereader" } else { "consumer" };
+        self.add(format!("{kind} of {partition}"), 250, round);
     }
 
     fn add_workload(&mut self, plan: &Plan, workload: Workload) {

@@ -1,22 +1,27 @@
 //! Clients of single partitions: an idempotent producer, a consumer, and one that deletes records.
 
+use futures_util::future::try_join_all;
 use kafka_protocol::messages::DeleteRecordsRequest;
 use kafka_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
 
-use super::client::{Batch, Client, EARLIEST, Isolation, LATEST};
-use crate::mishaps::history::{Key, Register};
+use super::client::{Batch, Client, EARLIEST, Fetched, Isolation, LATEST};
+use crate::mishaps::history::{Fetch, Key, Register};
 use crate::mishaps::plan::{Partition, Topic};
-use crate::mishaps::wire::{Attempt, Failure, check};
+use crate::mishaps::wire::{Attempt, Failure, check, connect};
 use klamm_base::ErrorCode;
 use klamm_base::ids::{LeaderEpoch, Offset};
 use klamm_client::cluster::topic_name;
+use klamm_network::connection::ClientError;
 use klamm_protocol::record::builder::Producer;
 
 /// A key is deleted this many batches after it was first written, so that a node can miss only the
 /// tombstone.
 const LIFE_OF_A_KEY: u64 = 6;
+/// A node writes the first block of an offset index when it has 1,020 entries.
+const BATCHES_OF_LONG_SEGMENT: usize = 1_050;
+const REQUESTS_IN_FLIGHT: usize = 50;
 
 pub struct IdempotentProducer {
     partition: Partition,
@@ -48,6 +53,9 @@ impl IdempotentProducer {
                 })
             }
         };
+        // A retry would hide a truncation, because it puts the same records at the same offsets.
+        let gives_up =
+            self.partition.0 == Topic::Plain && self.pending.is_none() && client.random.chance(3);
         let batch = self.pending.take().unwrap_or_else(|| {
             let keys = self.next_keys(1 + client.random.below(3) as usize);
             client.batch(self.partition, producer, None, &keys)
@@ -59,6 +67,7 @@ impl IdempotentProducer {
                 self.producer = Some(producer);
             }
             Err(Failure::Refused(_, code)) if !code.is_retriable() => self.producer = None,
+            Err(_) if gives_up => self.producer = None,
             Err(_) => self.pending = Some(batch),
         }
         produced.map(drop)
@@ -84,15 +93,53 @@ pub async fn consume(
     partition: Partition,
     position: &mut Offset,
 ) -> Attempt<()> {
+    let (asked, before) = (client.recorder.now(), *position);
     let fetching = client.fetch(partition, Isolation::Committed, position, 8 << 10);
-    let fetched = fetching.await;
-    if let Err(Failure::Refused(_, ErrorCode::OffsetOutOfRange)) = fetched {
-        let listing = client.list_offset(partition, Isolation::Committed, EARLIEST);
-        *position = listing.await?;
-    }
+    let (fetched, result) = match fetching.await {
+        Ok(fetched) => (fetched, Ok(())),
+        Err(failure @ Failure::Refused(_, ErrorCode::OffsetOutOfRange)) => {
+            let listing = client.list_offset(partition, Isolation::Committed, EARLIEST);
+            *position = listing.await?;
+            // A reset can skip records, too.
+            let nothing = Fetched {
+                records: Vec::new(),
+                high_watermark: *position,
+            };
+            (nothing, Err(failure))
+        }
+        Err(failure) => return Err(failure),
+    };
     let (now, mut history) = (client.recorder.now(), client.recorder.history());
-    for (offset, id) in fetched? {
+    for &(offset, id) in &fetched.records {
         history.consumed.entry(id).or_insert((offset, now));
+    }
+    if *position > before {
+        history.fetches.push(Fetch {
+            partition,
+            asked,
+            offsets: before..*position,
+            high_watermark: fetched.high_watermark,
+            records: fetched.records,
+        });
+    }
+    result
+}
+
+/// Appends many small batches with `acks=1`, so the history has no acknowledgements of them.
+pub async fn lengthen(client: &mut Client, partition: Partition) -> Attempt<()> {
+    let (leader, _) = client.wire.view.leader(partition)?;
+    let failure = |error: ClientError| Failure::Other(error.to_string());
+    let connection = connect(leader).await.map_err(failure)?;
+    for _ in 0..BATCHES_OF_LONG_SEGMENT / REQUESTS_IN_FLIGHT {
+        let batch = || client.batch(partition, Producer::NONE, None, &[None]);
+        let requests = [(); REQUESTS_IN_FLIGHT].map(|()| batch().request(1));
+        let sending = requests.iter().map(|it| connection.send_version(it, 11));
+        for response in try_join_all(sending).await.map_err(failure)? {
+            check(
+                "Produce",
+                response.responses[0].partition_responses[0].error_code,
+            )?;
+        }
     }
     Ok(())
 }

@@ -8,10 +8,11 @@ mod table;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use self::table::Row;
+use super::history::{Event, Fetch, Update, Write};
 use super::history::{History, Key, Lookup, Outcome, Reading, RecordId, Register, Span, Time};
-use super::history::{Update, Write};
 use super::plan::{Flush, Plan, Topic};
 use klamm_base::ids::Offset;
 
@@ -32,6 +33,7 @@ pub fn judge(plan: &Plan, history: &History) -> Vec<String> {
         judge.deliveries(reading);
     }
     judge.consumed();
+    judge.fetches();
     for lookup in &history.lookups {
         judge.lookup(lookup);
     }
@@ -72,14 +74,19 @@ impl Judge<'_> {
             .push(format!("{partition} on node {node}: {what}"));
     }
 
-    /// The offset of a record that must not be lost: it was acknowledged or consumed.
-    fn promised_offset(&self, id: RecordId) -> Option<Offset> {
+    /// The offset at which a record was acknowledged or else consumed, and when.
+    fn confirmed(&self, id: RecordId) -> Option<(Offset, Time)> {
         let write = &self.history.writes[id];
-        let consumed = self.history.consumed.get(&id);
-        let offset = write.offset.or(consumed.map(|(offset, _)| *offset))?;
+        let acknowledged = write.offset.zip(write.span.until);
+        acknowledged.or(self.history.consumed.get(&id).copied())
+    }
+
+    /// The offset of a confirmed record that must not be lost.
+    fn promised_offset(&self, id: RecordId) -> Option<Offset> {
+        let (offset, confirmed) = self.confirmed(id)?;
         let span = Span {
-            from: write.span.from,
-            until: write.span.until.or(consumed.map(|(_, at)| *at)),
+            from: self.history.writes[id].span.from,
+            until: Some(confirmed),
         };
         let may_be_lost = Row::of_records(self.plan).may_lose(span, &self.history.events);
         (!may_be_lost).then_some(offset)
@@ -241,6 +248,56 @@ impl Judge<'_> {
                 write.partition
             ));
         }
+    }
+
+    /// A running consumer skips no committed record, and gets none at or above the high watermark.
+    fn fetches(&mut self) {
+        let history = self.history;
+        let mut promised = BTreeSet::new();
+        for (id, write) in history.writes.iter().enumerate() {
+            if let Some(offset) = self.promised_offset(id)
+                && self.is_committed(write.transaction) == Some(true)
+            {
+                promised.insert((write.partition, offset, id));
+            }
+        }
+        for fetch in &history.fetches {
+            let (partition, Range { start, end }) = (fetch.partition, fetch.offsets.clone());
+            let passed = promised.range((partition, start, 0)..(partition, end, 0));
+            let mut passed = passed.map(|&(_, offset, id)| (offset, id));
+            let skipped = passed.find(|record| {
+                !fetch.records.contains(record) && !self.may_replace_lost_batch(record.1, fetch)
+            });
+            let what = if let Some((offset, id)) = skipped {
+                format!("skipped record {id} at {offset}")
+            } else if end > fetch.high_watermark {
+                format!(
+                    "read up to {end}, above the high watermark {}",
+                    fetch.high_watermark
+                )
+            } else {
+                continue;
+            };
+            let asked = fetch.asked;
+            let violation = format!("{partition}: a consumer {what}, in a fetch at {asked:.3?}");
+            self.violations.push(violation);
+        }
+    }
+
+    /// Whether a record may have got the offset of a batch that the fetch has read, and that an excused
+    /// loss has removed. All replicas were equal when the cluster last settled, so only a later loss
+    /// counts.
+    fn may_replace_lost_batch(&self, id: RecordId, fetch: &Fetch) -> bool {
+        let events = &self.history.events;
+        let is_earlier =
+            |(time, event): &&(Time, Event)| *event == Event::Settled && *time < fetch.asked;
+        let settled = events
+            .iter()
+            .rfind(is_earlier)
+            .map_or(Time::ZERO, |(time, _)| *time);
+        let (_, confirmed) = self.confirmed(id).expect("it is promised");
+        let before = &events[..events.partition_point(|(time, _)| *time < confirmed)];
+        Row::of_records(self.plan).may_lose(Span::begun(settled), before)
     }
 
     /// When an update was acknowledged; `None` if it was not, or may be lost.

@@ -51,7 +51,7 @@ impl Row {
             Flush::Auto => self.replicas == 1,
             Flush::Background => false,
         };
-        let mut is_settled = false;
+        let (mut is_settled, mut is_written_back) = (false, false);
         // The nodes that have lost the copy on their disk, and those that have lost any copy.
         let (mut disks, mut copies) = (BTreeSet::new(), BTreeSet::new());
         let mut unnoticed = BTreeSet::new();
@@ -67,10 +67,15 @@ impl Row {
                     is_settled |= acknowledged_before(time);
                     (disks, copies) = (unnoticed.clone(), unnoticed.clone());
                 }
+                Event::WrittenBack => is_written_back |= acknowledged_before(time),
+                // A power failure excuses only the last seconds, wherever the replicas have moved.
+                Event::Harm(_, Loss::Unflushed) if is_written_back => {}
                 Event::Harm(node, Loss::Unflushed) => {
                     copies.insert(node);
                 }
-                Event::Harm(_, Loss::Since(taken)) if acknowledged_before(taken) => {}
+                Event::Harm(node, Loss::Since(taken)) if acknowledged_before(taken) => {
+                    copies.insert(node);
+                }
                 Event::Harm(node, Loss::Since(_) | Loss::Anything) => {
                     disks.insert(node);
                     copies.insert(node);

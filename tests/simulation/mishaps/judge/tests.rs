@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use super::judge;
 use super::table::Row;
-use crate::mishaps::history::Event::{Harm, Settled};
+use crate::mishaps::history::Event::{Harm, Settled, WrittenBack};
 use crate::mishaps::history::Loss::{Anything, Since, Unflushed, Unnoticed};
 use crate::mishaps::history::{Event, History, Key, Lookup, Outcome, Reading, Register, Span};
-use crate::mishaps::history::{Time, Transaction, Update, Write};
+use crate::mishaps::history::{Fetch, Time, Transaction, Update, Write};
 use crate::mishaps::plan::Flush::{self, Auto, Background, OnAck};
 use crate::mishaps::plan::{Partition, Plan, Topic};
 
@@ -59,6 +59,22 @@ fn only_the_mishaps_in_the_table_excuse_a_loss() {
         (3, Auto, vec![disk, disk, Harm(1, Unflushed)], false),
         (3, Auto, power(3), true),
         (3, Auto, [vec![Settled], power(3)].concat(), false),
+        (3, Auto, [vec![WrittenBack], power(3)].concat(), false),
+        (3, Auto, [power(2), vec![WrittenBack]].concat(), true),
+        (3, Auto, [vec![disk, WrittenBack], power(3)].concat(), false),
+        (
+            3,
+            Auto,
+            [power(1), vec![WrittenBack, other_disk]].concat(),
+            true,
+        ),
+        (
+            3,
+            Auto,
+            vec![WrittenBack, Harm(1, Since(at(5))), other_disk],
+            true,
+        ),
+        (3, Auto, vec![WrittenBack, disk, other_disk], true),
         (3, Auto, vec![disk, other_disk], true),
         (3, Auto, vec![disk, Settled, other_disk], false),
         (3, Auto, vec![Settled, disk, other_disk], false),
@@ -175,6 +191,69 @@ fn consumed_record_must_stay_without_an_acknowledgement() {
     assert_accepted(&history);
     history.consumed.insert(2, (2, at(1)));
     assert_reported(&history, "is missing at 2");
+}
+
+#[test]
+fn power_failure_excuses_only_records_after_the_last_write_back() {
+    let mut history = history(Topic::Plain);
+    history.events = timed(&[WrittenBack, Harm(1, Unflushed), Harm(2, Unflushed)]);
+    history.writes[2].span = span(10);
+    lose(&mut history, 2);
+    assert_accepted(&history);
+    lose(&mut history, 1);
+    assert_reported(&history, "is missing at 1");
+}
+
+/// A consumer moves from offset 0 to 3, and gets these records.
+fn fetch(history: &mut History, asked: u64, ids: &[usize]) {
+    history.fetches = vec![Fetch {
+        partition: history.writes[0].partition,
+        asked: at(asked),
+        offsets: 0..3,
+        high_watermark: 3,
+        records: ids.iter().map(|id| (*id as i64, *id)).collect(),
+    }];
+}
+
+#[test]
+fn consumer_must_not_skip_a_record_that_all_replicas_have_later() {
+    let mut history = history(Topic::Plain);
+    fetch(&mut history, 5, &[0, 1, 2]);
+    assert_accepted(&history);
+    fetch(&mut history, 5, &[0, 2]);
+    assert_reported(&history, "skipped record 1 at 1");
+    history.fetches[0].offsets.start = 2;
+    assert_accepted(&history);
+}
+
+#[test]
+fn consumer_skips_only_aborted_transactions() {
+    let mut history = history(Topic::Ledger);
+    transaction(&mut history, Outcome::Committed(at(1)));
+    fetch(&mut history, 5, &[0]);
+    assert_reported(&history, "skipped record 1 at 1");
+    history.transactions[0].outcome = Outcome::Aborted;
+    (1..3).for_each(|id| hide(&mut history, id));
+    assert_accepted(&history);
+}
+
+#[test]
+fn reused_offset_excuses_a_skip_only_until_the_cluster_settles() {
+    let mut history = history(Topic::Plain);
+    history.events = timed(&[Harm(1, Unflushed), Harm(2, Unflushed), Settled]);
+    history.writes[2].span = span(20);
+    fetch(&mut history, 5, &[0, 1]);
+    assert_accepted(&history);
+    fetch(&mut history, 30, &[0, 1]);
+    assert_reported(&history, "skipped record 2 at 2");
+}
+
+#[test]
+fn consumer_must_not_read_above_the_high_watermark() {
+    let mut history = history(Topic::Plain);
+    fetch(&mut history, 5, &[0, 1, 2]);
+    history.fetches[0].high_watermark = 2;
+    assert_reported(&history, "above the high watermark 2");
 }
 
 #[test]
