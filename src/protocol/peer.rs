@@ -275,10 +275,12 @@ pub enum Purpose {
     DeadLetters = 9,
     /// Copies of damaged records. Needs level 1 of `klamm.version`.
     Repair = 10,
+    /// Requests to connect to the sender. Their responses wait for that. Needs level 2 of `klamm.version`.
+    Callback = 11,
 }
 
 impl Purpose {
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 12] = [
         Self::Quorum,
         Self::Control,
         Self::Requests,
@@ -290,6 +292,7 @@ impl Purpose {
         Self::ShareState,
         Self::DeadLetters,
         Self::Repair,
+        Self::Callback,
     ];
 
     pub fn from_code(code: i8) -> Option<Self> {

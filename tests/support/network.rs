@@ -1,4 +1,5 @@
-//! A private network for the nodes of a cluster, whose links a test can cut in each direction.
+//! A private network for the nodes of a cluster, whose links a test can cut in each direction, and
+//! whose ports it can close.
 //!
 //! Each node has a network namespace. The test's thread moves to a further one, which routes between
 //! the nodes and from which clients reach all of them. The namespaces have no connection to the
@@ -91,6 +92,28 @@ impl Network {
         rules("add");
         during();
         rules("delete");
+    }
+
+    /// Applies a firewall rule of `nft`, such as `drop`, to the packets that nodes send to this port of
+    /// a host, while `during` runs. Those of the test still pass. Skips `during` without `nft`.
+    pub fn close(&self, host: usize, port: u16, rule: &str, during: impl FnOnce()) {
+        let nft = |commands: &str| {
+            let mut command = Command::new("nft");
+            self.hosts[host].runs(&mut command);
+            let output = command.arg(commands).stdin(Stdio::null()).output()?;
+            assert!(output.status.success(), "nft {commands}: {output:?}");
+            io::Result::Ok(())
+        };
+        let test = Ipv4Addr::new(10, 77, host as u8 + 1, 1);
+        let closed = nft(&format!(
+            "add table ip wall; add chain ip wall in {{ type filter hook input priority 0; }}; \
+             add rule ip wall in ip saddr != {test} tcp dport {port} {rule}"
+        ));
+        if let Err(error) = closed {
+            return skip(&format!("closed ports need the command `nft`: {error}"));
+        }
+        during();
+        nft("delete table ip wall").expect("it has run before");
     }
 }
 

@@ -196,6 +196,9 @@ pub async fn keep_alive(broker: Arc<Broker>, epoch: i64, stop: CancellationToken
         let beat = heartbeat(&broker, epoch, false).await;
         drop(is_leaving);
         match &beat {
+            Ok(beat) if beat.is_fenced && !fenced && beat.wanted_fence => {
+                warn!("this broker is fenced, because the other nodes cannot connect to it")
+            }
             Ok(beat) if beat.is_fenced && !fenced => {
                 warn!("this broker is fenced, because the controller received no heartbeat in time")
             }
@@ -276,6 +279,7 @@ async fn assign_directories(broker: &Broker, epoch: i64, assigned: &mut Option<A
 /// Clients must be served until then: they learn the new leaders from this broker, too.
 pub async fn leave(broker: &Broker, epoch: i64) {
     *broker.membership.leaving.lock().await = true;
+    broker.controller.quorum().on_stopping();
     broker.controller.quorum().hand_over().await;
     let is_other = |b: &BrokerRegistration| b.id != broker.id && b.is_active();
     if !broker
@@ -372,30 +376,36 @@ fn is_awaited(broker: &Broker, image: &MetadataImage, reported: Offset) -> bool 
 }
 
 struct Beat {
+    wanted_fence: bool,
     is_fenced: bool,
     should_shut_down: bool,
 }
 
 /// Notes that the controller has accepted a heartbeat. After a gap, the broker may have been fenced and
 /// unfenced, so it must first learn what it still leads.
-async fn renew_session(broker: &Broker, sent: Mono) {
+async fn renew_session(broker: &Broker, until: Mono) {
     let has_gap = broker.clock.mono() >= *broker.membership.session_until.lock();
     if !has_gap || timeout(interval(broker), broker.catch_up()).await.is_ok() {
-        *broker.membership.session_until.lock() = sent + session_timeout(broker);
+        *broker.membership.session_until.lock() = until;
     }
 }
 
 /// Sends one heartbeat. Its timeout leaves time for another one before the session expires.
 async fn heartbeat(broker: &Broker, epoch: i64, want_shut_down: bool) -> Result<Beat, ApiError> {
     let image = broker.metadata.image();
+    let quorum = broker.controller.quorum();
+    let wanted_fence = quorum.is_unreachable();
     let request = BrokerHeartbeatRequest::default()
         .with_broker_id(BrokerId(broker.id))
         .with_broker_epoch(epoch)
         .with_current_metadata_offset(image.offset())
         .with_offline_log_dirs(directories::failed(&broker.replicas, &image))
-        .with_want_fence(false)
+        .with_want_fence(wanted_fence)
         .with_want_shut_down(want_shut_down);
-    let sent = broker.clock.mono();
+    // If this node is the controller, its successor counts the session from the last contact with the
+    // voters.
+    let session = session_timeout(broker).saturating_sub(quorum.since_confirmation());
+    let until = broker.clock.mono() + session;
     let answer = broker.controller.broker_heartbeat(request);
     let response = timeout(session_timeout(broker) / 2, answer)
         .await
@@ -406,10 +416,11 @@ async fn heartbeat(broker: &Broker, epoch: i64, want_shut_down: bool) -> Result<
             )
         })??;
     if response.error_code == 0 && !response.is_fenced {
-        renew_session(broker, sent).await;
+        renew_session(broker, until).await;
     }
     match ErrorCode::try_from_code(response.error_code) {
         None => Ok(Beat {
+            wanted_fence,
             is_fenced: response.is_fenced,
             should_shut_down: response.should_shut_down,
         }),

@@ -79,7 +79,7 @@ impl Controller {
             });
             self.fence(draft, id, &mut records);
             self.metrics.fenced(FencingCause::Ended);
-            self.heartbeats.fence(id);
+            self.heartbeats.fence_until_read(id, draft.offset());
             if let Some(at) = disconnected {
                 self.failures.note(id, at);
             }
@@ -97,7 +97,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::testing::World;
+    use crate::testing::{World, heartbeat};
 
     fn probed(world: &mut World, suspect: Suspect, found: Probe) -> bool {
         let decision = world.controller.on_probed(&world.image, suspect, found);
@@ -123,6 +123,23 @@ mod tests {
             None,
             "fenced already"
         );
+    }
+
+    #[test]
+    fn broker_that_refuses_connections_returns_only_with_the_newest_metadata() {
+        let mut world = World::new(&[1, 2, 3]);
+        let outdated = heartbeat(2, world.epoch_of(2), world.image.offset());
+        let suspect = disconnect(&world, 2);
+        let mut draft = world.image.clone();
+        draft.skip_to(draft.offset() + 1);
+        let decision = world.controller.on_probed(&draft, suspect, Probe::Gone);
+        world.take(decision);
+        for _ in 0..2 {
+            let controller = &mut world.controller;
+            let decision = controller.broker_heartbeat(&world.image, world.now, &outdated);
+            assert!(world.take(decision).is_fenced);
+        }
+        assert!(!world.beat(2, false, false).is_fenced);
     }
 
     #[test]

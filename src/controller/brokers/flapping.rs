@@ -13,7 +13,7 @@ const WITHIN: Duration = Duration::from_secs(600);
 /// It is steady again this long after its last failure.
 const STEADY_AFTER: Duration = Duration::from_secs(300);
 
-/// When each broker was last fenced without having asked for it. Soft state.
+/// When each broker was last fenced for another reason than its stop. Soft state.
 #[derive(Debug, Default)]
 pub(crate) struct Failures(BTreeMap<BrokerId, VecDeque<Mono>>);
 

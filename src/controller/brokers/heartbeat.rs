@@ -48,7 +48,9 @@ impl Controller {
         if state != next {
             tracing::info!(broker = id, ?state, ?next, "changing the state of a broker");
             self.because(match next {
-                BrokerControlState::Fenced => format!("node {id} requested it"),
+                BrokerControlState::Fenced => {
+                    format!("the other nodes cannot connect to node {id}")
+                }
                 BrokerControlState::Unfenced => {
                     format!("node {id} sends heartbeats and has the current metadata")
                 }
@@ -58,6 +60,9 @@ impl Controller {
                 BrokerControlState::Fenced | BrokerControlState::ShutdownNow => {
                     self.fence(draft, id, &mut records);
                     self.metrics.fenced(FencingCause::Request);
+                    if next == BrokerControlState::Fenced {
+                        self.failures.note(id, now);
+                    }
                 }
                 BrokerControlState::Unfenced => self.unfence(draft, broker, &mut records),
                 BrokerControlState::ControlledShutdown => {

@@ -5,6 +5,7 @@
 //! - the session of a fenced broker never expires
 //! - a controlled shutdown ends only when the broker is fenced or registers again
 //! - a time in which the controller decided nothing does not count against a session
+//! - nor does a time in which no node could reach the controller
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,6 +29,8 @@ struct Session {
     metadata_offset: Offset,
     /// The broker may stop after every active broker has read the metadata up to this offset.
     controlled_shutdown_offset: Option<Offset>,
+    /// The broker stays fenced until it has read the metadata up to this offset.
+    unfence_offset: Offset,
 }
 
 /// The state of a broker from the controller's view (`BrokerControlState`).
@@ -60,6 +63,8 @@ pub struct BrokerHeartbeatManager {
     session_timeout: Duration,
     sessions: BTreeMap<BrokerId, Session>,
     last_check: Mono,
+    /// Since when [`keep_sessions`](Self::keep_sessions) renews sessions without heartbeats.
+    keeping_since: Option<Mono>,
 }
 
 impl BrokerHeartbeatManager {
@@ -69,6 +74,7 @@ impl BrokerHeartbeatManager {
             session_timeout,
             sessions: BTreeMap::new(),
             last_check: Mono::ZERO,
+            keeping_since: None,
         }
     }
 
@@ -91,6 +97,7 @@ impl BrokerHeartbeatManager {
             .get(&id)
             .and_then(|s| s.controlled_shutdown_offset)
             .filter(|_| !fenced);
+        let unfence_offset = self.sessions.get(&id).map_or(-1, |s| s.unfence_offset);
         self.sessions.insert(
             id,
             Session {
@@ -100,6 +107,7 @@ impl BrokerHeartbeatManager {
                 extensions: 0,
                 metadata_offset,
                 controlled_shutdown_offset: shutdown,
+                unfence_offset,
             },
         );
     }
@@ -109,6 +117,49 @@ impl BrokerHeartbeatManager {
             session.fenced = true;
             session.controlled_shutdown_offset = None;
         }
+    }
+
+    /// Fences a broker until it has read the metadata up to `offset`. A broker whose port is closed
+    /// still sends heartbeats, but gets no metadata.
+    pub fn fence_until_read(&mut self, id: BrokerId, offset: Offset) {
+        self.fence(id);
+        if let Some(session) = self.sessions.get_mut(&id) {
+            session.unfence_offset = offset;
+        }
+    }
+
+    /// Shortens a new session by the time for which the broker has been silent. A running broker
+    /// still has time for one heartbeat.
+    pub fn shorten(&mut self, id: BrokerId, silence: Duration, now: Mono) {
+        let rest = self.session_timeout.saturating_sub(silence);
+        if let Some(session) = self.sessions.get_mut(&id) {
+            session.valid_until = now + rest.max(self.session_timeout / 6);
+        }
+    }
+
+    /// Renews the sessions of the `running` brokers if no request of any other node has arrived for
+    /// half a session. Returns true each time that has lasted for another half.
+    pub fn keep_sessions(
+        &mut self,
+        since_last_request: Duration,
+        running: impl FnOnce() -> Vec<BrokerId>,
+        now: Mono,
+    ) -> bool {
+        let half = self.session_timeout / 2;
+        let mut has_renewed = false;
+        if since_last_request >= half && self.sessions.len() > 1 {
+            for id in running() {
+                if let Some(session) = self.sessions.get_mut(&id).filter(|s| !s.fenced) {
+                    session.valid_until = now + self.session_timeout;
+                    has_renewed = true;
+                }
+            }
+        }
+        self.keeping_since = has_renewed.then(|| self.keeping_since.unwrap_or(now));
+        let lasted = self
+            .keeping_since
+            .take_if(|since| now.since(*since) >= half);
+        lasted.is_some()
     }
 
     pub fn remove(&mut self, id: BrokerId) {
@@ -208,9 +259,10 @@ impl BrokerHeartbeatManager {
         let Some(session) = self.sessions.get(&id) else {
             return (Fenced, Fenced);
         };
+        let is_caught_up = wish.metadata_offset >= registered_at.max(session.unfence_offset);
         match (session.fenced, session.controlled_shutdown_offset) {
             (true, _) if wish.shut_down => (Fenced, ShutdownNow),
-            (true, _) if !wish.fence && wish.metadata_offset >= registered_at => (Fenced, Unfenced),
+            (true, _) if !wish.fence && is_caught_up => (Fenced, Unfenced),
             (true, _) => (Fenced, Fenced),
             (false, None) => match (wish.fence, wish.shut_down) {
                 (true, true) => (Unfenced, ShutdownNow),

@@ -7,3 +7,4 @@ pub(crate) mod heartbeat;
 pub(crate) mod heartbeat_manager;
 pub(crate) mod producer_ids;
 pub(crate) mod registration;
+mod silence;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
 
+use super::callbacks;
 use super::elections::PreVote;
 use super::error::{QuorumError, stopped};
 use super::history::{contradicts, generation};
@@ -17,6 +18,7 @@ pub const PROBE: Duration = Duration::from_millis(200);
 
 impl Shared {
     pub async fn answer(&self, from: VoterKey, request: Request) -> Result<Response, QuorumError> {
+        self.state.lock().last_request = self.clock.mono();
         self.check_sender(from, &request)?;
         match request {
             // This is no sign of life: a leader without a majority repeats its entries, too.
@@ -61,6 +63,9 @@ impl Shared {
                 }
                 Ok(Response::Done)
             }
+            Request::Callback => Ok(Response::Callback {
+                has_connected: callbacks::answer(self, from).await,
+            }),
             Request::Report(trouble) => {
                 if self.membership().get_node(&from).is_some() {
                     let report = (trouble, self.clock.mono());
@@ -180,15 +185,18 @@ impl Shared {
             let vote = self.raft.metrics().borrow().vote;
             return Ok(VoteResponse::new(vote, self.last(), false));
         }
+        if request.vote > self.store.vote() && request.last_log_id >= self.last() {
+            self.state.lock().elections.on_vote(self.clock.mono());
+            self.changed.notify_one();
+        }
         self.raft.vote(request).await.map_err(stopped)
     }
 
     async fn pre_vote(&self, from: VoterKey, request: PreVoteRequest) -> bool {
         let decide = || {
-            let state = self.state.lock();
-            state
-                .elections
-                .pre_vote(from, &request, self.last(), self.clock.mono())
+            let (last, now) = (self.last(), self.clock.mono());
+            let elections = &mut self.state.lock().elections;
+            elections.answer_pre_vote(from, &request, last, now)
         };
         let leader = match decide() {
             PreVote::Granted => return true,

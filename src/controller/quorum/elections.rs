@@ -3,6 +3,7 @@
 //! Raft is safe without these rules. They avoid unnecessary elections: a node campaigns only after a
 //! majority has granted pre-votes, so a node that returns from an interruption does not disturb a
 //! working leader. The voters campaign one after the other, so that they do not split the votes.
+//! If two begin together all the same, the one with the lower key continues and the other one waits.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -25,6 +26,8 @@ const VOTE_TIMEOUT_MAX: Duration = Duration::from_secs(4);
 const SYNCS: u32 = 10;
 /// The last messages of a process may arrive after its end was noticed.
 const LAST_WORDS: Duration = Duration::from_millis(150);
+/// A leader that has been taken for ended by mistake counts as running while it is heard this often.
+const STILL_HEARD: Duration = Duration::from_millis(500);
 /// Time for another node that is a candidate already.
 const OTHER_CANDIDATE: Duration = Duration::from_millis(300);
 /// Time between two attempts.
@@ -44,6 +47,34 @@ pub enum PreVote {
     Refused,
     /// This node has heard the leader recently. It grants the pre-vote if the leader's process has ended.
     IfGone(VoterKey),
+}
+
+/// What a member does in the quorum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum QuorumRole {
+    Leader,
+    Follower,
+    /// A member without a vote.
+    Observer,
+    Candidate,
+    /// A voter that requests pre-votes.
+    Prospective,
+    /// A voter without a leader that waits for its turn.
+    Unattached,
+}
+
+impl QuorumRole {
+    /// The name in Kafka's metric `current-state`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Leader => "leader",
+            Self::Follower => "follower",
+            Self::Observer => "observer",
+            Self::Candidate => "candidate",
+            Self::Prospective => "prospective",
+            Self::Unattached => "unattached",
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -77,6 +108,12 @@ pub struct Elections {
     heard: Mono,
     /// When the leader's process was found to have ended.
     gone: Option<Mono>,
+    /// The leader was heard after `gone`, so a firewall has refused the connection.
+    was_gone_by_mistake: bool,
+    /// The last heartbeat that this node has accepted, with its sender.
+    last_heartbeat: Option<(BrokerId, Mono)>,
+    /// The other nodes cannot connect to this one, so it campaigns last.
+    is_unreachable: bool,
     /// The silence was noticed late, and this node waits once more for the leader.
     is_late: bool,
     /// A node without a vote has noticed that the leader is lost.
@@ -84,6 +121,10 @@ pub struct Elections {
     attempt: Attempt,
     /// Attempts without success since the leader was lost.
     failures: u32,
+    /// Requests for pre-votes since the leader was lost.
+    polls: u32,
+    /// This node has waited for another pre-candidate since the leader was lost.
+    has_waited: bool,
 }
 
 impl Elections {
@@ -98,10 +139,15 @@ impl Elections {
             sync_time: Duration::ZERO,
             heard: now,
             gone: None,
+            was_gone_by_mistake: false,
+            last_heartbeat: None,
+            is_unreachable: false,
             is_late: false,
             is_noticed: false,
             attempt: Attempt::None,
             failures: 0,
+            polls: 0,
+            has_waited: false,
         }
     }
 
@@ -131,17 +177,45 @@ impl Elections {
         self.sync_time = sync_time;
     }
 
+    pub fn set_unreachable(&mut self, is_unreachable: bool) {
+        self.is_unreachable = is_unreachable;
+    }
+
+    pub fn is_candidate(&self) -> bool {
+        matches!(self.attempt, Attempt::Candidate { .. })
+    }
+
+    /// `leader` is the leader that this node names to others.
+    pub fn role(&self, leader: Option<BrokerId>) -> QuorumRole {
+        match (leader, &self.attempt) {
+            (Some(id), _) if id == self.own.id => QuorumRole::Leader,
+            _ if !self.is_voter() => QuorumRole::Observer,
+            (Some(_), _) => QuorumRole::Follower,
+            (None, Attempt::Candidate { .. }) => QuorumRole::Candidate,
+            (None, Attempt::PreCandidate { .. }) => QuorumRole::Prospective,
+            (None, Attempt::None | Attempt::Pausing { .. }) => QuorumRole::Unattached,
+        }
+    }
+
+    /// When this node last heard node `id` as leader, unless it has heard another leader since.
+    pub fn last_heartbeat_of(&self, id: BrokerId) -> Option<Mono> {
+        let (sender, at) = self.last_heartbeat?;
+        (sender == id).then_some(at)
+    }
+
     /// Whether a leader of a later term has been heard.
     pub fn is_outdated(&self, term: u64, leader: VoterKey) -> bool {
         (self.term, self.leader) > (term, Some(leader))
     }
 
     fn follow(&mut self, term: u64, leader: Option<VoterKey>, now: Mono) {
+        let is_same = (term, leader) == (self.term, self.leader);
+        self.was_gone_by_mistake = is_same && (self.was_gone_by_mistake || self.gone.is_some());
         (self.term, self.leader) = (term, leader);
         self.hear(now);
         if leader.is_some() {
             self.attempt = Attempt::None;
-            self.failures = 0;
+            (self.failures, self.polls, self.has_waited) = (0, 0, false);
         }
     }
 
@@ -158,6 +232,7 @@ impl Elections {
         let follows = is_current || (term, Some(from)) > (self.term, self.leader);
         if follows {
             self.follow(term, Some(from), now);
+            self.last_heartbeat = Some((from.id, now));
         }
         follows
     }
@@ -172,7 +247,8 @@ impl Elections {
 
     /// The process of a node has ended.
     pub fn on_process_ended(&mut self, id: BrokerId, now: Mono) {
-        if self.leader.is_some_and(|leader| leader.id == id) && self.gone.is_none() {
+        let is_running = self.was_gone_by_mistake && now.since(self.heard) < STILL_HEARD;
+        if self.leader.is_some_and(|leader| leader.id == id) && self.gone.is_none() && !is_running {
             self.gone = Some(now);
         }
     }
@@ -222,8 +298,19 @@ impl Elections {
                     (None, None) if self.is_sole() => self.heard,
                     (None, None) => self.heard + OTHER_CANDIDATE,
                 };
-                (lost != Mono::MAX).then(|| lost + TURN * self.turn())
+                (lost != Mono::MAX).then(|| lost + self.delay())
             }
+        }
+    }
+
+    /// Time between the loss of the leader and this node's first attempt. An unreachable node still
+    /// campaigns in the end, because the others may have no majority without it.
+    fn delay(&self) -> Duration {
+        let turn = TURN * self.turn();
+        if self.is_unreachable && !self.is_sole() {
+            turn + self.timeouts.silence
+        } else {
+            turn
         }
     }
 
@@ -261,6 +348,7 @@ impl Elections {
         }
         let (until, granted) = (now + PRE_VOTE_TIMEOUT, BTreeSet::from([self.own]));
         self.attempt = Attempt::PreCandidate { until, granted };
+        self.polls = self.polls.saturating_add(1);
         Some(Action::RequestPreVotes)
     }
 
@@ -299,15 +387,49 @@ impl Elections {
         self.is_lost(now)
     }
 
-    /// Whether this node grants `from` a pre-vote. `last` is the last entry of this node.
-    pub fn pre_vote(
+    /// This node is about to vote for another one, which needs time to win.
+    pub fn on_vote(&mut self, now: Mono) {
+        if self.is_lost(now) {
+            self.wait_until(now + OTHER_CANDIDATE + self.sync_time * SYNCS);
+        }
+    }
+
+    /// Ends the current attempt, and begins none before `until`.
+    fn wait_until(&mut self, until: Mono) {
+        let planned = match self.attempt {
+            Attempt::None | Attempt::Pausing { .. } => self.deadline(),
+            Attempt::PreCandidate { .. } | Attempt::Candidate { .. } => None,
+        };
+        let until = planned.map_or(until, |planned| planned.max(until));
+        self.attempt = Attempt::Pausing { until };
+    }
+
+    /// Answers the request of `from` for a pre-vote. `last` is the last entry of this node.
+    pub fn answer_pre_vote(
+        &mut self,
+        from: VoterKey,
+        request: &PreVoteRequest,
+        last: Option<LogId>,
+        now: Mono,
+    ) -> PreVote {
+        let answer = self.pre_vote(from, request, last, now);
+        let is_rival = request.lost != Some(from) && self.is_lost(now);
+        // Only once, because the other node may never get a majority.
+        if answer == PreVote::Granted && is_rival && !self.has_waited {
+            self.has_waited = true;
+            self.wait_until(now + OTHER_CANDIDATE);
+        }
+        answer
+    }
+
+    fn pre_vote(
         &self,
         from: VoterKey,
         request: &PreVoteRequest,
         last: Option<LogId>,
         now: Mono,
     ) -> PreVote {
-        if matches!(self.attempt, Attempt::Candidate { .. }) {
+        if self.is_candidate() {
             return PreVote::Refused;
         }
         if self.leader == Some(from) && request.lost == Some(from) {
@@ -315,7 +437,10 @@ impl Elections {
             // life: if it still misses them, another node must lead.
             return PreVote::Granted;
         }
-        if request.last < last {
+        // Only in the first attempt, because this node may never get a majority.
+        let is_first = matches!(self.attempt, Attempt::PreCandidate { .. }) && self.polls == 1;
+        let has_precedence = is_first && request.last == last && self.own < from;
+        if request.last < last || has_precedence {
             return PreVote::Refused;
         }
         match self.leader {
@@ -498,6 +623,78 @@ mod tests {
         assert!(node.may_vote(ms(1100)));
         let again = node.pre_vote(key(3), &dead, entry(9), ms(1200));
         assert_eq!(again, PreVote::Granted, "the leader itself asks");
+    }
+
+    /// Nodes 1 and 2, which have both asked for pre-votes at 2015 ms.
+    fn rivals() -> [Elections; 2] {
+        [1, 2].map(|id| {
+            let mut node = node(id);
+            assert_eq!(node.on_time(ms(2015)), Some(Action::RequestPreVotes));
+            node
+        })
+    }
+
+    #[test]
+    fn only_one_of_two_simultaneous_pre_candidates_campaigns() {
+        for (lasts, winner) in [([5, 5], 1), ([6, 5], 1), ([5, 6], 2)] {
+            let (mut nodes, now) = (rivals(), ms(2016));
+            let grants = [(0, 1), (1, 0)].map(|(asking, asked): (usize, usize)| {
+                let request = nodes[asking].pre_vote_request(entry(lasts[asking]));
+                let from = nodes[asking].own;
+                nodes[asked].answer_pre_vote(from, &request, entry(lasts[asked]), now)
+            });
+            let mut candidates = Vec::new();
+            for (node, answer) in nodes.iter_mut().zip(grants) {
+                let other = key(3 - node.own.id);
+                if answer == PreVote::Granted && node.on_pre_vote(other, now).is_some() {
+                    candidates.push(node.own.id);
+                }
+            }
+            assert_eq!(candidates, [winner], "{lasts:?}");
+        }
+    }
+
+    #[test]
+    fn rival_that_never_wins_delays_only_the_first_attempt() {
+        let [mut first, mut second] = rivals();
+        let request = first.pre_vote_request(entry(5));
+        second.answer_pre_vote(key(1), &request, entry(5), ms(2016));
+        assert_eq!(next(&mut second), (2316, Some(Action::RequestPreVotes)));
+        second.answer_pre_vote(key(1), &request, entry(5), ms(2317));
+        assert!(second.on_pre_vote(key(1), ms(2318)).is_some());
+
+        assert_eq!(next(&mut first), (2415, None));
+        assert_eq!(next(&mut first), (2465, Some(Action::RequestPreVotes)));
+        let answer = first.answer_pre_vote(key(2), &request, entry(5), ms(2466));
+        assert_eq!(answer, PreVote::Granted);
+    }
+
+    #[test]
+    fn node_that_has_voted_ignores_late_pre_votes() {
+        let [mut node, _] = rivals();
+        node.on_vote(ms(2016));
+        assert_eq!(node.on_pre_vote(key(2), ms(2017)), None);
+        assert_eq!(next(&mut node), (2316, Some(Action::RequestPreVotes)));
+    }
+
+    #[test]
+    fn unreachable_node_campaigns_last() {
+        let mut node = node(1);
+        node.set_unreachable(true);
+        let request = node.pre_vote_request(entry(5));
+        node.answer_pre_vote(key(2), &request, entry(5), ms(2015));
+        assert_eq!(next(&mut node), (3000, Some(Action::RequestPreVotes)));
+    }
+
+    #[test]
+    fn refused_connections_do_not_count_again_while_the_leader_is_heard() {
+        let mut node = node(1);
+        node.on_process_ended(3, ms(1010));
+        node.heard(key(3), 1, ms(1200));
+        node.on_process_ended(3, ms(1220));
+        assert_eq!(node.leader(ms(1220)), Some(key(3)));
+        node.on_process_ended(3, ms(1700));
+        assert_eq!(node.leader(ms(1700)), None);
     }
 
     #[test]

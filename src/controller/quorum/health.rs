@@ -73,14 +73,17 @@ pub enum Trouble {
     NoSpace = 2,
     /// The member has committed entries that the leader does not have.
     Conflict = 3,
+    /// The other nodes cannot connect to the member. Needs level 2 of `klamm.version`.
+    Unreachable = 4,
 }
 
 impl Trouble {
-    pub const ALL: [Self; 4] = [
+    pub const ALL: [Self; 5] = [
         Self::HungDisk,
         Self::FailedDisk,
         Self::NoSpace,
         Self::Conflict,
+        Self::Unreachable,
     ];
 
     /// The kind of its concern.
@@ -90,6 +93,7 @@ impl Trouble {
             Self::FailedDisk => "failed-disk",
             Self::NoSpace => "full-metadata-disk",
             Self::Conflict => "metadata-conflict",
+            Self::Unreachable => "unreachable",
         }
     }
 
@@ -112,6 +116,14 @@ impl Trouble {
                 format!("The disk of node {node} is so full that the node cannot store metadata."),
                 "Free some space on that disk, or enlarge it. The node then returns by itself."
                     .into(),
+            ),
+            Self::Unreachable => (
+                format!(
+                    "Node {node} runs, but the other nodes cannot connect to it, so it has given up its partitions."
+                ),
+                format!(
+                    "Check the firewall and the advertised address of node {node}. The node returns by itself when its port is open."
+                ),
             ),
             Self::Conflict => (
                 format!(

@@ -216,6 +216,24 @@ impl Lead {
             && self.has_majority(voters, |answers| answers.confirmed.is_some_and(is_recent))
     }
 
+    /// The latest time at which a majority is known to have followed this node.
+    pub fn confirmed_at(&self, voters: &[BTreeSet<VoterKey>], now: Mono) -> Option<Mono> {
+        let followed = |answers: Answers| answers.confirmed.max(self.elected);
+        let all = voters.iter().flatten();
+        let times = all.filter_map(|voter| followed(self.answers(voter)));
+        times
+            .chain([now])
+            .filter(|at| self.has_majority(voters, |answers| followed(answers) >= Some(*at)))
+            .max()
+    }
+
+    /// For how long a majority has not heard the previous leader. This node last heard it at `heard`.
+    /// Other voters may have heard it later, but none votes before its own timeout.
+    pub fn silence_of_predecessor(&self, heard: Mono, now: Mono) -> Duration {
+        let most = now.since(self.elected.unwrap_or(now)) + self.silence;
+        now.since(heard).min(most)
+    }
+
     fn is_confirmed(&self, voters: &[BTreeSet<VoterKey>], now: Mono) -> bool {
         let is_recent = |at: Mono| now.since(at) < self.silence;
         self.has_majority(voters, |answers| {
@@ -302,6 +320,28 @@ mod tests {
         assert_eq!(round(400).len(), 99);
         let repeated = [0, 1, 400, 500].map(|at| lead.may_repeat(ms(at)));
         assert_eq!(repeated, [true, false, false, true]);
+    }
+
+    #[test]
+    fn confirmation_is_as_old_as_the_answer_that_completes_the_majority() {
+        let voters = [BTreeSet::from([1, 2, 3, 4, 5].map(key))];
+        let mut lead = Lead::new(key(1), Timeouts::SHORTEST, None, ms(0));
+        lead.observe((1..=6).map(key), ms(0));
+        lead.answered(key(2), ms(300), true);
+        lead.answered(key(6), ms(300), true);
+        assert_eq!(lead.confirmed_at(&voters, ms(400)), None);
+        lead.answered(key(3), ms(100), true);
+        lead.answered(key(4), ms(200), true);
+        assert_eq!(lead.confirmed_at(&voters, ms(400)), Some(ms(200)));
+        let alone = [BTreeSet::from([key(1)])];
+        assert_eq!(lead.confirmed_at(&alone, ms(400)), Some(ms(400)));
+    }
+
+    #[test]
+    fn silence_of_the_predecessor_is_not_longer_than_other_voters_must_have_waited() {
+        let lead = Lead::new(key(1), Timeouts::SHORTEST, Some(ms(5000)), ms(5000));
+        let silence = |heard| lead.silence_of_predecessor(ms(heard), ms(5020)).as_millis();
+        assert_eq!([4900, 4000, 0].map(silence), [120, 1020, 1020]);
     }
 
     #[test]

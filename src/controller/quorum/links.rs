@@ -97,6 +97,15 @@ impl Links {
         }
     }
 
+    /// Whether the port of a member accepts new connections. `None` if that cannot be found out.
+    pub async fn is_port_open(&self, id: BrokerId, limit: Duration) -> Option<bool> {
+        match self {
+            Self::Peers(peers) => peers.is_port_open(id, limit).await,
+            #[cfg(test)]
+            Self::Wires(wires) => Some(wires.is_port_open(id)),
+        }
+    }
+
     /// Records the address of a member, unless a newer one is known.
     pub fn introduce(&self, id: BrokerId, address: Address) {
         match self {

@@ -41,6 +41,8 @@ pub enum Request {
     TakeLead,
     /// The sender cannot do its work. Needs level 1 of `klamm.version`.
     Report(Trouble),
+    /// Asks the receiver to connect to the sender. Needs level 2 of `klamm.version`.
+    Callback,
 }
 
 impl Request {
@@ -51,7 +53,7 @@ impl Request {
             Self::Vote { request, .. } => Some(request.vote.leader_id.term),
             Self::Snapshot(part) => Some(part.vote.leader_id.term),
             Self::Heartbeat(heartbeat) => Some(heartbeat.term),
-            Self::PreVote(_) | Self::TakeLead | Self::Report(_) => None,
+            Self::PreVote(_) | Self::TakeLead | Self::Report(_) | Self::Callback => None,
         }
     }
 }
@@ -104,6 +106,10 @@ pub enum Response {
         witness: Option<Witness>,
     },
     Heartbeat(HeartbeatResponse),
+    Callback {
+        /// `None` if the attempt says nothing about the port.
+        has_connected: Option<bool>,
+    },
     Done,
 }
 
@@ -148,6 +154,7 @@ mod kind {
     pub const HEARTBEAT: u8 = 4;
     pub const TAKE_LEAD: u8 = 5;
     pub const REPORT: u8 = 6;
+    pub const CALLBACK: u8 = 7;
 }
 
 /// The tag of the optional part of a message.
@@ -248,6 +255,7 @@ impl Envelope<Request> {
             }
             Request::TakeLead => out.push(kind::TAKE_LEAD),
             Request::Report(trouble) => out.extend([kind::REPORT, *trouble as u8]),
+            Request::Callback => out.push(kind::CALLBACK),
         }
         WireWriter::new(&mut out).tagged(&[]);
         out
@@ -292,6 +300,7 @@ impl Envelope<Request> {
                     news: None,
                 }),
                 kind::TAKE_LEAD => Request::TakeLead,
+                kind::CALLBACK => Request::Callback,
                 kind::REPORT => {
                     let code = r.u8()?;
                     let trouble = Trouble::ALL.into_iter().find(|it| *it as u8 == code);
@@ -371,6 +380,10 @@ impl Envelope<Response> {
                     });
                 }
             }
+            Response::Callback { has_connected } => {
+                out.push(kind::CALLBACK);
+                WireWriter::new(&mut out).option(*has_connected, |w, it| w.bool(it));
+            }
             Response::Done => out.push(kind::TAKE_LEAD),
         }
         WireWriter::new(&mut out).tagged(&[]);
@@ -406,6 +419,9 @@ impl Envelope<Response> {
                     applied_end: r.uvarint()?,
                     news: None,
                 }),
+                kind::CALLBACK => Response::Callback {
+                    has_connected: r.option(|r| r.bool())?,
+                },
                 kind::TAKE_LEAD => Response::Done,
                 other => return Err(DecodeError::UnknownType(u64::from(other))),
             })

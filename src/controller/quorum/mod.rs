@@ -12,7 +12,8 @@
 //! task that runs both. `answering.rs` answers the messages of other members, on their threads.
 //!
 //! Raft assumes that a disk keeps what it has synced, and answers in time. `history.rs` and
-//! `health.rs` decide what happens if it does not.
+//! `health.rs` decide what happens if it does not. A leader needs only outgoing connections for Raft,
+//! but the controller must be reachable, too. `reachability.rs` decides whether it is.
 //!
 //! All other tasks run on the thread that opened the quorum. The controller therefore has a thread
 //! of its own (`controller/runtime/`), so that a slow disk delays only decisions, not produce and
@@ -20,6 +21,7 @@
 
 mod admission;
 mod answering;
+mod callbacks;
 mod choice;
 mod disk_watch;
 mod elections;
@@ -40,6 +42,7 @@ mod port;
 mod probing;
 mod heartbeat;
 mod raft;
+mod reachability;
 mod receiving;
 pub mod recovery;
 mod runtime;
@@ -47,6 +50,7 @@ mod shared;
 mod snapshot_file;
 mod standby;
 mod state_machine;
+mod status;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]
@@ -57,6 +61,7 @@ mod voter_files;
 mod voting;
 
 pub use choice::outcome;
+pub use elections::QuorumRole;
 pub use error::QuorumError;
 pub use log::space::{RESERVE, Room};
 pub use members::{MemberView, Rules};
@@ -64,4 +69,5 @@ pub use metadata_quorum::{MemberState, MetadataQuorum, QuorumDescription, Quorum
 pub use port::QuorumPort;
 pub use raft::{VoterKey, VoterNode};
 pub use state_machine::MetadataChange;
+pub use status::QuorumStatus;
 pub use timeouts::Timeouts;

@@ -71,6 +71,7 @@ impl Sender {
             Request::Heartbeat(_) | Request::PreVote(_) | Request::Report(_) => {
                 Purpose::QuorumHeartbeat
             }
+            Request::Callback => Purpose::Callback,
             _ => Purpose::Quorum,
         };
         let from = self.own;

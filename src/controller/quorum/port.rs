@@ -9,6 +9,7 @@ use openraft::ChangeMembers;
 use tokio::sync::watch;
 
 use super::answering::PROBE;
+use super::elections::is_majority;
 use super::error::QuorumError;
 use super::members::{Rules, Watch};
 use super::message::{Envelope, Request};
@@ -98,6 +99,62 @@ impl QuorumPort {
         if let Some((successor, _)) = self.shared.successor() {
             self.hand_over_to(successor).await;
         }
+    }
+
+    /// Gives the lead away because other nodes cannot connect to this one, unless the next leader
+    /// would need this node for its majority.
+    pub async fn hand_over_if_unreachable(&self) {
+        let shared = &self.shared;
+        if self.leader() == Some(shared.key.id)
+            && is_majority(&shared.voters(), &self.running_members())
+        {
+            tracing::warn!("handing the controller over: other nodes cannot connect to this one");
+            self.hand_over().await;
+        }
+    }
+
+    /// The other members that follow this node and are able to work. Empty unless this node leads.
+    pub fn running_members(&self) -> BTreeSet<VoterKey> {
+        let members = self.shared.candidates().into_iter();
+        let running = members.filter(|(key, view)| view.is_alive && *key != self.shared.key);
+        running.map(|(key, _)| key).collect()
+    }
+
+    /// Whether the other nodes cannot connect to this one, so that it must not lead partitions.
+    pub fn is_unreachable(&self) -> bool {
+        self.shared.state.lock().reachability.is_unreachable()
+    }
+
+    /// Notes that this node will close its port soon.
+    pub fn on_stopping(&self) {
+        self.shared.state.lock().is_stopping = true;
+    }
+
+    /// Notes that a request of another node has arrived.
+    pub fn on_request(&self) {
+        self.shared.state.lock().last_request = self.shared.clock.mono();
+    }
+
+    /// Time since the last request of another node arrived.
+    pub fn since_last_request(&self) -> Duration {
+        let last = self.shared.state.lock().last_request;
+        self.shared.clock.mono().since(last)
+    }
+
+    /// Time since a majority last followed this node. Zero unless this node leads.
+    pub fn since_confirmation(&self) -> Duration {
+        let (state, now) = (self.shared.state.lock(), self.shared.clock.mono());
+        let is_leader = state.leader(self.shared.key, now) == Some(self.shared.key.id);
+        let lead = state.lead.as_ref().filter(|_| is_leader);
+        let confirmed = lead.and_then(|lead| lead.confirmed_at(state.elections.voters(), now));
+        now.since(confirmed.unwrap_or(now))
+    }
+
+    /// For how long the voters have not heard node `id`, if this node has taken the lead from it.
+    pub fn silence_of_predecessor(&self, id: BrokerId) -> Option<Duration> {
+        let (state, now) = (self.shared.state.lock(), self.shared.clock.mono());
+        let heard = state.elections.last_heartbeat_of(id)?;
+        Some(state.lead.as_ref()?.silence_of_predecessor(heard, now))
     }
 
     pub(super) async fn hand_over_to(&self, successor: VoterKey) {

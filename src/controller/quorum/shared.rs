@@ -23,6 +23,7 @@ use super::members::{MemberView, Watch};
 use super::message::Witness;
 use super::network::Sender;
 use super::raft::{Held, LogId, Membership, Meta, Vote, VoterKey, VoterNode};
+use super::reachability::Reachability;
 use super::receiving::Receiving;
 use super::state_machine::StateMachine;
 use super::timeouts::Timeouts;
@@ -97,6 +98,10 @@ pub(super) struct State {
     pub contradicted_by: Option<VoterKey>,
     /// The troubles of other members, and when they were last reported.
     pub reports: BTreeMap<BrokerId, (Trouble, Mono)>,
+    pub reachability: Reachability,
+    /// When the last request of another node arrived.
+    pub last_request: Mono,
+    pub is_stopping: bool,
 }
 
 impl State {
@@ -113,6 +118,9 @@ impl State {
             is_hung: false,
             contradicted_by: None,
             reports: BTreeMap::new(),
+            reachability: Reachability::default(),
+            last_request: now,
+            is_stopping: false,
         }
     }
 
@@ -120,6 +128,14 @@ impl State {
     /// broker then sends no heartbeats, is fenced, and sends clients to other nodes.
     pub fn is_out(&self) -> bool {
         self.is_hung || self.contradicted_by.is_some()
+    }
+
+    /// Whether a member has reported that the other nodes cannot connect to it.
+    pub fn is_reported_unreachable(&self, member: &VoterKey) -> bool {
+        matches!(
+            self.reports.get(&member.id),
+            Some((Trouble::Unreachable, _))
+        )
     }
 
     /// When the elections or the lead must be looked at next.
@@ -171,7 +187,10 @@ impl Shared {
         };
         tracing::info!("standing for election as leader of the metadata quorum");
         if !*has_skipped && !self.is_alone() && !has_bug(Bug::LeadContinuesAfterStart) {
-            *has_skipped = self.skip_terms().await;
+            *has_skipped = self.skip_terms(is_handed_over).await;
+        }
+        if !is_handed_over && self.is_overtaken() {
+            return;
         }
         if is_handed_over {
             let term = self.store.vote().leader_id.term + 1;
@@ -182,14 +201,24 @@ impl Shared {
         self.changed.notify_one();
     }
 
+    /// Whether this node has voted for another one since it decided to campaign. A higher term would
+    /// only depose the winner.
+    fn is_overtaken(&self) -> bool {
+        let has_voted = self.store.vote().leader_id.node_id != self.key;
+        has_voted && !self.state.lock().elections.is_candidate()
+    }
+
     /// Raises the term by a random number. If the disk was set back, this node may have led in the next
     /// terms already, and its new entries must not get the ids of the old ones.
-    async fn skip_terms(&self) -> bool {
+    async fn skip_terms(&self, is_handed_over: bool) -> bool {
         let skipped = 1 + (Uuid::new_v4().as_u128() % SKIPPED_TERMS) as u64;
         for _ in 0..SKIP_ATTEMPTS {
             let vote = self.store.vote();
             if vote.committed && vote.leader_id.node_id == self.key {
                 // An earlier attempt has won.
+                return false;
+            }
+            if !is_handed_over && self.is_overtaken() {
                 return false;
             }
             let vote = Vote::new(vote.leader_id.term + skipped, self.key);
@@ -212,8 +241,8 @@ impl Shared {
         }
     }
 
-    /// The voter that should lead next, if this node leads: an answering one with a working disk and
-    /// the longest log.
+    /// The voter that should lead next, if this node leads: an answering and reachable one with a
+    /// working disk and the longest log.
     pub fn successor(&self) -> Option<(VoterKey, DiskState)> {
         let replication = self.raft.metrics().borrow().replication.clone()?;
         let (state, now) = (self.state.lock(), self.clock.mono());
@@ -221,6 +250,7 @@ impl Shared {
         let voters = state.elections.voters().iter().flatten();
         voters
             .filter(|voter| **voter != self.key && lead.is_answering(voter, now))
+            .filter(|voter| !state.is_reported_unreachable(voter))
             .map(|voter| (*voter, lead.answers(voter).disk))
             .filter(|(_, disk)| disk.delay < self.disks.timeout)
             .max_by_key(|(voter, disk)| (!disk.is_full, replication.get(voter).copied().flatten()))

@@ -75,9 +75,11 @@ impl SnapshotDir {
             .sync_dir(&self.dir)
             .map_err(QuorumError::io("sync", &self.dir))?;
         for older in self.list()?.into_iter().filter(|p| *p < path) {
-            self.disk
-                .remove_file(&older)
-                .map_err(QuorumError::io("remove", &older))?;
+            match self.disk.remove_file(&older) {
+                // A follower may publish its own snapshot and that of the leader at the same time.
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+                removed => removed.map_err(QuorumError::io("remove", &older))?,
+            }
         }
         Ok(SnapshotFile { path })
     }

@@ -36,6 +36,8 @@ pub struct Net {
     pub ports: BTreeMap<BrokerId, QuorumPort>,
     /// Directions in which nothing arrives.
     pub cut: BTreeSet<(BrokerId, BrokerId)>,
+    /// Callers, and the nodes to which they cannot open new connections. Messages still arrive.
+    pub blocked: BTreeSet<(BrokerId, BrokerId)>,
     /// Nodes that receive a message of more than 1000 bytes only after this time.
     pub slow: BTreeMap<BrokerId, Duration>,
 }
@@ -61,6 +63,10 @@ impl Wires {
             return pending().await;
         }
         answer.map_err(|e| Undelivered::Failed(e.to_string()))
+    }
+
+    pub fn is_port_open(&self, id: BrokerId) -> bool {
+        self.probe(id) == Probe::Alive && !self.net.lock().blocked.contains(&(self.own, id))
     }
 
     pub fn probe(&self, id: BrokerId) -> Probe {

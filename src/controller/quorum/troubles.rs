@@ -29,7 +29,7 @@ pub async fn watch(shared: &Arc<Shared>, concerns: &Concerns) {
     loop {
         let trouble = judge(shared);
         if trouble != before {
-            log(shared, trouble);
+            log(shared, before, trouble);
             before = trouble;
         }
         raise(shared, concerns, trouble);
@@ -67,12 +67,19 @@ fn judge(shared: &Shared) -> Option<Trouble> {
     if state.contradicted_by.is_some() {
         return Some(Trouble::Conflict);
     }
-    (!shared.is_alone() && (is_hung || delay >= timeout)).then(|| shared.disks.cause())
+    if !shared.is_alone() && (is_hung || delay >= timeout) {
+        return Some(shared.disks.cause());
+    }
+    let is_unreachable = state.reachability.is_unreachable();
+    is_unreachable.then_some(Trouble::Unreachable)
 }
 
-fn log(shared: &Shared, trouble: Option<Trouble>) {
+fn log(shared: &Shared, before: Option<Trouble>, trouble: Option<Trouble>) {
     match trouble.map(|trouble| trouble.concern(shared.key.id)) {
         Some(concern) => tracing::error!("{} {}", concern.problem, concern.advice),
+        None if before == Some(Trouble::Unreachable) => {
+            tracing::info!("the other nodes can connect to this node again")
+        }
         None => tracing::info!("the disks of this node work again"),
     }
 }

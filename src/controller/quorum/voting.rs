@@ -13,6 +13,7 @@ use super::lead::Answers;
 use super::members::{Members, Rules, is_demoted_early};
 use super::raft::{Membership, Meta, VoterKey};
 use super::shared::Shared;
+use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::events::{Event, Kind};
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::Roles;
@@ -21,7 +22,8 @@ use klamm_base::metadata::Roles;
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 impl Shared {
-    /// The members as candidates. One whose disk hangs or fails is of no use to the quorum.
+    /// The members as candidates. One that is unreachable, or whose disk hangs or fails, is of no use
+    /// to the quorum.
     pub fn candidates(&self) -> Members {
         let mut members = self.members();
         let state = self.state.lock();
@@ -37,6 +39,7 @@ impl Shared {
             ) = (lead.answers(key), *key == self.key);
             // A process that has ended must not count until its silence is noticed.
             view.is_alive &= is_own || (is_reached && disk.delay < self.disks.timeout);
+            view.is_alive &= !state.is_reported_unreachable(key);
             view.is_caught_up = is_own || (view.is_caught_up && !disk.is_full);
         }
         members
@@ -56,6 +59,11 @@ impl Shared {
         let mut watch = self.watch.lock();
         let watch = watch.as_mut()?;
         let is_settled = watch.look(&voters, &mut members, self.clock.mono());
+        if has_bug(Bug::VotersChangeWithoutMajority)
+            && let Some(change) = choice::wrong_change(self.key, current, &members, &watch.rules)
+        {
+            return Some(change);
+        }
         is_settled.then(|| choice::next_change(self.key, current, &members, &watch.rules))?
     }
 

@@ -71,8 +71,9 @@ impl Driver {
                 Ok(None) => break Ok(()),
                 Err(error) => break Err(error),
             };
+            let previous = image.controller_id();
             let term = match self.claim(&image).await {
-                Ok(true) => self.serve().await,
+                Ok(true) => self.serve(previous).await,
                 Ok(false) => continue,
                 Err(error) => Err(error),
             };
@@ -108,6 +109,7 @@ impl Driver {
                     None => return Ok(None),
                 },
                 Some(_) = self.disconnected.recv() => {}
+                () = self.quorum.next_applied(), if !leads => {}
                 () = self.clock.sleep_until(wake) => {}
             }
         }
@@ -166,13 +168,17 @@ impl Driver {
         self.peers.events().record(event);
     }
 
-    async fn serve(&mut self) -> Result<End, QuorumError> {
+    /// `previous` is the node that was the active controller before.
+    async fn serve(&mut self, previous: BrokerId) -> Result<End, QuorumError> {
         let seed = Uuid::new_v4().as_u128();
         let image = self.quorum.image();
         let mut controller =
             Controller::new(self.settings.clone(), seed, &image, self.clock.mono())
                 .counted_by(self.metrics.clone())
                 .reporting_to(self.peers.events().clone());
+        if let Some(silence) = self.quorum.port().silence_of_predecessor(previous) {
+            controller.count_silence(previous, silence, self.clock.mono());
+        }
         let mut probes = JoinSet::new();
         for suspect in controller.suspects(&image) {
             probes.spawn(probe(self.peers.clone(), suspect));
@@ -224,6 +230,15 @@ impl Driver {
         }
     }
 
+    /// Heartbeats may be missing because the port of this node is closed.
+    fn keep_sessions_if_unreachable(&self, controller: &mut Controller, now: Mono) {
+        let port = self.quorum.port();
+        let running = || port.running_members().iter().map(|key| key.id).collect();
+        if controller.keep_sessions(port.since_last_request(), running, now) {
+            tokio::spawn(async move { port.hand_over_if_unreachable().await });
+        }
+    }
+
     /// Decides waiting requests and due tasks. Returns false if leadership was lost.
     async fn round(
         &mut self,
@@ -266,6 +281,7 @@ impl Driver {
                 }),
             };
         }
+        self.keep_sessions_if_unreachable(controller, now);
         let mut is_due = controller.is_due(now);
         while is_due {
             let due = controller.on_time(round.draft(), now);

@@ -197,6 +197,7 @@ impl ControllerHandle {
         body: Bytes,
         from: BrokerId,
     ) -> Result<Bytes, ApiError> {
+        self.shared.quorum.on_request();
         if !self.is_active() {
             return Err(not_controller());
         }

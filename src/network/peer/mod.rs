@@ -17,6 +17,7 @@ mod machine_address;
 mod notices;
 pub mod occupant;
 pub mod own_address;
+mod port_check;
 pub mod recall;
 mod recognition;
 pub mod secret;

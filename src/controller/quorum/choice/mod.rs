@@ -66,6 +66,22 @@ pub fn next_change(
     })
 }
 
+/// A deliberate bug: when voters are lost, the running ones lose their votes instead.
+pub fn wrong_change(
+    leader: VoterKey,
+    current: &Voters,
+    members: &Members,
+    rules: &Rules,
+) -> Option<Change> {
+    let is_lost = |key: &VoterKey| {
+        let view = members.get(key);
+        view.is_some_and(|view| view.silent_for >= rules.patience(key.id))
+    };
+    let mut next: Voters = current.iter().copied().filter(is_lost).collect();
+    next.insert(leader);
+    (next.len() > 1 && next != *current).then(|| Change::Voters(next, "a voter is silent".into()))
+}
+
 /// The voters after all changes. `None` if the rules would leave no live majority.
 pub fn outcome(
     leader: VoterKey,

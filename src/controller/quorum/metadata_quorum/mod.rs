@@ -33,7 +33,7 @@ use crate::quorum::snapshot_file::SnapshotDir;
 use crate::quorum::state_machine::{MetadataChange, StateMachine};
 use crate::quorum::timeouts::Timeouts;
 use crate::quorum::voter_files::{RECOVERING, VoterFiles, read_held};
-use crate::quorum::{heartbeat, standby, troubles};
+use crate::quorum::{callbacks, heartbeat, standby, troubles};
 use klamm_base::disk::Disk;
 use klamm_base::ids::{BrokerId, Offset};
 use klamm_base::metadata::{Applied, MetadataImage, RecordBatch, uuid64};
@@ -307,14 +307,23 @@ impl MetadataQuorum {
             || self.snapshot_deadline().is_some_and(|at| at <= now);
         if bytes > 0 && due {
             self.last_snapshot = now;
-            self.shared
-                .raft
-                .trigger()
-                .snapshot()
-                .await
-                .map_err(stopped)?;
+            let Shared { machine, raft, .. } = &*self.shared;
+            // A follower may have entries, but not know yet that any of them is committed.
+            if machine.applied() > machine.snapshot_id() {
+                raft.trigger().snapshot().await.map_err(stopped)?;
+            }
         }
         Ok(())
+    }
+
+    /// Waits until this node has applied a further entry.
+    pub async fn next_applied(&self) {
+        let before = self.shared.machine.applied();
+        let mut metrics = self.shared.raft.data_metrics();
+        if metrics.wait_for(|m| m.last_applied > before).await.is_err() {
+            // `lead` reports that raft has stopped.
+            std::future::pending::<()>().await;
+        }
     }
 
     /// When a snapshot is due because of its age; `None` if the log has not grown since the last
@@ -372,7 +381,7 @@ impl Drop for MetadataQuorum {
     }
 }
 
-/// Probes the disks, acts on the results, and stays ready to lead, until raft stops.
+/// Probes the disks and the port, acts on the results, and stays ready to lead, until raft stops.
 async fn keep_watch(shared: Arc<Shared>, disk: Arc<dyn Disk>, options: QuorumOptions) {
     let others = options.other_dirs.into_iter();
     let others = join_all(others.map(|dir| probe_other(&shared, disk.clone(), dir)));
@@ -381,6 +390,7 @@ async fn keep_watch(shared: Arc<Shared>, disk: Arc<dyn Disk>, options: QuorumOpt
             probe_metadata(&shared, disk.clone(), options.dir),
             others,
             troubles::watch(&shared, options.peers.concerns()),
+            callbacks::watch(&shared, options.peers.concerns()),
             standby::stay_connected(&shared),
         )
     };

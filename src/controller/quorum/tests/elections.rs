@@ -1,6 +1,7 @@
 //! Which node leads.
 
 use super::*;
+use crate::quorum::QuorumRole;
 use klamm_base::disk::simulated::Operation;
 
 #[tokio::test]
@@ -91,9 +92,21 @@ async fn leader_continues_after_the_others_were_away() {
             .then_some(())
     })
     .await;
+    let status = cluster.nodes[&leader].port().status();
+    assert!(status.leader.is_none() && status.role != QuorumRole::Leader);
+    assert_eq!((status.voters, status.observers), (3, 0));
     cluster.restart(others[0]).await;
     cluster.create("together").await;
     cluster.all_have("together").await;
+    until("a leader and a follower", || {
+        let roles: Vec<_> = cluster
+            .nodes
+            .values()
+            .map(|it| it.port().status().role)
+            .collect();
+        (roles.contains(&QuorumRole::Leader) && roles.contains(&QuorumRole::Follower)).then_some(())
+    })
+    .await;
     cluster.stop().await;
 }
 

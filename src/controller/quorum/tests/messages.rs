@@ -55,6 +55,8 @@ fn requests() -> Vec<Request> {
             }),
         }),
         Request::Report(Trouble::Conflict),
+        Request::Report(Trouble::Unreachable),
+        Request::Callback,
         Request::TakeLead,
     ]
 }
@@ -97,6 +99,12 @@ fn responses() -> Vec<Response> {
                 },
             }),
         }),
+        Response::Callback {
+            has_connected: Some(false),
+        },
+        Response::Callback {
+            has_connected: None,
+        },
         Response::Done,
     ]
 }

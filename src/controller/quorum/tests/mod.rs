@@ -6,6 +6,7 @@ mod failures;
 mod lease;
 mod members;
 mod messages;
+mod reachability;
 mod restarts;
 mod voters;
 
@@ -222,9 +223,9 @@ impl Cluster {
     /// Lets the members use the messages of this version.
     async fn raise_level(&self) {
         let name = KLAMM_VERSION.into();
-        self.propose(vec![MetadataRecord::FeatureLevel { name, level: 1 }])
+        self.propose(vec![MetadataRecord::FeatureLevel { name, level: 2 }])
             .await;
-        let has_level = |node: &MetadataQuorum| node.image().klamm_version() == 1;
+        let has_level = |node: &MetadataQuorum| node.image().klamm_version() == 2;
         until("the level", || {
             self.nodes.values().all(has_level).then_some(())
         })
