@@ -230,15 +230,6 @@ impl Driver {
         }
     }
 
-    /// Heartbeats may be missing because the port of this node is closed.
-    fn keep_sessions_if_unreachable(&self, controller: &mut Controller, now: Mono) {
-        let port = self.quorum.port();
-        let running = || port.running_members().iter().map(|key| key.id).collect();
-        if controller.keep_sessions(port.since_last_request(), running, now) {
-            tokio::spawn(async move { port.hand_over_if_unreachable().await });
-        }
-    }
-
     /// Decides waiting requests and due tasks. Returns false if leadership was lost.
     async fn round(
         &mut self,
@@ -281,7 +272,10 @@ impl Driver {
                 }),
             };
         }
-        self.keep_sessions_if_unreachable(controller, now);
+        // Heartbeats may be missing because the port of this node is closed.
+        let port = self.quorum.port();
+        let running = || port.running_members().iter().map(|key| key.id).collect();
+        let hands_over = controller.keep_sessions(port.since_last_request(), running, now);
         let mut is_due = controller.is_due(now);
         while is_due {
             let due = controller.on_time(round.draft(), now);
@@ -326,6 +320,10 @@ impl Driver {
             };
         }
         release(usize::MAX, Err(not_controller()));
+        // Not earlier: a successor without the entries of this round would lose its election.
+        if hands_over {
+            tokio::spawn(async move { port.hand_over_if_unreachable().await });
+        }
         outcome
     }
 }
