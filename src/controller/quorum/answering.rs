@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
 
-use super::callbacks;
 use super::elections::PreVote;
 use super::error::{QuorumError, stopped};
 use super::history::{contradicts, generation};
@@ -64,7 +63,7 @@ impl Shared {
                 Ok(Response::Done)
             }
             Request::Callback => Ok(Response::Callback {
-                has_connected: callbacks::answer(self, from).await,
+                has_connected: self.call_back(from).await,
             }),
             Request::Report(trouble) => {
                 if self.membership().get_node(&from).is_some() {
@@ -74,6 +73,15 @@ impl Shared {
                 Ok(Response::Done)
             }
         }
+    }
+
+    /// Connects to a member at its request. `None` if the result says nothing about its port.
+    async fn call_back(&self, from: VoterKey) -> Option<bool> {
+        if !self.with_membership(|members| members.get_node(&from).is_some()) {
+            return None;
+        }
+        let limit = self.sender.timeouts.callback();
+        self.sender.links.is_port_open(from.id, limit).await
     }
 
     fn check_sender(&self, from: VoterKey, request: &Request) -> Result<(), QuorumError> {

@@ -2,7 +2,6 @@
 //! (`reachability.rs`). Existing connections would not show that a port is closed for new ones.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep_until};
@@ -52,7 +51,7 @@ async fn check(shared: &Shared, witnesses: &[VoterKey], turn: usize) -> Vec<(Vot
     if is_calm && ask(shared, witnesses[turn % witnesses.len()]).await != Some(false) {
         return Vec::new();
     }
-    let (links, limit) = (&shared.sender.links, connect_timeout(shared));
+    let (links, limit) = (&shared.sender.links, shared.sender.timeouts.callback());
     let asking = witnesses.iter().map(async |witness| {
         let (has_connected, is_open) =
             tokio::join!(ask(shared, *witness), links.is_port_open(witness.id, limit));
@@ -104,18 +103,4 @@ fn apply(shared: &Shared, concerns: &Concerns, callbacks: &[(VoterKey, Callback)
     });
     concerns.replace(CANNOT_CONNECT, failed);
     verdict
-}
-
-/// Connects to a member at its request. `None` if the result says nothing about its port.
-pub async fn answer(shared: &Shared, from: VoterKey) -> Option<bool> {
-    if !shared.with_membership(|members| members.get_node(&from).is_some()) {
-        return None;
-    }
-    let limit = connect_timeout(shared);
-    shared.sender.links.is_port_open(from.id, limit).await
-}
-
-/// Leaves time for the response.
-fn connect_timeout(shared: &Shared) -> Duration {
-    shared.sender.timeouts.request / 2
 }

@@ -29,6 +29,11 @@ impl Timeouts {
             request: millis(config.controller_quorum_request_timeout_ms),
         }
     }
+
+    /// Time to connect to a member at its request. Leaves time for the response.
+    pub fn callback(&self) -> Duration {
+        self.request / 2
+    }
 }
 
 #[cfg(test)]
