@@ -23,6 +23,7 @@ pub mod metadata;
 pub mod metrics;
 pub mod nearest;
 pub mod pattern;
+pub mod planner;
 pub mod random;
 pub mod remedy;
 pub mod replace_file;

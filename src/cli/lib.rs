@@ -21,7 +21,6 @@ mod moves;
 mod outcome;
 mod output;
 mod partitions;
-mod planned;
 mod produce;
 mod quota;
 #[cfg(test)]

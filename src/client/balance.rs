@@ -1,5 +1,5 @@
-//! Plans moves in a klamm cluster, drains its nodes, and follows the progress. All requests are repeated
-//! when a node or the controller fails meanwhile.
+//! The requests about balancing: to the queue of moves, and about drained and leaving nodes. All are
+//! repeated when a node or the controller fails meanwhile.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -28,15 +28,6 @@ const SUBJECT: &str = "the balancing of the cluster";
 pub const STATE_SUBJECT: &str = "the planned moves of the cluster";
 /// Longest wait for details that a command can do without.
 const PATIENCE: Duration = Duration::from_secs(3);
-
-/// The disks of some nodes.
-#[derive(Default)]
-pub struct Disks {
-    /// For each partition, the size of its largest replica.
-    pub sizes: BTreeMap<TopicPartition, i64>,
-    /// For each node, the total and the free bytes of its directories that are online.
-    pub spaces: BTreeMap<BrokerId, Vec<(i64, i64)>>,
-}
 
 impl Client {
     /// Sends a request, and returns the state after it.
@@ -71,7 +62,7 @@ impl Client {
     }
 
     /// Sends any number of moves, or only the rate if there are none. Returns the state after the last.
-    pub async fn send_moves(
+    pub(crate) async fn send_moves(
         &self,
         action: Action,
         rate: Option<i64>,
@@ -95,15 +86,22 @@ impl Client {
         self.nodes_that(|it| it.is_drained).await
     }
 
-    /// The nodes that must get no new replicas; none if the cluster does not tell.
-    pub async fn closed_nodes(&self) -> BTreeSet<BrokerId> {
-        self.nodes_that(|it| it.is_cordoned || !it.holds_partitions)
-            .await
+    /// The nodes that are being removed or kept empty; none if the cluster does not tell.
+    pub async fn leaving_nodes(&self) -> BTreeSet<BrokerId> {
+        self.nodes_that(|it| it.is_leaving).await
     }
 
-    /// The nodes to which planned moves will add replicas; none if the cluster does not tell.
-    pub async fn receiving_nodes(&self) -> BTreeSet<BrokerId> {
-        self.nodes_that(|it| it.moves_waiting > 0).await
+    /// Sends an action that changes nodes.
+    pub async fn change_nodes(
+        &self,
+        action: Action,
+        nodes: &[BrokerId],
+    ) -> Result<BalanceResponse, ClientError> {
+        let request = BalanceRequest {
+            nodes: nodes.to_vec(),
+            ..BalanceRequest::of(action)
+        };
+        self.balance(&request).await
     }
 
     async fn nodes_that(&self, test: fn(&BalancedNode) -> bool) -> BTreeSet<BrokerId> {
@@ -113,27 +111,11 @@ impl Client {
         nodes.filter(test).map(|it| it.id).collect()
     }
 
-    pub async fn disks(&self, nodes: &[BrokerId]) -> Result<Disks, ClientError> {
-        let asked = nodes
-            .iter()
-            .map(|id| self.retrying(move || dirs_of(self, *id, None)));
-        let mut disks = Disks::default();
-        for dirs in join_all(asked).await {
-            for dir in dirs?.iter().filter(|dir| dir.error.is_none()) {
-                for (partition, size) in dir.replicas() {
-                    let largest = disks.sizes.entry(partition).or_default();
-                    *largest = size.max(*largest);
-                }
-                let free = dir.usable_bytes.map(|free| if dir.full { 0 } else { free });
-                let spaces = disks.spaces.entry(dir.broker).or_default();
-                spaces.extend(dir.total_bytes.zip(free));
-            }
-        }
-        Ok(disks)
-    }
-
     /// The bytes that the new replicas of these reassignments have. Nodes that do not answer count as 0.
-    pub async fn copied_bytes(&self, ongoing: &BTreeMap<TopicPartition, Reassignment>) -> i64 {
+    pub(crate) async fn copied_bytes(
+        &self,
+        ongoing: &BTreeMap<TopicPartition, Reassignment>,
+    ) -> i64 {
         let mut added: BTreeMap<BrokerId, Vec<DescribableLogDirTopic>> = BTreeMap::new();
         for (partition, reassignment) in ongoing {
             let topic = DescribableLogDirTopic::default()
@@ -152,7 +134,10 @@ impl Client {
 
     /// Gives partitions to their preferred leaders. Partitions for which that is not possible now are
     /// left to the periodic elections.
-    pub async fn elect_preferred(&self, partitions: &[TopicPartition]) -> Result<(), ClientError> {
+    pub(crate) async fn elect_preferred(
+        &self,
+        partitions: &[TopicPartition],
+    ) -> Result<(), ClientError> {
         for some in partitions.chunks(MAX_MOVES) {
             let asked = some.iter().map(|it| {
                 TopicPartitions::default()

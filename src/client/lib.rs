@@ -29,6 +29,7 @@ pub mod load;
 pub mod log_dirs;
 pub mod log_moves;
 pub mod metadata;
+pub mod moves;
 pub mod name;
 pub mod nodes;
 pub mod offsets;

@@ -1,8 +1,16 @@
 //! The records with which other decisions keep the state of balancing up to date.
 
-use klamm_base::ids::TopicId;
+use klamm_base::config::throttled_replicas::ThrottledReplicas;
+use klamm_base::ids::{BrokerId, TopicId};
 use klamm_base::metadata::balance::{BalanceRecord, BalanceState, PlannedMove};
-use klamm_base::metadata::{BrokerRegistration, MetadataImage, MetadataRecord};
+use klamm_base::metadata::{
+    BrokerRegistration, ConfigResource, MetadataImage, MetadataRecord, ResourceType,
+};
+
+const THROTTLED_REPLICAS: [&str; 2] = [
+    "leader.replication.throttled.replicas",
+    "follower.replication.throttled.replicas",
+];
 
 /// The record for a broker that registers for the first time. A cluster without partitions has nothing
 /// to share.
@@ -15,6 +23,33 @@ pub fn note_registration(
         return None;
     }
     state_record(draft, |state| state.newcomers.extend([broker.id]))
+}
+
+/// The records that delete the configuration of a node that is removed for good. A later node with its id
+/// must not inherit a cordon or a throttle.
+pub fn note_removal(draft: &MetadataImage, id: BrokerId) -> Vec<MetadataRecord> {
+    let own = ConfigResource::new(ResourceType::Broker, id.to_string());
+    let deleted = draft
+        .configs_of(&own)
+        .iter()
+        .map(|(key, _)| MetadataRecord::Config {
+            resource: own.clone(),
+            key: key.clone(),
+            value: None,
+        });
+    let mut records: Vec<MetadataRecord> = deleted.collect();
+    for (topic, configs) in draft.configs().of_type(ResourceType::Topic) {
+        for key in THROTTLED_REPLICAS {
+            let text = configs.get(key);
+            let others = text.and_then(|text| ThrottledReplicas::without_broker(text, id));
+            records.extend(others.map(|others| MetadataRecord::Config {
+                resource: ConfigResource::topic(topic.clone()),
+                key: key.into(),
+                value: (!others.is_empty()).then(|| others.into()),
+            }));
+        }
+    }
+    records
 }
 
 /// The records that keep balancing away from a partition that an operator assigns. They must precede

@@ -35,7 +35,6 @@ use std::time::Duration;
 
 pub use cluster::defaults::ClusterSettings;
 pub use decision::{Decision, MAX_RECORDS_PER_USER_OP};
-pub use partitions::reassign_placement;
 pub use runtime::{
     ControllerHandle, ControllerOptions, RunningController, StartedController, start,
 };
@@ -51,6 +50,7 @@ use klamm_base::config::replicas::{MIN_INSYNC_REPLICAS, MinIsr};
 use klamm_base::config::{BrokerConfig, Overrides, Settings, TopicConfig};
 use klamm_base::events::{Actor, Events};
 use klamm_base::ids::{BrokerId, NO_LEADER};
+use klamm_base::metadata::balance::BalanceRecord;
 use klamm_base::metadata::features::KLAMM_VERSION;
 use klamm_base::metadata::{
     BrokerRegistration, ConfigMap, MetadataImage, MetadataRecord, ResourceType,
@@ -227,6 +227,12 @@ impl Controller {
                 self.look_for_raise(draft, now);
             }
             MetadataRecord::FeatureLevel { name, .. } if **name == *KLAMM_VERSION => {
+                self.load_settings(draft);
+                self.look_for_raise(draft, now);
+            }
+            MetadataRecord::Balance(BalanceRecord::State(_)) => {
+                self.watch_moves(draft, now);
+                // Numbers of replicas depend on how many nodes stay.
                 self.load_settings(draft);
                 self.look_for_raise(draft, now);
             }

@@ -1,4 +1,4 @@
-//! Balance: klamm's commands plan moves, cancel them, drain nodes, and ask for the progress.
+//! Balance: klamm's commands plan moves, cancel them, drain and empty nodes, and ask for the progress.
 //! ApiVersions does not list it. It needs level 1 of `klamm.version`.
 //!
 //! Every request may be repeated without harm.
@@ -18,7 +18,8 @@ pub enum Action {
     Describe = 0,
     /// Queues `moves`. Skips partitions that have changed since the plan.
     Rebalance = 1,
-    /// Starts `moves` at once: all of them, or none.
+    /// Replaces the moves of the partitions with `moves`: all of them, or none. Before level 2, they all
+    /// start at once.
     Reassign = 2,
     /// Like `Rebalance`, for the automatic balancing. Only nodes may send it.
     Share = 3,
@@ -26,13 +27,35 @@ pub enum Action {
     Cancel = 4,
     Drain = 5,
     Resume = 6,
+    /// Marks `nodes` as leaving. This and the following actions need level 2.
+    Leave = 7,
+    /// Ends the leaving of `nodes`, and restores the replicas that are moving away from them.
+    Stay = 8,
+    /// Takes the votes from leaving `nodes`. Fails while one of them has a replica.
+    Retire = 9,
+    /// Like `Reassign`, for the replicas of leaving nodes. Skips moves that are outdated.
+    Remove = 10,
+    /// Like `Reassign`, for another number of replicas. Skips partitions that have changed since the plan.
+    Replicate = 11,
 }
 
 impl Action {
     pub fn from_code(code: i8) -> Option<Self> {
         use Action::*;
-        let all = [Describe, Rebalance, Reassign, Share, Cancel, Drain, Resume];
+        let all = [
+            Describe, Rebalance, Reassign, Share, Cancel, Drain, Resume, Leave, Stay, Retire,
+            Remove, Replicate,
+        ];
         all.into_iter().find(|action| *action as i8 == code)
+    }
+
+    /// The level of `klamm.version` that the action needs.
+    pub fn level(self) -> i16 {
+        if (self as i8) < Self::Leave as i8 {
+            1
+        } else {
+            2
+        }
     }
 }
 
@@ -50,11 +73,20 @@ fields! {
     BalanceRequest {
         /// An [`Action`].
         action: i8,
-        /// The nodes to drain or resume. For `Share`, those whose share is complete with this request.
+        /// The nodes that the action changes. For `Share`, those whose share is complete with this request.
         nodes: Vec<i32>,
         /// Bytes per second until all moves have ended; 0 keeps the rate.
         rate: i64,
         moves: Vec<RequestedMove>,
+        /// For `Describe`: the response lists the moves that wait.
+        [tag 0] lists_waiting: bool,
+    }
+
+    WaitingMove {
+        topic: StrBytes,
+        partition: i32,
+        before: Vec<i32>,
+        replicas: Vec<i32>,
     }
 
     BalancedNode {
@@ -66,6 +98,7 @@ fields! {
         is_drained: bool,
         /// Moves that will add a replica to it, and have not started.
         moves_waiting: i32,
+        [tag 0] is_leaving: bool,
     }
 
     /// The state after the request.
@@ -85,8 +118,13 @@ fields! {
         bytes_left: i64,
         /// Nodes that hold up moves, because they are down, drained or not in sync.
         awaited: Vec<i32>,
-        /// The number of moves that `Cancel` has ended.
+        /// The number of moves that `Cancel` or `Stay` has ended.
         cancelled: i32,
+        /// The cluster's level of `klamm.version`.
+        [tag 0] level: i16 = 1,
+        [tag 1] waiting: Vec<WaitingMove>,
+        /// The topic of the schema registry, if the cluster chooses its number of replicas.
+        [tag 2] registry_topic: StrBytes,
     }
 }
 

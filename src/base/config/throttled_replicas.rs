@@ -28,6 +28,18 @@ impl ThrottledReplicas {
         }
     }
 
+    /// The value `text` without the replicas on a broker. `None` if it lists none of them.
+    pub fn without_broker(text: &str, broker: BrokerId) -> Option<String> {
+        let Self::Listed(replicas) = Self::read(Some(text))? else {
+            return None;
+        };
+        let others = replicas.iter().filter(|(_, id)| *id != broker);
+        let others: Vec<String> = others
+            .map(|(partition, id)| format!("{partition}:{id}"))
+            .collect();
+        (others.len() < replicas.len()).then(|| others.join(","))
+    }
+
     pub(super) fn check(text: &str) -> Result<(), String> {
         Self::read(Some(text)).map(drop).ok_or_else(|| {
             "must be * or a list of partition:broker, for example 0:1,0:2,1:2".to_owned()

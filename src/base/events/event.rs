@@ -22,6 +22,8 @@ pub enum Kind {
     NodeRemoved,
     NodeDrained,
     NodeResumed,
+    NodeLeaving,
+    NodeStaying,
     DirectoryFailed,
     Repaired,
     RepairFailed,
@@ -74,9 +76,8 @@ impl Kind {
         match self {
             ControllerElected | VotersChanged | FeatureChanged | NodeJoined | NodeStarted
             | NodeStopping | NodeFenced | NodeUnfenced | NodeRemoved | NodeDrained
-            | NodeResumed | DirectoryFailed | Repaired | RepairFailed | UncleanElection => {
-                Part::Cluster
-            }
+            | NodeResumed | NodeLeaving | NodeStaying | DirectoryFailed | Repaired
+            | RepairFailed | UncleanElection => Part::Cluster,
             LeaderElected | LeaderLost | IsrShrunk | IsrExpanded | MoveBegun | MoveEnded
             | MoveCancelled | DiskMoveBegun | DiskMoveEnded | DiskMoveCancelled | Unknown => {
                 Part::Partitions

@@ -1,5 +1,5 @@
-//! The state of balancing: drained nodes, new nodes that wait for their share, and the moves that the
-//! controller has yet to make (decision 0033). Its records need level 1 of `klamm.version`.
+//! The state of balancing: drained and leaving nodes, new nodes that wait for their share, and the moves
+//! that the controller has yet to make (decision 0033). Its records need level 1 of `klamm.version`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,6 +21,10 @@ pub struct BalanceState {
     pub newcomers: BTreeSet<BrokerId>,
     /// Replaces `reassignment.throttled.rate` until the last planned move has ended.
     pub rate: Option<i64>,
+    /// Nodes that get no replicas and give up those that they have (decision 0043). Needs level 2.
+    pub leaving: BTreeSet<BrokerId>,
+    /// The leaving nodes that are empty and about to stop. They give up their votes, too.
+    pub retired: BTreeSet<BrokerId>,
 }
 
 /// Why a move was planned.
@@ -33,6 +37,17 @@ pub enum MoveCause {
     Rebalance = 1,
     /// `klamm topic reassign`.
     Reassign = 2,
+    /// `klamm cluster remove`. Needs level 2.
+    Remove = 3,
+    /// `klamm topic replicate`. Needs level 2.
+    Replicate = 4,
+}
+
+impl MoveCause {
+    /// Whether the move only makes the cluster more even, and can wait until all its nodes are healthy.
+    pub fn is_balancing(self) -> bool {
+        matches!(self, Self::NewNode | Self::Rebalance)
+    }
 }
 
 /// A move that waits or is under way. The state of its partition shows which of the two.
@@ -51,6 +66,12 @@ impl PlannedMove {
     pub fn added(&self) -> impl Iterator<Item = BrokerId> {
         let ids = self.replicas.iter().copied();
         ids.filter(|id| !self.before.contains(id))
+    }
+
+    /// The nodes that give up their replicas.
+    pub fn dropped(&self) -> impl Iterator<Item = BrokerId> {
+        let ids = self.before.iter().copied();
+        ids.filter(|id| !self.replicas.contains(id))
     }
 }
 
@@ -85,6 +106,10 @@ impl BalanceImage {
 
     pub fn is_drained(&self, id: BrokerId) -> bool {
         self.state.drained.contains(&id)
+    }
+
+    pub fn is_leaving(&self, id: BrokerId) -> bool {
+        self.state.leaving.contains(&id)
     }
 
     /// By topic and partition.
@@ -127,6 +152,8 @@ impl BalanceImage {
         let mut state = BalanceState::clone(&self.state);
         state.drained.remove(&id);
         state.newcomers.remove(&id);
+        state.leaving.remove(&id);
+        state.retired.remove(&id);
         self.set_state(Arc::new(state));
     }
 

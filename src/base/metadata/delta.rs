@@ -24,6 +24,7 @@ pub struct MetadataDelta {
     /// recovery from older metadata.
     pub deleted_topics: BTreeSet<TopicId>,
     pub configs: BTreeSet<ConfigResource>,
+    /// Brokers whose registration has changed, or that begin or cease to leave.
     pub brokers: BTreeSet<BrokerId>,
     pub features: bool,
     pub defaults: bool,
@@ -84,6 +85,10 @@ impl MetadataDelta {
                     .filter(|(id, broker)| b.broker(**id) != Some(broker))
                     .map(|(id, _)| *id),
             );
+            let leaving = &a.balance().state().leaving;
+            delta
+                .brokers
+                .extend(leaving.difference(&b.balance().state().leaving));
         }
         delta
     }

@@ -169,6 +169,12 @@ impl MetadataImage {
         &self.balance
     }
 
+    /// The brokers that hold partitions and are not leaving. Only they count for numbers of replicas.
+    pub fn staying_brokers(&self) -> impl Iterator<Item = &Arc<BrokerRegistration>> + Clone {
+        let brokers = self.brokers.values();
+        brokers.filter(|it| it.holds_partitions() && !self.balance.is_leaving(it.id))
+    }
+
     /// Whether a broker must get no new replicas (`cordoned.log.dirs`, KIP-1066).
     pub fn is_cordoned(&self, id: BrokerId) -> bool {
         let dynamic = |name: &str| {

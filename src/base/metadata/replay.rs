@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use super::balance::BalanceRecord;
 use super::batch::{Applied, RecordBatch};
 use super::configs::{ConfigResource, ResourceType};
 use super::delta::MetadataDelta;
@@ -252,7 +253,15 @@ impl MetadataImage {
                 };
                 delta.defaults = true;
             }
-            MetadataRecord::Balance(record) => self.balance.replay(record),
+            MetadataRecord::Balance(record) => {
+                if let BalanceRecord::State(state) = record {
+                    let leaving = &self.balance.state().leaving;
+                    delta
+                        .brokers
+                        .extend(leaving.symmetric_difference(&state.leaving));
+                }
+                self.balance.replay(record);
+            }
             MetadataRecord::ProducerIds { next, .. } => {
                 if *next <= self.next_producer_id {
                     return Err(ReplayError::ProducerIdsGoBack {

@@ -229,6 +229,8 @@ fn any_balance_record() -> impl Strategy<Value = BalanceRecord> {
         match variant {
             0 => BalanceRecord::State(Arc::new(BalanceState {
                 is_automatic_by_default: partition == 0,
+                leaving: a.iter().skip(1).chain(b.iter().skip(1)).copied().collect(),
+                retired: a.iter().skip(1).copied().collect(),
                 drained: a.into_iter().collect(),
                 newcomers: b.into_iter().collect(),
                 rate: number,
@@ -238,7 +240,11 @@ fn any_balance_record() -> impl Strategy<Value = BalanceRecord> {
                 partition,
                 planned: number.map(|bytes| {
                     Arc::new(PlannedMove {
-                        cause: MoveCause::Rebalance,
+                        cause: [
+                            MoveCause::Rebalance,
+                            MoveCause::Remove,
+                            MoveCause::Replicate,
+                        ][b.len()],
                         before: a.into(),
                         replicas: b.into(),
                         bytes,

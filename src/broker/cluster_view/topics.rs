@@ -108,8 +108,7 @@ impl Broker {
             CreatableTopic::default().with_name(TopicName(StrBytes::from_string(name.to_owned())));
         let config = self.config();
         let image = self.metadata.image();
-        let brokers = image.brokers().values().filter(|b| b.holds_partitions());
-        let brokers = brokers.filter(|b| !b.fenced).count() as i16;
+        let brokers = image.staying_brokers().filter(|b| !b.fenced).count() as i16;
         // Broker settings must not weaken these (`TransactionStateManager.transactionTopicConfigs`).
         let strict = |partitions: i32, replicas: i16, min_isr: i32, segment_bytes: i32| {
             // Otherwise the second replica would make the coordinator less available. The

@@ -16,8 +16,8 @@ use tracing::{info, warn};
 use crate::Broker;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_base::metadata::MetadataImage;
+use klamm_base::planner::room_of;
 use klamm_base::time::millis;
-use klamm_controller::balance::planner::room_of;
 use klamm_controller::balance::share_requests;
 use klamm_protocol::peer::Purpose;
 
@@ -72,7 +72,7 @@ fn steady(broker: &Broker, image: &MetadataImage) -> Option<Steady> {
     let is_wanted = !state.newcomers.is_empty()
         && config.balance.is_automatic()
         && image.controller_id() == broker.id;
-    let holders = || image.brokers().values().filter(|it| it.holds_partitions());
+    let holders = || image.staying_brokers();
     (is_wanted && state.drained.is_empty() && holders().all(|it| it.is_active())).then(|| Steady {
         claim_epoch: image.claim_epoch(),
         broker_epochs: holders().map(|it| it.epoch).collect(),
@@ -101,8 +101,7 @@ fn has_moves(image: &MetadataImage) -> bool {
 
 async fn share(broker: &Arc<Broker>) -> Result<(), String> {
     let image = Arc::clone(&broker.metadata.image());
-    let holders = image.brokers().values().filter(|it| it.holds_partitions());
-    let ids: Vec<BrokerId> = holders.map(|it| it.id).collect();
+    let ids: Vec<BrokerId> = image.staying_brokers().map(|it| it.id).collect();
     let mut answers = stream::iter(ids)
         .map(|id| async move { (id, timeout(PATIENCE, usage(broker, id)).await) })
         .buffer_unordered(AT_ONCE);

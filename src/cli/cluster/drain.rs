@@ -5,12 +5,12 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use crate::error::Result;
-use crate::moves::{INTERVAL, TELL_AFTER};
 use crate::output::{Format, note};
 use klamm_base::ids::BrokerId;
 use klamm_client::Client;
 use klamm_client::cluster::Topics;
 use klamm_client::metadata::Partition;
+use klamm_client::moves::{INTERVAL, TELL_AFTER};
 use klamm_client::words::{list, plural};
 use klamm_network::connection::ClientError;
 use klamm_protocol::balance::{Action, BalanceRequest, BalanceResponse};
@@ -93,7 +93,7 @@ impl Drain {
                 "Draining node {node}, which leads {least}{}.",
                 plural(led.len() as i64, "partition")
             ));
-            client.balance(&request(Action::Drain, node)).await?;
+            client.change_nodes(Action::Drain, &[node]).await?;
             remaining = partitions(client, |p| p.leader == Some(node)).await?;
         }
         let answer = Drained {
@@ -136,7 +136,7 @@ impl Resume {
         state_with(client, node).await?;
         note(format!("Resuming node {node}."));
         let mut told_at = Instant::now();
-        let mut state = client.balance(&request(Action::Resume, node)).await?;
+        let mut state = client.change_nodes(Action::Resume, &[node]).await?;
         let is_own = |p: &Partition| p.replicas.first() == Some(&node);
         let is_behind = |p: &Partition| is_own(p) && p.leader.is_some() && !p.isr.contains(&node);
         let runs =
@@ -144,7 +144,7 @@ impl Resume {
         while !self.no_wait && runs(&state) {
             let behind = partitions(client, is_behind).await?.len();
             // After the look, so that it elects every replica that was in sync then.
-            state = client.balance(&request(Action::Resume, node)).await?;
+            state = client.change_nodes(Action::Resume, &[node]).await?;
             if behind == 0 {
                 break;
             }
@@ -179,13 +179,6 @@ impl Resume {
                 false => text,
             }
         })
-    }
-}
-
-fn request(action: Action, node: BrokerId) -> BalanceRequest {
-    BalanceRequest {
-        nodes: vec![node],
-        ..BalanceRequest::of(action)
     }
 }
 

@@ -54,7 +54,7 @@ enum ClusterCommand {
     Drain(drain::Drain),
     /// Give a drained node its leads back
     Resume(drain::Resume),
-    /// Move the replicas of a node to others, and remove the node
+    /// Move the replicas of nodes to others, and remove the nodes
     Remove(remove::Remove),
     /// Elect the preferred leaders, or leaders for partitions that have none
     Elect(elect::Elect),

@@ -1,419 +1,270 @@
-//! `klamm cluster remove`: moves the replicas of a node to others, and removes the node from the
-//! cluster. The node may be running, or lost for good.
-//!
-//! Topics keep their number of replicas. Only the internal ones get fewer if there are too few
-//! nodes, because the cluster chooses their number itself.
+//! `klamm cluster remove`: moves the replicas of nodes to others, and removes the nodes from the cluster.
+//! They may be running, or lost for good. The steps are in `client/moves/removal.rs`.
 
-use std::collections::BTreeSet;
-use std::time::Duration;
+use std::collections::BTreeMap;
 
 use clap::Args;
-use kafka_protocol::error::ParseResponseErrorCode;
-use kafka_protocol::messages::UnregisterBrokerRequest;
 use serde::Serialize;
 use tokio::time::sleep;
-use uuid::Uuid;
 
-use super::quorum::described_quorum;
+use super::voters::{pass_on_only_vote, require_other_voter};
 use crate::error::{CliError, Result};
-use crate::moves::{self, Layout, Move};
+use crate::moves;
 use crate::output::{Format, note};
-use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId, TopicPartition};
-use klamm_client::cluster::Topics;
-use klamm_client::configs::{ConfigChange, ConfigResource};
-use klamm_client::metadata::Partition;
-use klamm_client::words::plural;
-use klamm_client::{Client, ClusterMetadata};
-use klamm_network::connection::ClientError;
+use klamm_client::Client;
+use klamm_client::moves::removal::Removal;
+use klamm_client::moves::{Effort, INTERVAL, Planned, RackLoss};
+use klamm_client::words::{list, plural};
 
-/// Pause between two looks at the node.
-const INTERVAL: Duration = Duration::from_millis(300);
-/// How often a node is unregistered while it stays in the metadata quorum.
-const ATTEMPTS: usize = 10;
+/// How often a move is planned that the cluster gives up, for example because its new node is leaving, too.
+const ATTEMPTS: usize = 3;
 
 #[derive(Args)]
 #[command(
-    after_help = "For a node that is running: the command moves its replicas to other nodes, asks to stop it, and then removes it. For a node that is lost for good: the other nodes get new replicas from those that are left.
+    after_help = "The nodes become leaving: they get no new replicas, and their replicas move to other nodes, a few per node at a time. The command then asks to stop the nodes that run, and removes them. For a node that is lost for good, the other nodes copy from the replicas that are left.
 
-If there are too few nodes for all replicas, the command changes nothing and says what would help. It also refuses if a partition of the node is offline, or if the user may not describe all topics.
+The command changes nothing if the other nodes are too few, or if less than a tenth of a disk would stay free. It also refuses if a partition of the nodes is offline, or if the user may not describe all topics.
+
+If the command is interrupted, the moves continue and the nodes stay leaving. Run it again to finish, or with --cancel.
 
 Examples:
-  klamm cluster remove 3 --dry-run
-  klamm cluster remove 3"
+  klamm cluster remove 3 --plan
+  klamm cluster remove 4 5 --rate 50MiB
+  klamm cluster remove 3 --keep
+  klamm cluster remove 3 --cancel"
 )]
 pub struct Remove {
-    /// Node to remove
-    #[arg(value_name = "ID")]
-    node: BrokerId,
-    /// Show the number of moved replicas; change nothing
-    #[arg(long)]
+    /// Nodes to remove
+    #[arg(value_name = "ID", required = true, value_delimiter = ',')]
+    nodes: Vec<BrokerId>,
+    /// Show the moves, their bytes and their time; change nothing
+    #[arg(long, visible_alias = "plan")]
     dry_run: bool,
+    /// Bytes per second into, and out of, each node until all moves have ended [default: reassignment.throttled.rate]
+    #[arg(long, value_name = "SIZE", value_parser = moves::rate)]
+    rate: Option<i64>,
+    /// Only empty the nodes; they stay in the cluster, and get no replicas until --cancel
+    #[arg(long)]
+    keep: bool,
+    /// Accept that replicas share a rack because another node is down
+    #[arg(long)]
+    force: bool,
+    /// Let the nodes stay; partitions that are being copied keep their previous replicas
+    #[arg(long, conflicts_with_all = ["dry_run", "rate", "keep", "force"])]
+    cancel: bool,
 }
 
 #[derive(Serialize)]
-struct Removed {
+struct Removed<'a> {
+    /// The first of `nodes`.
     node: BrokerId,
-    /// False for a dry run.
+    nodes: &'a [BrokerId],
+    /// False for a dry run, and with `--keep`.
     removed: bool,
-    partitions: Vec<Move>,
+    #[serde(flatten)]
+    effort: Effort,
+    partitions: Vec<Planned>,
+    fewer_racks: RackLoss,
 }
 
-/// Moves that take all replicas from a node.
-#[derive(Default)]
-struct Plan {
-    moves: Vec<Move>,
-    /// Internal topics get fewer replicas. Only once the node has stopped: until then, the cluster
-    /// would add the replicas again.
-    reductions: Vec<Move>,
-    /// Moves away from the node that have already begun. Until they end, it may have the only
-    /// complete replica.
-    under_way: Vec<Move>,
-}
+/// The last move of each partition, and how often the command has started one.
+type Made = BTreeMap<TopicPartition, (Planned, usize)>;
 
 impl Remove {
-    pub async fn run(self, client: &Client, format: Format) -> Result {
-        let layout = Layout::of(client).await?;
-        // A node may be a member without being registered, for example if it stopped while it joined.
-        // A node that holds no partitions is no host, either.
-        let is_registered = layout.hosts.iter().any(|host| host.id == self.node);
-        let is_only_member = !is_registered && !directories(client, self.node).await?.is_empty();
-        let plan_for = |layout| checked_plan(client, layout, self.node, is_only_member);
-        let mut answer = Removed {
-            node: self.node,
-            removed: !self.dry_run,
-            partitions: Vec::new(),
-        };
-        let plan = plan_for(layout).await?;
-        super::voters::require_other_voter(client, self.node).await?;
-        if self.dry_run {
-            answer.partitions = [plan.moves, plan.reductions, plan.under_way].concat();
-            return format.print(&answer, || {
-                let count = plural(answer.partitions.len() as i64, "replica");
-                format!("Node {} would be removed, with {count}.\n", self.node)
-            });
+    pub async fn run(mut self, client: &Client, format: Format) -> Result {
+        self.nodes.sort_unstable();
+        self.nodes.dedup();
+        if self.cancel {
+            return self.cancel(client, format).await;
         }
-        let mut asked = false;
-        let mut reduced = BTreeSet::new();
-        // Topics that are created meanwhile may get replicas on the node.
-        loop {
-            let stopped = is_stopped(client, self.node).await?;
-            // After that look, so that the last plan has all replicas of the stopped node.
-            let mut plan = plan_for(Layout::of(client).await?).await?;
-            let mut moves = plan.moves;
-            if stopped {
-                reduced.extend(plan.reductions.iter().map(|planned| planned.topic.clone()));
-                moves.append(&mut plan.reductions);
+        let mut removal = client.plan_removal(&self.nodes).await?;
+        self.check(client, &removal).await?;
+        moves::warn_of(&removal.plan.racks);
+        let partitions = [
+            &removal.plan.moves[..],
+            &removal.reductions[..],
+            &removal.plan.under_way[..],
+        ]
+        .concat();
+        let mut answer = Removed {
+            node: self.nodes[0],
+            nodes: &self.nodes,
+            removed: !self.dry_run && !self.keep,
+            effort: Effort::of(&partitions, self.rate.or(removal.rate)),
+            partitions,
+            fewer_racks: std::mem::take(&mut removal.plan.racks),
+        };
+        if !self.dry_run {
+            if !answer.partitions.is_empty() {
+                note(answer.effort.text());
             }
-            moves::start(client, &moves).await?;
-            moves.append(&mut plan.under_way);
-            if !moves.is_empty() {
+            let made = self
+                .execute(client, removal, &mut answer.fewer_racks)
+                .await?;
+            answer.partitions = made.into_values().map(|(planned, _)| planned).collect();
+        }
+        format.print(&answer, || self.text(&answer))
+    }
+
+    async fn check(&self, client: &Client, removal: &Removal) -> Result {
+        if removal.level < 2 && (self.keep || self.nodes.len() > 1) {
+            return Err(CliError::failed_with_tip(
+                "this cluster cannot keep replicas off a leaving node: it has nodes of an older klamm, or is Kafka",
+                "upgrade all nodes, or remove one node at a time, without --keep",
+            ));
+        }
+        if !self.force {
+            removal.plan.racks.check_stopped_nodes()?;
+        }
+        if !self.keep {
+            require_other_voter(client, &self.nodes).await?;
+        }
+        Ok(())
+    }
+
+    /// Plans again after each step: moves may have been given up, and topics may have been created.
+    async fn execute(
+        &self,
+        client: &Client,
+        mut removal: Removal,
+        racks: &mut RackLoss,
+    ) -> Result<Made> {
+        let mut nodes = self.nodes.clone();
+        let mut made = Made::new();
+        let mut may_stop = false;
+        let mut started = client.start_removal(&removal, self.rate).await?;
+        loop {
+            let (next, under_way) = (removal.next_moves(), &removal.plan.under_way);
+            if !next.is_empty() || !under_way.is_empty() {
                 tokio::select! {
-                    ended = moves::wait(client, &moves) => ended?,
-                    stuck = fail_when_offline(client, self.node) => stuck?,
+                    ended = moves::follow(client, started, next, under_way) => ended?,
+                    stuck = client.watch_removal(&nodes) => stuck?,
                 }
-                answer.partitions.append(&mut moves);
-            } else if stopped {
-                break;
-            } else if !asked {
-                super::voters::pass_on_only_vote(client, self.node).await?;
-                note(format!(
-                    "The others can do without node {} now. Stop it, and this command removes it.",
-                    self.node
-                ));
-                asked = true;
+                for planned in next.iter().chain(under_way) {
+                    made.entry(planned.name()).or_insert((planned.clone(), 0)).0 = planned.clone();
+                }
+                for planned in next {
+                    made.entry(planned.name())
+                        .and_modify(|(_, attempts)| *attempts += 1);
+                }
+            } else if self.keep && removal.is_done() {
+                return Ok(made);
+            } else if removal.allows_stop() {
+                if !may_stop {
+                    ask_to_stop(client, &nodes, &removal).await?;
+                    may_stop = true;
+                }
+                for &node in &removal.stopped {
+                    unregister(client, node).await?;
+                }
+                nodes.retain(|node| !removal.stopped.contains(node));
+                if nodes.is_empty() {
+                    return Ok(made);
+                }
             }
             sleep(INTERVAL).await;
+            removal = client.plan_removal_again(&nodes, started).await?;
+            if !removal.next_moves().is_empty() {
+                self.check_new_plan(&removal, &made, racks)?;
+                started = client.start_removal(&removal, self.rate).await?;
+            }
         }
-        for topic in reduced {
-            forget_min_isr(client, topic).await?;
+    }
+
+    /// Adds what the new plan does to the racks to `racks`.
+    fn check_new_plan(&self, removal: &Removal, made: &Made, racks: &mut RackLoss) -> Result {
+        // Before level 2, a move that was given up is the only sign of `--cancel`.
+        let most = if removal.level >= 2 { ATTEMPTS } else { 1 };
+        let is_futile = |planned: &&Planned| {
+            made.get(&planned.name())
+                .is_some_and(|(_, attempts)| *attempts >= most)
+        };
+        if let Some(futile) = removal.next_moves().iter().find(is_futile) {
+            return Err(CliError::failed_with_tip(
+                format!(
+                    "the move of partition {} was cancelled or given up",
+                    futile.name()
+                ),
+                "'klamm cluster events' shows why; run the command again to continue, or with --cancel",
+            ));
         }
-        remove_member(client, self.node).await?;
+        let new = &removal.plan.racks;
+        if !self.force {
+            new.check_stopped_nodes()?;
+        }
+        moves::warn_of(new);
+        racks.partitions.extend_from_slice(&new.partitions);
+        racks.partitions.sort_unstable();
+        racks.partitions.dedup();
+        Ok(())
+    }
+
+    async fn cancel(&self, client: &Client, format: Format) -> Result {
+        let cancelled = client.cancel_removal(&self.nodes).await?;
+        let answer = serde_json::json!({ "nodes": self.nodes, "cancelled_moves": cancelled });
         format.print(&answer, || {
-            let count = plural(answer.partitions.len() as i64, "replica");
-            format!("Removed node {}, after moving {count}.\n", self.node)
+            format!(
+                "The cluster keeps {}. Cancelled {}. Partitions that have already moved stay where they are, until 'klamm cluster rebalance'.\n",
+                named(&self.nodes),
+                plural(cancelled as i64, "move")
+            )
         })
     }
-}
 
-/// Removes `min.insync.replicas` of an internal topic that has fewer replicas now. The cluster has
-/// set it for three; with two, no node could stop.
-async fn forget_min_isr(client: &Client, topic: String) -> Result {
-    let change = ConfigChange::Delete {
-        name: "min.insync.replicas".into(),
-    };
-    let resource = ConfigResource::Topic(topic);
-    Ok(client.alter_configs(&resource, &[change], false).await?)
-}
-
-async fn is_stopped(client: &Client, node: BrokerId) -> Result<bool> {
-    // The connection may lead to this very node.
-    let registered = client
-        .retrying(async || client.registered_nodes().await)
-        .await?;
-    Ok(registered.get(&node).is_none_or(|node| node.fenced))
-}
-
-async fn checked_plan(
-    client: &Client,
-    layout: Layout,
-    node: BrokerId,
-    is_only_member: bool,
-) -> Result<Plan> {
-    if is_only_member {
-        return Ok(Plan::default());
+    fn text(&self, answer: &Removed<'_>) -> String {
+        let nodes = named(&self.nodes);
+        let count = plural(answer.partitions.len() as i64, "replica");
+        if self.dry_run {
+            let done = if self.keep { "emptied" } else { "removed" };
+            let result = format!("N{} would be {done}, with {count}.\n", &nodes[1..]);
+            if answer.partitions.is_empty() {
+                return result;
+            }
+            format!(
+                "{}\n{}\n{result}",
+                moves::table(&answer.partitions),
+                answer.effort.text()
+            )
+        } else if self.keep {
+            format!(
+                "Emptied {nodes}, after moving {count}. 'klamm cluster remove {} --cancel' allows new replicas again.\n",
+                list(&self.nodes)
+            )
+        } else {
+            format!("Removed {nodes}, after moving {count}.\n")
+        }
     }
-    moves::require_all_topics(client, &format!("node {node} cannot be removed")).await?;
-    let is_running = layout
-        .hosts
-        .iter()
-        .any(|it| it.id == node && it.is_available);
-    if is_running && client.receiving_nodes().await.contains(&node) {
-        return Err(CliError::failed_with_tip(
-            format!("node {node} cannot be removed: planned moves will give it more replicas"),
-            "end them first: 'klamm cluster rebalance --cancel'",
+}
+
+/// Passes on the votes of the nodes, and then asks the operator to stop those that run.
+async fn ask_to_stop(client: &Client, nodes: &[BrokerId], removal: &Removal) -> Result {
+    let mut running = nodes.to_vec();
+    running.retain(|node| !removal.stopped.contains(node));
+    if removal.level >= 2 {
+        client.retire(nodes).await?;
+    } else if let [node] = running[..] {
+        pass_on_only_vote(client, node).await?;
+    }
+    for node in running {
+        note(format!(
+            "The others can do without node {node} now. Stop it, and this command removes it."
         ));
     }
-    plan(layout, node)
-}
-
-/// Fails when the node has stopped and one of its partitions has no leader. Its move cannot end then.
-async fn fail_when_offline(client: &Client, node: BrokerId) -> Result {
-    loop {
-        sleep(INTERVAL).await;
-        if is_stopped(client, node).await? {
-            require_leaders(&client.metadata(Topics::All, false).await?, node)?;
-        }
-    }
-}
-
-/// Fails if a partition with a replica on the node has no leader, also if it is moving away.
-fn require_leaders(metadata: &ClusterMetadata, node: BrokerId) -> Result {
-    let mut offline = held(metadata, node).filter(|(_, p)| p.leader.is_none());
-    match offline.next() {
-        None => Ok(()),
-        Some((first, _)) => Err(no_records(node, &first, 1 + offline.count())),
-    }
-}
-
-/// The partitions that have a replica on the node now.
-fn held(
-    metadata: &ClusterMetadata,
-    node: BrokerId,
-) -> impl Iterator<Item = (TopicPartition, &Partition)> {
-    metadata.topics.iter().flat_map(move |(topic, it)| {
-        let partitions = it.partitions.iter();
-        let held = partitions.filter(move |p| p.replicas.contains(&node));
-        held.map(move |p| (TopicPartition::new(topic.as_str(), p.partition), p))
-    })
-}
-
-fn plan(mut layout: Layout, node: BrokerId) -> Result<Plan> {
-    if !layout.hosts.iter().any(|host| host.id == node) {
-        return Err(ClientError::UnknownBroker(node).into());
-    }
-    layout.hosts.retain(|host| host.id != node);
-    if layout.hosts.is_empty() {
-        return Err(CliError::failed(format!(
-            "node {node} is the only one of the cluster"
-        )));
-    }
-    let holds = |(name, replicas): (&TopicPartition, &Vec<BrokerId>)| {
-        replicas
-            .contains(&node)
-            .then(|| (name.clone(), replicas.len()))
-    };
-    require_leaders(&layout.metadata, node)?;
-    let mut plan = Plan::default();
-    for (name, partition) in held(&layout.metadata, node) {
-        let target = &layout.replicas[&name];
-        if !target.contains(&node) {
-            plan.under_way.push(Move {
-                topic: name.topic.to_string(),
-                partition: name.partition,
-                replicas_before: partition.replicas.clone(),
-                replicas: target.clone(),
-            });
-        }
-    }
-    let staying: Vec<_> = layout.replicas.iter().filter_map(holds).collect();
-    let mut unplaced = Vec::new();
-    for (partition, factor) in staying {
-        let may_shrink = layout.metadata.topics[&*partition.topic].internal && factor > 1;
-        if let Some(planned) = layout.plan(&partition, factor) {
-            plan.moves.push(planned);
-        } else if may_shrink && let Some(planned) = layout.plan(&partition, factor - 1) {
-            plan.reductions.push(planned);
-        } else {
-            unplaced.push((partition, factor));
-        }
-    }
-    match unplaced.first() {
-        None => Ok(plan),
-        Some((first, factor)) => Err(too_few_nodes(
-            node,
-            first,
-            *factor,
-            unplaced.len(),
-            layout.available(),
-        )),
-    }
-}
-
-/// There is no replica from which others could copy.
-fn no_records(node: BrokerId, first: &TopicPartition, count: usize) -> CliError {
-    let partitions = match count {
-        1 => format!("partition {first} is offline, and its"),
-        _ => format!("{count} partitions such as {first} are offline, and their"),
-    };
-    CliError::failed_with_tip(
-        format!("node {node} cannot be removed: {partitions} records cannot be copied"),
-        "start the stopped nodes again; if they are lost for good, 'klamm cluster elect --unclean' continues with the replicas that remain. A topic without any can only be deleted ('klamm topic describe --unavailable-partitions' lists them)",
-    )
-}
-
-fn too_few_nodes(
-    node: BrokerId,
-    first: &TopicPartition,
-    factor: usize,
-    count: usize,
-    available: usize,
-) -> CliError {
-    let partitions = match count {
-        1 => format!("partition {first} has {factor} replicas"),
-        _ => format!("{count} partitions such as {first} have {factor} replicas"),
-    };
-    let nodes = match available {
-        1 => "one other node is running".to_owned(),
-        _ => format!("{available} other nodes are running"),
-    };
-    CliError::failed_with_tip(
-        format!("node {node} cannot be removed: {partitions}, but only {nodes}"),
-        format!(
-            "add a node first ('klamm cluster token' shows how), or keep fewer replicas: 'klamm topic replicate {} -r {}'",
-            first.topic,
-            factor - 1
-        ),
-    )
-}
-
-/// The directories with which a node is a member of the metadata quorum.
-async fn directories(client: &Client, node: BrokerId) -> Result<Vec<Uuid>> {
-    let quorum = described_quorum(client).await?;
-    let members = quorum.current_voters.iter().chain(&quorum.observers);
-    let own = members.filter(|member| member.replica_id.0 == node);
-    Ok(own.map(|member| member.replica_directory_id).collect())
-}
-
-/// Unregisters the node until it has left the metadata quorum. As a member, it could register again.
-async fn remove_member(client: &Client, node: BrokerId) -> Result {
-    // A new node may get the id meanwhile.
-    let removed = directories(client, node).await?;
-    for _ in 0..ATTEMPTS {
-        unregister(client, node).await?;
-        sleep(INTERVAL).await;
-        let left = directories(client, node).await?;
-        if !left.iter().any(|dir| removed.contains(dir)) {
-            return Ok(());
-        }
-    }
-    note(format!(
-        "Node {node} is unregistered, but the metadata quorum still lists it. Repeat this command later."
-    ));
     Ok(())
 }
 
-/// Removes the registration of the node. The controller then removes it from the metadata quorum.
 async fn unregister(client: &Client, node: BrokerId) -> Result {
-    let request = UnregisterBrokerRequest::default().with_broker_id(node.into());
-    // The connection may lead to the node that is stopping.
-    let response = client.retrying(|| client.send_controller(&request)).await?;
-    match response.error_code.err() {
-        None | Some(ErrorCode::BrokerIdNotRegistered) => Ok(()),
-        Some(code) => {
-            let message = response.error_message.as_deref();
-            Err(ClientError::refused_with(format!("node {node}"), code, message).into())
-        }
+    if !client.unregister(node).await? {
+        note(format!(
+            "Node {node} is unregistered, but the metadata quorum still lists it. Repeat this command later."
+        ));
     }
+    Ok(())
 }
 
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeMap;
-
-    use super::*;
-    use klamm_client::metadata::Topic;
-    use klamm_controller::reassign_placement::Host;
-
-    /// Nodes 1 to `nodes`, and a partition of `t` and of the internal topic `i` with replicas.
-    fn layout(nodes: i32, t: &[BrokerId], i: &[BrokerId]) -> Layout {
-        let host = |id| Host {
-            id,
-            rack: None,
-            replicas: 0,
-            is_available: true,
-        };
-        let mut metadata = ClusterMetadata::default();
-        for (name, internal, ids) in [("t", false, t), ("i", true, i)] {
-            let partition = Partition {
-                leader: Some(1),
-                replicas: ids.to_vec(),
-                ..Default::default()
-            };
-            let topic = Topic {
-                internal,
-                partitions: vec![partition],
-                ..Default::default()
-            };
-            metadata.topics.insert(name.into(), topic);
-        }
-        let replicas =
-            [("t", t), ("i", i)].map(|(topic, ids)| (TopicPartition::new(topic, 0), ids.to_vec()));
-        Layout {
-            metadata,
-            replicas: BTreeMap::from(replicas),
-            hosts: (1..=nodes).map(host).collect(),
-        }
-    }
-
-    #[test]
-    fn replicas_move_to_the_other_nodes() {
-        let plan = plan(layout(4, &[3, 1], &[1, 2, 3]), 3).unwrap();
-        let targets: Vec<_> = plan.moves.iter().map(|m| &m.replicas[..]).collect();
-        assert_eq!(targets, [&[1, 2, 4][..], &[2, 1]]);
-        assert!(plan.reductions.is_empty());
-    }
-
-    #[test]
-    fn only_internal_topics_get_fewer_replicas() {
-        let plan_of = |t: &[BrokerId]| plan(layout(3, t, &[1, 2, 3]), 3);
-        let reduced = plan_of(&[1, 2]).unwrap();
-        assert!(reduced.moves.is_empty());
-        assert_eq!(reduced.reductions[0].replicas, [1, 2]);
-        let refused = plan_of(&[1, 2, 3]).err().unwrap();
-        assert_eq!(
-            refused.to_string(),
-            "node 3 cannot be removed: partition t-0 has 3 replicas, but only 2 other nodes are running"
-        );
-        assert!(
-            refused
-                .tip()
-                .unwrap()
-                .contains("klamm topic replicate t -r 2")
-        );
-    }
-
-    #[test]
-    fn offline_partitions_cannot_move() {
-        let mut layout = layout(3, &[3], &[1]);
-        layout.metadata.topics.get_mut("t").unwrap().partitions[0].leader = None;
-        let refused = plan(layout, 3).err().unwrap().to_string();
-        assert!(refused.contains("t-0 is offline"), "{refused}");
-    }
-
-    #[test]
-    fn the_last_node_and_unknown_ones_are_refused() {
-        assert!(plan(layout(1, &[1], &[1]), 1).is_err());
-        assert!(plan(layout(3, &[1], &[1]), 7).is_err());
-    }
+/// `node 3`, `nodes 4,5`.
+fn named(nodes: &[BrokerId]) -> String {
+    let noun = if nodes.len() == 1 { "node" } else { "nodes" };
+    format!("{noun} {}", list(nodes))
 }

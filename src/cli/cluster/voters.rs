@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use crate::error::{CliError, Result};
 use crate::output::{Format, Table, note, or_dash};
 use klamm_base::ids::BrokerId;
-use klamm_base::metadata::Voting;
+use klamm_base::metadata::{Roles, Voting};
 use klamm_client::Client;
 use klamm_client::words::list;
 
@@ -164,15 +164,33 @@ async fn decide(client: &Client, node: BrokerId, voting: Voting) -> Result<Vec<B
     }
 }
 
-/// Fails if the node is the only voter, and no other node can get its vote.
-pub(super) async fn require_other_voter(client: &Client, node: BrokerId) -> Result {
-    if client.voters().await? == [node].into() {
-        client.alter_voter(node, Voting::Never, true).await?;
+/// Fails if these nodes have all votes, and no other node can get one.
+pub(super) async fn require_other_voter(client: &Client, nodes: &[BrokerId]) -> Result {
+    if client.voters().await?.iter().any(|id| !nodes.contains(id)) {
+        return Ok(());
+    }
+    if let [node] = nodes {
+        client.alter_voter(*node, Voting::Never, true).await?;
+        return Ok(());
+    }
+    let mut others = client.registered_nodes().await?;
+    others.retain(|id, node| {
+        !nodes.contains(id) && node.roles != Roles::Broker && node.voting != Voting::Never
+    });
+    if others.is_empty() {
+        return Err(CliError::failed_with_tip(
+            format!(
+                "nodes {} cannot be removed: no other node may vote",
+                list(nodes)
+            ),
+            "'klamm cluster voters' shows the roles and the votes",
+        ));
     }
     Ok(())
 }
 
-/// Gives the vote of the only voter to another node, so that it can stop.
+/// Gives the vote of the only voter to another node, so that it can stop. For clusters that do not know
+/// leaving nodes.
 pub(super) async fn pass_on_only_vote(client: &Client, node: BrokerId) -> Result {
     if client.voters().await? == [node].into() {
         note(format!(

@@ -1,30 +1,28 @@
 //! `klamm topic reassign`: gives partitions the replicas that the user names, lists such moves, or
 //! cancels them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use serde::Serialize;
 
 use crate::connect::existing_topic;
 use crate::error::{CliError, Result};
-use crate::moves::{self, Move};
+use crate::moves;
 use crate::output::{Format, Table, note};
 use crate::partitions::TopicPartitions;
-use crate::planned::{self, Effort, Planned, rate_of};
-use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId, TopicPartition};
-use klamm_base::metadata::Roles;
 use klamm_client::Client;
+use klamm_client::moves::{Effort, Facts, Planned, RackLoss};
 use klamm_client::reassignments::Reassignment;
 use klamm_client::words::{list, plural};
-use klamm_protocol::balance::{Action, BalanceRequest, BalanceResponse};
+use klamm_protocol::balance::Action;
 
 #[derive(Args)]
 #[command(
-    after_help = "The first of the new replicas becomes the leader. The old replicas stay until the new ones are in sync, and the partition can be read and written meanwhile. If the command is interrupted, the cluster continues.
+    after_help = "The first of the new replicas becomes the leader. The old replicas stay until the new ones are in sync, and the partition can be read and written meanwhile. Each node copies a few partitions at a time. If the command is interrupted, the cluster continues.
 
-Without --replicas or --cancel, the command lists the partitions that are being moved.
+Without --replicas or --cancel, the command lists the partitions that are being moved or wait for that.
 
 Examples:
   klamm topic reassign orders:0 --replicas 2,3,4
@@ -45,7 +43,7 @@ pub struct Reassign {
     )]
     replicas: Vec<BrokerId>,
     /// Bytes per second into, and out of, each node until all moves have ended [default: reassignment.throttled.rate]
-    #[arg(long, value_name = "SIZE", value_parser = planned::rate, requires = "replicas")]
+    #[arg(long, value_name = "SIZE", value_parser = moves::rate, requires = "replicas")]
     rate: Option<i64>,
     /// Do not wait until the new replicas are in sync
     #[arg(long, requires = "replicas")]
@@ -53,6 +51,9 @@ pub struct Reassign {
     /// Show the moves, their bytes and their time; change nothing
     #[arg(long, requires = "replicas", conflicts_with = "no_wait")]
     dry_run: bool,
+    /// Move the replicas even if less than a tenth of a disk stays free
+    #[arg(long, requires = "replicas")]
+    force: bool,
     /// Stop copying, and restore the previous replicas
     #[arg(long, requires = "partitions", conflicts_with = "replicas")]
     cancel: bool,
@@ -65,6 +66,7 @@ struct Reassigned {
     #[serde(flatten)]
     effort: Effort,
     moves: Vec<Planned>,
+    fewer_racks: RackLoss,
 }
 
 #[derive(Serialize)]
@@ -80,93 +82,64 @@ type Reassignments = BTreeMap<TopicPartition, Reassignment>;
 
 impl Reassign {
     pub async fn run(self, client: &Client, format: Format) -> Result {
-        let mut ongoing = client.retrying(|| client.reassignments()).await?;
         let Some(chosen) = &self.partitions else {
-            return show(&ongoing, format);
+            return show(&client.moving_partitions().await?, format);
         };
-        let moves = self.plan(client, chosen, &ongoing).await?;
-        let names = planned::names(&moves);
-        ongoing.retain(|name, _| names.contains(name));
-        match (self.cancel, self.replicas.is_empty()) {
-            (true, _) => {
-                moves::cancel_and_tell(client, ongoing.into_keys().collect(), format).await
-            }
-            (false, true) => show(&ongoing, format),
-            (false, false) => self.reassign(client, moves, format).await,
+        let names = existing_partitions(client, chosen).await?;
+        if !self.replicas.is_empty() {
+            return self.reassign(client, &names, format).await;
         }
+        let mut moving = client.moving_partitions().await?;
+        moving.retain(|name, _| names.contains(name));
+        if self.cancel {
+            return moves::cancel_and_tell(client, moving.into_keys().collect(), format).await;
+        }
+        show(&moving, format)
     }
 
-    /// The moves of the chosen partitions, without their sizes.
-    async fn plan(
+    async fn reassign(
         &self,
         client: &Client,
-        chosen: &TopicPartitions,
-        ongoing: &Reassignments,
-    ) -> Result<Vec<Planned>> {
-        let topic = existing_topic(client, &chosen.topic).await?;
-        let present: Vec<i32> = topic.partitions.iter().map(|p| p.partition).collect();
-        let numbers = chosen.select(&present).map_err(|missing| {
-            CliError::failed_with_tip(
-                format!("topic {} has no partition {missing}", topic.name),
-                format!("'klamm topic describe {}' shows its partitions", topic.name),
-            )
-        })?;
-        let chosen = topic.partitions.iter();
-        let chosen = chosen.filter(|p| numbers.binary_search(&p.partition).is_ok());
-        let moves = chosen.map(|p| {
-            let ongoing = ongoing.get(&TopicPartition::new(topic.name.as_str(), p.partition));
-            let mut replicas_before = p.replicas.clone();
-            replicas_before.retain(|id| ongoing.is_none_or(|it| !it.adding.contains(id)));
-            Planned {
-                change: Move {
-                    topic: topic.name.clone(),
-                    partition: p.partition,
-                    replicas_before,
-                    replicas: self.replicas.clone(),
-                },
-                size_bytes: 0,
-                topic_id: topic.id,
-                leader: p.leader,
-            }
-        });
-        Ok(moves.collect())
-    }
-
-    async fn reassign(&self, client: &Client, mut moves: Vec<Planned>, format: Format) -> Result {
-        self.check_nodes(client).await?;
-        let state = match client.balance(&BalanceRequest::of(Action::Describe)).await {
-            // Kafka and older releases can move replicas, too, but only without a rate.
-            Err(error)
-                if error.code() == Some(ErrorCode::UnsupportedVersion) && self.rate.is_none() =>
-            {
-                None
-            }
-            state => Some(state?),
-        };
-        let mut leaders: Vec<BrokerId> = moves.iter().filter_map(|it| it.leader).collect();
-        leaders.sort_unstable();
-        leaders.dedup();
-        let sizes = client.disks(&leaders).await?.sizes;
-        for planned in &mut moves {
-            planned.size_bytes = sizes.get(&planned.change.name()).copied().unwrap_or(0);
+        names: &BTreeSet<TopicPartition>,
+        format: Format,
+    ) -> Result {
+        let facts = client.move_facts().await?;
+        self.check_nodes(&facts)?;
+        let plan = facts.plan_reassignment(names, &self.replicas);
+        if plan.moves.len() < names.len() {
+            return Err(CliError::failed(
+                "the topic has changed meanwhile; run the command again",
+            ));
         }
+        if !self.force {
+            facts.check_room(&plan.moves)?;
+        }
+        moves::warn_of(&plan.racks);
         let answer = Reassigned {
             changed: !self.dry_run,
-            effort: Effort::of(&moves, self.rate.or(state.as_ref().and_then(rate_of))),
-            moves,
+            effort: Effort::of(&plan.moves, self.rate.or(facts.rate)),
+            moves: plan.moves,
+            fewer_racks: plan.racks,
         };
         if self.dry_run {
-            let table = || planned::table(&answer.moves);
             return format.print(&answer, || {
-                format!("{}\n{}\n", table(), answer.effort.text())
+                format!(
+                    "{}\n{}\n",
+                    moves::table(&answer.moves),
+                    answer.effort.text()
+                )
             });
         }
         note(answer.effort.text());
-        self.execute(client, state, &answer.moves).await?;
-        let (count, replicas) = (
-            plural(answer.moves.len() as i64, "partition"),
-            list(&self.replicas),
-        );
+        let started = client
+            .start_moves(facts.level, Action::Reassign, self.rate, &answer.moves)
+            .await?;
+        if !self.no_wait {
+            moves::follow(client, started, &answer.moves, &[]).await?;
+            client.check_moves(started, &answer.moves).await?;
+        }
+        let count = plural(answer.moves.len() as i64, "partition");
+        let replicas = list(&self.replicas);
         format.print(&answer, || match self.no_wait {
             true => {
                 format!("Moving {count} to {replicas}. 'klamm topic reassign' lists the moves.\n")
@@ -175,21 +148,20 @@ impl Reassign {
         })
     }
 
-    async fn check_nodes(&self, client: &Client) -> Result {
-        let registered = client.registered_nodes().await?;
+    fn check_nodes(&self, facts: &Facts) -> Result {
         for (at, id) in self.replicas.iter().enumerate() {
             if self.replicas[..at].contains(id) {
                 return Err(CliError::failed(format!(
                     "--replicas names node {id} twice"
                 )));
             }
-            let Some(node) = registered.get(id) else {
+            let Some(node) = facts.node(*id) else {
                 return Err(CliError::failed_with_tip(
                     format!("the cluster has no node {id}"),
                     "'klamm cluster brokers' lists the nodes",
                 ));
             };
-            if node.roles == Roles::Controller {
+            if !node.holds_partitions {
                 return Err(CliError::failed(format!(
                     "node {id} holds no partitions, because it has process.roles=controller"
                 )));
@@ -197,29 +169,22 @@ impl Reassign {
         }
         Ok(())
     }
+}
 
-    async fn execute(
-        &self,
-        client: &Client,
-        state: Option<BalanceResponse>,
-        moves: &[Planned],
-    ) -> Result {
-        if state.is_some() {
-            let started = planned::submit(client, Action::Reassign, self.rate, moves).await?;
-            if self.no_wait {
-                return Ok(());
-            }
-            planned::follow(client, &started, moves).await?;
-            return planned::check_result(client, moves).await;
-        }
-        let changes: Vec<Move> = moves.iter().map(|it| it.change.clone()).collect();
-        moves::start(client, &changes).await?;
-        if !self.no_wait {
-            moves::wait(client, &changes).await?;
-            moves::elect(client, &changes).await?;
-        }
-        Ok(())
-    }
+async fn existing_partitions(
+    client: &Client,
+    chosen: &TopicPartitions,
+) -> Result<BTreeSet<TopicPartition>> {
+    let topic = existing_topic(client, &chosen.topic).await?;
+    let present: Vec<i32> = topic.partitions.iter().map(|p| p.partition).collect();
+    let numbers = chosen.select(&present).map_err(|missing| {
+        CliError::failed_with_tip(
+            format!("topic {} has no partition {missing}", topic.name),
+            format!("'klamm topic describe {}' shows its partitions", topic.name),
+        )
+    })?;
+    let name = |number: &i32| TopicPartition::new(topic.name.as_str(), *number);
+    Ok(numbers.iter().map(name).collect())
 }
 
 fn show(ongoing: &Reassignments, format: Format) -> Result {

@@ -6,23 +6,26 @@ use clap::Args;
 use serde::Serialize;
 
 use crate::choice::chosen_topics;
-use crate::error::{CliError, Result};
-use crate::moves::{self, Layout, MIN_INSYNC_REPLICAS, Move, SAFE_REPLICAS, require_two};
-use crate::output::{Format, Table, note};
-use klamm_base::ids::TopicPartition;
+use crate::error::Result;
+use crate::moves::{self, DerivedMinIsr, require_two};
+use crate::output::{Format, note};
+use klamm_base::config::replicas::{MIN_INSYNC_REPLICAS, SAFE_REPLICAS};
 use klamm_client::Client;
+use klamm_client::moves::{Effort, Planned, RackLoss};
 use klamm_client::name::NameOrPattern;
 use klamm_client::words::{list, plural};
+use klamm_protocol::balance::Action;
 
 #[derive(Args)]
 #[command(
-    after_help = "Topics can be read and written while their replicas are copied. The leaders of the changed partitions are spread over their nodes. If the command is interrupted, the cluster continues; --cancel restores the previous replicas.
+    after_help = "Topics can be read and written while their replicas are copied, a few per node at a time. The command changes nothing if less than a tenth of a disk would stay free. The leaders of the changed partitions are spread over their nodes. If the command is interrupted, the cluster continues; --cancel restores the previous replicas.
 
-A topic with three replicas also gets min.insync.replicas=2, unless it has a value of its own or the default is higher: a record that was acknowledged with acks=all then survives the loss of any node.
+Unless min.insync.replicas is configured, it follows the replicas: 2 with three or more, otherwise 1. With 2, a record that was acknowledged with acks=all survives the loss of any node.
 
 Examples:
   klamm topic replicate orders -r 3
   klamm topic replicate '*' -r 3 --dry-run
+  klamm topic replicate '*' -r 3 --rate 50MiB
   klamm topic replicate orders --cancel"
 )]
 pub struct Replicate {
@@ -32,14 +35,20 @@ pub struct Replicate {
     /// New number of replicas of each partition
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(u8).range(1..), required_unless_present = "cancel")]
     replication_factor: Option<u8>,
+    /// Bytes per second into, and out of, each node until all moves have ended [default: reassignment.throttled.rate]
+    #[arg(long, value_name = "SIZE", value_parser = moves::rate)]
+    rate: Option<i64>,
+    /// Accept that replicas share a rack because a node is down
+    #[arg(long)]
+    force: bool,
     /// Stop copying, and restore the previous replicas
-    #[arg(long, conflicts_with_all = ["replication_factor", "dry_run", "no_wait"])]
+    #[arg(long, conflicts_with_all = ["replication_factor", "dry_run", "no_wait", "rate", "force"])]
     cancel: bool,
-    /// Do not wait until the new replicas are in sync; leave min.insync.replicas unchanged
+    /// Do not wait until the new replicas are in sync
     #[arg(long)]
     no_wait: bool,
-    /// Show the new replicas; change nothing
-    #[arg(long)]
+    /// Show the new replicas, their bytes and their time; change nothing
+    #[arg(long, visible_alias = "plan")]
     dry_run: bool,
 }
 
@@ -47,7 +56,10 @@ pub struct Replicate {
 struct Replicated {
     /// False for a dry run.
     changed: bool,
-    partitions: Vec<Move>,
+    #[serde(flatten)]
+    effort: Effort,
+    partitions: Vec<Planned>,
+    fewer_racks: RackLoss,
     /// Topics that now have `min.insync.replicas=2`.
     min_insync_replicas_set: Vec<String>,
 }
@@ -60,23 +72,47 @@ impl Replicate {
             return cancel(client, &names, format).await;
         };
         let factor = usize::from(factor);
-        let partitions = plan(Layout::of(client).await?, &names, factor)?;
-        if !self.dry_run {
-            moves::start(client, &partitions).await?;
+        let facts = client.move_facts().await?;
+        let plan = facts.plan_replication(&names, factor)?;
+        if !self.force {
+            plan.racks.check_stopped_nodes()?;
         }
+        moves::warn_of(&plan.racks);
+        let derived = DerivedMinIsr::of(client, facts.level, names.iter().copied()).await?;
+        let lowered = derived.iter().flat_map(|it| it.topics_with("2"));
+        let lowered: Vec<&str> = lowered.filter(|_| factor < SAFE_REPLICAS).collect();
+        if !lowered.is_empty() {
+            note(format!(
+                "warning: with fewer than {SAFE_REPLICAS} replicas, {MIN_INSYNC_REPLICAS} falls from 2 to 1 for {}",
+                list(lowered)
+            ));
+        }
+        let partitions = [&plan.moves[..], &plan.under_way[..]].concat();
         let mut answer = Replicated {
             changed: !self.dry_run,
+            effort: Effort::of(&partitions, self.rate.or(facts.rate)),
             partitions,
+            fewer_racks: plan.racks,
             min_insync_replicas_set: Vec::new(),
         };
+        if !self.dry_run && !answer.partitions.is_empty() {
+            note(answer.effort.text());
+            let started = client
+                .start_moves(facts.level, Action::Replicate, self.rate, &plan.moves)
+                .await?;
+            if !self.no_wait {
+                moves::follow(client, started, &plan.moves, &plan.under_way).await?;
+                client.check_moves(started, &answer.partitions).await?;
+            }
+        }
         if !self.dry_run && !self.no_wait {
-            moves::wait(client, &answer.partitions).await?;
-            moves::elect(client, &answer.partitions).await?;
-            // Not before: with a single replica in sync, the topic would reject writes.
-            if factor >= SAFE_REPLICAS {
-                answer.min_insync_replicas_set = require_two(client, &names).await?;
-            } else {
+            if factor < SAFE_REPLICAS {
                 warn_of_needed_replicas(client, &names, factor).await?;
+            } else if let Some(derived) = &derived {
+                answer.min_insync_replicas_set = derived.raised(client).await?;
+            } else {
+                // Not before: with a single replica in sync, the topic would reject writes.
+                answer.min_insync_replicas_set = require_two(client, &names).await?;
             }
         }
         format.print(&answer, || self.text(&answer, factor))
@@ -88,11 +124,12 @@ impl Replicate {
         let mut text = match answer.partitions.len() {
             0 => format!("All partitions have {replicas}.\n"),
             _ if self.dry_run => format!(
-                "{}\n{count} would get {replicas}.\n",
-                table(&answer.partitions)
+                "{}\n{}\n{count} would get {replicas}.\n",
+                moves::table(&answer.partitions),
+                answer.effort.text()
             ),
             _ if self.no_wait => format!(
-                "{count} will have {replicas}. 'klamm cluster status' shows the progress.\n"
+                "{count} will have {replicas}. Running the command again shows the progress.\n"
             ),
             1 => format!("{count} now has {replicas}.\n"),
             _ => format!("{count} now have {replicas}.\n"),
@@ -107,33 +144,10 @@ impl Replicate {
     }
 }
 
-fn plan(mut layout: Layout, names: &BTreeSet<&str>, factor: usize) -> Result<Vec<Move>> {
-    let is_chosen = |partition: &&TopicPartition| names.contains(&*partition.topic);
-    let chosen: Vec<TopicPartition> = layout.replicas.keys().filter(is_chosen).cloned().collect();
-    let mut moves = Vec::new();
-    for partition in &chosen {
-        let Some(planned) = layout.plan(partition, factor) else {
-            return Err(CliError::failed_with_tip(
-                format!(
-                    "{} need {} running nodes; there are {}",
-                    plural(factor as i64, "replica"),
-                    factor,
-                    layout.available()
-                ),
-                "'klamm cluster token' shows how to add a node",
-            ));
-        };
-        moves.push(planned);
-    }
-    moves.retain(Move::has_effect);
-    layout.spread_leaders(&mut moves);
-    Ok(moves)
-}
-
 async fn cancel(client: &Client, names: &BTreeSet<&str>, format: Format) -> Result {
-    let ongoing = client.reassignments().await?.into_keys();
-    let ongoing: Vec<_> = ongoing.filter(|p| names.contains(&*p.topic)).collect();
-    moves::cancel_and_tell(client, ongoing, format).await
+    let moving = client.moving_partitions().await?.into_keys();
+    let moving: Vec<_> = moving.filter(|p| names.contains(&*p.topic)).collect();
+    moves::cancel_and_tell(client, moving, format).await
 }
 
 /// Names topics that reject writes as soon as one replica is missing.
@@ -153,17 +167,4 @@ async fn warn_of_needed_replicas(client: &Client, names: &BTreeSet<&str>, factor
         ));
     }
     Ok(())
-}
-
-fn table(moves: &[Move]) -> String {
-    let mut table = Table::new(&["TOPIC", ">PARTITION", "REPLICAS", "NEW-REPLICAS"]);
-    for planned in moves {
-        table.row([
-            planned.topic.clone(),
-            planned.partition.to_string(),
-            list(&planned.replicas_before),
-            list(&planned.replicas),
-        ]);
-    }
-    table.render()
 }

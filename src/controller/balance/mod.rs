@@ -1,8 +1,10 @@
-//! Balancing (decision 0033): the planner, the queue of planned moves, the share of new nodes, and
-//! drained nodes.
+//! Balancing (decision 0033): the queue of planned moves, the share of new nodes, and drained and
+//! leaving nodes. The planner is in `base`, because commands use it, too.
 
+mod assign;
 mod drain;
-pub mod planner;
+mod leave;
+mod load;
 mod progress;
 mod queue;
 mod request;
@@ -11,5 +13,6 @@ mod stage;
 #[cfg(test)]
 mod tests;
 
-pub use progress::describe;
+pub use progress::{describe, waiting_moves};
+pub use request::check_level;
 pub use share::share_requests;

@@ -7,7 +7,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::stage::{Queued, Stage};
 use klamm_base::metadata::MetadataImage;
-use klamm_protocol::balance::{BalanceResponse, BalancedNode, RequestedMove};
+use klamm_protocol::balance::{BalanceResponse, BalancedNode, RequestedMove, WaitingMove};
 
 /// The progress covers the partitions of `only`, or all if it is empty.
 pub fn describe(image: &MetadataImage, only: &[RequestedMove]) -> BalanceResponse {
@@ -19,10 +19,12 @@ pub fn describe(image: &MetadataImage, only: &[RequestedMove]) -> BalanceRespons
         is_cordoned: image.is_cordoned(broker.id),
         is_drained: image.balance().is_drained(broker.id),
         moves_waiting: 0,
+        is_leaving: image.balance().is_leaving(broker.id),
     });
     let mut response = BalanceResponse {
         metadata_offset: image.offset(),
         nodes: nodes.collect(),
+        level: image.klamm_version(),
         ..BalanceResponse::default()
     };
     let only: HashSet<_> = only.iter().map(|it| (it.topic_id, it.partition)).collect();
@@ -47,4 +49,18 @@ pub fn describe(image: &MetadataImage, only: &[RequestedMove]) -> BalanceRespons
     }
     response.awaited = awaited.into_iter().collect();
     response
+}
+
+/// The moves that have not started. ListPartitionReassignments has the others.
+pub fn waiting_moves(image: &MetadataImage) -> Vec<WaitingMove> {
+    let moves = image.balance().moves().iter();
+    let queued = moves.filter_map(|(key, planned)| Queued::of(image, *key, planned));
+    let waiting = queued.filter(|queued| queued.stage() == Stage::Waiting);
+    let listed = waiting.map(|queued| WaitingMove {
+        topic: StrBytes::from_string(queued.topic.name.to_string()),
+        partition: queued.index,
+        before: queued.planned.before.to_vec(),
+        replicas: queued.planned.replicas.to_vec(),
+    });
+    listed.collect()
 }

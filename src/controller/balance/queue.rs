@@ -3,15 +3,16 @@
 //! Invariants:
 //! - a move is an ordinary reassignment, so the old replicas stay until the new ones are in sync
 //! - a move that cannot make progress does not hold up the others
+//! - the replacement of a lost replica waits only for other such replacements
 //! - the rate of a command ends with the last move, whatever happens to the command
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::load::Load;
 use super::stage::{Queued, Stage};
 use crate::Controller;
 use crate::balance_notes::{move_record, state_record};
-use klamm_base::ids::BrokerId;
 use klamm_base::metadata::balance::MoveCause;
 use klamm_base::metadata::{MetadataImage, MetadataRecord};
 use klamm_base::time::Mono;
@@ -20,9 +21,6 @@ use klamm_base::time::Mono;
 const INTERVAL: Duration = Duration::from_millis(200);
 /// One look ends after about this many records.
 const MAX_RECORDS: usize = 1_000;
-
-/// The number of copies from or to each node.
-type Busy = BTreeMap<BrokerId, i32>;
 
 impl Controller {
     /// Schedules the next look at the queue, if there is anything to do.
@@ -43,12 +41,12 @@ impl Controller {
         if moves.is_empty() {
             return Vec::from_iter(state_record(draft, |state| state.rate = None));
         }
-        let mut busy = busy_nodes(draft);
+        let mut load = Load::of(draft, self.config.balance.max_moves_per_node);
         let (mut records, mut causes) = (Vec::new(), BTreeSet::new());
         for (key, planned) in moves.iter() {
             let earlier = records.len();
             let queued = Queued::of(draft, *key, planned);
-            if !queued.is_some_and(|it| self.advance(draft, &it, &mut busy, &mut records)) {
+            if !queued.is_some_and(|it| self.advance(draft, &it, &mut load, &mut records)) {
                 records.push(move_record(*key, None));
             }
             if records.len() > earlier {
@@ -67,18 +65,24 @@ impl Controller {
         &self,
         draft: &MetadataImage,
         queued: &Queued<'_>,
-        busy: &mut Busy,
+        load: &mut Load,
         records: &mut Vec<MetadataRecord>,
     ) -> bool {
         let Queued { topic, index, .. } = *queued;
         let is_removed = |id| draft.broker(id).is_none();
+        let is_leaving = |id| draft.balance().is_leaving(id);
         let cannot_store = |id| {
             let has_failed = !self
                 .scope(draft, topic)
                 .has_online_dir(queued.partition, id);
-            has_failed || self.full_directories.has(draft, queued.partition, id)
+            has_failed || is_leaving(id) || self.full_directories.has(draft, queued.partition, id)
         };
-        let nodes = queued.planned.before.iter().chain(&queued.planned.replicas);
+        let planned = queued.planned;
+        let is_outdated = || {
+            planned.replicas.iter().copied().any(is_removed)
+                || planned.added().any(is_leaving)
+                || (planned.cause.is_balancing() && planned.dropped().any(is_removed))
+        };
         match queued.stage() {
             Stage::Superseded => false,
             Stage::Copied => {
@@ -89,14 +93,14 @@ impl Controller {
                 tracing::warn!(
                     topic = &*topic.name,
                     partition = index,
-                    "gave up a planned move: its new node was removed, or has a full or failed disk"
+                    "gave up a planned move: its new node is leaving, was removed, or has a full or failed disk"
                 );
                 records.extend(self.undo_move(draft, topic, index, &queued.planned.before));
                 false
             }
             Stage::Copying => true,
-            Stage::Waiting if nodes.copied().any(is_removed) => false,
-            Stage::Waiting => self.start_if_ready(draft, queued, busy, records),
+            Stage::Waiting if is_outdated() => false,
+            Stage::Waiting => self.start_if_ready(draft, queued, load, records),
         }
     }
 
@@ -105,15 +109,14 @@ impl Controller {
         &self,
         draft: &MetadataImage,
         queued: &Queued<'_>,
-        busy: &mut Busy,
+        load: &mut Load,
         records: &mut Vec<MetadataRecord>,
     ) -> bool {
         let (planned, config) = (queued.planned, &self.config.balance);
         if planned.cause == MoveCause::NewNode && !config.is_automatic() {
             return false;
         }
-        let is_busy = |id| busy.get(&id) >= Some(&config.max_moves_per_node);
-        if queued.busy_nodes().any(is_busy) || queued.awaited(draft).next().is_some() {
+        if !load.admits(draft, queued) {
             return true;
         }
         let (topic, partition) = (&*queued.topic.name, queued.index);
@@ -132,7 +135,7 @@ impl Controller {
         match self.start_reassignment(draft, queued.topic, partition, &planned.replicas) {
             Ok(record) => {
                 records.extend(record);
-                note_copy(busy, queued);
+                load.add(draft, queued);
                 true
             }
             Err(error) => {
@@ -148,22 +151,7 @@ fn in_words(cause: MoveCause) -> &'static str {
         MoveCause::NewNode => "a new node gets its share (auto.balance.enable)",
         MoveCause::Rebalance => "the cluster is being rebalanced",
         MoveCause::Reassign => "a client has chosen the replicas",
-    }
-}
-
-fn busy_nodes(draft: &MetadataImage) -> Busy {
-    let mut busy = Busy::new();
-    let moves = draft.balance().moves().iter();
-    for queued in moves.filter_map(|(key, planned)| Queued::of(draft, *key, planned)) {
-        if queued.stage() == Stage::Copying && queued.awaited(draft).next().is_none() {
-            note_copy(&mut busy, &queued);
-        }
-    }
-    busy
-}
-
-fn note_copy(busy: &mut Busy, queued: &Queued<'_>) {
-    for id in queued.busy_nodes() {
-        *busy.entry(id).or_default() += 1;
+        MoveCause::Remove => "a node is leaving",
+        MoveCause::Replicate => "a client has changed the number of replicas",
     }
 }

@@ -4,13 +4,17 @@ use std::collections::HashSet;
 
 use super::stage::{Queued, Stage};
 use crate::Controller;
-use crate::balance_notes::{move_record, note_assignment, state_record};
+use crate::balance_notes::{move_record, state_record};
 use crate::decision::Decision;
 use crate::partitions::manual_assignment::check_manual_assignment;
+use klamm_base::ids::BrokerId;
 use klamm_base::metadata::balance::{MoveCause, PlannedMove};
 use klamm_base::metadata::{MetadataImage, MetadataRecord};
 use klamm_base::{ApiError, ErrorCode};
 use klamm_protocol::balance::{Action, BalanceRequest, BalanceResponse, MAX_MOVES, RequestedMove};
+
+/// Maximum number of nodes in a request.
+const MAX_NODES: usize = 1_000;
 
 type Records = Result<Vec<MetadataRecord>, ApiError>;
 
@@ -18,7 +22,7 @@ impl Controller {
     /// The response has only what the metadata cannot tell afterwards.
     ///
     /// # Errors
-    /// UNSUPPORTED_VERSION before level 1 of `klamm.version`, INVALID_REQUEST, and those of
+    /// UNSUPPORTED_VERSION if `klamm.version` is too low, INVALID_REQUEST, and those of
     /// AlterPartitionReassignments. Nothing changes then.
     pub fn balance(
         &mut self,
@@ -32,8 +36,28 @@ impl Controller {
             // An operator may have cancelled or replaced the share while it was planned.
             Action::Share if draft.balance().state().newcomers.is_empty() => Vec::new(),
             Action::Share => queue(draft, request, MoveCause::NewNode)?,
-            Action::Reassign => self.reassign_at_once(draft, request)?,
-            Action::Cancel => self.cancel_moves(draft, &mut response.cancelled),
+            Action::Reassign => self.assign_replicas(draft, request, MoveCause::Reassign)?,
+            Action::Remove => self.assign_replicas(draft, request, MoveCause::Remove)?,
+            Action::Replicate => self.assign_replicas(draft, request, MoveCause::Replicate)?,
+            Action::Cancel => {
+                // Otherwise the moves for new nodes would soon begin again.
+                let state = state_record(draft, |state| state.newcomers.clear());
+                let is_chosen = |planned: &PlannedMove| planned.cause.is_balancing();
+                self.cancel_moves(draft, state, is_chosen, &mut response.cancelled)
+            }
+            Action::Leave => Self::leave(draft, &request.nodes)?,
+            Action::Retire => Self::retire(draft, &request.nodes)?,
+            Action::Stay => {
+                let stays = |id: &BrokerId| request.nodes.contains(id);
+                let state = state_record(draft, |state| {
+                    state.leaving.retain(|id| !stays(id));
+                    state.retired.retain(|id| !stays(id));
+                });
+                let is_chosen = |planned: &PlannedMove| {
+                    planned.cause == MoveCause::Remove && planned.dropped().any(|id| stays(&id))
+                };
+                self.cancel_moves(draft, state, is_chosen, &mut response.cancelled)
+            }
             Action::Drain => self.set_drained(draft, &request.nodes, true)?,
             Action::Resume => {
                 self.because("the preferred leader is no longer drained");
@@ -43,30 +67,18 @@ impl Controller {
         Ok(Decision::divisible(records, response))
     }
 
-    fn reassign_at_once(&self, draft: &MetadataImage, request: &BalanceRequest) -> Records {
-        let rate = Some(request.rate).filter(|rate| *rate > 0);
-        let mut records = Vec::from_iter(state_record(draft, |it| it.rate = rate.or(it.rate)));
-        for asked in &request.moves {
-            let topic = draft.topic_by_id(asked.topic_id);
-            let topic = topic.ok_or(ErrorCode::UnknownTopicId)?;
-            let change = self.start_reassignment(draft, topic, asked.partition, &asked.replicas)?;
-            let partition = &topic.partitions[asked.partition as usize];
-            let mut planned = planned(asked, MoveCause::Reassign);
-            planned.before = partition.replicas.clone();
-            planned.before.retain(|id| !partition.adding().contains(id));
-            records.extend(note_assignment(draft, topic.id, asked.partition));
-            records.extend(change);
-            records.push(move_record((topic.id, asked.partition), Some(planned)));
-        }
-        Ok(records)
-    }
-
-    /// Also ends the wait of new nodes. Otherwise their moves would soon begin again.
-    fn cancel_moves(&self, draft: &MetadataImage, cancelled: &mut i32) -> Vec<MetadataRecord> {
-        let mut records = Vec::from_iter(state_record(draft, |state| state.newcomers.clear()));
+    /// The records begin with the new `state`.
+    fn cancel_moves(
+        &self,
+        draft: &MetadataImage,
+        state: Option<MetadataRecord>,
+        is_chosen: impl Fn(&PlannedMove) -> bool,
+        cancelled: &mut i32,
+    ) -> Vec<MetadataRecord> {
+        let mut records = Vec::from_iter(state);
         for (key, planned) in draft.balance().moves().iter() {
             let queued = Queued::of(draft, *key, planned);
-            let Some(queued) = queued.filter(|_| planned.cause != MoveCause::Reassign) else {
+            let Some(queued) = queued.filter(|_| is_chosen(planned)) else {
                 continue;
             };
             let undone = match queued.stage() {
@@ -82,11 +94,22 @@ impl Controller {
     }
 }
 
-fn check(draft: &MetadataImage, request: &BalanceRequest) -> Result<Action, ApiError> {
-    if draft.klamm_version() < 1 {
-        return Err(ErrorCode::UnsupportedVersion.into());
+/// # Errors
+/// UNSUPPORTED_VERSION if some nodes may not know the action.
+pub fn check_level(image: &MetadataImage, action: Action) -> Result<(), ApiError> {
+    if image.klamm_version() < action.level() {
+        let message = "Some nodes run an older release of klamm. Upgrade them first.";
+        return Err(ApiError::new(ErrorCode::UnsupportedVersion, message));
     }
+    Ok(())
+}
+
+fn check(draft: &MetadataImage, request: &BalanceRequest) -> Result<Action, ApiError> {
     let invalid = |what: &str| ApiError::new(ErrorCode::InvalidRequest, what);
+    let action = Action::from_code(request.action);
+    let action = action.ok_or_else(|| invalid("The action is unknown."))?;
+    check_level(draft, action)?;
+    ApiError::check_limit(request.nodes.len(), MAX_NODES, "nodes")?;
     ApiError::check_limit(request.moves.len(), MAX_MOVES, "moves")?;
     let mut seen = HashSet::new();
     if !request
@@ -99,7 +122,7 @@ fn check(draft: &MetadataImage, request: &BalanceRequest) -> Result<Action, ApiE
     if request.rate < 0 || request.moves.iter().any(|it| it.bytes < 0) {
         return Err(invalid("The rate and the sizes must not be negative."));
     }
-    Action::from_code(request.action).ok_or_else(|| invalid("The action is unknown."))
+    Ok(action)
 }
 
 /// Queues the moves of the partitions that are still as the plan has assumed.

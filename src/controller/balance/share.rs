@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use super::planner::{Goal, Node, Partition, plan};
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_base::metadata::{MetadataImage, Replicas};
+use klamm_base::planner::{Goal, Node, Partition, plan};
 use klamm_protocol::balance::{Action, BalanceRequest, MAX_MOVES, RequestedMove};
 
 /// Plans the share of the new nodes. The last request ends their wait. This may take seconds.
@@ -21,7 +21,7 @@ pub fn share_requests(
             true => 0,
             false => rooms.get(&broker.id).copied().unwrap_or(0),
         },
-        holds_partitions: broker.holds_partitions(),
+        holds_partitions: broker.holds_partitions() && !image.balance().is_leaving(broker.id),
     });
     let (mut keys, mut partitions) = (Vec::new(), Vec::new());
     for (number, topic) in image.topics().iter().enumerate() {
@@ -32,9 +32,14 @@ pub fn share_requests(
                 topic: number,
                 replicas: partition.replicas.clone(),
                 bytes: size.copied().unwrap_or(0),
+                // The sizes on leaving nodes are not known, and their removal has its own plan.
                 is_movable: partition.isr.len() == partition.replicas.len()
+                    && !partition
+                        .replicas
+                        .iter()
+                        .any(|id| image.balance().is_leaving(*id))
                     && !image.balance().is_assigned_by_hand(topic.id, index),
-                least_replicas: 0,
+                ..Partition::default()
             });
         }
     }

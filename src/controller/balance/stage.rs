@@ -61,17 +61,34 @@ impl<'a> Queued<'a> {
         self.planned.added().chain(source)
     }
 
-    /// The nodes that hold up the move. A copy begins only while all replicas are in sync, so that it
-    /// does not compete with the recovery of a node.
+    /// Whether the move replaces a replica on a node that is being removed, and does not run.
+    pub fn replaces_lost_replica(&self, image: &MetadataImage) -> bool {
+        let mut dropped = self.planned.dropped();
+        dropped.any(|id| image.balance().is_leaving(id) && !image.is_active(id))
+    }
+
+    /// The nodes that hold up the move. Every copy needs a leader. A copy that only balances also waits
+    /// until all replicas are in sync, so that it does not compete with the recovery of a node.
     pub fn awaited(&self, image: &MetadataImage) -> impl Iterator<Item = BrokerId> {
+        let planned = self.planned;
         let is_waiting = self.stage() == Stage::Waiting;
+        let is_patient = is_waiting && planned.cause.is_balancing();
+        // A partition that gets fewer replicas waits for all that remain (`partition_change.rs`).
+        let shrinks = !is_waiting && planned.replicas.len() < planned.before.len();
         let is_unfit = move |id: &BrokerId| {
-            !image.is_active(*id) || (is_waiting && image.balance().is_drained(*id))
+            let is_new = !planned.before.contains(id);
+            let is_drained = is_patient && image.balance().is_drained(*id);
+            ((is_new || shrinks) && !image.is_active(*id)) || (is_new && is_drained)
         };
-        let copies = self.planned.added().next().is_some();
-        let is_needed = copies && (is_waiting || !self.partition.has_leader());
+        let copies = planned.added().next().is_some();
+        let is_needed = copies && (is_patient || !self.partition.has_leader());
         let is_behind = move |id: &BrokerId| is_needed && !self.partition.isr.contains(id);
-        let behind = self.planned.before.iter().copied().filter(is_behind);
-        self.planned.added().filter(is_unfit).chain(behind)
+        let behind = planned.before.iter().copied().filter(is_behind);
+        planned
+            .replicas
+            .iter()
+            .copied()
+            .filter(is_unfit)
+            .chain(behind)
     }
 }

@@ -12,12 +12,13 @@ use kafka_protocol::messages::{
     UnregisterBrokerRequest,
 };
 
-use super::{describe, share_requests};
+use super::{describe, share_requests, waiting_moves};
 use crate::testing::{World, settings, text, topic};
 use crate::{ClusterSettings, Controller};
 use klamm_base::ErrorCode;
 use klamm_base::config::BrokerConfig;
-use klamm_base::metadata::{MetadataImage, PartitionRegistration, ResourceType};
+use klamm_base::coordinator_topics::CONSUMER_OFFSETS;
+use klamm_base::metadata::{MetadataImage, PartitionRegistration, ResourceType, Voting};
 use klamm_protocol::agreement::{PublishDefaultsRequest, StartupValue};
 use klamm_protocol::balance::{Action, BalanceRequest, RequestedMove};
 use klamm_protocol::replicas::ReportReplicasRequest;
@@ -56,12 +57,20 @@ impl World {
     }
 
     fn drain(&mut self, action: Action, node: i32) {
-        let nodes = vec![node];
+        self.mark(action, &[node]).unwrap();
+    }
+
+    fn mark(&mut self, action: Action, nodes: &[i32]) -> Result<i32, ErrorCode> {
         self.send(&BalanceRequest {
-            nodes,
+            nodes: nodes.to_vec(),
             ..BalanceRequest::of(action)
         })
-        .unwrap();
+    }
+
+    fn unregister(&mut self, id: i32) {
+        let request = UnregisterBrokerRequest::default().with_broker_id(id.into());
+        let removal = self.controller.unregister_broker(&self.image, &request);
+        self.take(removal);
     }
 
     /// Lets the controller look at its queue. Returns the partitions that are being copied.
@@ -74,7 +83,7 @@ impl World {
             .collect()
     }
 
-    /// The leader reports that all replicas are in sync.
+    /// The leader reports that all running replicas are in sync.
     fn catch_up(&mut self, index: usize) {
         let p = self.of(index);
         let member = |id: &i32| {
@@ -82,11 +91,12 @@ impl World {
                 .with_broker_id((*id).into())
                 .with_broker_epoch(-1)
         };
+        let running = p.replicas.iter().filter(|id| self.image.is_active(**id));
         let data = PartitionData::default()
             .with_partition_index(index as i32)
             .with_leader_epoch(p.leader_epoch)
             .with_partition_epoch(p.partition_epoch)
-            .with_new_isr_with_epochs(p.replicas.iter().map(member).collect());
+            .with_new_isr_with_epochs(running.map(member).collect());
         let topic = TopicData::default()
             .with_topic_id(self.image.topic("t").unwrap().id)
             .with_partitions(vec![data]);
@@ -210,9 +220,7 @@ fn a_node_that_is_down_holds_up_only_its_own_moves() {
     assert_eq!(world.look(), [0, 1, 4]);
     assert_eq!(describe(&world.image, &[]).awaited, [2]);
 
-    let request = UnregisterBrokerRequest::default().with_broker_id(2.into());
-    let removal = world.controller.unregister_broker(&world.image, &request);
-    world.take(removal);
+    world.unregister(2);
     world.finish();
     assert_eq!(world.of(0).replicas[..], [1]);
     assert_eq!(world.of(4).replicas[..], [3]);
@@ -452,4 +460,130 @@ fn a_copy_to_a_disk_that_becomes_full_makes_way_for_others() {
     world.look();
     assert_eq!((world.look(), arriving(&world)), (vec![2], 0));
     assert_eq!(world.of(0).replicas[..], [1]);
+}
+
+#[test]
+fn a_leaving_node_gets_no_replicas_on_any_path() {
+    let mut world = world(&[1, 2], &[&[1], &[1], &[1], &[1]]);
+    world.create_on(CONSUMER_OFFSETS, &[&[1]]);
+    world
+        .plan(Action::Rebalance, 0, &[&[2], &[2], &[2]])
+        .unwrap();
+    assert_eq!(world.look(), [0, 1]);
+    world.mark(Action::Leave, &[2]).unwrap();
+    world.start(3, 1);
+    world.replace_controller();
+    assert_eq!(world.look(), [0; 0], "copies to it are undone");
+    assert_eq!(describe(&world.image, &[]).moves_left, 0);
+
+    let invalid = ErrorCode::InvalidReplicaAssignment;
+    assert_eq!(world.by_hand(0, Some(&[1, 2])), invalid.code());
+    assert_eq!(world.plan(Action::Reassign, 0, &[&[2]]), Err(invalid));
+    assert_eq!(world.plan(Action::Replicate, 0, &[&[1, 2]]), Err(invalid));
+    world.create(topic("u").with_num_partitions(6).with_replication_factor(2));
+    for request in world.share() {
+        assert!(request.moves.iter().all(|it| !it.replicas.contains(&2)));
+    }
+    let topics = world.image.topics().iter_by_id();
+    for partition in topics.flat_map(|it| &it.partitions) {
+        assert!(!partition.replicas.contains(&2));
+    }
+    assert_eq!(
+        world.mark(Action::Leave, &[1, 3]),
+        Err(ErrorCode::InvalidRequest)
+    );
+
+    world.mark(Action::Stay, &[2]).unwrap();
+    world.look();
+    let offsets = world.image.topic(CONSUMER_OFFSETS).unwrap();
+    assert_eq!(offsets.partitions[0].replicas.len(), 3);
+}
+
+#[test]
+fn moves_of_all_commands_respect_the_limit_and_can_be_cancelled_while_they_wait() {
+    let cases: [(Action, &[i32]); 3] = [
+        (Action::Reassign, &[3, 1]),
+        (Action::Replicate, &[3, 1, 2]),
+        (Action::Remove, &[1, 3]),
+    ];
+    for (action, target) in cases {
+        let mut world = world(&[1, 2, 3], &[&[1, 2][..]; 5]);
+        if action == Action::Remove {
+            world.mark(Action::Leave, &[2]).unwrap();
+        }
+        world.plan(action, 0, &[target; 5]).unwrap();
+        assert_eq!(world.look(), [0, 1], "{action:?}");
+        assert_eq!(waiting_moves(&world.image).len(), 3);
+        assert_eq!(world.send(&BalanceRequest::of(Action::Cancel)), Ok(0));
+        assert_eq!([world.by_hand(0, None), world.by_hand(4, None)], [0, 0]);
+        world.finish();
+        let replicas = [0, 1, 3, 4].map(|index| world.of(index).replicas.to_vec());
+        assert_eq!(replicas, [&[1, 2][..], target, target, &[1, 2][..]]);
+    }
+}
+
+#[test]
+fn lost_replicas_are_replaced_without_waiting_for_other_moves() {
+    let mut world = world(&[1, 2, 3], &[&[1], &[1], &[1, 2], &[1, 2], &[1, 2]]);
+    world.plan(Action::Rebalance, 0, &[&[3], &[3]]).unwrap();
+    assert_eq!(world.look(), [0, 1]);
+    world.beat(2, true, false);
+    world.mark(Action::Leave, &[2]).unwrap();
+    let targets: [&[i32]; 5] = [&[1], &[1], &[1, 3], &[1, 3], &[1, 3]];
+    world.plan(Action::Remove, 0, &targets).unwrap();
+    assert_eq!(world.look(), [0, 1, 2, 3]);
+    world.catch_up(2);
+    assert_eq!(world.look(), [0, 1, 3, 4]);
+}
+
+#[test]
+fn a_node_that_stays_keeps_its_replicas() {
+    let mut world = world(&[1, 2, 3], &[&[2, 1][..]; 3]);
+    let targets = [&[3, 1][..]; 3];
+    world.mark(Action::Leave, &[2]).unwrap();
+    world.plan(Action::Remove, 0, &targets).unwrap();
+    assert_eq!(
+        world.mark(Action::Retire, &[2]),
+        Err(ErrorCode::ReassignmentInProgress)
+    );
+    assert_eq!(world.mark(Action::Stay, &[2]), Ok(3));
+    // The command has not noticed the cancellation yet.
+    world.plan(Action::Remove, 0, &targets).unwrap();
+    world.finish();
+    assert!((0..3).all(|index| world.of(index).replicas[..] == [2, 1]));
+    assert_eq!(
+        world.mark(Action::Retire, &[2]),
+        Err(ErrorCode::InvalidRequest)
+    );
+}
+
+#[test]
+fn a_later_node_inherits_nothing_from_a_removed_one() {
+    const THROTTLED: &str = "follower.replication.throttled.replicas";
+    let mut world = world(&[1, 2], &[&[1]]);
+    world.set(ResourceType::Broker, "2", "cordoned.log.dirs", "*");
+    world.set(
+        ResourceType::Broker,
+        "2",
+        "follower.replication.throttled.rate",
+        "1",
+    );
+    world.set(ResourceType::Topic, "t", THROTTLED, "0:1,0:2");
+    let voting = |world: &World| world.controller.voter_rules(&world.image).voting(2);
+    world.mark(Action::Leave, &[2]).unwrap();
+    assert_eq!(voting(&world), Voting::Automatic);
+    world.mark(Action::Retire, &[2]).unwrap();
+    assert_eq!(voting(&world), Voting::Never);
+
+    world.beat(2, true, false);
+    world.unregister(2);
+    world.start(2, 9);
+    assert_eq!(voting(&world), Voting::Automatic);
+    let configs = world.image.configs();
+    assert!(configs.get(ResourceType::Broker, "2").is_empty());
+    assert_eq!(
+        configs.get(ResourceType::Topic, "t").get(THROTTLED),
+        Some("0:1")
+    );
+    assert_eq!(world.by_hand(0, Some(&[1, 2])), 0);
 }

@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
 };
 
 use crate::Controller;
-use crate::balance_notes::note_registration;
+use crate::balance_notes::{note_registration, note_removal};
 use crate::decision::{Decision, code_and_text};
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
@@ -172,6 +172,10 @@ impl Controller {
             Some(broker) => {
                 self.because(format!("node {id} was removed"));
                 self.end_incarnation(draft, id, false, &mut records);
+                // A running node registers again, and may need its configuration.
+                if broker.fenced {
+                    records.extend(note_removal(draft, id));
+                }
                 records.push(MetadataRecord::UnregisterBroker {
                     broker_id: id,
                     broker_epoch: broker.epoch,

@@ -39,8 +39,7 @@ impl ClusterSettings {
             is_gone: false,
         });
         let (settings, differences) = settings.agree(id, &nodes);
-        let brokers = image.brokers().values().filter(|b| b.holds_partitions());
-        let brokers = brokers.count() + image.unregistered_nodes();
+        let brokers = image.staying_brokers().count() + image.unregistered_nodes();
         let mut settings = settings.with_replication_factor(brokers);
         if image.klamm_version() >= 2 {
             if let Some((own, (_, published))) = nodes.last_mut().zip(image.defaults_of(id)) {

@@ -13,6 +13,7 @@ use crate::quorum::{QuorumDescription, Rules, VoterKey, outcome};
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
 use klamm_base::ids::BrokerId;
+use klamm_base::metadata::balance::BalanceRecord;
 use klamm_base::metadata::{
     BrokerRegistration, MetadataImage, MetadataRecord, Roles, Voting, uuid64,
 };
@@ -42,6 +43,7 @@ impl VoterNews {
                 self.stopped.remove(broker_id);
             }
             MetadataRecord::RegisterBroker(_)
+            | MetadataRecord::Balance(BalanceRecord::State(_))
             | MetadataRecord::Config { .. }
             | MetadataRecord::NodeDefaults { .. } => {}
             _ => return,
@@ -58,12 +60,14 @@ impl Controller {
 
     pub fn voter_rules(&self, image: &MetadataImage) -> Rules {
         let nodes = image.brokers().iter();
-        Rules {
+        let rules = Rules {
             count: self.config.cluster.cluster_voters as usize,
             timeout: Duration::from_millis(self.config.cluster.cluster_voter_timeout_ms as u64),
             nodes: nodes.map(|(id, node)| (*id, node.clone())).collect(),
             stopped: self.voter_news.stopped.clone(),
-        }
+        };
+        let retired = image.balance().state().retired.iter();
+        retired.fold(rules, |rules, id| rules.with_voting(*id, Voting::Never))
     }
 
     /// # Errors
@@ -142,6 +146,11 @@ fn find<'a>(
     if voting == Voting::Always && node.roles == Roles::Broker {
         return Err(invalid(format!(
             "Node {id} has process.roles=broker, so it never votes. Restart it with both roles first."
+        )));
+    }
+    if voting == Voting::Always && draft.balance().is_leaving(id) {
+        return Err(invalid(format!(
+            "Node {id} is leaving the cluster. End that first: `klamm cluster remove {id} --cancel`."
         )));
     }
     Ok(node)

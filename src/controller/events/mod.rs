@@ -66,6 +66,7 @@ impl Report {
                     self.because = format!(", because a node was {done}");
                 }
                 self.nodes.extend(events);
+                self.nodes.extend(plans::leaving_events(state, before));
             }
             MetadataRecord::Balance(BalanceRecord::Move {
                 topic_id,

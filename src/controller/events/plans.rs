@@ -1,4 +1,4 @@
-//! The events of balancing: drained nodes, and the causes of planned moves. Pure.
+//! The events of balancing: drained and leaving nodes, and the causes of planned moves. Pure.
 
 use klamm_base::events::{Event, Kind};
 use klamm_base::metadata::balance::{BalanceState, MoveCause};
@@ -20,6 +20,26 @@ pub fn drain_events(new: &BalanceState, before: &MetadataImage) -> Vec<Event> {
     changed.collect()
 }
 
+/// The nodes that begin or cease to leave in a new state.
+pub fn leaving_events(new: &BalanceState, before: &MetadataImage) -> Vec<Event> {
+    let old = &before.balance().state().leaving;
+    let changed = new.leaving.symmetric_difference(old).map(|id| {
+        let (kind, what) = if old.contains(id) {
+            (
+                Kind::NodeStaying,
+                "is no longer leaving, so it gets replicas again",
+            )
+        } else {
+            (
+                Kind::NodeLeaving,
+                "is leaving, so its replicas move to other nodes",
+            )
+        };
+        Event::new(kind, format!("Node {id} {what}.")).node(*id)
+    });
+    changed.collect()
+}
+
 /// Why the controller changes a partition by itself, if that is a step of a planned move. It continues
 /// a sentence.
 pub fn because(change: &PartitionChange, image: &MetadataImage) -> Option<&'static str> {
@@ -31,5 +51,7 @@ pub fn because(change: &PartitionChange, image: &MetadataImage) -> Option<&'stat
         MoveCause::NewNode => ", because a new node gets its share (auto.balance.enable)",
         MoveCause::Rebalance => ", because `klamm cluster rebalance` planned it",
         MoveCause::Reassign => ", because `klamm topic reassign` requested it",
+        MoveCause::Remove => ", because a node is leaving",
+        MoveCause::Replicate => ", because `klamm topic replicate` requested it",
     })
 }

@@ -48,15 +48,20 @@ pub(crate) fn check_manual_assignment(
     }
 }
 
-/// Checks that these brokers may get new replicas (KIP-1066).
+/// Checks that these brokers may get new replicas: they are neither cordoned (KIP-1066) nor leaving.
 pub(crate) fn check_uncordoned(draft: &MetadataImage, added: &[BrokerId]) -> Result<(), ApiError> {
-    match added.iter().find(|id| draft.is_cordoned(**id)) {
-        Some(id) => Err(ApiError::new(
+    for &id in added {
+        let reason = if draft.is_cordoned(id) {
+            "all its log directories are cordoned.".to_owned()
+        } else if draft.balance().is_leaving(id) {
+            format!("it is leaving the cluster. `klamm cluster remove {id} --cancel` ends that.")
+        } else {
+            continue;
+        };
+        return Err(ApiError::new(
             ErrorCode::InvalidReplicaAssignment,
-            format!(
-                "The manual partition assignment includes broker {id}, but all its log directories are cordoned."
-            ),
-        )),
-        None => Ok(()),
+            format!("The manual partition assignment includes broker {id}, but {reason}"),
+        ));
     }
+    Ok(())
 }

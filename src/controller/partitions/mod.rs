@@ -11,5 +11,4 @@ pub(crate) mod list_reassignments;
 pub(crate) mod manual_assignment;
 pub(crate) mod partition_change;
 pub(crate) mod reassign;
-pub mod reassign_placement;
 pub(crate) mod report_replicas;

@@ -18,6 +18,7 @@ use std::collections::BTreeSet;
 use uuid::Uuid;
 
 use klamm_base::config::replicas::MinIsr;
+use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{BrokerId, NO_LEADER, TopicId};
 use klamm_base::metadata::{Directories, PartitionChange, PartitionRegistration, Replicas};
 
@@ -300,6 +301,12 @@ impl<'a> PartitionChangeBuilder<'a> {
             leader,
             unclean: false,
         };
+        if self.drained.contains(&self.partition.leader) && has_bug(Bug::DrainElectsAnyReplica) {
+            let is_behind = |r: &&BrokerId| !self.isr.contains(r) && (self.acceptable)(**r);
+            if let Some(behind) = self.replicas.iter().find(is_behind) {
+                return clean(*behind);
+            }
+        }
         let is_preferred = self.election == Election::Preferred;
         let preferred = self.replicas.first().filter(|_| is_preferred);
         let candidates = preferred.into_iter().chain([&self.partition.leader]);

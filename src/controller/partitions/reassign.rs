@@ -142,7 +142,17 @@ fn alter(
         )
     })?;
     let Some(target) = target else {
-        return cancel(scope, index, partition, &[]);
+        let planned = scope.draft.balance().moves().get(&(scope.topic.id, index));
+        return match planned {
+            // The move waits in the queue, from which the caller removes it.
+            Some(planned)
+                if !partition.is_reassigning() && partition.replicas == planned.before =>
+            {
+                Ok(None)
+            }
+            Some(planned) => cancel(scope, index, partition, &planned.before),
+            None => cancel(scope, index, partition, &[]),
+        };
     };
     check_manual_assignment(scope.draft, target, None)?;
     check_uncordoned(scope.draft, &without(target, &partition.replicas))?;

@@ -10,18 +10,18 @@
 //! - a replication factor is only ever raised
 
 use crate::partitions::elr::{clear_elrs, has_isr};
-use crate::partitions::reassign_placement::{Host, place};
 use crate::{Controller, MIN_INSYNC_REPLICAS};
 use klamm_base::coordinator_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
 use klamm_base::metadata::{
-    ConfigResource, MetadataImage, MetadataRecord, PartitionRegistration, ResourceType, TopicImage,
+    ConfigResource, MetadataImage, MetadataRecord, PartitionRegistration, Replicas, ResourceType,
+    TopicImage,
 };
+use klamm_base::planner::{Goal, Node, Partition, plan};
 
 /// A partition that has fewer replicas than its topic should have.
 struct Lacking<'a> {
     topic: &'a TopicImage,
     index: i32,
-    partition: &'a PartitionRegistration,
     factor: usize,
     /// All later partitions of the topic have enough replicas.
     is_last: bool,
@@ -39,20 +39,15 @@ impl Controller {
         let Some(lacking) = self.next_lacking(draft) else {
             return Vec::new();
         };
+        let Some(mut target) = self.raised_replicas(draft, &lacking) else {
+            return Vec::new();
+        };
         let Lacking {
             topic,
             index,
-            partition,
             factor,
             is_last,
         } = lacking;
-        let Some(mut target) = place(
-            &mut hosts(draft, self.raised_topics(draft)),
-            &partition.replicas,
-            factor,
-        ) else {
-            return Vec::new();
-        };
         // The first replica is the preferred leader. Spread the coordinators over the brokers.
         target.rotate_left(index as usize % factor);
         let mut records = match self.start_reassignment(draft, topic, index, &target) {
@@ -84,8 +79,7 @@ impl Controller {
         {
             return None;
         }
-        let brokers = draft.brokers().values().filter(|b| b.holds_partitions());
-        let active = brokers.filter(|b| b.is_active()).count();
+        let active = draft.staying_brokers().filter(|b| b.is_active()).count();
         topics.into_iter().find_map(|topic| {
             let factor = match &*topic.name {
                 TRANSACTION_STATE => self.config.transaction.state_log_replication_factor,
@@ -98,15 +92,40 @@ impl Controller {
                     && partition.has_leader()
                     && !partition.is_reassigning()
             });
-            let (index, partition) = lacking.next()?;
+            let (index, _) = lacking.next()?;
             Some(Lacking {
                 topic,
                 index,
-                partition,
                 factor,
                 is_last: lacking.next().is_none(),
             })
         })
+    }
+
+    /// `None` if too few brokers accept replicas. Only the topics of coordinators count as their load.
+    fn raised_replicas(&self, draft: &MetadataImage, lacking: &Lacking<'_>) -> Option<Replicas> {
+        let nodes = draft.staying_brokers().map(|broker| {
+            let is_open = broker.is_active()
+                && !draft.is_cordoned(broker.id)
+                && !self.full_directories.has_any(draft, broker.id);
+            Node {
+                id: broker.id,
+                rack: broker.rack.clone(),
+                room: if is_open { u64::MAX } else { 0 },
+                holds_partitions: true,
+            }
+        });
+        let mut partitions = Vec::new();
+        for topic in self.raised_topics(draft) {
+            partitions.extend(topic.iter().map(|(index, partition)| Partition {
+                replicas: partition.replicas.clone(),
+                is_movable: topic.id == lacking.topic.id && index == lacking.index,
+                least_replicas: lacking.factor,
+                ..Partition::default()
+            }));
+        }
+        let (_, replicas) = plan(&Vec::from_iter(nodes), &partitions, Goal::Required).pop()?;
+        (replicas.len() == lacking.factor).then_some(replicas)
     }
 
     fn raised_topics<'a>(&self, draft: &'a MetadataImage) -> Vec<&'a TopicImage> {
@@ -145,27 +164,6 @@ impl Controller {
 fn is_copied(draft: &MetadataImage, partition: &PartitionRegistration) -> bool {
     let adding = partition.adding();
     !adding.is_empty() && partition.has_leader() && adding.iter().all(|id| draft.is_active(*id))
-}
-
-/// All brokers, with the number of their replicas in these topics.
-fn hosts(draft: &MetadataImage, topics: Vec<&TopicImage>) -> Vec<Host> {
-    let replicas_of = |id| {
-        topics
-            .iter()
-            .flat_map(|topic| &topic.partitions)
-            .filter(|partition| partition.replicas.contains(&id))
-            .count()
-    };
-    let brokers = draft.brokers().values();
-    brokers
-        .filter(|broker| broker.holds_partitions())
-        .map(|broker| Host {
-            id: broker.id,
-            rack: broker.rack.clone(),
-            replicas: replicas_of(broker.id),
-            is_available: broker.is_active() && !draft.is_cordoned(broker.id),
-        })
-        .collect()
 }
 
 #[cfg(test)]

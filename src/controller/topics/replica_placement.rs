@@ -70,7 +70,7 @@ impl<'a> Racks<'a> {
     fn of(image: &MetadataImage, random: &'a mut Random) -> Self {
         let mut by_name: BTreeMap<Option<Arc<str>>, Rack> = BTreeMap::new();
         let (mut brokers, mut unfenced) = (0, 0);
-        let usable = image.brokers().values().filter(|b| b.holds_partitions());
+        let usable = image.staying_brokers();
         let usable = usable.filter(|b| !b.in_controlled_shutdown && !image.is_cordoned(b.id));
         // A drained broker counts as fenced, unless no other one can lead.
         let is_drained = |id| image.balance().is_drained(id);
@@ -181,6 +181,13 @@ pub fn place(
     }
     if racks.unfenced == 0 {
         return refuse("All brokers are currently fenced.".to_owned());
+    }
+    let leaving = image.balance().state().leaving.first();
+    if let Some(id) = leaving.filter(|_| wanted > racks.brokers) {
+        return refuse(format!(
+            "The target replication factor of {replication_factor} cannot be reached because only {} broker(s) accept new replicas. Broker {id} is leaving the cluster.",
+            racks.brokers
+        ));
     }
     if wanted > racks.brokers {
         return refuse(format!(

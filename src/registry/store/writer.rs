@@ -248,9 +248,8 @@ async fn create_topic(reader: &Reader) -> Result<(), Error> {
     let active = broker
         .metadata
         .image()
-        .brokers()
-        .values()
-        .filter(|it| it.is_active() && it.holds_partitions())
+        .staying_brokers()
+        .filter(|it| it.is_active())
         .count();
     let wanted = broker.config().group.offsets_topic_replication_factor;
     let configs = [

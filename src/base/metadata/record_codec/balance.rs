@@ -1,5 +1,6 @@
 //! The body of a Balance record: the number of its variant, and the fields of that variant.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::ids::BrokerId;
@@ -9,15 +10,26 @@ use crate::metadata::wire::{DecodeError, Reader, Writer};
 const STATE: u64 = 0;
 const MOVE: u64 = 1;
 const ASSIGNED_BY_HAND: u64 = 2;
+/// Written only while a node is leaving, so never before level 2 of `klamm.version`.
+const STATE_WITH_LEAVING: u64 = 3;
 
 pub fn write_balance(w: &mut Writer<'_>, record: &BalanceRecord) {
     match record {
         BalanceRecord::State(state) => {
-            w.uvarint(STATE);
+            let has_leaving = !state.leaving.is_empty();
+            w.uvarint(if has_leaving {
+                STATE_WITH_LEAVING
+            } else {
+                STATE
+            });
             w.bool(state.is_automatic_by_default);
             write_ids(w, state.drained.iter());
             write_ids(w, state.newcomers.iter());
             w.option(state.rate, Writer::i64);
+            if has_leaving {
+                write_ids(w, state.leaving.iter());
+                write_ids(w, state.retired.iter());
+            }
         }
         BalanceRecord::Move {
             topic_id,
@@ -53,12 +65,13 @@ fn write_ids<'a>(w: &mut Writer<'_>, ids: impl ExactSizeIterator<Item = &'a Brok
 
 pub fn read_balance(r: &mut Reader<'_>) -> Result<BalanceRecord, DecodeError> {
     Ok(match r.uvarint()? {
-        STATE => BalanceRecord::State(Arc::new(BalanceState {
-            is_automatic_by_default: r.bool()?,
-            drained: r.list(1, Reader::i32)?,
-            newcomers: r.list(1, Reader::i32)?,
-            rate: r.option(Reader::i64)?,
-        })),
+        STATE => BalanceRecord::State(Arc::new(read_state(r)?)),
+        STATE_WITH_LEAVING => {
+            let mut state = read_state(r)?;
+            state.leaving = r.list(1, Reader::i32)?;
+            state.retired = r.list(1, Reader::i32)?;
+            BalanceRecord::State(Arc::new(state))
+        }
         MOVE => BalanceRecord::Move {
             topic_id: r.uuid()?,
             partition: r.i32()?,
@@ -72,12 +85,25 @@ pub fn read_balance(r: &mut Reader<'_>) -> Result<BalanceRecord, DecodeError> {
     })
 }
 
+fn read_state(r: &mut Reader<'_>) -> Result<BalanceState, DecodeError> {
+    Ok(BalanceState {
+        is_automatic_by_default: r.bool()?,
+        drained: r.list(1, Reader::i32)?,
+        newcomers: r.list(1, Reader::i32)?,
+        rate: r.option(Reader::i64)?,
+        leaving: BTreeSet::new(),
+        retired: BTreeSet::new(),
+    })
+}
+
 fn read_move(r: &mut Reader<'_>) -> Result<PlannedMove, DecodeError> {
     let code = r.uvarint()?;
     let causes = [
         MoveCause::NewNode,
         MoveCause::Rebalance,
         MoveCause::Reassign,
+        MoveCause::Remove,
+        MoveCause::Replicate,
     ];
     let cause = causes.into_iter().find(|cause| *cause as u64 == code);
     Ok(PlannedMove {

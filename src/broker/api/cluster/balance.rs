@@ -1,4 +1,4 @@
-//! Balance: plans and cancels moves, drains nodes, and reports the progress. Changes need the same right
+//! Balance: plans and cancels moves, drains and empties nodes, and reports the progress. Changes need the same right
 //! as AlterPartitionReassignments.
 
 use kafka_protocol::protocol::StrBytes;
@@ -9,14 +9,20 @@ use crate::api::reply::Reply;
 use crate::api::session::Context;
 use klamm_base::metadata::access::AclOperation;
 use klamm_base::{ApiError, ErrorCode};
-use klamm_controller::balance::describe;
+use klamm_controller::balance::{check_level, describe, waiting_moves};
 use klamm_protocol::balance::{Action, BalanceRequest, BalanceResponse, MAX_MOVES, RequestedMove};
 
 pub fn handle(cx: &Context, request: BalanceRequest) -> Reply<BalanceResponse> {
     let broker = cx.broker().clone();
     match admit(cx, &request) {
         Err(error) => Reply::Now(refused(&error)),
-        Ok(Action::Describe) => Reply::Now(state(&broker, &request.moves)),
+        Ok(Action::Describe) => {
+            let mut response = state(&broker, &request.moves);
+            if request.lists_waiting {
+                response.waiting = waiting_moves(&broker.metadata.image());
+            }
+            Reply::Now(response)
+        }
         Ok(_) => mutate(
             cx,
             FORWARD_TIMEOUT_MS,
@@ -43,13 +49,10 @@ fn admit(cx: &Context, request: &BalanceRequest) -> Result<Action, ApiError> {
         return Err(ErrorCode::NotController.into());
     }
     cx.check_api()?;
-    if cx.broker().metadata.image().klamm_version() < 1 {
-        let message = "Some nodes run an older release of klamm. Upgrade them first.";
-        return Err(ApiError::new(ErrorCode::UnsupportedVersion, message));
-    }
     ApiError::check_limit(request.moves.len(), MAX_MOVES, "moves")?;
     let action = Action::from_code(request.action).filter(|it| *it != Action::Share);
     let action = action.ok_or(ErrorCode::InvalidRequest)?;
+    check_level(&cx.broker().metadata.image(), action)?;
     if action != Action::Describe {
         cx.session.check_cluster(AclOperation::Alter)?;
     }
@@ -57,8 +60,11 @@ fn admit(cx: &Context, request: &BalanceRequest) -> Result<Action, ApiError> {
 }
 
 fn state(broker: &Broker, only: &[RequestedMove]) -> BalanceResponse {
+    let config = broker.config();
+    let registry_topic = (config.http.has_registry).then(|| config.http.registry_topic.to_string());
     BalanceResponse {
-        rate: broker.config().replication.reassignment_rate().unwrap_or(0),
+        rate: config.replication.reassignment_rate().unwrap_or(0),
+        registry_topic: StrBytes::from_string(registry_topic.unwrap_or_default()),
         ..describe(&broker.metadata.image(), only)
     }
 }

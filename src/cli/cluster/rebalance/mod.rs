@@ -1,25 +1,24 @@
 //! `klamm cluster rebalance`: plans moves that even out the cluster, and hands them to the controller.
 //! The controller makes them, with or without the command.
 
-mod plan;
 mod raise;
+
+use std::collections::BTreeSet;
 
 use clap::Args;
 use serde::Serialize;
 
-use self::plan::{Facts, Plan};
 use crate::error::{CliError, Result};
-use crate::moves::{MIN_INSYNC_REPLICAS, SAFE_REPLICAS, require_all_topics};
+use crate::moves::{self, DerivedMinIsr};
 use crate::output::{self, Format, Table, note, or_dash};
-use crate::planned::{self, Effort, Planned, rate_of};
 use klamm_base::config::balance::DEFAULT_RATE;
-use klamm_base::ids::BrokerId;
+use klamm_base::config::replicas::{MIN_INSYNC_REPLICAS, SAFE_REPLICAS};
 use klamm_client::Client;
 use klamm_client::cluster::Topics;
+use klamm_client::moves::rebalance::{Plan, REFUSAL};
+use klamm_client::moves::{Effort, Planned, Started, progress, rate_of};
 use klamm_client::words::{list, plural, size};
 use klamm_protocol::balance::{Action, BalanceRequest, BalanceResponse};
-
-const REFUSAL: &str = "the cluster cannot be rebalanced";
 
 #[derive(Args)]
 #[command(
@@ -37,13 +36,13 @@ pub struct Rebalance {
     /// Show the moves, their bytes and their time; change nothing
     #[arg(long, visible_alias = "dry-run")]
     plan: bool,
-    /// Give each partition at least this many replicas, or fail; from 3 on, also set min.insync.replicas=2 as 'klamm topic replicate' does
+    /// Give each partition at least this many replicas, or fail; from 3 on, the default of min.insync.replicas is 2
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..))]
     raise: Option<u8>,
     /// Bytes per second into, and out of, each node until the moves have ended [default: reassignment.throttled.rate, or 100MiB]
-    #[arg(long, value_name = "SIZE", value_parser = planned::rate)]
+    #[arg(long, value_name = "SIZE", value_parser = moves::rate)]
     rate: Option<i64>,
-    /// Do not wait for the moves; leave min.insync.replicas unchanged
+    /// Do not wait for the moves
     #[arg(long, conflicts_with = "plan")]
     no_wait: bool,
     /// End the rebalance; partitions that are being copied keep their previous replicas
@@ -74,13 +73,15 @@ impl Rebalance {
             .balance(&BalanceRequest::of(Action::Describe))
             .await?;
         if state.moves_left == 0 || self.raise.is_some() {
-            require_all_topics(client, REFUSAL).await?;
+            client.require_all_topics(REFUSAL).await?;
         }
         if state.moves_left > 0 {
             return self.follow_earlier(client, state, format).await;
         }
-        let facts = collect(client, &state).await?;
-        let answer = self.answer(&state, facts.plan(self.raise.map_or(0, usize::from))?);
+        let facts = client.move_facts().await?;
+        let plan = facts.plan_rebalance(self.raise.map_or(0, usize::from))?;
+        moves::warn_of(&plan.fewer_racks);
+        let mut answer = self.answer(&state, plan);
         if self.plan {
             return format.print(&answer, || plan_text(&answer, true));
         }
@@ -88,8 +89,18 @@ impl Rebalance {
             true => note(summary(&answer)),
             false => output::print(&plan_text(&answer, false))?,
         }
+        let raised = answer
+            .plan
+            .moves
+            .iter()
+            .filter(|it| it.replicas.len() > it.replicas_before.len());
+        let raised: BTreeSet<&str> = raised.map(|it| it.topic.as_str()).collect();
+        let derived = DerivedMinIsr::of(client, state.level, raised.into_iter()).await?;
         self.execute(client, &state, &answer.plan.moves).await?;
-        self.conclude(client, answer, format).await
+        if let Some(derived) = derived.filter(|_| !self.no_wait) {
+            answer.min_insync_replicas_set = derived.raised(client).await?;
+        }
+        self.conclude(client, state.level, answer, format).await
     }
 
     /// Shows the moves of an earlier plan. No new plan follows, because it would undo a `--cancel`.
@@ -101,9 +112,12 @@ impl Rebalance {
     ) -> Result {
         if self.rate.is_some() && !self.plan {
             // `Rebalance` would end the wait of new nodes.
-            state = planned::submit(client, Action::Reassign, self.rate, &[]).await?;
+            client
+                .start_moves(state.level, Action::Reassign, self.rate, &[])
+                .await?;
+            state.rate = self.rate.unwrap_or(state.rate);
         }
-        let text = format!("Moves are under way: {}.", planned::progress(&state, 0));
+        let text = format!("Moves are under way: {}.", progress(&state, 0));
         if self.plan || self.no_wait {
             let answer = self.answer(&state, Plan::default());
             format.print(&answer, || {
@@ -118,22 +132,33 @@ impl Rebalance {
             };
         }
         note(text);
-        planned::follow(client, &state, &[]).await?;
+        moves::follow(client, Started::Queued(state.metadata_offset), &[], &[]).await?;
         note(
             "The moves have finished, or were cancelled. Running the command again makes a new plan.",
         );
         state.moves_left = 0;
-        self.conclude(client, self.answer(&state, Plan::default()), format)
-            .await
+        self.conclude(
+            client,
+            state.level,
+            self.answer(&state, Plan::default()),
+            format,
+        )
+        .await
     }
 
     /// Prints the result. Fails if `--raise` is incomplete.
-    async fn conclude(&self, client: &Client, mut answer: Rebalanced, format: Format) -> Result {
+    async fn conclude(
+        &self,
+        client: &Client,
+        level: i16,
+        mut answer: Rebalanced,
+        format: Format,
+    ) -> Result {
         let mut verdict = Ok(());
         if let Some(least) = self.raise.map(usize::from) {
             let topics = client.metadata(Topics::All, false).await?.topics;
             verdict = raise::check_replicas(client, &topics, least, &answer.plan.moves).await;
-            if verdict.is_ok() && !self.no_wait && least >= SAFE_REPLICAS {
+            if verdict.is_ok() && !self.no_wait && least >= SAFE_REPLICAS && level < 2 {
                 let set = &mut answer.min_insync_replicas_set;
                 verdict = raise::set_min_isr(client, &topics, set).await;
             }
@@ -163,12 +188,14 @@ impl Rebalance {
             .rate
             .or(rate_of(state).is_none().then_some(DEFAULT_RATE));
         let rate = rate.filter(|_| !moves.is_empty());
-        let started = planned::submit(client, Action::Rebalance, rate, moves).await?;
+        let started = client
+            .start_moves(state.level, Action::Rebalance, rate, moves)
+            .await?;
         if self.no_wait {
             return Ok(());
         }
-        planned::follow(client, &started, &[]).await?;
-        planned::check_result(client, moves).await
+        moves::follow(client, started, &[], &[]).await?;
+        Ok(client.check_moves(started, moves).await?)
     }
 
     fn result_text(&self, answer: &Rebalanced) -> String {
@@ -186,27 +213,6 @@ impl Rebalance {
         }
         text
     }
-}
-
-/// Fails while a node is down: it would seem to need no replicas, and all others would get its leads.
-async fn collect(client: &Client, state: &BalanceResponse) -> Result<Facts> {
-    let holders = || state.nodes.iter().filter(|it| it.holds_partitions);
-    if let Some(down) = holders().find(|it| !it.is_active) {
-        let id = down.id;
-        return Err(CliError::failed_with_tip(
-            format!("{REFUSAL} while node {id} is down"),
-            format!(
-                "start it; if it is lost for good, 'klamm cluster remove {id}' moves its replicas"
-            ),
-        ));
-    }
-    let ids: Vec<BrokerId> = holders().map(|it| it.id).collect();
-    Ok(Facts {
-        nodes: state.nodes.clone(),
-        disks: client.disks(&ids).await?,
-        metadata: client.metadata(Topics::All, false).await?,
-        ongoing: client.retrying(|| client.reassignments()).await?,
-    })
 }
 
 async fn cancel(client: &Client, format: Format) -> Result {
@@ -260,7 +266,7 @@ fn plan_text(answer: &Rebalanced, lists_moves: bool) -> String {
         ]);
     }
     let moves = match &answer.plan.moves {
-        moves if lists_moves && !moves.is_empty() => planned::table(moves) + "\n",
+        moves if lists_moves && !moves.is_empty() => moves::table(moves) + "\n",
         _ => String::new(),
     };
     format!("{moves}{}\n{}\n", table.render(), summary(answer))

@@ -4,11 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::error::{CliError, Result};
-use crate::moves::{MIN_INSYNC_REPLICAS, SAFE_REPLICAS, is_one_by_default, require_two};
-use crate::planned::{self, Planned};
+use crate::moves::{is_one_by_default, require_two};
+use klamm_base::config::replicas::{MIN_INSYNC_REPLICAS, SAFE_REPLICAS};
 use klamm_base::ids::TopicPartition;
 use klamm_client::Client;
 use klamm_client::metadata::Topic;
+use klamm_client::moves::Planned;
 use klamm_client::words::plural;
 
 /// Fails if a partition has fewer than `least` replicas, and gets none from `moves`.
@@ -19,7 +20,7 @@ pub async fn check_replicas(
     moves: &[Planned],
 ) -> Result {
     let ongoing = client.retrying(|| client.reassignments()).await?;
-    let moved = planned::names(moves);
+    let moved: BTreeSet<TopicPartition> = moves.iter().map(Planned::name).collect();
     let mut short = Vec::new();
     for topic in topics.values().filter(|topic| !topic.internal) {
         for p in &topic.partitions {
@@ -46,7 +47,7 @@ pub async fn check_replicas(
 }
 
 /// Sets `min.insync.replicas=2` for the topics with enough replicas, and stores their names in `set`.
-/// Fails if one of them may still have the default of 1.
+/// Fails if one of them may still have the default of 1. Only for clusters that do not derive the value.
 pub async fn set_min_isr(
     client: &Client,
     topics: &BTreeMap<String, Topic>,

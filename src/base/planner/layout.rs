@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 use smallvec::SmallVec;
 
 use super::input::{Goal, Node, Partition};
-use klamm_base::ids::BrokerId;
-use klamm_base::metadata::Replicas;
+use crate::ids::BrokerId;
+use crate::metadata::Replicas;
 
 type Hosts = SmallVec<[usize; 4]>;
 
 #[derive(Default)]
 pub struct Host {
-    id: BrokerId,
+    pub id: BrokerId,
     pub rack: usize,
     pub holds_partitions: bool,
     /// Whether the goal lets it get replicas and leads from any other host.
@@ -175,6 +175,11 @@ impl Layout {
         });
     }
 
+    /// Drops the replica on a host.
+    pub fn remove(&mut self, p: usize, from: usize) {
+        self.change(p, |hosts| hosts.retain(|host| *host != from));
+    }
+
     /// Makes a replica the first one. The others keep their order.
     pub fn lead(&mut self, p: usize, to: usize) {
         self.change(p, |hosts| hosts.sort_by_key(|host| *host != to));
@@ -244,7 +249,7 @@ fn hosts(nodes: &[Node], goal: Goal<'_>) -> Vec<Host> {
     for node in nodes {
         let is_receiver = match goal {
             Goal::Share(newcomers) => newcomers.contains(&node.id),
-            Goal::Even | Goal::Leaders => true,
+            Goal::Even | Goal::Required | Goal::Leaders => true,
         };
         let next = racks.len();
         hosts.push(Host {

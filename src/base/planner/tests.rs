@@ -4,10 +4,28 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::*;
-use crate::random::Random;
-use klamm_base::ids::BrokerId;
+use crate::ids::BrokerId;
 
 const GIB: u64 = 1 << 30;
+
+/// Random indexes from a seed.
+struct Random(crate::random::Random);
+
+impl Random {
+    fn new(seed: u64) -> Self {
+        Self(crate::random::Random(seed))
+    }
+
+    fn below(&mut self, end: usize) -> usize {
+        self.0.below(end as u64) as usize
+    }
+
+    fn shuffle(&mut self, ids: &mut [BrokerId]) {
+        for end in (1..ids.len()).rev() {
+            ids.swap(end, self.below(end + 1));
+        }
+    }
+}
 
 #[derive(Clone, Debug, PartialEq)]
 struct Cluster {
@@ -38,7 +56,7 @@ impl Cluster {
             replicas: place(index).into(),
             bytes,
             is_movable: true,
-            least_replicas: 0,
+            ..Partition::default()
         }));
     }
 
@@ -368,4 +386,54 @@ fn six_nodes_join_114_with_100000_partitions() {
     assert!(cluster.partitions.iter().all(|p| cluster.racks_of(p) == 3));
     let bytes = cluster.bytes();
     assert!(spread(&bytes) < bytes[0] / 5, "{bytes:?}");
+}
+
+#[test]
+fn required_steps_keep_the_racks_and_the_replicas_that_can_stay() {
+    type Ids = &'static [BrokerId];
+    // Racks, leaving nodes, offline and lagging replicas, and the replicas before and after.
+    let cases: [(&str, Ids, Ids, Ids, Ids, Ids); 9] = [
+        ("---", &[], &[], &[], &[1], &[1, 2, 3]),
+        ("aab", &[], &[], &[], &[1], &[1, 3]),
+        ("---", &[], &[], &[], &[3, 2, 1], &[3]),
+        ("aab", &[], &[], &[3], &[1, 2, 3], &[1, 3]),
+        ("---", &[], &[], &[1], &[1, 2, 3], &[2, 3]),
+        ("---", &[], &[2], &[2], &[1, 2, 3], &[1, 3]),
+        ("abcab", &[2], &[], &[], &[2, 1, 3], &[5, 1, 3]),
+        ("abccab", &[1, 2], &[], &[], &[1, 2, 3], &[5, 6, 3]),
+        ("---", &[2], &[], &[], &[2, 1, 3], &[1, 3]),
+    ];
+    for (racks, leaving, offline, lagging, before, after) in cases {
+        let mut cluster = Cluster::of(racks);
+        for node in &mut cluster.nodes {
+            node.holds_partitions = !leaving.contains(&node.id);
+        }
+        cluster.partitions.push(Partition {
+            replicas: before.into(),
+            is_movable: true,
+            least_replicas: after.len(),
+            most_replicas: Some(after.len()),
+            offline: offline.into(),
+            lagging: lagging.into(),
+            ..Partition::default()
+        });
+        cluster.run(Goal::Required);
+        assert_eq!(
+            cluster.partitions[0].replicas[..],
+            *after,
+            "{racks} {before:?}"
+        );
+    }
+}
+
+#[test]
+fn large_replicas_of_a_leaving_node_get_the_room_first() {
+    let mut cluster = Cluster::of("---");
+    cluster.nodes[0].room = 10 * GIB;
+    cluster.nodes[1].room = 2 * GIB;
+    cluster.nodes[2].holds_partitions = false;
+    cluster.topic(3, GIB, |_| vec![3]);
+    cluster.topic(1, 10 * GIB, |_| vec![3]);
+    cluster.run(Goal::Required);
+    assert_eq!(cluster.bytes(), [10 * GIB, 2 * GIB, GIB]);
 }

@@ -11,8 +11,8 @@
 //! Invariants:
 //! - the result has no step left, so planning again changes nothing. The exception is a node without
 //!   room: the space that a plan frees counts only for the next plan
-//! - no partition gets fewer replicas. It gets fewer racks only if it leaves a node that holds no
-//!   partitions
+//! - no partition gets fewer replicas, unless the caller asks for that. Otherwise it gets fewer racks
+//!   only if it leaves a node that holds no partitions
 //! - leaders change only by the order of replicas, which copies nothing
 
 mod bytes;
@@ -28,11 +28,15 @@ mod tests;
 pub use input::{Goal, Node, Partition, room_of};
 
 use self::layout::Layout;
-use klamm_base::metadata::Replicas;
+use crate::metadata::Replicas;
 
 /// Returns the partitions that change, by their index, with their new replicas.
 pub fn plan(nodes: &[Node], partitions: &[Partition], goal: Goal<'_>) -> Vec<(usize, Replicas)> {
     let mut layout = Layout::new(nodes, partitions, goal);
+    if matches!(goal, Goal::Required) {
+        racks::place_required(&mut layout, partitions);
+        return layout.changes();
+    }
     let scopes = Scopes::of(partitions);
     if !matches!(goal, Goal::Leaders) {
         place_replicas(&mut layout, &scopes);

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use klamm_base::ids::BrokerId;
-use klamm_base::metadata::Replicas;
+use crate::ids::BrokerId;
+use crate::metadata::Replicas;
 
 /// Moves leave one part in this many of each disk free.
 const RESERVED_PART: i64 = 10;
@@ -19,7 +19,7 @@ pub struct Node {
     pub holds_partitions: bool,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Partition {
     /// A small number that identifies the topic.
     pub topic: usize,
@@ -30,6 +30,12 @@ pub struct Partition {
     pub is_movable: bool,
     /// The partition gets more replicas if it has fewer.
     pub least_replicas: usize,
+    /// With [`Goal::Required`], the partition gives up replicas if it has more.
+    pub most_replicas: Option<usize>,
+    /// Replicas on a stopped node or a failed disk.
+    pub offline: Replicas,
+    /// Replicas that are not in sync.
+    pub lagging: Replicas,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -38,6 +44,9 @@ pub enum Goal<'a> {
     Even,
     /// Only these nodes get replicas and leads, and no more than the average.
     Share(&'a BTreeSet<BrokerId>),
+    /// Only give the partitions their numbers of replicas, on nodes that hold partitions. Replicas that
+    /// can stay do stay, and a replacement gets the place of its predecessor in the list.
+    Required,
     /// Only reorder replicas.
     Leaders,
 }
