@@ -1,7 +1,7 @@
 //! `klamm topic reassign`: gives partitions the replicas that the user names, lists such moves, or
 //! cancels them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use clap::Args;
 use serde::Serialize;
@@ -14,7 +14,6 @@ use crate::partitions::TopicPartitions;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_client::Client;
 use klamm_client::moves::{Effort, Facts, Planned, RackLoss};
-use klamm_client::reassignments::Reassignment;
 use klamm_client::words::{list, plural};
 use klamm_protocol::balance::Action;
 
@@ -22,7 +21,7 @@ use klamm_protocol::balance::Action;
 #[command(
     after_help = "The first of the new replicas becomes the leader. The old replicas stay until the new ones are in sync, and the partition can be read and written meanwhile. Each node copies a few partitions at a time. If the command is interrupted, the cluster continues.
 
-Without --replicas or --cancel, the command lists the partitions that are being moved or wait for that.
+Without --replicas or --cancel, the command lists the partitions that are being moved, and counts those that wait.
 
 Examples:
   klamm topic reassign orders:0 --replicas 2,3,4
@@ -78,23 +77,21 @@ struct Ongoing<'a> {
     removing: &'a [BrokerId],
 }
 
-type Reassignments = BTreeMap<TopicPartition, Reassignment>;
-
 impl Reassign {
     pub async fn run(self, client: &Client, format: Format) -> Result {
         let Some(chosen) = &self.partitions else {
-            return show(&client.moving_partitions().await?, format);
+            return show(client, |_| true, format).await;
         };
         let names = existing_partitions(client, chosen).await?;
-        if !self.replicas.is_empty() {
-            return self.reassign(client, &names, format).await;
-        }
-        let mut moving = client.moving_partitions().await?;
-        moving.retain(|name, _| names.contains(name));
         if self.cancel {
-            return moves::cancel_and_tell(client, moving.into_keys().collect(), format).await;
+            let moving = client.moving_partitions().await?.into_keys();
+            let moving = moving.filter(|name| names.contains(name));
+            return moves::cancel_and_tell(client, moving.collect(), format).await;
         }
-        show(&moving, format)
+        if self.replicas.is_empty() {
+            return show(client, |name| names.contains(name), format).await;
+        }
+        self.reassign(client, &names, format).await
     }
 
     async fn reassign(
@@ -187,7 +184,22 @@ async fn existing_partitions(
     Ok(numbers.iter().map(name).collect())
 }
 
-fn show(ongoing: &Reassignments, format: Format) -> Result {
+async fn show(
+    client: &Client,
+    is_chosen: impl Fn(&TopicPartition) -> bool,
+    format: Format,
+) -> Result {
+    let mut waiting = client.waiting_partitions().await?;
+    let mut ongoing = client.retrying(|| client.reassignments()).await?;
+    ongoing.retain(|name, _| is_chosen(name));
+    waiting.retain(|name, _| is_chosen(name) && !ongoing.contains_key(name));
+    let queued = match waiting.len() {
+        0 => String::new(),
+        count => format!(
+            "The queue has {} that will start later.\n",
+            plural(count as i64, "move")
+        ),
+    };
     let rows = ongoing.iter().map(|(name, it)| Ongoing {
         topic: &name.topic,
         partition: name.partition,
@@ -198,7 +210,7 @@ fn show(ongoing: &Reassignments, format: Format) -> Result {
     let rows: Vec<Ongoing<'_>> = rows.collect();
     format.print(&rows, || {
         if rows.is_empty() {
-            return "No partition is being moved.\n".into();
+            return format!("No partition is being moved.\n{queued}");
         }
         let mut table = Table::new(&["TOPIC", ">PARTITION", "REPLICAS", "ADDING", "REMOVING"]);
         for row in &rows {
@@ -208,6 +220,6 @@ fn show(ongoing: &Reassignments, format: Format) -> Result {
                     .chain([row.replicas, row.adding, row.removing].map(list)),
             );
         }
-        table.render()
+        table.render() + &queued
     })
 }

@@ -30,10 +30,15 @@ impl Client {
         self.facts(|_| true).await
     }
 
-    /// The moves that wait in the controller's queue, and all reassignments that are under way.
-    pub async fn moving_partitions(&self) -> Result<Moving, ClientError> {
+    /// The moves that wait in the controller's queue.
+    pub async fn waiting_partitions(&self) -> Result<Moving, ClientError> {
         let state = self.queue_state().await?;
-        let mut moving = state.as_ref().map(waiting).unwrap_or_default();
+        Ok(state.as_ref().map(waiting).unwrap_or_default())
+    }
+
+    /// The moves that wait, and all reassignments that are under way.
+    pub async fn moving_partitions(&self) -> Result<Moving, ClientError> {
+        let mut moving = self.waiting_partitions().await?;
         moving.append(&mut self.retrying(|| self.reassignments()).await?);
         Ok(moving)
     }
@@ -94,7 +99,7 @@ impl Client {
     }
 
     /// `None` if the controller has no queue.
-    pub(super) async fn queue_state(&self) -> Result<Option<BalanceResponse>, ClientError> {
+    async fn queue_state(&self) -> Result<Option<BalanceResponse>, ClientError> {
         let request = BalanceRequest {
             lists_waiting: true,
             ..BalanceRequest::of(Action::Describe)
