@@ -24,7 +24,7 @@ const ATTEMPTS: usize = 3;
 #[command(
     after_help = "The nodes become leaving: they get no new replicas, and their replicas move to other nodes, a few per node at a time. The command then asks to stop the nodes that run, and removes them. For a node that is lost for good, the other nodes copy from the replicas that are left.
 
-The command changes nothing if the other nodes are too few, or if less than a tenth of a disk would stay free. It also refuses if a partition of the nodes is offline, or if the user may not describe all topics.
+The command changes nothing if the other nodes are too few, or have too little free space. It also refuses if a partition of the nodes is offline, or if the user may not describe all topics.
 
 If the command is interrupted, the moves continue and the nodes stay leaving. Run it again to finish, or with --cancel.
 

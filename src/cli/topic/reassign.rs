@@ -50,7 +50,7 @@ pub struct Reassign {
     /// Show the moves, their bytes and their time; change nothing
     #[arg(long, requires = "replicas", conflicts_with = "no_wait")]
     dry_run: bool,
-    /// Move the replicas even if less than a tenth of a disk stays free
+    /// Move the replicas even if their new nodes have too little free space
     #[arg(long, requires = "replicas")]
     force: bool,
     /// Stop copying, and restore the previous replicas

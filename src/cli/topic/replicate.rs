@@ -18,7 +18,7 @@ use klamm_protocol::balance::Action;
 
 #[derive(Args)]
 #[command(
-    after_help = "Topics can be read and written while their replicas are copied, a few per node at a time. The command changes nothing if less than a tenth of a disk would stay free. The leaders of the changed partitions are spread over their nodes. If the command is interrupted, the cluster continues; --cancel restores the previous replicas.
+    after_help = "Topics can be read and written while their replicas are copied, a few per node at a time. The command changes nothing if the nodes have too little free space. The leaders of the changed partitions are spread over their nodes. If the command is interrupted, the cluster continues; --cancel restores the previous replicas.
 
 Unless min.insync.replicas is configured, it follows the replicas: 2 with three or more, otherwise 1. With 2, a record that was acknowledged with acks=all survives the loss of any node.
 

@@ -10,6 +10,30 @@ use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_base::planner::room_of;
 use klamm_protocol::balance::BalancedNode;
 
+/// Required moves may always take one part in this many of the free space. Otherwise a large disk that is
+/// nearly full would refuse even an empty replica.
+const SMALL_PART: i64 = 10;
+
+/// The bytes that a node may get.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Room {
+    /// For moves that only balance.
+    pub optional: u64,
+    pub required: u64,
+}
+
+impl Room {
+    /// `spaces` are the total and the free bytes of each directory.
+    fn of(spaces: Vec<(i64, i64)>) -> Self {
+        let small = room_of(spaces.iter().map(|(_, free)| (0, free / SMALL_PART)));
+        let optional = room_of(spaces);
+        Self {
+            optional,
+            required: optional.max(small),
+        }
+    }
+}
+
 #[derive(Default)]
 pub struct Facts {
     /// The level of `klamm.version`. With 0, as for Kafka, the controller has no queue.
@@ -27,7 +51,7 @@ pub struct Facts {
     /// For each partition, the size of its largest replica.
     pub(super) sizes: BTreeMap<TopicPartition, i64>,
     /// For each running node, the bytes that it may get in addition to the moves in `moving`.
-    pub(super) rooms: BTreeMap<BrokerId, u64>,
+    pub(super) rooms: BTreeMap<BrokerId, Room>,
 }
 
 /// A partition with the move that it may be making.
@@ -87,7 +111,8 @@ impl Facts {
             let spaces: Option<Vec<(i64, i64)>> =
                 online().filter(|dir| !dir.cordoned).map(space).collect();
             // Kafka reports its free space only from 3.3 on.
-            self.rooms.insert(id, spaces.map_or(u64::MAX, room_of));
+            let spaces = spaces.unwrap_or_else(|| vec![(0, i64::MAX)]);
+            self.rooms.insert(id, Room::of(spaces));
         }
         let mut expected: BTreeMap<BrokerId, i64> = BTreeMap::new();
         for (name, moving) in &self.moving {
@@ -98,13 +123,14 @@ impl Facts {
         for (id, bytes) in expected {
             let missing = bytes - copied.get(&id).copied().unwrap_or(0);
             if let Some(room) = self.rooms.get_mut(&id) {
-                *room = room.saturating_sub(missing.max(0) as u64);
+                room.optional = room.optional.saturating_sub(missing.max(0) as u64);
+                room.required = room.required.saturating_sub(missing.max(0) as u64);
             }
         }
     }
 
-    pub(super) fn room(&self, id: BrokerId) -> u64 {
-        self.rooms.get(&id).copied().unwrap_or(0)
+    pub(super) fn room(&self, id: BrokerId) -> Room {
+        self.rooms.get(&id).copied().unwrap_or_default()
     }
 
     pub(super) fn entries(&self) -> Vec<Entry<'_>> {

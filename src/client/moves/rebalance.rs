@@ -49,7 +49,9 @@ impl Facts {
         let node = |node: &BalancedNode| Node {
             id: node.id,
             rack: node.rack.as_deref().map(Into::into),
-            room: self.closed(node).map_or_else(|| self.room(node.id), |_| 0),
+            room: self
+                .closed(node)
+                .map_or_else(|| self.room(node.id).optional, |_| 0),
             holds_partitions: node.holds_partitions && !node.is_leaving,
         };
         let nodes: Vec<Node> = self.nodes.iter().map(node).collect();
@@ -160,7 +162,7 @@ impl Facts {
             (node.is_leaving, "leaving"),
             (node.is_drained, "drained"),
             (node.is_cordoned, "cordoned"),
-            (self.room(node.id) == 0, "nearly full"),
+            (self.room(node.id).optional == 0, "nearly full"),
         ];
         reasons
             .into_iter()

@@ -13,7 +13,7 @@ use klamm_base::metadata::Replicas;
 use klamm_base::planner::{Goal, Node, Partition, plan};
 
 const ADD_NODE: &str = "'klamm cluster token' shows how to add a node";
-const FREE_SPACE: &str = "moves leave a tenth of each disk free, and count earlier moves; 'klamm cluster log-dirs' shows the disks";
+const FREE_SPACE: &str = "large moves leave a tenth of each disk free, and count earlier moves; 'klamm cluster log-dirs' shows the disks";
 
 #[derive(Debug, Default)]
 pub struct Plan {
@@ -194,13 +194,14 @@ impl Facts {
             if let Some(room) = self
                 .rooms
                 .get(&id)
-                .filter(|room| **room < bytes as u64 && !is_cordoned)
+                .map(|room| room.required)
+                .filter(|room| *room < bytes as u64 && !is_cordoned)
             {
                 return Err(MoveError::refused(
                     format!(
                         "node {id} has too little free space: it would get {}, and has room for {}",
                         size(bytes),
-                        size(*room as i64)
+                        size(room as i64)
                     ),
                     format!("{FREE_SPACE}; --force starts the moves anyway"),
                 ));
@@ -216,7 +217,7 @@ impl Facts {
             room: if node.is_cordoned {
                 0
             } else {
-                self.room(node.id)
+                self.room(node.id).required
             },
             holds_partitions: node.holds_partitions
                 && !node.is_leaving

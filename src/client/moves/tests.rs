@@ -58,8 +58,8 @@ fn measure(facts: &mut Facts, room: i64) {
         Dir {
             broker: id,
             log_dir: "data".into(),
-            total_bytes: Some(10_000),
-            usable_bytes: Some(1_000 + room),
+            total_bytes: Some(5_000),
+            usable_bytes: Some(500 + room),
             cordoned: false,
             full: false,
             error: None,
@@ -133,6 +133,16 @@ fn every_plan_leaves_room_for_the_reserve_and_for_earlier_moves() {
     facts.moving.insert(TopicPartition::new("t", 1), earlier);
     measure(&mut facts, 150);
     assert_eq!(verdicts(&facts), [true; 3]);
+}
+
+#[test]
+fn small_required_moves_fit_on_a_disk_below_its_reserve() {
+    let mut facts = cluster("--", -100, &[&[2], &[2]]);
+    facts.sizes.values_mut().for_each(|size| *size = 20);
+    assert_eq!(targets(&facts.plan_removal(&[2]).unwrap()), [[1], [1]]);
+    assert!(facts.plan_rebalance(0).unwrap().moves.is_empty());
+    facts.sizes.values_mut().for_each(|size| *size = 21);
+    assert!(facts.plan_removal(&[2]).is_err());
 }
 
 #[test]
