@@ -6,7 +6,7 @@ import threading
 from pathlib import Path
 from typing import Any
 
-from .kubernetes import NAME, NAMESPACE, Release
+from .kubernetes import NAME, NAMESPACE, WITH_LOOKUP, Release, pod_object
 from .sandbox import (
     HOST_IP,
     PATIENCE,
@@ -105,6 +105,8 @@ def survive_mishaps(
     release.delete(0, kill=True)
     del release.volumes[0]
     release.start(0)
+    # Its name does not resolve yet, so it cannot become ready.
+    assert f"pod {NAME}-0 is not ready" in failure(lambda: release.apply(values))
     release.wait_until_ready(0)
     assert_others_may_stop(release, 0)
 
@@ -214,9 +216,37 @@ def chart_rejects_dangerous_values(network: Network) -> None:
     assert budget == {"maxUnavailable": 1, "selector": release.spec["selector"]}
 
 
+def update_stops_no_second_pod(network: Network) -> None:
+    release = Release(network)
+
+    def refusal(states: str, values: dict[str, Any]) -> str:
+        """Each pod is [r]eady, [d]own, [p]ending, [t]erminating or missing (-)."""
+        release.other_pods = [pod_object(f"{NAME}-console-20", True), pod_object("other-0", False)]
+        for index, state in enumerate(states):
+            pod = pod_object(f"{NAME}-{index}", state in "rt")
+            if state == "p":
+                pod["status"] = {"phase": "Pending"}
+            if state == "t":
+                pod["metadata"]["deletionTimestamp"] = "2025-01-01T00:00:00Z"
+            release.other_pods += [pod] if state != "-" else []
+        return failure(lambda: release.helm(f"template {NAME} {WITH_LOOKUP}", values))
+
+    for states, down in [("drr", 0), ("rdr", 1), ("r-r", 1), ("prr", 0), ("trd", 0)]:
+        assert f"pod {NAME}-{down} is not ready" in refusal(states, {}), states
+    assert f"would stop pod {NAME}-10" in refusal("rrrrrrrrrdr", {"replicas": 11})
+    assert refusal("drrr", {"replicas": 3})
+    # Kubernetes replaces the pods that are down first, and waits for them.
+    for states in ("", "rrr", "rrd", "rdd", "ddd"):
+        assert not refusal(states, {}), states
+    assert not refusal("drr", {"updateStrategy": "OnDelete"})
+    release.apply({"updateStrategy": "OnDelete"})
+    assert release.spec["updateStrategy"]["type"] == "OnDelete"
+
+
 ALL = [
     secured_cluster_survives_mishaps,
     open_cluster_survives_mishaps,
     cluster_grows_and_shrinks,
     chart_rejects_dangerous_values,
+    update_stops_no_second_pod,
 ]

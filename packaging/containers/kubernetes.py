@@ -6,6 +6,7 @@ import json
 import os
 import re
 import threading
+from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
@@ -36,7 +37,7 @@ Objects = dict[tuple[str, str], Any]
 def discovery() -> dict[str, Any]:
     """The answers from which helm learns the kinds of objects, by path."""
     kinds = {
-        "v1": ["ConfigMap", "Secret", "Service"],
+        "v1": ["ConfigMap", "Pod", "Secret", "Service"],
         "apps/v1": ["StatefulSet"],
         "policy/v1": ["PodDisruptionBudget"],
     }
@@ -55,7 +56,13 @@ def discovery() -> dict[str, Any]:
     return answers
 
 
-def serve_secrets(objects: Objects) -> Path:
+def pod_object(name: str, is_ready: bool) -> dict[str, Any]:
+    conditions = [{"type": "Initialized", "status": "True"}]
+    conditions += [{"type": "Ready", "status": str(is_ready)}]
+    return {"metadata": {"name": name}, "status": {"conditions": conditions}}
+
+
+def serve_lookups(objects: Objects, pods: Callable[[], list[Any]]) -> Path:
     """Starts an API server with just enough for helm's `lookup`. Returns its kubeconfig."""
     fixed = discovery()
 
@@ -64,6 +71,8 @@ def serve_secrets(objects: Objects) -> Path:
             path = self.path.split("?")[0]
             name = path.removeprefix(f"/api/v1/namespaces/{NAMESPACE}/secrets/")
             found = fixed.get(path) or objects.get(("Secret", name))
+            if path == f"/api/v1/namespaces/{NAMESPACE}/pods":
+                found = {"apiVersion": "v1", "kind": "PodList", "items": pods()}
             self.send_response(200 if found else 404)
             self.send_header("Content-Type", "application/json")
             self.end_headers()
@@ -94,7 +103,13 @@ class Release:
         self.pods: dict[int, Container] = {}
         self.volumes: dict[int, Path] = {}
         self.node_ports: set[int] = set()
-        self.kubeconfig = serve_secrets(self.objects)
+        # Pods that the API server lists, and that have no process.
+        self.other_pods: list[Any] = []
+        self.kubeconfig = serve_lookups(self.objects, self.pod_objects)
+
+    def pod_objects(self) -> list[Any]:
+        running = [pod_object(pod.name, self.is_ready(index)) for index, pod in self.pods.items()]
+        return running + self.other_pods
 
     def helm(self, arguments: str, values: dict[str, Any]) -> str:
         env = {"PATH": os.environ["PATH"], "HOME": str(WORK), "KUBECONFIG": str(self.kubeconfig)}

@@ -8,7 +8,12 @@ imagePullSecrets: []
 # The number of nodes. Before you lower it, remove the last node from the cluster.
 replicas: 3
 
+# RollingUpdate restarts one pod after the other. `helm upgrade` fails if that would stop a pod while
+# another one is not ready. With OnDelete, a pod gets its changes only when you delete it.
+updateStrategy: RollingUpdate
+
 storage:
+  # To change it later, see "Enlarge the volumes" in docs/kubernetes.md.
   size: 20Gi
   # Empty means the default class.
   className: ""

@@ -60,3 +60,30 @@ authorizer.class.name: StandardAuthorizer
 {{- end -}}
 {{- end -}}
 {{- end -}}
+
+{{/*
+Rejects an update that would stop a ready pod while another one is down. Kubernetes replaces pods from
+the highest number downwards, and waits only for those that it has replaced.
+*/}}
+{{- define "klamm.checkPods" -}}
+{{- $name := include "klamm.name" . -}}
+{{- $ready := dict -}}
+{{- $highest := 0 -}}
+{{- range $pod := (lookup "v1" "Pod" .Release.Namespace "").items -}}
+  {{- $isOurs := regexMatch (printf "^%s-[0-9]+$" (regexQuoteMeta $name)) $pod.metadata.name -}}
+  {{- if and $isOurs (not $pod.metadata.deletionTimestamp) -}}
+    {{- range dig "status" "conditions" list $pod -}}
+      {{- if and (eq .type "Ready") (eq .status "True") -}}
+        {{- $_ := set $ready $pod.metadata.name true -}}
+        {{- $highest = splitList "-" $pod.metadata.name | last | atoi | max $highest -}}
+      {{- end -}}
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
+{{- range $index := until (int $highest) -}}
+  {{- $pod := printf "%s-%d" $name $index -}}
+  {{- if not (hasKey $ready $pod) -}}
+    {{- fail (printf "pod %s is not ready, and an update would stop pod %s-%d, too; wait until it is ready. If it needs this update, add --set updateStrategy=OnDelete (with Helm 4 also --server-side=false), and then delete only that pod" $pod $name $highest) -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}

@@ -1,4 +1,9 @@
 {{- include "klamm.check" . -}}
+{{- /* --reuse-values lacks this value after an earlier version of the chart. */ -}}
+{{- $strategy := .Values.updateStrategy | default "RollingUpdate" -}}
+{{- if eq $strategy "RollingUpdate" -}}
+{{- include "klamm.checkPods" . -}}
+{{- end -}}
 {{- $name := include "klamm.name" . -}}
 {{- $hasNodePorts := and .Values.external.enabled (eq .Values.external.type "NodePort") -}}
 apiVersion: apps/v1
@@ -11,6 +16,12 @@ spec:
   serviceName: {{ $name }}-nodes
   # No node is ready before a majority runs. Updates still replace one pod at a time.
   podManagementPolicy: Parallel
+  updateStrategy:
+    type: {{ $strategy }}
+    {{- if eq $strategy "OnDelete" }}
+    # Removes the default that Kubernetes has added, and that it rejects with this type.
+    rollingUpdate: null
+    {{- end }}
   # Time for clients to find the restarted node before the next one stops.
   minReadySeconds: 5
   selector:
