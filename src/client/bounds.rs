@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::Client;
 use crate::offsets::{IsolationLevel, OffsetSpec, all_found};
+use klamm_base::ErrorCode;
 use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
 use klamm_network::connection::ClientError;
 
@@ -41,6 +42,37 @@ pub async fn bounds(
         ))
     });
     Ok(both.collect())
+}
+
+/// The offsets of a topic's partitions, once every record that their leaders have now is replicated
+/// or truncated. A record that was not acknowledged is then readable, or it never will be.
+pub async fn settled_bounds(
+    client: &Client,
+    topic: &str,
+    partitions: &[TopicPartition],
+) -> Result<BTreeMap<TopicPartition, Bounds>, ClientError> {
+    let mut retry = client.retry();
+    let mut goals = client.log_ends(topic, partitions).await?;
+    loop {
+        let found = bounds(client, partitions, IsolationLevel::ReadUncommitted).await?;
+        goals.retain(|partition, goal| found.get(partition).is_some_and(|it| it.latest < *goal));
+        let Some(partition) = goals.keys().next() else {
+            return Ok(found);
+        };
+        let error = ClientError::refused_with(
+            format!("partition {partition}"),
+            ErrorCode::NotEnoughReplicas,
+            Some(
+                "its last records are not replicated yet; try again when its replicas are in sync",
+            ),
+        );
+        retry.after(error).await?;
+        // A new leader may have a shorter log.
+        let waiting: Vec<_> = goals.keys().cloned().collect();
+        for (partition, end) in client.log_ends(topic, &waiting).await? {
+            goals.entry(partition).and_modify(|it| *it = end.min(*it));
+        }
+    }
 }
 
 /// The offsets of the partitions that have a leader. Others are omitted, without waiting for a

@@ -1,14 +1,18 @@
-//! ListOffsets: finds the first and last offsets of partitions, and offsets by time.
+//! Finds the first and last offsets of partitions, and offsets by time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::{BrokerId, ListOffsetsRequest};
+use kafka_protocol::messages::offset_for_leader_epoch_request::{
+    OffsetForLeaderPartition, OffsetForLeaderTopic,
+};
+use kafka_protocol::messages::{BrokerId, ListOffsetsRequest, OffsetForLeaderEpochRequest};
 
 use super::cluster::{Client, topic_name};
 use super::leaders::PerPartition;
+use super::metadata::Topic;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset, TimestampMs, TopicPartition};
 use klamm_network::connection::ClientError;
@@ -67,6 +71,61 @@ impl Client {
         })
         .await
     }
+
+    /// Asks the leaders of a topic's partitions for their log end offsets, which include records that
+    /// are not replicated yet. −1 if a leader does not tell.
+    pub async fn log_ends(
+        &self,
+        topic: &str,
+        partitions: &[TopicPartition],
+    ) -> Result<BTreeMap<TopicPartition, Offset>, ClientError> {
+        let wanted = partitions.iter().map(|it| (it.clone(), ())).collect();
+        let answers = self.ask_leaders(wanted, async |connection, wanted| {
+            // Each attempt needs the current epochs.
+            let topic = self.try_topic(topic, false).await?;
+            ask_for_log_ends(connection, &topic, wanted).await
+        });
+        all_found(answers.await?)
+    }
+}
+
+/// The end of the leader's own epoch is the end of its log. ListOffsets returns that only to replicas.
+async fn ask_for_log_ends(
+    connection: Arc<Connection>,
+    topic: &Topic,
+    wanted: Vec<(TopicPartition, ())>,
+) -> Result<PerPartition<FoundOffset>, ClientError> {
+    let found = |offset| FoundOffset {
+        offset,
+        timestamp: -1,
+        leader_epoch: NO_LEADER_EPOCH,
+    };
+    let Ok(version) = connection.version_of::<OffsetForLeaderEpochRequest>() else {
+        let unknown = |(partition, ())| (partition, Ok(found(-1)));
+        return Ok(wanted.into_iter().map(unknown).collect());
+    };
+    let rows = wanted.iter().map(|(partition, ())| {
+        let known = topic.partitions.get(partition.partition as usize);
+        let epoch = known.map_or(NO_LEADER_EPOCH, |it| it.leader_epoch);
+        OffsetForLeaderPartition::default()
+            .with_partition(partition.partition)
+            .with_current_leader_epoch(epoch)
+            .with_leader_epoch(epoch)
+    });
+    let asked = OffsetForLeaderTopic::default()
+        .with_topic(topic_name(&topic.name))
+        .with_partitions(rows.collect());
+    let mut request = OffsetForLeaderEpochRequest::default().with_topics(vec![asked]);
+    if version >= 3 {
+        request.replica_id = BrokerId(-1);
+    }
+    let response = connection.send_version(&request, version).await?;
+    let rows = response.topics.into_iter().flat_map(|it| it.partitions);
+    let answers = rows.map(|row| {
+        let answer = row.error_code.err().map_or(Ok(found(row.end_offset)), Err);
+        (TopicPartition::new(&*topic.name, row.partition), answer)
+    });
+    Ok(answers.collect())
 }
 
 async fn ask(

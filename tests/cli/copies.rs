@@ -4,6 +4,9 @@ use std::process::{Command, Stdio};
 
 use crate::cli::terminal::Terminal;
 use crate::support::TestNode;
+use crate::support::cluster::Cluster;
+use crate::support::delaying_proxy::{ARRIVALS, DelayingProxy};
+use crate::support::process::Launch;
 
 #[test]
 fn records_are_copied_completely_and_once() {
@@ -82,6 +85,61 @@ fn killed_copy_continues_without_duplicates() {
             "partition {partition} differs"
         );
     }
+}
+
+#[test]
+fn late_request_of_a_killed_copy_writes_nothing_twice() {
+    let mut broker = Launch::default().in_memory().on_own_port().start();
+    let proxy = DelayingProxy::before(&mut broker);
+    let at = Terminal::of(broker.bootstrap());
+    at.ok("topic create orders -p 1");
+    // With a new record, the batches of the two runs differ.
+    for new in ["", "new\n"] {
+        for arrival in ARRIVALS {
+            at.ok_with("a\nb\nc\n", "produce orders");
+            proxy.kill_and_run_again("topic copy orders backup", arrival, || {
+                at.ok_with(new, "produce orders");
+            });
+            let read = |topic: &str| at.ok(&format!("consume {topic} --from-beginning -e"));
+            assert_eq!(read("backup"), read("orders"), "{arrival:?}");
+        }
+    }
+}
+
+#[test]
+fn copy_waits_for_records_above_the_high_watermark_and_survives_their_leader() {
+    let source = TestNode::start(&[]);
+    let mut target = Cluster::start(3, &["broker.session.timeout.ms=60000"]);
+    let (at, there) = (
+        Terminal::at(&source),
+        Terminal::of(target.nodes[1].bootstrap()),
+    );
+    at.ok("topic create orders -p 1");
+    let input: String = (0..100).map(|n| format!("{n}\n")).collect();
+    at.ok_with(&input, "produce orders");
+    there.ok("topic create orders --replica-assignment 1:2:3");
+    target.wait_until_in_sync("orders", 3);
+    let segment = target.nodes[1]
+        .log_of("orders", 0)
+        .join(format!("{:020}.log", 0));
+    let size = || std::fs::metadata(&segment).map_or(0, |it| it.len());
+    let copy = format!("topic copy orders --to {}", target.nodes[1].address());
+
+    target.nodes[2].pause();
+    let mut killed = Command::new(env!("CARGO_BIN_EXE_klamm"))
+        .args(copy.split(' '))
+        .env("KLAMM_BOOTSTRAP_SERVER", source.address().to_string())
+        .spawn()
+        .expect("the binary starts");
+    crate::support::share::eventually("records at a follower", || (size() > 0).then_some(()));
+    killed.kill().expect("it waits for the stalled follower");
+    killed.wait().expect("it ends");
+    at.fails(1, &format!("{copy} --timeout 3"), &["not replicated yet"]);
+
+    target.nodes[0].kill();
+    target.nodes[2].resume();
+    at.ok(&format!("{copy} --timeout 60"));
+    assert_eq!(there.ok("consume orders --from-beginning -e"), input);
 }
 
 #[test]

@@ -5,6 +5,7 @@ use klamm_protocol::record::compression::Codec;
 
 use crate::every_api::share::{DEAD_LETTERS, dead_letters, klamm, member, queue, run};
 use crate::support::Client;
+use crate::support::delaying_proxy::{ARRIVALS, Arrival, DelayingProxy};
 use crate::support::process::BrokerProcess;
 use crate::support::share::{REJECT, create_group};
 
@@ -68,6 +69,22 @@ fn a_rejected_record_stops_no_other_and_is_tried_again() {
         klamm(&broker, REDRIVE);
         assert_eq!(lengths(&broker, 6), "1 1 1 1 5 3600");
     }
+}
+
+#[test]
+fn late_request_of_a_killed_redrive_writes_nothing_twice() {
+    let (mut broker, _) = rejected(&DEAD_LETTERS, &[b"last"]);
+    let proxy = DelayingProxy::before(&mut broker);
+    for (round, arrival) in ARRIVALS.into_iter().enumerate() {
+        proxy.kill_and_run_again(REDRIVE, arrival, || {});
+        assert_eq!(lengths(&broker, 5 + 5 * round), "1 1 1 1 4", "{arrival:?}");
+        klamm(&broker, "group delete klamm-redrive-workers");
+    }
+    // The repeated batch is shorter than the one that the broker has.
+    proxy.kill_and_run_again(REDRIVE, Arrival::BeforeNextRun, || {
+        klamm(&broker, "topic delete-records dlq.jobs --offset 2");
+    });
+    assert_eq!(lengths(&broker, 20), "1 1 1 1 4");
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //! them, and common client operations.
 
 pub mod cluster;
+pub mod delaying_proxy;
 pub mod everyday;
 pub mod log_dirs;
 pub mod node;

@@ -1,6 +1,4 @@
 //! `klamm share redrive`: sends dead letters back to the partitions that they came from.
-//!
-//! Invariant: records are sent only if the progress after them can be committed.
 
 use std::sync::Arc;
 
@@ -28,7 +26,8 @@ use klamm_client::words::plural;
 reads the topic gets it again.
 
 The command commits its progress in the group klamm-redrive-GROUP, whose offsets do not expire. The next run sends only newer
-dead letters, and those that had to be skipped. If a run is killed, or two run at once, some records may be sent twice.
+dead letters, and those that had to be skipped. After a run was killed or has failed, the next one sends no record twice
+if it starts within producer.id.expiration.ms (1 day). Two runs at once may send records twice.
 
 Examples:
   klamm share redrive workers
@@ -54,8 +53,6 @@ pub struct Redrive {
 
 struct Run {
     command: Redrive,
-    client: Arc<Client>,
-    progress_group: String,
     letters: DeadLetters,
 }
 
@@ -109,15 +106,14 @@ impl Redrive {
         });
         let options = RedriveOptions {
             group: self.group.clone(),
+            progress_group,
             from,
             execute: self.execute,
             forget_skipped: self.forget_skipped,
         };
         let run = Run {
-            letters: DeadLetters::open(client.clone(), options).await?,
+            letters: DeadLetters::open(client, options).await?,
             command: self,
-            client,
-            progress_group,
         };
         Ok((run, sources.collect()))
     }
@@ -146,7 +142,10 @@ impl Run {
     /// Can be interrupted only while everything that was sent is committed.
     async fn drain(&mut self, mut source: Source) -> Result {
         // Fails before anything is sent if the user may not commit.
-        self.commit(&mut source).await?;
+        self.letters.commit(&mut source).await?;
+        let repeated = self.letters.repeat_attempt(&mut source).await;
+        self.letters.commit(&mut source).await?;
+        repeated?;
         while source.progress.next_open(source.next) < source.end {
             source.next = source.progress.next_open(source.next);
             let reading = async { Ok(self.letters.read(&source).await?) };
@@ -170,26 +169,15 @@ impl Run {
                     ));
                 };
                 let sent = self.letters.send_back(&mut source, portion, &warn).await;
-                self.commit(&mut source).await?;
+                self.letters.commit(&mut source).await?;
                 sent?;
             }
             let rest = source.next..position.min(source.end);
             source.next = rest.end;
             if source.progress.can_finish(&rest) {
                 source.progress.finish(rest);
-                self.commit(&mut source).await?;
+                self.letters.commit(&mut source).await?;
             }
-        }
-        Ok(())
-    }
-
-    async fn commit(&self, source: &mut Source) -> Result {
-        if self.command.execute && source.committed.as_ref() != Some(&source.progress) {
-            let offsets = [(source.partition.clone(), source.progress.stored())].into();
-            self.client
-                .commit_progress(&self.progress_group, &offsets)
-                .await?;
-            source.committed = Some(source.progress.clone());
         }
         Ok(())
     }

@@ -2,6 +2,7 @@
 
 pub mod catch_up;
 pub mod resume;
+pub mod takeover;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

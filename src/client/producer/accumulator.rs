@@ -106,6 +106,11 @@ impl Accumulator {
         }
     }
 
+    /// Sets the sequence number of a partition's first record.
+    pub fn begin_at(&mut self, partition: i32, sequence: i32) {
+        self.queues.entry(partition).or_default().next_sequence = sequence;
+    }
+
     /// Size of the records that were never sent.
     pub fn bytes(&self) -> usize {
         self.bytes

@@ -20,7 +20,7 @@ pub use self::partitioner::partition_for_key;
 
 use self::accumulator::NewRecord;
 pub use self::delivery::{Delivered, Delivery};
-pub use self::options::{Acks, ProducerOptions};
+pub use self::options::{Acks, Identity, ProducerOptions};
 pub use self::request::init_producer_id;
 use self::sender::Sender;
 use super::cluster::Client;
@@ -57,12 +57,22 @@ impl Producer {
         } else {
             None
         };
+        Ok(Self::start(client, topic, &options, id.map(Identity::new)))
+    }
+
+    /// Like [`open`](Self::open), with an identity that the caller has stored or found.
+    pub fn start(
+        client: Arc<Client>,
+        topic: Topic,
+        options: &ProducerOptions,
+        identity: Option<Identity>,
+    ) -> (Producer, Deliveries) {
         let (records, received) = mpsc::channel(QUEUE);
         let (delivered, deliveries) = mpsc::unbounded_channel();
         let stop = CancellationToken::new();
-        let sender = Sender::new(client, topic.clone(), &options, id, delivered);
+        let sender = Sender::new(client, topic.clone(), options, identity, delivered);
         let task = sender.spawn(received, stop.clone());
-        Ok((
+        (
             Producer {
                 records,
                 topic,
@@ -72,7 +82,7 @@ impl Producer {
                 deliveries,
                 sender: task,
             },
-        ))
+        )
     }
 
     /// The topic as of the creation of this producer.

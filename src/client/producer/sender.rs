@@ -18,14 +18,14 @@ use tokio_util::sync::CancellationToken;
 
 use super::accumulator::{Accumulator, BatchLimits, NewRecord, SealedBatch};
 use super::delivery::{Delivered, Delivery};
-use super::options::{Acks, ProducerOptions};
+use super::options::{Acks, Identity, ProducerOptions};
 use super::partitioner::{StickyPartitioner, partition_for_key};
 use super::request::produce;
 use crate::cluster::Client;
 use crate::metadata::Topic;
 use crate::retry;
 use klamm_base::ErrorCode;
-use klamm_base::ids::{BrokerId, NO_LEADER, ProducerEpoch, ProducerId};
+use klamm_base::ids::{BrokerId, NO_LEADER};
 use klamm_base::time::{Clock, Mono};
 use klamm_network::connection::ClientError;
 
@@ -38,6 +38,8 @@ pub(super) struct Sender {
     client: Arc<Client>,
     topic: Topic,
     acks: Acks,
+    /// See [`ProducerOptions::ONE_BATCH`].
+    is_one_batch: bool,
     accumulator: Accumulator,
     sticky: StickyPartitioner,
     leaders: Leaders,
@@ -74,12 +76,12 @@ struct Answered {
 }
 
 impl Sender {
-    /// `id` is the producer id and epoch for idempotent batches, if enabled and supported.
+    /// Without an identity, the batches are not idempotent.
     pub(super) fn new(
         client: Arc<Client>,
         topic: Topic,
         options: &ProducerOptions,
-        id: Option<(ProducerId, ProducerEpoch)>,
+        identity: Option<Identity>,
         delivered: mpsc::UnboundedSender<Delivery>,
     ) -> Self {
         let limits = BatchLimits {
@@ -88,15 +90,21 @@ impl Sender {
             compression: options.compression,
             compresses_to_fit: options.compresses_to_fit,
         };
+        let mut accumulator =
+            Accumulator::new(limits, identity.as_ref().map(|it| (it.id, it.epoch)));
+        for (partition, sequence) in identity.into_iter().flat_map(|it| it.sequences) {
+            accumulator.begin_at(partition, sequence);
+        }
         let clock = Clock::system();
         let start = usize::try_from(clock.wall_ms()).unwrap_or(0);
         Self {
             client,
             acks: options.acks,
+            is_one_batch: options.batch_bytes == ProducerOptions::ONE_BATCH,
             sticky: StickyPartitioner::new(options.batch_bytes, start),
             leaders: Leaders::new(&topic),
             topic,
-            accumulator: Accumulator::new(limits, id),
+            accumulator,
             clock,
             busy: BTreeSet::new(),
             under_way: JoinSet::new(),
@@ -124,6 +132,12 @@ impl Sender {
         stop: CancellationToken,
     ) {
         let mut open = true;
+        if self.is_one_batch {
+            while let Some((partition, record)) = records.recv().await {
+                self.push(partition, &record);
+            }
+            open = false;
+        }
         while open || !self.accumulator.is_empty() {
             if self.failed.is_some() {
                 records.close();
@@ -256,6 +270,7 @@ impl Sender {
                 }
                 Err(error)
                     if error.code() == Some(ErrorCode::MessageTooLarge)
+                        && (batch.records == 1 || !self.is_one_batch)
                         && self.accumulator.shrink(&batch) => {}
                 Err(error) if self.is_worth_another(&error, &batch) => {
                     passing = true;

@@ -1,32 +1,41 @@
-//! Sends the dead letters of a share group back to the partitions that they came from. The caller
-//! commits the progress after each portion.
+//! Sends the dead letters of a share group back to the partitions that they came from.
+//!
+//! Invariant: an [`Attempt`] is committed before its records are sent. If a run ends without the
+//! result, the next one repeats the attempt, and the brokers drop the batches that they already have.
 
 mod origins;
 pub mod progress;
 mod sending;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 
 use futures_util::future::LocalBoxFuture;
 use serde::Serialize;
 
 use self::origins::{Job, Origins, Skip, read};
-use self::progress::{Progress, RANGES_MAX};
-use self::sending::{Sender, is_refusal};
+use self::progress::{Attempt, Progress, RANGES_MAX};
+use self::sending::{Sender, concerns_record, is_refusal};
 use super::cluster::Client;
+use klamm_base::ErrorCode;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_network::connection::ClientError;
 use klamm_protocol::record::owned::Record;
 
 /// No further letter is added to a portion of this size.
 const PORTION_BYTES: usize = 16 << 20;
+/// Maximum size of an attempt with several letters. Its batches fit into the default of
+/// `max.message.bytes`.
+const ATTEMPT_BYTES: usize = 900 << 10;
 
 /// Returned instead of an `async fn`, which would be compiled in the unoptimized crate that awaits it.
 type Step<'a, T> = LocalBoxFuture<'a, Result<T, ClientError>>;
 
 pub struct RedriveOptions {
     pub group: String,
+    /// The group that stores the progress.
+    pub progress_group: String,
     /// The dead-letter topic.
     pub from: String,
     /// Whether to send the records. Otherwise they are only counted.
@@ -61,6 +70,12 @@ pub struct Source {
 /// Letters by their offsets, each with its record or the reason to skip it.
 pub struct Portion(Vec<(Offset, Result<Job, Skip>)>);
 
+/// A letter to send, with the offsets that are finished with it.
+struct Letter {
+    offsets: Range<Offset>,
+    job: Job,
+}
+
 pub struct DeadLetters {
     client: Arc<Client>,
     options: RedriveOptions,
@@ -87,18 +102,7 @@ impl DeadLetters {
     /// The group's open letters from `source.next` on, and the offset after the fetched records.
     /// `None` if that offset was deleted.
     pub fn read<'a>(&'a self, source: &'a Source) -> Step<'a, Option<(VecDeque<Record>, Offset)>> {
-        let is_open = move |it: &Record| {
-            it.offset < source.end
-                && source.progress.next_open(it.offset) == it.offset
-                && origins::header(it, "group") == Some(&self.options.group)
-        };
-        Box::pin(async move {
-            let fetched = read(&self.client, &source.partition, source.next).await?;
-            Ok(fetched.map(|mut fetched| {
-                fetched.records.retain(is_open);
-                (fetched.records.into(), fetched.position)
-            }))
-        })
+        Box::pin(self.read_from(source, source.next))
     }
 
     /// Takes the next letters, as many as the progress has room for.
@@ -110,6 +114,35 @@ impl DeadLetters {
         Box::pin(self.find_portion(source, letters))
     }
 
+    /// Commits the progress, if it has changed and this run sends records.
+    pub fn commit<'a>(&'a self, source: &'a mut Source) -> Step<'a, ()> {
+        Box::pin(async move {
+            if self.options.execute && source.committed.as_ref() != Some(&source.progress) {
+                let offsets = [(source.partition.clone(), source.progress.stored())].into();
+                let group = &self.options.progress_group;
+                self.client.commit_progress(group, &offsets).await?;
+                source.committed = Some(source.progress.clone());
+            }
+            Ok(())
+        })
+    }
+
+    /// Repeats the attempt whose result an earlier run has not committed. Letters that cannot be sent
+    /// stay open.
+    pub fn repeat_attempt<'a>(&'a mut self, source: &'a mut Source) -> Step<'a, ()> {
+        Box::pin(async move {
+            let attempt = source.progress.attempt.clone();
+            let Some(Attempt { offsets, producer }) = attempt.filter(|_| self.options.execute)
+            else {
+                return Ok(());
+            };
+            let letters = self.letters_in(source, offsets).await?;
+            let jobs: Vec<_> = letters.iter().map(|it| &it.job).collect();
+            let results = self.sender.send(&jobs, Some(producer)).await;
+            self.note_results(source, letters, results).map(drop)
+        })
+    }
+
     /// Also updates the progress if it returns an error. `warn` gets the offset of each skipped
     /// letter, and the reason.
     pub fn send_back<'a>(
@@ -119,6 +152,23 @@ impl DeadLetters {
         warn: &'a dyn Fn(Offset, &str),
     ) -> Step<'a, ()> {
         Box::pin(self.send_portion(source, portion, warn))
+    }
+
+    async fn read_from(
+        &self,
+        source: &Source,
+        offset: Offset,
+    ) -> Result<Option<(VecDeque<Record>, Offset)>, ClientError> {
+        let is_open = |it: &Record| {
+            it.offset < source.end
+                && source.progress.next_open(it.offset) == it.offset
+                && origins::header(it, "group") == Some(&self.options.group)
+        };
+        let fetched = read(&self.client, &source.partition, offset).await?;
+        Ok(fetched.map(|mut fetched| {
+            fetched.records.retain(is_open);
+            (fetched.records.into(), fetched.position)
+        }))
     }
 
     async fn find_portion(
@@ -148,40 +198,125 @@ impl DeadLetters {
         Portion(portion): Portion,
         warn: &dyn Fn(Offset, &str),
     ) -> Result<(), ClientError> {
-        let jobs: Vec<_> = portion.iter().filter_map(|it| it.1.as_ref().ok()).collect();
-        let mut results = match self.options.execute {
-            true => self.sender.send(&jobs).await,
-            false => vec![Ok(()); jobs.len()],
-        }
-        .into_iter();
-        let mut result = Ok(());
+        let mut letters = Vec::new();
         for (offset, found) in portion {
             let offsets = source.next..offset + 1;
             source.next = offsets.end;
-            let sent = found.map(|job| (job, results.next().expect("each job has a result")));
-            let is_finished = match sent {
-                Ok((job, Ok(()))) => {
-                    *self
-                        .summary
-                        .records
-                        .entry(job.to.topic.to_string())
-                        .or_default() += 1;
-                    true
+            match found {
+                Ok(job) => letters.push(Letter { offsets, job }),
+                Err(skip) => {
+                    // An attempt must include all open letters between its first and last one.
+                    self.send_letters(source, std::mem::take(&mut letters), warn)
+                        .await?;
+                    if self.skip(offset, skip, warn) {
+                        source.progress.finish(offsets);
+                    }
                 }
-                Ok((_, Err(error))) if is_refusal(&error) => {
-                    self.skip(offset, Skip::ForNow(error.to_string()), warn)
-                }
-                Ok((_, Err(error))) => {
-                    result = Err(error);
-                    false
-                }
-                Err(skip) => self.skip(offset, skip, warn),
-            };
-            if is_finished {
-                source.progress.finish(offsets);
             }
         }
-        result
+        self.send_letters(source, letters, warn).await
+    }
+
+    /// Sends consecutive letters in their order. A rejected record does not stop the others.
+    async fn send_letters(
+        &mut self,
+        source: &mut Source,
+        letters: Vec<Letter>,
+        warn: &dyn Fn(Offset, &str),
+    ) -> Result<(), ClientError> {
+        let mut parts = vec![letters];
+        while let Some(mut letters) = parts.pop() {
+            let bytes: usize = letters.iter().map(|it| it.job.size()).sum();
+            if letters.len() == 1 || bytes <= ATTEMPT_BYTES {
+                let count = letters.len();
+                let refused = self.attempt(source, letters).await?;
+                if count == 1 || !refused.iter().any(|(_, error)| concerns_record(error)) {
+                    for (Letter { offsets, .. }, error) in refused {
+                        if self.skip(offsets.end - 1, Skip::ForNow(error.to_string()), warn) {
+                            source.progress.finish(offsets);
+                        }
+                    }
+                    continue;
+                }
+                // The error does not name the record.
+                letters = refused.into_iter().map(|(letter, _)| letter).collect();
+            }
+            parts.push(letters.split_off(letters.len() / 2));
+            parts.push(letters);
+        }
+        Ok(())
+    }
+
+    /// Commits a new attempt, and sends its letters. Returns those that were rejected.
+    async fn attempt(
+        &mut self,
+        source: &mut Source,
+        letters: Vec<Letter>,
+    ) -> Result<Vec<(Letter, ClientError)>, ClientError> {
+        let results = match (letters.first(), letters.last()) {
+            (Some(first), Some(last)) if self.options.execute => {
+                let offsets = first.offsets.start..last.offsets.end;
+                let producer = self.sender.next_producer().await?;
+                source.progress.attempt = producer.map(|producer| Attempt { offsets, producer });
+                self.commit(source).await?;
+                let jobs: Vec<_> = letters.iter().map(|it| &it.job).collect();
+                self.sender.send(&jobs, producer).await
+            }
+            _ => vec![Ok(()); letters.len()],
+        };
+        self.note_results(source, letters, results)
+    }
+
+    /// Finishes the letters that were sent, and returns the rejected ones. The attempt stays in the
+    /// progress if any result is unknown.
+    fn note_results(
+        &mut self,
+        source: &mut Source,
+        letters: Vec<Letter>,
+        results: Vec<Result<(), ClientError>>,
+    ) -> Result<Vec<(Letter, ClientError)>, ClientError> {
+        let (mut refused, mut unknown) = (Vec::new(), None);
+        for (letter, result) in letters.into_iter().zip(results) {
+            match result {
+                Ok(()) => {
+                    let topic = letter.job.to.topic.to_string();
+                    *self.summary.records.entry(topic).or_default() += 1;
+                    source.progress.finish(letter.offsets);
+                }
+                Err(error) if is_refusal(&error) => refused.push((letter, error)),
+                Err(error) => unknown = Some(error),
+            }
+        }
+        if let Some(error) = unknown {
+            return Err(error);
+        }
+        source.progress.attempt = None;
+        Ok(refused)
+    }
+
+    /// The open letters at these offsets whose records can be sent.
+    async fn letters_in(
+        &mut self,
+        source: &Source,
+        offsets: Range<Offset>,
+    ) -> Result<Vec<Letter>, ClientError> {
+        let (mut letters, mut start) = (Vec::new(), offsets.start);
+        let mut next = source.progress.next_open(start);
+        while next < offsets.end {
+            let Some((found, position)) = self.read_from(source, next).await? else {
+                let subject = format!("dead letters of {}", source.partition);
+                return Err(ClientError::refused(subject, ErrorCode::OffsetOutOfRange));
+            };
+            for letter in found.into_iter().filter(|it| it.offset < offsets.end) {
+                let offsets = start..letter.offset + 1;
+                start = offsets.end;
+                if let Ok(job) = self.origins.find(letter).await? {
+                    letters.push(Letter { offsets, job });
+                }
+            }
+            next = source.progress.next_open(position);
+        }
+        Ok(letters)
     }
 
     /// Reports a skipped letter. Returns whether it is given up.

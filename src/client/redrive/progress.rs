@@ -1,21 +1,43 @@
 //! The offsets of one dead-letter partition that a redrive still has to look at. Pure.
 //!
 //! They are stored as a committed offset, from which on all letters are open. Its metadata has the id of
-//! the topic, and the earlier ranges with skipped letters: `ID 5-6 17-20`.
+//! the topic, and the earlier ranges with skipped letters: `ID 5-6 17-20`. While letters are being
+//! sent, `sending:START:END:PRODUCER-ID:EPOCH` follows.
 
 use std::ops::Range;
 
 use crate::bounds::Bounds;
-use klamm_base::ids::{Offset, TopicId};
+use klamm_base::ids::{Offset, ProducerEpoch, ProducerId, TopicId};
 
 /// So many ranges fit into the default of `offset.metadata.max.bytes`.
 pub const RANGES_MAX: usize = 150;
+
+/// The open letters at these offsets may have been sent, with one batch for each partition.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Attempt {
+    pub offsets: Range<Offset>,
+    /// No other attempt has the same id and epoch.
+    pub producer: (ProducerId, ProducerEpoch),
+}
+
+impl Attempt {
+    fn parse(word: &str) -> Option<Self> {
+        let mut numbers = word.strip_prefix("sending:")?.split(':');
+        let mut next = || numbers.next()?.parse::<i64>().ok();
+        Some(Self {
+            offsets: next()?..next()?,
+            producer: (next()?, next()?.try_into().ok()?),
+        })
+    }
+}
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Progress {
     topic_id: TopicId,
     /// Sorted, and none is empty. The last one has no end.
     open: Vec<Range<Offset>>,
+    /// Set while its result is unknown.
+    pub attempt: Option<Attempt>,
 }
 
 impl Progress {
@@ -40,7 +62,12 @@ impl Progress {
             }
         }
         open.push(offset..Offset::MAX);
-        let mut progress = Self { topic_id, open };
+        let attempt = metadata.split(' ').find_map(Attempt::parse);
+        let mut progress = Self {
+            topic_id,
+            open,
+            attempt: attempt.filter(|it| it.offsets.end <= bounds.latest),
+        };
         progress.finish(0..bounds.earliest);
         progress
     }
@@ -49,10 +76,12 @@ impl Progress {
     pub fn stored(&self) -> (Offset, String) {
         let (last, earlier) = self.open.split_last().expect("the last range has no end");
         let ranges = earlier.iter().map(|it| format!(" {}-{}", it.start, it.end));
-        (
-            last.start,
-            self.topic_id.to_string() + &ranges.collect::<String>(),
-        )
+        let mut metadata = self.topic_id.to_string() + &ranges.collect::<String>();
+        if let Some(Attempt { offsets, producer }) = &self.attempt {
+            let (Range { start, end }, (id, epoch)) = (offsets, producer);
+            metadata += &format!(" sending:{start}:{end}:{id}:{epoch}");
+        }
+        (last.start, metadata)
     }
 
     /// The first open offset that is not below `from`.
@@ -134,12 +163,31 @@ mod tests {
     }
 
     #[test]
+    fn attempt_is_stored_and_applies_only_while_its_letters_exist() {
+        let mut progress = load(10, &format!("{ID} 5-6"), 0);
+        for (end, is_kept) in [(50, true), (51, false)] {
+            progress.attempt = Some(Attempt {
+                offsets: 10..end,
+                producer: (1000, 3),
+            });
+            let (offset, metadata) = progress.stored();
+            let loaded = load(offset, &metadata, 0);
+            assert_eq!(loaded.open, progress.open);
+            assert_eq!(loaded.attempt, progress.attempt.clone().filter(|_| is_kept));
+        }
+    }
+
+    #[test]
     fn a_full_progress_fits_into_the_metadata_and_can_only_shrink() {
         let (mut progress, mut offset) = (load(0, "", 0), 100_000_000_000);
         while progress.can_finish(&(offset..offset + 1)) {
             progress.finish(offset..offset + 1);
             offset += 3;
         }
+        progress.attempt = Some(Attempt {
+            offsets: offset..offset + 1,
+            producer: (ProducerId::MAX, ProducerEpoch::MAX),
+        });
         assert!(progress.stored().1.len() <= 4096);
         assert!(progress.can_finish(&(0..1)));
     }

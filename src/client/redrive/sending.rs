@@ -1,24 +1,32 @@
-//! Sends records back, with a result for each. A rejected record does not stop the others.
+//! Sends records back, with one batch for each partition.
+//!
+//! Every attempt has its own producer epoch, so its batches begin at sequence number 0. A broker
+//! therefore appends only one of them, however often the attempt is repeated.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use futures_util::future::join_all;
+
 use super::origins::Job;
+use crate::bounds::settled_bounds;
+use crate::metadata::Topic;
 use crate::producer::accumulator::NewRecord;
-use crate::producer::{Deliveries, ProducerOptions};
+use crate::producer::{Identity, ProducerOptions, init_producer_id};
 use crate::{Client, Producer};
 use klamm_base::ErrorCode;
+use klamm_base::ids::{ProducerEpoch, ProducerId, TopicPartition};
 use klamm_base::time::Clock;
 use klamm_network::connection::ClientError;
 
 pub struct Sender {
     client: Arc<Client>,
-    /// By topic. A producer ends with its first error.
-    producers: BTreeMap<Arc<str>, (Producer, Deliveries)>,
+    /// The producer of the last attempt of this run.
+    last: Option<(ProducerId, ProducerEpoch)>,
 }
 
 /// Whether the broker has rejected a batch for one of its records.
-fn concerns_record(error: &ClientError) -> bool {
+pub fn concerns_record(error: &ClientError) -> bool {
     use ErrorCode::*;
     matches!(
         error.code(),
@@ -36,65 +44,78 @@ pub fn is_refusal(error: &ClientError) -> bool {
         )
 }
 
+/// Whether the broker has a batch of this attempt with another number of records. Letters or their
+/// records were then deleted since the first try.
+fn has_other_batch(result: &Result<(), ClientError>) -> bool {
+    matches!(result, Err(error) if error.code() == Some(ErrorCode::OutOfOrderSequenceNumber))
+}
+
 impl Sender {
     pub fn new(client: Arc<Client>) -> Self {
-        Self {
-            client,
-            producers: BTreeMap::new(),
-        }
+        Self { client, last: None }
     }
 
-    /// Returns the results in the order of the jobs. Sends nothing after an error that is no refusal.
-    pub async fn send(&mut self, jobs: &[&Job]) -> Vec<Result<(), ClientError>> {
-        let mut by_topic = BTreeMap::<_, Vec<usize>>::new();
-        for (n, job) in jobs.iter().enumerate() {
-            by_topic.entry(&job.to.topic).or_default().push(n);
+    /// The producer for a new attempt. `None` if the cluster has no producer ids.
+    pub async fn next_producer(
+        &mut self,
+    ) -> Result<Option<(ProducerId, ProducerEpoch)>, ClientError> {
+        self.last = match self.last {
+            // Kafka keeps the highest epoch for fencing.
+            Some((id, epoch)) if epoch < ProducerEpoch::MAX - 1 => Some((id, epoch + 1)),
+            _ => init_producer_id(&self.client).await?,
+        };
+        Ok(self.last)
+    }
+
+    /// Returns the results in the order of the jobs.
+    pub async fn send(
+        &self,
+        jobs: &[&Job],
+        producer: Option<(ProducerId, ProducerEpoch)>,
+    ) -> Vec<Result<(), ClientError>> {
+        let mut batches = BTreeMap::<&TopicPartition, Vec<&Job>>::new();
+        for job in jobs {
+            batches.entry(&job.to).or_default().push(job);
         }
-        let (mut results, mut failure) = (vec![Ok(()); jobs.len()], None::<ClientError>);
-        let mut portions: Vec<_> = by_topic.into_values().collect();
-        while let Some(portion) = portions.pop() {
-            let of_portion: Vec<_> = portion.iter().map(|n| jobs[*n]).collect();
-            let (mut accepted, error) = match &failure {
-                Some(error) => (BTreeMap::new(), Some(error.clone())),
-                None => self.produce(&of_portion).await,
-            };
-            let Some(error) = error else { continue };
-            let mut unsent = Vec::new();
-            for n in &portion {
-                match accepted.get_mut(&jobs[*n].to.partition) {
-                    Some(count @ 1..) => *count -= 1,
-                    _ => unsent.push(*n),
+        let mut topics = BTreeMap::new();
+        for name in BTreeSet::from_iter(batches.keys().map(|it| &*it.topic)) {
+            topics.insert(name, self.client.topic(name, false).await);
+        }
+        let is_repeated = producer.is_some() && producer != self.last;
+        let topics = &topics;
+        let sending = batches.iter().map(|(to, batch)| async move {
+            let topic = topics[&*to.topic].as_ref().map_err(ClientError::clone)?;
+            let mut result = self.produce(topic, batch, producer).await;
+            if is_repeated && has_other_batch(&result) {
+                // That batch counts only if it survives its replication.
+                settled_bounds(&self.client, &to.topic, std::slice::from_ref(*to)).await?;
+                result = self.produce(topic, batch, producer).await;
+                if has_other_batch(&result) {
+                    return Ok(());
                 }
             }
-            if concerns_record(&error) && portion.len() > 1 {
-                // The error does not name the record.
-                portions.extend(unsent.into_iter().rev().map(|n| vec![n]));
-                continue;
-            }
-            for n in unsent {
-                results[n] = Err(error.clone());
-            }
-            failure = Some(error).filter(|it| !is_refusal(it));
-        }
-        results
+            result
+        });
+        let results: BTreeMap<_, _> = batches.keys().zip(join_all(sending).await).collect();
+        jobs.iter().map(|job| results[&&job.to].clone()).collect()
     }
 
-    /// Sends jobs of one topic. Returns how many of its first jobs each partition has accepted, and
-    /// the error for the others.
-    async fn produce(&mut self, jobs: &[&Job]) -> (BTreeMap<i32, usize>, Option<ClientError>) {
-        let (topic, mut accepted) = (&jobs[0].to.topic, BTreeMap::new());
+    /// Sends the jobs of one partition.
+    async fn produce(
+        &self,
+        topic: &Topic,
+        jobs: &[&Job],
+        producer: Option<(ProducerId, ProducerEpoch)>,
+    ) -> Result<(), ClientError> {
         let options = ProducerOptions {
             compresses_to_fit: true,
+            batch_bytes: ProducerOptions::ONE_BATCH,
             ..ProducerOptions::default()
         };
-        let (producer, mut deliveries) = match self.producers.remove(topic) {
-            Some(open) => open,
-            None => match Producer::open(self.client.clone(), topic, options).await {
-                Ok(open) => open,
-                Err(error) => return (accepted, Some(error)),
-            },
-        };
-        let (timestamp, mut pending) = (Clock::system().wall_ms(), 0);
+        let identity = producer.map(Identity::new);
+        let (producer, mut deliveries) =
+            Producer::start(self.client.clone(), topic.clone(), &options, identity);
+        let timestamp = Clock::system().wall_ms();
         for Job { to, record } in jobs {
             let record = NewRecord {
                 timestamp,
@@ -102,24 +123,12 @@ impl Sender {
                 value: record.value.clone(),
                 headers: record.headers.clone(),
             };
-            if !producer.send(Some(to.partition), record).await {
-                // A delivery has the reason.
-                break;
-            }
-            pending += 1;
+            let is_accepted = producer.send(Some(to.partition), record).await;
+            assert!(is_accepted, "nothing can fail before the batch is sent");
         }
-        let mut error = None;
-        while pending > 0 {
-            let delivery = deliveries.next().await.expect("each record is reported");
-            pending -= delivery.records;
-            match delivery.result {
-                Ok(_) => *accepted.entry(delivery.partition).or_default() += delivery.records,
-                Err(new) => error = error.or(Some(new)),
-            }
-        }
-        if error.is_none() {
-            self.producers.insert(topic.clone(), (producer, deliveries));
-        }
-        (accepted, error)
+        drop(producer);
+        let delivery = deliveries.next().await.expect("each record is reported");
+        assert_eq!(delivery.records, jobs.len(), "there is one batch");
+        delivery.result.map(|_| ())
     }
 }

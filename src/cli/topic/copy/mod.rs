@@ -18,12 +18,14 @@ use crate::error::{CliError, Result};
 use crate::output::{Format, note};
 use crate::produce::CodecName;
 use crate::runtime;
+use klamm_base::ErrorCode;
 use klamm_base::ids::TopicPartition;
 use klamm_client::bounds::bounds;
 use klamm_client::copy::resume::{Checkpoint, Copied, UnderWay};
+use klamm_client::copy::takeover::take_over;
 use klamm_client::copy::{CopyError, Partition, catch_up, feed};
 use klamm_client::offsets::IsolationLevel;
-use klamm_client::producer::{Deliveries, Delivery, ProducerOptions};
+use klamm_client::producer::{Deliveries, Delivery, Identity, ProducerOptions};
 use klamm_client::words::plural;
 use klamm_client::{Client, Producer};
 use klamm_network::connection::{Address, ClientError};
@@ -35,7 +37,7 @@ const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 #[command(
     after_help = "Copies the records that exist now, each to the partition of the same number, with its key, value, headers and timestamp. Records of aborted transactions are left out. A TARGET that does not exist is created with the partitions and the configuration of SOURCE.
 
-The command commits its progress in the cluster of SOURCE, in the group klamm-copy-to-TARGET, whose offsets do not expire. After an interruption, or when SOURCE has new records, the same command continues there and copies no record twice.
+The command commits its progress in the cluster of SOURCE, in the group klamm-copy-to-TARGET, whose offsets do not expire. After an interruption, or when SOURCE has new records, the same command continues there and copies no record twice. It first waits until the records of the earlier run are replicated. After a run was killed or has failed, the next one needs the right to read TARGET, which must not have compacted or deleted the last copies.
 
 Examples:
   klamm topic copy orders orders-backup
@@ -64,6 +66,9 @@ struct Job {
     source: String,
     target: Target,
     options: ProducerOptions,
+    identity: Option<Identity>,
+    /// Whether a batch of an earlier run may still arrive with this identity.
+    is_inherited: bool,
     partitions: BTreeMap<i32, Partition>,
 }
 
@@ -89,7 +94,7 @@ impl Copy {
         let source = existing_topic(&here, &self.source).await?;
         let name = self.target.unwrap_or_else(|| source.name.clone());
         let target = Target::open(&here, &there, &source, &name).await?;
-        let committed = target.checkpoints(&here).await?;
+        let stored = target.stored(&here).await?;
 
         let all = |topic: &str| -> Vec<TopicPartition> {
             let numbers = source.partitions.iter().map(|p| p.partition);
@@ -98,14 +103,17 @@ impl Copy {
                 .collect()
         };
         let (ours, theirs) = (all(&source.name), all(&name));
-        let (ours, theirs) = tokio::try_join!(
-            bounds(&here, &ours, IsolationLevel::ReadCommitted),
-            bounds(&there, &theirs, IsolationLevel::ReadUncommitted)
-        )?;
+        let takeover = take_over(&there, &name, &theirs, stored.producer).await?;
+        if stored.producer.is_some() && !takeover.is_inherited {
+            note(format!(
+                "warning: the last run has not ended cleanly, and its producer in {name} cannot be looked up, which needs the right to read and Kafka 2.8; a request that is still under way would be written twice"
+            ));
+        }
+        let ours = bounds(&here, &ours, IsolationLevel::ReadCommitted).await?;
         let mut partitions = BTreeMap::new();
         let mut unknown = BTreeMap::new();
-        for ((from, ours), (to, theirs)) in ours.into_iter().zip(theirs) {
-            let checkpoint = match committed.get(&from.partition) {
+        for ((from, ours), (to, theirs)) in ours.into_iter().zip(takeover.bounds) {
+            let checkpoint = match stored.checkpoints.get(&from.partition) {
                 Some(checkpoint) => *checkpoint,
                 None if theirs.latest == 0 => Checkpoint {
                     source: ours.earliest,
@@ -155,14 +163,16 @@ impl Copy {
                 compresses_to_fit: true,
                 ..ProducerOptions::default()
             },
+            identity: takeover.identity,
+            is_inherited: takeover.is_inherited,
             partitions,
         };
-        // The first checkpoint is committed before the first record is copied.
+        // The first checkpoint and the producer are committed before the first record is copied.
         let first = job
             .partitions
             .iter()
             .filter_map(|(n, p)| Some((*n, p.checkpoint?)));
-        job.target.commit(&job.here, first.collect()).await?;
+        job.commit(first.collect()).await?;
         Ok(job)
     }
 }
@@ -184,9 +194,14 @@ impl Job {
         let total: i64 = self.partitions.values().map(|p| p.end - p.position).sum();
         let progress = progress_bar(total as u64);
         let partitions = RefCell::new(std::mem::take(&mut self.partitions));
-        let opened = Producer::open(self.there.clone(), &self.target.name, self.options.clone());
-        let (producer, deliveries) =
-            runtime::unless_interrupted(async { Ok(opened.await?) }).await?;
+        let lookup = async { Ok(self.there.topic(&self.target.name, false).await?) };
+        let topic = runtime::unless_interrupted(lookup).await?;
+        let (producer, deliveries) = Producer::start(
+            self.there.clone(),
+            topic,
+            &self.options,
+            self.identity.clone(),
+        );
         let feeding = async {
             tokio::select! {
                 fed = feed(&self.here, &self.source, producer, &partitions) => fed.map(|()| false).map_err(CliError::from),
@@ -197,8 +212,13 @@ impl Job {
         let outcome = tokio::try_join!(feeding, told);
         progress.finish_and_clear();
         let (interrupted, records) = outcome?;
-        let partitions = partitions.into_inner();
-        self.commit_ends(&partitions).await?;
+        let mut partitions = partitions.into_inner();
+        if interrupted && self.is_inherited {
+            // Batches of the earlier run may still arrive in partitions that this one has not reached.
+            self.commit(take_checkpoints(&mut partitions)).await?;
+        } else {
+            self.commit_ends(&partitions).await?;
+        }
         let summary = Summary {
             source: &self.source,
             target: &self.target.name,
@@ -255,21 +275,36 @@ impl Job {
             if committed.elapsed() >= COMMIT_INTERVAL {
                 committed = Instant::now();
                 let checkpoints = take_checkpoints(&mut partitions.borrow_mut());
-                self.target.commit(&self.here, checkpoints).await?;
+                self.commit(checkpoints).await?;
             }
         }
         match failure {
             None => Ok(records),
             Some(error) => {
                 let checkpoints = take_checkpoints(&mut partitions.borrow_mut());
-                self.target.commit(&self.here, checkpoints).await?;
+                self.commit(checkpoints).await?;
                 let done = plural(records as i64, "record");
+                let is_overtaken =
+                    self.is_inherited && error.code() == Some(ErrorCode::OutOfOrderSequenceNumber);
+                let error = if is_overtaken {
+                    format!(
+                        "another run of this copy has written to {} meanwhile",
+                        self.target.name
+                    )
+                } else {
+                    error.to_string()
+                };
                 Err(CliError::failed_with_tip(
                     format!("{error}; {done} were copied before"),
                     "run the same command again to copy the rest",
                 ))
             }
         }
+    }
+
+    async fn commit(&self, checkpoints: BTreeMap<i32, Checkpoint>) -> Result {
+        let producer = self.identity.as_ref();
+        self.target.commit(&self.here, checkpoints, producer).await
     }
 
     /// Everything sent was acknowledged, so the ends of the target are valid checkpoints.
@@ -289,7 +324,7 @@ impl Job {
             .iter()
             .filter(|(_, it)| it.copied.is_empty() || it.position == it.end);
         let checkpoints = compared.filter_map(checkpoint).collect();
-        self.target.commit(&self.here, checkpoints).await
+        self.target.commit(&self.here, checkpoints, None).await
     }
 }
 

@@ -11,16 +11,25 @@ use crate::error::{CliError, Result};
 use crate::output::note;
 use crate::topic::timeout_ms;
 use klamm_base::ErrorCode;
-use klamm_base::ids::{TopicId, TopicPartition};
+use klamm_base::ids::{ProducerEpoch, ProducerId, TopicId, TopicPartition};
 use klamm_client::Client;
 use klamm_client::cluster::{Topics, topic_name};
 use klamm_client::configs::ConfigResource;
 use klamm_client::copy::resume::Checkpoint;
 use klamm_client::metadata::Topic;
+use klamm_client::producer::Identity;
 use klamm_client::words::plural;
 use klamm_network::connection::kafka_name;
 
 const TIMESTAMP_TYPE: &str = "message.timestamp.type";
+
+/// What earlier runs have committed. The metadata of each offset is `TARGET-OFFSET SOURCE-ID
+/// TARGET-ID`, followed by `PRODUCER-ID EPOCH` while batches of that producer may be under way.
+#[derive(Default)]
+pub struct Stored {
+    pub checkpoints: BTreeMap<i32, Checkpoint>,
+    pub producer: Option<(ProducerId, ProducerEpoch)>,
+}
 
 /// See the module.
 pub struct Target {
@@ -102,29 +111,38 @@ impl Target {
     }
 
     /// How far earlier runs have copied each partition.
-    pub async fn checkpoints(&self, here: &Client) -> Result<BTreeMap<i32, Checkpoint>> {
-        let committed = here.committed_offsets(&self.group).await?;
-        let of_this_copy = committed
-            .into_iter()
-            .filter(|(partition, _)| *partition.topic == self.source);
-        let checkpoint = |(partition, committed): (TopicPartition, _)| {
-            let committed: klamm_client::group::offsets::CommittedOffset = committed;
-            let (target, ids) = committed.metadata.split_once(' ')?;
-            let checkpoint = Checkpoint {
-                source: committed.offset,
-                target: target.parse().ok()?,
-            };
-            (ids == self.ids()).then_some((partition.partition, checkpoint))
-        };
-        Ok(of_this_copy.filter_map(checkpoint).collect())
+    pub async fn stored(&self, here: &Client) -> Result<Stored> {
+        let (mut stored, ids) = (Stored::default(), self.ids());
+        for (partition, committed) in here.committed_offsets(&self.group).await? {
+            if *partition.topic == self.source
+                && let Some((target, rest)) = committed.metadata.split_once(' ')
+                && let Ok(target) = target.parse()
+                && let Some(producer) = rest.strip_prefix(&ids)
+            {
+                let source = committed.offset;
+                let checkpoint = Checkpoint { source, target };
+                stored.checkpoints.insert(partition.partition, checkpoint);
+                if let Some((id, epoch)) = producer.trim_start().split_once(' ') {
+                    stored.producer = id.parse().ok().zip(epoch.parse().ok());
+                }
+            }
+        }
+        Ok(stored)
     }
 
-    pub async fn commit(&self, here: &Client, checkpoints: BTreeMap<i32, Checkpoint>) -> Result {
+    /// `producer` is the one whose batches may follow the checkpoints.
+    pub async fn commit(
+        &self,
+        here: &Client,
+        checkpoints: BTreeMap<i32, Checkpoint>,
+        producer: Option<&Identity>,
+    ) -> Result {
         if checkpoints.is_empty() {
             return Ok(());
         }
+        let producer = producer.map_or_else(String::new, |it| format!(" {} {}", it.id, it.epoch));
         let offsets = checkpoints.into_iter().map(|(number, checkpoint)| {
-            let metadata = format!("{} {}", checkpoint.target, self.ids());
+            let metadata = format!("{} {}{producer}", checkpoint.target, self.ids());
             let partition = TopicPartition::new(self.source.as_str(), number);
             (partition, (checkpoint.source, metadata))
         });
