@@ -23,7 +23,7 @@ use klamm_base::time::Mono;
 
 /// Reviews of all partitions within `replica.lag.time.max.ms`. Lag is measured this exactly.
 const REVIEWS: u32 = 10;
-/// Pause after a request that the controller could not decide.
+/// Pause after a request that the controller could not decide, or that waits for the leader's disk.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 /// Most partitions in a request. The controller decides nothing else meanwhile.
 const PARTITIONS_PER_REQUEST: usize = 10_000;
@@ -136,18 +136,27 @@ impl IsrChanges {
                 .with_broker_epoch(requester.epoch),
             partitions: Vec::new(),
         };
-        let mut due = due.into_iter();
+        let (mut due, mut flushing) = (due.into_iter(), Vec::new());
         while change.partitions.len() < PARTITIONS_PER_REQUEST
             && let Some(partition) = due.next()
         {
             if let Some(isr) = partition.request_isr(now, requester.max_lag, is_eligible) {
                 change.add(requester.id, partition, isr);
+            } else if partition.isr_change_is_due() {
+                flushing.push(partition);
             }
         }
-        self.state.lock().due.extend(due);
-        match change.partitions.is_empty() {
-            true => Err(self.state.lock().review_at),
-            false => Ok(change),
+        let mut state = self.state.lock();
+        let next_look = if flushing.is_empty() {
+            state.review_at
+        } else {
+            state.review_at.min(now + RETRY_AFTER)
+        };
+        state.due.extend(due.chain(flushing));
+        if change.partitions.is_empty() {
+            Err(next_look)
+        } else {
+            Ok(change)
         }
     }
 

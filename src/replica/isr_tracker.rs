@@ -29,6 +29,9 @@ use klamm_base::time::Mono;
 const UNKNOWN_EPOCH: i64 = -1;
 /// The offset of a follower that has not fetched yet.
 const UNKNOWN_OFFSET: Offset = -1;
+/// A follower that has caught up still keeps up for this many fetches. It flushes before it joins,
+/// and would never join if the high watermark moved on after each flush.
+const GRACE_FETCHES: u8 = 64;
 
 /// A member of an ISR with its broker epoch (KIP-903).
 pub type Member = (BrokerId, i64);
@@ -76,6 +79,8 @@ pub struct IsrTracker {
     /// Set by an unclean election until a change of the ISR tells the controller that the leader has
     /// recovered.
     recovering: bool,
+    /// See [`Self::confirm_flush`].
+    confirms_flush: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -88,9 +93,11 @@ struct Follower {
     log_end: Offset,
     /// The leader's log end offset at the last fetch.
     leader_end: Offset,
-    /// The last fetch reached the log end offset, or the one at the fetch before it. The high
+    /// A recent fetch reached the log end offset, or the one at the fetch before it. The high
     /// watermark waits for such a follower, or it could never join while producers write.
     keeps_up: bool,
+    /// The number of fetches since that one.
+    fetches_behind: u8,
     is_eligible: bool,
     /// A log end offset that the follower has not reached, and when it was seen.
     behind: Option<(Offset, Mono)>,
@@ -154,6 +161,18 @@ impl IsrTracker {
         self.followers = followers.collect();
         self.change = None;
         self.recovering = recovering;
+        self.confirms_flush = false;
+    }
+
+    /// Makes a request due, even without a change. It tells the controller that the leader has all
+    /// committed records on its disk, so that a reassignment may drop replicas. Call it after
+    /// [`Self::committed`].
+    pub fn confirm_flush(&mut self) {
+        self.confirms_flush = true;
+    }
+
+    pub fn confirms_flush(&self) -> bool {
+        self.confirms_flush
     }
 
     /// Forgets the progress of followers outside of the ISR. Call it after [`Self::committed`] in a
@@ -199,9 +218,16 @@ impl IsrTracker {
         if from.broker_epoch < follower.broker_epoch {
             return None;
         }
+        if offset >= follower.leader_end || offset >= leader.log_end {
+            (follower.keeps_up, follower.fetches_behind) = (true, 0);
+        } else {
+            follower.fetches_behind = follower.fetches_behind.saturating_add(1);
+            follower.keeps_up &= follower.fetches_behind <= GRACE_FETCHES
+                && from.broker_epoch == follower.broker_epoch
+                && offset >= follower.log_end;
+        }
         follower.broker_epoch = from.broker_epoch;
         follower.is_eligible = from.is_eligible;
-        follower.keeps_up = offset >= follower.leader_end || offset >= leader.log_end;
         follower.log_end = offset;
         follower.log_start = log_start;
         follower.leader_end = leader.log_end;
@@ -252,10 +278,14 @@ impl IsrTracker {
         }
     }
 
-    /// Whether a follower may join, or the leader has recovered, and no change is requested yet.
+    /// Whether a follower may join, or the leader has something to confirm, and no change is requested yet.
     pub fn is_change_due(&self, leader: LeaderOffsets) -> bool {
-        let may_change = self.recovering || self.followers.iter().any(|f| f.may_join(leader));
+        let may_change = self.must_confirm() || self.followers.iter().any(|f| f.may_join(leader));
         self.change.is_none() && may_change
+    }
+
+    fn must_confirm(&self) -> bool {
+        self.recovering || self.confirms_flush
     }
 
     /// The followers of the ISR to request now. `None`: no request is due. Call
@@ -277,7 +307,7 @@ impl IsrTracker {
                 in_flight: false,
             };
             let mut followers = self.followers.iter();
-            if followers.all(|f| f.in_sync == change.includes(f.id)) && !self.recovering {
+            if followers.all(|f| f.in_sync == change.includes(f.id)) && !self.must_confirm() {
                 return None;
             }
             debug_assert!(
@@ -302,6 +332,7 @@ impl IsrTracker {
             ChangeOutcome::Unchanged => {
                 self.change = None;
                 self.recovering = false;
+                self.confirms_flush = false;
             }
             ChangeOutcome::Refused => {
                 // Followers that were not accepted have to fetch again before the next attempt.
@@ -324,6 +355,7 @@ impl Follower {
             log_end: UNKNOWN_OFFSET,
             leader_end: Offset::MAX,
             keeps_up: false,
+            fetches_behind: 0,
             is_eligible: false,
             behind: None,
         }
@@ -556,6 +588,31 @@ mod tests {
         assert_eq!(requested(&mut tracker, 0, leader(9, 12)), None);
         assert_eq!(requested(&mut tracker, 31, leader(9, 12)), None);
         assert_eq!(tracker.high_watermark_bound(12), 12);
+    }
+
+    #[test]
+    fn follower_joins_although_more_than_one_fetch_arrives_during_each_flush() {
+        let mut tracker = tracker(&[1]);
+        tracker.fetched(follower(2), 0, 0, leader(100, 100));
+        // It has flushed up to 100, while producers have written up to 200.
+        tracker.fetched(follower(2), 100, 0, leader(200, 200));
+        tracker.fetched(follower(2), 150, 0, leader(200, 210));
+        assert_eq!(tracker.high_watermark_bound(210), 150);
+        let joins = tracker.fetched(follower(2), 200, 0, leader(200, 300));
+        assert_eq!(
+            (joins, tracker.high_watermark_bound(300)),
+            (Some(true), 200)
+        );
+    }
+
+    #[test]
+    fn follower_that_falls_far_behind_again_releases_the_high_watermark() {
+        let mut tracker = tracker(&[1]);
+        tracker.fetched(follower(2), 0, 0, leader(100, 100));
+        for fetches in 0..=Offset::from(GRACE_FETCHES) + 1 {
+            tracker.fetched(follower(2), 100 + fetches, 0, leader(900, 900));
+        }
+        assert_eq!(tracker.high_watermark_bound(900), 900);
     }
 
     #[test]

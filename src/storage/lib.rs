@@ -20,7 +20,7 @@
 //!     set_high_watermark(o)  maybe_increment_high_watermark(o)  maybe_increment_log_start_offset(o)?
 //!     assign_epoch(epoch, start)    last_offset_for_leader_epoch(epoch)   producers()   start_verification(…)
 //!     truncate_to(o, now)?  truncate_fully_and_start_at(o, now)?  delete_oldest_segment(before, now)?  roll(now)?
-//!     is_complete()  is_damaged()  set_replicated(bool)
+//!     is_complete()  is_damaged()  incomplete()  set_replicated(bool)
 //!     set_flush_on_ack(bool)  set_flush_listener(…)  set_config(…)  checkpoint()?  close()?  shared() → Arc<LogShared>
 //! ```
 //!
@@ -40,6 +40,7 @@ pub mod leader_epochs;
 pub mod producer_state;
 pub mod transaction_index;
 pub mod cleaner;
+mod cursor;
 mod directory;
 mod error;
 mod file_cache;
@@ -55,6 +56,7 @@ mod log;
 mod log_manager;
 pub mod names;
 pub mod offset_index;
+mod producer_replay;
 mod recovery;
 mod free_space;
 pub mod scan;

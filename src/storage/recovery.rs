@@ -8,22 +8,25 @@
 //! - a batch after a gap is kept only if later offsets confirm its own, which no checksum covers;
 //! - nothing after the first invalid batch is kept;
 //! - indexes, transaction index, leader epochs and producer state describe exactly the batches that
-//!   were kept.
+//!   were kept, unless the [replay](crate::producer_replay) below the recovery point has met damage.
 
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use super::cursor::{Cursor, Found, ReadFrom};
 use super::file_error::FileError;
 use super::leader_epochs::LeaderEpochCache;
 use super::offset_index::relative_offset;
-use super::producer_state::{AppendOrigin, ProducerStateManager, ProducerUpdates};
+use super::producer_replay::apply_batch;
+use super::producer_state::ProducerStateManager;
 use super::scan::{BadBatch, BadBatchReason, LogScan};
 use super::segment::{LookupError, Segment};
 use super::transaction_index::AbortedTxn;
-use super::transaction_marker::marker_of;
 use klamm_base::config::topic::TopicConfig;
 use klamm_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset, TimestampMs};
 use klamm_protocol::record::batch::{BatchHeader, HEADER_LEN};
+use klamm_protocol::record::batches::Batch;
 
 /// What recovery removed from a log.
 #[derive(Clone, Debug)]
@@ -87,69 +90,6 @@ pub(super) fn next_offset_of(segment: &Segment) -> Result<Offset, LookupError> {
     Ok(walk(0)?.unwrap_or(segment.base_offset()))
 }
 
-/// Updates the producer state from its current offset to `end` with the log's batches, which are
-/// trusted. Does not change the transaction index.
-pub(super) fn replay_producers(
-    producers: &mut ProducerStateManager,
-    segments: &[Arc<Segment>],
-    start: Offset,
-    end: Offset,
-) -> Result<(), FileError> {
-    let from = producers.map_end_offset().max(start);
-    for (n, segment) in segments.iter().enumerate() {
-        let ends_before = segments
-            .get(n + 1)
-            .is_some_and(|next| next.base_offset() <= from);
-        if ends_before || segment.base_offset() >= end {
-            continue;
-        }
-        let position = match segment.find(from, segment.size(), segment.generation()) {
-            Ok(found) => found.map_or(segment.size(), |batch| batch.position),
-            Err(LookupError::File(error)) => return Err(error),
-            Err(_) => 0,
-        };
-        let file = segment.log_file()?;
-        let mut scan = LogScan::new(&*file, position, segment.size());
-        let io = |error| FileError::io("read", &segment.path())(error);
-        let mut next_offset = segment.base_offset();
-        while let Some(found) = scan.next_header().map_err(io)? {
-            let Ok((header, position)) = found else { break };
-            if header.base_offset >= end || header.base_offset < next_offset {
-                break;
-            }
-            next_offset = header.next_offset();
-            if header.last_offset() >= from && header.has_producer_id() {
-                let body = if header.is_control() {
-                    scan.body(&header, position).map_err(io)?
-                } else {
-                    Vec::new()
-                };
-                for txn in apply_batch(producers, &header, &body).completed() {
-                    producers.complete_txn(txn);
-                }
-            }
-        }
-    }
-    producers.set_map_end_offset(end);
-    Ok(())
-}
-
-/// Applies one batch to the producer state. The caller handles completed transactions.
-fn apply_batch(
-    producers: &mut ProducerStateManager,
-    header: &BatchHeader,
-    body: &[u8],
-) -> ProducerUpdates {
-    let mut updates = ProducerUpdates::new(AppendOrigin::Replication);
-    let marker = marker_of(header, body).unwrap_or_default();
-    if let Err(error) = producers.stage(&mut updates, header, marker.as_ref()) {
-        tracing::warn!(offset = header.base_offset, %error, "ignoring a batch that contradicts the state of its producer");
-        return ProducerUpdates::new(AppendOrigin::Replication);
-    }
-    producers.apply(&updates);
-    updates
-}
-
 /// Adds a batch's leader epoch if it is new to the cache (`LogSegment.recover`).
 fn note_epoch(epochs: &mut LeaderEpochCache, header: &BatchHeader) {
     if header.leader_epoch >= 0
@@ -161,37 +101,64 @@ fn note_epoch(epochs: &mut LeaderEpochCache, header: &BatchHeader) {
     }
 }
 
+/// Leader epochs that were read from the batches.
+#[derive(Default)]
+struct ScannedEpochs {
+    epochs: LeaderEpochCache,
+    /// The first damaged offset. An epoch may begin in a damaged batch.
+    damage: Option<Offset>,
+}
+
+/// Reads the epochs of the batches at these offsets, as long as they are `wanted`.
+fn scan_epochs(
+    segments: &[Arc<Segment>],
+    offsets: Range<Offset>,
+    is_wanted: impl Fn(&BatchHeader) -> bool,
+) -> Result<ScannedEpochs, FileError> {
+    let (mut scanned, mut goes_on) = (ScannedEpochs::default(), true);
+    for (n, segment) in segments.iter().enumerate() {
+        let end = (segments.get(n + 1)).map_or(Offset::MAX, |later| later.base_offset());
+        if !goes_on || segment.base_offset() >= offsets.end {
+            break;
+        }
+        if end <= offsets.start {
+            continue;
+        }
+        Cursor::new(segment, segment.size(), ReadFrom::Cache).walk(0, end, |found| {
+            match found {
+                Found::Intact(Batch { header, .. }) => {
+                    goes_on = header.last_offset() < offsets.end && is_wanted(&header);
+                    if goes_on {
+                        note_epoch(&mut scanned.epochs, &header);
+                    }
+                    goes_on &= header.next_offset() < offsets.end;
+                }
+                Found::Damaged { offsets: lost, .. } => {
+                    let first = lost.start.max(offsets.start);
+                    if first < lost.end {
+                        scanned.damage.get_or_insert(first);
+                    }
+                }
+            }
+            goes_on
+        })?;
+    }
+    Ok(scanned)
+}
+
 /// Rebuilds the leader epochs from the batches below `until` because their checkpoint is
-/// unreadable. Data from `until` on is not verified yet.
+/// unreadable. Data from `until` on is not verified yet. Also returns the first damaged offset.
 pub(super) fn rebuild_epochs(
     segments: &[Arc<Segment>],
     until: Offset,
-) -> Result<LeaderEpochCache, FileError> {
-    let mut epochs = LeaderEpochCache::new();
-    for segment in segments
-        .iter()
-        .filter(|segment| segment.base_offset() < until)
-    {
-        let file = segment.log_file()?;
-        let mut scan = LogScan::new(&*file, 0, segment.size());
-        let mut next_offset = segment.base_offset();
-        while let Some(Ok((header, _))) = scan
-            .next_header()
-            .map_err(FileError::io("read", &segment.path()))?
-        {
-            if header.base_offset < next_offset || header.last_offset() >= until {
-                break;
-            }
-            note_epoch(&mut epochs, &header);
-            next_offset = header.next_offset();
-        }
-    }
-    Ok(epochs)
+) -> Result<(LeaderEpochCache, Option<Offset>), FileError> {
+    let scanned = scan_epochs(segments, 0..until, |_| true)?;
+    Ok((scanned.epochs, scanned.damage))
 }
 
 /// Adds the epochs of the batches between `log_start` and the first known epoch. They are missing
 /// if the log start offset was raised, the epochs were truncated, and the new log start offset was
-/// then lost.
+/// then lost. These records were deleted, so damage among them does not matter.
 pub(super) fn complete_epochs(
     epochs: &mut LeaderEpochCache,
     segments: &[Arc<Segment>],
@@ -203,26 +170,8 @@ pub(super) fn complete_epochs(
     if until <= log_start {
         return Ok(());
     }
-    let mut completed = LeaderEpochCache::new();
-    'log: for (n, segment) in segments.iter().enumerate() {
-        if segments
-            .get(n + 1)
-            .is_some_and(|next| next.base_offset() <= log_start)
-        {
-            continue;
-        }
-        let file = segment.log_file()?;
-        let mut scan = LogScan::new(&*file, 0, segment.size());
-        while let Some(Ok((header, _))) = scan
-            .next_header()
-            .map_err(FileError::io("read", &segment.path()))?
-        {
-            if header.base_offset >= until || header.leader_epoch < 0 {
-                break 'log;
-            }
-            note_epoch(&mut completed, &header);
-        }
-    }
+    let is_earlier = |header: &BatchHeader| header.base_offset < until && header.leader_epoch >= 0;
+    let mut completed = scan_epochs(segments, log_start..Offset::MAX, is_earlier)?.epochs;
     if !completed.is_empty() {
         for entry in epochs.entries() {
             completed.assign(entry.epoch, entry.start_offset);

@@ -102,14 +102,6 @@ impl<'a> LogScan<'a> {
         }))
     }
 
-    /// The records of a batch returned by [`Self::next_header`].
-    pub fn body(&mut self, header: &BatchHeader, position: u64) -> io::Result<Vec<u8>> {
-        let mut body = vec![0; header.size() - HEADER_LEN];
-        self.file
-            .read_exact_at(&mut body, position + HEADER_LEN as u64)?;
-        Ok(body)
-    }
-
     /// The header at `position`, if it is valid and its batch ends before `end`.
     fn peek(&mut self) -> io::Result<Option<Result<BatchHeader, BadBatch>>> {
         let position = self.position;

@@ -265,7 +265,7 @@ impl LogShared {
             })
         });
         if is_first {
-            self.directory().failed_logs.fetch_add(1, Ordering::AcqRel);
+            self.directory().note_log_health();
         }
         // The flusher reports the error to clients that wait for a sync.
         self.flush_urgently();

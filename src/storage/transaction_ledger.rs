@@ -7,6 +7,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 
+use super::producer_state::{ProducerStateManager, TxnMetadata};
 use super::transaction_index::AbortedTxn;
 use super::transaction_marker::marker_of;
 use klamm_base::ids::{Offset, ProducerId};
@@ -48,6 +49,25 @@ impl Abort {
 }
 
 impl Ledger {
+    /// A ledger that begins in the middle of a log, where these transactions are open.
+    pub(super) fn with_open<'a>(open: impl Iterator<Item = &'a TxnMetadata>) -> Self {
+        let mut ledger = Self::default();
+        for txn in open {
+            ledger.open.insert(txn.producer_id, txn.first_offset);
+            ledger.first_offsets.insert(txn.first_offset);
+        }
+        ledger
+    }
+
+    /// The first offset of a transaction that is open in `producers`, although a marker has ended it.
+    /// Earlier releases left such a state if their replay met damage.
+    pub(super) fn stale_transaction(&self, producers: &ProducerStateManager) -> Option<Offset> {
+        let has_ended =
+            |txn: &&TxnMetadata| self.last_markers.get(&txn.producer_id) > Some(&txn.first_offset);
+        let stale = producers.ongoing().find(has_ended);
+        stale.map(|txn| txn.first_offset)
+    }
+
     /// Adds the next intact batch. Ignores one that was added before.
     pub(super) fn add(&mut self, batch: &Batch<'_>) {
         let (header, producer_id) = (&batch.header, batch.header.producer_id);

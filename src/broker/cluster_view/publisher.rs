@@ -86,12 +86,18 @@ pub fn retry(broker: &Arc<Broker>) {
     if broker.replicas.unhosted().is_empty() {
         return;
     }
+    apply_again(broker, &broker.replicas.unhosted());
+}
+
+/// Applies the current metadata of these topics again, because the state of their logs has changed.
+/// Call it from within the runtime.
+pub fn apply_again(broker: &Arc<Broker>, topics: &[TopicId]) {
     let _alone = broker.publishing.lock();
     let image = broker.metadata.image();
-    for id in broker.replicas.unhosted() {
+    for id in topics {
         // Excludes partitions that may have had a log before the start; they are hosted without
         // one.
-        if let Some(topic) = image.topic_by_id(id) {
+        if let Some(topic) = image.topic_by_id(*id) {
             let stopped = follow_topic(broker, &image, &image, topic, None, true);
             let now = broker.clock.wall_ms();
             broker.replicas.delete_partitions(stopped, now);

@@ -1,6 +1,7 @@
 //! Tells the controller in which log directory each replica of this broker is, and which directories
 //! have failed (KIP-858). Other brokers then take over the partitions of a failed directory. A log that
-//! has failed alone is reported as lost, with the same effect.
+//! has failed alone is reported as lost, with the same effect. So is an incomplete one that could be
+//! elected, until its repair.
 //!
 //! A replica whose directory is gone, for example after its disk was replaced, has been created again,
 //! empty. The controller must know that before the replica may lead.
@@ -58,8 +59,14 @@ pub fn assignments(
             let registered = topic.partition(number);
             let known = registered.and_then(|registered| registered.directory_of(broker_id));
             let has_others = registered.is_some_and(|it| it.replicas.len() > 1);
+            let can_step_back = registered.is_some_and(|it| {
+                let is_eligible = it.isr.contains(&broker_id) || it.elr().contains(&broker_id);
+                known == Some(DIRECTORY_LOST)
+                    || (is_eligible && it.isr.iter().any(|id| *id != broker_id))
+            });
             let actual = partition.with_log(|log| match log.shared().own_failure() {
                 Some(_) if has_others => DIRECTORY_LOST,
+                None if can_step_back && log.incomplete().is_some() => DIRECTORY_LOST,
                 _ => log.directory().id(),
             });
             if let (Some(known), Some(actual)) = (known, actual)

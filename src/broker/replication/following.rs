@@ -231,7 +231,18 @@ impl Task {
             info!(leader = self.key.0, "fetching from the leader again");
         }
         let now = self.broker.clock.mono();
-        let work = self.fetcher.lock().answered(response, now);
+        let mut work = self.fetcher.lock().answered(response, now);
+        let joining = work.extract_if(.., |work| work.is_joining).collect();
+        let mut writes = self.apply(work, stop);
+        writes.extend(
+            split(joining)
+                .into_iter()
+                .map(|part| self.write_aside(part, stop)),
+        );
+        writes
+    }
+
+    fn apply(&self, work: Vec<Work>, stop: &CancellationToken) -> Vec<Writing> {
         if work.iter().map(Work::bytes).sum::<usize>() > INLINE_BYTES {
             let parts = split(work).into_iter();
             return parts.map(|part| self.write_aside(part, stop)).collect();
@@ -378,7 +389,7 @@ fn options(config: &ReplicationConfig, replica_id: BrokerId, replica_epoch: i64)
     }
 }
 
-/// Waits until the records are durable, if acknowledgements wait for that.
+/// Waits until the records are durable, if the next fetch must wait for that.
 async fn flush(
     performed: Vec<Performed>,
     mut unflushed: Unflushed,

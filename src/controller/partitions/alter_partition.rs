@@ -5,6 +5,9 @@
 //! The request is a compare-and-set on the leader epoch and partition epoch. It succeeds without a
 //! record if nothing changes.
 //!
+//! A leader that stays in a reassignment sends a request only with all committed records on its disk.
+//! So its request may complete the reassignment, even without a change of the ISR.
+//!
 //! From level 1 of `klamm.version` on, a partition with the tagged field [`DELETED_BEFORE`] reports a
 //! deletion of records instead, and its ISR is ignored.
 
@@ -143,6 +146,8 @@ fn alter(
     let isr: Replicas = members.iter().map(|m| m.broker_id.0).collect();
     let active = |id| scope.draft.is_active(id);
     let change = scope.change(data.partition_index, partition, active, |b| {
+        let stays = !partition.removing().contains(&sender);
+        let b = if stays { b.awaiting_flush(false) } else { b };
         b.election(scope.election())
             .isr(isr)
             .recovering(data.leader_recovery_state == RECOVERING)

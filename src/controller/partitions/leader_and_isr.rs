@@ -99,6 +99,8 @@ impl<'a> TopicScope<'a> {
         }
         let builder = builder.drained(&avoided);
         let builder = builder.follower_reads(self.has_follower_reads);
+        // The leaders of earlier releases do not confirm a flush.
+        let builder = builder.awaiting_flush(self.draft.klamm_version() >= 2);
         shape(builder.comparing_logs(self.compares_logs()))
             .build()
             .map(|change| MetadataRecord::PartitionChange(Box::new(change)))

@@ -10,6 +10,7 @@
 //!   them. So the minimum ISR is the one that the leader uses
 //! - a drained broker leads only if no other replica in the ISR or ELR may lead and has room. So
 //!   any change of a partition passes its lead on as soon as that is possible
+//! - a reassignment drops replicas only when one that stays has every committed record on its disk
 //! - without ELR, the ISR never becomes empty
 //! - a change without effect writes no record
 
@@ -65,6 +66,9 @@ pub struct PartitionChangeBuilder<'a> {
     incomplete: Option<BrokerId>,
     drained: &'a BTreeSet<BrokerId>,
     has_follower_reads: bool,
+    awaits_flush: bool,
+    /// The reassignment waits only for the flush of a leader that stays.
+    needs_staying_leader: bool,
 }
 
 impl<'a> PartitionChangeBuilder<'a> {
@@ -108,6 +112,8 @@ impl<'a> PartitionChangeBuilder<'a> {
             incomplete: None,
             drained: const { &BTreeSet::new() },
             has_follower_reads: false,
+            awaits_flush: false,
+            needs_staying_leader: false,
         }
     }
 
@@ -146,6 +152,13 @@ impl<'a> PartitionChangeBuilder<'a> {
     /// Whether consumers may read from followers.
     pub fn follower_reads(mut self, is_enabled: bool) -> Self {
         self.has_follower_reads = is_enabled;
+        self
+    }
+
+    /// Whether a reassignment that no new replica completes must wait for the flush of a replica that
+    /// stays. That replica becomes the leader, and confirms its flush with AlterPartition.
+    pub fn awaiting_flush(mut self, awaits: bool) -> Self {
+        self.awaits_flush = awaits;
         self
     }
 
@@ -245,6 +258,12 @@ impl<'a> PartitionChangeBuilder<'a> {
         if isr.is_empty() || replicas.is_empty() || replicas.iter().any(is_awaited) {
             return;
         }
+        // A replica flushes its log before it joins the ISR.
+        let joins = |r: &BrokerId| is_new(r) && !self.partition.isr.contains(r);
+        if self.awaits_flush && !self.removing.is_empty() && !isr.iter().any(joins) {
+            self.needs_staying_leader = isr.iter().any(|r| (self.acceptable)(*r));
+            return;
+        }
         (self.isr, self.replicas) = (isr, replicas);
         self.removing.clear();
         self.adding.clear();
@@ -293,7 +312,8 @@ impl<'a> PartitionChangeBuilder<'a> {
     fn may_lead(&self, replica: BrokerId) -> bool {
         let has_everything =
             self.isr.contains(&replica) || (self.isr.is_empty() && self.elr.contains(&replica));
-        has_everything && (self.acceptable)(replica)
+        let must_leave = self.needs_staying_leader && self.removing.contains(&replica);
+        has_everything && !must_leave && (self.acceptable)(replica)
     }
 
     fn choose(&self) -> Elected {

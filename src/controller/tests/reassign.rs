@@ -164,7 +164,7 @@ fn new_replicas_are_added_first_and_old_ones_removed_once_they_are_in_sync() {
 }
 
 #[test]
-fn changes_without_new_replicas_complete_at_once() {
+fn replicas_are_dropped_after_a_leader_that_stays_has_confirmed_its_flush() {
     let mut world = world(&[1, 2, 3]);
     assert_eq!(
         reassign(&mut world, Some(&[3, 2, 1])),
@@ -172,8 +172,10 @@ fn changes_without_new_replicas_complete_at_once() {
     );
     assert_eq!(
         reassign(&mut world, Some(&[3, 2])),
-        "[3, 2] isr [2, 3] led by 3"
+        "[3, 2, 1] +[] -[1] isr [1, 2, 3] led by 3"
     );
+    assert_eq!(report_isr(&mut world, &[1, 2, 3]), 0);
+    assert_eq!(state(&world), "[3, 2] isr [2, 3] led by 3");
     let before = world.image.offset();
     reassign(&mut world, Some(&[3, 2]));
     assert_eq!(world.image.offset(), before, "nothing to write");

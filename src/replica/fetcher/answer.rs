@@ -102,6 +102,7 @@ impl Fetcher {
             leader_epoch: followed.leader_epoch,
             offset: named.position.offset,
             step,
+            is_joining: named.position.is_joining,
         })
     }
 

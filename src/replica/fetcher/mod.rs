@@ -69,6 +69,8 @@ pub struct Work {
     /// The offset of the fetch.
     pub offset: Offset,
     pub step: Step,
+    /// The replica is outside of the ISR. Its flush must not delay the other partitions.
+    pub is_joining: bool,
 }
 
 impl Work {

@@ -17,8 +17,8 @@ pub struct Performed {
     pub result: Result<(), FollowError>,
 }
 
-/// Records that must be durable before the next fetch, because acknowledgements wait for the disk
-/// and the next fetch tells the leader that this replica has them.
+/// Records that must be durable before the next fetch, which tells the leader that this replica has
+/// them: acknowledgements wait for the disk, or the replica may join the ISR.
 #[derive(Default)]
 pub struct Unflushed {
     /// `None` without such records, so that other answers allocate nothing.

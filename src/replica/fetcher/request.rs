@@ -81,7 +81,12 @@ impl Fetcher {
                 }
                 continue;
             };
-            let usual = options.partition_max_bytes;
+            // A replica that joins has just waited for its disk, and needs all that arrived meanwhile.
+            let usual = if at.is_joining && (1..=at.offset).contains(&followed.high_watermark) {
+                options.partition_max_bytes.max(options.max_bytes)
+            } else {
+                options.partition_max_bytes
+            };
             let max_bytes = followed.max_bytes(id, at.offset, usual, &mut self.lines, now);
             let position = FetchPosition {
                 read_to: None,

@@ -159,6 +159,8 @@ impl Partition {
     /// Called when the flusher has made more of the log durable, or its directory has failed.
     pub(super) fn on_flushed(&self) {
         let mut state = self.state.lock();
+        // The flush may have begun before the last append.
+        state.flush_to_join();
         let mut signals = state.advance();
         let durable_end = state.reached(Acks::Leader);
         state.durable.reached(durable_end, &mut signals);

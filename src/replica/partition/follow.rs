@@ -5,7 +5,9 @@
 //!   where the fetch started, so a late or repeated answer changes nothing
 //! - diverging records are removed first, then records are appended, and only then the high
 //!   watermark and the log start offset rise
-//! - if acknowledgements wait for the disk, a fetch names only an offset that is durable here
+//! - a fetch names only an offset that is durable here, if acknowledgements wait for the disk or the
+//!   fetch may let this replica join the ISR
+//! - an [incomplete](super::incomplete) replica does not fetch, so it never joins the ISR
 //! - an in-sync replica never removes records below its high watermark, unless the leader was
 //!   elected uncleanly. It stops following instead, because one of the two logs is damaged.
 
@@ -19,6 +21,7 @@ use crate::waiters::Signals;
 use klamm_base::coordinator_topics;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{LeaderEpoch, NO_LEADER, NO_LEADER_EPOCH, Offset, TimestampMs};
+use klamm_storage::cleaner::LogOwner;
 use klamm_storage::leader_epochs::EpochEnd;
 use klamm_storage::{AppendError, Log, LogError};
 
@@ -36,6 +39,8 @@ pub struct FetchPosition {
     pub log_start: Offset,
     /// The fetch must wait, because the leader would take records for durable that are not.
     pub awaits_flush: bool,
+    /// The replica is outside of the ISR.
+    pub is_joining: bool,
     /// The high watermark here, if consumers wait for the next one (KIP-1166).
     pub read_to: Option<Offset>,
 }
@@ -103,6 +108,7 @@ impl Partition {
         }
         let (doubts_log_start, has_readers) =
             (state.doubts_log_start, state.appends_with_readers > 0);
+        let (is_joining, awaits_flush) = (state.is_joining, state.awaits_flush());
         let log = state.followed(leader_epoch).ok()?;
         log.check_online().ok()?;
         if doubts_log_start {
@@ -111,6 +117,7 @@ impl Partition {
                 last_epoch: NO_LEADER_EPOCH,
                 log_start: log.log_start_offset(),
                 awaits_flush: false,
+                is_joining,
                 read_to: None,
             });
         }
@@ -118,7 +125,6 @@ impl Partition {
         let last_epoch = (offset > log_start)
             .then(|| log.epoch_for_offset(offset - 1))
             .flatten();
-        let awaits_flush = log.flush_on_ack() && log.durable_end() < offset;
         if awaits_flush {
             log.request_flush();
         }
@@ -127,13 +133,14 @@ impl Partition {
             last_epoch: last_epoch.unwrap_or(NO_LEADER_EPOCH),
             log_start,
             awaits_flush,
+            is_joining,
             read_to: has_readers.then(|| log.high_watermark()),
         })
     }
 
     /// Appends the records that were fetched from `offset` on, and takes over the leader's high
     /// watermark and log start offset. Returns the offset up to which the log must be flushed
-    /// before the next fetch, if acknowledgements wait for the disk.
+    /// before the next fetch, if it must.
     pub fn append_as_follower(
         &self,
         leader_epoch: LeaderEpoch,
@@ -143,9 +150,13 @@ impl Partition {
     ) -> Result<Option<Offset>, FollowError> {
         let mut state = self.state.lock();
         state.followed_at(leader_epoch, offset)?;
+        // The high watermark passes no member of the ISR.
+        state.is_joining |= fetched.high_watermark > offset;
+        state.leader_high_watermark = state.leader_high_watermark.max(fetched.high_watermark);
         if !state.check_copy(fetched, now)? {
             return Ok(None);
         }
+        let is_joining = state.is_joining;
         let log = state.followed_at(leader_epoch, offset)?;
         let appended = match fetched.records.is_empty() {
             true => Ok(()),
@@ -154,9 +165,14 @@ impl Partition {
         // Also after a failed append: deleting records is what frees a full disk.
         let end = log.log_end_offset();
         log.maybe_increment_high_watermark(fetched.high_watermark.min(end));
-        let deleted =
+        let mut deleted =
             log.maybe_increment_log_start_offset(fetched.log_start.min(log.high_watermark()));
-        let unflushed = (log.flush_on_ack() && log.durable_end() < end).then_some(end);
+        if is_joining && offset == fetched.log_start && matches!(deleted, Ok(true)) {
+            // The first batch of the copy has deleted records, and the metadata may not know that.
+            deleted = log.store_log_start_offset().map(|()| true);
+        }
+        let unflushed = state.awaits_flush().then_some(end);
+        state.flush_to_join();
         state.has_refused |= appended.is_err();
         let signals = state.followed_to(fetched);
         raise(state, signals);
@@ -201,7 +217,11 @@ impl Partition {
         }
         self.give_up_committed(&mut state, target)?;
         let log = state.followed_at(leader_epoch, offset)?;
-        log.truncate_to(target, now)?;
+        let truncated = log.truncate_to(target, now);
+        if let Some(incomplete) = log.incomplete() {
+            self.suspect(incomplete.offset);
+        }
+        truncated?;
         Ok(())
     }
 
@@ -326,9 +346,9 @@ impl State {
 
     /// See [`super::Awaited::Flushed`].
     pub(super) fn is_flushed(&mut self, leader_epoch: LeaderEpoch, offset: Offset) -> bool {
-        let is_online = self.is_online();
+        let awaits_flush = self.is_online() && self.awaits_flush();
         self.followed(leader_epoch).map_or(true, |log| {
-            let waits = is_online && log.flush_on_ack() && log.log_end_offset() >= offset;
+            let waits = awaits_flush && log.log_end_offset() >= offset;
             !waits || log.durable_end() >= offset
         })
     }
@@ -343,7 +363,9 @@ impl State {
                     ..
                 },
                 Some(log),
-            ) if *leader != NO_LEADER && *leader_epoch == epoch => Ok(log),
+            ) if *leader != NO_LEADER && *leader_epoch == epoch && log.incomplete().is_none() => {
+                Ok(log)
+            }
             _ => Err(FollowError::Outdated),
         }
     }

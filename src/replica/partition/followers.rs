@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 
+use super::durability::keeps_last_copy;
 use super::marked::MarkedFollowers;
 use crate::fetch_subscription::{Place, Subscription};
 use crate::isr_tracker::IsrTracker;
@@ -62,6 +63,9 @@ impl Followers {
             &registration.isr,
             registration.recovering,
         );
+        if keeps_last_copy(leader, registration) {
+            self.tracker.confirm_flush();
+        }
         self.subscribers
             .retain(|subscriber| registration.replicas.contains(&subscriber.id));
     }

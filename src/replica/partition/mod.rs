@@ -5,8 +5,10 @@
 //! woken after the lock is released; the lock is never held across an await.
 
 mod append;
+mod durability;
 mod follow;
 mod followers;
+mod incomplete;
 mod marked;
 mod nearby;
 mod offsets;
@@ -37,7 +39,7 @@ use self::upkeep::NO_SUSPICION;
 pub use self::upkeep::PurgeQuestion;
 pub use self::watch::{Awaited, OffsetWatch};
 use crate::waiters::Signals;
-use klamm_base::config::topic::{Flush, TopicConfig};
+use klamm_base::config::topic::TopicConfig;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{BrokerId, NO_LEADER_EPOCH, TimestampMs, TopicId, TopicPartition};
 use klamm_base::metadata::PartitionRegistration;
@@ -79,13 +81,14 @@ impl Partition {
                     partition.on_flushed();
                 }
             }));
+            let damage = log.incomplete().map_or(NO_SUSPICION, |it| it.offset);
             let state = State::new(Some(log), Role::unknown(NO_LEADER_EPOCH));
             Self {
                 name,
                 topic_id,
                 metrics,
                 state: Mutex::new(state),
-                suspicion: AtomicI64::new(NO_SUSPICION),
+                suspicion: AtomicI64::new(damage),
             }
         })
     }
@@ -105,7 +108,7 @@ impl Partition {
         })
     }
 
-    /// Whether the partition is hosted without its log.
+    /// Whether the partition is hosted without its log, or is the leader and may not serve.
     pub fn is_offline(&self) -> bool {
         matches!(self.state.lock().role, Role::Offline)
     }
@@ -147,7 +150,7 @@ impl Partition {
         Some(PartitionGauges {
             topic: &self.name.topic,
             partition: self.name.partition,
-            offline: !state.is_online(),
+            offline: !state.is_online() || matches!(state.role, Role::Offline),
             leader,
             log: log.map(|log| LogGauges {
                 size: log.size(),
@@ -174,17 +177,12 @@ impl Partition {
         let mut guard = self.state.lock();
         let state = &mut *guard;
         state.set_replicas(broker_id, &registration.replicas);
+        state.follow_membership(broker_id, registration);
         let Some(log) = &mut state.log else {
             return RoleChange::None;
         };
         let leader_epoch = registration.leader_epoch;
-        let flush_on_ack = match config.flush {
-            Flush::OnAck => true,
-            Flush::Background => false,
-            // An acknowledged record is in two memories, or on one disk.
-            // A follower outside of the ISR acknowledges nothing yet.
-            Flush::Auto => registration.isr[..] == [broker_id],
-        };
+        let flush_on_ack = durability::flushes_on_ack(broker_id, registration, config);
         log.set_config(config.clone());
         log.set_replicated(registration.replicas.len() > 1);
         log.set_flush_on_ack(flush_on_ack);
@@ -198,7 +196,8 @@ impl Partition {
         {
             followers.wake(&mut signals);
         }
-        let leads = registration.leader == broker_id;
+        let is_elected = registration.leader == broker_id;
+        let leads = is_elected && (led || incomplete::may_lead(log, broker_id, registration));
         let mut is_same_lead = false;
         state.role = if leads {
             offsets::apply_deletion(log, registration.deleted_before);
@@ -223,6 +222,8 @@ impl Partition {
                 followers.mark(marked, &mut signals);
             }
             Role::Leader(leadership)
+        } else if is_elected {
+            Role::Offline
         } else {
             if led && has_bug(Bug::TruncationToHighWatermark) {
                 let _ = log.truncate_to(log.high_watermark(), 0);
@@ -237,6 +238,7 @@ impl Partition {
         // An in-sync replica must keep its records.
         state.doubts_log_start &=
             !registration.isr.contains(&broker_id) || !registration.has_leader();
+        state.flush_to_join();
         signals.append(&mut state.advance());
         // Acknowledgements no longer wait for the disk if the ISR has grown.
         let acknowledged = state.reached(Acks::Leader);

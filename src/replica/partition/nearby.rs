@@ -72,6 +72,7 @@ impl Partition {
             && state.is_high_watermark_confirmed
             && !(state.is_stranded || state.repair_has_failed)
             && state.is_online()
+            && log.incomplete().is_none()
             && divergence(log, request) == Ok(None)
             && route.permits_follower(self.topic_id, self.name.partition);
         if !may_serve {

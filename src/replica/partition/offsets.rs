@@ -164,6 +164,9 @@ impl Partition {
             return Err(ErrorCode::KafkaStorageError);
         }
         let log = state.log.as_ref().ok_or(ErrorCode::NotLeaderOrFollower)?;
+        if log.incomplete().is_some() && !state.role.is_leader() {
+            return Err(ErrorCode::KafkaStorageError);
+        }
         let mut producers: Vec<_> = log
             .producers()
             .producers()

@@ -11,6 +11,7 @@ use super::state::State;
 use crate::isolation::Isolation;
 use crate::waiters::{Signal, Ticket};
 use klamm_base::ErrorCode;
+use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{BrokerId, LeaderEpoch, Offset};
 use klamm_storage::cleaner::LogOwner;
 use klamm_storage::leader_epochs::EpochEnd;
@@ -149,6 +150,12 @@ impl Partition {
         let bound = match request.isolation {
             Isolation::ReadUncommitted => read.high_watermark,
             Isolation::ReadCommitted => read.last_stable_offset,
+        };
+        let is_unbounded = has_bug(Bug::FollowerServesUncommitted) && !state.role.is_leader();
+        let bound = if is_unbounded {
+            log.log_end_offset()
+        } else {
+            bound
         };
         let plan = plan(log, request, bound, &read);
         drop(state);

@@ -182,10 +182,16 @@ impl Partition {
     ) -> Option<IsrRequest> {
         let mut guard = self.state.lock();
         let state = &mut *guard;
-        let (_, followers, offsets) = state.following().ok()?;
+        let (log, followers, offsets) = state.following().ok()?;
         let tracker = &mut followers.tracker;
         tracker.review(now, max_lag, offsets, is_eligible);
-        let followers = tracker.request(now, max_lag, offsets);
+        // The controller takes any request as the confirmation.
+        let awaits_flush = tracker.confirms_flush() && log.durable_end() < offsets.high_watermark;
+        let followers = if awaits_flush {
+            None
+        } else {
+            tracker.request(now, max_lag, offsets)
+        };
         let leadership = state.role.leadership().ok()?;
         let request = followers.map(|followers| IsrRequest {
             leader_epoch: leadership.leader_epoch,

@@ -36,7 +36,7 @@ impl Partition {
             end: LogEnd {
                 last_epoch: last_epoch.flatten().unwrap_or(NO_LEADER_EPOCH),
                 offset,
-                is_damaged: log.is_damaged(),
+                is_damaged: log.is_damaged() || log.incomplete().is_some(),
             },
         })
     }

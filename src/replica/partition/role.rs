@@ -27,7 +27,8 @@ pub(super) enum Role {
     Leader(Leadership),
     /// The log is unavailable until the next start: it could not be opened, or may be in a missing
     /// directory. Clients get KAFKA_STORAGE_ERROR, whichever broker is the leader (Kafka's
-    /// `HostedPartition.Offline`).
+    /// `HostedPartition.Offline`). Also the role of an [incomplete](super::incomplete) replica that
+    /// was elected.
     Offline,
 }
 

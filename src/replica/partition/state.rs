@@ -10,7 +10,7 @@ use klamm_base::ErrorCode;
 use klamm_base::config::replicas::MinIsr;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{BrokerId, LeaderEpoch, Offset};
-use klamm_base::metadata::Replicas;
+use klamm_base::metadata::{PartitionRegistration, Replicas};
 use klamm_storage::Log;
 
 /// The acknowledgement that a producer requests.
@@ -57,6 +57,12 @@ pub(super) struct State {
     pub(super) is_high_watermark_confirmed: bool,
     /// Above 0 while consumers read from this follower. Each append lowers it.
     pub(super) appends_with_readers: u8,
+    /// This follower is outside of the ISR, so its next fetch may let it join.
+    pub(super) is_joining: bool,
+    /// The partition epoch of the applied metadata.
+    pub(super) partition_epoch: i32,
+    /// The highest high watermark that the leader of this epoch has reported.
+    pub(super) leader_high_watermark: Offset,
 }
 
 impl State {
@@ -65,6 +71,9 @@ impl State {
             doubts_log_start: log.as_ref().is_some_and(Log::may_lack_start),
             is_high_watermark_confirmed: log.as_ref().is_some_and(|log| log.log_end_offset() == 0),
             appends_with_readers: 0,
+            is_joining: false,
+            partition_epoch: -1,
+            leader_high_watermark: 0,
             log,
             role,
             others: Replicas::new(),
@@ -116,6 +125,42 @@ impl State {
         match acks == Acks::All && leadership.is_under_min_isr(self.min_insync_replicas()) {
             true => Err(ErrorCode::NotEnoughReplicasAfterAppend),
             false => Ok(true),
+        }
+    }
+
+    /// Applies whether this replica is in the ISR. Call it before the role changes.
+    pub(super) fn follow_membership(
+        &mut self,
+        own: BrokerId,
+        registration: &PartitionRegistration,
+    ) {
+        // An answer of the leader may be newer than the metadata.
+        self.is_joining &= self.partition_epoch == registration.partition_epoch;
+        self.is_joining |= registration.has_leader() && !registration.isr.contains(&own);
+        self.partition_epoch = registration.partition_epoch;
+        if self.role.leader_epoch() != registration.leader_epoch {
+            self.leader_high_watermark = 0;
+        }
+    }
+
+    /// Whether the next fetch of this follower must wait for the disk. Below the leader's high
+    /// watermark, a fetch cannot let it join the ISR, so it catches up at full speed.
+    pub(super) fn awaits_flush(&self) -> bool {
+        self.log.as_ref().is_some_and(|log| {
+            let end = log.log_end_offset();
+            let may_join = self.is_joining && end >= self.leader_high_watermark;
+            (log.flush_on_ack() || (may_join && !has_bug(Bug::UnsyncedNewReplica)))
+                && log.durable_end() < end
+        })
+    }
+
+    /// Requests the flush that a follower outside of the ISR waits for. Its appends do not.
+    pub(super) fn flush_to_join(&self) {
+        if self.is_joining
+            && self.awaits_flush()
+            && let Some(log) = self.log.as_ref().filter(|_| self.is_online())
+        {
+            log.request_flush();
         }
     }
 

@@ -6,14 +6,20 @@ use super::*;
 use crate::isolation::Isolation;
 use crate::isr_tracker::ChangeOutcome;
 use crate::testing::{
-    BROKER_EPOCH, OWN, Replicas, append, fetch, registration, replica_manager_without_flushers,
+    BROKER_EPOCH, NOW, OWN, Replicas, append, fetch, open, registration,
+    replica_manager_without_flushers,
 };
 use crate::waiters::Signal;
 use klamm_base::ErrorCode;
 use klamm_base::config::replicas::MinIsr;
 use klamm_base::config::topic::Flush;
+use klamm_base::disk::simulated::SimulatedDisk;
 use klamm_base::ids::{LeaderEpoch, Offset};
 use klamm_base::time::Mono;
+use klamm_protocol::record::builder::BatchBuilder;
+use klamm_protocol::record::compression::Codec;
+use klamm_storage::leader_epochs::EpochEnd;
+use klamm_storage::scrub::rebuild_state;
 
 const LAG: Duration = Duration::from_secs(30);
 
@@ -280,4 +286,138 @@ fn tombstones_wait_for_new_replicas_and_for_followers_that_start_again() {
     assert_eq!(limit(), 0, "the answer does not include the new replica");
     replicas.change(|it| (it.replicas, it.isr) = (it.isr[..1].into(), it.isr[..1].into()));
     assert_eq!(limit(), Offset::MAX);
+}
+
+/// A broker that follows broker 2 with this ISR, and whose disk flushes only on request.
+fn following(isr: &[BrokerId], flush: Flush) -> Replicas {
+    let manager = replica_manager_without_flushers(OWN);
+    let mut replicas = Replicas::on(manager, vec![registration(2, isr)]);
+    replicas.config.flush = flush;
+    replicas.apply();
+    replicas
+}
+
+/// Appends one record as a follower. Returns whether the next fetch waits for the disk.
+fn copy_record(partition: &Partition, high_watermark: Offset) -> bool {
+    let offset = partition.with_log(|log| log.log_end_offset()).unwrap();
+    let mut batch = BatchBuilder::new(Codec::None);
+    batch.push_plain(NOW, None, Some(b"value"));
+    let mut bytes = batch.build().to_vec();
+    bytes[..8].copy_from_slice(&offset.to_be_bytes());
+    bytes[12..16].fill(0);
+    let fetched = FetchedRecords {
+        records: bytes.into(),
+        high_watermark,
+        log_start: 0,
+        purged_to: None,
+    };
+    let flush_to = partition.append_as_follower(0, offset, &fetched, NOW);
+    let awaits_flush = partition.fetch_position(0).unwrap().awaits_flush;
+    assert_eq!(flush_to.unwrap().is_some(), awaits_flush);
+    awaits_flush
+}
+
+#[test]
+fn follower_flushes_before_each_fetch_that_could_let_it_join_the_isr() {
+    for flush in [Flush::Auto, Flush::Background] {
+        let mut replicas = following(&[2], flush);
+        let partition = replicas.partition(0);
+        assert!(!copy_record(&partition, 2), "it is still behind");
+        for end in [2, 3] {
+            assert!(copy_record(&partition, 2));
+            replicas.manager.logs.flush_pending();
+            assert_eq!(partition.with_log(|log| log.durable_end()), Some(end));
+            assert!(!partition.fetch_position(0).unwrap().awaits_flush);
+        }
+        replicas.change(|partition| partition.isr.push(OWN));
+        assert!(!copy_record(&partition, 3), "it is in sync");
+    }
+}
+
+#[test]
+fn follower_with_old_metadata_learns_from_the_high_watermark_that_it_must_flush() {
+    let replicas = following(&[1, 2], Flush::Auto);
+    let partition = replicas.partition(0);
+    assert!(!copy_record(&partition, 0));
+    assert!(!copy_record(&partition, 3));
+    assert!(copy_record(&partition, 3));
+}
+
+#[test]
+fn new_leader_epoch_makes_a_follower_outside_of_the_isr_flush() {
+    let mut replicas = following(&[2], Flush::Auto);
+    let partition = replicas.partition(0);
+    assert!(!copy_record(&partition, 100));
+    // The next leader may have a lower high watermark.
+    replicas.change(|partition| partition.leader_epoch += 1);
+    assert!(partition.fetch_position(1).unwrap().awaits_flush);
+}
+
+fn reassign(replicas: &mut Replicas, adding: &[BrokerId], removing: &[BrokerId]) {
+    let none = Default::default;
+    replicas.change(|it| it.set_rare(none(), none(), adding.into(), removing.into()));
+}
+
+#[test]
+fn leader_confirms_fewer_replicas_only_after_its_flush() {
+    let manager = replica_manager_without_flushers(OWN);
+    let mut replicas = Replicas::on(manager, vec![registration(OWN, &[1, 2, 3])]);
+    replicas.config.flush = Flush::Background;
+    let partition = replicas.partition(0);
+    let end = append(&partition);
+    for follower in [2, 3] {
+        fetch(&partition, follower, end, 0).unwrap();
+    }
+    let request = || partition.request_isr(Mono::ZERO, LAG, |_, _| true);
+    reassign(&mut replicas, &[], &[2, 3]);
+    assert!(partition.isr_change_is_due());
+    assert_eq!(request(), None);
+    replicas.manager.logs.flush_pending();
+    assert_eq!(request().unwrap().followers.len(), 2);
+    let end = append(&partition);
+    for follower in [2, 3] {
+        fetch(&partition, follower, end, 0).unwrap();
+    }
+    assert_eq!(is_acknowledged(&partition, 0, end), Ok(false));
+}
+
+#[test]
+fn only_old_replica_waits_for_its_disk_while_a_cancellation_could_leave_it_alone() {
+    let manager = replica_manager_without_flushers(OWN);
+    let mut replicas = Replicas::on(manager, vec![registration(OWN, &[1, 2])]);
+    reassign(&mut replicas, &[2, 3], &[1]);
+    replicas.manager.logs.flush_pending();
+    let partition = replicas.partition(0);
+    assert_eq!(partition.with_log(|log| log.flush_on_ack()), Some(true));
+}
+
+#[test]
+fn incomplete_replica_neither_fetches_nor_leads_until_its_state_is_rebuilt() {
+    let disk = SimulatedDisk::default();
+    let manager = open(OWN, &disk, &["/a"], "boot");
+    let mut replicas = Replicas::on(manager, vec![registration(2, &[1, 2])]);
+    replicas.config.index_interval_bytes = 1;
+    replicas.apply();
+    let partition = replicas.partition(0);
+    for _ in 0..5 {
+        copy_record(&partition, 0);
+    }
+    let path = partition.with_log(|log| log.segments()[0].path()).unwrap();
+    let flip = || disk.damage(&path, |bytes| bytes[65] ^= 1);
+    flip();
+    let diverging = EpochEnd {
+        epoch: 0,
+        end_offset: 4,
+    };
+    partition
+        .truncate_as_follower(0, 5, diverging, NOW)
+        .unwrap();
+    assert_eq!(partition.take_suspicion(), Some(0));
+    assert_eq!(partition.fetch_position(0), None);
+    let applied = replicas.change(|it| (it.leader, it.leader_epoch) = (OWN, 1));
+    assert!(applied.elected.is_empty());
+    assert_eq!(latest(&partition), Err(ErrorCode::KafkaStorageError));
+    flip();
+    rebuild_state(&*partition, &|| false).unwrap();
+    assert_eq!(replicas.apply().elected, [(0, 1)]);
 }

@@ -11,10 +11,12 @@ use crate::log::CleanerView;
 use crate::scan::BadBatchReason;
 use crate::segment::Segment;
 use crate::transaction_ledger::Ledger;
+use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::Offset;
 
 /// Rebuilds the transaction indexes that differ from the records. Fails at damaged or missing records,
-/// and reports them to the owner. No compaction or repair of the log may run meanwhile.
+/// and reports them to the owner. A wrong producer state becomes [incomplete](crate::Log::incomplete),
+/// and is reported, too. No compaction or repair of the log may run meanwhile.
 pub(crate) fn audit(
     owner: &dyn LogOwner,
     pace: &dyn Fn(u64) -> Result<(), CleanError>,
@@ -65,8 +67,22 @@ pub(crate) fn audit(
         follows(next, end)?;
         settle(owner, &view, segment, end, &mut ledger)?;
     }
-    with_log(owner, |log| log.set_audited(true));
-    Ok(())
+    let stale = with_log(owner, |log| {
+        if view.is_outdated() {
+            return Err(CleanError::Aborted);
+        }
+        let stale = ledger.stale_transaction(log.producers());
+        let stale = stale.filter(|_| !has_bug(Bug::IncompleteProducerState));
+        log.set_audited(stale.is_none());
+        Ok(stale.map(|offset| (offset, log.distrust_state_from(offset))))
+    });
+    let Some((offset, distrusted)) = stale.transpose()?.flatten() else {
+        return Ok(());
+    };
+    tracing::warn!(partition = %view.shared.partition(), offset, "a transaction counts as open although it has ended; rebuilding the producer state");
+    owner.suspect(offset);
+    distrusted?;
+    Err(CleanError::Aborted)
 }
 
 /// Compares the index of a segment with `ledger`, which has seen the offsets below `end`.

@@ -67,7 +67,7 @@ impl CleanError {
 
     /// Classifies a read error. A missing file was replaced or deleted meanwhile. A log with an
     /// unreadable block is excluded from compaction.
-    pub(super) fn of_read(error: FileError, directory: &LogDirectory) -> Self {
+    pub(crate) fn of_read(error: FileError, directory: &LogDirectory) -> Self {
         match error {
             FileError::Io { source, .. } if source.kind() == io::ErrorKind::NotFound => {
                 CleanError::Aborted

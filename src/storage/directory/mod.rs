@@ -55,7 +55,7 @@ pub struct LogDirectory {
     offline: OnceLock<DirectoryOffline>,
     /// The first failed read.
     failed_read: OnceLock<String>,
-    pub(super) failed_logs: AtomicU64,
+    failed_logs: AtomicU64,
     listener: Mutex<Option<OfflineListener>>,
     flushes: FlushMetrics,
     pub(super) deletions: Deletions,
@@ -182,9 +182,14 @@ impl LogDirectory {
         created.is_ok() && self.disk().remove_file(&probe).is_ok()
     }
 
-    /// The number of logs that have failed alone, while the directory stayed online.
+    /// Changes whenever a single log fails or recovers, while the directory stays online.
     pub fn failed_logs(&self) -> u64 {
         self.failed_logs.load(Ordering::Acquire)
+    }
+
+    /// Changes [`Self::failed_logs`].
+    pub fn note_log_health(&self) {
+        self.failed_logs.fetch_add(1, Ordering::AcqRel);
     }
 
     /// Tells the next start not to trust the page cache. The file need not be durable: it matters

@@ -6,17 +6,19 @@ mod tidy;
 mod verification;
 
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::checkpoint::partition_metadata;
+use super::checkpoint::{offsets, partition_metadata};
 use super::directory::{LogDirectory, LogHome};
 use super::file_error::FileError;
 use super::journal::replay::Replay;
 use super::leader_epochs::LeaderEpochCache;
 use super::log::{LoadedParts, Log, LogSettings};
 use super::names::{SegmentFile, log_dir_name};
+use super::producer_replay::ProducerReplay;
 use super::producer_state::ProducerStateManager;
 use super::segment::Segment;
 use super::shared::{Flusher, LogShared};
@@ -96,6 +98,20 @@ impl Loader<'_> {
             let _ = disk.remove_dir_all(&dir);
         }
         Ok(created?)
+    }
+
+    /// Updates the producer state from its current offset to the end of `offsets`.
+    fn replay_producers(
+        &self,
+        partition: &TopicPartition,
+        config: &TopicConfig,
+        producers: &mut ProducerStateManager,
+        segments: &[Arc<Segment>],
+        offsets: Range<Offset>,
+    ) -> Result<(), FileError> {
+        let cleaned = self.directory.checkpointed(offsets::CLEANER, partition);
+        let replay = ProducerReplay::new(producers, config, offsets.start, cleaned.unwrap_or(0));
+        replay.finish(producers, segments, offsets.end)
     }
 
     /// Rejects a directory that contains files of a log. Files of an interrupted creation are empty

@@ -19,7 +19,7 @@ use crate::leader_epochs::{self, LeaderEpochCache};
 use crate::log::{Condition, LoadedParts, Log, store_damage};
 use crate::names::{DAMAGED, FileKind, FileState, SegmentFile, log_dir_name};
 use crate::producer_state::ProducerStateManager;
-use crate::recovery::{Loss, complete_epochs, next_offset_of, rebuild_epochs, replay_producers};
+use crate::recovery::{Loss, complete_epochs, next_offset_of, rebuild_epochs};
 use crate::segment::{LookupError, Segment, SegmentFiles};
 use crate::shared::LogShared;
 use klamm_base::config::topic::TopicConfig;
@@ -181,7 +181,8 @@ impl Opening<'_> {
             };
             return recovering.open(partition, self.config, checkpoints);
         }
-        let epochs_found = self.load_epochs(&segments)?;
+        let mut producers = ProducerStateManager::new(snapshots(&self.listing));
+        let epochs_found = self.load_epochs(&segments, &mut producers)?;
         // Retention shortens the leader epochs before it deletes a segment.
         let may_lack_start = checkpoints.log_start.unwrap_or(0) < first_base
             && epochs_found
@@ -198,7 +199,7 @@ impl Opening<'_> {
         let mut parts = LoadedParts {
             segments,
             epochs: epochs_found.clone(),
-            producers: ProducerStateManager::new(snapshots(&self.listing)),
+            producers,
             topic_id,
             log_start,
             log_end: log_start,
@@ -278,7 +279,11 @@ impl Opening<'_> {
         Ok(log_start)
     }
 
-    fn load_epochs(&self, segments: &[Arc<Segment>]) -> Result<LeaderEpochCache, FileError> {
+    fn load_epochs(
+        &self,
+        segments: &[Arc<Segment>],
+        producers: &mut ProducerStateManager,
+    ) -> Result<LeaderEpochCache, FileError> {
         if !self.has(leader_epochs::FILE_NAME) {
             return Ok(LeaderEpochCache::new());
         }
@@ -289,7 +294,13 @@ impl Opening<'_> {
                     LastStop::Clean => Offset::MAX,
                     _ => self.checkpoints.recovery_point.unwrap_or(0),
                 };
-                rebuild_epochs(segments, end)
+                let (epochs, damage) = rebuild_epochs(segments, end)?;
+                if let Some(offset) = damage {
+                    // The replay of the producers then meets the damage, and the log is incomplete.
+                    let disk = &**self.loader.directory.disk();
+                    producers.delete_snapshots_after(disk, &self.dir, offset)?;
+                }
+                Ok(epochs)
             }
             loaded => loaded,
         }
@@ -300,7 +311,14 @@ impl Opening<'_> {
         let (disk, producers) = (self.loader.directory.disk(), &mut parts.producers);
         producers.truncate_and_reload(&**disk, &self.dir, (parts.log_start, end))?;
         if producers.map_end_offset() < end {
-            replay_producers(producers, &parts.segments, parts.log_start, end)?;
+            let (segments, offsets) = (&parts.segments, parts.log_start..end);
+            (self.loader).replay_producers(
+                self.partition,
+                self.config,
+                producers,
+                segments,
+                offsets,
+            )?;
         }
         (parts.log_end, parts.recovery_point) = (end, end);
         Ok(())

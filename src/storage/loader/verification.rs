@@ -8,7 +8,7 @@ use crate::directory::LogHome;
 use crate::file_error::FileError;
 use crate::leader_epochs::LeaderEpochCache;
 use crate::producer_state::ProducerStateManager;
-use crate::recovery::{Loss, Verifier, replay_producers};
+use crate::recovery::{Loss, Verifier};
 use crate::scan::{BadBatch, BadBatchReason};
 use crate::segment::{LookupError, Segment};
 use crate::set_aside::{Cut, Piece};
@@ -41,7 +41,7 @@ impl Verification<'_> {
         let (disk, dir) = (self.home.disk(), self.home.dir());
         producers.truncate_and_reload(&**disk, &dir, (self.log_start, recovery_point))?;
         if producers.map_end_offset() < recovery_point {
-            replay_producers(producers, segments, self.log_start, recovery_point)?;
+            self.replay_producers(producers, segments, recovery_point)?;
         }
         let first = segments
             .partition_point(|segment| segment.base_offset() <= recovery_point)
@@ -110,9 +110,19 @@ impl Verification<'_> {
             let active = segments.last().expect("there is always an active segment");
             active.truncate_transactions(end)?;
             producers.truncate_and_reload(&**disk, &dir, (self.log_start, end))?;
-            replay_producers(producers, segments, self.log_start, end)?;
+            self.replay_producers(producers, segments, end)?;
         }
         Ok((end, loss))
+    }
+
+    fn replay_producers(
+        &self,
+        producers: &mut ProducerStateManager,
+        segments: &[Arc<Segment>],
+        end: Offset,
+    ) -> Result<(), FileError> {
+        let (partition, offsets) = (self.shared.partition(), self.log_start..end);
+        (self.loader).replay_producers(partition, self.config, producers, segments, offsets)
     }
 
     /// Sets aside the bytes from an invalid batch on, if committed records may follow it. The first

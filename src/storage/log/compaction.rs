@@ -89,7 +89,11 @@ impl Log {
             segments: self.segments.clone(),
             log_start: self.log_start_offset(),
             log_end: self.log_end_offset(),
-            last_stable_offset: self.last_stable_offset(),
+            // Compaction would make the errors of an incomplete state final.
+            last_stable_offset: match self.incomplete() {
+                Some(_) => self.log_start_offset(),
+                None => self.last_stable_offset(),
+            },
             recovery_point: self.recovery_point(),
             truncations: self.shared.truncations(),
             roll_jitter: self.roll_jitter(self.active()),

@@ -25,6 +25,7 @@ impl Log {
     pub fn is_complete(&self) -> bool {
         self.is_proven
             && !self.is_start_in_doubt
+            && self.incomplete().is_none()
             && (!self.is_damaged() || has_bug(Bug::DamagedReplicaLeads))
     }
 

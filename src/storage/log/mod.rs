@@ -8,7 +8,7 @@
 //! - `log_start ≤ high_watermark ≤ log_end` (asserted on every change), `recovery_point ≤
 //!   durable_end ≤ log_end`;
 //! - producer state, leader epochs and the transaction index describe exactly the records below
-//!   `log_end`.
+//!   `log_end`, unless the log is [incomplete](Log::incomplete).
 //!
 //! The partition owns its log and guards it with a lock. Methods are short: reads that may block on
 //! the disk are plans, which the caller finishes outside the lock ([`ReadPlan`],
@@ -23,6 +23,7 @@ mod mending;
 mod moving;
 mod offsets;
 mod read;
+mod rebuilding;
 mod replicate;
 mod retention;
 mod retries;

@@ -11,6 +11,7 @@
 use std::sync::atomic::Ordering;
 
 use super::Log;
+use crate::checkpoint::offsets;
 use crate::directory::is_failed_read;
 use crate::error::LogError;
 use crate::segment::Segment;
@@ -82,6 +83,16 @@ impl Log {
         self.assert_offsets();
         tracing::debug!(partition = %self.partition(), offset, "raised the log start offset");
         Ok(true)
+    }
+
+    /// Makes the log start offset durable. Rewrites the checkpoint of the whole directory.
+    pub fn store_log_start_offset(&self) -> Result<(), LogError> {
+        let stored = self
+            .directory()
+            .change_checkpoint(offsets::LOG_START, |all| {
+                all.insert(self.partition().clone(), self.log_start_offset());
+            });
+        stored.map_err(|error| self.error(error))
     }
 
     /// Whether the log is still at least `retention.bytes` large without this segment.

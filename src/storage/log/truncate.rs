@@ -15,7 +15,7 @@ use crate::error::LogError;
 use crate::file_error::FileError;
 use crate::flusher;
 use crate::recovery;
-use crate::segment::Segment;
+use crate::segment::{LookupError, Segment};
 use crate::set_aside::{Cut, Piece};
 use klamm_base::ids::{Offset, TimestampMs};
 
@@ -25,7 +25,8 @@ const ROOM: u64 = 128 << 10;
 impl Log {
     /// Truncates the log at a batch border so that it ends at `target` or below. Returns whether
     /// anything was removed. If `target` is below the first segment, empties the log and starts it
-    /// there. After [`LogError::Refused`] the log is unchanged: the disk is too full.
+    /// there. After [`LogError::Refused`] the log is unchanged: the disk is too full. After
+    /// [`LogError::Corrupt`] it is [incomplete](Self::incomplete), and still has all its records.
     ///
     /// # Panics
     /// If `target` is negative.
@@ -48,11 +49,24 @@ impl Log {
             return Ok(true);
         }
         self.check_room_to_truncate()?;
+        self.check_border(target)?;
         let first_removed = self.floor_segment(target) + 1;
         self.set_aside(target, first_removed, self.high_watermark(), now)?;
         self.cut_to(target, now)
             .map_err(|error| self.no_way_back(error))?;
         Ok(true)
+    }
+
+    /// Fails if damage hides the batch at which the log would be cut.
+    fn check_border(&mut self, target: Offset) -> Result<(), LogError> {
+        let segment = self.segments[self.floor_segment(target)].clone();
+        if target > segment.base_offset()
+            && let Err(error @ LookupError::Corrupt { .. }) = segment.find_to_cut(target)
+        {
+            self.distrust_state_from(segment.base_offset())?;
+            return Err(self.lookup_error(error, &segment));
+        }
+        Ok(())
     }
 
     /// A truncation that runs out of space [cannot be undone](Self::no_way_back), so it must not begin.
@@ -194,6 +208,11 @@ impl Log {
             end.store(offset, Ordering::Release);
         }
         self.sync_names()?;
+        if !self.shared.is_rooted.load(Ordering::Acquire) {
+            // The log counts as durable up to `offset`, so a new directory must not vanish.
+            let synced = self.directory().sync_names();
+            synced.map_err(|error| self.error(error))?;
+        }
         self.write_epochs()?;
         self.assert_offsets();
         Ok(())
@@ -230,20 +249,6 @@ impl Log {
         self.sync_names()?;
         self.write_epochs()?;
         self.assert_offsets();
-        Ok(())
-    }
-
-    fn rebuild_producers(&mut self, end: Offset) -> Result<(), LogError> {
-        let (disk, dir) = (self.home().disk().clone(), self.dir());
-        let start = self.log_start_offset();
-        let reloaded = self
-            .producers
-            .truncate_and_reload(&*disk, &dir, (start, end));
-        reloaded.map_err(|error| self.error(error))?;
-        let replayed = recovery::replay_producers(&mut self.producers, &self.segments, start, end);
-        replayed.map_err(|error| self.error(error))?;
-        let high_watermark = self.high_watermark();
-        self.producers.on_high_watermark_updated(high_watermark);
         Ok(())
     }
 

@@ -4,7 +4,7 @@
 //! Invariants:
 //! - the state is derived from the log below `map_end_offset`, without expired producers, and is
 //!   the same on every replica;
-//! - `last_snapshot_offset ≤ map_end_offset`;
+//! - `last_snapshot_offset ≤ map_end_offset`, and an [`Incomplete`] state gets no snapshot;
 //! - the producer of every open transaction is known;
 //! - `first_unstable_offset` is the lowest first offset of all transactions that are open or whose
 //!   marker is not yet below the high watermark.
@@ -54,6 +54,17 @@ pub struct ProducerStateManager {
     snapshots: BTreeSet<Offset>,
     map_end_offset: Offset,
     last_snapshot_offset: Offset,
+    incomplete: Option<Box<Incomplete>>,
+}
+
+/// The state lacks batches, because a replay has met damage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Incomplete {
+    /// The first offset that could not be replayed.
+    pub offset: Offset,
+    /// A marker may be among the lost batches. Otherwise, the state is right about the transactions of
+    /// all intact batches.
+    pub is_in_doubt: bool,
 }
 
 /// Changes to the producer state by one append: staged before the write, applied after it.
@@ -107,6 +118,19 @@ impl ProducerStateManager {
     /// Whether there are neither producers nor transactions.
     pub fn is_empty(&self) -> bool {
         self.producers.is_empty() && self.unreplicated.is_empty()
+    }
+
+    pub fn incomplete(&self) -> Option<Incomplete> {
+        self.incomplete.as_deref().copied()
+    }
+
+    /// Adds to what is known about lost batches.
+    pub(crate) fn note_incomplete(&mut self, offset: Offset, is_in_doubt: bool) {
+        let known = self.incomplete();
+        self.incomplete = Some(Box::new(Incomplete {
+            offset: known.map_or(offset, |known| known.offset.min(offset)),
+            is_in_doubt: is_in_doubt || known.is_some_and(|known| known.is_in_doubt),
+        }));
     }
 
     /// The log offset up to which this state is complete.

@@ -31,9 +31,9 @@ impl ProducerStateManager {
         self.snapshots.first().copied()
     }
 
-    /// Writes a snapshot at the end offset, unless it exists already. Use `durable` only for
-    /// snapshots that must survive a power failure: a partly written one is detected by its
-    /// checksum.
+    /// Writes a snapshot at the end offset, unless it exists already or the state is incomplete. Use
+    /// `durable` only for snapshots that must survive a power failure: a partly written one is
+    /// detected by its checksum.
     pub fn take_snapshot(
         &mut self,
         disk: &dyn Disk,
@@ -41,7 +41,7 @@ impl ProducerStateManager {
         durable: bool,
     ) -> Result<(), FileError> {
         let offset = self.map_end_offset;
-        if offset <= self.last_snapshot_offset {
+        if offset <= self.last_snapshot_offset || self.incomplete.is_some() {
             return Ok(());
         }
         let path = dir.join(snapshot::file_name(offset));
@@ -73,6 +73,36 @@ impl ProducerStateManager {
         }
         self.forget();
         self.load(disk, dir, log_start)
+    }
+
+    /// A second state, loaded as by [`Self::truncate_and_reload`].
+    pub(crate) fn at_last_snapshot(
+        &mut self,
+        disk: &dyn Disk,
+        dir: &Path,
+        offsets: (Offset, Offset),
+    ) -> Result<Self, FileError> {
+        let mut loaded = Self::new(self.snapshots.iter().copied());
+        let result = loaded.truncate_and_reload(disk, dir, offsets);
+        self.snapshots.clone_from(&loaded.snapshots);
+        result.map(|()| loaded)
+    }
+
+    /// Takes the producers of a replay up to the end offset. If the replay has met damage, only notes
+    /// its offset.
+    pub(crate) fn adopt(&mut self, replayed: Self) {
+        if let Some(found) = replayed.incomplete {
+            if let Some(known) = &mut self.incomplete {
+                known.offset = found.offset;
+            }
+            return;
+        }
+        debug_assert_eq!(replayed.map_end_offset, self.map_end_offset);
+        self.producers = replayed.producers;
+        self.ongoing = replayed.ongoing;
+        self.unreplicated = replayed.unreplicated;
+        self.last_snapshot_offset = replayed.last_snapshot_offset;
+        self.incomplete = None;
     }
 
     /// Clears the state and restarts at `offset` without any snapshot.
@@ -107,6 +137,16 @@ impl ProducerStateManager {
         self.remove_snapshots(disk, dir, |at| at < offset)
     }
 
+    /// Removes the snapshots above `offset`, so that the next replay includes it.
+    pub(crate) fn delete_snapshots_after(
+        &mut self,
+        disk: &dyn Disk,
+        dir: &Path,
+        offset: Offset,
+    ) -> Result<(), FileError> {
+        self.remove_snapshots(disk, dir, |at| at > offset)
+    }
+
     /// Removes snapshots that belong to no segment, except the latest one if it is at or above the
     /// last segment's base offset: the snapshot of a clean shutdown.
     pub fn remove_stray_snapshots(
@@ -135,6 +175,7 @@ impl ProducerStateManager {
         self.producers = HashMap::default();
         self.ongoing.clear();
         self.unreplicated.clear();
+        self.incomplete = None;
     }
 
     fn load(&mut self, disk: &dyn Disk, dir: &Path, log_start: Offset) -> Result<(), FileError> {

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
-use super::cursor::{Cursor, NoBatch, ReadFrom, is_within};
 use super::view::RepairView;
 use crate::cleaner::{LogOwner, with_log};
+use crate::cursor::{Cursor, NoBatch, ReadFrom, is_within};
 use crate::log::Log;
 use crate::segment::Segment;
 use crate::transaction_ledger::Ledger;
@@ -87,7 +87,7 @@ pub struct Checked {
     pub next: Option<Place>,
     pub bytes: u64,
     pub damage: Option<Damage>,
-    /// A transaction index seems to differ from the records.
+    /// A transaction index or the open transactions seem to differ from the records.
     pub doubts_index: bool,
 }
 
@@ -124,6 +124,10 @@ pub fn check_with(
         );
         indexed.retain(|txn| offsets.contains(&txn.last_offset));
         checked.doubts_index = ledger.settle(&indexed).is_some() || read.is_err();
+        if checked.next.is_none() {
+            let stale = with_log(owner, |log| ledger.stale_transaction(log.producers()));
+            checked.doubts_index |= stale.flatten().is_some();
+        }
     }
     // The file may have been truncated or replaced while it was read.
     let is_current = || {

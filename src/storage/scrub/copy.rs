@@ -4,9 +4,9 @@
 
 use bytes::Bytes;
 
-use super::cursor::{Cursor, ReadFrom, is_within};
 use super::view::RepairView;
 use crate::cleaner::{LogOwner, with_log};
+use crate::cursor::{Cursor, ReadFrom, is_within};
 use crate::error::ReadError;
 use crate::transaction_index::AbortedTxn;
 use klamm_base::ErrorCode;

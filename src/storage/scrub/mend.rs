@@ -16,12 +16,12 @@ use bytes::Bytes;
 
 use super::check::Damage;
 use super::copy::Copied;
-use super::cursor::{Cursor, NoBatch, ReadFrom, is_within};
 use super::view::RepairView;
 use crate::checkpoint::offsets;
 use crate::cleaner::audit::audit;
 use crate::cleaner::rewrite::{Output, prepare, rewrite};
 use crate::cleaner::{CleanError, LogCleaner, LogOwner, with_log};
+use crate::cursor::{Cursor, NoBatch, ReadFrom, is_within};
 use crate::file_error::FileError;
 use crate::flusher;
 use crate::log::Log;

@@ -18,24 +18,33 @@ use klamm_base::ids::{Offset, TimestampMs};
 
 impl Segment {
     /// Removes the batch that contains `offset` and all later ones. Returns the first removed
-    /// batch, if any.
+    /// batch, unless the segment was emptied from its base offset on or nothing was removed.
     pub(crate) fn truncate_to(
         &self,
         offset: Offset,
         now: TimestampMs,
     ) -> Result<Option<BatchAt>, LookupError> {
-        let (size, generation) = (self.size(), self.generation());
-        let cut = match self.find(offset, size, generation) {
-            Err(LookupError::DamagedIndex) => {
-                self.rebuild_index()?;
-                self.find(offset, size, generation)?
-            }
-            found => found?,
-        };
+        if offset <= self.base_offset && self.size() > 0 {
+            // Without a lookup, which would fail in a damaged segment.
+            return self.cut_at(0, offset, now).map(|()| None);
+        }
+        let cut = self.find_to_cut(offset)?;
         if let Some(first) = &cut {
             self.cut_at(first.position, offset, now)?;
         }
         Ok(cut)
+    }
+
+    /// The first batch that a truncation to `offset` removes.
+    pub(crate) fn find_to_cut(&self, offset: Offset) -> Result<Option<BatchAt>, LookupError> {
+        let (size, generation) = (self.size(), self.generation());
+        match self.find(offset, size, generation) {
+            Err(LookupError::DamagedIndex) => {
+                self.rebuild_index()?;
+                self.find(offset, size, generation)
+            }
+            found => found,
+        }
     }
 
     /// Truncates the log at `position`, a batch border, and removes index entries and aborted

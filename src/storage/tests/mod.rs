@@ -9,6 +9,7 @@ mod compaction_stops;
 mod completeness;
 mod damage;
 mod following;
+mod incomplete;
 mod journal;
 mod left_alone;
 mod manager;

@@ -22,7 +22,13 @@ pub(super) async fn run(broker: &Broker) {
     loop {
         tokio::time::sleep(INTERVAL).await;
         let now = broker.clock.mono();
-        let hindered = broker.replication.following.hindered(now);
+        let mut hindered = broker.replication.following.hindered(now);
+        // An incomplete replica has a concern of its own.
+        hindered.retain(|(_, Hindered { name, obstacle, .. })| {
+            let hosted = || broker.replicas.partition(&name.topic, name.partition);
+            *obstacle != Obstacle::UnusableLog
+                || hosted().is_none_or(|it| it.incomplete().is_none())
+        });
         let stuck = concerns(broker.id, &hindered, now);
         broker.concerns().replace("stuck-replica", stuck);
         let mut requests: BTreeMap<BrokerId, ReadReplicaRequest> = BTreeMap::new();

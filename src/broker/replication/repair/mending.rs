@@ -1,7 +1,7 @@
 //! Verifies the places where reads have met damage, and repairs damaged segments one after the other.
 //! Damage that remains is a concern, and is tried again.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,8 +11,11 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
 
-use super::replicas::{ask, blocking, offset_in};
+use super::audits::Audits;
+use super::rebuilding::{Rebuilds, copy_again};
+use super::replicas::{ask, blocking, id_of, offset_in};
 use crate::Broker;
+use klamm_base::ErrorCode;
 use klamm_base::concerns::Concern;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::events::{Event, Kind};
@@ -40,6 +43,7 @@ const MAX_DAMAGED: usize = 1000;
 #[derive(Default)]
 pub struct Repair {
     damaged: Mutex<BTreeMap<(PartitionId, Offset), Damaged>>,
+    pub(super) audits: Audits,
 }
 
 #[derive(Clone)]
@@ -80,14 +84,10 @@ impl Repair {
     }
 }
 
-fn id_of(partition: &Partition) -> PartitionId {
-    (partition.topic_id(), partition.name().partition)
-}
-
 pub(super) async fn run(broker: &Arc<Broker>, stop: &CancellationToken) {
     let own = broker.clone();
     blocking(move || find_holes(&own)).await;
-    let mut verified = HashMap::new();
+    let (mut verified, mut rebuilds) = (HashMap::new(), Rebuilds::default());
     while (stop.run_until_cancelled(tokio::time::sleep(INTERVAL)).await).is_some() {
         if has_bug(Bug::DamageStays) {
             continue;
@@ -95,6 +95,7 @@ pub(super) async fn run(broker: &Arc<Broker>, stop: &CancellationToken) {
         let now = broker.clock.mono();
         verified.retain(|_, at| now.since(*at) < LONGEST_PAUSE);
         for (partition, offset) in broker.replicas.take_suspicions() {
+            rebuilds.add_if_incomplete(&partition);
             if !stop.is_cancelled() && !verified.contains_key(&(id_of(&partition), offset)) {
                 verified.insert((id_of(&partition), offset), now);
                 let broker = broker.clone();
@@ -123,6 +124,11 @@ pub(super) async fn run(broker: &Arc<Broker>, stop: &CancellationToken) {
             });
             broker.concerns().replace("damaged-records", concerns);
         }
+        let awaits_repair = |id, segment| {
+            let damaged = broker.replication.repair.damaged.lock();
+            damaged.contains_key(&(id, segment))
+        };
+        rebuilds.run_due(broker, awaits_repair, stop).await;
     }
 }
 
@@ -196,10 +202,10 @@ fn attempt(
     let place = &damaged.damage.place;
     damaged.damage = check(&*partition, place, SUSPECT_BYTES, damaged.from).damage?;
     let (damage, others) = (&damaged.damage, partition.other_replicas());
-    let has_answer = Cell::new(false);
+    let answers = RefCell::new(BTreeMap::new());
     let sources = others
         .iter()
-        .map(|node| source(broker, *node, &partition, stop, &has_answer));
+        .map(|node| source(broker, *node, &partition, stop, &answers));
     let sources: Vec<_> = sources.collect();
     let sources: Vec<Source<'_>> = sources.iter().map(|it| it as Source<'_>).collect();
     let (is_stopped, now) = (|| stop.is_cancelled(), broker.record_time());
@@ -212,12 +218,18 @@ fn attempt(
         now,
     );
     // Consumers must not wait for ever for records that the other replicas lack, too.
-    let is_final = others.is_empty() || has_answer.get() || damage.may_be_compacted;
+    let is_final = others.is_empty() || !answers.borrow().is_empty() || damage.may_be_compacted;
+    // The node has no damage there, although its answer was of no use.
+    let is_intact = |node| {
+        let code = answers.borrow().get(&node).copied();
+        code.is_some_and(|code| code == 0 || code == ErrorCode::OffsetOutOfRange.code())
+    };
     match mended {
         Ok(()) => {
             info!(partition = %partition.name(), path = %damage.path.display(), offset = damage.place.offset(), "repaired damaged records from another replica");
             report(broker, &partition, damage, Kind::Repaired);
             partition.set_repair_has_failed(false);
+            broker.replication.repair.audits.add(&partition);
             return None;
         }
         Err(MendError::Rewrite(CleanError::Aborted)) => {}
@@ -229,6 +241,12 @@ fn attempt(
                 let (offset, now) = (damage.place.offset(), broker.clock.wall_ms());
                 broker.replicas.note_loss(partition.name(), offset, now);
             }
+            return None;
+        }
+        Err(MendError::NoCopy(_) | MendError::Differs)
+            if copy_again(broker, &partition, damage.segment, is_intact) =>
+        {
+            partition.set_repair_has_failed(false);
             return None;
         }
         Err(error) => {
@@ -252,13 +270,14 @@ fn attempt(
     Some(damaged)
 }
 
-/// Reads the replica on `node`, from a thread that may block.
+/// Reads the replica on `node`, from a thread that may block. `answers` gets the error code of its last
+/// response.
 fn source(
     broker: &Arc<Broker>,
     node: BrokerId,
     partition: &Partition,
     stop: &CancellationToken,
-    has_answer: &Cell<bool>,
+    answers: &RefCell<BTreeMap<BrokerId, i16>>,
 ) -> impl Fn(Offset) -> Option<Copied> {
     let is_silent = Cell::new(false);
     move |offset| {
@@ -274,7 +293,10 @@ fn source(
         let response = runtime.block_on(runtime.spawn(asking));
         let response = response.ok().flatten().flatten();
         is_silent.set(response.is_none());
-        has_answer.set(has_answer.get() || response.is_some());
+        let code = response
+            .as_ref()
+            .map(|response| (node, response.error_code));
+        answers.borrow_mut().extend(code);
         let response = response.filter(|response| response.error_code == 0)?;
         let aborted = response.aborted.iter().map(|txn| AbortedTxn {
             producer_id: txn.producer_id,

@@ -3,14 +3,18 @@
 //! ```text
 //! scrubbing    verifies all logs slowly, to find damage while good copies exist
 //! mending      repairs damage from the other replicas
+//! rebuilding   rebuilds the producer state that damage has left incomplete
+//! audits       compares the transactions of repaired logs with their records
 //! followers    reports replicas that make no progress, and tells leaders about their damage
 //! tombstones   tells compaction how far the other replicas have come
 //! ```
 //!
 //! Invariant: no log is changed after [`run`] has returned.
 
+mod audits;
 mod followers;
 mod mending;
+mod rebuilding;
 mod replicas;
 mod scrubbing;
 mod tombstones;
@@ -26,6 +30,7 @@ use crate::Broker;
 pub async fn run(broker: Arc<Broker>, stop: CancellationToken) {
     tokio::join!(
         mending::run(&broker, &stop),
+        audits::run(&broker, &broker.replication.repair.audits, &stop),
         stop.run_until_cancelled(scrubbing::run(&broker, &stop)),
         stop.run_until_cancelled(followers::run(&broker)),
         stop.run_until_cancelled(tombstones::run(&broker)),

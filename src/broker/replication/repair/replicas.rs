@@ -8,6 +8,7 @@ use crate::Broker;
 use klamm_base::ids::{BrokerId, Offset};
 use klamm_protocol::peer::Purpose;
 use klamm_protocol::repair::{ReadReplicaRequest, ReadReplicaResponse, ReplicaOffset};
+use klamm_replica::fetcher::PartitionId;
 use klamm_replica::partition::Partition;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -35,6 +36,10 @@ pub(super) async fn ask(
             None
         }
     }
+}
+
+pub(super) fn id_of(partition: &Partition) -> PartitionId {
+    (partition.topic_id(), partition.name().partition)
 }
 
 pub(super) fn offset_in(partition: &Partition, offset: Offset) -> ReplicaOffset {

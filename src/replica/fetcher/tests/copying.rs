@@ -184,7 +184,11 @@ fn copy(
             .with_session_id(SESSION)
             .with_responses(vec![topic]);
         let work = fetcher.answered(response, Mono::ZERO);
-        let (performed, _) = perform(follower, work, NOW);
+        let (performed, mut unflushed) = perform(follower, work, NOW);
+        let mut cx = Context::from_waker(Waker::noop());
+        while unflushed.poll_flushed(&mut cx).is_pending() {
+            std::thread::yield_now();
+        }
         fetcher.performed(performed, Mono::ZERO);
         observe();
     }
@@ -483,6 +487,7 @@ fn follower_that_waits_for_its_disk_is_woken_after_a_change_of_the_metadata() {
         partition: id(0),
         leader_epoch: EPOCH,
         offset: 0,
+        is_joining: false,
         step: Step::Append(FetchedRecords {
             records: with_log(&leader, 0, |log| bytes(log, 0)).into(),
             high_watermark: 0,

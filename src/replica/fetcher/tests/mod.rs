@@ -80,6 +80,7 @@ impl Bench {
             last_epoch: -1,
             log_start: 0,
             awaits_flush: false,
+            is_joining: false,
             read_to: None,
         });
         let name = TopicPartition::new("t", number);

@@ -1,0 +1,35 @@
+//! When a replica acknowledges records only from its disk. Pure.
+
+use klamm_base::config::topic::{Flush, TopicConfig};
+use klamm_base::ids::BrokerId;
+use klamm_base::metadata::PartitionRegistration;
+
+pub(super) fn flushes_on_ack(
+    own: BrokerId,
+    registration: &PartitionRegistration,
+    config: &TopicConfig,
+) -> bool {
+    let by_setting = match config.flush {
+        Flush::OnAck => true,
+        Flush::Background => false,
+        // An acknowledged record is in two memories, or on one disk. The replicas that a reassignment
+        // adds do not count, because a cancellation drops them at once.
+        Flush::Auto => {
+            let mut lasting = registration.isr.iter();
+            registration.isr.contains(&own)
+                && lasting.all(|id| *id == own || registration.adding().contains(id))
+        }
+    };
+    by_setting || keeps_last_copy(own, registration)
+}
+
+/// Whether `own` leads and stays, and a reassignment may drop replicas without a new one joining the
+/// ISR first. The dropped replicas may have the only durable copies of the newest records.
+pub(super) fn keeps_last_copy(own: BrokerId, registration: &PartitionRegistration) -> bool {
+    let removing = registration.removing();
+    let is_awaited = |id: &BrokerId| !removing.contains(id) && !registration.isr.contains(id);
+    registration.leader == own
+        && !removing.is_empty()
+        && !removing.contains(&own)
+        && !registration.adding().iter().any(is_awaited)
+}
