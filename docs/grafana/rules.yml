@@ -25,7 +25,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} active controllers"
-          description: Without exactly one controller, the cluster cannot create topics or elect leaders.
+          description: Without exactly one controller, the cluster cannot create topics or elect leaders. Partitions that need a stopped node then fail without a further alert. More than half of the voters must run.
 
       - alert: KlammPartitionsOffline
         expr: sum by (job) (kafka_controller_kafkacontroller_offlinepartitionscount) > 0
@@ -48,8 +48,8 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} partitions of {{ $labels.instance }} have a replica that is not in sync"
-          description: A follower is down or too slow.
+          summary: "{{ $value }} partitions of {{ $labels.instance }} are under-replicated"
+          description: A follower is down, too slow or throttled. klamm cluster status names it.
 
       - alert: KlammUncleanElection
         expr: increase(kafka_controller_controllerstats_uncleanleaderelections_total[10m]) > 0

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use crate::Client;
 use crate::status::facts::waiting_nodes;
 use klamm_base::ErrorCode;
-use klamm_base::events::{Event, Filter};
+use klamm_base::events::{Event, Filter, Kind};
 use klamm_base::ids::{BrokerId, TimestampMs};
 use klamm_base::metadata::features::KLAMM_VERSION;
 use klamm_network::connection::{Address, ClientError};
@@ -145,10 +145,11 @@ fn merge(
     limit: usize,
 ) -> bool {
     for event in response.events.iter().filter_map(|it| Event::from_json(it)) {
-        // A copy may lack the partitions that were added to the event last.
-        let count = event.topics.partition_count();
+        // A copy may lack the partitions that were added to the event last. On a node of an older
+        // version, it may have lost its kind.
+        let detail = |it: &Event| (it.kind != Kind::Unknown, it.topics.partition_count());
         let known = newest.get(&event.id());
-        if known.is_none_or(|known| known.topics.partition_count() < count) {
+        if known.is_none_or(|known| detail(known) < detail(&event)) {
             newest.insert(event.id(), event);
         }
     }
@@ -176,10 +177,34 @@ fn note(gap: Gap, mut ids: Vec<BrokerId>) -> String {
     }
 }
 
-/// The topics, the partitions or the group of an event; empty if it has none.
+/// The group, and the topics or partitions of an event; empty if it has none.
 pub fn subjects(event: &Event) -> String {
     match &event.group {
-        Some(group) => format!("group {group}"),
+        Some(group) if event.topics.is_empty() => format!("group {group}"),
+        Some(group) => format!("group {group} on {}", event.topics),
         None => event.topics.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn event_keeps_its_kind_although_an_older_node_has_a_copy() {
+        let original = Event::new(Kind::GroupDeleted, "Deleted.").to_json();
+        let copy = original.replace("group_deleted", "unknown");
+        for answers in [[&original, &copy], [&copy, &original]] {
+            let mut newest = BTreeMap::new();
+            for json in answers {
+                let response = DescribeEventsResponse {
+                    events: vec![json.clone().into()],
+                    ..DescribeEventsResponse::default()
+                };
+                merge(&mut newest, &response, 10);
+            }
+            let kinds: Vec<Kind> = newest.values().map(|event| event.kind).collect();
+            assert_eq!(kinds, [Kind::GroupDeleted]);
+        }
     }
 }

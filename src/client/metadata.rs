@@ -10,6 +10,7 @@ use kafka_protocol::messages::metadata_response::{
 
 use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId, LeaderEpoch, NO_LEADER, TopicId};
+use klamm_base::metadata::is_under_replicated;
 use klamm_network::connection::Address;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -47,12 +48,21 @@ pub struct Partition {
     pub replicas: Vec<BrokerId>,
     pub isr: Vec<BrokerId>,
     pub offline: Vec<BrokerId>,
+    /// Replicas that a reassignment adds. Metadata responses lack them:
+    /// [`Client::add_reassignments`](crate::Client::add_reassignments) fills them in.
+    pub adding: Vec<BrokerId>,
+    /// Replicas that it removes, from the same source.
+    pub removing: Vec<BrokerId>,
 }
 
 impl Partition {
-    /// Whether a replica is not in sync.
+    /// The number of replicas, without those in `adding`.
+    pub fn replication_factor(&self) -> usize {
+        self.replicas.len().saturating_sub(self.adding.len())
+    }
+
     pub fn is_under_replicated(&self) -> bool {
-        self.isr.len() < self.replicas.len()
+        is_under_replicated(self.isr.len(), self.replication_factor())
     }
 }
 
@@ -111,6 +121,8 @@ impl Partition {
             replicas: ids(partition.replica_nodes),
             isr: ids(partition.isr_nodes),
             offline: ids(partition.offline_replicas),
+            adding: Vec::new(),
+            removing: Vec::new(),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Moves replicas between brokers, and lists the moves in progress (KIP-455).
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::messages::alter_partition_reassignments_request::{
@@ -9,13 +10,17 @@ use kafka_protocol::messages::alter_partition_reassignments_request::{
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest,
 };
+use tokio::time::timeout;
 
-use super::cluster::{Client, topic_name};
+use super::cluster::{Client, Topics, topic_name};
+use super::metadata::{ClusterMetadata, Topic};
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_network::connection::ClientError;
 
 /// Maximum number of partitions in a request, so that each is decided quickly.
 const AT_ONCE: usize = 1000;
+/// Longest wait for reassignments that only refine an answer. They need an active controller.
+const REFINING_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A partition whose replicas are being moved.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,5 +104,64 @@ impl Client {
             })
         });
         Ok(partitions.collect())
+    }
+
+    /// Fills in the replicas that reassignments add and remove, so that they do not make a partition
+    /// look under-replicated. Changes nothing without a controller, or without the right to ask it.
+    pub async fn add_reassignments(&self, metadata: &mut ClusterMetadata) {
+        if !metadata.topics.values().any(is_under_replicated) {
+            return;
+        }
+        let adding = async {
+            let ongoing = self.reassignments().await.ok()?;
+            fill_in(metadata, &ongoing);
+            // A move may have ended between the two responses, so the rest is read again.
+            let rest = metadata
+                .topics
+                .values()
+                .filter(|it| is_under_replicated(it));
+            let names: Vec<&str> = rest.map(|topic| topic.name.as_str()).collect();
+            let asked = match names.len() {
+                0 => return None,
+                1..=AT_ONCE => Topics::Named(&names),
+                _ => Topics::All,
+            };
+            let mut newer = self.metadata(asked, false).await.ok()?;
+            fill_in(&mut newer, &ongoing);
+            replace_under_replicated(metadata, &newer);
+            Some(())
+        };
+        let _ = timeout(REFINING_TIMEOUT, adding).await;
+    }
+}
+
+fn is_under_replicated(topic: &Topic) -> bool {
+    topic.partitions.iter().any(|it| it.is_under_replicated())
+}
+
+fn fill_in(metadata: &mut ClusterMetadata, ongoing: &BTreeMap<TopicPartition, Reassignment>) {
+    for (name, reassignment) in ongoing {
+        let topic = metadata.topics.get_mut(&*name.topic);
+        let partition = topic.and_then(|it| it.partitions.get_mut(name.partition as usize));
+        // The move may have begun after the metadata was read.
+        if let Some(partition) = partition.filter(|it| it.replicas == reassignment.replicas) {
+            partition.adding.clone_from(&reassignment.adding);
+            partition.removing.clone_from(&reassignment.removing);
+        }
+    }
+}
+
+fn replace_under_replicated(metadata: &mut ClusterMetadata, newer: &ClusterMetadata) {
+    for (name, topic) in &mut metadata.topics {
+        let states = newer
+            .topics
+            .get(name)
+            .into_iter()
+            .flat_map(|it| &it.partitions);
+        for (partition, state) in topic.partitions.iter_mut().zip(states) {
+            if partition.is_under_replicated() {
+                partition.clone_from(state);
+            }
+        }
     }
 }

@@ -62,7 +62,7 @@ pub async fn status(_: Arc<Console>, request: Request) -> Result<Response, Error
             "status": judge(&facts),
             "disks": disks,
             "sizes": sizes.collect::<serde_json::Map<_, _>>(),
-            "under_replicated": partitions().filter(|it| it.isr.len() < it.replicas.len()).count(),
+            "under_replicated": partitions().filter(|it| it.is_under_replicated()).count(),
             "leaderless": partitions().filter(|it| it.leader.is_none()).count(),
         }))
     })

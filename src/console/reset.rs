@@ -10,7 +10,6 @@ use crate::groups::{Group, partition_of};
 use crate::state::{Console, required};
 use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
 use klamm_client::bounds::{Bounds, offsets_at};
-use klamm_client::group::offsets::Membership;
 use klamm_client::group::reset::{Facts, Target};
 use klamm_client::offsets::IsolationLevel;
 use klamm_network::connection::ClientError;
@@ -106,11 +105,7 @@ pub async fn apply(_: Arc<Console>, mut request: Request) -> Result<Response, Er
     }
     let results = match group.is_share() {
         true => client.set_share_offsets(&name, &offsets).await?,
-        false => {
-            client
-                .commit_offsets(&name, &Membership::default(), &offsets)
-                .await?
-        }
+        false => client.reset_offsets(&name, &offsets).await?,
     };
     let done = results.values().filter(|it| it.is_ok()).count();
     for (partition, result) in results {

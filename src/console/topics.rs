@@ -59,8 +59,8 @@ pub async fn list(_: Arc<Console>, request: Request) -> Result<Response, Error> 
                 name: &topic.name,
                 internal: is_own(&session.broker, &topic.name),
                 partitions: all().count(),
-                replicas: all().next().map_or(0, |it| it.replicas.len()),
-                under_replicated: all().filter(|it| it.isr.len() < it.replicas.len()).count(),
+                replicas: all().next().map_or(0, |it| it.settled_replicas()),
+                under_replicated: all().filter(|it| it.is_under_replicated()).count(),
                 leaderless: all().filter(|it| !it.has_leader()).count(),
             }
         });

@@ -15,9 +15,10 @@ use klamm_base::ids::{BrokerId, NO_LEADER, TopicPartition};
 use klamm_base::logging::EventCounts;
 use klamm_base::metadata::MetadataImage;
 use klamm_base::metrics::cleaner::CleanerGauges;
-use klamm_base::metrics::controller::{BrokerState, ClusterGauges, QuorumGauges};
+use klamm_base::metrics::controller::{BrokerState, ClusterGauges};
 use klamm_base::metrics::log::LogDirectoryGauges;
 use klamm_base::metrics::partitions::PartitionGauges;
+use klamm_base::metrics::quorum::QuorumGauges;
 use klamm_base::metrics::replication::FetchSessionGauges;
 use klamm_base::metrics::{Exporter, Metrics, Samples};
 use klamm_base::time::Clock;
@@ -90,16 +91,23 @@ impl Observed {
         let Observed { broker, memory, .. } = self;
         let image = broker.metadata.image();
         out.broker_state(self.state(&image));
+        // The image still names a controller that has lost its majority.
+        let is_controller = broker.controller.is_active() && image.controller_id() == broker.id;
         out.controller(
-            (image.controller_id() == broker.id)
-                .then(|| cluster(&image, broker.id, &broker.replicas.offline())),
+            is_controller.then(|| cluster(&image, broker.id, &broker.replicas.offline())),
         );
         out.decisions(broker.controller.metrics());
+        let quorum = broker.controller.quorum().status();
         out.quorum(QuorumGauges {
-            leader: Some(image.controller_id()).filter(|id| *id >= 0),
+            state: quorum.role.name(),
+            leader: quorum.leader,
+            voted_for: quorum.voted_for,
             epoch: image.claim_epoch().into(),
             committed_offset: broker.controller.image().offset(),
+            log_end_offset: quorum.log_end,
             applied_offset: image.offset(),
+            voters: quorum.voters,
+            observers: quorum.observers,
         });
         out.request_memory(memory.limit(), memory.free());
         out.fetch_sessions({

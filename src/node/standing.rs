@@ -12,8 +12,11 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
+use klamm_base::config::replicas::SAFE_REPLICAS;
+use klamm_base::metadata::MetadataImage;
 use klamm_base::topic_name::CLUSTER_METADATA_TOPIC;
 use klamm_broker::Broker;
+use klamm_broker::cluster_view::topics::is_internal;
 
 /// Longest time to ask for the members.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -28,6 +31,45 @@ const SETTLED_AFTER: usize = 30;
 pub struct Standing {
     pub nodes: usize,
     pub voters: usize,
+    /// `None` if every partition works without any one node.
+    weakness: Option<Weakness>,
+}
+
+/// Why the loss of a node may stop partitions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Weakness {
+    /// This many topics have too few replicas. The cluster raises its own topics itself, so they do
+    /// not count.
+    FewReplicas(usize),
+    /// Too few nodes hold partitions.
+    FewBrokers,
+    /// A node does not serve, or a partition has too few replicas in sync.
+    Unsettled,
+}
+
+impl Weakness {
+    fn of(image: &MetadataImage, registry_topic: &str) -> Option<Self> {
+        let (mut few, mut is_unsettled) = (0, false);
+        for topic in image.topics().iter() {
+            let mut partitions = topic.partitions.iter();
+            is_unsettled |= partitions.any(|it| it.isr.len() < SAFE_REPLICAS);
+            let is_own = is_internal(&topic.name) || *topic.name == *registry_topic;
+            let mut partitions = topic.partitions.iter();
+            few +=
+                usize::from(!is_own && partitions.any(|it| it.settled_replicas() < SAFE_REPLICAS));
+        }
+        let brokers = image.brokers().values().filter(|it| it.holds_partitions());
+        let has_few_brokers = brokers.count() < SAFE_REPLICAS.min(image.brokers().len());
+        if has_few_brokers {
+            Some(Self::FewBrokers)
+        } else if few > 0 {
+            Some(Self::FewReplicas(few))
+        } else if is_unsettled || image.brokers().values().any(|it| it.fenced) {
+            Some(Self::Unsettled)
+        } else {
+            None
+        }
+    }
 }
 
 impl Standing {
@@ -53,8 +95,10 @@ impl Standing {
         let asking = broker.controller.describe_quorum(request);
         let response = timeout(PATIENCE, asking).await.ok()?.ok()?;
         let partition = response.topics.first()?.partitions.first()?;
+        let image = broker.controller.image();
         Some(Self {
-            nodes: broker.controller.image().brokers().len(),
+            nodes: image.brokers().len(),
+            weakness: Weakness::of(&image, &broker.config().http.registry_topic),
             voters: partition.current_voters.len(),
         })
     }
@@ -67,20 +111,44 @@ impl Standing {
 
 impl fmt::Display for Standing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { nodes, voters } = *self;
-        let count = |n: usize, what: &str| match n {
+        let plural = |count: usize, what: &str| match count {
             1 => format!("1 {what}"),
-            n => format!("{n} {what}s"),
+            _ => format!("{count} {what}s"),
         };
-        write!(f, "{}, {}: ", count(nodes, "node"), count(voters, "voter"))?;
-        match (voters.saturating_sub(1) / 2, nodes) {
-            (0, 0..=1) => {
-                f.write_str("add two more nodes, and the cluster survives the loss of any one")
-            }
-            (0, 2) => f.write_str("add a third node, and the cluster survives the loss of any one"),
-            (0, _) => f.write_str("the other nodes get a vote when they have caught up"),
-            (1, _) => f.write_str("any one may fail"),
-            (some, _) => write!(f, "any {some} may fail"),
+        let (nodes, voters) = (plural(self.nodes, "node"), plural(self.voters, "voter"));
+        write!(f, "{nodes}, {voters}: ")?;
+        let spare_voters = self.voters.saturating_sub(1) / 2;
+        let missing = match (spare_voters, self.nodes) {
+            (0, 0..=1) => Some("two more nodes"),
+            (0, 2) => Some("a third node"),
+            (0, _) => return f.write_str("the other nodes get a vote when they have caught up"),
+            _ => None,
+        };
+        let raise = format!("'klamm cluster rebalance --raise {SAFE_REPLICAS}'");
+        match (missing, self.weakness) {
+            (_, Some(Weakness::FewBrokers)) => write!(
+                f,
+                "fewer than {SAFE_REPLICAS} nodes hold partitions, so topics cannot have {SAFE_REPLICAS} replicas"
+            ),
+            (Some(nodes), Some(Weakness::FewReplicas(_))) => write!(
+                f,
+                "add {nodes}, and then replicas for the existing topics with {raise}"
+            ),
+            (Some(nodes), _) => write!(f, "add {nodes}, and the cluster survives the loss of one"),
+            (None, Some(Weakness::FewReplicas(count))) => write!(
+                f,
+                "{} {} fewer than {SAFE_REPLICAS} replicas; {raise} adds them",
+                plural(count, "topic"),
+                if count == 1 { "has" } else { "have" }
+            ),
+            (None, Some(Weakness::Unsettled)) => f.write_str(
+                "not all nodes and replicas are ready; 'klamm cluster status' shows which node may stop",
+            ),
+            (None, None) if spare_voters == 1 => f.write_str("any one may fail"),
+            (None, None) => write!(
+                f,
+                "any one may fail, and the metadata quorum survives the loss of {spare_voters}"
+            ),
         }
     }
 }
@@ -90,7 +158,7 @@ pub(super) async fn report(broker: Arc<Broker>, stop: CancellationToken) {
     let reporting = async {
         let mut images = broker.controller.images();
         let mut nodes = images.borrow_and_update().brokers().len();
-        let mut told = None;
+        let mut told: Option<String> = None;
         while images.changed().await.is_ok() {
             let now = images.borrow_and_update().brokers().len();
             if std::mem::replace(&mut nodes, now) == now {
@@ -101,11 +169,13 @@ pub(super) async fn report(broker: Arc<Broker>, stop: CancellationToken) {
                     break;
                 }
                 let standing = Standing::of(&broker).await;
-                if let Some(standing) = standing.filter(|new| told != Some(*new)) {
-                    info!("{standing}");
-                    told = Some(standing);
+                let text = standing.map(|standing| standing.to_string());
+                if let Some(text) = text.filter(|text| told.as_ref() != Some(text)) {
+                    info!("{text}");
+                    told = Some(text);
                 }
-                if standing.is_some_and(Standing::is_final) {
+                let is_settled = |it: Standing| it.weakness != Some(Weakness::Unsettled);
+                if standing.is_some_and(|it| it.is_final() && is_settled(it)) {
                     break;
                 }
                 sleep(SETTLING).await;
@@ -130,10 +200,41 @@ mod tests {
             (3, 1, "3 nodes, 1 voter: the other nodes get a vote"),
             (3, 3, "3 nodes, 3 voters: any one may fail"),
             (4, 3, "4 nodes, 3 voters: any one may fail"),
-            (5, 5, "5 nodes, 5 voters: any 2 may fail"),
+            (
+                5,
+                5,
+                "5 nodes, 5 voters: any one may fail, and the metadata quorum survives the loss of 2",
+            ),
         ] {
-            let text = Standing { nodes, voters }.to_string();
+            let text = Standing {
+                nodes,
+                voters,
+                weakness: None,
+            }
+            .to_string();
             assert!(text.starts_with(words), "{text}");
+        }
+    }
+
+    #[test]
+    fn standing_promises_nothing_while_a_partition_needs_a_node() {
+        for (nodes, voters) in [(2, 1), (3, 3), (5, 5)] {
+            let text = |weakness| {
+                Standing {
+                    nodes,
+                    voters,
+                    weakness: Some(weakness),
+                }
+                .to_string()
+            };
+            for text in [Weakness::FewReplicas(1), Weakness::FewBrokers].map(text) {
+                assert!(
+                    !text.contains("may fail") && !text.contains("survives"),
+                    "{text}"
+                );
+            }
+            assert!(text(Weakness::FewReplicas(1)).contains("--raise 3"));
+            assert!(!text(Weakness::Unsettled).contains("may fail"));
         }
     }
 }

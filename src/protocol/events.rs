@@ -9,6 +9,9 @@ use super::fields::{api, fields};
 /// Most events of a response.
 pub const LIMIT_MAX: usize = 1000;
 
+/// The empty tagged field with which klamm's commands mark an OffsetCommit as a reset. Kafka ignores it.
+pub const RESET_TAG: i32 = 10_000;
+
 fields! {
     DescribeEventsRequest {
         since: Option<i64>,

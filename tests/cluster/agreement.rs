@@ -100,7 +100,7 @@ fn joined_node_keeps_what_the_first_node_keeps_until_all_are_reconfigured() {
     wait_for_retention(&cluster, &ledger, "-1");
     wait_for_retention_check(&cluster, 1, &probe);
     assert!(!is_deleted(&mut cluster.connect(1), &ledger));
-    cluster.nodes[1].wait_until_it_says("--broker-defaults --add-config log.retention.ms=-1");
+    cluster.nodes[1].wait_until_it_says("all nodes apply log.retention.ms=-1");
 
     for node in [1, 0] {
         cluster.nodes[node].stop();

@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 
 use super::def::balance::{AUTO_BALANCE, CORDONED_LOG_DIRS};
 use super::def::{BROKER, TOPIC};
-use super::key::{Key, Synonym, Update};
+use super::key::{Key, Synonym};
 use super::protection;
 use super::settings::{Agreed, Overrides, Settings, Source, scaled};
 use crate::deliberate_bug::{Bug, has_bug};
@@ -47,8 +47,6 @@ pub struct Difference {
     pub nodes: Vec<BrokerId>,
     /// The nodes that have a dynamic value of their own.
     pub dynamic_on: Vec<BrokerId>,
-    /// Whether the key can be changed while the brokers run.
-    pub is_dynamic: bool,
 }
 
 /// How different values are combined.
@@ -255,7 +253,6 @@ impl Settings {
                 agreed: agreed.value.clone(),
                 nodes: sources,
                 dynamic_on: nodes(&|it| it.source == Source::DynamicBroker),
-                is_dynamic: declared(family.name()).update == Update::ClusterWide,
             });
             self.agreed.insert(family.name(), agreed);
         }
@@ -364,7 +361,6 @@ mod tests {
         let nodes = cluster(&[&[("offsets.retention.minutes", "99999")], &[]], &[], 0);
         let config = BrokerConfig::of(&nodes[1].0);
         assert_eq!(config.group.offsets_retention_minutes, 99_999);
-        assert!(!nodes[1].1[0].is_dynamic);
     }
 
     #[test]
@@ -377,7 +373,6 @@ mod tests {
             agreed: "-1".into(),
             nodes: vec![0],
             dynamic_on: vec![],
-            is_dynamic: true,
         };
         assert_eq!(
             (&nodes[0].1[..], &nodes[1].1[..]),

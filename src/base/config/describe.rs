@@ -15,6 +15,17 @@ use super::replicas::{MIN_INSYNC_REPLICAS, MinIsr};
 use super::resource::Resource;
 use super::settings::{Overrides, Settings, Source};
 
+/// Whether a broker lists this key only while it is set. Kafka has no default for its throttles, and
+/// tools such as Cruise Control wait until a deleted one has no value.
+pub fn is_listed_only_if_set(name: &str) -> bool {
+    matches!(
+        name,
+        "leader.replication.throttled.rate"
+            | "follower.replication.throttled.rate"
+            | "replica.alter.log.dirs.io.max.bytes.per.second"
+    )
+}
+
 /// The description of one key.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Described {
@@ -60,7 +71,7 @@ pub fn describe(
             .collect(),
         Resource::Broker => {
             let of_listeners = settings.of_listeners().filter(|(name, _)| wanted(name));
-            keys.map(|key| of_broker(key, settings))
+            keys.filter_map(|key| of_broker(key, settings))
                 .chain(
                     of_listeners
                         .filter_map(|(name, fixed)| of_listener(name, &fixed.value, settings)),
@@ -139,18 +150,24 @@ fn of_resource(
     )
 }
 
-fn of_broker(key: &'static Key, settings: &Settings) -> Described {
+fn of_broker(key: &'static Key, settings: &Settings) -> Option<Described> {
     let family = family_of(key);
     // Sources above the key itself come from keys with finer units.
-    let synonyms = in_layers(settings, &family)
+    let mut synonyms: Vec<SynonymValue> = in_layers(settings, &family)
         .skip_while(|synonym| synonym.name != key.name)
         .collect();
-    described(
+    if is_listed_only_if_set(key.name) {
+        synonyms.retain(|synonym| synonym.source != Source::Default);
+        if synonyms.is_empty() {
+            return None;
+        }
+    }
+    Some(described(
         key,
         settings.own_text(key).map(str::to_owned),
         synonyms,
         key.update == Update::ReadOnly,
-    )
+    ))
 }
 
 /// A value for one listener. It overrides the values of the key without the prefix.
@@ -310,7 +327,9 @@ mod tests {
     fn keys_have_their_type_and_documentation() {
         for resource in [Resource::Topic, Resource::Broker, Resource::Group] {
             let all = describe(resource, &Settings::default(), &Overrides::new(), |_| true);
-            assert_eq!(all.len(), resource.scope().keys().count());
+            let keys = resource.scope().keys();
+            let listed = keys.filter(|key| !is_listed_only_if_set(key.name));
+            assert_eq!(all.len(), listed.count());
             assert!(
                 all.iter()
                     .all(|one| one.source == Source::Default && !one.documentation.is_empty())
@@ -390,6 +409,21 @@ mod tests {
                 expected,
                 "{resource:?} {name}"
             );
+        }
+    }
+
+    #[test]
+    fn throttles_are_described_only_while_they_are_set() {
+        for key in [
+            "leader.replication.throttled.rate",
+            "follower.replication.throttled.rate",
+            "replica.alter.log.dirs.io.max.bytes.per.second",
+        ] {
+            let of = |default, own| told(Resource::Broker, &settings("", default, own), &[], key);
+            let set = [(key, "7")];
+            assert_eq!(of(&[], &[]), "absent");
+            assert_eq!(of(&[], &set), format!("7 2: {key}=7@2"));
+            assert_eq!(of(&set, &[]), format!("7 3: {key}=7@3"));
         }
     }
 

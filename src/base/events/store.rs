@@ -33,10 +33,12 @@ struct Use {
     bytes: usize,
 }
 
-/// Events of one kind about the same client, group or node have the same source.
+/// Events of one kind by the same client, or about the same group or node, have the same source.
 fn source_of(event: &Event) -> u64 {
     let mut hasher = DefaultHasher::new();
-    (event.kind, &event.by, &event.group, event.nodes.first()).hash(&mut hasher);
+    // A client that deletes thousands of groups is one source.
+    let group = event.group.as_ref().filter(|_| event.by.is_none());
+    (event.kind, &event.by, group, event.nodes.first()).hash(&mut hasher);
     hasher.finish()
 }
 

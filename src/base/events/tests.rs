@@ -64,6 +64,23 @@ fn busy_groups_and_clients_replace_only_their_own_events() {
 }
 
 #[test]
+fn client_that_deletes_many_groups_replaces_only_its_own_events() {
+    let actor = Actor {
+        principal: "User:cleaner".into(),
+        address: "10.0.0.1".into(),
+    };
+    let mut store = Store::default();
+    store.put(Arc::new(Event::new(Kind::TopicDeleted, "rare")));
+    for number in 1..=400 {
+        let mut event = Event::new(Kind::GroupDeleted, "").by(actor.clone());
+        event.number = number;
+        store.put(Arc::new(event.group(&format!("{number:5000}"))));
+    }
+    let kept = store.all();
+    assert!(kept.len() < 400 && kept[0].message == "rare");
+}
+
+#[test]
 fn event_of_30_000_partitions_is_small_and_found_by_each_topic() {
     let mut event = Event::new(Kind::LeaderElected, "");
     for n in 0..30_000 {

@@ -45,7 +45,9 @@ pub use features::{
 };
 pub use image::{ClusterInfo, MetadataImage};
 pub use log_end::LogEnd;
-pub use partition::{Directories, PartitionChange, PartitionRegistration, Replicas};
+pub use partition::{
+    Directories, PartitionChange, PartitionRegistration, Replicas, is_under_replicated,
+};
 pub use record::MetadataRecord;
 pub use replay::ReplayError;
 pub use topics::{TopicImage, TopicsImage, unify};

@@ -50,6 +50,12 @@ struct Rare {
     removing: Replicas,
 }
 
+/// Kafka's definition, for commands, metrics and the console. `replication_factor` leaves out the
+/// replicas that a reassignment adds.
+pub fn is_under_replicated(in_sync: usize, replication_factor: usize) -> bool {
+    in_sync < replication_factor
+}
+
 impl PartitionRegistration {
     /// Creates a partition with epochs 0, led by the first broker in `isr`.
     pub fn new(replicas: Replicas, directories: Directories, isr: Replicas) -> Self {
@@ -98,6 +104,10 @@ impl PartitionRegistration {
     /// Replicas that the current reassignment removes (KIP-455).
     pub fn removing(&self) -> &[BrokerId] {
         self.rare.as_ref().map_or(&[], |r| &r.removing)
+    }
+
+    pub fn is_under_replicated(&self) -> bool {
+        is_under_replicated(self.isr.len(), self.settled_replicas())
     }
 
     pub fn is_reassigning(&self) -> bool {

@@ -3,7 +3,7 @@
 use super::def::{Area, Metric};
 use super::{
     authentication, authorization, cleaner, clients, connections, controller, groups, http, log,
-    logging, partitions, process, quota, replication, requests, share, topics,
+    logging, partitions, process, quorum, quota, replication, requests, share, topics,
 };
 
 /// The areas of metrics.
@@ -20,6 +20,7 @@ pub static AREAS: &[&Area] = &[
     &partitions::AREA,
     &replication::AREA,
     &controller::AREA,
+    &quorum::AREA,
     &groups::AREA,
     &share::AREA,
     &clients::AREA,

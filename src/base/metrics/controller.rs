@@ -1,4 +1,4 @@
-//! Metrics of the cluster, the metadata quorum and the state of this broker.
+//! Metrics of the cluster and of the state of this broker.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -13,7 +13,7 @@ metrics! {
     /// State of the broker as in Kafka: 1 starting, 2 recovering or fenced, 3 running, 7 stopping.
     pub BROKER_STATE = gauge "kafka_server_kafkaserver_brokerstate" [];
 
-    /// 1 on the active controller, otherwise 0.
+    /// 1 on the active controller, otherwise 0. Without a majority of the voters, no node is active.
     pub ACTIVE_CONTROLLERS = gauge "kafka_controller_kafkacontroller_activecontrollercount" [];
 
     /// Registered brokers that are alive.
@@ -43,18 +43,6 @@ metrics! {
     /// Times that this node, as the active controller, fenced a broker. Causes: `ended` (its process
     /// has ended), `timeout` (no heartbeat in time), `request` (it stops).
     pub FENCINGS = counter "klamm_controller_fencings" ["cause"];
-
-    /// Node that leads the metadata quorum; -1 if unknown.
-    pub QUORUM_LEADER = gauge "kafka_server_raft_metrics_current_leader" [];
-
-    /// Epoch of the metadata quorum.
-    pub QUORUM_EPOCH = gauge "kafka_server_raft_metrics_current_epoch" [];
-
-    /// Last committed offset of the metadata log.
-    pub QUORUM_COMMITTED = gauge "kafka_server_raft_metrics_high_watermark" [];
-
-    /// Last offset of the metadata log that this broker has applied.
-    pub METADATA_APPLIED = gauge "kafka_server_broker_metadata_metrics_last_applied_record_offset" [];
 }
 
 /// State of a broker with Kafka's numbers (`BrokerState`).
@@ -108,16 +96,6 @@ pub struct ClusterGauges {
     pub not_preferred: usize,
 }
 
-/// The state of the metadata quorum, as seen by this node.
-#[derive(Clone, Copy, Debug)]
-pub struct QuorumGauges {
-    pub leader: Option<i32>,
-    pub epoch: i64,
-    pub committed_offset: i64,
-    /// Last offset in this node's metadata image.
-    pub applied_offset: i64,
-}
-
 impl Samples {
     pub fn broker_state(&mut self, state: BrokerState) {
         self.add(&BROKER_STATE, &[], state as i64);
@@ -150,12 +128,5 @@ impl Samples {
         {
             self.add(&FENCINGS, &[(*cause).into()], count.load(Relaxed));
         }
-    }
-
-    pub fn quorum(&mut self, quorum: QuorumGauges) {
-        self.add(&QUORUM_LEADER, &[], quorum.leader.unwrap_or(-1));
-        self.add(&QUORUM_EPOCH, &[], quorum.epoch);
-        self.add(&QUORUM_COMMITTED, &[], quorum.committed_offset);
-        self.add(&METADATA_APPLIED, &[], quorum.applied_offset);
     }
 }

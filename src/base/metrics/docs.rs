@@ -19,8 +19,8 @@ older Prometheus text, as the scraper requests. [`grafana/`](grafana) has a dash
 scrape configuration.
 
 Names are Kafka's JMX names as the Prometheus JMX exporter usually prints them, so dashboards for
-Kafka also show klamm. Names with `klamm_` have no equivalent in Kafka. Counters start at 0 with the
-process.
+Kafka also show klamm. Their panels stay empty for the JVM, and for the traffic and latency of the
+metadata quorum. Names with `klamm_` have no equivalent in Kafka. Counters start at 0 with the process.
 
 *Quantiles* are Kafka's histograms: gauges with the label `quantile` (0.50, 0.75, 0.95, 0.98, 0.99,
 0.999) over the last two and a half to five minutes, and a counter `…_count`. Quantiles of several

@@ -28,6 +28,7 @@ mod logging;
 pub mod partitions;
 mod process;
 pub mod http;
+pub mod quorum;
 pub mod quota;
 mod recent;
 pub mod replication;

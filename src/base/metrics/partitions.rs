@@ -9,6 +9,7 @@ use std::sync::Arc;
 use super::def::{Metric, metrics};
 use super::replication::WAITING;
 use super::samples::Samples;
+use crate::metadata::is_under_replicated;
 
 metrics! {
     /// Partitions with a replica on this broker. Series with the label `topic` are sums over the
@@ -22,7 +23,8 @@ metrics! {
     /// Partitions that this broker leads.
     pub LEADERS = gauge "kafka_server_replicamanager_leadercount" [];
 
-    /// Led partitions with a replica that is not in sync.
+    /// Led partitions with fewer in-sync replicas than their replication factor. Replicas that a
+    /// reassignment adds do not raise that factor.
     pub UNDER_REPLICATED = gauge "kafka_server_replicamanager_underreplicatedpartitions" [];
 
     /// Led partitions with fewer in-sync replicas than `min.insync.replicas`. They reject
@@ -40,6 +42,21 @@ metrics! {
     /// request. Consumers at `read_committed` wait for it. `klamm transaction find-hanging` names
     /// it.
     pub LATE_TRANSACTIONS = gauge "kafka_server_replicamanager_partitionswithlatetransactionscount" [];
+
+    /// 1 for a partition that is under-replicated. Only its leader exports this and the next four.
+    pub IS_UNDER_REPLICATED = gauge "kafka_cluster_partition_underreplicated" ["topic", "partition"];
+
+    /// 1 for a partition with fewer in-sync replicas than `min.insync.replicas`.
+    pub IS_UNDER_MIN_ISR = gauge "kafka_cluster_partition_underminisr" ["topic", "partition"];
+
+    /// 1 for a partition with several replicas, of which exactly `min.insync.replicas` are in sync.
+    pub IS_AT_MIN_ISR = gauge "kafka_cluster_partition_atminisr" ["topic", "partition"];
+
+    /// Replicas, without those that a reassignment adds.
+    pub REPLICAS = gauge "kafka_cluster_partition_replicascount" ["topic", "partition"];
+
+    /// In-sync replicas.
+    pub IN_SYNC_REPLICAS = gauge "kafka_cluster_partition_insyncreplicascount" ["topic", "partition"];
 
     /// Bytes of segments.
     pub SIZE = gauge "kafka_log_log_size" ["topic", "partition"];
@@ -83,6 +100,7 @@ pub struct LogGauges {
 /// The state of a partition that only its leader knows.
 #[derive(Clone, Copy, Debug)]
 pub struct LeaderGauges {
+    /// Without those that a reassignment adds.
     pub replicas: usize,
     pub in_sync: usize,
     /// `min.insync.replicas`, at most the number of replicas.
@@ -92,11 +110,52 @@ pub struct LeaderGauges {
 }
 
 const OF_LOG: [&Metric; 4] = [&SIZE, &SEGMENTS, &START_OFFSET, &END_OFFSET];
+const OF_LEADER: [&Metric; 5] = [
+    &IS_UNDER_REPLICATED,
+    &IS_UNDER_MIN_ISR,
+    &IS_AT_MIN_ISR,
+    &REPLICAS,
+    &IN_SYNC_REPLICAS,
+];
+
+/// Metrics with a series for each partition, or with their sum for each topic.
+struct ByTopic<'a, const N: usize> {
+    metrics: [&'static Metric; N],
+    sums: HashMap<&'a Arc<str>, [i64; N]>,
+}
+
+impl<'a, const N: usize> ByTopic<'a, N> {
+    fn new(metrics: [&'static Metric; N]) -> Self {
+        let sums = HashMap::new();
+        Self { metrics, sums }
+    }
+
+    fn add(&mut self, out: &mut Samples, of: &PartitionGauges<'a>, values: [i64; N]) {
+        if out.per_partition {
+            for (metric, value) in self.metrics.into_iter().zip(values) {
+                out.add(metric, &[of.topic.into(), of.partition.into()], value);
+            }
+        } else {
+            let sums = self.sums.entry(of.topic).or_insert([0; N]);
+            for (sum, value) in sums.iter_mut().zip(values) {
+                *sum = sum.saturating_add(value);
+            }
+        }
+    }
+
+    fn finish(self, out: &mut Samples) {
+        for (topic, sums) in self.sums {
+            for (metric, sum) in self.metrics.into_iter().zip(sums) {
+                out.add(metric, &[topic.into()], sum);
+            }
+        }
+    }
+}
 
 impl Samples {
     /// All partitions on this broker.
     pub fn partitions<'a>(&mut self, partitions: impl IntoIterator<Item = PartitionGauges<'a>>) {
-        let mut sums: HashMap<&Arc<str>, [i64; OF_LOG.len()]> = HashMap::new();
+        let (mut of_log, mut of_leader) = (ByTopic::new(OF_LOG), ByTopic::new(OF_LEADER));
         let [
             mut all,
             mut led,
@@ -119,11 +178,17 @@ impl Samples {
                 late_transaction,
             }) = partition.leader
             {
+                let is_under = i64::from(is_under_replicated(in_sync, replicas));
+                let is_under_min = i64::from(in_sync < min_in_sync);
+                let is_at_min = i64::from(in_sync == min_in_sync && replicas > 1);
                 led += 1;
-                under_replicated += i64::from(in_sync < replicas);
-                under_min += i64::from(in_sync < min_in_sync);
-                at_min += i64::from(in_sync == min_in_sync && replicas > 1);
+                under_replicated += is_under;
+                under_min += is_under_min;
+                at_min += is_at_min;
                 late += i64::from(late_transaction);
+                let (replicas, in_sync) = (replicas as i64, in_sync as i64);
+                let values = [is_under, is_under_min, is_at_min, replicas, in_sync];
+                of_leader.add(self, &partition, values);
             }
             let Some(LogGauges {
                 size,
@@ -140,26 +205,10 @@ impl Samples {
                 start_offset,
                 end_offset,
             ];
-            if self.per_partition {
-                for (metric, value) in OF_LOG.into_iter().zip(values) {
-                    self.add(
-                        metric,
-                        &[partition.topic.into(), partition.partition.into()],
-                        value,
-                    );
-                }
-            } else {
-                let sums = sums.entry(partition.topic).or_default();
-                for (sum, value) in sums.iter_mut().zip(values) {
-                    *sum = sum.saturating_add(value);
-                }
-            }
+            of_log.add(self, &partition, values);
         }
-        for (topic, sums) in sums {
-            for (metric, sum) in OF_LOG.into_iter().zip(sums) {
-                self.add(metric, &[topic.into()], sum);
-            }
-        }
+        of_log.finish(self);
+        of_leader.finish(self);
         let gauges = [
             (&PARTITIONS, all),
             (&LEADERS, led),
@@ -248,6 +297,11 @@ mod tests {
             "kafka_server_replicamanager_underminisrpartitioncount 1\n",
             "kafka_server_replicamanager_atminisrpartitioncount 1\n",
             "kafka_server_replicamanager_offlinereplicacount 2\n",
+            "kafka_cluster_partition_underreplicated{topic=\"orders\"} 2\n",
+            "kafka_cluster_partition_underminisr{topic=\"orders\"} 1\n",
+            "kafka_cluster_partition_atminisr{topic=\"orders\"} 1\n",
+            "kafka_cluster_partition_replicascount{topic=\"orders\"} 9\n",
+            "kafka_cluster_partition_insyncreplicascount{topic=\"orders\"} 6\n",
             "kafka_server_replicamanager_partitionswithlatetransactionscount 1\n",
             "kafka_server_delayedoperationpurgatory_purgatorysize{delayedOperation=\"Fetch\"} 10\n",
         ] {

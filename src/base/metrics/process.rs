@@ -49,6 +49,15 @@ metrics! {
     /// Idle share of the request threads since the previous scrape, from 0 to 1.
     pub IDLE = gauge "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent" [];
 
+    /// The same, because the request threads also serve the network.
+    pub NETWORK_IDLE = gauge "kafka_network_socketserver_networkprocessoravgidle_percent" [];
+
+    /// Bytes that the process has read from disks since its start, without hits in the page cache.
+    pub DISK_READ = gauge "kafka_server_kafkaserver_linux_disk_read_bytes" [];
+
+    /// Bytes that the process has caused to be written to disks since its start.
+    pub DISK_WRITTEN = gauge "kafka_server_kafkaserver_linux_disk_write_bytes" [];
+
     /// Busy time of the request threads, in seconds.
     pub BUSY = counter "klamm_runtime_busy_seconds" [];
 
@@ -108,6 +117,7 @@ impl Process {
             };
         }
         out.add_real(&IDLE, &[], look.idle);
+        out.add_real(&NETWORK_IDLE, &[], look.idle);
         out.add_real(&BUSY, &[], busy.as_secs_f64());
         out.add(&WORKERS, &[], workers);
         out.add(&TASKS, &[], self.runtime.num_alive_tasks());
@@ -146,6 +156,13 @@ fn collect_process(out: &mut Samples) {
             .find_map(|line| first_number(line.strip_prefix(field)?))
         {
             out.add(metric, &[], kib * 1024);
+        }
+    }
+    let io = read("/proc/self/io");
+    for (metric, field) in [(&DISK_READ, "read_bytes:"), (&DISK_WRITTEN, "write_bytes:")] {
+        let mut values = io.lines().filter_map(|line| line.strip_prefix(field));
+        if let Some(bytes) = values.next().and_then(first_number) {
+            out.add(metric, &[], bytes);
         }
     }
     if let Some(open) = open_descriptors() {

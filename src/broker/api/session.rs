@@ -59,6 +59,8 @@ pub struct Session {
     /// Set when a batch is rejected for the first time.
     pub(super) rejected_batches: OnceLock<Box<Mutex<RejectedBatches>>>,
     pub(super) sent_away: SentAway,
+    /// A hash of the group for which the client has last committed without being a member.
+    pub(super) committed_group: AtomicU64,
     /// Set with the first fetch of a consumer in another rack.
     pub(super) redirects: OnceLock<Arc<Mutex<Redirects>>>,
     /// Set if a node has authenticated the client.
@@ -177,6 +179,7 @@ impl Session {
             share_connection: OnceLock::new(),
             rejected_batches: OnceLock::new(),
             sent_away: SentAway::default(),
+            committed_group: AtomicU64::new(0),
             redirects: OnceLock::new(),
             vouched: OnceLock::new(),
             successor: OnceLock::new(),

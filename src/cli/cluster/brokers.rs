@@ -27,6 +27,8 @@ struct Row {
     fenced: bool,
     /// Leads only partitions that no other node can lead.
     drained: bool,
+    /// Takes no new replicas, and its replicas move to other nodes.
+    leaving: bool,
     leads: usize,
     replicas: usize,
     /// Replicas that are not in sync.
@@ -48,8 +50,10 @@ impl Brokers {
         rows.extend(hidden.map(|(id, hidden)| fenced(&metadata, id, hidden.broker)));
         rows.sort_by_key(|row| row.id);
         let drained = client.drained_nodes().await;
+        let leaving = client.leaving_nodes().await;
         for row in &mut rows {
             row.drained = drained.contains(&row.id);
+            row.leaving = leaving.contains(&row.id);
         }
         format.print(&rows, || table(&rows))
     }
@@ -79,6 +83,7 @@ fn row(metadata: &ClusterMetadata, id: BrokerId) -> Row {
         controller: metadata.controller == Some(id),
         fenced: false,
         drained: false,
+        leaving: false,
         leads: partitions().filter(|p| p.leader == Some(id)).count(),
         replicas: partitions().filter(|p| p.replicas.contains(&id)).count(),
         out_of_sync: partitions()
@@ -99,6 +104,7 @@ fn fenced(metadata: &ClusterMetadata, id: BrokerId, broker: Broker) -> Row {
         controller: false,
         fenced: true,
         drained: false,
+        leaving: false,
         leads: 0,
         replicas,
         out_of_sync: replicas,
@@ -122,6 +128,8 @@ fn table(rows: &[Row]) -> String {
             (_, true) => "controller",
             _ => "ok",
         };
+        let drained = if row.drained { ",drained" } else { "" };
+        let leaving = if row.leaving { ",leaving" } else { "" };
         table.row([
             row.id.to_string(),
             row.host.clone(),
@@ -130,7 +138,7 @@ fn table(rows: &[Row]) -> String {
             row.leads.to_string(),
             row.replicas.to_string(),
             row.out_of_sync.to_string(),
-            state.to_owned() + if row.drained { ",drained" } else { "" },
+            format!("{state}{drained}{leaving}"),
         ]);
     }
     table.render()

@@ -29,7 +29,8 @@ struct Answer {
 
 impl Info {
     pub async fn run(self, client: &Client, format: Format) -> Result {
-        let metadata = client.metadata(Topics::All, false).await?;
+        let mut metadata = client.metadata(Topics::All, false).await?;
+        client.add_reassignments(&mut metadata).await;
         let versions = client.any().await?.versions().clone();
         let partitions = || metadata.topics.values().flat_map(|topic| &topic.partitions);
         let answer = Answer {

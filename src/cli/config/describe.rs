@@ -7,6 +7,7 @@ use super::{Entity, scope};
 use crate::connect::existing_topic;
 use crate::error::{CliError, Result};
 use crate::output::{Format, Table, note};
+use klamm_base::config::describe::is_listed_only_if_set;
 use klamm_base::nearest::nearest;
 use klamm_base::visible::escaped;
 use klamm_client::Client;
@@ -73,6 +74,9 @@ impl Describe {
         if rows.is_empty() && !format.is_json() {
             let what = resource.describe();
             note(match self.all {
+                false if !self.keys.is_empty() => {
+                    format!("Not set on {what}: {}.", self.keys.join(", "))
+                }
                 false => {
                     format!("No keys are set on {what}. --all shows the values that apply.")
                 }
@@ -103,8 +107,10 @@ impl Describe {
                 .filter(|entry| entry.is_set_here(resource))
                 .collect());
         }
+        let is_broker = matches!(resource, ConfigResource::Broker(_));
         for key in &self.keys {
-            if !entries.iter().any(|entry| entry.name == *key) {
+            let may_be_unset = is_broker && is_listed_only_if_set(key);
+            if !may_be_unset && !entries.iter().any(|entry| entry.name == *key) {
                 let message = format!("{} has no key {key:?}", resource.describe());
                 return Err(
                     match nearest(key, entries.iter().map(|entry| entry.name.as_str())) {

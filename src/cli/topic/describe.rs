@@ -33,7 +33,7 @@ pub struct Describe {
     /// Topics to show, names or patterns such as 'orders-*' [default: all except internal ones]
     #[arg(value_name = "TOPIC")]
     topics: Vec<NameOrPattern>,
-    /// Show only partitions with a replica that is not in sync
+    /// Show only partitions with too few replicas in sync; replicas that a move adds need not be
     #[arg(long)]
     under_replicated_partitions: bool,
     /// Show only partitions without a leader
@@ -112,7 +112,8 @@ impl Describe {
         } else {
             Topics::Named(&names)
         };
-        let metadata = client.metadata(asked, false).await?;
+        let mut metadata = client.metadata(asked, false).await?;
+        client.add_reassignments(&mut metadata).await;
         let filters = self.under_replicated_partitions || self.unavailable_partitions;
         let (mut described, mut errors) = (Vec::new(), Vec::new());
         for topic in metadata.topics.values() {
@@ -171,7 +172,10 @@ fn describe(topic: &Topic, partitions: Vec<Row>) -> Described {
         id: uuid64::to_string(topic.id),
         internal: topic.internal,
         partition_count: topic.partitions.len(),
-        replication_factor: topic.partitions.first().map_or(0, |p| p.replicas.len()),
+        replication_factor: topic
+            .partitions
+            .first()
+            .map_or(0, Partition::replication_factor),
         configs: Vec::new(),
         partitions,
     }

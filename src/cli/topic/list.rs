@@ -44,7 +44,7 @@ struct Row {
     internal: bool,
     partitions: usize,
     replication_factor: usize,
-    /// Partitions with fewer in-sync replicas than assigned ones.
+    /// Partitions with fewer in-sync replicas than their replication factor.
     under_replicated: usize,
     /// Partitions without a leader.
     leaderless: usize,
@@ -61,7 +61,10 @@ impl Row {
             id: uuid64::to_string(topic.id),
             internal: topic.internal,
             partitions: topic.partitions.len(),
-            replication_factor: topic.partitions.first().map_or(0, |p| p.replicas.len()),
+            replication_factor: topic
+                .partitions
+                .first()
+                .map_or(0, |p| p.replication_factor()),
             under_replicated: topic
                 .partitions
                 .iter()
@@ -80,7 +83,10 @@ impl Row {
 
 impl List {
     pub async fn run(self, client: &Client, format: Format) -> Result {
-        let metadata = client.metadata(Topics::All, false).await?;
+        let mut metadata = client.metadata(Topics::All, false).await?;
+        if !self.names {
+            client.add_reassignments(&mut metadata).await;
+        }
         let shown: Vec<&Topic> = metadata
             .topics
             .values()

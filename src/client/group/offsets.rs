@@ -17,6 +17,7 @@ use crate::leaders::PerPartition;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset, TopicPartition};
 use klamm_network::connection::ClientError;
+use klamm_protocol::events::RESET_TAG;
 
 /// The last version with topic names; later ones have only topic ids.
 const NAMES: i16 = 9;
@@ -53,6 +54,24 @@ impl Default for Membership {
             generation: -1,
         }
     }
+}
+
+/// Why offsets are committed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Consuming,
+    /// The progress of a command. It does not expire.
+    Progress,
+    Reset,
+}
+
+fn without_metadata(
+    offsets: &BTreeMap<TopicPartition, Offset>,
+) -> BTreeMap<TopicPartition, (Offset, String)> {
+    let plain = |(partition, offset): (&TopicPartition, &Offset)| {
+        (partition.clone(), (*offset, String::new()))
+    };
+    offsets.iter().map(plain).collect()
 }
 
 impl Client {
@@ -152,11 +171,19 @@ impl Client {
         membership: &Membership,
         offsets: &BTreeMap<TopicPartition, Offset>,
     ) -> Result<PerPartition<()>, ClientError> {
-        let plain = |(partition, offset): (&TopicPartition, &Offset)| {
-            (partition.clone(), (*offset, String::new()))
-        };
-        let offsets = offsets.iter().map(plain).collect();
+        let offsets = without_metadata(offsets);
         self.commit_with_metadata(group, membership, &offsets).await
+    }
+
+    /// Sets offsets of a group without members. klamm records that as an event.
+    pub async fn reset_offsets(
+        &self,
+        group: &str,
+        offsets: &BTreeMap<TopicPartition, Offset>,
+    ) -> Result<PerPartition<()>, ClientError> {
+        let (no_member, offsets) = (Membership::default(), without_metadata(offsets));
+        self.commit(group, &no_member, &offsets, Purpose::Reset)
+            .await
     }
 
     /// Like [`commit_offsets`](Self::commit_offsets), with a text for each offset.
@@ -166,7 +193,8 @@ impl Client {
         membership: &Membership,
         offsets: &BTreeMap<TopicPartition, (Offset, String)>,
     ) -> Result<PerPartition<()>, ClientError> {
-        self.commit(group, membership, offsets, NAMES).await
+        self.commit(group, membership, offsets, Purpose::Consuming)
+            .await
     }
 
     /// Stores the progress of a command as offsets with metadata. They do not expire with
@@ -176,21 +204,25 @@ impl Client {
         group: &str,
         offsets: &BTreeMap<TopicPartition, (Offset, String)>,
     ) -> Result<(), ClientError> {
-        let answers = (self.commit(group, &Membership::default(), offsets, OWN_RETENTION)).await?;
+        let answers =
+            (self.commit(group, &Membership::default(), offsets, Purpose::Progress)).await?;
         answers.into_iter().try_for_each(|(partition, answer)| {
             let subject = || format!("offset of group {group} in {partition}");
             answer.map_err(|code| ClientError::refused(subject(), code))
         })
     }
 
-    /// `most` is the highest version to use.
     async fn commit(
         &self,
         group: &str,
         membership: &Membership,
         offsets: &BTreeMap<TopicPartition, (Offset, String)>,
-        most: i16,
+        purpose: Purpose,
     ) -> Result<PerPartition<()>, ClientError> {
+        let (most, retention_ms) = match purpose {
+            Purpose::Progress => (OWN_RETENTION, FOREVER_MS),
+            Purpose::Consuming | Purpose::Reset => (NAMES, -1),
+        };
         let mut topics = BTreeMap::<&str, Vec<OffsetCommitRequestPartition>>::new();
         for (partition, (offset, metadata)) in offsets {
             let row = OffsetCommitRequestPartition::default()
@@ -205,17 +237,16 @@ impl Client {
                 .with_name(topic_name(name))
                 .with_partitions(rows.clone())
         };
-        let request = OffsetCommitRequest::default()
+        let mut request = OffsetCommitRequest::default()
             .with_group_id(group_id(group))
             .with_generation_id_or_member_epoch(membership.generation)
             .with_member_id(StrBytes::from_string(membership.member_id.clone()))
             .with_group_instance_id(membership.instance_id.clone().map(StrBytes::from_string))
-            .with_retention_time_ms(if most == OWN_RETENTION {
-                FOREVER_MS
-            } else {
-                -1
-            })
+            .with_retention_time_ms(retention_ms)
             .with_topics(topics.iter().map(topic).collect());
+        if purpose == Purpose::Reset {
+            request = request.with_unknown_tagged_field(RESET_TAG, Default::default());
+        }
         let check = |response: &kafka_protocol::messages::OffsetCommitResponse| {
             let codes = response
                 .topics

@@ -9,20 +9,21 @@ use futures_util::stream::FuturesUnordered;
 use kafka_protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
 use tokio::time::timeout;
 
+use super::throttles::{self, Side, Throttle};
 use crate::cluster::Topics;
-use crate::configs::ConfigEntry;
+use crate::configs::{ConfigEntry, ConfigSource};
 use crate::log_dirs::{Dir, dirs_of};
 use crate::metadata::Broker;
 use crate::nodes::Answer;
 use crate::registered::Registered;
 use crate::{Client, ClusterMetadata};
 use klamm_base::ErrorCode;
+use klamm_base::config::replicas::{MIN_INSYNC_REPLICAS, MinIsr};
 use klamm_base::ids::{BrokerId, TimestampMs, TopicPartition};
-use klamm_base::metadata::Roles;
+use klamm_base::metadata::{Roles, is_under_replicated};
 use klamm_network::connection::ClientError;
+use klamm_protocol::balance::{Action, BalanceRequest};
 use klamm_protocol::node_state::{DescribeNodeResponse, NodeConcern};
-
-const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
 /// Longest time to wait for details. The command must answer while parts of the cluster do not.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -40,8 +41,22 @@ pub struct Facts {
     /// Whether the user may not describe some topics. Their partitions are missing above.
     pub hides_topics: bool,
     pub drained: BTreeSet<BrokerId>,
+    pub leaving: BTreeSet<BrokerId>,
+    /// Topics whose `min.insync.replicas` is known to be 1.
+    pub min_isr_of_one: BTreeSet<String>,
+    pub throttles: Vec<Throttle>,
+    /// `None` if no replica is being added, or if their rate has no limit.
+    pub move_rate: Option<MoveRate>,
     /// For each partition that moves to other nodes, those that copy it. The old replicas stay meanwhile.
     pub arriving: BTreeMap<TopicPartition, Vec<BrokerId>>,
+}
+
+/// The limit for replicas that reassignments add.
+#[derive(Clone, Copy, Debug)]
+pub struct MoveRate {
+    pub bytes_per_second: i64,
+    /// Whether the controller's queue has moves. Their rate then applies to all.
+    pub is_planned: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -56,6 +71,8 @@ pub struct Node {
     pub runs: bool,
     /// Registered, but no member of the metadata quorum: a recovery has continued without it.
     pub is_given_up: bool,
+    /// Takes no new replicas (`cordoned.log.dirs`). False if it does not answer.
+    pub is_cordoned: bool,
     /// Sizes of its replicas in bytes; `None` if it does not tell them.
     pub sizes: Option<BTreeMap<TopicPartition, i64>>,
     /// What the node has found itself.
@@ -86,13 +103,21 @@ pub struct Replicated {
     pub leader: Option<BrokerId>,
     pub replicas: Vec<BrokerId>,
     pub isr: Vec<BrokerId>,
-    /// `min.insync.replicas`, at most the number of replicas.
+    /// The number of replicas, without those that a reassignment adds.
+    pub replication_factor: usize,
+    /// `min.insync.replicas`, at most the replication factor.
     pub min_isr: usize,
+}
+
+impl Replicated {
+    pub fn is_under_replicated(&self) -> bool {
+        is_under_replicated(self.isr.len(), self.replication_factor)
+    }
 }
 
 impl Facts {
     pub async fn collect(client: &Client) -> Result<Self, ClientError> {
-        let metadata = client.metadata(Topics::All, false).await?;
+        let mut metadata = client.metadata(Topics::All, false).await?;
         let registered = client.registered_nodes().await?;
         let names = metadata.topics.keys().map(String::as_str);
         let (min_isr, reports) = join(
@@ -113,7 +138,10 @@ impl Facts {
         let hides_topics = reports.iter().any(|report| report.hides_topics);
         // Kafka lists only the brokers that have fetched recently.
         let lists_members = reports.iter().any(|report| report.runs);
-        let drained = client.drained_nodes().await;
+        let (drained, leaving) = join(client.drained_nodes(), client.leaving_nodes()).await;
+        let of_side = |side| timeout(PATIENCE, throttles::collect(client, &metadata, side));
+        let (sending, receiving) = join(of_side(Side::Leader), of_side(Side::Follower)).await;
+        let throttles = sending.into_iter().chain(receiving).flatten().collect();
         // Last, because brokers answer in order: without a controller, the answer takes long.
         let described = timeout(PATIENCE, client.describe_quorum()).await;
         let described = match described {
@@ -131,12 +159,15 @@ impl Facts {
                 all.map(|member| member.replica_id.0)
                     .collect::<BTreeSet<_>>()
             });
-        let moves = match described {
-            Some(_) => timeout(PATIENCE, client.reassignments()).await.ok(),
-            None => None,
-        };
-        let moves = moves.and_then(Result::ok).into_iter().flatten();
-        let moves = moves.filter(|(_, it)| it.adding.len() <= it.removing.len());
+        if described.is_some() {
+            client.add_reassignments(&mut metadata).await;
+        }
+        let move_rate = move_rate(client, &metadata).await;
+        // Some clusters let only administrators read the configuration.
+        let min_isr = min_isr.unwrap_or_default();
+        let of_one = min_isr
+            .iter()
+            .filter(|(_, it)| it.value.as_deref() == Some("1"));
         let is_stopped = |id| registered.get(&id).is_some_and(|node| node.fenced);
         let quorum = described.and_then(|described| Quorum::of(described, is_stopped));
         let nodes = registered.into_iter().zip(reports);
@@ -149,6 +180,7 @@ impl Facts {
                 runs: report.runs,
                 is_given_up: registered.fenced
                     && members.as_ref().is_some_and(|all| !all.contains(&id)),
+                is_cordoned: report.is_cordoned,
                 sizes: report.sizes,
                 concerns: report.concerns,
                 stranger: report.stranger,
@@ -161,11 +193,43 @@ impl Facts {
             quorum,
             hides_topics,
             drained,
-            arriving: moves.map(|(name, it)| (name, it.adding)).collect(),
-            // Some clusters let only administrators read the configuration.
-            partitions: partitions(&metadata, &min_isr.unwrap_or_default()),
+            leaving,
+            min_isr_of_one: of_one.map(|(topic, _)| topic.clone()).collect(),
+            throttles,
+            move_rate,
+            arriving: arriving(&metadata),
+            partitions: partitions(&metadata, &min_isr),
         })
     }
+}
+
+async fn move_rate(client: &Client, metadata: &ClusterMetadata) -> Option<MoveRate> {
+    let mut partitions = metadata.topics.values().flat_map(|it| &it.partitions);
+    if partitions.all(|it| it.adding.is_empty()) {
+        return None;
+    }
+    let request = BalanceRequest::of(Action::Describe);
+    let state = timeout(PATIENCE, client.balance(&request))
+        .await
+        .ok()?
+        .ok()?;
+    (state.rate > 0).then_some(MoveRate {
+        bytes_per_second: state.rate,
+        is_planned: state.moves_left > 0,
+    })
+}
+
+fn arriving(metadata: &ClusterMetadata) -> BTreeMap<TopicPartition, Vec<BrokerId>> {
+    let mut arriving = BTreeMap::new();
+    for topic in metadata.topics.values() {
+        for partition in &topic.partitions {
+            if (1..=partition.removing.len()).contains(&partition.adding.len()) {
+                let name = TopicPartition::new(topic.name.as_str(), partition.partition);
+                arriving.insert(name, partition.adding.clone());
+            }
+        }
+    }
+    arriving
 }
 
 impl Quorum {
@@ -203,6 +267,7 @@ struct Report {
     denied: Option<ErrorCode>,
     hides_topics: bool,
     answers: bool,
+    is_cordoned: bool,
     sizes: Option<BTreeMap<TopicPartition, i64>>,
     concerns: Vec<NodeConcern>,
     stranger: Option<Stranger>,
@@ -238,6 +303,7 @@ impl Report {
             && node.roles != Roles::Controller
             && let Ok(Ok(dirs)) = timeout(PATIENCE, dirs_of(client, id, None)).await
         {
+            report.is_cordoned = !dirs.is_empty() && dirs.iter().all(|dir| dir.cordoned);
             report.sizes = Some(dirs.iter().flat_map(Dir::replicas).collect());
         }
         report
@@ -260,21 +326,30 @@ pub async fn waiting_nodes(client: &Client) -> Option<Vec<DescribeNodeResponse>>
     (!waiting.is_empty()).then_some(waiting)
 }
 
+/// A default of 2 is derived, and applies only to the partitions with enough replicas.
+fn min_isr_of(entry: &ConfigEntry) -> MinIsr {
+    let value = entry.value.as_ref().and_then(|value| value.parse().ok());
+    match (value, entry.source) {
+        (Some(2), ConfigSource::Default) => MinIsr::Derived,
+        (value, _) => MinIsr::Set(value.unwrap_or(1)),
+    }
+}
+
 fn partitions(
     metadata: &ClusterMetadata,
     min_isr: &BTreeMap<String, ConfigEntry>,
 ) -> Vec<Replicated> {
     let topics = metadata.topics.values();
     let partitions = topics.flat_map(|topic| {
-        let value = min_isr.get(&topic.name).and_then(|key| key.value.as_ref());
-        let min_isr: usize = value.and_then(|value| value.parse().ok()).unwrap_or(1);
+        let min_isr = min_isr.get(&topic.name).map_or(MinIsr::Set(1), min_isr_of);
         topic.partitions.iter().map(move |p| Replicated {
             name: TopicPartition::new(topic.name.as_str(), p.partition),
             internal: topic.internal,
             leader: p.leader,
             replicas: p.replicas.clone(),
             isr: p.isr.clone(),
-            min_isr: min_isr.min(p.replicas.len()),
+            replication_factor: p.replication_factor(),
+            min_isr: min_isr.required(p.replication_factor()),
         })
     });
     partitions.collect()

@@ -6,18 +6,22 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 
 use super::facts::{Facts, Node, Replicated};
-use super::tolerance::{Tolerance, named, stops_without};
+use super::throttles::{Side, Throttle};
+use super::tolerance::{Tolerance, named, some_of, stops_without};
+use super::warnings::{self, Warning};
+use crate::configs::ConfigSource;
 use crate::words::{list, plural, size};
+use klamm_base::config::replicas::SAFE_REPLICAS;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::Roles;
 use klamm_protocol::node_state::{END_SET_ASIDE, UNCLEAN_ELECTION};
 
-/// Number of replicas that survives the loss of a node without rejecting writes.
-const SAFE_REPLICAS: usize = 3;
 pub const RECOVER: &str =
     "If the majority is lost for good, `klamm cluster recover` continues from a node that remains";
 /// The kind of the problem that the user lacks rights. It says nothing about the cluster.
 const HIDDEN_TOPICS: &str = "hidden_topics";
+/// The kind of the problem that the nodes have different values for a setting.
+const DIFFERENT_DEFAULTS: &str = "different_defaults";
 /// Kinds of concerns with which the replicas of a node do not catch up.
 const STOP_COPYING: [&str; 4] = ["stuck-replica", "full-disk", "failed-disk", "unopened-log"];
 
@@ -29,6 +33,8 @@ pub struct Status {
     pub nodes: Vec<NodeStatus>,
     pub tolerance: Tolerance,
     pub problems: Vec<Problem>,
+    /// Risks and restrictions that do not change the exit code.
+    pub warnings: Vec<Warning>,
     /// What has happened and is over, such as unclean elections.
     pub events: Vec<Problem>,
     /// What to do next; null if there is nothing.
@@ -51,6 +57,10 @@ pub struct NodeStatus {
     pub state: &'static str,
     /// Leads only partitions that no other node can lead, until `klamm cluster resume`.
     pub drained: bool,
+    /// Takes no new replicas, because of `cordoned.log.dirs`.
+    pub cordoned: bool,
+    /// Takes no new replicas, and its replicas move to other nodes (`klamm cluster remove`).
+    pub leaving: bool,
     pub leads: usize,
     pub replicas: usize,
     pub out_of_sync: usize,
@@ -82,6 +92,8 @@ pub enum Kind {
     NodeDown,
     Unreachable,
     CatchingUp,
+    /// One of Kafka's throttles slows replicas that are out of sync.
+    Throttled,
     /// Replicas are out of sync, and waiting does not help.
     Stuck,
     /// Another node answers at the address of a node.
@@ -94,6 +106,7 @@ pub enum Kind {
 pub fn judge(facts: &Facts) -> Status {
     let nodes: Vec<NodeStatus> = facts.nodes.keys().map(|id| node(facts, *id)).collect();
     let mut problems = problems(facts, &nodes);
+    problems.extend(facts.throttles.iter().map(throttled));
     problems.extend(found_by_nodes(facts, false));
     problems.extend(facts.hides_topics.then(|| Problem {
         kind: Kind::Found(HIDDEN_TOPICS.into()),
@@ -101,14 +114,48 @@ pub fn judge(facts: &Facts) -> Status {
         advice: Some("An administrator can allow it: `klamm acl allow USER describe '*'`.".into()),
         is_fault: false,
     }));
+    let tolerance = Tolerance::of(facts);
     Status {
         cluster_id: facts.cluster_id.clone(),
         summary: summary(&nodes, &problems),
         next_step: next_step(facts, &nodes, &problems),
         nodes,
-        tolerance: Tolerance::of(facts),
+        warnings: warnings::warnings(facts, &tolerance),
+        tolerance,
         problems,
         events: found_by_nodes(facts, true),
+    }
+}
+
+/// The cause of another problem, so no fault of its own.
+fn throttled(throttle: &Throttle) -> Problem {
+    let (node, key) = (throttle.node, throttle.side.rate_key());
+    let verb = match throttle.side {
+        Side::Leader => "sends",
+        Side::Follower => "receives",
+    };
+    let command = match throttle.source {
+        ConfigSource::Broker => format!("config alter --broker {node} --delete-config {key}"),
+        ConfigSource::BrokerDefault => {
+            format!("config alter --broker-defaults --delete-config {key}")
+        }
+        _ => format!(
+            "topic alter {} --delete-config {}",
+            throttle.partitions[0].topic,
+            throttle.side.replicas_key()
+        ),
+    };
+    Problem {
+        kind: Kind::Throttled,
+        message: format!(
+            "node {node} is throttled by {key}: it {verb} at most {}/s for replicas that are not in sync: {}",
+            size(throttle.rate),
+            some_of(throttle.partitions.iter())
+        ),
+        advice: Some(format!(
+            "They catch up only while producers write less than that. Unless a reassignment needs the throttle, remove it: `klamm {command}`."
+        )),
+        is_fault: false,
     }
 }
 
@@ -126,6 +173,14 @@ fn found_by_nodes(facts: &Facts, is_past: bool) -> Vec<Problem> {
         is_fault: true,
     });
     problems.collect()
+}
+
+/// A node whose port is closed cannot answer, but the voters report that it runs.
+fn runs(facts: &Facts, id: BrokerId) -> bool {
+    let subject = format!("Node {id} ");
+    let mut concerns = facts.nodes.values().flat_map(|node| &node.concerns);
+    facts.nodes[&id].runs
+        || concerns.any(|it| *it.kind == *"unreachable" && it.problem.starts_with(&subject))
 }
 
 /// Whether the node has replicas that copy from a leader and make progress.
@@ -178,6 +233,8 @@ fn node(facts: &Facts, id: BrokerId) -> NodeStatus {
             _ => "behind",
         },
         drained: facts.drained.contains(&id),
+        cordoned: node.is_cordoned,
+        leaving: facts.leaving.contains(&id),
         leads: hosted().filter(|p| p.leader == Some(id)).count(),
         replicas: hosted().count(),
         out_of_sync: count,
@@ -290,7 +347,7 @@ fn problems(facts: &Facts, nodes: &[NodeStatus]) -> Vec<Problem> {
             );
         }
         match node.state {
-            "down" if facts.nodes[&node.id].runs => add(
+            "down" if runs(facts, node.id) => add(
                 Kind::NodeDown,
                 format!("node {} runs, but does not serve its {replicas}", node.id),
             ),
@@ -393,7 +450,7 @@ fn next_step(facts: &Facts, nodes: &[NodeStatus], problems: &[Problem]) -> Optio
             _ => false,
         })
         .map(|node| node.id)
-        .filter(|id| !facts.nodes[id].runs)
+        .filter(|id| !runs(facts, *id))
         .collect();
     let has = |kind| problems.iter().any(|problem| problem.kind == kind);
     let has_advice = problems.iter().any(|problem| problem.advice.is_some());
@@ -438,6 +495,9 @@ fn next_step(facts: &Facts, nodes: &[NodeStatus], problems: &[Problem]) -> Optio
     if can_elect {
         return Some("wait some seconds for the elections. If the partitions stay offline, `klamm cluster elect --unclean` shows what each replica has, and elects the best one".into());
     }
+    if has(Kind::Found(DIFFERENT_DEFAULTS.into())) {
+        return Some("if you are changing a setting, finish the restarts. Otherwise, follow the advice above".into());
+    }
     if has_advice {
         return Some("follow the advice above".into());
     }
@@ -450,37 +510,66 @@ fn next_step(facts: &Facts, nodes: &[NodeStatus], problems: &[Problem]) -> Optio
         );
     }
     if has(Kind::CatchingUp) {
-        return Some("wait until all replicas are in sync".into());
+        return Some(wait_for_replicas(facts));
     }
     let mut concerns = facts.nodes.values().flat_map(|node| &node.concerns);
     if concerns.any(|it| *it.kind == *UNCLEAN_ELECTION) {
         // More replicas would make the loss final if a disk is only not mounted.
         return Some("check the events above before you change any replicas".into());
     }
+    step_towards_replicas(facts)
+}
+
+fn wait_for_replicas(facts: &Facts) -> String {
+    let step = "wait until all replicas are in sync";
+    let Some(rate) = facts.move_rate else {
+        return step.into();
+    };
+    let command = if rate.is_planned {
+        "cluster rebalance --rate RATE"
+    } else {
+        "config alter --broker-defaults --add-config reassignment.throttled.rate=RATE"
+    };
+    format!(
+        "{step}. Moves are throttled to {}/s for each node; `klamm {command}` changes that",
+        size(rate.bytes_per_second)
+    )
+}
+
+/// What a working cluster lacks to survive the loss of a node.
+fn step_towards_replicas(facts: &Facts) -> Option<String> {
+    let is_few = |p: &&Replicated| !p.internal && p.replication_factor < SAFE_REPLICAS;
+    let few = facts.partitions.iter().filter(is_few);
+    let few: BTreeSet<&str> = few.map(|p| &*p.name.topic).collect();
+    let raise = format!("`klamm cluster rebalance --raise {SAFE_REPLICAS}`");
+    let condition = if few.is_empty() {
+        String::new()
+    } else {
+        format!(", after {raise} has added replicas to the existing topics")
+    };
     let holds_partitions = |node: &&Node| node.roles != Roles::Controller;
     match facts.nodes.values().filter(holds_partitions).count() {
         0 => return Some("add nodes that hold partitions: all have process.roles=controller. `klamm cluster token` shows how".into()),
-        1 => return Some("`klamm cluster token` shows how to add nodes. With three, the cluster survives the loss of any one".into()),
-        2 => return Some("add a third node, and the cluster survives the loss of any one. `klamm cluster token` shows how".into()),
+        1 => return Some(format!("`klamm cluster token` shows how to add nodes. With three, the cluster survives the loss of one{condition}")),
+        2 => return Some(format!("add a third node, and the cluster survives the loss of one{condition}. `klamm cluster token` shows how")),
         _ => {}
     }
-    let few = |p: &&Replicated| !p.internal && p.replicas.len() < SAFE_REPLICAS;
-    let few: BTreeSet<&str> = facts
-        .partitions
-        .iter()
-        .filter(few)
-        .map(|p| &*p.name.topic)
-        .collect();
-    if few.is_empty() {
-        return None;
-    }
-    let which = match few.len() {
-        1..=3 => few.iter().copied().collect::<Vec<_>>().join(" "),
-        _ => "'*'".into(),
+    // With a pattern, `topic replicate` would also lower the topics that have more replicas.
+    let command = match few.len() {
+        0 => return None,
+        1..=3 => {
+            let names = Vec::from_iter(few.iter().copied()).join(" ");
+            format!("`klamm topic replicate {names} -r {SAFE_REPLICAS}`")
+        }
+        _ => raise,
     };
     let have = if few.len() == 1 { "has" } else { "have" };
+    let after = match warnings::cordoned(facts) {
+        Some(_) => " after the cordon is lifted",
+        None => "",
+    };
     Some(format!(
-        "{} {have} fewer than {SAFE_REPLICAS} replicas. `klamm topic replicate {which} -r {SAFE_REPLICAS}` adds them",
+        "{} {have} fewer than {SAFE_REPLICAS} replicas. {command} adds them{after}",
         plural(few.len() as i64, "topic")
     ))
 }

@@ -4,4 +4,6 @@ pub mod facts;
 pub mod judgement;
 #[cfg(test)]
 mod tests;
+pub mod throttles;
 pub mod tolerance;
+pub mod warnings;

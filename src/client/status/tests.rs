@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::facts::{Facts, Node, Quorum, Replicated, Stranger};
+use super::facts::{Facts, MoveRate, Node, Quorum, Replicated, Stranger};
 use super::judgement::*;
+use super::throttles::{Side, Throttle};
+use crate::configs::ConfigSource;
 use crate::metadata::Broker;
 use klamm_base::ids::BrokerId;
 use klamm_base::ids::TopicPartition;
@@ -30,6 +32,7 @@ fn facts(nodes: &str, partitions: &[&str]) -> Facts {
             answers: !fenced,
             runs: !fenced,
             is_given_up: false,
+            is_cordoned: false,
             sizes,
             concerns: Vec::new(),
             stranger: None,
@@ -55,6 +58,7 @@ fn facts(nodes: &str, partitions: &[&str]) -> Facts {
             name: TopicPartition::new("t", index),
             internal: false,
             leader,
+            replication_factor: replicas.len(),
             replicas,
             isr,
             min_isr: parts.next().unwrap().parse().unwrap(),
@@ -310,4 +314,127 @@ fn controller_without_a_vote_is_not_called_a_broker() {
     facts.quorum.as_mut().unwrap().voters.remove(&2);
     facts.nodes.get_mut(&2).unwrap().roles = klamm_base::metadata::Roles::Controller;
     assert_eq!(judge(&facts).nodes[1].role, "observer");
+}
+
+#[test]
+fn throttle_is_named_with_the_command_that_removes_it() {
+    let key = "follower.replication.throttled";
+    for (source, command) in [
+        (
+            ConfigSource::Broker,
+            format!("--broker 3 --delete-config {key}.rate"),
+        ),
+        (
+            ConfigSource::BrokerDefault,
+            format!("--broker-defaults --delete-config {key}.rate"),
+        ),
+        (
+            ConfigSource::StaticBroker,
+            format!("topic alter t --delete-config {key}.replicas"),
+        ),
+    ] {
+        let mut facts = facts("1 2 3", &["123/12/2"]);
+        facts.throttles.push(Throttle {
+            node: 3,
+            side: Side::Follower,
+            rate: 2048,
+            source,
+            partitions: vec![TopicPartition::new("t", 0)],
+        });
+        let status = judge(&facts);
+        let Problem {
+            message, advice, ..
+        } = &status.problems[1];
+        assert!(message.contains("at most 2.0 KiB/s"), "{message}");
+        assert!(advice.as_ref().unwrap().contains(&command), "{advice:?}");
+        assert_eq!(status.next_step.unwrap(), "follow the advice above");
+    }
+}
+
+#[test]
+fn rate_of_moves_is_named_while_they_copy() {
+    let mut facts = facts("1 2 3", &["123/12/1"]);
+    facts.move_rate = Some(MoveRate {
+        bytes_per_second: 1 << 20,
+        is_planned: true,
+    });
+    let step = judge(&facts).next_step.unwrap();
+    assert!(
+        step.contains("throttled to 1.0 MiB/s") && step.contains("--rate"),
+        "{step}"
+    );
+}
+
+#[test]
+fn cordon_is_a_warning_only_if_too_few_nodes_remain() {
+    let status = |nodes, leaving: &[BrokerId]| {
+        let mut facts = facts(nodes, &["1/1/1"]);
+        facts.nodes.get_mut(&3).unwrap().is_cordoned = true;
+        facts.leaving.extend(leaving);
+        judge(&facts)
+    };
+    let three = status("1 2 3", &[]);
+    assert!(
+        three.warnings[0]
+            .message
+            .starts_with("node 3 is cordoned, so no partition with 3 replicas")
+    );
+    assert!(
+        three
+            .next_step
+            .unwrap()
+            .ends_with("after the cordon is lifted")
+    );
+    let four = status("1 2 3 4", &[]);
+    assert!(four.nodes[2].cordoned && four.warnings.is_empty());
+    assert_eq!(status("1 2 3 4", &[1]).warnings[0].kind, "cordoned");
+}
+
+#[test]
+fn leaving_nodes_are_warnings_and_no_problems() {
+    let mut facts = facts("1 2 3 4", &["123/123/2"]);
+    facts.leaving = [3, 4].into();
+    let status = judge(&facts);
+    let messages: Vec<&str> = status.warnings.iter().map(|it| &*it.message).collect();
+    assert_eq!(
+        messages,
+        [
+            "node 3 is leaving, and still has 1 replica",
+            "node 4 is leaving: it is empty, and gets no replicas"
+        ]
+    );
+    assert!(status.problems.is_empty() && status.nodes[3].leaving);
+}
+
+#[test]
+fn minimum_of_one_is_a_warning_only_with_three_replicas_in_all_partitions() {
+    let named = |partitions: &[&str], is_known: bool| {
+        let mut facts = facts("1 2 3", partitions);
+        facts
+            .min_isr_of_one
+            .extend(is_known.then(|| "t".to_owned()));
+        let status = judge(&facts);
+        assert!(status.problems.is_empty());
+        status.warnings.iter().any(|it| it.kind == "low_min_isr")
+    };
+    assert!(named(&["123/123/1"], true));
+    assert!(!named(&["123/123/1"], false));
+    assert!(!named(&["123/123/1", "12/12/1"], true));
+}
+
+#[test]
+fn more_nodes_are_not_promised_to_protect_topics_with_one_replica() {
+    for nodes in ["1", "1 2"] {
+        let step = judge(&facts(nodes, &["1/1/1"])).next_step.unwrap();
+        assert!(step.contains("klamm cluster rebalance --raise 3"), "{step}");
+    }
+}
+
+#[test]
+fn node_with_a_closed_port_is_not_to_be_started() {
+    let mut facts = facts("1 2 3!", &["123/12/2"]);
+    let mut closed = concern("unreachable", false);
+    closed.problem = "Node 3 runs, but the other nodes cannot connect to it.".into();
+    facts.nodes.get_mut(&1).unwrap().concerns = vec![closed];
+    assert_eq!(judge(&facts).next_step.unwrap(), "follow the advice above");
 }

@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use super::facts::{Facts, Quorum, Replicated};
 use crate::words::plural;
+use klamm_base::config::replicas::SAFE_REPLICAS;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::Roles;
 
@@ -24,6 +25,8 @@ pub struct Tolerance {
     pub racks: Vec<RackStatus>,
     /// Topics with a partition whose replicas are in fewer racks than they could be.
     pub topics_in_too_few_racks: Vec<String>,
+    /// Topics with three or more replicas whose `min.insync.replicas` is 1.
+    pub topics_with_low_min_isr: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -59,6 +62,7 @@ impl Tolerance {
             voters: quorum.voters.into_iter().collect(),
             racks: racks.into_iter().map(rack).collect(),
             topics_in_too_few_racks: in_too_few_racks(facts),
+            topics_with_low_min_isr: with_low_min_isr(facts),
         }
     }
 }
@@ -144,6 +148,18 @@ fn in_too_few_racks(facts: &Facts) -> Vec<String> {
     let crowded = facts.partitions.iter().filter(is_crowded);
     let topics: BTreeSet<&str> = crowded.map(|p| &*p.name.topic).collect();
     topics.into_iter().map(str::to_owned).collect()
+}
+
+/// Leaves out topics with a partition of fewer replicas: with a minimum of 2, it would reject writes
+/// while a node is stopped.
+fn with_low_min_isr(facts: &Facts) -> Vec<String> {
+    let mut topics = facts.min_isr_of_one.clone();
+    for partition in &facts.partitions {
+        if partition.replication_factor < SAFE_REPLICAS {
+            topics.remove(&*partition.name.topic);
+        }
+    }
+    topics.into_iter().collect()
 }
 
 /// `orders-0, orders-1 and 7 more`.

@@ -32,7 +32,7 @@ use super::config::GroupConfig;
 use super::consumer;
 use super::consumer::describe::Description;
 use super::consumer::heartbeat::Heartbeat;
-use super::request::{DeletedTopic, GroupFilter, GroupRequest, GroupResponse, Joining};
+use super::request::{DeletedTopic, GroupFilter, GroupRequest, GroupResponse, Joining, Outsider};
 use super::shard::GroupShard;
 use super::shard::commit::{refuse_commit, refuse_transactional_commit};
 use super::shard::describe::describe_error;
@@ -41,7 +41,7 @@ use crate::log::CoordinatorLog;
 use crate::shard::EndOfTransaction;
 use crate::shards::{Later, Shards, now};
 use klamm_base::cluster_clock::ClusterClock;
-use klamm_base::events::Events;
+use klamm_base::events::{Actor, Events};
 use klamm_base::ids::{LeaderEpoch, TopicId};
 use klamm_base::metadata::MetadataImage;
 use klamm_base::metrics::groups::GroupGauges;
@@ -233,20 +233,26 @@ impl GroupCoordinator {
             .ask(partition, GroupRequest::Leave(request), failed)
     }
 
-    /// The handler has checked that the topics exist. An empty group id is valid here.
+    /// The handler has checked that the topics exist. An empty group id is valid here. With
+    /// `outsider`, a reset is recorded as an event.
     pub fn commit_offsets(
         &self,
         version: i16,
         request: OffsetCommitRequest,
+        outsider: Option<Outsider>,
     ) -> Later<OffsetCommitResponse> {
         let partition = self.partition_for(&request.group_id);
         let refused = request.clone();
         let failed = move |error| refuse_commit(&refused, error);
-        self.shards.ask(
-            partition,
-            GroupRequest::OffsetCommit { request, version },
-            failed,
-        )
+        let request = match outsider {
+            None => GroupRequest::OffsetCommit { request, version },
+            Some(outsider) => GroupRequest::OutsideCommit {
+                request,
+                version,
+                outsider: Box::new(outsider),
+            },
+        };
+        self.shards.ask(partition, request, failed)
     }
 
     /// `topic_ids` are the ids of the topics in `request`, which has only names. `guard` proves
@@ -321,7 +327,11 @@ impl GroupCoordinator {
         )
     }
 
-    pub fn delete_offsets(&self, request: OffsetDeleteRequest) -> Later<OffsetDeleteResponse> {
+    pub fn delete_offsets(
+        &self,
+        request: OffsetDeleteRequest,
+        by: Actor,
+    ) -> Later<OffsetDeleteResponse> {
         let failed =
             |error: ErrorCode| OffsetDeleteResponse::default().with_error_code(error.code());
         if request.group_id.is_empty() {
@@ -329,7 +339,7 @@ impl GroupCoordinator {
         }
         let partition = self.partition_for(&request.group_id);
         self.shards
-            .ask(partition, GroupRequest::OffsetDelete(request), failed)
+            .ask(partition, GroupRequest::OffsetDelete(request, by), failed)
     }
 
     pub fn describe_groups(
@@ -341,13 +351,17 @@ impl GroupCoordinator {
         self.shards.ask_each(groups, request, describe_error)
     }
 
-    pub fn delete_groups(&self, groups: Vec<StrBytes>) -> Later<Vec<DeletableGroupResult>> {
-        self.shards
-            .ask_each(groups, GroupRequest::Delete, |group, error| {
-                DeletableGroupResult::default()
-                    .with_group_id(group.clone().into())
-                    .with_error_code(error.code())
-            })
+    pub fn delete_groups(
+        &self,
+        groups: Vec<StrBytes>,
+        by: &Actor,
+    ) -> Later<Vec<DeletableGroupResult>> {
+        let request = |groups| GroupRequest::Delete(groups, by.clone());
+        self.shards.ask_each(groups, request, |group, error| {
+            DeletableGroupResult::default()
+                .with_group_id(group.clone().into())
+                .with_error_code(error.code())
+        })
     }
 
     /// The state of this broker's groups, for metrics. Shards that are loading or stopping are

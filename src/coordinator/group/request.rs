@@ -30,6 +30,7 @@ use super::streams::group::StreamsGroup;
 use super::streams::heartbeat::{StreamsBeat, StreamsHeartbeat};
 use crate::shard::{EndOfTransaction, responses};
 use klamm_base::ApiError;
+use klamm_base::events::Actor;
 use klamm_base::ids::TopicId;
 use klamm_base::metadata::MetadataImage;
 use klamm_base::metrics::groups::GroupGauges;
@@ -84,6 +85,24 @@ pub struct DeletedTopic {
     pub name: StrBytes,
 }
 
+/// A client that commits offsets without being a member of the group.
+#[derive(Clone, Debug)]
+pub struct Outsider {
+    pub by: Actor,
+    pub sender: Sender,
+}
+
+/// What the connection of an [`Outsider`] reveals about it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sender {
+    /// It is known to be a tool for administration.
+    Tool,
+    /// It has not committed for this group before.
+    New,
+    /// It has committed for this group before, as a consumer does.
+    Repeating,
+}
+
 #[derive(Clone, Debug)]
 pub enum GroupRequest {
     Join(Box<Joining>),
@@ -112,6 +131,12 @@ pub enum GroupRequest {
         request: OffsetCommitRequest,
         version: i16,
     },
+    /// An OffsetCommit that names no member. It may be a reset.
+    OutsideCommit {
+        request: OffsetCommitRequest,
+        version: i16,
+        outsider: Box<Outsider>,
+    },
     TxnOffsetCommit {
         request: TxnOffsetCommitRequest,
         version: i16,
@@ -122,13 +147,13 @@ pub enum GroupRequest {
         request: OffsetFetchRequestGroup,
         require_stable: bool,
     },
-    OffsetDelete(OffsetDeleteRequest),
+    OffsetDelete(OffsetDeleteRequest, Actor),
     Describe {
         groups: Vec<StrBytes>,
         version: i16,
     },
     List(Arc<GroupFilter>),
-    Delete(Vec<StrBytes>),
+    Delete(Vec<StrBytes>, Actor),
     /// The state of all groups, for metrics.
     Gauges,
     /// The end marker of a transaction for this partition (WriteTxnMarkers).

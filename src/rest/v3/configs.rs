@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::call::{Answer, Call, config_value};
 use super::resource::{List, Object, Place};
+use klamm_base::config::describe::is_listed_only_if_set;
 use klamm_client::configs::{ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
 use klamm_web::{Error, Request, StatusCode, response};
 
@@ -211,8 +212,11 @@ impl Owner {
 
     async fn check_keys(&self, call: &Call, changes: &[ConfigChange]) -> Result<(), Error> {
         let entries = self.entries(call).await?;
+        let is_broker = matches!(self.resource, ConfigResource::Broker(_));
         for change in changes {
-            if let ConfigChange::Set { name, .. } | ConfigChange::Delete { name } = change {
+            if let ConfigChange::Set { name, .. } | ConfigChange::Delete { name } = change
+                && !(is_broker && is_listed_only_if_set(name))
+            {
                 self.find(&entries, name)?;
             }
         }

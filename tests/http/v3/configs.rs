@@ -25,6 +25,12 @@ fn keys_are_set_altered_and_reset_at_each_level() {
             "max.connections",
             "DYNAMIC_BROKER_CONFIG",
         ),
+        // A broker lists a throttle only while it is set.
+        (
+            "/brokers/1/configs",
+            "leader.replication.throttled.rate",
+            "DYNAMIC_BROKER_CONFIG",
+        ),
         (
             "/broker-configs",
             "max.connections",

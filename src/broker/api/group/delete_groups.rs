@@ -19,7 +19,8 @@ pub fn handle(cx: &Context, request: DeleteGroupsRequest) -> Reply<DeleteGroupsR
     let groups = deduplicate(request.groups_names, Clone::clone);
     let (groups, denied) = cx.session.split(Delete, Group, groups, |group| group);
     let groups = groups.into_iter().map(|group| group.0).collect();
-    let answer = cx.broker().groups.delete_groups(groups);
+    let by = cx.session.actor();
+    let answer = cx.broker().groups.delete_groups(groups, &by);
     let denied = denied.into_iter().map(|group| {
         DeletableGroupResult::default()
             .with_group_id(group)
@@ -40,7 +41,7 @@ pub fn handle(cx: &Context, request: DeleteGroupsRequest) -> Reply<DeleteGroupsR
                 .change_share_offsets(&id, OffsetChange::Delete(None))
                 .await
             {
-                Ok(()) => *result = broker.groups.delete_groups(vec![id]).await.remove(0),
+                Ok(()) => *result = broker.groups.delete_groups(vec![id], &by).await.remove(0),
                 Err(error) if error.code == ErrorCode::GroupIdNotFound => {}
                 Err(error) => (result.error_code, *message) = (error.code.code(), error.text()),
             }

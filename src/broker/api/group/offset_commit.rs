@@ -10,6 +10,9 @@
 //! Unknown partitions are rejected individually. The offsets of the others are stored with the
 //! topic id, whatever the version, so they do not apply to a later topic with the same name.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::atomic::Ordering::Relaxed;
+
 use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
 use kafka_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
@@ -24,9 +27,13 @@ use klamm_base::ids::TopicId;
 use klamm_base::metadata::MetadataImage;
 use klamm_base::metadata::access::AclOperation::Read;
 use klamm_base::metadata::access::AclResourceType::{Group, Topic};
+use klamm_coordinator::group::request::{Outsider, Sender};
 use klamm_coordinator::group::shard::commit::refuse_commit;
+use klamm_protocol::events::RESET_TAG;
 
 const TOPIC_IDS_SINCE: i16 = 10;
+/// The default client id of Java's admin client begins with this, so also that of Kafka's tools.
+const ADMIN_CLIENT: &str = "adminclient-";
 
 pub fn handle(cx: &Context, mut request: OffsetCommitRequest) -> Reply<OffsetCommitResponse> {
     let version = cx.version();
@@ -44,7 +51,8 @@ pub fn handle(cx: &Context, mut request: OffsetCommitRequest) -> Reply<OffsetCom
         return Reply::Now(OffsetCommitResponse::default().with_topics(refused));
     }
     let broker = cx.broker().clone();
-    let answer = broker.groups.commit_offsets(version, request);
+    let outsider = outsider(cx, &request);
+    let answer = broker.groups.commit_offsets(version, request, outsider);
     Reply::later(async move {
         let mut response = answer.await;
         let committed = response
@@ -60,6 +68,27 @@ pub fn handle(cx: &Context, mut request: OffsetCommitRequest) -> Reply<OffsetCom
         response.topics.extend(refused);
         response
     })
+}
+
+/// `None` if a member commits.
+fn outsider(cx: &Context, request: &OffsetCommitRequest) -> Option<Outsider> {
+    if request.generation_id_or_member_epoch >= 0 {
+        return None;
+    }
+    let mut hasher = DefaultHasher::new();
+    request.group_id.as_str().hash(&mut hasher);
+    let group = hasher.finish();
+    let previous_group = cx.session.committed_group.swap(group, Relaxed);
+    let is_marked = request.unknown_tagged_fields.contains_key(&RESET_TAG);
+    let sender = if is_marked || cx.client_id().starts_with(ADMIN_CLIENT) {
+        Sender::Tool
+    } else if previous_group == group {
+        Sender::Repeating
+    } else {
+        Sender::New
+    };
+    let by = cx.session.actor();
+    Some(Outsider { by, sender })
 }
 
 /// The response has topic names or ids, like the request.

@@ -25,7 +25,10 @@ pub fn handle(cx: &Context, mut request: OffsetDeleteRequest) -> Reply<OffsetDel
         .into_iter()
         .filter_map(|topic| known(cx.session, &image, topic, &mut refused))
         .collect();
-    let answer = cx.broker().groups.delete_offsets(request);
+    let answer = cx
+        .broker()
+        .groups
+        .delete_offsets(request, cx.session.actor());
     Reply::later(async move {
         let mut response = answer.await;
         if response.error_code == 0 {

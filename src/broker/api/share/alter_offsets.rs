@@ -14,6 +14,8 @@ use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
+use klamm_base::events::{Event, Kind};
+use klamm_base::metadata::MetadataImage;
 use klamm_base::metadata::access::AclOperation::Read;
 use klamm_base::metadata::access::AclResourceType::Topic;
 use klamm_coordinator::group::share::state_change::OffsetChange;
@@ -71,10 +73,26 @@ async fn alter(
         );
     }
     if !offsets.is_empty() {
+        let event = event_of(&image, &offsets).group(&request.group_id);
         session
             .broker
             .change_share_offsets(&request.group_id, OffsetChange::Set(offsets))
             .await?;
+        session.broker.events().record(event.by(session.actor()));
     }
     Ok(results)
+}
+
+fn event_of(image: &MetadataImage, offsets: &BTreeMap<(Uuid, i32), i64>) -> Event {
+    let message = match offsets.values().next() {
+        Some(offset) if offsets.len() == 1 => format!("The start offset was reset to {offset}."),
+        _ => "The start offsets were reset.".to_owned(),
+    };
+    let mut event = Event::new(Kind::OffsetsReset, message);
+    for (id, partition) in offsets.keys() {
+        if let Some(topic) = image.topic_by_id(*id) {
+            event.topics.add(&topic.name, Some(*partition));
+        }
+    }
+    event
 }

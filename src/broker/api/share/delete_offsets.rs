@@ -10,6 +10,7 @@ use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
+use klamm_base::events::{Event, Kind};
 use klamm_base::metadata::access::AclOperation::{Delete, Read};
 use klamm_base::metadata::access::AclResourceType::Topic;
 use klamm_coordinator::group::share::state_change::OffsetChange;
@@ -44,6 +45,7 @@ async fn delete(
         .chain(state.deleting_topics.iter().map(|it| it.topic_id))
         .collect();
     let (mut ids, mut results) = (BTreeSet::new(), Vec::new());
+    let mut event = Event::new(Kind::OffsetsDeleted, "The start offsets were deleted.");
     for topic in request.topics {
         let id = image
             .topics()
@@ -52,7 +54,9 @@ async fn delete(
         let id = session
             .check(Read, Topic, &topic.topic_name)
             .and(id.ok_or(ErrorCode::UnknownTopicOrPartition));
-        ids.extend(id);
+        if id.is_ok_and(|id| ids.insert(id)) {
+            event.topics.add(&topic.topic_name, None);
+        }
         results.push(
             DeleteShareGroupOffsetsResponseTopic::default()
                 .with_topic_name(topic.topic_name)
@@ -64,5 +68,9 @@ async fn delete(
         .broker
         .change_share_offsets(&request.group_id, OffsetChange::Delete(Some(ids)))
         .await?;
+    if !event.topics.is_empty() {
+        let event = event.group(&request.group_id).by(session.actor());
+        session.broker.events().record(event);
+    }
     Ok(results)
 }

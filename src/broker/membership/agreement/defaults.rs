@@ -114,13 +114,16 @@ fn concern(id: BrokerId, difference: &Difference, image: &MetadataImage) -> Conc
         true => "the former ",
         false => "",
     };
-    let mut advice = match difference.is_dynamic {
-        true => format!(
+    // During a rolling change, the agreed value may be the old one. A dynamic default with it would
+    // override the new files for ever.
+    let mut advice = if difference.dynamic_on.is_empty() {
+        "If you are changing this setting, finish the restarts. Otherwise, give all nodes the same \
+         value in their configuration, and restart them one after the other."
+            .to_owned()
+    } else {
+        format!(
             "Set one value for all nodes: 'klamm config alter --broker-defaults --add-config {key}={agreed}'."
-        ),
-        false => {
-            format!("Set {key}={agreed} in the configuration of every node, and restart them.")
-        }
+        )
     };
     for node in &difference.dynamic_on {
         advice += &format!(" Then run 'klamm config alter --broker {node} --delete-config {key}'.");

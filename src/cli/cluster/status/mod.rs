@@ -21,7 +21,7 @@ const STARTING: Duration = Duration::from_secs(5);
 
 #[derive(Args)]
 #[command(
-    after_help = "The exit code is 1 if the cluster has a problem. Partitions that move to other nodes, and topics that the user may not describe, are listed as problems but do not change the exit code. For more than 12 nodes, the text is shortened to what needs attention.
+    after_help = "The exit code is 1 if the cluster has a problem. Partitions that move to other nodes, and topics that the user may not describe, are listed as problems but do not change the exit code. Neither do warnings. For more than 12 nodes, the text is shortened to what needs attention.
 
 A node may stop if all partitions can still be read and written without it, and the cluster can still be changed. With --can-stop, the exit code is 0 if the node may stop, and 1 if not. A loop can thus restart one node after the other.
 

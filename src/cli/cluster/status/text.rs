@@ -2,8 +2,9 @@
 
 use crate::output::{Table, or_dash};
 use klamm_base::visible::escaped;
-use klamm_client::status::judgement::{NodeStatus, Problem, Status};
+use klamm_client::status::judgement::{Kind, NodeStatus, Problem, Status};
 use klamm_client::status::tolerance::{RackStatus, some_of};
+use klamm_client::status::warnings::Warning;
 use klamm_client::words::{list, plural, size};
 
 /// Most nodes of a cluster that is always shown in full.
@@ -38,7 +39,7 @@ pub fn of(status: &Status, shows_all: bool) -> String {
     if is_short {
         text.push_str(&totals(&status.nodes));
         let votes = |node: &NodeStatus| matches!(node.role, "controller" | "voter");
-        nodes.retain(|node| node.state != "ok" || node.drained || votes(node));
+        nodes.retain(|node| state(node) != "ok" || votes(node));
         nodes.sort_by_key(|node| (!votes(node), node.state == "behind"));
         nodes.truncate(limits.nodes);
     }
@@ -50,6 +51,7 @@ pub fn of(status: &Status, shows_all: bool) -> String {
         text.push_str(&format!("and {more}; --all shows everything\n"));
     }
     text.push_str(&findings("Problems", &status.problems, limits));
+    text.push_str(&warnings(&status.warnings, limits));
     text.push_str(&findings("Events", &status.events, limits));
     // With a single node, this is obvious.
     if status.nodes.len() > 1 {
@@ -98,6 +100,18 @@ fn findings(heading: &str, all: &[Problem], limits: Limits) -> String {
     text + &rest(all.len() - shown.len())
 }
 
+fn warnings(all: &[Warning], limits: Limits) -> String {
+    if all.is_empty() {
+        return String::new();
+    }
+    let mut text = "\nWarnings:\n".to_owned();
+    for warning in all.iter().take(limits.items) {
+        let (message, advice) = (escaped(&warning.message), escaped(&warning.advice));
+        text.push_str(&format!("- {message}\n  {advice}\n"));
+    }
+    text + &rest(all.len().saturating_sub(limits.items))
+}
+
 fn needed(nodes: &[NodeStatus], limits: Limits) -> String {
     let needed: Vec<_> = nodes.iter().filter(|node| !node.may_stop).collect();
     if needed.is_empty() {
@@ -124,9 +138,11 @@ fn tolerance(status: &Status, limits: Limits) -> String {
     if tolerance.racks.len() > 1 {
         let (spare, needed): (Vec<&RackStatus>, Vec<_>) =
             tolerance.racks.iter().partition(|rack| rack.may_fail);
-        if needed.is_empty() {
+        // The loss of a rack does not change a partition that is offline already.
+        let is_online = status.problems.iter().all(|it| it.kind != Kind::NoLeader);
+        if is_online && needed.is_empty() {
             lines.push("Any one rack may fail.".into());
-        } else if !spare.is_empty() {
+        } else if is_online && !spare.is_empty() {
             let names = list(spare.iter().map(|rack| &rack.name));
             lines.push(format!("One of these racks may fail: {names}."));
         }
@@ -155,6 +171,21 @@ fn rest(count: usize) -> String {
     }
 }
 
+/// `ok`, or `behind,drained`.
+fn state(node: &NodeStatus) -> String {
+    let mut state = node.state.to_owned();
+    for (applies, word) in [
+        (node.drained, ",drained"),
+        (node.cordoned, ",cordoned"),
+        (node.leaving, ",leaving"),
+    ] {
+        if applies {
+            state.push_str(word);
+        }
+    }
+    state
+}
+
 fn table(nodes: &[&NodeStatus]) -> String {
     let mut table = Table::new(&[
         ">NODE",
@@ -174,7 +205,7 @@ fn table(nodes: &[&NodeStatus]) -> String {
             format!("{}:{}", node.host, node.port),
             or_dash(node.rack.as_ref()),
             node.role.to_owned(),
-            node.state.to_owned() + if node.drained { ",drained" } else { "" },
+            state(node),
             node.leads.to_string(),
             node.replicas.to_string(),
             node.out_of_sync.to_string(),
@@ -207,6 +238,7 @@ mod tests {
             answers: is_up(&id),
             runs: is_up(&id),
             is_given_up: false,
+            is_cordoned: false,
             sizes: None,
             concerns: Vec::new(),
             stranger: None,
@@ -220,6 +252,7 @@ mod tests {
                 leader: Some(isr[0]),
                 replicas,
                 isr,
+                replication_factor: 3,
                 min_isr: 2,
             }
         };

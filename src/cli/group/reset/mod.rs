@@ -21,7 +21,7 @@ use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
 use klamm_base::time::Clock;
 use klamm_base::units;
 use klamm_client::bounds::{bounds, offsets_at};
-use klamm_client::group::offsets::{CommittedOffset, Membership};
+use klamm_client::group::offsets::CommittedOffset;
 use klamm_client::group::reset::{Facts, Target};
 use klamm_client::name::NameOrPattern;
 use klamm_client::offsets::IsolationLevel;
@@ -295,11 +295,7 @@ impl ResetOffsets {
                     }
                     answers
                 }
-                false => {
-                    client
-                        .commit_offsets(group, &Membership::default(), &new)
-                        .await?
-                }
+                false => client.reset_offsets(group, &new).await?,
             };
             add_results(&answers, &mut rows);
         }

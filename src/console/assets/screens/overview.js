@@ -29,13 +29,18 @@ function Health({ status, leaderless }) {
   <//>`;
 }
 
+const MARKS = ["drained", "cordoned", "leaving"];
+
+const stateOf = (node) => html`<${State} tone=${TONES[node.state]}>${node.state}<//>
+  ${MARKS.filter((mark) => node[mark]).map((mark) => html`<${Badge} tone="warn">${mark}<//>`)}`;
+
 function Nodes({ status: { nodes }, sizes }) {
   // With a single node, this is obvious.
   const needed = nodes.length > 1 ? nodes.filter((it) => !it.may_stop) : [];
   const reasons = needed.map((it) => ({ message: `Node ${it.id}: ${it.stops_with_it.join("; ")}` }));
   const columns = [
     { title: "Node", cell: (it) => html`<b>${it.id}</b>` },
-    { title: "State", cell: (it) => html`<${State} tone=${TONES[it.state]}>${it.state}<//>` },
+    { title: "State", cell: stateOf },
     { title: "Address", main: true, cell: (it) => `${it.host}:${it.port}` },
     nodes.some((it) => it.rack) && { title: "Rack", extra: true, cell: (it) => it.rack },
     { title: "Role", extra: true, cell: (it) => it.role },
@@ -103,6 +108,7 @@ export function Overview() {
       }
       ${!data && !error && html`<${Loading} />`}
       ${data && html`<${Health} ...${data} /><${Figures} items=${figures(data, topics)} />`}
+      ${data?.status.warnings.length > 0 && html`<${Card} title="Warnings" padded>${findings(data.status.warnings)}<//>`}
       ${(data || error) && (topics?.length === 0 && !isDenied ? start : html`<${Throughput} />`)}
       ${data && html`<${Nodes} ...${data} /><${Disks} ...${data} />`}
       ${data?.status.events.length > 0 && html`<${Card} title="Events" padded>${findings(data.status.events)}<//>`}

@@ -15,6 +15,7 @@ use crate::group::record::Record;
 use crate::group::request::{DeletedTopic, GroupResponse};
 use crate::shard::{At, Effects, RequestId, Write};
 use klamm_base::ErrorCode;
+use klamm_base::events::{Actor, Event, Kind};
 use klamm_base::ids::TopicId;
 
 impl GroupShard {
@@ -23,6 +24,7 @@ impl GroupShard {
         at: &At,
         id: RequestId,
         request: &OffsetDeleteRequest,
+        by: Actor,
     ) -> Effects<Self> {
         let group_id = &request.group_id.0;
         let group = match self.groups.get(group_id) {
@@ -47,6 +49,7 @@ impl GroupShard {
             }
         };
         let mut records = Vec::new();
+        let mut event = Event::new(Kind::OffsetsDeleted, "The committed offsets were deleted.");
         // A request may repeat topics and partitions.
         let (mut subscribed, mut deleted) = (HashMap::new(), HashSet::new());
         let topics = request.topics.iter().map(|topic| {
@@ -64,6 +67,7 @@ impl GroupShard {
                     || self.offsets.is_pending(group_id, name, partition);
                 if exists && !is_subscribed && deleted.insert((name, partition)) {
                     records.push(Record::offset_tombstone(group_id, name, partition));
+                    event.topics.add(name, Some(partition));
                 }
                 let error = if is_subscribed {
                     ErrorCode::GroupSubscribedToTopic.code()
@@ -79,6 +83,9 @@ impl GroupShard {
                 .with_partitions(partitions.collect())
         });
         let response = OffsetDeleteResponse::default().with_topics(topics.collect());
+        if !records.is_empty() {
+            self.events.push(event.group(group_id).by(by));
+        }
         // A group that loses its last offset may be removed, too.
         self.schedule_expiry_check(at);
         Effects {
@@ -87,7 +94,12 @@ impl GroupShard {
         }
     }
 
-    pub(super) fn delete_groups(&mut self, id: RequestId, groups: &[StrBytes]) -> Effects<Self> {
+    pub(super) fn delete_groups(
+        &mut self,
+        id: RequestId,
+        groups: &[StrBytes],
+        by: &Actor,
+    ) -> Effects<Self> {
         let mut records = Vec::new();
         let results = groups.iter().map(|group_id| {
             let error = match self.groups.get(group_id) {
@@ -99,6 +111,8 @@ impl GroupShard {
                     self.delete_all_offsets(group_id, &mut records);
                     records.extend(group.tombstones(group_id));
                     tracing::info!(group = %group_id, "deleted");
+                    let event = Event::new(Kind::GroupDeleted, deletion_message(group));
+                    self.events.push(event.group(group_id).by(by.clone()));
                     None
                 }
             };
@@ -167,5 +181,13 @@ impl GroupShard {
             write: Write::Records(records),
             replies: vec![(id, GroupResponse::Done(()))],
         }
+    }
+}
+
+fn deletion_message(group: &Group) -> &'static str {
+    match group {
+        Group::Classic(_) | Group::Consumer(_) => "The group was deleted with its offsets.",
+        Group::Share(_) => "The share group was deleted with its offsets.",
+        Group::Streams(_) => "The streams group was deleted with its offsets.",
     }
 }

@@ -10,6 +10,7 @@
 pub mod group;
 mod sessions;
 mod rebalances;
+mod resets;
 mod stored;
 mod membership;
 mod classic_members;
@@ -343,6 +344,17 @@ impl Shard for GroupShard {
             GroupRequest::OffsetCommit { request, version } => {
                 self.commit_offsets(at, id, version, &request)
             }
+            GroupRequest::OutsideCommit {
+                request,
+                version,
+                outsider,
+            } => {
+                let effects = self.commit_offsets(at, id, version, &request);
+                if let Write::Records(records) = &effects.write {
+                    self.report_reset(records, *outsider);
+                }
+                effects
+            }
             GroupRequest::TxnOffsetCommit {
                 request,
                 version,
@@ -353,12 +365,12 @@ impl Shard for GroupShard {
                 request,
                 require_stable,
             } => Effects::reply(id, self.fetch_offsets(&request, require_stable).into()),
-            GroupRequest::OffsetDelete(request) => self.delete_offsets(at, id, &request),
+            GroupRequest::OffsetDelete(request, by) => self.delete_offsets(at, id, &request, by),
             GroupRequest::Describe { groups, version } => {
                 Effects::reply(id, self.describe(&groups, version).into())
             }
             GroupRequest::List(filter) => Effects::reply(id, self.list(&filter).into()),
-            GroupRequest::Delete(groups) => self.delete_groups(id, &groups),
+            GroupRequest::Delete(groups, by) => self.delete_groups(id, &groups, &by),
             GroupRequest::Gauges => Effects::reply(id, self.gauges().into()),
             GroupRequest::EndTransaction(end) => Effects {
                 write: Write::Marker(end),

@@ -9,6 +9,7 @@
 //! join a [protocols range,rr] [type connect] [rebalance 10s] [session 6s] [v3] [anew]     JoinGroup; `anew` forgets the member's id
 //! sync a [a=1 b=2] [gen 5]    heartbeat a [gen 5]    leave a b    kick A (by instance id)    wait 45s
 //! commit a t0=5 [gen 5] [v8] [txn 7]    commit - t0=5 (nobody's)    end 7 commit|abort    fetch t0 [stable]    fetch all    forget t0 (OffsetDelete)
+//! commit - t0=5 from tool|new|repeating (may be recorded as a reset)
 //! ahead 30d    back 30d (the wall clock is set)
 //! describe    list [Stable]    delete    drop t (topic deleted)    restart    state    records
 //! ```
@@ -68,6 +69,13 @@ pub fn config_with(change: impl FnOnce(&mut GroupCoordinatorConfig)) -> GroupCon
     let mut config = GroupConfig::default();
     change(&mut config.group);
     config
+}
+
+pub fn actor() -> klamm_base::events::Actor {
+    klamm_base::events::Actor {
+        principal: "User:alice".into(),
+        address: "10.0.0.7".into(),
+    }
 }
 
 pub fn text(s: &str) -> StrBytes {

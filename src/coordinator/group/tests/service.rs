@@ -18,7 +18,7 @@ use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use super::{config_with, subscription, text};
+use super::{actor, config_with, subscription, text};
 use crate::group::client::Client;
 use crate::group::config::GroupConfig;
 use crate::group::coordinator::GroupCoordinator;
@@ -170,7 +170,7 @@ async fn member_joins_syncs_commits_and_leaves() {
         .with_generation_id_or_member_epoch(1)
         .with_member_id(joined.member_id.clone());
     assert_eq!(
-        coordinator.commit_offsets(9, by_member).await.topics[0].partitions[0].error_code,
+        coordinator.commit_offsets(9, by_member, None).await.topics[0].partitions[0].error_code,
         0
     );
     assert_eq!(committed(&coordinator, "g", "t").await, 5);
@@ -180,7 +180,7 @@ async fn member_joins_syncs_commits_and_leaves() {
         .with_members(vec![leaving]);
     assert_eq!(coordinator.leave(leave).await.members[0].error_code, 0);
     assert_eq!(
-        coordinator.delete_groups(vec![text("g")]).await[0].error_code,
+        coordinator.delete_groups(vec![text("g")], &actor()).await[0].error_code,
         0
     );
     assert_eq!(committed(&coordinator, "g", "t").await, -1);
@@ -266,13 +266,15 @@ async fn requests_are_validated_before_routing() {
     );
     assert_eq!(
         coordinator
-            .delete_offsets(OffsetDeleteRequest::default())
+            .delete_offsets(OffsetDeleteRequest::default(), actor())
             .await
             .error_code,
         ErrorCode::InvalidGroupId.code()
     );
     // The group with the empty id has always been able to commit and fetch without members.
-    let response = coordinator.commit_offsets(9, commit("", "t", 1)).await;
+    let response = coordinator
+        .commit_offsets(9, commit("", "t", 1), None)
+        .await;
     assert_eq!(
         response.topics[0].partitions[0].error_code,
         ErrorCode::NotCoordinator.code()
@@ -292,7 +294,7 @@ async fn non_leader_returns_not_coordinator() {
     );
     assert_eq!(
         coordinator
-            .commit_offsets(9, commit("g", "t", 1))
+            .commit_offsets(9, commit("g", "t", 1), None)
             .await
             .topics[0]
             .partitions[0]
@@ -319,7 +321,7 @@ async fn non_leader_returns_not_coordinator() {
         code
     );
     assert_eq!(
-        coordinator.delete_groups(vec![text("g")]).await[0].error_code,
+        coordinator.delete_groups(vec![text("g")], &actor()).await[0].error_code,
         code
     );
     assert_eq!(
@@ -345,7 +347,9 @@ async fn groups_of_all_shards_are_listed_described_and_deleted() {
     let (coordinator, _) = leading().await;
     let names: Vec<_> = (0..20).map(|n| format!("group-{n}")).collect();
     for name in &names {
-        coordinator.commit_offsets(9, commit(name, "t", 1)).await;
+        coordinator
+            .commit_offsets(9, commit(name, "t", 1), None)
+            .await;
     }
     let mut listed: Vec<_> = coordinator.list_groups(&[], &[]).await.unwrap();
     listed.sort_by_key(|group| group.group_id.to_string());
@@ -377,7 +381,7 @@ async fn groups_of_all_shards_are_listed_described_and_deleted() {
         .await;
     assert!(described.len() == 20 && described.iter().all(|group| group.group_state == *"Empty"));
     let deleted = coordinator
-        .delete_groups(names.iter().map(|name| text(name)).collect())
+        .delete_groups(names.iter().map(|name| text(name)).collect(), &actor())
         .await;
     assert!(deleted.len() == 20 && deleted.iter().all(|group| group.error_code == 0));
     assert!(coordinator.list_groups(&[], &[]).await.unwrap().is_empty());
@@ -387,7 +391,9 @@ async fn groups_of_all_shards_are_listed_described_and_deleted() {
 async fn a_shard_follows_the_leadership_of_its_partition() {
     let (coordinator, logs) = leading().await;
     let partition = coordinator.partition_for("g");
-    coordinator.commit_offsets(9, commit("g", "t", 7)).await;
+    coordinator
+        .commit_offsets(9, commit("g", "t", 7), None)
+        .await;
     let waiting = coordinator.join(
         client(),
         3,
@@ -428,7 +434,7 @@ async fn a_shard_follows_the_leadership_of_its_partition() {
 async fn heartbeats_succeed_while_the_group_is_loading() {
     let (former, logs) = leading().await;
     let partition = former.partition_for("g");
-    former.commit_offsets(9, commit("g", "t", 1)).await;
+    former.commit_offsets(9, commit("g", "t", 1), None).await;
     let log = MemoryLog::of(logs[partition as usize].batches());
     log.hold_reads();
     let coordinator = coordinator();
@@ -496,8 +502,12 @@ async fn heartbeats_succeed_while_the_group_is_loading() {
 async fn offsets_are_deleted_with_their_topic() {
     let (coordinator, _) = leading().await;
     for group in ["g", "h"] {
-        coordinator.commit_offsets(9, commit(group, "t", 1)).await;
-        coordinator.commit_offsets(9, commit(group, "u", 2)).await;
+        coordinator
+            .commit_offsets(9, commit(group, "t", 1), None)
+            .await;
+        coordinator
+            .commit_offsets(9, commit(group, "u", 2), None)
+            .await;
     }
     // An earlier, deleted topic with the same name.
     coordinator.on_topics_deleted(vec![DeletedTopic {
@@ -529,7 +539,9 @@ async fn reloaded_shard_uses_the_current_settings() {
     config.group.group_max_size = 1;
     coordinator.reconfigure(config);
     logs[coordinator.partition_for("g") as usize].refuse_next_append(ErrorCode::KafkaStorageError);
-    let response = coordinator.commit_offsets(9, commit("g", "t", 1)).await;
+    let response = coordinator
+        .commit_offsets(9, commit("g", "t", 1), None)
+        .await;
     assert_eq!(
         response.topics[0].partitions[0].error_code,
         ErrorCode::NotCoordinator.code()
@@ -566,7 +578,9 @@ async fn errors_are_translated_for_clients() {
     ] {
         loaded_again(&coordinator).await;
         log.refuse_next_append(of_the_log);
-        let response = coordinator.commit_offsets(9, commit("g", "t", 1)).await;
+        let response = coordinator
+            .commit_offsets(9, commit("g", "t", 1), None)
+            .await;
         assert_eq!(
             response.topics[0].partitions[0].error_code,
             told.code(),
@@ -659,7 +673,7 @@ async fn loaded_again(coordinator: &GroupCoordinator) {
 async fn commits_of_one_connection_are_decided_in_order() {
     let (coordinator, _) = leading().await;
     let answers: Vec<_> = (0..3000)
-        .map(|offset| coordinator.commit_offsets(9, commit("g", "t", offset)))
+        .map(|offset| coordinator.commit_offsets(9, commit("g", "t", offset), None))
         .collect();
     for answer in answers.into_iter().rev() {
         assert_eq!(answer.await.topics[0].partitions[0].error_code, 0);

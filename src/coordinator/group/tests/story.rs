@@ -24,10 +24,10 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use super::world::World;
-use super::{subscription, text};
+use super::{actor, subscription, text};
 use crate::group::client::Client;
 use crate::group::request::GroupFilter;
-use crate::group::request::{DeletedTopic, GroupRequest, Joining};
+use crate::group::request::{DeletedTopic, GroupRequest, Joining, Outsider, Sender};
 use crate::shard::{EndOfTransaction, Producer, TransactionResult};
 
 impl World {
@@ -99,7 +99,7 @@ impl World {
                 let request = OffsetDeleteRequest::default()
                     .with_group_id(self.group.clone().into())
                     .with_topics(vec![topic]);
-                self.ask("forget", GroupRequest::OffsetDelete(request));
+                self.ask("forget", GroupRequest::OffsetDelete(request, actor()));
             }
             "describe" => {
                 let version = if who == "v5" { 5 } else { 6 };
@@ -118,7 +118,10 @@ impl World {
                     GroupRequest::List(GroupFilter::of(&states, &[]).into()),
                 );
             }
-            "delete" => self.ask("delete", GroupRequest::Delete(vec![self.group.clone()])),
+            "delete" => self.ask(
+                "delete",
+                GroupRequest::Delete(vec![self.group.clone()], actor()),
+            ),
             "drop" => {
                 let topics = vec![DeletedTopic {
                     id: Uuid::from_u128(1),
@@ -262,7 +265,22 @@ impl World {
             )
             .with_topics(topics.collect());
         let version = version(options).unwrap_or(9);
-        self.ask(who, GroupRequest::OffsetCommit { request, version });
+        let sender = match option(options, "from") {
+            None => return self.ask(who, GroupRequest::OffsetCommit { request, version }),
+            Some("tool") => Sender::Tool,
+            Some("new") => Sender::New,
+            Some(_) => Sender::Repeating,
+        };
+        let by = actor();
+        let outsider = Box::new(Outsider { by, sender });
+        self.ask(
+            who,
+            GroupRequest::OutsideCommit {
+                request,
+                version,
+                outsider,
+            },
+        );
     }
 
     fn fetch(&mut self, args: &[&str]) {
