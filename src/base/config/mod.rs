@@ -10,6 +10,7 @@ pub mod broker;
 pub mod check;
 pub mod client_metrics;
 pub mod def;
+mod derived;
 pub mod describe;
 #[cfg(test)]
 mod docs;
