@@ -234,6 +234,8 @@ impl Cluster {
             self.operations.complete(&options).await?;
             return Err("the operations have only just ended".into());
         }
+        let without_plans = admin::check_no_plans(&mut self.operator).await;
+        without_plans.map_err(|failure| failure.to_string())?;
         let controller = admin::controller(&mut self.operator, &self.plan).await;
         controller.map(drop).map_err(|failure| failure.to_string())
     }

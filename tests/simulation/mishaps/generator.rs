@@ -48,6 +48,8 @@ pub enum Mishap {
     // Half of these operations meet a kill or a power failure.
     Rebalance,
     Drain,
+    /// `klamm cluster remove --keep`, which is cancelled later.
+    Emptying,
     VoterChange,
     // Most of these meet a failure right after their moves.
     /// All replicas move to other nodes.
@@ -96,6 +98,7 @@ impl Mishap {
         Reassignment,
         Rebalance,
         Drain,
+        Emptying,
         VoterChange,
         Relocation,
         Growth,
@@ -113,7 +116,7 @@ impl Mishap {
             WipedLogDir => plan.nodes > 1 && !plan.has(Workload::DiskMoves),
             Relocation => plan.replicas < plan.nodes,
             MajorityLost => plan.nodes == 3,
-            VoterChange => plan.nodes == 5,
+            Emptying | VoterChange => plan.nodes == 5,
             _ => plan.nodes > 1,
         }
     }
@@ -398,6 +401,7 @@ impl Generator {
                 self.operate(Operation::Rebalance, victim);
             }
             Drain => self.operate(Operation::Drain, victim),
+            Emptying => self.operate(Operation::Empty, victim),
             VoterChange => {
                 let change = [
                     Operation::FiveVoters,

@@ -30,6 +30,10 @@ impl Operations {
                 format!("cluster drain {node}"),
                 format!("cluster resume {node}"),
             ),
+            Operation::Empty => (
+                format!("cluster remove {node} --keep"),
+                format!("cluster remove {node} --cancel"),
+            ),
             Operation::FiveVoters => (voters(5), voters(3)),
             Operation::RemoveVoter => (
                 format!("cluster voters remove {node}"),

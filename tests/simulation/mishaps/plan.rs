@@ -183,6 +183,8 @@ pub enum Operation {
     FiveVoters,
     AddVoter,
     RemoveVoter,
+    /// Moves all replicas away from a node that stays.
+    Empty,
     /// `Heal` completes the removal, and lets an empty machine join with the same id.
     Remove,
 }

@@ -298,8 +298,7 @@ pub async fn controller(client: &mut Client, plan: &Plan) -> Attempt<BrokerId> {
     }
 }
 
-/// Succeeds if a node reports that all nodes run, that all replicas are in sync, and that no planned
-/// move is left.
+/// Succeeds if a node reports that all nodes run, and that all replicas are in sync.
 pub async fn check_whole(client: &mut Client, plan: &Plan, node: SocketAddr) -> Attempt<()> {
     let metadata = client.wire.metadata(node).await?;
     let fail = |what: String| Err(Failure::Other(format!("{node} reports {what}")));
@@ -324,13 +323,20 @@ pub async fn check_whole(client: &mut Client, plan: &Plan, node: SocketAddr) -> 
             }
         }
     }
-    if plan.balances() {
-        let describe = BalanceRequest::of(Action::Describe);
-        let state = client.wire.send(node, 0, &describe).await?;
-        check("Balance", state.error_code)?;
-        if state.moves_left > 0 {
-            return fail(format!("{} planned moves", state.moves_left));
-        }
-    }
     Ok(())
+}
+
+/// Succeeds if no planned move is left, and no node is leaving. A new node must not inherit that state
+/// from a removed one with its id.
+pub async fn check_no_plans(client: &mut Client) -> Attempt<()> {
+    let (node, describe) = (client.wire.view.any(), BalanceRequest::of(Action::Describe));
+    let state = client.wire.send(node, 0, &describe).await?;
+    check("Balance", state.error_code)?;
+    if let Some(leaving) = state.nodes.iter().find(|it| it.is_leaving) {
+        return Err(Failure::Other(format!("node {} is leaving", leaving.id)));
+    }
+    match state.moves_left {
+        0 => Ok(()),
+        moves => Err(Failure::Other(format!("{moves} planned moves are left"))),
+    }
 }
