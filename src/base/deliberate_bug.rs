@@ -73,7 +73,7 @@ pub enum Bug {
     UnreachableControllerLeads,
     /// A drained node passes its lead to a replica that is not in sync.
     DrainElectsAnyReplica,
-    /// The voters change in one step, without a majority of both the old and the new ones.
+    /// When a voter is lost, the running voters lose their votes instead, so no majority runs.
     VotersChangeWithoutMajority,
     /// A follower serves records above the high watermark.
     FollowerServesUncommitted,
