@@ -218,13 +218,15 @@ impl IsrTracker {
         if from.broker_epoch < follower.broker_epoch {
             return None;
         }
+        if from.broker_epoch != follower.broker_epoch {
+            follower.forget_pace();
+        }
         if offset >= follower.leader_end || offset >= leader.log_end {
             (follower.keeps_up, follower.fetches_behind) = (true, 0);
         } else {
             follower.fetches_behind = follower.fetches_behind.saturating_add(1);
-            follower.keeps_up &= follower.fetches_behind <= GRACE_FETCHES
-                && from.broker_epoch == follower.broker_epoch
-                && offset >= follower.log_end;
+            follower.keeps_up &=
+                follower.fetches_behind <= GRACE_FETCHES && offset >= follower.log_end;
         }
         follower.broker_epoch = from.broker_epoch;
         follower.is_eligible = from.is_eligible;
@@ -274,7 +276,9 @@ impl IsrTracker {
                 Some((target, _)) if follower.log_end < target => {}
                 _ => follower.behind = Some((leader.log_end, now)),
             }
-            follower.keeps_up &= !follower.is_slow(now, max_lag);
+            if follower.is_slow(now, max_lag) {
+                follower.forget_pace();
+            }
         }
     }
 
@@ -359,6 +363,11 @@ impl Follower {
             is_eligible: false,
             behind: None,
         }
+    }
+
+    /// After an absence, the log end offset of its last fetch says nothing about its lag.
+    fn forget_pace(&mut self) {
+        (self.keeps_up, self.leader_end) = (false, Offset::MAX);
     }
 
     fn may_join(&self, leader: LeaderOffsets) -> bool {
@@ -613,6 +622,25 @@ mod tests {
             tracker.fetched(follower(2), 100 + fetches, 0, leader(900, 900));
         }
         assert_eq!(tracker.high_watermark_bound(900), 900);
+    }
+
+    #[test]
+    fn follower_that_returns_far_behind_does_not_hold_the_high_watermark() {
+        let mut tracker = tracker(&[1]);
+        tracker.fetched(follower(2), 100, 0, leader(100, 100));
+        let restarted = FollowerIdentity {
+            broker_epoch: follower(2).broker_epoch + 1,
+            ..follower(2)
+        };
+        tracker.fetched(restarted, 100, 0, leader(900, 900));
+        assert_eq!(tracker.high_watermark_bound(900), 900);
+
+        tracker.fetched(restarted, 900, 0, leader(900, 900));
+        for now in [Mono::ZERO, Mono::ZERO + 2 * LAG] {
+            tracker.review(now, LAG, leader(900, 2000), |_, _| true);
+        }
+        tracker.fetched(restarted, 900, 0, leader(2000, 2000));
+        assert_eq!(tracker.high_watermark_bound(2000), 2000);
     }
 
     #[test]

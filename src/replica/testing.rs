@@ -9,7 +9,9 @@ use super::fetch_subscription::Subscription;
 use super::isolation::Isolation;
 use super::isr_tracker::FollowerIdentity;
 use super::manager::{Applied, ReplicaManager};
-use super::partition::{Backlog, FollowerFetch, FollowerRead, Partition, ReadRequest};
+use super::partition::{
+    Backlog, FetchPosition, FollowerFetch, FollowerRead, Partition, ReadRequest,
+};
 use klamm_base::ErrorCode;
 use klamm_base::config::topic::TopicConfig;
 use klamm_base::disk::simulated::SimulatedDisk;
@@ -168,4 +170,15 @@ pub fn fetch(
         backlog: Backlog::Check,
         has_readers: false,
     })
+}
+
+/// The position of a follower's next fetch, after the flush that it may have to wait for.
+pub fn flushed_position(partition: &Partition, epoch: LeaderEpoch) -> Option<FetchPosition> {
+    loop {
+        let position = partition.fetch_position(epoch)?;
+        if !position.awaits_flush {
+            return Some(position);
+        }
+        std::thread::yield_now();
+    }
 }

@@ -81,7 +81,7 @@ fn late_request_of_a_killed_redrive_writes_nothing_twice() {
         klamm(&broker, "group delete klamm-redrive-workers");
     }
     // The repeated batch is shorter than the one that the broker has.
-    proxy.kill_and_run_again(REDRIVE, Arrival::BeforeNextRun, || {
+    proxy.kill_and_run_again(REDRIVE, Arrival::Before, || {
         klamm(&broker, "topic delete-records dlq.jobs --offset 2");
     });
     assert_eq!(lengths(&broker, 20), "1 1 1 1 4");

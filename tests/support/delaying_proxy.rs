@@ -12,17 +12,13 @@ use super::share::eventually;
 /// When the request of a killed run reaches the broker.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Arrival {
-    BeforeNextRun,
+    Before,
     /// After the next run has looked at the topic, and just before its first produce request.
-    DuringNextRun,
-    AfterNextRun,
+    During,
+    After,
 }
 
-pub const ARRIVALS: [Arrival; 3] = [
-    Arrival::BeforeNextRun,
-    Arrival::DuringNextRun,
-    Arrival::AfterNextRun,
-];
+pub const ARRIVALS: [Arrival; 3] = [Arrival::Before, Arrival::During, Arrival::After];
 
 /// What happens to the next produce request.
 enum Next {
@@ -76,17 +72,17 @@ impl DelayingProxy {
         killed.wait().unwrap();
         meanwhile();
         match arrival {
-            Arrival::BeforeNextRun => self.deliver(&request),
-            Arrival::DuringNextRun => *self.next.lock().unwrap() = Next::Follow(request.clone()),
-            Arrival::AfterNextRun => {}
+            Arrival::Before => self.deliver(&request),
+            Arrival::During => *self.next.lock().unwrap() = Next::Follow(request.clone()),
+            Arrival::After => {}
         }
         let mut output = command.output().unwrap();
         if String::from_utf8_lossy(&output.stderr).contains("run the same command again") {
-            assert_eq!(arrival, Arrival::DuringNextRun, "{output:?}");
+            assert_eq!(arrival, Arrival::During, "{output:?}");
             output = command.output().unwrap();
         }
         assert!(output.status.success(), "{arrival:?}: {output:?}");
-        if arrival == Arrival::AfterNextRun {
+        if arrival == Arrival::After {
             self.deliver(&request);
         }
     }

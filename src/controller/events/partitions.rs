@@ -137,6 +137,14 @@ fn sentence(what: What, affected: &Affected, because: &str) -> (Kind, String) {
             Kind::MoveBegun,
             format!("A rebalance of replicas and leaders was planned{because}"),
         ),
+        What::MoveBegun if affected.to.is_empty() => (
+            Kind::MoveBegun,
+            format!("The removal of replicas{from} began{because}"),
+        ),
+        What::MoveEnded if affected.to.is_empty() => (
+            Kind::MoveEnded,
+            format!("Replicas were removed{from}, because the others have the records on disk"),
+        ),
         What::MoveBegun => (
             Kind::MoveBegun,
             format!("Replicas began to move{from}{to}{because}"),

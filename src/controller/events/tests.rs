@@ -141,6 +141,7 @@ fn followers_and_moves_are_reported_with_their_nodes() {
         reassign(&mut world, Some(&[3, 2])),
         set_isr(&mut world, &[1, 2, 3]),
         reassign(&mut world, Some(&[3])),
+        set_isr(&mut world, &[3, 2]),
     ];
     assert_eq!(
         all.concat(),
@@ -152,7 +153,8 @@ fn followers_and_moves_are_reported_with_their_nodes() {
             "[t-0] Replicas began to move from node 1 to node 3, because of a test.",
             "[t-0] The move of replicas from node 1 to node 3 ended, because the new replicas are in sync.",
             "[t-0] The leader changed from node 1 to node 3, because the replica of the leader has moved.",
-            "[t-0] The replicas were set to node 3, because of a test. Nothing had to be copied.",
+            "[t-0] The removal of replicas from node 2 began, because of a test.",
+            "[t-0] Replicas were removed from node 2, because the others have the records on disk.",
         ]
     );
 }

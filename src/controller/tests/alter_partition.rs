@@ -198,7 +198,7 @@ fn leader_reports_that_it_has_recovered() {
 }
 
 #[test]
-fn completed_reassignment_that_moves_leadership_returns_new_leader_elected() {
+fn reassignment_that_moves_leadership_returns_new_leader_elected() {
     let (mut world, id) = world();
     let moving = PartitionChange {
         topic_id: id,
@@ -211,7 +211,12 @@ fn completed_reassignment_that_moves_leadership_returns_new_leader_elected() {
     ));
     let result = alter(&mut world, 1, id, data(0, 1, &[1, 2, 3]));
     assert_eq!(result.error_code, ErrorCode::NewLeaderElected.code());
-    assert_eq!(world.state("t", 0), "2@1 [2, 3] []/[] 2");
+    assert_eq!(world.state("t", 0), "2@1 [1, 2, 3] []/[] 2");
+    // The new leader confirms its flush.
+    assert_eq!(
+        alter(&mut world, 2, id, data(1, 2, &[1, 2, 3])).error_code,
+        0
+    );
     assert_eq!(
         world.image.topic("t").unwrap().partitions[0].replicas[..],
         [2, 3]

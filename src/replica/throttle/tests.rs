@@ -15,8 +15,8 @@ use crate::fetch_session::{FetchPartition, FetchTopic, SessionRequest};
 use crate::fetcher::{FetchOptions, Fetchers, SharedFetcher, perform};
 use crate::isolation::Isolation;
 use crate::testing::{
-    BROKER_EPOCH, NOW, OWN, Replicas, TOPIC, append, append_value, follower, registration,
-    replica_manager,
+    BROKER_EPOCH, NOW, OWN, Replicas, TOPIC, append, append_value, flushed_position, follower,
+    registration, replica_manager,
 };
 use klamm_base::config::throttled_replicas::ThrottledReplicas;
 use klamm_base::config::topic::{Flush, TopicConfig};
@@ -141,7 +141,8 @@ impl Pair {
             return;
         }
         self.wake_ups += 1;
-        let position = |id: &(_, i32), epoch| self.follower.partition(id.1).fetch_position(epoch);
+        let position =
+            |id: &(_, i32), epoch| flushed_position(&self.follower.partition(id.1), epoch);
         while let Some(request) = fetcher.next_request(&OPTIONS, self.now, position) {
             let session = session_request(&request);
             let fetch = self.sessions.start_fetch(2, Purpose::Fetch, session, || 9);

@@ -11,7 +11,7 @@ use smallvec::smallvec;
 
 use super::*;
 use crate::manager::ReplicaManager;
-use crate::testing::{NOW, replica_manager, replica_manager_without_flushers};
+use crate::testing::{NOW, flushed_position, replica_manager, replica_manager_without_flushers};
 use klamm_base::config::topic::{Flush, TopicConfig};
 use klamm_base::ids::NO_LEADER;
 use klamm_base::metadata::{DIRECTORY_UNASSIGNED, PartitionRegistration, TopicImage};
@@ -152,7 +152,7 @@ fn copy(
     loop {
         let position = |(topic, number): &PartitionId, epoch| {
             let partition = follower.topic_by_id(*topic)?.partition(*number)?;
-            partition.fetch_position(epoch)
+            flushed_position(&partition, epoch)
         };
         let Some(request) = fetcher.next_request(&OPTIONS, Mono::ZERO, position) else {
             return requests;
@@ -184,11 +184,7 @@ fn copy(
             .with_session_id(SESSION)
             .with_responses(vec![topic]);
         let work = fetcher.answered(response, Mono::ZERO);
-        let (performed, mut unflushed) = perform(follower, work, NOW);
-        let mut cx = Context::from_waker(Waker::noop());
-        while unflushed.poll_flushed(&mut cx).is_pending() {
-            std::thread::yield_now();
-        }
+        let (performed, _) = perform(follower, work, NOW);
         fetcher.performed(performed, Mono::ZERO);
         observe();
     }
