@@ -1,13 +1,13 @@
 //! What the commands that move replicas share: the option `--rate`, tables and messages. `client/moves/` plans
 //! and starts the moves.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::error::{CliError, Result};
 use super::outcome::tell_failures;
 use super::output::{Format, Table, note, report};
 use super::tips;
-use klamm_base::config::replicas::MIN_INSYNC_REPLICAS;
+use klamm_base::config::replicas::{MIN_INSYNC_REPLICAS, MinIsr, SAFE_REPLICAS};
 use klamm_base::ids::TopicPartition;
 use klamm_base::units;
 use klamm_client::Client;
@@ -70,6 +70,36 @@ pub fn warn_of(racks: &RackLoss) {
     }
 }
 
+/// Warns if moves lower the default of `min.insync.replicas`, which follows the number of replicas from
+/// level 2 of `klamm.version` on.
+pub async fn warn_of_lower_min_isr(client: &Client, level: i16, moves: &[Planned]) -> Result {
+    let is_lowered = |planned: &&Planned| {
+        let [before, after] = [&planned.replicas_before, &planned.replicas].map(Vec::len);
+        level >= 2 && MinIsr::Derived.required(after) < MinIsr::Derived.required(before)
+    };
+    let lowered = moves.iter().filter(is_lowered);
+    let mut topics: BTreeSet<&str> = lowered.map(|it| it.topic.as_str()).collect();
+    if topics.is_empty() {
+        return Ok(());
+    }
+    let values = client
+        .describe_key(MIN_INSYNC_REPLICAS, topics.iter().copied())
+        .await?;
+    // A topic whose configuration the user may not read probably has the default.
+    topics.retain(|topic| {
+        values
+            .get(*topic)
+            .is_none_or(|it| it.source == ConfigSource::Default)
+    });
+    if !topics.is_empty() {
+        note(format!(
+            "warning: with fewer than {SAFE_REPLICAS} replicas, the default of {MIN_INSYNC_REPLICAS} falls from 2 to 1 for {}",
+            list(topics)
+        ));
+    }
+    Ok(())
+}
+
 /// Waits for moves, and shows their progress on standard error.
 pub async fn follow(
     client: &Client,
@@ -102,9 +132,9 @@ pub async fn cancel_and_tell(
     })
 }
 
-/// `min.insync.replicas` of some topics before their number of replicas changes. From level 2 of
-/// `klamm.version` on, its default follows that number.
-pub struct DerivedMinIsr(BTreeMap<String, ConfigEntry>);
+/// The topics whose `min.insync.replicas` is 1 by default, before they get more replicas. From level 2
+/// of `klamm.version` on, that default follows their number.
+pub struct DerivedMinIsr(Vec<String>);
 
 impl DerivedMinIsr {
     /// `None` if the cluster does not derive the value.
@@ -117,23 +147,14 @@ impl DerivedMinIsr {
             return Ok(None);
         }
         let mut values = client.describe_key(MIN_INSYNC_REPLICAS, topics).await?;
-        values.retain(|_, entry| entry.source == ConfigSource::Default);
-        Ok(Some(Self(values)))
-    }
-
-    /// The topics that had this value.
-    pub fn topics_with(&self, value: &str) -> impl Iterator<Item = &str> {
-        let with = self
-            .0
-            .iter()
-            .filter(move |(_, entry)| entry.value.as_deref() == Some(value));
-        with.map(|(topic, _)| topic.as_str())
+        values.retain(|_, entry| entry.source == ConfigSource::Default && is_one_by_default(entry));
+        Ok(Some(Self(values.into_keys().collect())))
     }
 
     /// The topics whose value has risen from 1 to 2 since.
     pub async fn raised(&self, client: &Client) -> Result<Vec<String>> {
         let mut values = client
-            .describe_key(MIN_INSYNC_REPLICAS, self.topics_with("1"))
+            .describe_key(MIN_INSYNC_REPLICAS, self.0.iter().map(String::as_str))
             .await?;
         values.retain(|_, entry| entry.value.as_deref() == Some("2"));
         Ok(values.into_keys().collect())

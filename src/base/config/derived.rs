@@ -3,7 +3,7 @@
 //!
 //! They are never stored. A tool that deletes undeclared keys therefore cannot remove them.
 
-use super::agreed::NodeValues;
+use super::agreed::{Difference, NodeValues};
 use super::def::BROKER;
 use super::replicas::{MIN_INSYNC_REPLICAS, MinIsr, SAFE_REPLICAS};
 use super::settings::{Agreed, Settings, Source};
@@ -11,13 +11,13 @@ use super::settings::{Agreed, Settings, Source};
 const REPLICATION_FACTOR: &str = "default.replication.factor";
 
 impl Settings {
-    /// These settings with the number of replicas for new topics in a cluster of `brokers`. From three
-    /// on it is 3, unless all nodes are configured with fewer, or one with more. Call it after
-    /// [`Settings::agree`].
-    pub fn with_replication_factor(mut self, brokers: usize) -> Settings {
+    /// These settings with the number of replicas for new topics in a cluster of `brokers`, of which
+    /// `staying` are not leaving. From three brokers on it is 3, unless fewer stay, all nodes are
+    /// configured with fewer, or one with more. Call it after [`Settings::agree`].
+    pub fn with_replication_factor(mut self, brokers: usize, staying: usize) -> Settings {
         let mut factor = self.replication_factor();
         if brokers >= SAFE_REPLICAS && !self.is_set_by_all(REPLICATION_FACTOR) {
-            factor = factor.max(SAFE_REPLICAS);
+            factor = factor.max(SAFE_REPLICAS.min(staying));
         }
         let (value, source) = (factor.to_string(), Source::Default);
         if factor != self.replication_factor() {
@@ -49,6 +49,12 @@ impl Settings {
             }
         }
         self
+    }
+
+    /// Whether the derived number of replicas applies in place of the value that the nodes agree on.
+    pub fn overrides(&self, difference: &Difference) -> bool {
+        difference.key == REPLICATION_FACTOR
+            && difference.agreed != self.replication_factor().to_string()
     }
 
     pub(super) fn derives_min_isr(&self) -> bool {

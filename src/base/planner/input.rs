@@ -15,6 +15,8 @@ pub struct Node {
     pub rack: Option<Arc<str>>,
     /// Bytes that the node may get. With 0, it gets no replica.
     pub room: u64,
+    /// The number of log directories that share `room` evenly. A replica must fit into one.
+    pub directories: usize,
     /// If not, its replicas move to other nodes.
     pub holds_partitions: bool,
 }

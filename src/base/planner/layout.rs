@@ -20,6 +20,8 @@ pub struct Host {
     is_receiver: bool,
     /// `None` if it gets no replica, not even an empty one.
     room: Option<u64>,
+    /// The room in one of its log directories.
+    largest_replica: u64,
     pub replicas: usize,
     pub leads: usize,
     pub bytes: u64,
@@ -115,7 +117,9 @@ impl Layout {
     /// Whether a host may get a replica of this partition, apart from racks.
     pub fn fits(&self, p: usize, to: usize) -> bool {
         let (partition, host) = (&self.partitions[p], &self.hosts[to]);
-        let has_room = host.room.is_some_and(|room| partition.bytes <= room);
+        let has_room = host
+            .room
+            .is_some_and(|room| partition.bytes <= room.min(host.largest_replica));
         partition.is_movable
             && !partition.hosts.contains(&to)
             && (has_room || (host.holds_partitions && partition.original.contains(&to)))
@@ -258,6 +262,7 @@ fn hosts(nodes: &[Node], goal: Goal<'_>) -> Vec<Host> {
             holds_partitions: node.holds_partitions,
             is_receiver,
             room: Some(node.room).filter(|room| *room > 0 && is_receiver && node.holds_partitions),
+            largest_replica: node.room / node.directories.max(1) as u64,
             ..Host::default()
         });
     }

@@ -40,6 +40,7 @@ impl Cluster {
             id,
             rack: (rack != '-').then(|| Arc::from(rack.to_string())),
             room: u64::MAX,
+            directories: 1,
             holds_partitions: true,
         };
         Self {

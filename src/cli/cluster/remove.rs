@@ -11,6 +11,7 @@ use super::voters::{pass_on_only_vote, require_other_voter};
 use crate::error::{CliError, Result};
 use crate::moves;
 use crate::output::{Format, note};
+use klamm_base::config::replicas::SAFE_REPLICAS;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_client::Client;
 use klamm_client::moves::removal::Removal;
@@ -81,6 +82,12 @@ impl Remove {
         let mut removal = client.plan_removal(&self.nodes).await?;
         self.check(client, &removal).await?;
         moves::warn_of(&removal.plan.racks);
+        if removal.staying < SAFE_REPLICAS {
+            note(format!(
+                "warning: with {} left, offsets, transactions and new topics have fewer than {SAFE_REPLICAS} replicas",
+                plural(removal.staying as i64, "node")
+            ));
+        }
         let partitions = [
             &removal.plan.moves[..],
             &removal.reductions[..],

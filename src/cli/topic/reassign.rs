@@ -112,6 +112,7 @@ impl Reassign {
             facts.check_room(&plan.moves)?;
         }
         moves::warn_of(&plan.racks);
+        moves::warn_of_lower_min_isr(client, facts.level, &plan.moves).await?;
         let answer = Reassigned {
             changed: !self.dry_run,
             effort: Effort::of(&plan.moves, self.rate.or(facts.rate)),

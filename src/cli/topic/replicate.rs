@@ -79,14 +79,7 @@ impl Replicate {
         }
         moves::warn_of(&plan.racks);
         let derived = DerivedMinIsr::of(client, facts.level, names.iter().copied()).await?;
-        let lowered = derived.iter().flat_map(|it| it.topics_with("2"));
-        let lowered: Vec<&str> = lowered.filter(|_| factor < SAFE_REPLICAS).collect();
-        if !lowered.is_empty() {
-            note(format!(
-                "warning: with fewer than {SAFE_REPLICAS} replicas, {MIN_INSYNC_REPLICAS} falls from 2 to 1 for {}",
-                list(lowered)
-            ));
-        }
+        moves::warn_of_lower_min_isr(client, facts.level, &plan.moves).await?;
         let partitions = [&plan.moves[..], &plan.under_way[..]].concat();
         let mut answer = Replicated {
             changed: !self.dry_run,

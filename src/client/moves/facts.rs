@@ -20,14 +20,18 @@ pub(super) struct Room {
     /// For moves that only balance.
     pub optional: u64,
     pub required: u64,
+    /// The number of log directories that share these bytes.
+    pub directories: usize,
 }
 
 impl Room {
     /// `spaces` are the total and the free bytes of each directory.
     fn of(spaces: Vec<(i64, i64)>) -> Self {
         let small = room_of(spaces.iter().map(|(_, free)| (0, free / SMALL_PART)));
+        let directories = spaces.len();
         let optional = room_of(spaces);
         Self {
+            directories,
             optional,
             required: optional.max(small),
         }

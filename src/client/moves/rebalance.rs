@@ -52,6 +52,7 @@ impl Facts {
             room: self
                 .closed(node)
                 .map_or_else(|| self.room(node.id).optional, |_| 0),
+            directories: self.room(node.id).directories,
             holds_partitions: node.holds_partitions && !node.is_leaving,
         };
         let nodes: Vec<Node> = self.nodes.iter().map(node).collect();

@@ -25,7 +25,7 @@ use crate::words::list;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_network::connection::ClientError;
-use klamm_protocol::balance::Action;
+use klamm_protocol::balance::{Action, BalancedNode};
 
 /// How often a node is unregistered while it stays in the metadata quorum.
 const ATTEMPTS: usize = 10;
@@ -42,6 +42,8 @@ pub struct Removal {
     pub plan: Plan,
     /// Internal topics that get fewer replicas, because too few nodes stay.
     pub reductions: Vec<Planned>,
+    /// The number of nodes that hold partitions afterwards.
+    pub staying: usize,
     /// The nodes that had stopped before the plan was made.
     pub stopped: Vec<BrokerId>,
     /// The nodes that are not marked as leaving yet.
@@ -111,7 +113,11 @@ impl Client {
             facts = self.facts(has_replicas).await?;
         }
         let refusal = refusal_of(nodes);
+        let stays = |node: &&BalancedNode| {
+            node.holds_partitions && !node.is_leaving && !nodes.contains(&node.id)
+        };
         let mut removal = Removal {
+            staying: facts.nodes.iter().filter(stays).count(),
             level: facts.level,
             rate: facts.rate,
             plan: Plan::default(),

@@ -78,6 +78,13 @@ impl Facts {
                     return shortage.without_room(&format!("cannot create {replicas}"));
                 }
                 let running = shortage.running;
+                if let Some(leaving) = self.nodes.iter().find(|node| node.is_leaving) {
+                    let id = leaving.id;
+                    return MoveError::refused(
+                        format!("{replicas} need {factor} running nodes that stay; there are {running}, and node {id} is leaving"),
+                        format!("'klamm cluster remove {id} --cancel' lets it stay; {ADD_NODE}"),
+                    );
+                }
                 MoveError::refused(
                     format!("{replicas} need {factor} running nodes; there are {running}"),
                     ADD_NODE,
@@ -180,32 +187,39 @@ impl Facts {
 
     /// Fails if a running node has no room for moves that the planner has not chosen.
     pub fn check_room(&self, moves: &[Planned]) -> Result<(), MoveError> {
-        let mut needed: BTreeMap<BrokerId, i64> = BTreeMap::new();
+        // For each node, the sum and the largest replica.
+        let mut needed: BTreeMap<BrokerId, (i64, i64)> = BTreeMap::new();
         for planned in moves {
             let earlier = self.moving.get(&planned.name());
             let is_counted = |id: &BrokerId| earlier.is_some_and(|it| it.adding.contains(id));
             for id in planned.added().filter(|id| !is_counted(id)) {
-                *needed.entry(id).or_default() += planned.size_bytes;
+                let (sum, largest) = needed.entry(id).or_default();
+                *sum += planned.size_bytes;
+                *largest = planned.size_bytes.max(*largest);
             }
         }
-        for (id, bytes) in needed {
+        for (id, (sum, largest)) in needed {
             // The controller has a better message for a cordoned node.
             let is_cordoned = self.node(id).is_some_and(|node| node.is_cordoned);
-            if let Some(room) = self
-                .rooms
-                .get(&id)
-                .map(|room| room.required)
-                .filter(|room| *room < bytes as u64 && !is_cordoned)
-            {
-                return Err(MoveError::refused(
-                    format!(
-                        "node {id} has too little free space: it would get {}, and has room for {}",
-                        size(bytes),
-                        size(room as i64)
-                    ),
-                    format!("{FREE_SPACE}; --force starts the moves anyway"),
-                ));
-            }
+            let Some(room) = self.rooms.get(&id).filter(|_| !is_cordoned) else {
+                continue;
+            };
+            let in_one = room.required / room.directories.max(1) as u64;
+            let (bytes, room, place) = if room.required < sum as u64 {
+                (sum, room.required, "")
+            } else if in_one < largest as u64 {
+                (largest, in_one, " in one log directory")
+            } else {
+                continue;
+            };
+            return Err(MoveError::refused(
+                format!(
+                    "node {id} has too little free space: it would get {}{place}, and has room for {}",
+                    size(bytes),
+                    size(room as i64)
+                ),
+                format!("{FREE_SPACE}; --force starts the moves anyway"),
+            ));
         }
         Ok(())
     }
@@ -219,6 +233,7 @@ impl Facts {
             } else {
                 self.room(node.id).required
             },
+            directories: self.room(node.id).directories,
             holds_partitions: node.holds_partitions
                 && !node.is_leaving
                 && !leaving.contains(&node.id),

@@ -187,3 +187,13 @@ fn more_replicas_spread_the_leaders() {
     let leaders: BTreeSet<BrokerId> = plan.moves.iter().map(|it| it.replicas[0]).collect();
     assert_eq!(leaders.len(), 3);
 }
+
+#[test]
+fn replica_must_fit_into_one_log_directory() {
+    let mut facts = cluster("aa", 150, &[&[1]]);
+    let name = BTreeSet::from([TopicPartition::new("t", 0)]);
+    let moves = facts.plan_reassignment(&name, &[2]).moves;
+    assert!(facts.plan_removal(&[1]).is_ok() && facts.check_room(&moves).is_ok());
+    facts.rooms.get_mut(&2).unwrap().directories = 2;
+    assert!(facts.plan_removal(&[1]).is_err() && facts.check_room(&moves).is_err());
+}

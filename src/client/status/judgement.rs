@@ -419,6 +419,8 @@ fn summary(nodes: &[NodeStatus], problems: &[Problem]) -> String {
         "some nodes do not answer this command"
     } else if has(Kind::CatchingUp) && !problems.iter().any(|problem| problem.is_fault) {
         "everything works, and some partitions are being moved"
+    } else if has(Kind::NodeDown) && nodes.iter().all(|node| node.out_of_sync == 0) {
+        "everything works, but a node without replicas is down"
     } else if found < problems.len() {
         "everything works, but some replicas are not in sync"
     } else if nodes.len() == 1 {
@@ -481,6 +483,9 @@ fn next_step(facts: &Facts, nodes: &[NodeStatus], problems: &[Problem]) -> Optio
             Some(_) if can_elect => format!(
                 "{step}. If a node is lost for good, `klamm cluster elect --unclean` shows what would be lost, and continues with the other replicas"
             ),
+            Some(_) if facts.leaving.contains(first) => {
+                format!("{step}, or finish the removal with `klamm cluster remove {first}`")
+            }
             Some(_) => format!(
                 "{step}. If a node is lost for good, add another one (`klamm cluster token` shows how) and run `klamm cluster remove {first}`"
             ),
@@ -564,9 +569,14 @@ fn step_towards_replicas(facts: &Facts) -> Option<String> {
         _ => raise,
     };
     let have = if few.len() == 1 { "has" } else { "have" };
-    let after = match warnings::cordoned(facts) {
-        Some(_) => " after the cordon is lifted",
-        None => "",
+    let stays =
+        |(id, node): &(&BrokerId, &Node)| holds_partitions(node) && !facts.leaving.contains(id);
+    let after = if facts.nodes.iter().filter(stays).count() < SAFE_REPLICAS {
+        " after the removal is cancelled, or a node is added"
+    } else if warnings::cordoned(facts).is_some() {
+        " after the cordon is lifted"
+    } else {
+        ""
     };
     Some(format!(
         "{} {have} fewer than {SAFE_REPLICAS} replicas. {command} adds them{after}",

@@ -3,8 +3,9 @@
 
 use crate::Controller;
 use crate::balance_notes::state_record;
+use klamm_base::coordinator_topics;
 use klamm_base::ids::BrokerId;
-use klamm_base::metadata::{MetadataImage, MetadataRecord};
+use klamm_base::metadata::{MetadataImage, MetadataRecord, TopicImage};
 use klamm_base::{ApiError, ErrorCode};
 
 type Records = Result<Vec<MetadataRecord>, ApiError>;
@@ -13,20 +14,51 @@ impl Controller {
     /// The queue then ends the moves to these nodes.
     ///
     /// # Errors
-    /// BROKER_ID_NOT_REGISTERED; INVALID_REQUEST if no node would hold partitions.
-    pub(super) fn leave(draft: &MetadataImage, nodes: &[BrokerId]) -> Records {
+    /// BROKER_ID_NOT_REGISTERED; INVALID_REQUEST if too few nodes would stay. The command has checked
+    /// that, but another one may have marked nodes since.
+    pub(super) fn leave(&self, draft: &MetadataImage, nodes: &[BrokerId]) -> Records {
         if let Some(id) = nodes.iter().find(|id| draft.broker(**id).is_none()) {
             let message = format!("Broker ID {id} is not currently registered");
             return Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, message));
         }
-        if draft.staying_brokers().all(|it| nodes.contains(&it.id)) {
+        let staying = draft.staying_brokers().filter(|it| !nodes.contains(&it.id));
+        let staying = staying.count();
+        if staying == 0 {
             let message = "No other node would hold partitions. Add a node first.";
+            return Err(ApiError::new(ErrorCode::InvalidRequest, message));
+        }
+        if let Some(topic) = self.topic_with_more_replicas(draft, staying) {
+            let message = format!(
+                "Topic {topic} has more replicas than the {staying} node(s) that would stay. Another removal may have just begun."
+            );
             return Err(ApiError::new(ErrorCode::InvalidRequest, message));
         }
         Ok(Vec::from_iter(state_record(draft, |state| {
             state.leaving.extend(nodes);
             state.newcomers.retain(|id| !nodes.contains(id));
         })))
+    }
+
+    /// Counts the replicas after all moves. The cluster's own topics may get fewer.
+    fn topic_with_more_replicas<'a>(
+        &self,
+        draft: &'a MetadataImage,
+        most: usize,
+    ) -> Option<&'a str> {
+        let is_fixed = |topic: &TopicImage| {
+            coordinator_topics::content(&topic.name).is_none()
+                && *topic.name != *self.config.http.registry_topic
+        };
+        let has_more = |topic: &TopicImage| {
+            topic.iter().any(|(index, partition)| {
+                let planned = draft.balance().moves().get(&(topic.id, index));
+                let target = partition.replicas.len() - partition.removing().len();
+                planned.map_or(target, |it| it.replicas.len()) > most
+            })
+        };
+        let mut topics = draft.topics().iter();
+        let found = topics.find(|topic| is_fixed(topic) && has_more(topic))?;
+        Some(&found.name)
     }
 
     /// Ignores nodes that are already removed.

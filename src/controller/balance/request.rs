@@ -45,7 +45,7 @@ impl Controller {
                 let is_chosen = |planned: &PlannedMove| planned.cause.is_balancing();
                 self.cancel_moves(draft, state, is_chosen, &mut response.cancelled)
             }
-            Action::Leave => Self::leave(draft, &request.nodes)?,
+            Action::Leave => self.leave(draft, &request.nodes)?,
             Action::Retire => Self::retire(draft, &request.nodes)?,
             Action::Stay => {
                 let stays = |id: &BrokerId| request.nodes.contains(id);

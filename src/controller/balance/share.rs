@@ -21,6 +21,7 @@ pub fn share_requests(
             true => 0,
             false => rooms.get(&broker.id).copied().unwrap_or(0),
         },
+        directories: broker.log_dirs.len(),
         holds_partitions: broker.holds_partitions() && !image.balance().is_leaving(broker.id),
     });
     let (mut keys, mut partitions) = (Vec::new(), Vec::new());

@@ -463,6 +463,22 @@ fn a_copy_to_a_disk_that_becomes_full_makes_way_for_others() {
 }
 
 #[test]
+fn second_removal_is_refused_if_too_few_nodes_would_stay() {
+    let mut world = world(&[1, 2, 3, 4], &[&[1, 2, 3]]);
+    world.mark(Action::Leave, &[3]).unwrap();
+    let second = world.mark(Action::Leave, &[4]);
+    assert_eq!(second, Err(ErrorCode::InvalidRequest));
+}
+
+#[test]
+fn new_topics_use_both_nodes_while_the_third_one_is_leaving() {
+    let mut world = world(&[1, 2, 3], &[&[1, 2]]);
+    world.mark(Action::Leave, &[3]).unwrap();
+    let created = world.create(topic("u").with_replication_factor(-1));
+    assert_eq!(created.replication_factor, 2);
+}
+
+#[test]
 fn a_leaving_node_gets_no_replicas_on_any_path() {
     let mut world = world(&[1, 2], &[&[1], &[1], &[1], &[1]]);
     world.create_on(CONSUMER_OFFSETS, &[&[1]]);

@@ -38,9 +38,12 @@ impl ClusterSettings {
             dynamic: own,
             is_gone: false,
         });
-        let (settings, differences) = settings.agree(id, &nodes);
-        let brokers = image.staying_brokers().count() + image.unregistered_nodes();
-        let mut settings = settings.with_replication_factor(brokers);
+        let (settings, mut differences) = settings.agree(id, &nodes);
+        let staying = image.staying_brokers().count() + image.unregistered_nodes();
+        let holders = image.brokers().values().filter(|it| it.holds_partitions());
+        let brokers = holders.count() + image.unregistered_nodes();
+        let mut settings = settings.with_replication_factor(brokers, staying);
+        differences.retain(|difference| !settings.overrides(difference));
         if image.klamm_version() >= 2 {
             if let Some((own, (_, published))) = nodes.last_mut().zip(image.defaults_of(id)) {
                 own.started_with = &published.values;
@@ -176,6 +179,17 @@ mod tests {
         world.publish(1, &[]);
         assert_eq!(retention(&world), 604_800_000);
         assert_eq!(world.image.defaults().len(), 1);
+    }
+
+    #[test]
+    fn no_node_reports_a_replication_factor_that_does_not_apply() {
+        let mut world = World::new(&[1, 2, 3]);
+        for (factor, reported) in [("2", &[][..]), ("4", &["4"])] {
+            world.publish(2, &[("default.replication.factor", factor)]);
+            let found = ClusterSettings::of(1, &Settings::default(), &world.image).differences;
+            let agreed: Vec<&str> = found.iter().map(|it| it.agreed.as_str()).collect();
+            assert_eq!(agreed, reported);
+        }
     }
 
     #[test]

@@ -112,6 +112,7 @@ impl Controller {
                 id: broker.id,
                 rack: broker.rack.clone(),
                 room: if is_open { u64::MAX } else { 0 },
+                directories: 1,
                 holds_partitions: true,
             }
         });

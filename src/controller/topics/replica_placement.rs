@@ -70,13 +70,12 @@ impl<'a> Racks<'a> {
     fn of(image: &MetadataImage, random: &'a mut Random) -> Self {
         let mut by_name: BTreeMap<Option<Arc<str>>, Rack> = BTreeMap::new();
         let (mut brokers, mut unfenced) = (0, 0);
-        let usable = image.staying_brokers();
-        let usable = usable.filter(|b| !b.in_controlled_shutdown && !image.is_cordoned(b.id));
-        // A drained broker counts as fenced, unless no other one can lead.
+        let usable = image.staying_brokers().filter(|b| !image.is_cordoned(b.id));
+        // A stopping broker counts as fenced. So does a drained one, unless no other one can lead.
         let is_drained = |id| image.balance().is_drained(id);
-        let has_others = usable.clone().any(|b| !b.fenced && !is_drained(b.id));
+        let has_others = usable.clone().any(|b| b.is_active() && !is_drained(b.id));
         for broker in usable {
-            let is_fenced = broker.fenced || (has_others && is_drained(broker.id));
+            let is_fenced = !broker.is_active() || (has_others && is_drained(broker.id));
             let rack = by_name.entry(broker.rack.clone()).or_default();
             let ring = if is_fenced {
                 &mut rack.fenced
@@ -205,7 +204,9 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::testing::image_with_brokers;
+    use crate::decision::Decision;
+    use crate::testing::{World, image_with_brokers};
+    use klamm_base::metadata::MetadataRecord;
 
     /// Parses brokers with their racks, for example `a:0 a:1 b:2!`. `!` means fenced.
     fn image(brokers: &str) -> MetadataImage {
@@ -268,6 +269,24 @@ mod tests {
         let image = image("-:0 -:1! -:2");
         for replicas in place(&image, &mut Random::new(9), 50, 3).unwrap() {
             assert_eq!(replicas[2], 1, "{replicas:?}");
+        }
+    }
+
+    #[test]
+    fn broker_that_stops_or_has_stopped_cleanly_still_gets_replicas() {
+        for fenced in [false, true] {
+            let mut world = World::new(&[1, 2, 3]);
+            let change = MetadataRecord::BrokerRegistrationChange {
+                broker_id: 3,
+                broker_epoch: world.epoch_of(3),
+                fenced: Some(fenced),
+                in_controlled_shutdown: Some(true),
+                log_dirs: None,
+            };
+            world.take(Decision::atomic(vec![change], ()));
+            for replicas in place(&world.image, &mut Random::new(9), 6, 3).unwrap() {
+                assert_eq!(replicas[2], 3, "{replicas:?}");
+            }
         }
     }
 

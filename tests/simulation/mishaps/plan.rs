@@ -45,6 +45,17 @@ impl Plan {
         !self.has_long_segments() && !self.steps.contains(&Step::AwaitMoves)
     }
 
+    pub fn moves_replicas(&self) -> bool {
+        use Operation::{Empty, Rebalance, Remove};
+        self.steps.iter().any(|step| match step {
+            Step::Reassign | Step::Replicate | Step::Crowd(_) | Step::Relocate(_) | Step::Join => {
+                true
+            }
+            Step::Begin(operation, _) => matches!(operation, Empty | Rebalance | Remove),
+            _ => false,
+        })
+    }
+
     pub fn has_long_segments(&self) -> bool {
         (self.steps.iter()).any(|step| matches!(step, Step::Lengthen(_)))
     }

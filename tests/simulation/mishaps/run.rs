@@ -307,7 +307,13 @@ impl Run {
     /// the place of a node that does not answer.
     fn restore(&self, nth: Nth) -> SimulatedDisk {
         let (taken, snapshot) = &self.snapshots[&self.index(nth)];
-        self.harm(nth, Loss::Since(*taken));
+        // The snapshot lacks the old records of a replica that has moved to the node since.
+        let loss = if self.cluster.plan.moves_replicas() {
+            Loss::Anything
+        } else {
+            Loss::Since(*taken)
+        };
+        self.harm(nth, loss);
         snapshot.copy()
     }
 

@@ -292,6 +292,13 @@ pub async fn is_member(client: &mut Client, id: BrokerId, witness: SocketAddr) -
 /// Returns the leader of the metadata quorum, if it has as many voters as the plan allows.
 pub async fn controller(client: &mut Client, plan: &Plan) -> Attempt<BrokerId> {
     let quorum = quorum(client).await?;
+    let votes = |id| quorum.current_voters.iter().any(|it| it.replica_id == id);
+    if let Some(new) = quorum.observers.iter().find(|it| votes(it.replica_id)) {
+        let id = new.replica_id.0;
+        return Err(Failure::Other(format!(
+            "the old disk of node {id} still has its vote"
+        )));
+    }
     match quorum.current_voters.len() {
         voters if voters == plan.nodes.min(3) => Ok(quorum.leader_id.0),
         voters => Err(Failure::Other(format!("the quorum has {voters} voters"))),
