@@ -73,6 +73,14 @@ groups:
           summary: "The disk of {{ $labels.logDirectory }} of {{ $labels.instance }} has failed"
           description: Its disk has failed. After a failed write or flush, its partitions are unavailable until the disk is repaired and the broker restarted.
 
+      - alert: KlammReplicasOffline
+        expr: kafka_server_replicamanager_offlinereplicacount > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} cannot serve {{ $value }} replicas"
+          description: Their disk has failed, or their logs are damaged. klamm cluster status names them, and says what to do.
+
       - alert: KlammDiskAlmostFull
         expr: klamm_log_directory_free_bytes / klamm_log_directory_total_bytes < 0.1
         for: 10m

@@ -17,6 +17,7 @@ tests:
       - { series: 'kafka_controller_controllerstats_uncleanleaderelections_total{job="klamm",instance="a"}', values: '0x120' }
       - { series: 'kafka_server_replicamanager_partitionswithlatetransactionscount{job="klamm",instance="a"}', values: '0x120' }
       - { series: 'kafka_log_logmanager_logdirectoryoffline{job="klamm",instance="a",logDirectory="/d"}', values: '0x120' }
+      - { series: 'kafka_server_replicamanager_offlinereplicacount{job="klamm",instance="a"}', values: '0x120' }
       - { series: 'klamm_log_directory_free_bytes{job="klamm",instance="a",logDirectory="/d"}', values: '50x120' }
       - { series: 'klamm_log_directory_total_bytes{job="klamm",instance="a",logDirectory="/d"}', values: '100x120' }
       - { series: 'kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent{job="klamm",instance="a"}', values: '0.9x120' }
@@ -49,6 +50,7 @@ tests:
       - { series: 'kafka_controller_controllerstats_uncleanleaderelections_total{job="klamm",instance="a"}', values: '0+1x120' }
       - { series: 'kafka_server_replicamanager_partitionswithlatetransactionscount{job="klamm",instance="a"}', values: '1x120' }
       - { series: 'kafka_log_logmanager_logdirectoryoffline{job="klamm",instance="a",logDirectory="/d"}', values: '1x120' }
+      - { series: 'kafka_server_replicamanager_offlinereplicacount{job="klamm",instance="a"}', values: '1x120' }
       - { series: 'klamm_log_directory_free_bytes{job="klamm",instance="a",logDirectory="/d"}', values: '9000-70x120' }
       - { series: 'klamm_log_directory_total_bytes{job="klamm",instance="a",logDirectory="/d"}', values: '100000x120' }
       - { series: 'kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent{job="klamm",instance="a"}', values: '0.02x120' }
@@ -78,6 +80,7 @@ tests:
           - { labels: '{alertname="KlammUncleanElection"}', value: 1 }
           - { labels: '{alertname="KlammLateTransactions"}', value: 1 }
           - { labels: '{alertname="KlammLogDirectoryOffline"}', value: 1 }
+          - { labels: '{alertname="KlammReplicasOffline"}', value: 1 }
           - { labels: '{alertname="KlammDiskAlmostFull"}', value: 1 }
           - { labels: '{alertname="KlammDiskFullWithinADay"}', value: 1 }
           - { labels: '{alertname="KlammSlowProduce"}', value: 1 }

@@ -219,11 +219,16 @@ impl Observed {
         if self.stop.is_cancelled() {
             return BrokerState::ShuttingDown;
         }
-        if image.is_active(self.broker.id) {
+        if image.is_active(self.broker.id) && !self.is_unreachable() {
             BrokerState::Running
         } else {
             BrokerState::Recovery
         }
+    }
+
+    /// Such a node gets no new metadata, so its image does not show that it is fenced.
+    fn is_unreachable(&self) -> bool {
+        self.broker.controller.quorum().is_unreachable()
     }
 
     /// Whether the replicas and the vote of this node are complete again.
@@ -250,7 +255,11 @@ impl Observed {
                 },
             ),
             Check::new("registered", registered.is_some(), ""),
-            Check::new("unfenced", registered.is_some_and(|b| !b.fenced), ""),
+            if self.is_unreachable() {
+                Check::new("unfenced", false, "the other nodes cannot connect to it")
+            } else {
+                Check::new("unfenced", registered.is_some_and(|b| !b.fenced), "")
+            },
         ];
         checks.extend(self.broker.replicas.logs.directories().map(|directory| {
             let failure = directory.failure();

@@ -7,7 +7,7 @@
 //! - a replay without damage corrects the transaction index for the offsets that it has read. An
 //!   incomplete state gets no snapshot, so every entry that was derived from one is replayed again.
 
-use std::collections::HashMap;
+use std::collections::HashSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use super::transaction_ledger::Ledger;
 use super::transaction_marker::marker_of;
 use klamm_base::config::topic::TopicConfig;
 use klamm_base::deliberate_bug::{Bug, has_bug};
-use klamm_base::ids::{Offset, ProducerId};
+use klamm_base::ids::Offset;
 use klamm_protocol::record::batch::BatchHeader;
 use klamm_protocol::record::batches::Batch;
 
@@ -31,8 +31,11 @@ pub(crate) struct ProducerReplay {
     complete_from: Offset,
     ledger: Ledger,
     corrections: Vec<Correction>,
-    /// The first offsets of the transactions whose marker may be in a damaged batch.
-    doubted: HashMap<ProducerId, Offset>,
+    /// A transaction was open at damage that may hide its marker. The transaction index proves nothing
+    /// then, because it may be damaged, too.
+    may_lack_marker: bool,
+    /// A transaction index lacks an abort. Only a replay without damage corrects that.
+    lacks_abort: bool,
     /// The disk has failed to read batches that may be intact.
     has_failed_read: bool,
 }
@@ -62,7 +65,8 @@ impl ProducerReplay {
             },
             ledger: Ledger::with_open(producers.ongoing()),
             corrections: Vec::new(),
-            doubted: HashMap::new(),
+            may_lack_marker: false,
+            lacks_abort: false,
             has_failed_read: false,
         }
     }
@@ -77,7 +81,7 @@ impl ProducerReplay {
         self.advance(producers, segments, end)?;
         producers.set_map_end_offset(end);
         if let Some(incomplete) = producers.incomplete() {
-            let is_in_doubt = self.has_failed_read || !self.doubted.is_empty();
+            let is_in_doubt = self.has_failed_read || self.may_lack_marker || self.lacks_abort;
             producers.note_incomplete(incomplete.offset, is_in_doubt);
             return Ok(());
         }
@@ -111,7 +115,7 @@ impl ProducerReplay {
             if let Some(later) = later {
                 self.skip_gap(producers, later.min(end));
             }
-            if producers.incomplete().is_none() && !has_bug(Bug::IncompleteProducerState) {
+            if !has_bug(Bug::IncompleteProducerState) {
                 self.compare_index(segment, from..self.next)?;
             }
         }
@@ -148,7 +152,11 @@ impl ProducerReplay {
                     if let Some(header) = header.filter(is_data) {
                         apply_batch(producers, &header, &[]);
                     }
-                    self.note_damage(producers);
+                    let is_one_data_batch = header.is_some_and(|header| {
+                        let has_records = header.base_sequence >= 0 || !header.has_producer_id();
+                        has_records && !header.is_control() && header.next_offset() == offsets.end
+                    });
+                    self.note_damage(producers, !is_one_data_batch);
                     self.next = offsets.end.min(end);
                 }
             }
@@ -166,28 +174,19 @@ impl ProducerReplay {
         }
         for txn in apply_batch(producers, &batch.header, batch.body()).completed() {
             producers.complete_txn(txn);
-            // A lost abort marker before a commit is still in the transaction index. A lost commit
-            // marker before an abort is nowhere.
-            if !txn.aborted && self.doubted.get(&txn.producer_id) == Some(&txn.first_offset) {
-                self.doubted.remove(&txn.producer_id);
-            }
         }
     }
 
     /// Continues at `offset`, because the log has no batch before it.
     fn skip_gap(&mut self, producers: &mut ProducerStateManager, offset: Offset) {
         if offset > self.next.max(self.complete_from) && !has_bug(Bug::IncompleteProducerState) {
-            self.note_damage(producers);
+            self.note_damage(producers, true);
         }
         self.next = self.next.max(offset);
     }
 
-    fn note_damage(&mut self, producers: &mut ProducerStateManager) {
-        for txn in producers.ongoing() {
-            self.doubted
-                .entry(txn.producer_id)
-                .or_insert(txn.first_offset);
-        }
+    fn note_damage(&mut self, producers: &mut ProducerStateManager, may_be_marker: bool) {
+        self.may_lack_marker |= may_be_marker && producers.ongoing().next().is_some();
         producers.note_incomplete(self.next, false);
     }
 
@@ -200,6 +199,8 @@ impl ProducerReplay {
         indexed.retain(|txn| offsets.contains(&txn.last_offset));
         // An index with invalid entries fails its readers until the scrub has rebuilt it.
         if let Some(entries) = self.ledger.settle(&indexed).filter(|_| is_whole) {
+            let markers: HashSet<Offset> = indexed.iter().map(|txn| txn.last_offset).collect();
+            self.lacks_abort |= entries.iter().any(|it| !markers.contains(&it.last_offset));
             self.corrections.push(Correction {
                 segment: segment.clone(),
                 offsets,

@@ -134,6 +134,7 @@ fn only_replica_stops_if_damage_may_hide_a_marker_until_the_operator_accepts_tha
     assert_eq!(cluster.wait_for("a leader", || produce(PLAIN).ok()), 3);
     let accept = format!("topic alter {TOPIC} --config unclean.leader.election.enable=true");
     cluster.wait_for_status(&accept);
+    cluster.wait_for_status("some partitions are offline");
     assert_eq!(produce(TOPIC), Err(ErrorCode::KafkaStorageError));
     let fetched = cluster.connect(0).try_fetch(TOPIC, 0, 0, 1000);
     assert_eq!(fetched.err(), Some(ErrorCode::KafkaStorageError));

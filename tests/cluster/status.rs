@@ -1,7 +1,7 @@
 //! The status and the metrics name what is wrong with a cluster, and nothing else.
 
 use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::net::{TcpStream, ToSocketAddrs};
 
 use kafka_protocol::messages::OffsetCommitRequest;
 use kafka_protocol::messages::offset_commit_request::{
@@ -25,8 +25,8 @@ fn follow_advice(cluster: &Cluster, findings: &Value, kind: &str) {
     cluster.runs(command.strip_prefix("klamm ").unwrap());
 }
 
-fn metric(port: u16, name: &str) -> Option<i64> {
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
+pub(super) fn metric(address: impl ToSocketAddrs, name: &str) -> Option<i64> {
+    let mut stream = TcpStream::connect(address).ok()?;
     stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").ok()?;
     let mut text = String::new();
     stream.read_to_string(&mut text).ok()?;
@@ -52,13 +52,13 @@ fn controller_without_a_majority_is_not_reported_as_active() {
     let active = cluster.wait_for("an active controller", || {
         ports
             .iter()
-            .position(|port| metric(*port, ACTIVE) == Some(1))
+            .position(|port| metric(("127.0.0.1", *port), ACTIVE) == Some(1))
     });
     for node in (0..3).filter(|node| *node != active) {
         cluster.nodes[node].kill();
     }
     cluster.wait_for("neither a controller nor a leader", || {
-        let values = [ACTIVE, LEADER].map(|name| metric(ports[active], name));
+        let values = [ACTIVE, LEADER].map(|name| metric(("127.0.0.1", ports[active]), name));
         (values == [Some(0), Some(-1)]).then_some(())
     });
 }
@@ -221,4 +221,13 @@ fn resets_and_deletions_of_groups_are_events_with_their_client() {
             "group workers: The share group was deleted with its offsets.",
         ]
     );
+}
+
+#[test]
+fn reassignment_to_two_replicas_warns_of_the_lower_minimum() {
+    let cluster = Cluster::start(3, &[]);
+    cluster.runs("topic create orders -p 2");
+    let line = ["topic", "reassign", "orders:0", "--replicas", "1,2"];
+    let said = String::from_utf8(cluster.klamm(&line, "").stderr).unwrap();
+    assert!(said.contains("falls from 2 to 1 for orders"), "{said}");
 }

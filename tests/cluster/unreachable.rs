@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use kafka_protocol::messages::AlterConfigsRequest;
 use kafka_protocol::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
 
+use super::status::metric;
 use crate::support::cluster::Cluster;
 use crate::support::everyday::{batch, text};
 use crate::support::process::network::Network;
@@ -57,7 +58,10 @@ fn others_work_until_the_port_opens(nodes: usize, distance: usize, rule: &str) {
         return;
     };
     // A node that is unfenced by mistake would soon get its partitions back.
-    let settings = ["leader.imbalance.check.interval.seconds=1"];
+    let settings = [
+        "leader.imbalance.check.interval.seconds=1",
+        "http.listener=0.0.0.0:9405",
+    ];
     let cluster = Cluster::start_on(&network.hosts, &settings);
     // Each node leads one partition.
     let min_isr = nodes - 1;
@@ -71,6 +75,9 @@ fn others_work_until_the_port_opens(nodes: usize, distance: usize, rule: &str) {
         let leaders = wait_for_other_leaders(&cluster, closed);
         write_to_each_partition(&cluster, &leaders);
         cluster.nodes[closed].wait_until_it_says("the other nodes cannot connect to it");
+        let monitoring = (cluster.nodes[closed].address().ip(), 9405);
+        let state = metric(monitoring, "kafka_server_kafkaserver_brokerstate");
+        assert_eq!(state, Some(2), "it reports that it is fenced");
         if nodes > 2 {
             cluster.wait_for("another controller", || {
                 (controller(&cluster, healthy) != closed).then_some(())

@@ -22,6 +22,8 @@ pub const RECOVER: &str =
 const HIDDEN_TOPICS: &str = "hidden_topics";
 /// The kind of the problem that the nodes have different values for a setting.
 const DIFFERENT_DEFAULTS: &str = "different_defaults";
+/// The kind of the problem that the leader of a partition does not serve it.
+const UNSERVED_PARTITION: &str = "unserved_partition";
 /// Kinds of concerns with which the replicas of a node do not catch up.
 const STOP_COPYING: [&str; 4] = ["stuck-replica", "full-disk", "failed-disk", "unopened-log"];
 
@@ -407,7 +409,7 @@ fn summary(nodes: &[NodeStatus], problems: &[Problem]) -> String {
     let has = |kind| problems.iter().any(|problem| problem.kind == kind);
     let is_found = |problem: &&Problem| matches!(problem.kind, Kind::Found(_));
     let found = problems.iter().filter(is_found).count();
-    let state = if has(Kind::NoLeader) {
+    let state = if has(Kind::NoLeader) || has(Kind::Found(UNSERVED_PARTITION.into())) {
         "some partitions are offline"
     } else if has(Kind::Stalled) {
         "some partitions cannot be written, and nothing can be changed"

@@ -148,7 +148,8 @@ fn only_a_marker_that_may_be_lost_puts_transactions_in_doubt() {
     for (story, offset, is_in_doubt, open) in [
         (".....", 1, false, &[][..]),
         ("aA.b..", 2, false, &[3]),
-        ("aAaA..", 1, false, &[]),
+        ("aAaA..", 1, true, &[]),
+        ("b!bB..", 1, true, &[]),
         ("aA....", 1, true, &[0]),
         ("bBb!..", 1, true, &[]),
     ] {
@@ -165,11 +166,26 @@ fn only_a_marker_that_may_be_lost_puts_transactions_in_doubt() {
 }
 
 #[test]
+fn damage_beside_a_lost_transaction_index_puts_transactions_in_doubt() {
+    for loses_index in [false, true] {
+        let mut log = replica("b!....", "");
+        damage(&log, 3, |batch| batch.fill(0));
+        if loses_index {
+            let index = log.log(|log| log.segments()[0].transactions().path().to_owned());
+            log.bench.disk.damage(&index, |bytes| bytes.clear());
+        }
+        restart(&mut log, LastStop::Killed);
+        assert_eq!(incomplete(&log).unwrap().is_in_doubt, loses_index);
+    }
+}
+
+#[test]
 fn abort_covers_a_damaged_batch_that_consumers_can_still_fetch() {
     let mut log = replica(".bb...", "!");
     damage(&log, 1, |batch| batch[batch.len() - 2] ^= 1);
     restart(&mut log, LastStop::Killed);
     assert_eq!(transactions(&log).1, [(1, 6)]);
+    assert!(!incomplete(&log).unwrap().is_in_doubt);
 }
 
 #[test]

@@ -12,6 +12,7 @@ use super::replicas::{blocking, id_of};
 use crate::Broker;
 use crate::cluster_view::publisher;
 use klamm_base::concerns::Concern;
+use klamm_base::coordinator_topics;
 use klamm_base::ids::{BrokerId, Offset, TopicId};
 use klamm_base::metadata::DIRECTORY_LOST;
 use klamm_base::time::Mono;
@@ -88,11 +89,13 @@ impl Rebuilds {
             let own = broker.clone();
             blocking(move || publisher::apply_again(&own, &topics)).await;
         }
-        let concerns = self.0.values().filter_map(|(partition, _)| {
-            Some((partition.name().to_string(), concern(broker.id, partition)?))
-        });
-        let concerns: Vec<_> = concerns.collect();
-        broker.concerns().replace("incomplete-replica", concerns);
+        for (kind, is_offline) in [("incomplete-replica", false), ("unserved-partition", true)] {
+            let partitions = self.0.values().map(|(partition, _)| partition);
+            let concerns = partitions
+                .filter(|partition| partition.is_offline() == is_offline)
+                .filter_map(|it| Some((it.name().to_string(), concern(broker.id, it)?)));
+            broker.concerns().replace(kind, Vec::from_iter(concerns));
+        }
     }
 }
 
@@ -148,9 +151,10 @@ fn concern(own: BrokerId, partition: &Partition) -> Option<Concern> {
     } else {
         "It continues by itself after the repair, so start the other nodes with replicas.".into()
     };
-    let advice = if partition.is_offline() {
+    // A coordinator cannot load its state past the damage, so the setting would not help.
+    let advice = if partition.is_offline() && coordinator_topics::content(&name.topic).is_none() {
         format!(
-            "{repair} To continue with the damage, run `klamm topic alter {} --config unclean.leader.election.enable=true`. Transactions that were open at that offset may then count as aborted.",
+            "{repair} To continue with the damage, run `klamm topic alter {} --config unclean.leader.election.enable=true`. Consumers may then miss committed records, or get aborted ones.",
             name.topic
         )
     } else {
