@@ -55,7 +55,11 @@ pub(super) fn app(
         let place = place.clone();
         move |out| match place.get() {
             Some(observed) => observed.collect(&runtime, out),
-            None => out.broker_state(BrokerState::Starting),
+            None => {
+                out.broker_state(BrokerState::Starting);
+                // Without the series, no alert fires while all nodes wait for a majority.
+                out.controller(None);
+            }
         }
     });
     if let Some(log) = log {
