@@ -51,12 +51,7 @@ pub fn add_routes(routes: &mut Routes, node: &Arc<Node>, registry: Option<Arc<Re
     all.add(Method::GET, "/topics/{topic}/settings", settings::get);
     all.add(Method::PUT, "/topics/{topic}/settings", settings::alter);
 
-    all.add(Method::POST, "/topics/{topic}/read", messages::read);
-    all.add(
-        Method::GET,
-        "/topics/{topic}/messages/{partition}/{offset}",
-        messages::one,
-    );
+    messages::add_routes(&mut all);
     all.add(Method::POST, "/topics/{topic}/messages", produce::send);
     all.add(Method::GET, "/example", produce::example);
 

@@ -12,3 +12,5 @@ mod registry;
 mod commands;
 mod produce;
 mod v3;
+mod limits;
+mod round_trips;

@@ -27,9 +27,18 @@ use self::query::Query;
 use self::reader::Reader;
 use crate::state::Console;
 use klamm_web::response::{self, Sink};
-use klamm_web::{Error, Request, Response, header};
+use klamm_web::{Error, Method, Request, Response, Section, header};
 
 const REPORT_INTERVAL: Duration = Duration::from_millis(150);
+
+pub fn add_routes(all: &mut Section<'_, Console>) {
+    all.add(Method::POST, "/topics/{topic}/read", read);
+    all.add(
+        Method::GET,
+        "/topics/{topic}/messages/{partition}/{offset}",
+        one,
+    );
+}
 
 /// Answers with lines of JSON. The first describes what is read. Each further one has messages, the progress
 /// and a cursor. The last one has `done` or `error`. A search ends when the caller disconnects.

@@ -4,6 +4,7 @@ mod administration;
 mod events;
 mod files;
 mod messages;
+mod repairs;
 mod rights;
 
 use std::net::SocketAddr;

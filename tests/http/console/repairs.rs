@@ -1,0 +1,1 @@
+//! Skipping messages, emptying topics and sending dead letters back.

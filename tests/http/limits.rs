@@ -1,0 +1,1 @@
+//! HTTP has the limits, deadlines and quotas of the Kafka protocol.
