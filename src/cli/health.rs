@@ -3,8 +3,6 @@
 use std::time::Duration;
 
 use clap::Args;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::connect::{self, seconds};
@@ -14,9 +12,10 @@ use klamm_base::config::listeners::host_and_port;
 use klamm_base::visible::escaped;
 use klamm_client::Client;
 use klamm_network::connection::Address;
+use klamm_network::http;
 
 /// Largest response. A node's is much smaller.
-const LARGEST: u64 = 64 << 10;
+const LARGEST: usize = 64 << 10;
 
 #[derive(Args)]
 #[command(
@@ -70,24 +69,16 @@ fn address(text: &str) -> Result<Address> {
 }
 
 async fn probe(address: &Address, path: &str) -> Result {
-    let asking = async {
-        let mut stream = TcpStream::connect((address.host.as_str(), address.port)).await?;
-        let request = format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n");
-        stream.write_all(request.as_bytes()).await?;
-        let mut response = Vec::new();
-        stream.take(LARGEST).read_to_end(&mut response).await?;
-        Ok(String::from_utf8_lossy(&response).into_owned())
-    };
     let wrong_address = |what: String| {
         let tip = "check that the node runs, and that this is its http.listener";
         CliError::failed_with_tip(format!("http://{address}{path}: {what}"), tip)
     };
-    let response: std::io::Result<String> = asking.await;
-    let response = response.map_err(|error| wrong_address(error.to_string()))?;
-    let (_, body) = response.split_once("\r\n\r\n").unwrap_or_default();
-    match (response.split(' ').nth(1), body.lines().next()) {
-        (Some("200"), Some("ready")) => Ok(()),
-        (Some("503"), Some("not ready")) => {
+    let response = http::get(address, path, LARGEST).await;
+    let (status, body) = response.map_err(|error| wrong_address(error.to_string()))?;
+    let body = String::from_utf8_lossy(&body);
+    match (status.as_u16(), body.lines().next()) {
+        (200, Some("ready")) => Ok(()),
+        (503, Some("not ready")) => {
             let failed = body.lines().filter(|line| line.contains(" failed"));
             let failed: Vec<_> = failed.map(escaped).collect();
             let message = format!("the node is not ready: {}", failed.join("; "));

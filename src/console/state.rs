@@ -11,7 +11,8 @@ use klamm_base::ErrorCode;
 use klamm_base::ids::TimestampMs;
 use klamm_network::connection::ClientError;
 use klamm_registry::Registry;
-use klamm_web::{Error, Node, Request};
+pub use klamm_web::compute;
+use klamm_web::{Error, Node, Request, Threads};
 
 /// Most reads of messages at the same time. Each holds up to 16 MiB of batches.
 const READS: usize = 32;
@@ -24,8 +25,8 @@ pub struct Console {
     pub node: Arc<Node>,
     pub registry: Option<Arc<Registry>>,
     pub reads: Arc<Semaphore>,
-    pub search_threads: Arc<Semaphore>,
-    pub page_threads: Arc<Semaphore>,
+    pub search_threads: Threads,
+    pub page_threads: Threads,
     /// By a hash of a group and its partitions: a hash of its offsets, and when they were first seen.
     pub seen_offsets: Mutex<HashMap<u64, (u64, TimestampMs)>>,
 }
@@ -37,8 +38,8 @@ impl Console {
             node,
             registry,
             reads: Arc::new(Semaphore::new(READS)),
-            search_threads: Arc::new(Semaphore::new((cores / CORES_PER_SEARCH).max(1))),
-            page_threads: Arc::new(Semaphore::new(PAGE_THREADS)),
+            search_threads: Threads::new((cores / CORES_PER_SEARCH).max(1)),
+            page_threads: Threads::new(PAGE_THREADS),
             seen_offsets: Mutex::default(),
         }
     }
@@ -46,14 +47,6 @@ impl Console {
     pub fn now(&self) -> TimestampMs {
         self.node.broker().clock.wall_ms()
     }
-}
-
-/// Runs a computation beside the runtime's threads.
-pub async fn compute<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, Error> {
-    let done = tokio::task::spawn_blocking(work).await;
-    done.map_err(|_| Error::new(500, "an internal error; the node's log has details"))
 }
 
 /// A parameter of the query that must exist.

@@ -4,8 +4,10 @@
 //! - [`quota`]: how much a user, a client id or an address may use
 //! - [`connection`]: outgoing connections to brokers of any Kafka cluster
 //! - [`peer`]: outgoing connections to the other nodes of this cluster
+//! - [`http`]: single HTTP requests
 
 pub mod security;
 pub mod quota;
 pub mod connection;
 pub mod peer;
+pub mod http;

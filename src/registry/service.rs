@@ -5,7 +5,7 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{Mutex, Semaphore};
+use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout_at};
 
 use crate::decide::cache::Cache;
@@ -13,7 +13,7 @@ use crate::decide::scene::{Age, Decision, Scene};
 use crate::store::reader::{Reader, View};
 use crate::store::writer::Writer;
 use klamm_broker::api::session::Session;
-use klamm_web::{Error, Node};
+use klamm_web::{Error, Node, Threads};
 
 /// Most decisions that do long work at the same time.
 const THREADS: usize = 4;
@@ -40,7 +40,7 @@ pub struct Service {
     pub reader: Reader,
     writer: Mutex<Writer>,
     pub cache: Arc<Cache>,
-    threads: Arc<Semaphore>,
+    threads: Threads,
 }
 
 struct Job<T> {
@@ -54,7 +54,7 @@ impl Service {
             reader: Reader::new(node),
             writer: Mutex::new(Writer::new(node)),
             cache: Arc::default(),
-            threads: Arc::new(Semaphore::new(THREADS)),
+            threads: Threads::new(THREADS),
         }
     }
 
@@ -138,19 +138,12 @@ impl Service {
         if let Some(result) = job.run(view, &self.cache, age, false) {
             return result;
         }
-        let permit = self.threads.clone().acquire_owned().await;
         let (job, view, cache) = (job.clone(), view.clone(), self.cache.clone());
-        let running = tokio::task::spawn_blocking(move || {
-            let _permit = permit;
-            job.run(&view, &cache, age, true)
-        });
-        let bug = || {
-            Err(Error::new(
-                500,
-                "an internal error; the node's log has details",
-            ))
+        let work = move || {
+            let result = job.run(&view, &cache, age, true);
+            result.expect("work that has a thread does not ask for one")
         };
-        running.await.ok().flatten().unwrap_or_else(bug)
+        self.threads.run(work).await?
     }
 }
 

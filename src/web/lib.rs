@@ -14,6 +14,7 @@ mod request;
 mod request_body;
 pub mod response;
 mod routes;
+mod threads;
 
 pub use hyper::{Method, StatusCode, header};
 
@@ -24,3 +25,4 @@ pub use request::{Request, parse_json};
 pub use request_body::RequestBody;
 pub use response::Response;
 pub use routes::{Found, Route, Routes, Section};
+pub use threads::{Threads, compute};

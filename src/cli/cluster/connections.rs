@@ -9,8 +9,6 @@ use std::time::Duration;
 use clap::Args;
 use futures_util::future::try_join_all;
 use serde::Serialize;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 use crate::connect::seconds;
@@ -23,12 +21,13 @@ use klamm_client::cluster::Topics;
 use klamm_client::configs::ConfigResource;
 use klamm_client::words::size;
 use klamm_network::connection::{Address, ClientError};
+use klamm_network::http::{self, HttpError};
 
 const KEY: &str = "http.listener";
 /// Timeout of one response.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum size of a response.
-const ANSWER_MAX: u64 = 64 << 20;
+const ANSWER_MAX: usize = 64 << 20;
 
 #[derive(Args)]
 #[command(
@@ -147,35 +146,21 @@ fn listener(id: BrokerId, broker: &Address, configured: Option<Option<String>>) 
 }
 
 async fn ask(listener: &Address) -> Result<OpenConnections> {
-    let failed = |error: io::Error| {
+    let failed = |error: HttpError| {
         CliError::failed_with_tip(
             format!("cannot read the connections from http://{listener}/connections: {error}"),
             "if the listener has a different address from this machine, pass it with --http",
         )
     };
-    let answer = timeout(TIMEOUT, get(listener)).await;
-    let answer = answer
-        .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
-        .map_err(failed)?;
-    let body = answer
-        .split_once("\r\n\r\n")
-        .filter(|(head, _)| head.split(' ').nth(1) == Some("200"))
-        .and_then(|(_, body)| serde_json::from_str(body).ok());
+    let answer = timeout(TIMEOUT, http::get(listener, "/connections", ANSWER_MAX)).await;
+    let answer = answer.unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::TimedOut).into()));
+    let (status, body) = answer.map_err(failed)?;
+    let body = serde_json::from_slice(&body).ok().filter(|_| status == 200);
     body.ok_or_else(|| {
         CliError::failed(format!(
             "http://{listener}/connections lists no connections: it is not klamm, or an older version"
         ))
     })
-}
-
-/// Sends one HTTP/1.0 request. The response has no transfer coding and ends with the connection.
-async fn get(listener: &Address) -> io::Result<String> {
-    let mut stream = TcpStream::connect((listener.host.as_str(), listener.port)).await?;
-    let request = format!("GET /connections HTTP/1.0\r\nHost: {listener}\r\n\r\n");
-    stream.write_all(request.as_bytes()).await?;
-    let mut answer = String::new();
-    stream.take(ANSWER_MAX).read_to_string(&mut answer).await?;
-    Ok(answer)
 }
 
 /// The connections that are still open, with their activity between the two responses.

@@ -13,7 +13,7 @@ use crate::registry::{Part, Registry, RegistryError};
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::visible::escaped;
 use klamm_protocol::record::owned::Record;
-use klamm_schema::framing::{self, SchemaId};
+use klamm_schema::framing::{Framed, SchemaId};
 use klamm_schema::{Schema, Spelling};
 
 /// Most ids that are remembered as unknown. Binary data can look like any id.
@@ -62,14 +62,6 @@ pub struct Decoded {
     pub outcomes: [Outcome; 2],
 }
 
-/// A key or a value with its schema.
-struct Framed<'a> {
-    id: SchemaId,
-    /// The position of a message of Protobuf, if it is in a header.
-    position: &'a [u8],
-    payload: &'a [u8],
-}
-
 /// Whether the key or the value seems to have a schema.
 pub fn names_schema(record: &Record) -> bool {
     let is_framed = |part| framed(record, part).is_some();
@@ -77,22 +69,10 @@ pub fn names_schema(record: &Record) -> bool {
 }
 
 fn framed(record: &Record, part: Part) -> Option<Framed<'_>> {
-    let bytes = match part {
-        Part::Key => record.key.as_deref()?,
-        Part::Value => record.value.as_deref()?,
-    };
-    let header = record.headers.iter().rfind(|it| it.0 == part.header());
-    let (id, position, payload) = match header.and_then(|it| framing::split(it.1.as_deref()?)) {
-        Some((id, position)) => (id, position, bytes),
-        None => framing::split(bytes).map(|(id, payload)| (id, &[][..], payload))?,
-    };
-    // Ids begin at 1. Small binary numbers look like the id 0.
-    let is_id = !matches!(id, SchemaId::Number(..=0));
-    is_id.then_some(Framed {
-        id,
-        position,
-        payload,
-    })
+    let bytes = part.pick(&record.key, &record.value).as_deref()?;
+    let headers = record.headers.iter();
+    let headers = headers.map(|(name, value)| (&**name, value.as_deref()));
+    Framed::find(part, bytes, headers).filter(Framed::is_likely)
 }
 
 impl Decoder {
@@ -183,13 +163,7 @@ impl Decoder {
             Some(Err(why)) => return Err(format!("schema {id} cannot be used: {why}")),
             None => return Err(format!("the registry has no schema {id}")),
         };
-        let mut payload = framed.payload;
-        if !framed.position.is_empty() {
-            self.payload.clear();
-            self.payload.extend_from_slice(framed.position);
-            self.payload.extend_from_slice(payload);
-            payload = &self.payload;
-        }
+        let payload = framed.bytes(&mut self.payload);
         self.json.clear();
         let decoded = schema.decode(payload, Spelling::Plain, &mut self.json);
         decoded.map_err(|why| format!("it does not fit schema {id}: {why}"))?;

@@ -5,16 +5,15 @@ use std::error::Error;
 use std::io::{self, ErrorKind};
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
-use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, USER_AGENT};
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST};
 use hyper::{Method, Request, StatusCode};
-use hyper_util::rt::TokioIo;
 use serde::Deserialize;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
 use super::error::RegistryError;
 use super::server::Server;
+use klamm_network::http::{self, HttpError, LengthLimitError};
 
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 const RESPONSE_BYTES: usize = 128 << 20;
@@ -67,31 +66,24 @@ fn request(
     server: &Server,
     call: &Call<'_>,
     login: Option<&str>,
-) -> hyper::http::Result<Request<Full<Bytes>>> {
+) -> hyper::http::Result<Request<Bytes>> {
     let mut request = Request::builder()
         .method(&call.method)
         .uri([&server.url.path, call.target].concat())
         .header(HOST, server.url.address.to_string())
         .header(ACCEPT, MEDIA_TYPE)
-        .header(CONTENT_TYPE, MEDIA_TYPE)
-        .header(USER_AGENT, concat!("klamm/", env!("CARGO_PKG_VERSION")));
+        .header(CONTENT_TYPE, MEDIA_TYPE);
     if let Some(login) = login {
         request = request.header(AUTHORIZATION, login);
     }
-    request.body(Full::new(call.body.clone()))
+    request.body(call.body.clone())
 }
 
 async fn send(
     socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    request: Request<Full<Bytes>>,
-) -> Result<(StatusCode, Bytes), Box<dyn Error + Send + Sync>> {
-    let handshake = hyper::client::conn::http1::handshake(TokioIo::new(socket));
-    let (mut sender, connection) = handshake.await?;
-    // Ends when `sender` and the response are dropped.
-    tokio::spawn(connection);
-    let (head, body) = sender.send_request(request).await?.into_parts();
-    let body = Limited::new(body, RESPONSE_BYTES).collect().await?;
-    Ok((head.status, body.to_bytes()))
+    request: Request<Bytes>,
+) -> Result<(StatusCode, Bytes), HttpError> {
+    http::read(http::send(socket, request).await?, RESPONSE_BYTES).await
 }
 
 /// A Kafka broker takes the first bytes of HTTP for a huge size, and closes the connection.

@@ -5,14 +5,13 @@ mod error;
 mod exchange;
 mod failover;
 mod login;
-mod part;
 mod references;
 mod server;
 mod stored;
 
 pub use error::RegistryError;
 pub use failover::Registry;
+pub use klamm_schema::framing::Part;
 pub use login::Authorization;
-pub use part::Part;
 pub use server::{Server, Url};
 pub use stored::{Definition, Reference, Registered, Stored, Verdict, Version, in_context_of};

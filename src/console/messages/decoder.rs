@@ -12,7 +12,7 @@ use klamm_base::ids::{Offset, TimestampMs};
 use klamm_protocol::record::batch::BatchHeader;
 use klamm_protocol::record::compression::Codec;
 use klamm_protocol::record::records::RecordRef;
-use klamm_schema::framing::{self, KEY_HEADER, SchemaId, VALUE_HEADER};
+use klamm_schema::framing::{Framed, Part, SchemaId};
 use klamm_schema::{Schema, Spelling};
 
 /// Most schemas that one request looks up. Binary data can look like many different ids.
@@ -24,21 +24,15 @@ const SHORT_HEADERS: usize = 32;
 /// Even a complete message shows no more, because a small compressed record can have millions.
 const HEADERS_MAX: usize = 10_000;
 
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Side {
-    Key,
-    Value,
-}
-
 #[derive(Default)]
 pub struct Decoder {
     pub has_registry: bool,
     /// Whether to show everything, and the bytes of what has a schema.
     pub is_complete: bool,
     /// Each schema, or why it is not available.
-    pub schemas: HashMap<(Side, SchemaId), Result<Arc<Schema>, String>>,
+    pub schemas: HashMap<(Part, SchemaId), Result<Arc<Schema>, String>>,
     /// Schemas that must be looked up. Until then, results are not valid.
-    pub missing: Vec<(Side, SchemaId)>,
+    pub missing: Vec<(Part, SchemaId)>,
 }
 
 #[derive(Serialize)]
@@ -71,60 +65,26 @@ struct Datum<'a> {
     hex: Option<String>,
 }
 
-/// The schema id of a key or value, and the two parts of what it describes.
-type Framed<'a> = (SchemaId, &'a [u8], &'a [u8]);
-
-impl Side {
-    pub fn of<'a>(self, record: &RecordRef<'a>) -> Option<&'a [u8]> {
-        match self {
-            Self::Key => record.key,
-            Self::Value => record.value,
-        }
-    }
-
-    pub fn subject(self, topic: &str) -> String {
-        match self {
-            Self::Key => format!("{topic}-key"),
-            Self::Value => format!("{topic}-value"),
-        }
-    }
-
-    fn framed<'a>(self, record: &RecordRef<'a>) -> Option<Framed<'a>> {
-        let bytes = self.of(record)?;
-        let name = if self == Self::Key {
-            KEY_HEADER
-        } else {
-            VALUE_HEADER
-        };
-        let header = record
-            .headers
-            .iter()
-            .filter(|it| it.0 == name.as_bytes())
-            .last();
-        let framed = match header.and_then(|(_, value)| framing::split(value?)) {
-            Some((id, indexes)) => (id, indexes, bytes),
-            None => framing::split(bytes).map(|(id, payload)| (id, &[][..], payload))?,
-        };
-        // Small big-endian numbers begin with zeros, too.
-        Some(framed).filter(|it| !matches!(it.0, SchemaId::Number(..=0)))
-    }
+fn framed<'a>(record: &RecordRef<'a>, side: Part) -> Option<Framed<'a>> {
+    let bytes = side.pick(record.key, record.value)?;
+    Framed::find(side, bytes, record.headers.iter()).filter(Framed::is_likely)
 }
 
 impl Decoder {
     /// Replaces `out` with the JSON of a key or value. False if it has no schema that fits.
-    pub fn decode(&mut self, record: &RecordRef<'_>, side: Side, out: &mut Vec<u8>) -> bool {
-        let framed = side.framed(record).filter(|_| self.has_registry);
+    pub fn decode(&mut self, record: &RecordRef<'_>, side: Part, out: &mut Vec<u8>) -> bool {
+        let framed = framed(record, side).filter(|_| self.has_registry);
         framed.is_some_and(|it| self.apply(side, it, out).is_ok())
     }
 
     /// Returns the name of the schema's type.
     fn apply(
         &mut self,
-        side: Side,
+        side: Part,
         framed: Framed<'_>,
         out: &mut Vec<u8>,
     ) -> Result<&'static str, Cow<'_, str>> {
-        let (id, indexes, payload) = framed;
+        let id = framed.id;
         let Some(schema) = self.schemas.get(&(side, id)) else {
             if self.schemas.len() + self.missing.len() < SCHEMAS_MAX
                 && !self.missing.contains(&(side, id))
@@ -135,10 +95,7 @@ impl Decoder {
         };
         let schema = schema.as_ref().map_err(|why| &**why)?;
         out.clear();
-        let decoded = match indexes {
-            [] => schema.decode(payload, Spelling::Plain, out),
-            _ => schema.decode(&[indexes, payload].concat(), Spelling::Plain, out),
-        };
+        let decoded = schema.decode(framed.bytes(&mut Vec::new()), Spelling::Plain, out);
         decoded.map_err(|why| why.0)?;
         Ok(schema.format().name())
     }
@@ -164,7 +121,7 @@ impl Decoder {
             ));
         }
         let bytes = limit(SHORT_BYTES);
-        let [key, value] = [Side::Key, Side::Value].map(|side| self.datum(record, side, bytes));
+        let [key, value] = [Part::Key, Part::Value].map(|side| self.datum(record, side, bytes));
         let message = Message {
             partition,
             offset: record.offset,
@@ -181,9 +138,9 @@ impl Decoder {
         serde_json::to_string(&message).expect("a message has no maps")
     }
 
-    fn datum<'a>(&mut self, record: &RecordRef<'a>, side: Side, limit: usize) -> Option<Datum<'a>> {
-        let bytes = side.of(record)?;
-        let Some(framed) = side.framed(record).filter(|_| self.has_registry) else {
+    fn datum<'a>(&mut self, record: &RecordRef<'a>, side: Part, limit: usize) -> Option<Datum<'a>> {
+        let bytes = side.pick(record.key, record.value)?;
+        let Some(framed) = framed(record, side).filter(|_| self.has_registry) else {
             return Some(Datum::plain(bytes, limit));
         };
         let (mut json, is_complete) = (Vec::new(), self.is_complete);
@@ -205,7 +162,7 @@ impl Decoder {
             },
         };
         Some(Datum {
-            schema: Some(framed.0.to_string()),
+            schema: Some(framed.id.to_string()),
             ..datum
         })
     }

@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::OwnedSemaphorePermit;
 
-use super::decoder::{Decoder, Side};
+use super::decoder::Decoder;
 use super::fetch::Fetch;
 use super::filter::Filter;
 use super::page::{Lane, Order, Page};
 use super::query::{Extent, Query};
 use super::scan::{Chunk, Scan, Scanner};
-use crate::state::{Console, compute};
+use crate::state::Console;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{TimestampMs, TopicPartition};
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
@@ -21,7 +21,8 @@ use klamm_client::bounds::bounds;
 use klamm_client::metadata::Topic;
 use klamm_client::offsets::IsolationLevel;
 use klamm_client::producer::partition_for_key;
-use klamm_web::{Caller, Error};
+use klamm_schema::framing::Part;
+use klamm_web::{Caller, Error, Threads};
 
 /// Partitions that are fetched at the same time.
 const LANES_PER_STEP: usize = 8;
@@ -35,7 +36,7 @@ pub struct Reader {
     isolation: IsolationLevel,
     /// Locked by one step at a time.
     scanner: Arc<Mutex<Scanner>>,
-    threads: Arc<Semaphore>,
+    threads: Threads,
     _counted: OwnedSemaphorePermit,
     pub page: Page,
     /// The partitions in which the query looks.
@@ -181,10 +182,9 @@ impl Reader {
     async fn scan(&self, chunks: Arc<[(Lane, Chunk)]>) -> Result<Vec<Scan>, Error> {
         let (room, bar) = (self.page.room(), self.page.bar());
         loop {
-            let thread = self.threads.clone().acquire_owned().await;
             let (scanner, chunks) = (self.scanner.clone(), chunks.clone());
-            let scans = compute(move || {
-                let (_thread, mut scanner) = (thread, scanner.lock());
+            let scans = self.threads.run(move || {
+                let mut scanner = scanner.lock();
                 let scan = |(lane, chunk): &(Lane, Chunk)| {
                     let damaged =
                         |why| Error::new(500, format!("partition {}: {why}", lane.partition));
@@ -234,7 +234,7 @@ impl Reader {
 async fn has_key_schema(console: &Console, caller: &Caller, topic: &str) -> bool {
     match &console.registry {
         Some(registry) => registry
-            .version(caller, &Side::Key.subject(topic), None)
+            .version(caller, &Part::Key.subject(topic), None)
             .await
             .is_ok(),
         None => false,

@@ -8,7 +8,7 @@ use std::ops::{Range, RangeInclusive};
 
 use bytes::Bytes;
 
-use super::decoder::{Decoder, Side};
+use super::decoder::Decoder;
 use super::filter::{Filter, Shown};
 use super::page::{Found, Lane, Order, Place};
 use klamm_base::ids::{Offset, TimestampMs};
@@ -16,6 +16,7 @@ use klamm_client::aborted::AbortedTransactions;
 use klamm_protocol::record::batches::{Batch, batches};
 use klamm_protocol::record::compression::{Codec, decompress};
 use klamm_protocol::record::records::{RecordRef, records};
+use klamm_schema::framing::Part;
 
 /// Largest batch after decompression. One scan also ends after about this many bytes.
 const DECOMPRESSED_MAX: usize = 64 << 20;
@@ -157,8 +158,8 @@ impl Scanner {
             },
             [at_key, at_value],
         ) = (&mut self.buffers, filter.looks_at());
-        let has_key = at_key && self.decoder.decode(record, Side::Key, key);
-        let has_value = at_value && self.decoder.decode(record, Side::Value, value);
+        let has_key = at_key && self.decoder.decode(record, Part::Key, key);
+        let has_value = at_value && self.decoder.decode(record, Part::Value, value);
         (has_text || has_key || has_value) && {
             let shown = Shown {
                 raw_key: record.key,

@@ -9,7 +9,7 @@ use klamm_base::config::topic::{SubjectStrategy, TopicConfig};
 use klamm_protocol::record::compression::{self, Codec};
 use klamm_protocol::record::records::{Headers, records};
 use klamm_protocol::record::validate::{RecordError, Refusal, Validated};
-use klamm_schema::framing::{self, KEY_HEADER, SchemaId, VALUE_HEADER};
+use klamm_schema::framing::{Framed, Part, SchemaId};
 
 /// Most records that a refusal lists, as for other invalid records.
 const LISTED: usize = 1000;
@@ -20,8 +20,7 @@ const PARSED_BYTES: usize = 4 << 20;
 struct Side<'a> {
     scene: &'a Scene<'a>,
     topic: &'a str,
-    name: &'static str,
-    header: &'static str,
+    part: Part,
     strategy: SubjectStrategy,
     verdicts: HashMap<SchemaId, Result<(), String>>,
     parsed_bytes: usize,
@@ -33,30 +32,19 @@ pub fn check(
     config: &TopicConfig,
     batch: &Validated,
 ) -> Result<(), Refusal> {
-    let side = |is_validated: bool, name, header, strategy| {
+    let side = |is_validated: bool, part, strategy| {
         is_validated.then(|| Side {
             scene,
             topic,
-            name,
-            header,
+            part,
             strategy,
             verdicts: HashMap::new(),
             parsed_bytes: 0,
         })
     };
     let mut sides = [
-        side(
-            config.validates_keys,
-            "key",
-            KEY_HEADER,
-            config.key_subjects,
-        ),
-        side(
-            config.validates_values,
-            "value",
-            VALUE_HEADER,
-            config.value_subjects,
-        ),
+        side(config.validates_keys, Part::Key, config.key_subjects),
+        side(config.validates_values, Part::Value, config.value_subjects),
     ];
     let mut check_all = |body: &[u8]| {
         let mut errors = Vec::new();
@@ -103,11 +91,7 @@ fn refusal(record_errors: Vec<RecordError>) -> Result<(), Refusal> {
 
 impl Side<'_> {
     fn problem(&mut self, bytes: &[u8], headers: Headers<'_>) -> Result<Option<String>, Refusal> {
-        let named = headers
-            .iter()
-            .filter(|(name, _)| *name == self.header.as_bytes());
-        let in_header = named.last().and_then(|(_, value)| value);
-        let Some((id, _)) = framing::split(in_header.unwrap_or(bytes)) else {
+        let Some(Framed { id, .. }) = Framed::find(self.part, bytes, headers.iter()) else {
             return Ok(Some(self.explained(
                 "has no schema id; write it with a serializer of the schema registry",
             )));
@@ -127,7 +111,7 @@ impl Side<'_> {
     }
 
     fn explained(&self, problem: &str) -> String {
-        let name = self.name;
+        let name = self.part;
         format!("the {name} {problem} (confluent.{name}.schema.validation)")
     }
 
@@ -145,7 +129,7 @@ impl Side<'_> {
             schema.map(|it| it.record_names()).unwrap_or_default()
         };
         let subjects = match self.strategy {
-            SubjectStrategy::Topic => vec![format!("{topic}-{}", self.name)],
+            SubjectStrategy::Topic => vec![self.part.subject(topic)],
             SubjectStrategy::Record => names(),
             SubjectStrategy::TopicRecord => {
                 names().iter().map(|it| format!("{topic}-{it}")).collect()

@@ -41,7 +41,7 @@ pub async fn produce(producer: Arc<Producer>, mut request: Request) -> Result<Re
     let target = Target::of(producer, &request)?;
     let body = request.bytes().await?;
     let text = body.clone();
-    let (ids, objects) = offload::convert(body.len(), false, move || entries(&text)).await?;
+    let (ids, objects) = offload::convert(body.len(), false, move || entries(&text)).await??;
     let mut ids = ids.into_iter();
     let (mut successes, mut failures) = (Vec::<Value>::new(), Vec::new());
     let mut report = |result: Result<Receipt<'_>, &Error>| {

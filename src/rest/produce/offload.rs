@@ -1,4 +1,6 @@
-//! Keeps long computations away from the threads of the runtime.
+//! Gives a conversion a thread if it can take long.
+
+use klamm_web::{Error, compute};
 
 /// More JSON than this takes over a millisecond.
 const QUICK_BYTES: usize = 256 << 10;
@@ -8,14 +10,9 @@ pub async fn convert<T: Send + 'static>(
     bytes: usize,
     has_schema: bool,
     work: impl FnOnce() -> T + Send + 'static,
-) -> T {
+) -> Result<T, Error> {
     if bytes <= QUICK_BYTES && !has_schema {
-        return work();
+        return Ok(work());
     }
-    match tokio::task::spawn_blocking(work).await {
-        Ok(done) => done,
-        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-        // The runtime is shutting down, and drops this task next.
-        Err(_) => std::future::pending().await,
-    }
+    compute(work).await
 }

@@ -84,7 +84,7 @@ impl Wanted {
             return Ok(None);
         }
         let text = text.to_owned();
-        let parsed = offload::convert(0, true, move || Schema::parse(format, &text, &[])).await;
+        let parsed = offload::convert(0, true, move || Schema::parse(format, &text, &[])).await?;
         let invalid = |why| self.explained(Error::new(42201, format!("{why}")));
         parsed.map(Some).map_err(invalid)
     }

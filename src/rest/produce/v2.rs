@@ -86,7 +86,7 @@ pub async fn produce(producer: Arc<Producer>, mut request: Request) -> Result<Re
     let mut schemas = [None, None];
     if let Some(format) = format_of(media_type) {
         let text = body.clone();
-        let sources = offload::convert(body.len(), false, move || sources(&text, format)).await?;
+        let sources = offload::convert(body.len(), false, move || sources(&text, format)).await??;
         for ((source, part), schema) in sources.into_iter().zip(PARTS).zip(&mut schemas) {
             let Some(source) = source else { continue };
             let wanted = Wanted {
@@ -109,7 +109,7 @@ pub async fn produce(producer: Arc<Producer>, mut request: Request) -> Result<Re
         bytes_max: 2 * broker.config().http.request_max_bytes as usize,
     };
     let (size, has_schema) = (body.len(), ids != [None, None]);
-    let records = offload::convert(size, has_schema, move || conversion.records(&body)).await?;
+    let records = offload::convert(size, has_schema, move || conversion.records(&body)).await??;
     let limit = broker.config().http.request_max_bytes as usize;
     request.hold(size.max(records.bytes.len().min(limit)))?;
     let outcomes = producer.write(&caller, &topic, &records).await;

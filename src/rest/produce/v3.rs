@@ -171,9 +171,13 @@ impl Target {
         };
         while conversion.objects.len() > 0 {
             let (size, has_schema) = (conversion.text.len(), !conversion.schemas.is_empty());
+            let unreported = conversion.objects.len() + conversion.converted.len();
             let wanted;
             let advance = move || (conversion.advance(), conversion);
-            (wanted, conversion) = offload::convert(size, has_schema, advance).await;
+            (wanted, conversion) = match offload::convert(size, has_schema, advance).await {
+                Ok(advanced) => advanced,
+                Err(error) => return (0..unreported).for_each(|_| report(Err(&error))),
+            };
             if let Some(wanted) = wanted {
                 let found = Box::pin(wanted.find(&self.producer, &self.caller, &self.topic)).await;
                 if conversion.schemas.len() == SCHEMAS_MAX {

@@ -5,15 +5,14 @@ use std::io::Read;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Empty, Limited};
 use hyper::body::Incoming;
-use hyper::header::{ACCEPT, HOST, LOCATION, USER_AGENT};
+use hyper::header::{ACCEPT, HOST, LOCATION};
 use hyper::{Request, Response, Uri};
-use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::task::spawn_blocking;
 
+use crate::http;
 use crate::security::tls::TlsClient;
 use klamm_base::config::def::sasl::{SaslConfig, file_of_url, jaas};
 use klamm_base::config::def::tls::TlsConfig;
@@ -74,9 +73,10 @@ impl Origin {
             let response = self.get(&uri).await?;
             match (response.status().as_u16(), response.headers().get(LOCATION)) {
                 (200, _) => {
-                    let body = Limited::new(response.into_body(), SIZE).collect().await;
-                    let body = body.map_err(|_| "the answer is incomplete or larger than 1 MiB")?;
-                    return Ok(body.to_bytes().to_vec());
+                    let body = http::read(response, SIZE).await;
+                    let (_, body) =
+                        body.map_err(|_| "the answer is incomplete or larger than 1 MiB")?;
+                    return Ok(body.to_vec());
                 }
                 (301..=303 | 307 | 308, Some(location)) => {
                     uri = redirected(&uri, &String::from_utf8_lossy(location.as_bytes()))?;
@@ -168,11 +168,6 @@ async fn send<S>(stream: S, uri: &Uri) -> Result<Response<Incoming>, String>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
-        .await
-        .map_err(|error| error.to_string())?;
-    // Ends when `sender` is dropped and the response is read.
-    tokio::spawn(connection);
     let path = match uri.query() {
         Some(query) => format!("{}?{query}", uri.path()),
         None => uri.path().to_owned(),
@@ -184,10 +179,9 @@ where
             ACCEPT,
             "application/json, application/jwk-set+json, */*;q=0.1",
         )
-        .header(USER_AGENT, concat!("klamm/", env!("CARGO_PKG_VERSION")))
-        .body(Empty::<Bytes>::new())
+        .body(Bytes::new())
         .map_err(|error| error.to_string())?;
-    let response = sender.send_request(request).await;
+    let response = http::send(stream, request).await;
     response.map_err(|error| error.to_string())
 }
 

@@ -15,7 +15,7 @@ use klamm_base::ids::{Offset, TopicPartition};
 use klamm_protocol::record::owned::Record;
 use klamm_registry::Parsed;
 use klamm_schema::Spelling;
-use klamm_schema::framing::{self, SchemaId};
+use klamm_schema::framing::{Framed, Part, SchemaId};
 use klamm_web::Error;
 
 /// A page ends with the record that makes its JSON larger than this.
@@ -36,24 +36,22 @@ pub struct Chunk {
 pub struct Wanted {
     pub id: SchemaId,
     topic: Arc<str>,
-    /// `key` or `value`.
-    part: &'static str,
+    part: Part,
 }
 
 impl Wanted {
     /// The subject that Confluent's deserializers send with the id.
     pub fn subject(&self) -> String {
-        format!("{}-{}", self.topic, self.part)
+        self.part.subject(&self.topic)
     }
 }
 
 /// A key or a value.
-struct Part<'a> {
+struct Datum<'a> {
     topic: &'a Arc<str>,
-    name: &'static str,
+    part: Part,
     bytes: &'a [u8],
-    /// The header that names its schema.
-    header: Option<&'a [u8]>,
+    framed: Option<Framed<'a>>,
 }
 
 pub struct Page {
@@ -123,22 +121,20 @@ impl Page {
     fn write_record(&mut self, partition: &TopicPartition, record: &Record) -> Result<(), Pause> {
         self.raw(if self.count == 0 { "{" } else { ",{" });
         self.field("\"topic\":", &*partition.topic);
-        for (name, bytes, header) in [
-            ("key", &record.key, framing::KEY_HEADER),
-            ("value", &record.value, framing::VALUE_HEADER),
-        ] {
+        for part in Part::BOTH {
+            let name = part.name();
             self.name(name, "");
-            let Some(bytes) = bytes else {
+            let Some(bytes) = part.pick(&record.key, &record.value) else {
                 self.raw("null");
                 continue;
             };
-            let header = record.headers.iter().rfind(|(key, _)| key == header);
-            let header = header.and_then(|(_, value)| value.as_deref());
-            let written = self.write_part(&Part {
+            let headers = record.headers.iter();
+            let headers = headers.map(|(name, value)| (&**name, value.as_deref()));
+            let written = self.write_part(&Datum {
                 topic: &partition.topic,
-                name,
+                part,
                 bytes,
-                header,
+                framed: Framed::find(part, bytes, headers),
             });
             written.map_err(|pause| match pause {
                 Pause::Unfit(reason) => Pause::Unfit(format!("its {name} {reason}")),
@@ -155,16 +151,17 @@ impl Page {
         Ok(())
     }
 
-    fn write_part(&mut self, part: &Part<'_>) -> Result<(), Pause> {
-        let Part { name, bytes, .. } = *part;
+    fn write_part(&mut self, datum: &Datum<'_>) -> Result<(), Pause> {
+        let name = datum.part.name();
+        let bytes = datum.bytes;
         match self.format {
             Format::Binary => self.write_base64(bytes),
             Format::Json => self.write_json(bytes)?,
             Format::Avro | Format::JsonSchema | Format::Protobuf => {
-                self.write_decoded(part, Spelling::Avro)?;
+                self.write_decoded(datum, Spelling::Avro)?;
             }
             Format::Readable => {
-                let format = match self.write_decoded(part, Spelling::Plain) {
+                let format = match self.write_decoded(datum, Spelling::Plain) {
                     Ok((id, format)) => {
                         self.name(name, "_schema_id");
                         self.field("", &id);
@@ -202,16 +199,16 @@ impl Page {
     /// Returns the id and the format of the schema.
     fn write_decoded(
         &mut self,
-        part: &Part<'_>,
+        datum: &Datum<'_>,
         spelling: Spelling,
     ) -> Result<(i32, Format), Pause> {
-        let Part { bytes, header, .. } = *part;
         let no_id = || Pause::Unfit("does not begin with the id of a schema".into());
-        let (id, rest) = framing::split(header.unwrap_or(bytes)).ok_or_else(no_id)?;
+        let framed = datum.framed.ok_or_else(no_id)?;
+        let id = framed.id;
         let wanted = Wanted {
             id,
-            topic: part.topic.clone(),
-            part: part.name,
+            topic: datum.topic.clone(),
+            part: datum.part,
         };
         let parsed = self
             .schemas
@@ -221,11 +218,7 @@ impl Page {
         let Parsed { id, schema } = parsed.map_err(|Error { message, .. }| {
             Pause::Unfit(format!("needs the schema {id} ({message})"))
         })?;
-        let decoded = match header {
-            None => schema.decode(rest, spelling, &mut self.json),
-            Some(_) if rest.is_empty() => schema.decode(bytes, spelling, &mut self.json),
-            Some(_) => schema.decode(&[rest, bytes].concat(), spelling, &mut self.json),
-        };
+        let decoded = schema.decode(framed.bytes(&mut Vec::new()), spelling, &mut self.json);
         decoded.map_err(|it| Pause::Unfit(format!("does not fit the schema {id} ({it})")))?;
         let format = match schema.format() {
             klamm_schema::Format::Avro => Format::Avro,

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout_at};
 
 use super::page::{Chunk, Page, Pause, Wanted};
@@ -18,7 +17,7 @@ use klamm_client::Consumer;
 use klamm_client::consumer::{ConsumerOptions, Polled, memory_of};
 use klamm_client::offsets::IsolationLevel;
 use klamm_registry::{Parsed, Registry};
-use klamm_web::{Caller, Error};
+use klamm_web::{Caller, Error, Threads};
 
 /// Longest time for which a call waits for records.
 pub const LONGEST_WAIT: Duration = Duration::from_secs(20);
@@ -46,7 +45,7 @@ pub struct Resources {
     /// Both have one permit for each byte.
     responses: Arc<Semaphore>,
     idle: Arc<Semaphore>,
-    conversions: Arc<Semaphore>,
+    conversions: Threads,
 }
 
 /// After an error or a cancelled read, it must not be used again.
@@ -86,7 +85,7 @@ impl Resources {
             registry,
             responses: Arc::new(Semaphore::new(RESPONSES_BYTES)),
             idle: Arc::new(Semaphore::new(IDLE_BYTES)),
-            conversions: Arc::new(Semaphore::new(CONVERSIONS)),
+            conversions: Threads::new(CONVERSIONS),
         })
     }
 
@@ -134,15 +133,12 @@ impl Resources {
         mut chunk: Chunk,
     ) -> Result<(Page, Chunk, Option<Pause>), Error> {
         loop {
-            let turn = self.conversions.clone().acquire_owned().await;
-            let converting = spawn_blocking(move || {
-                let _turn = turn;
+            let converting = self.conversions.run(move || {
                 let pause = page.append(&mut chunk).err();
                 (page, chunk, pause)
             });
-            let bug = |_| Error::new(500, "an internal error; the node's log has details");
             let pause;
-            (page, chunk, pause) = converting.await.map_err(bug)?;
+            (page, chunk, pause) = converting.await?;
             let Some(Pause::Needs(wanted)) = pause else {
                 return Ok((page, chunk, pause));
             };
