@@ -41,11 +41,17 @@ pub struct ClusterClock {
 
 #[derive(Debug)]
 struct Shared {
-    /// For each other node, its wall time at zero of the monotonic clock.
-    others: Mutex<BTreeMap<BrokerId, Option<i64>>>,
-    /// The same for the clock that replaces a wrong own one in timestamps.
+    others: Mutex<BTreeMap<BrokerId, Option<Reading>>>,
+    /// The clock that replaces a wrong own one in timestamps, at zero of the monotonic clock.
     correction: AtomicI64,
     is_held: AtomicBool,
+}
+
+/// Two wall clocks at the time of a reading, each as its time at zero of the monotonic clock.
+#[derive(Clone, Copy, Debug)]
+struct Reading {
+    other: i64,
+    own: i64,
 }
 
 impl ClusterClock {
@@ -112,7 +118,11 @@ impl ClusterClock {
     /// Records what the clock of another node shows now.
     pub fn read(&self, node: BrokerId, wall_ms: TimestampMs) {
         if let Some(reading) = self.shared.others.lock().get_mut(&node) {
-            *reading = Some(wall_ms.saturating_sub(self.mono_ms()));
+            let elapsed = self.mono_ms();
+            *reading = Some(Reading {
+                other: wall_ms.saturating_sub(elapsed),
+                own: self.own.wall_ms().saturating_sub(elapsed),
+            });
         }
         self.correct();
     }
@@ -142,8 +152,12 @@ impl ClusterClock {
         let others = self.shared.others.lock();
         let elapsed = self.mono_ms();
         let now = |at_zero: i64| at_zero.saturating_add(elapsed);
-        let times = others.iter().map(|(id, reading)| (*id, reading.map(now)));
-        (self.own.wall_ms(), times.collect())
+        let own = self.own.wall_ms();
+        // A reading from before a jump cannot confirm the jump: the other clock may have been wrong then.
+        let is_usable = |it: &Reading| agree(own, now(it.own)) || !agree(own, now(it.other));
+        let time = |reading: &Option<Reading>| reading.filter(is_usable).map(|it| now(it.other));
+        let times = others.iter().map(|(id, reading)| (*id, time(reading)));
+        (own, times.collect())
     }
 
     fn mono_ms(&self) -> i64 {
@@ -242,5 +256,18 @@ mod tests {
         assert_eq!(clock.deletion_time(), Some(NOW + MONTH));
         clock.hold(true);
         assert_eq!(clock.deletion_time(), None);
+    }
+
+    #[test]
+    fn old_reading_of_a_wrong_clock_does_not_confirm_a_jump() {
+        let (own, hands) = Clock::manual(NOW);
+        let clock = ClusterClock::new(own);
+        clock.compare_with([2, 3].into_iter());
+        clock.read(2, NOW + MONTH);
+        clock.read(3, NOW);
+        hands.set_wall_ms(NOW + MONTH);
+        assert_eq!(clock.deletion_time(), None);
+        clock.read(2, NOW + MONTH);
+        assert_eq!(clock.deletion_time(), Some(NOW + MONTH), "a majority");
     }
 }

@@ -48,6 +48,7 @@ pub(super) async fn compare(broker: &Broker) {
 
 async fn read(broker: &Broker, node: BrokerId) {
     let sent = broker.clock.mono();
+    let sent_ms = broker.clock.wall_ms();
     let asking = async {
         let connection = broker.peers.connection(node, Purpose::Requests).await?;
         connection
@@ -58,6 +59,8 @@ async fn read(broker: &Broker, node: BrokerId) {
     if let Ok(Ok(response)) = timeout(PATIENCE, asking).await
         && response.error_code == 0
         && broker.clock.mono().since(sent) <= PATIENCE
+        // The own clock has not jumped meanwhile.
+        && u128::from(broker.clock.wall_ms().abs_diff(sent_ms)) <= 2 * PATIENCE.as_millis()
     {
         broker
             .membership
