@@ -22,6 +22,7 @@ pub mod logging;
 pub mod metadata;
 pub mod metrics;
 pub mod nearest;
+pub mod own_topics;
 pub mod pattern;
 pub mod planner;
 pub mod random;

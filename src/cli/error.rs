@@ -14,6 +14,7 @@ use std::process::ExitCode;
 
 use klamm_base::ErrorCode;
 use klamm_client::registry::RegistryError;
+use klamm_client::topics::DeleteError;
 use klamm_client::words::plural;
 use klamm_network::connection::ClientError;
 
@@ -69,6 +70,19 @@ pub enum CliError {
 }
 
 pub type Result<T = (), E = CliError> = std::result::Result<T, E>;
+
+impl From<DeleteError> for CliError {
+    fn from(error: DeleteError) -> Self {
+        match error {
+            DeleteError::Protected { loss, .. } => {
+                let instead = loss.instead;
+                let tip = format!("nothing was deleted; {instead}, and --force skips this check");
+                Self::failed_with_tip(error.to_string(), tip)
+            }
+            DeleteError::Client(error) => error.into(),
+        }
+    }
+}
 
 impl CliError {
     /// Exit code of an interrupted command, as in shells.

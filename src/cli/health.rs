@@ -73,7 +73,7 @@ async fn probe(address: &Address, path: &str) -> Result {
         let tip = "check that the node runs, and that this is its http.listener";
         CliError::failed_with_tip(format!("http://{address}{path}: {what}"), tip)
     };
-    let response = http::get(address, path, LARGEST).await;
+    let response = http::get(&address.to_string(), path, LARGEST).await;
     let (status, body) = response.map_err(|error| wrong_address(error.to_string()))?;
     let body = String::from_utf8_lossy(&body);
     match (status.as_u16(), body.lines().next()) {

@@ -45,6 +45,7 @@ pub mod retry;
 pub mod share;
 pub mod status;
 pub mod times;
+pub mod topics;
 pub mod transactions;
 pub mod voters;
 pub mod watch;

@@ -1,7 +1,9 @@
 //! An error as a part of a result.
 
+use kafka_protocol::protocol::StrBytes;
 use serde::Serialize;
 
+use klamm_base::ErrorCode;
 use klamm_network::connection::{ClientError, kafka_name};
 
 /// An error in JSON output.
@@ -18,5 +20,13 @@ impl From<&ClientError> for Problem {
             code: error.code().map(kafka_name),
             message: error.to_string(),
         }
+    }
+}
+
+/// The result in a row of a response. `subject` names what the row is about.
+pub fn outcome(subject: &str, code: i16, message: &Option<StrBytes>) -> Result<(), ClientError> {
+    match ErrorCode::try_from_code(code) {
+        Some(code) => Err(ClientError::refused_with(subject, code, message.as_deref())),
+        None => Ok(()),
     }
 }

@@ -11,6 +11,7 @@ use tokio::time::sleep;
 
 use super::cluster::{Client, Topics};
 use super::name::NameOrPattern;
+use klamm_base::own_topics;
 use klamm_network::connection::ClientError;
 
 /// Time between two looks.
@@ -87,8 +88,9 @@ impl Client {
         };
         let metadata = self.metadata(asked, false).await?;
         let is_chosen = |name: &str, internal: bool| {
+            let is_own = internal || own_topics::is_own(name, own_topics::SCHEMAS);
             let mut matching = topics.iter().filter(|topic| topic.matches(name));
-            matching.any(|topic| !internal || !topic.is_pattern())
+            matching.any(|topic| !is_own || !topic.is_pattern())
         };
         let existing = metadata
             .topics

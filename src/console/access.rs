@@ -2,19 +2,21 @@
 
 use std::sync::Arc;
 
-use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::runtime::Handle;
 
-use crate::state::{Console, compute, outcome, required};
+use crate::state::{Console, compute, required};
 use klamm_base::metadata::access::{
     Acl, AclOperation, AclPermission, AclResource, AclResourceType, PatternType,
 };
+use klamm_client::acls::names::{CLUSTER, respelled};
+use klamm_client::acls::review::{Author, Change, review};
 use klamm_client::{acls, credentials};
 use klamm_web::{Caller, Error, Request, Response, response};
 
-const CLUSTER: &str = "kafka-cluster";
+/// The error code of a change that needs `yes=true`.
+const OBJECTION: u32 = 40910;
 
 pub async fn users(_: Arc<Console>, request: Request) -> Result<Response, Error> {
     let users = credentials::users(request.caller.client(), None).await?;
@@ -51,7 +53,13 @@ pub async fn delete_user(_: Arc<Console>, request: Request) -> Result<Response, 
     let (client, name) = (request.caller.client(), required(&request, "name")?);
     let users = credentials::users(client, Some(std::slice::from_ref(&name))).await?;
     let unknown = || Error::new(404, format!("user {name} does not exist"));
-    credentials::delete(client, &name, users.get(&name).ok_or_else(unknown)?).await?;
+    let mechanisms = users.get(&name).ok_or_else(unknown)?;
+    let change = Change {
+        deleted_users: std::slice::from_ref(&name),
+        ..Change::default()
+    };
+    confirm(&request.caller, request.flag("yes"), change).await?;
+    credentials::delete(client, &name, mechanisms).await?;
     Ok(response::no_content())
 }
 
@@ -69,45 +77,51 @@ pub async fn rules(console: Arc<Console>, request: Request) -> Result<Response, 
     .await
 }
 
+/// The answer is a list of warnings.
 pub async fn add_rules(_: Arc<Console>, mut request: Request) -> Result<Response, Error> {
-    let creations = given_rules(&mut request)
-        .await?
-        .iter()
-        .map(acls::creation)
-        .collect();
-    let create = CreateAclsRequest::default().with_creations(creations);
-    for row in request
-        .caller
-        .client()
-        .send_controller(&create)
-        .await?
-        .results
-    {
-        outcome("the rule", row.error_code, row.error_message.as_deref())?;
+    let mut rules = given_rules(&mut request).await?;
+    for rule in &mut rules {
+        rule.resource = respelled(rule.resource.clone());
+    }
+    let change = Change {
+        added_rules: &rules,
+        ..Change::default()
+    };
+    let warnings = confirm(&request.caller, request.flag("yes"), change).await?;
+    for result in request.caller.client().create_acls(&rules).await? {
+        result?;
+    }
+    Ok(response::json(&warnings))
+}
+
+pub async fn remove_rules(_: Arc<Console>, mut request: Request) -> Result<Response, Error> {
+    let rules = given_rules(&mut request).await?;
+    let change = Change {
+        removed_rules: &rules,
+        ..Change::default()
+    };
+    confirm(&request.caller, request.flag("yes"), change).await?;
+    for result in request.caller.client().delete_acls(&rules).await? {
+        result?;
     }
     Ok(response::no_content())
 }
 
-pub async fn remove_rules(_: Arc<Console>, mut request: Request) -> Result<Response, Error> {
-    let filters = given_rules(&mut request)
-        .await?
-        .iter()
-        .map(acls::exactly)
-        .collect();
-    let delete = DeleteAclsRequest::default().with_filters(filters);
-    for row in request
-        .caller
-        .client()
-        .send_controller(&delete)
-        .await?
-        .filter_results
-    {
-        outcome("the rule", row.error_code, row.error_message.as_deref())?;
-        for acl in row.matching_acls {
-            outcome("the rule", acl.error_code, acl.error_message.as_deref())?;
-        }
+/// Makes the checks of the commands, unless the caller insists. Returns their warnings.
+async fn confirm(caller: &Caller, insists: bool, change: Change<'_>) -> Result<Vec<String>, Error> {
+    if insists {
+        return Ok(Vec::new());
     }
-    Ok(response::no_content())
+    let principal = caller.session.principal().to_string();
+    let author = Author {
+        user: principal.strip_prefix("User:").map(str::to_owned),
+        host: caller.session.origin().peer.ip(),
+    };
+    let review = review(caller.client(), &author, &change).await?;
+    match review.objection {
+        Some(objection) => Err(Error::new(OBJECTION, objection.to_string())),
+        None => Ok(review.warnings),
+    }
 }
 
 fn check_cluster(caller: &Caller, operation: AclOperation) -> Result<(), Error> {
@@ -127,6 +141,7 @@ struct Rule {
 }
 
 async fn given_rules(request: &mut Request) -> Result<Vec<Acl>, Error> {
+    check_cluster(&request.caller, AclOperation::Alter)?;
     let rules: Vec<Rule> = request.json().await?;
     let acl = |rule: Rule| {
         Ok(Acl {

@@ -30,7 +30,7 @@ static FILES: &[(&str, &[u8])] = files! {
     "screens/subjects.js" "screens/topic.js" "screens/topics.js" "screens/users.js"
     "style/base.css" "style/controls.css" "style/data.css" "style/layout.css"
     "ui/chart.js" "ui/code.js" "ui/controls.js" "ui/dialog.js" "ui/frame.js" "ui/icon.js"
-    "ui/jump.js" "ui/page.js" "ui/schema.js" "ui/states.js" "ui/table.js" "ui/throughput.js"
+    "ui/jump.js" "ui/objection.js" "ui/page.js" "ui/schema.js" "ui/states.js" "ui/table.js" "ui/throughput.js"
     "ui/toast.js"
     "vendor/LICENSES.txt" "vendor/hooks.js" "vendor/htm.js" "vendor/preact.js"
 };

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use crate::state::Console;
 use klamm_base::config::def::TOPIC;
 use klamm_base::config::key::{Allowed, Key, Type};
+use klamm_base::config::replicas::MIN_INSYNC_REPLICAS;
 use klamm_base::metadata::access::AclOperation;
 use klamm_client::configs::{ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
 use klamm_web::{Error, Request, Response, response};
@@ -19,7 +20,8 @@ pub fn plain(name: &str, value: &str) -> Result<String, Error> {
     plain.map_err(|why| Error::new(400, format!("{name}={value}: {why}")))
 }
 
-/// What a new topic gets. The values are null for callers that may not see the broker's configuration.
+/// What a new topic gets, with `replicas` or the default number of them.
+/// The values are null for callers that may not see the broker's configuration.
 pub async fn defaults(console: Arc<Console>, request: Request) -> Result<Response, Error> {
     let (caller, broker) = (
         &request.caller,
@@ -30,7 +32,20 @@ pub async fn defaults(console: Arc<Console>, request: Request) -> Result<Respons
         false => Vec::new(),
     };
     let value = |name: &str| entries.iter().find(|it| it.name == name)?.value.as_deref();
+    let replicas = request.number::<u16>("replicas")?;
+    let replicas = replicas.or_else(|| value("default.replication.factor")?.parse().ok());
+    let min_isr = replicas.filter(|_| !entries.is_empty()).map(|replicas| {
+        let broker = console.node.broker();
+        let config = broker.effective.topic(&broker.metadata.image(), "");
+        config
+            .min_insync_replicas
+            .value(replicas.into())
+            .to_string()
+    });
     let rows = changeable().map(|key| {
+        if key.name == MIN_INSYNC_REPLICAS {
+            return row(key, None, min_isr.as_deref());
+        }
         let mut synonyms = key.synonyms.iter();
         let inherited = synonyms.find_map(|it| Some(in_unit(value(it.name)?, it.factor)));
         let own = key

@@ -7,9 +7,7 @@ use std::thread::available_parallelism;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-use klamm_base::ErrorCode;
 use klamm_base::ids::TimestampMs;
-use klamm_network::connection::ClientError;
 use klamm_registry::Registry;
 pub use klamm_web::compute;
 use klamm_web::{Error, Node, Request, Threads};
@@ -53,12 +51,4 @@ impl Console {
 pub fn required(request: &Request, name: &str) -> Result<String, Error> {
     let missing = || Error::new(400, format!("the parameter {name} is missing"));
     Ok(request.query(name).ok_or_else(missing)?.into_owned())
-}
-
-/// The result in a row of a Kafka response.
-pub fn outcome(subject: &str, code: i16, message: Option<&str>) -> Result<(), ClientError> {
-    match ErrorCode::try_from_code(code) {
-        Some(code) => Err(ClientError::refused_with(subject, code, message)),
-        None => Ok(()),
-    }
 }

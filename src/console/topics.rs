@@ -4,29 +4,24 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::{join, join_all};
-use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
-use kafka_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::settings::plain;
-use crate::state::{Console, compute, outcome};
+use crate::state::{Console, compute};
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
+use klamm_base::own_topics;
 use klamm_broker::Broker;
-use klamm_broker::cluster_view::topics::is_internal;
 use klamm_client::Client;
 use klamm_client::bounds::{Bounds, known_bounds};
 use klamm_client::cluster::{Topics, topic_name};
 use klamm_client::log_dirs::{Dir, dirs_of};
 use klamm_client::metadata::Topic;
+use klamm_client::topics::{self, OwnTopics};
 use klamm_web::{Error, Request, Response, response};
 
-/// Time for the controller to apply a change.
-const TIMEOUT_MS: i32 = 15_000;
 /// Most topics in one request for sizes.
 const SIZES_MAX: usize = 1000;
 
@@ -42,7 +37,7 @@ struct Row<'a> {
 
 /// Whether the cluster itself keeps its state in the topic.
 pub fn is_own(broker: &Broker, topic: &str) -> bool {
-    is_internal(topic) || broker.config().http.registry_topic == topic
+    own_topics::is_own(topic, &broker.config().http.registry_topic)
 }
 
 /// Uses only this node's memory. [`sizes`] has what other nodes must be asked for.
@@ -189,30 +184,18 @@ struct NewTopic {
 
 pub async fn create(_: Arc<Console>, mut request: Request) -> Result<Response, Error> {
     let new: NewTopic = request.json().await?;
-    let mut topic = CreatableTopic::default()
-        .with_name(topic_name(&new.name))
-        .with_num_partitions(new.partitions.unwrap_or(-1))
-        .with_replication_factor(new.replicas.unwrap_or(-1));
+    let mut configs = Vec::new();
     for (name, value) in new.settings {
-        let config = CreatableTopicConfig::default().with_value(Some(plain(&name, &value)?.into()));
-        topic.configs.push(config.with_name(name.into()));
+        let value = plain(&name, &value)?;
+        configs.push((name, value));
     }
-    let create = CreateTopicsRequest::default()
-        .with_topics(vec![topic])
-        .with_timeout_ms(TIMEOUT_MS);
-    for row in request
-        .caller
-        .client()
-        .send_controller(&create)
-        .await?
-        .topics
-    {
-        outcome(
-            &format!("topic {}", new.name),
-            row.error_code,
-            row.error_message.as_deref(),
-        )?;
-    }
+    let topic = topics::NewTopic {
+        partitions: new.partitions,
+        replication_factor: new.replicas,
+        configs,
+        ..topics::NewTopic::named(&new.name)
+    };
+    request.caller.client().create_topic(&topic, false).await?;
     Ok(response::no_content())
 }
 
@@ -220,52 +203,20 @@ pub async fn create(_: Arc<Console>, mut request: Request) -> Result<Response, E
 pub async fn grow(_: Arc<Console>, mut request: Request) -> Result<Response, Error> {
     let count = request.json().await?;
     let name = request.param("topic");
-    let topic = CreatePartitionsTopic::default()
-        .with_name(topic_name(name))
-        .with_count(count)
-        .with_assignments(None);
-    let grow = CreatePartitionsRequest::default()
-        .with_topics(vec![topic])
-        .with_timeout_ms(TIMEOUT_MS);
-    for row in request
+    request
         .caller
         .client()
-        .send_controller(&grow)
-        .await?
-        .results
-    {
-        outcome(
-            &format!("topic {name}"),
-            row.error_code,
-            row.error_message.as_deref(),
-        )?;
-    }
+        .create_partitions(name, count, false)
+        .await?;
     Ok(response::no_content())
 }
 
-pub async fn delete(console: Arc<Console>, request: Request) -> Result<Response, Error> {
+pub async fn delete(_: Arc<Console>, request: Request) -> Result<Response, Error> {
     let name = request.param("topic");
-    if is_own(console.node.broker(), name) {
-        let why =
-            format!("the cluster keeps its own state in {name}, so the console does not delete it");
-        return Err(Error::new(400, why));
-    }
-    let topic = DeleteTopicState::default().with_name(Some(topic_name(name)));
-    let delete = DeleteTopicsRequest::default()
-        .with_topics(vec![topic])
-        .with_timeout_ms(TIMEOUT_MS);
-    for row in request
+    request
         .caller
         .client()
-        .send_controller(&delete)
-        .await?
-        .responses
-    {
-        outcome(
-            &format!("topic {name}"),
-            row.error_code,
-            row.error_message.as_deref(),
-        )?;
-    }
+        .delete_topic(name, OwnTopics::Protect)
+        .await?;
     Ok(response::no_content())
 }

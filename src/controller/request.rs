@@ -16,6 +16,7 @@ use kafka_protocol::messages::{
 use super::Controller;
 use super::brokers::registration::Origin;
 use super::cluster::describe_quorum::describe_quorum;
+use super::cluster::schema_ids::keep_schema_ids;
 use super::decision::Decision;
 use crate::quorum::QuorumDescription;
 use klamm_base::ApiError;
@@ -27,6 +28,7 @@ use klamm_protocol::agreement::PublishDefaultsRequest;
 use klamm_protocol::balance::BalanceRequest;
 use klamm_protocol::peer::Purpose;
 use klamm_protocol::replicas::ReportReplicasRequest;
+use klamm_protocol::schema_ids::KeepSchemaIdsRequest;
 use klamm_protocol::voters::AlterVoterRequest;
 use klamm_protocol::{ApiMessage, ApiRequest, decode_request, encode_response};
 
@@ -203,6 +205,7 @@ requests! {
     Broker ReportReplicasRequest |c, request, at, _| Ok(c.report_replicas(at.draft, at.now, request));
     Broker AllocateProducerIdsRequest |c, request, at, _| Ok(c.allocate_producer_ids(at.draft, request));
     Broker PublishDefaultsRequest |c, request, at, _| c.publish_defaults(at.draft, request);
+    Broker KeepSchemaIdsRequest |_, request, at, _| keep_schema_ids(at.draft, request);
     Question DescribeQuorumRequest |_, request, at, _| Ok(Decision::reply(describe_quorum(request, at.draft, &(at.quorum)(), at.wall_ms)));
     Change AlterPartitionReassignmentsRequest |c, request, at, _| Ok(c.alter_partition_reassignments(at.draft, request));
     Change BalanceRequest |c, request, at, _| c.balance(at.draft, request);

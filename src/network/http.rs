@@ -11,8 +11,6 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
-use crate::connection::Address;
-
 pub use http_body_util::LengthLimitError;
 
 /// An error of hyper or of the socket, or a [`LengthLimitError`].
@@ -42,13 +40,13 @@ pub async fn read(
     Ok((head.status, body.to_bytes()))
 }
 
-/// A GET request without TLS or login.
+/// A GET request to `host:port`, without TLS or login.
 pub async fn get(
-    address: &Address,
+    address: &str,
     path: &str,
     max_bytes: usize,
 ) -> Result<(StatusCode, Bytes), HttpError> {
-    let socket = TcpStream::connect((address.host.as_str(), address.port)).await?;
-    let request = Request::get(path).header(HOST, address.to_string());
+    let socket = TcpStream::connect(address).await?;
+    let request = Request::get(path).header(HOST, address);
     read(send(socket, request.body(Bytes::new())?).await?, max_bytes).await
 }

@@ -14,9 +14,9 @@ use tracing::info;
 
 use klamm_base::config::replicas::SAFE_REPLICAS;
 use klamm_base::metadata::MetadataImage;
+use klamm_base::own_topics;
 use klamm_base::topic_name::CLUSTER_METADATA_TOPIC;
 use klamm_broker::Broker;
-use klamm_broker::cluster_view::topics::is_internal;
 
 /// Longest time to ask for the members.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -53,7 +53,7 @@ impl Weakness {
         for topic in image.topics().iter() {
             let mut partitions = topic.partitions.iter();
             is_unsettled |= partitions.any(|it| it.isr.len() < SAFE_REPLICAS);
-            let is_own = is_internal(&topic.name) || *topic.name == *registry_topic;
+            let is_own = own_topics::is_own(&topic.name, registry_topic);
             let mut partitions = topic.partitions.iter();
             few +=
                 usize::from(!is_own && partitions.any(|it| it.settled_replicas() < SAFE_REPLICAS));

@@ -17,6 +17,7 @@ pub mod agreement;
 pub mod balance;
 pub mod dead_letter;
 pub mod events;
+pub mod schema_ids;
 pub mod share;
 pub mod share_state;
 pub mod streams;

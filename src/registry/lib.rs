@@ -45,10 +45,16 @@ pub struct ParsedVersion {
 
 /// The methods with a caller check its rights, and fail with the errors of the registry's HTTP API.
 impl Registry {
-    /// Does no work, and keeps no task busy, until it is used.
+    /// Does no work, and keeps no task busy, until it is used or this node leads its topic.
     pub fn start(node: &Arc<Node>) -> Arc<Self> {
         let service = Arc::new(Service::new(node));
         validation::attach(&service);
+        let waiting = service.clone();
+        let stop = node.stop().clone();
+        node.tasks().spawn(async move {
+            stop.run_until_cancelled(waiting.reader.start_when_leading())
+                .await;
+        });
         Arc::new(Self { service })
     }
 

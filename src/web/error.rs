@@ -4,6 +4,7 @@ use hyper::StatusCode;
 use serde::Serialize;
 
 use klamm_base::ErrorCode;
+use klamm_client::topics::DeleteError;
 use klamm_network::connection::ClientError;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -58,5 +59,14 @@ impl From<ClientError> for Error {
             None => 50002,
         };
         Self::new(code, error.to_string())
+    }
+}
+
+impl From<DeleteError> for Error {
+    fn from(error: DeleteError) -> Self {
+        match error {
+            DeleteError::Protected { .. } => Self::new(400, error.to_string()),
+            DeleteError::Client(error) => error.into(),
+        }
     }
 }

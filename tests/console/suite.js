@@ -6,4 +6,5 @@ import "./groups.js";
 import "./schemas.js";
 import "./events.js";
 import "./frame.js";
+import "./rules.js";
 import "./secured.js";

@@ -14,3 +14,4 @@ mod produce;
 mod v3;
 mod limits;
 mod round_trips;
+mod safeguards;

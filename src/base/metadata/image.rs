@@ -15,6 +15,7 @@ use super::broker::BrokerRegistration;
 use super::configs::{ConfigMap, ConfigResource, ConfigsImage, ResourceType};
 use super::defaults::{NodeDefaults, PublishedDefaults};
 use super::features::KLAMM_VERSION;
+use super::schema_ids::SchemaIds;
 use super::topics::{TopicImage, TopicsImage};
 use crate::config::def::balance::CORDONED_LOG_DIRS;
 use crate::ids::{BrokerId, Offset, ProducerId, TimestampMs, TopicId};
@@ -44,6 +45,7 @@ pub struct MetadataImage {
     pub(super) defaults: Arc<PublishedDefaults>,
     pub(super) access: AccessImage,
     pub(super) balance: BalanceImage,
+    pub(super) schema_ids: SchemaIds,
     pub(super) next_producer_id: ProducerId,
     pub(super) next_broker_epoch: i64,
 }
@@ -64,6 +66,7 @@ impl Default for MetadataImage {
             defaults: Arc::default(),
             access: AccessImage::default(),
             balance: BalanceImage::default(),
+            schema_ids: SchemaIds::default(),
             next_producer_id: 0,
             next_broker_epoch: 1,
         }
@@ -190,6 +193,10 @@ impl MetadataImage {
 
     pub fn configs_of(&self, resource: &ConfigResource) -> &ConfigMap {
         self.configs.get(resource.kind, &resource.name)
+    }
+
+    pub fn schema_ids(&self) -> &SchemaIds {
+        &self.schema_ids
     }
 
     /// The first producer id that has not been assigned.

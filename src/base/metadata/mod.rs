@@ -21,6 +21,7 @@ mod partition;
 mod record;
 mod record_codec;
 mod replay;
+pub mod schema_ids;
 pub mod snapshot;
 pub mod sorted_map;
 #[cfg(test)]

@@ -80,6 +80,11 @@ pub enum MetadataRecord {
         broker_epoch: i64,
         next: ProducerId,
     },
+    /// The schema registry has given this id in a context. Needs level 2 of `klamm.version`.
+    SchemaId {
+        context: Arc<str>,
+        id: i32,
+    },
     AccessControlEntry {
         id: Uuid,
         acl: Arc<Acl>,

@@ -102,6 +102,7 @@ impl MetadataImage {
                 }));
             }
             MetadataRecord::AwaitedNodes { count } => self.awaited_nodes = *count,
+            MetadataRecord::SchemaId { context, id } => self.schema_ids.raise(context, *id),
             MetadataRecord::FeatureLevel { name, level } => {
                 let features = Arc::make_mut(&mut self.features);
                 match level {

@@ -101,6 +101,10 @@ pub fn records(image: &MetadataImage) -> impl Iterator<Item = MetadataRecord> {
         broker_epoch: -1,
         next: image.next_producer_id,
     });
+    let schema_ids = image.schema_ids.iter().map(|(context, id)| {
+        let context = context.clone();
+        MetadataRecord::SchemaId { context, id }
+    });
     let acls = image.access.acls().map(|(id, acl)| {
         let acl = acl.clone();
         MetadataRecord::AccessControlEntry { id, acl }
@@ -142,6 +146,7 @@ pub fn records(image: &MetadataImage) -> impl Iterator<Item = MetadataRecord> {
         .chain(topics)
         .chain(configs)
         .chain(producer_ids)
+        .chain(schema_ids)
         .chain(acls)
         .chain(credentials)
         .chain(quotas)

@@ -281,6 +281,8 @@ pub fn any_record() -> impl Strategy<Value = MetadataRecord> {
             }
         }),
         any::<u16>().prop_map(|count| MetadataRecord::AwaitedNodes { count }),
+        (any_text(), any::<i32>())
+            .prop_map(|(context, id)| MetadataRecord::SchemaId { context, id }),
         (any_text(), any::<i16>())
             .prop_map(|(name, level)| MetadataRecord::FeatureLevel { name, level }),
         any_broker().prop_map(|b| MetadataRecord::RegisterBroker(Box::new(b))),

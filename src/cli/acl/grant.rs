@@ -3,13 +3,11 @@
 use std::io::{self, IsTerminal};
 
 use clap::Args;
-use kafka_protocol::messages::CreateAclsRequest;
 
-use super::lockout::{self, Change};
-use super::mistakes::mistake;
+use super::confirm::{Change, confirm};
+use super::explained;
 use super::rules::{self, Operations, Resources, acls};
-use super::wire::{Row, creation, knows_subjects};
-use super::{explained, settings};
+use super::wire::{Row, knows_subjects};
 use crate::error::{CliError, Result};
 use crate::outcome::{Outcome, conclude};
 use crate::output::{Format, note};
@@ -74,9 +72,7 @@ struct Rules {
 impl Allow {
     pub async fn run(self, client: &Client, format: Format) -> Result {
         let acls = self.rules.acls(AclPermission::Allow)?;
-        if let Some(mistake) = acls.iter().find_map(mistake) {
-            note(format!("warning: {mistake}"));
-        }
+        review(client, &acls).await?;
         create(client, format, &acls).await?;
         if let Some(tip) = tip_for_subjects(&acls)
             && io::stdout().is_terminal()
@@ -89,34 +85,21 @@ impl Allow {
 }
 
 impl Deny {
-    /// A rule without an effect is refused, because the administrator would rely on it.
     pub async fn run(self, client: &Client, format: Format) -> Result {
         let acls = self.rules.acls(AclPermission::Deny)?;
-        if self.yes {
-            return create(client, format, &acls).await;
+        if !self.yes {
+            review(client, &acls).await?;
         }
-        let refused = |why: String| {
-            let tip = "no rule was added; pass --yes to add it as it is";
-            Err(CliError::failed_with_tip(why, tip))
-        };
-        if let Some(mistake) = acls.iter().find_map(mistake) {
-            return refused(mistake);
-        }
-        let user = &self.rules.user;
-        match settings::of_authorizer(client).await {
-            Ok(config) if config.authorizer.super_users().any(|it| it == user) => {
-                return refused(format!("no rule applies to {user}, who is in super.users"));
-            }
-            Ok(_) => {}
-            Err(_) => note("warning: cannot read super.users; no rule applies to a user in it"),
-        }
-        let change = Change {
-            added_rules: &acls,
-            ..Change::default()
-        };
-        lockout::confirm(client, change).await?;
         create(client, format, &acls).await
     }
+}
+
+async fn review(client: &Client, added_rules: &[Acl]) -> Result {
+    let change = Change {
+        added_rules,
+        ..Change::default()
+    };
+    confirm(client, change).await
 }
 
 impl Rules {
@@ -162,23 +145,12 @@ async fn create(client: &Client, format: Format, acls: &[Acl]) -> Result {
             "only versions of klamm with a schema registry have them",
         ));
     }
-    let request = CreateAclsRequest::default().with_creations(acls.iter().map(creation).collect());
-    let response = client.send_controller(&request).await?;
-    let outcomes: Vec<Outcome<Row>> = acls
-        .iter()
-        .zip(&response.results)
-        .map(|(acl, row)| Outcome {
-            name: acl.to_string(),
-            result: match ErrorCode::try_from_code(row.error_code) {
-                None => Ok(acl.into()),
-                Some(code) => Err(ClientError::refused_with(
-                    acl.to_string(),
-                    code,
-                    row.error_message.as_deref(),
-                )),
-            },
-        })
-        .collect();
+    let results = client.create_acls(acls).await?;
+    let outcomes = acls.iter().zip(results).map(|(acl, result)| Outcome {
+        name: acl.to_string(),
+        result: result.map(|()| Row::from(acl)),
+    });
+    let outcomes: Vec<Outcome<Row>> = outcomes.collect();
     // Without an authorizer, all of them fail for the same reason.
     let is_disabled = |one: &Outcome<Row>| {
         let code = one.result.as_ref().err().and_then(ClientError::code);

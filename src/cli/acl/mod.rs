@@ -1,12 +1,10 @@
 //! `klamm acl`: who may do what.
 
+pub(super) mod confirm;
 mod grant;
 mod list;
-pub(super) mod lockout;
-mod mistakes;
 mod remove;
 mod rules;
-mod settings;
 mod why;
 
 use clap::{Args, Subcommand};

@@ -1,24 +1,21 @@
 //! `klamm acl remove`.
 
 use clap::Args;
-use kafka_protocol::messages::DeleteAclsRequest;
 
+use super::confirm::{Change, confirm};
 use super::explained;
-use super::lockout::{self, Change};
 use super::rules::{self, Operations, Resources};
-use super::wire::{self, Row, exactly};
+use super::wire::{self, Row};
 use crate::choice::confirm_deletion;
 use crate::error::{CliError, Result};
 use crate::outcome::{Outcome, conclude};
 use crate::output::Format;
-use klamm_base::ErrorCode;
-use klamm_base::metadata::access::Acl;
+use klamm_base::metadata::access::{Acl, AclPermission};
 use klamm_client::Client;
-use klamm_network::connection::ClientError;
 
 #[derive(Args)]
 #[command(
-    after_help = "Removes rules that allow and rules that deny. Without a resource, the command lists all matching rules of the user and asks before it removes them. A rule about 'orders-*' is removed only by this name.
+    after_help = "Removes rules that allow and rules that deny, for any address, unless --permission or --from choose. Without a resource, the command lists all matching rules of the user and asks before it removes them. A rule about 'orders-*' is removed only by this name.
 
 Examples:
   klamm acl remove alice read orders --group billing
@@ -34,6 +31,12 @@ pub struct Remove {
     operations: Option<Operations>,
     #[command(flatten)]
     resources: Resources,
+    /// Only rules that allow, or only rules that deny
+    #[arg(long, value_name = "allow|deny", value_parser = permission)]
+    permission: Option<AclPermission>,
+    /// Only rules for exactly this address or network; '*' is the rules for any address
+    #[arg(long, value_name = "ADDRESS")]
+    from: Vec<String>,
     /// Remove the rules without asking, even those of the last administrator
     #[arg(long, short)]
     yes: bool,
@@ -58,27 +61,14 @@ impl Remove {
                 removed_rules: &found,
                 ..Change::default()
             };
-            lockout::confirm(client, change).await?;
+            confirm(client, change).await?;
         }
-        let request =
-            DeleteAclsRequest::default().with_filters(found.iter().map(exactly).collect());
-        let response = client.send_controller(&request).await?;
-        let outcomes = found
-            .iter()
-            .zip(&response.filter_results)
-            .map(|(acl, row)| Outcome {
-                name: acl.to_string(),
-                result: match ErrorCode::try_from_code(row.error_code) {
-                    None => Ok(Row::from(acl)),
-                    Some(code) => Err(ClientError::refused_with(
-                        acl.to_string(),
-                        code,
-                        row.error_message.as_deref(),
-                    )),
-                },
-            })
-            .collect();
-        conclude(format, "rules", outcomes, |name, _| {
+        let results = client.delete_acls(&found).await?;
+        let outcomes = found.iter().zip(results).map(|(acl, result)| Outcome {
+            name: acl.to_string(),
+            result: result.map(|()| Row::from(acl)),
+        });
+        conclude(format, "rules", outcomes.collect(), |name, _| {
             format!("Removed the rule: {name}.")
         })
     }
@@ -87,6 +77,8 @@ impl Remove {
         let operations = self.operations.as_ref();
         acls.retain(|acl| {
             *acl.principal == *self.user
+                && self.permission.is_none_or(|it| it == acl.permission)
+                && (self.from.is_empty() || self.from.iter().any(|it| **it == *acl.host))
                 && operations.is_none_or(|Operations(chosen)| chosen.contains(&acl.operation))
         });
         // Other clients can store a rule for `:.:z`. Removing it must keep the rule for `z`.
@@ -98,4 +90,10 @@ impl Remove {
         acls.retain(|acl| resources.is_empty() || resources.contains(&acl.resource));
         acls
     }
+}
+
+fn permission(text: &str) -> Result<AclPermission, String> {
+    let mut all = AclPermission::ALL.iter().copied();
+    let found = all.find(|it| it.name().eq_ignore_ascii_case(text));
+    found.ok_or_else(|| "expected allow or deny".into())
 }

@@ -7,7 +7,6 @@ use clap::Args;
 use serde::Serialize;
 
 use super::rules::{self, Resources, exists};
-use super::settings;
 use super::wire::{self, Row};
 use crate::error::{CliError, Result};
 use crate::output::{Format, note};
@@ -16,6 +15,7 @@ use klamm_base::config::BrokerConfig;
 use klamm_base::metadata::access::{Acl, AclOperation, AclResource, AclResourceType};
 use klamm_base::visible::escaped;
 use klamm_client::Client;
+use klamm_client::acls::settings;
 use klamm_network::security::Principal;
 use klamm_network::security::authorizer::{Authorizer, Rule, Verdict};
 

@@ -13,6 +13,7 @@ use crate::runtime::{FAREWELL, interrupted};
 use klamm_base::ErrorCode;
 use klamm_client::load::admin::Admin;
 use klamm_client::load::error::{BenchError, Result};
+use klamm_client::topics::DeleteError;
 
 /// Address of the broker, and name of the topic.
 static MADE: Mutex<BTreeSet<(String, String)>> = Mutex::new(BTreeSet::new());
@@ -37,10 +38,10 @@ pub fn delete(address: &str, name: &str) -> Result<()> {
 /// Deletes all listed topics, and prints which ones could not be deleted.
 fn delete_all() {
     while let Some((address, name)) = { MADE.lock().pop_first() } {
-        match Admin::connect(&address).and_then(|mut admin| admin.delete_topic(&name)) {
+        match Admin::connect(&address).and_then(|admin| admin.delete_topic(&name)) {
             Ok(()) => {}
-            Err(BenchError::Refused { code, .. })
-                if code == ErrorCode::UnknownTopicOrPartition.code() => {}
+            Err(BenchError::Delete(DeleteError::Client(error)))
+                if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
             Err(error) => output::note(format!("cannot delete topic {name} on {address}: {error}")),
         }
     }

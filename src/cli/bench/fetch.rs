@@ -8,7 +8,7 @@ use super::produce::Producer;
 use super::run::Workload;
 use super::topic::{BenchTopic, Share, TopicOptions, deal};
 use klamm_base::units;
-use klamm_client::load::admin::Admin;
+use klamm_client::load::blocking::Blocking;
 use klamm_client::load::error::{BenchError, Result};
 use klamm_client::load::exchange::{AtEnd, FetchExchange};
 use klamm_client::load::figure::Figure;
@@ -54,16 +54,16 @@ pub struct Fetch {
     pub topic: TopicOptions,
 }
 
-/// A consumer of one partition. `admin`'s broker tells the API versions.
+/// A consumer of one partition. `blocking`'s broker tells the API versions.
 pub fn consumer(
-    admin: &Admin,
+    blocking: &Blocking,
     topic: &str,
     partition: i32,
     limits: FetchLimits,
     at_end: AtEnd,
     check_crc: bool,
 ) -> Result<FetchExchange> {
-    let version = admin.version(ApiKey::Fetch, VERSION, VERSION)?;
+    let version = blocking.version(ApiKey::Fetch, VERSION, VERSION)?;
     Ok(FetchExchange {
         frame: FetchFrame::new(version, topic, partition, limits),
         offset: 0,
@@ -86,8 +86,8 @@ pub fn limits(max_bytes: u64) -> Result<FetchLimits> {
 
 impl Fetch {
     fn fill(&self, broker: &Broker, topic: &BenchTopic) -> Result<()> {
-        let admin = Admin::connect(&broker.address)?;
-        let producer = Producer::new(&admin, &topic.name, -1, self.records, self.record_size)?;
+        let blocking = Blocking::connect(&broker.address)?;
+        let producer = Producer::new(&blocking, &topic.name, -1, self.records, self.record_size)?;
         let requests = (self.fill / (u64::from(self.records) * self.record_size).max(1)).max(1);
         let shares = deal(&topic.leaders, topic.leaders.len())?;
         let seat = |share: Share| {
@@ -109,7 +109,7 @@ impl Fetch {
         if self.topic.topic.is_none() {
             self.fill(broker, topic)?;
         }
-        let admin = Admin::connect(&broker.address)?;
+        let blocking = Blocking::connect(&broker.address)?;
         let shares = deal(&topic.leaders, usize::from(self.connections))?;
         let limits = FetchLimits {
             committed: self.committed,
@@ -123,7 +123,7 @@ impl Fetch {
                 .filter(|(lane, _)| lane % threads == thread);
             mine.map(|(_, share)| {
                 let exchange = consumer(
-                    &admin,
+                    &blocking,
                     &topic.name,
                     share.partitions[0],
                     limits,

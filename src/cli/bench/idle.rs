@@ -6,7 +6,7 @@ use super::options::{Common, raise_descriptor_limit, rate};
 use super::produce::Producer;
 use super::run::Workload;
 use super::topic::{BenchTopic, Flush, TopicOptions, deal};
-use klamm_client::load::admin::Admin;
+use klamm_client::load::blocking::Blocking;
 use klamm_client::load::error::{BenchError, Result};
 use klamm_client::load::figure::Figure;
 use klamm_client::load::process::Usage;
@@ -33,9 +33,9 @@ pub struct Idle {
 impl Idle {
     /// Latency of a few active connections at a low rate.
     fn probe(&self, broker: &Broker, common: &Common, topic: &BenchTopic) -> Result<Figure> {
-        let admin = Admin::connect(&broker.address)?;
+        let blocking = Blocking::connect(&broker.address)?;
         let share = deal(&topic.leaders, 1)?.remove(0);
-        let producer = Producer::new(&admin, &topic.name, -1, 1, PROBE_RECORD_SIZE)?;
+        let producer = Producer::new(&blocking, &topic.name, -1, 1, PROBE_RECORD_SIZE)?;
         let single = Common {
             threads: 1,
             ..common.clone()
@@ -63,7 +63,7 @@ impl Idle {
         let alone = self.probe(broker, common, topic)?;
         let before = process.usage()?;
         let held = (0..self.connections)
-            .map(|_| Admin::connect(&broker.address))
+            .map(|_| Blocking::connect(&broker.address))
             .collect::<Result<Vec<_>>>()?;
         let among = self.probe(broker, common, topic)?;
         let during = process.usage()?;

@@ -12,7 +12,7 @@ use super::produce::Producer;
 use super::run::Workload;
 use super::topic::{BenchTopic, TopicOptions, deal};
 use klamm_base::units;
-use klamm_client::load::admin::Admin;
+use klamm_client::load::blocking::Blocking;
 use klamm_client::load::error::{BenchError, Result};
 use klamm_client::load::exchange::{AtEnd, SharedJourney};
 use klamm_client::load::figure::Figure;
@@ -80,8 +80,8 @@ struct Plan<'a> {
 }
 
 impl Plan<'_> {
-    fn seats(&self, admin: &Admin, topic: &BenchTopic) -> Result<Vec<Seat>> {
-        let producer = Producer::new(admin, &topic.name, -1, self.records, self.record_size)?;
+    fn seats(&self, blocking: &Blocking, topic: &BenchTopic) -> Result<Vec<Seat>> {
+        let producer = Producer::new(blocking, &topic.name, -1, self.records, self.record_size)?;
         let limits = limits(CONSUMER_MAX_BYTES)?;
         let journeys: Vec<SharedJourney> = topic.leaders.iter().map(|_| Rc::default()).collect();
         let mut seats = Vec::new();
@@ -92,12 +92,19 @@ impl Plan<'_> {
                 journey,
                 records: self.records,
             };
-            let exchange = consumer(admin, &topic.name, leader.partition, limits, at_end, false)?;
+            let exchange = consumer(
+                blocking,
+                &topic.name,
+                leader.partition,
+                limits,
+                at_end,
+                false,
+            )?;
             seats.push(Seat::open(&leader.address, 1, exchange, Tempo::Follow, 1)?);
         }
         for leader in topic.leaders.iter().cycle().take(self.catch_up) {
             let exchange = consumer(
-                admin,
+                blocking,
                 &topic.name,
                 leader.partition,
                 limits,
@@ -143,7 +150,7 @@ impl Plan<'_> {
         };
         self.topic.with_topic(broker, partitions, |topic| {
             load::measure(broker, &common.plan(), names, &|_| {
-                self.seats(&Admin::connect(&broker.address)?, topic)
+                self.seats(&Blocking::connect(&broker.address)?, topic)
             })
         })
     }

@@ -121,13 +121,11 @@ fn other_nodes(address: &str, process: Option<Process>) -> Vec<Process> {
         return Vec::new();
     };
     // `bench start` names brokers that do not run yet.
-    let Ok(brokers) = Admin::connect(address).and_then(|mut admin| admin.brokers()) else {
+    let Ok(ports) = Admin::connect(address).and_then(|admin| admin.ports()) else {
         return Vec::new();
     };
-    let ports = brokers
-        .iter()
-        .filter_map(|broker| broker.rsplit_once(':')?.1.parse().ok());
     ports
+        .into_iter()
         .filter_map(Process::listening_on)
         .filter(|other| other.pid != process.pid)
         .collect()

@@ -11,6 +11,7 @@ use super::produce::Producer;
 use super::run::Workload;
 use super::topic::{TopicOptions, deal};
 use klamm_client::load::admin::Admin;
+use klamm_client::load::blocking::Blocking;
 use klamm_client::load::error::Result;
 use klamm_client::load::figure::Figure;
 use klamm_client::load::{self, Broker, DEPTH, Seat, Tempo};
@@ -57,13 +58,13 @@ impl Partitions {
     fn write_once(
         &self,
         broker: &Broker,
-        admin: &mut Admin,
+        admin: &Admin,
         topics: &[(String, i32)],
     ) -> Result<Duration> {
         let mut took = Duration::ZERO;
         for (name, size) in topics {
             let leaders = admin.wait_until_ready(name, *size)?;
-            let producer = Producer::new(&Admin::connect(&broker.address)?, name, -1, 1, 100)?;
+            let producer = Producer::new(&Blocking::connect(&broker.address)?, name, -1, 1, 100)?;
             let start = Instant::now();
             for share in deal(&leaders, leaders.len().min(4))? {
                 let requests = share.partitions.len() as u64;
@@ -101,14 +102,14 @@ impl Workload for Partitions {
     fn measure(&self, broker: &Broker, common: &Common) -> Result<Figure> {
         common.plan().settle();
         let usage = || broker.usage();
-        let mut admin = Admin::connect(&broker.address)?;
+        let admin = Admin::connect(&broker.address)?;
         let (topics, before) = (self.topics(), usage()?);
         let start = Instant::now();
         for (name, size) in &topics {
             if !self.keep {
                 created_topics::will_be(&broker.address, name);
             }
-            self.topic.create(&mut admin, name, *size)?;
+            self.topic.create(&admin, name, *size)?;
         }
         let created = start.elapsed();
         for (name, size) in &topics {
@@ -126,7 +127,7 @@ impl Workload for Partitions {
             figure.push(
                 "first_write_ms",
                 "one record in each ms",
-                self.write_once(broker, &mut admin, &topics)?.as_secs_f64() * 1e3,
+                self.write_once(broker, &admin, &topics)?.as_secs_f64() * 1e3,
             );
         }
         // Work that the broker does after its response counts, too.

@@ -10,8 +10,8 @@ use super::topic::{BenchTopic, Flush, Share, TopicOptions, deal};
 use klamm_base::ids::{ProducerEpoch, ProducerId};
 use klamm_base::time::Clock;
 use klamm_base::units;
-use klamm_client::load::admin::Admin;
 use klamm_client::load::batch;
+use klamm_client::load::blocking::Blocking;
 use klamm_client::load::error::Result;
 use klamm_client::load::exchange::{ProduceExchange, SharedJourney};
 use klamm_client::load::figure::Figure;
@@ -112,13 +112,13 @@ pub struct Producer<'a> {
 
 impl Producer<'_> {
     pub fn new<'a>(
-        admin: &Admin,
+        blocking: &Blocking,
         topic: &'a str,
         acks: i16,
         records: u32,
         record_size: u64,
     ) -> Result<Producer<'a>> {
-        let version = admin.version(ApiKey::Produce, PRODUCE_VERSIONS.0, PRODUCE_VERSIONS.1)?;
+        let version = blocking.version(ApiKey::Produce, PRODUCE_VERSIONS.0, PRODUCE_VERSIONS.1)?;
         let record_size = batch::value_size(records, record_size)?;
         Ok(Producer {
             topic,
@@ -171,9 +171,9 @@ impl Produce {
     fn load(&self, broker: &Broker, common: &Common, topic: &BenchTopic) -> Result<Figure> {
         let connections = usize::from(self.connections);
         let shares = deal(&topic.leaders, connections)?;
-        let mut admin = Admin::connect(&broker.address)?;
+        let mut blocking = Blocking::connect(&broker.address)?;
         let producer = Producer::new(
-            &admin,
+            &blocking,
             &topic.name,
             self.acks,
             self.records,
@@ -183,7 +183,7 @@ impl Produce {
             .iter()
             .map(|_| {
                 self.idempotent
-                    .then(|| admin.init_producer_id())
+                    .then(|| blocking.init_producer_id())
                     .transpose()
             })
             .collect::<Result<Vec<_>>>()?;

@@ -16,6 +16,7 @@ use crate::files;
 use crate::when;
 use klamm_client::load::Broker;
 use klamm_client::load::admin::Admin;
+use klamm_client::load::blocking::Blocking;
 use klamm_client::load::error::{BenchError, Result};
 use klamm_client::load::figure::Figure;
 use klamm_client::load::process::Process;
@@ -113,19 +114,19 @@ impl Start {
     }
 
     fn all_answer(address: &str, prefix: &str, partitions: i32) -> Option<()> {
-        let mut admin = Admin::connect(address).ok()?;
+        let admin = Admin::connect(address).ok()?;
         let topics = admin.topics_beginning_with(prefix).ok()?;
         let all = topics.iter().map(|(_, count)| count).sum::<i32>() == partitions;
         (all && topics
             .iter()
-            .all(|(name, count)| admin.is_ready(name, *count).unwrap_or(false)))
+            .all(|(name, count)| matches!(admin.ready_leaders(name, *count), Ok(Some(_)))))
         .then_some(())
     }
 
     fn observe(&self, child: &mut Child, started: Instant, broker: &Broker) -> Result<Figure> {
         let mut figure = Figure::default();
         Self::poll(child, "its first answer", || {
-            Admin::connect(&broker.address).ok()
+            Blocking::connect(&broker.address).ok()
         })?;
         figure.push(
             "first_answer_ms",
@@ -177,7 +178,7 @@ impl Workload for Start {
     }
 
     fn measure(&self, broker: &Broker, common: &Common) -> Result<Figure> {
-        if Admin::connect(&broker.address).is_ok() {
+        if Blocking::connect(&broker.address).is_ok() {
             return Err(BenchError::Usage(format!(
                 "a broker already responds at {}; stop it first",
                 broker.address

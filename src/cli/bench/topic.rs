@@ -10,8 +10,9 @@ use clap::{Args, ValueEnum};
 use super::created_topics;
 use crate::settings::{Setting, topic_setting};
 use klamm_client::load::Broker;
-use klamm_client::load::admin::{Admin, Leader, NewTopic};
+use klamm_client::load::admin::{Admin, Leader};
 use klamm_client::load::error::{BenchError, Result};
+use klamm_client::topics::NewTopic;
 
 #[derive(Args, Clone, Debug)]
 pub struct TopicOptions {
@@ -74,7 +75,7 @@ impl TopicOptions {
         partitions: i32,
         measure: impl FnOnce(&BenchTopic) -> Result<T>,
     ) -> Result<T> {
-        let mut admin = Admin::connect(&broker.address)?;
+        let admin = Admin::connect(&broker.address)?;
         let name = match &self.topic {
             Some(name) => {
                 let partitions = admin.partitions(name)?.ok_or_else(|| {
@@ -88,7 +89,7 @@ impl TopicOptions {
             None => fresh_name(),
         };
         created_topics::will_be(&broker.address, &name);
-        self.create(&mut admin, &name, partitions)?;
+        self.create(&admin, &name, partitions)?;
         let outcome = admin
             .wait_until_ready(&name, partitions)
             .and_then(|leaders| {
@@ -103,7 +104,7 @@ impl TopicOptions {
     }
 
     /// Creates a topic with the first configuration that the broker accepts.
-    pub fn create(&self, admin: &mut Admin, name: &str, partitions: i32) -> Result<()> {
+    pub fn create(&self, admin: &Admin, name: &str, partitions: i32) -> Result<()> {
         // Kafka keeps the files of deleted topics for a minute. A full disk would slow down the
         // next measurement.
         let quick: &[(&str, &str)] = &[("file.delete.delay.ms", "1000")];
@@ -119,10 +120,10 @@ impl TopicOptions {
                     .map(|setting| (setting.key.clone(), setting.value.clone()));
                 let configs = known.chain(given).collect();
                 let topic = NewTopic {
-                    name: name.to_owned(),
-                    partitions,
-                    replication_factor: self.replication_factor,
+                    partitions: Some(partitions),
+                    replication_factor: Some(self.replication_factor),
                     configs,
+                    ..NewTopic::named(name)
                 };
                 if admin.create_topic(&topic)? {
                     return Ok(());

@@ -152,7 +152,8 @@ async fn ask(listener: &Address) -> Result<OpenConnections> {
             "if the listener has a different address from this machine, pass it with --http",
         )
     };
-    let answer = timeout(TIMEOUT, http::get(listener, "/connections", ANSWER_MAX)).await;
+    let address = listener.to_string();
+    let answer = timeout(TIMEOUT, http::get(&address, "/connections", ANSWER_MAX)).await;
     let answer = answer.unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::TimedOut).into()));
     let (status, body) = answer.map_err(failed)?;
     let body = serde_json::from_slice(&body).ok().filter(|_| status == 200);

@@ -1,20 +1,14 @@
 //! `klamm topic add-partitions`.
 
 use clap::Args;
-use kafka_protocol::error::ParseResponseErrorCode;
-use kafka_protocol::messages::CreatePartitionsRequest;
-use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use serde::Serialize;
 
-use super::timeout_ms;
 use crate::connect::existing_topic;
-use crate::error::{CliError, Result};
+use crate::error::Result;
 use crate::outcome::{Outcome, conclude};
 use crate::output::Format;
 use klamm_client::Client;
-use klamm_client::cluster::topic_name;
 use klamm_client::words::plural;
-use klamm_network::connection::ClientError;
 
 #[derive(Args)]
 #[command(
@@ -55,14 +49,14 @@ impl AddPartitions {
         }
         let mut outcomes = Vec::new();
         for (name, before) in topics {
-            let result = match grow(client, name, before + self.num, self.dry_run).await {
-                Ok(()) => Ok(Grown {
-                    partitions_before: before,
-                    partitions: before + self.num,
-                }),
-                Err(CliError::Client(error)) => Err(error),
-                Err(other) => return Err(other),
-            };
+            let partitions = before.saturating_add(self.num);
+            let result = client
+                .create_partitions(name, partitions, self.dry_run)
+                .await;
+            let result = result.map(|()| Grown {
+                partitions_before: before,
+                partitions,
+            });
             outcomes.push(Outcome {
                 name: name.clone(),
                 result,
@@ -78,31 +72,5 @@ impl AddPartitions {
                 grown.partitions_before
             )
         })
-    }
-}
-
-/// Increases the number of partitions of a topic to `count`.
-pub async fn grow(client: &Client, name: &str, count: i32, dry_run: bool) -> Result {
-    let topic = CreatePartitionsTopic::default()
-        .with_name(topic_name(name))
-        .with_count(count)
-        .with_assignments(None);
-    let request = CreatePartitionsRequest::default()
-        .with_topics(vec![topic])
-        .with_timeout_ms(timeout_ms(client))
-        .with_validate_only(dry_run);
-    let response = client.send_controller(&request).await?;
-    match response
-        .results
-        .first()
-        .and_then(|row| row.error_code.err().map(|code| (code, row)))
-    {
-        Some((code, row)) => Err(ClientError::refused_with(
-            format!("topic {name}"),
-            code,
-            row.error_message.as_deref(),
-        )
-        .into()),
-        None => Ok(()),
     }
 }

@@ -3,7 +3,6 @@
 use clap::Args;
 use serde::Serialize;
 
-use super::add_partitions::grow;
 use crate::connect::existing_topic;
 use crate::error::{CliError, Result};
 use crate::output::Format;
@@ -56,7 +55,9 @@ impl Alter {
         // Validates the number of partitions first, because a configuration change could not be
         // undone.
         if let Some(partitions) = self.partitions.filter(|_| !changes.is_empty()) {
-            grow(client, &self.topic, partitions, true).await?;
+            client
+                .create_partitions(&self.topic, partitions, true)
+                .await?;
         }
         if !changes.is_empty() {
             let resource = ConfigResource::Topic(self.topic.clone());
@@ -74,7 +75,9 @@ impl Alter {
                 })?;
         }
         if let Some(partitions) = self.partitions {
-            grow(client, &self.topic, partitions, self.dry_run).await?;
+            client
+                .create_partitions(&self.topic, partitions, self.dry_run)
+                .await?;
         }
         format.print(
             &Altered {

@@ -1,16 +1,8 @@
 //! `klamm topic create`.
 
 use clap::Args;
-use kafka_protocol::error::ParseResponseErrorCode;
-use kafka_protocol::messages::CreateTopicsRequest;
-use kafka_protocol::messages::create_topics_request::{
-    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
-};
-use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
-use kafka_protocol::protocol::StrBytes;
 use serde::Serialize;
 
-use super::timeout_ms;
 use crate::error::{CliError, Result};
 use crate::outcome::{Outcome, conclude};
 use crate::output::Format;
@@ -19,7 +11,7 @@ use klamm_base::ErrorCode;
 use klamm_base::config::def::TOPIC;
 use klamm_base::metadata::uuid64;
 use klamm_client::Client;
-use klamm_client::cluster::topic_name;
+use klamm_client::topics::{self, NewTopic};
 use klamm_client::words::plural;
 use klamm_network::connection::ClientError;
 
@@ -68,16 +60,11 @@ struct Created {
 
 impl Create {
     pub async fn run(self, client: &Client, format: Format) -> Result {
-        let request = CreateTopicsRequest::default()
-            .with_timeout_ms(timeout_ms(client))
-            .with_validate_only(self.dry_run)
-            .with_topics(self.topics.iter().map(|name| self.topic(name)).collect());
-        let response = client.send_controller(&request).await?;
-        let outcomes: Vec<_> = response
-            .topics
-            .iter()
-            .map(|row| self.outcome(row))
-            .collect();
+        let topics: Vec<NewTopic> = self.topics.iter().map(|name| self.topic(name)).collect();
+        let results = client.create_topics(&topics, self.dry_run).await?;
+        let outcomes = self.topics.iter().zip(results);
+        let outcomes = outcomes.map(|(name, result)| self.outcome(name, result));
+        let outcomes: Vec<_> = outcomes.collect();
         let misspelt = outcomes.iter().any(|o| {
             o.result
                 .as_ref()
@@ -96,53 +83,40 @@ impl Create {
         }
     }
 
-    fn topic(&self, name: &str) -> CreatableTopic {
-        let config = |setting: &Setting| {
-            CreatableTopicConfig::default()
-                .with_name(StrBytes::from_string(setting.key.clone()))
-                .with_value(Some(StrBytes::from_string(setting.value.clone())))
-        };
-        let assigned = |(partition, brokers): (i32, &Vec<i32>)| {
-            CreatableReplicaAssignment::default()
-                .with_partition_index(partition)
-                .with_broker_ids(brokers.iter().map(|id| (*id).into()).collect())
-        };
-        CreatableTopic::default()
-            .with_name(topic_name(name))
-            .with_num_partitions(self.partitions.unwrap_or(-1))
-            .with_replication_factor(self.replication_factor.unwrap_or(-1))
-            .with_assignments(
-                (0..)
-                    .zip(self.replica_assignment.iter().flatten())
-                    .map(assigned)
-                    .collect(),
-            )
-            .with_configs(self.config.iter().map(config).collect())
+    fn topic(&self, name: &str) -> NewTopic {
+        let config = |setting: &Setting| (setting.key.clone(), setting.value.clone());
+        let replicas = self.replica_assignment.iter().flatten().cloned();
+        NewTopic {
+            name: name.to_owned(),
+            partitions: self.partitions,
+            replication_factor: self.replication_factor,
+            assignment: (0..).zip(replicas).collect(),
+            configs: self.config.iter().map(config).collect(),
+        }
     }
 
-    fn outcome(&self, row: &CreatableTopicResult) -> Outcome<Created> {
-        let name = row.name.to_string();
-        let result = match row.error_code.err() {
-            Some(ErrorCode::TopicAlreadyExists) if self.if_not_exists => Ok(Created {
+    fn outcome(
+        &self,
+        name: &str,
+        result: Result<topics::Created, ClientError>,
+    ) -> Outcome<Created> {
+        let exists = |error: &ClientError| error.code() == Some(ErrorCode::TopicAlreadyExists);
+        let result = match result {
+            Err(error) if exists(&error) && self.if_not_exists => Ok(Created {
                 created: false,
                 id: None,
                 partitions: None,
                 replication_factor: None,
             }),
-            Some(code) => Err(ClientError::refused_with(
-                format!("topic {name}"),
-                code,
-                row.error_message.as_deref(),
-            )),
-            None => Ok(Created {
+            Err(error) => Err(error),
+            Ok(created) => Ok(Created {
                 created: !self.dry_run,
-                id: Some(row.topic_id)
-                    .filter(|id| !id.is_nil())
-                    .map(uuid64::to_string),
-                partitions: Some(row.num_partitions).filter(|n| *n > 0),
-                replication_factor: Some(row.replication_factor).filter(|n| *n > 0),
+                id: created.id.map(uuid64::to_string),
+                partitions: created.partitions,
+                replication_factor: created.replication_factor,
             }),
         };
+        let name = name.to_owned();
         Outcome { name, result }
     }
 

@@ -1,26 +1,17 @@
 //! `klamm topic delete`.
 
 use clap::Args;
-use kafka_protocol::error::ParseResponseErrorCode;
-use kafka_protocol::messages::DeleteTopicsRequest;
-use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use serde::Serialize;
 
-use super::timeout_ms;
 use crate::choice::{chosen_topics, confirm_deletion};
 use crate::connect::missing_topic;
 use crate::error::{CliError, Result};
 use crate::outcome::{Outcome, conclude};
 use crate::output::Format;
 use klamm_base::ErrorCode;
-use klamm_base::coordinator_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
+use klamm_base::own_topics::is_own;
 use klamm_client::Client;
-use klamm_client::cluster::topic_name;
 use klamm_client::name::NameOrPattern;
-use klamm_network::connection::ClientError;
-
-/// First version that can delete by id, and has the topic names in a different field.
-const BY_STATE: i16 = 6;
 
 #[derive(Args)]
 #[command(
@@ -42,35 +33,9 @@ pub struct Delete {
     /// Skip topics that do not exist
     #[arg(long)]
     if_exists: bool,
-    /// Also delete internal topics, with the offsets of all groups or the state of all transactions
+    /// Also delete internal topics, with all schemas, the offsets of all groups or the state of all transactions
     #[arg(long)]
     force: bool,
-}
-
-/// The consequences of deleting an internal topic. Brokers delete it like any other, and create it
-/// again empty.
-fn lost_with(name: &str) -> Option<Loss> {
-    match name {
-        CONSUMER_OFFSETS => Some(Loss {
-            effect: "all groups would lose their offsets, and read from the end or the beginning",
-            instead: "'klamm group delete GROUP' deletes the offsets of one group",
-        }),
-        TRANSACTION_STATE => Some(Loss {
-            effect: "open transactions would hang, and commits in progress could not complete",
-            instead: "'klamm transaction fence ID' aborts the transaction of one id",
-        }),
-        SHARE_GROUP_STATE => Some(Loss {
-            effect: "all share groups would get no records until their offsets are reset",
-            instead: "'klamm group delete GROUP' deletes the progress of one group",
-        }),
-        _ => None,
-    }
-}
-
-struct Loss {
-    effect: &'static str,
-    /// A less destructive command that the user probably wants.
-    instead: &'static str,
 }
 
 #[derive(Serialize)]
@@ -84,10 +49,13 @@ impl Delete {
         if !self.topics.iter().any(NameOrPattern::is_pattern) {
             return Ok(self.topics.iter().map(ToString::to_string).collect());
         }
-        let counts = match self.if_exists {
+        let mut counts = match self.if_exists {
             true => client.partition_counts(&self.topics).await?,
             false => chosen_topics(client, &self.topics).await?,
         };
+        let registry_topic = client.registry_topic().await?;
+        let is_named = |name: &str| self.topics.iter().any(|it| it.text() == name);
+        counts.retain(|name, _| is_named(name) || !is_own(name, &registry_topic));
         let topics: Vec<String> = counts.into_keys().collect();
         confirm_deletion("topic", &topics, self.yes).await?;
         Ok(topics)
@@ -98,50 +66,23 @@ impl Delete {
         if topics.is_empty() {
             return conclude(format, "topics", Vec::new(), |_, _: &Deleted| String::new());
         }
-        let own = topics
-            .iter()
-            .find_map(|name| Some((name, lost_with(name)?)));
-        if let Some((name, lost)) = own.filter(|_| !self.force) {
-            return Err(CliError::failed_with_tip(
-                format!("topic {name} is internal: without it, {}", lost.effect),
-                format!("nothing was deleted; {}", lost.instead),
-            ));
-        }
-        let controller = client.controller().await?;
-        let version = controller.version_of::<DeleteTopicsRequest>()?;
-        let names = topics.iter().map(|name| topic_name(name));
-        let request = DeleteTopicsRequest::default().with_timeout_ms(timeout_ms(client));
-        let request = if version >= BY_STATE {
-            request.with_topics(
-                names
-                    .map(|name| DeleteTopicState::default().with_name(Some(name)))
-                    .collect(),
-            )
-        } else {
-            request.with_topic_names(names.collect())
-        };
-        let response = controller.send_version(&request, version).await?;
-        let outcome =
-            |row: &kafka_protocol::messages::delete_topics_response::DeletableTopicResult| {
-                let name = row
-                    .name
-                    .as_ref()
-                    .map(|name| name.to_string())
-                    .unwrap_or_default();
-                let result = match row.error_code.err() {
-                    None => Ok(Deleted { deleted: true }),
-                    Some(ErrorCode::UnknownTopicOrPartition) if self.if_exists => {
-                        Ok(Deleted { deleted: false })
-                    }
-                    Some(code) => Err(ClientError::refused_with(
-                        format!("topic {name}"),
-                        code,
-                        row.error_message.as_deref(),
-                    )),
-                };
-                Outcome { name, result }
+        let names: Vec<&str> = topics.iter().map(String::as_str).collect();
+        let own = super::own_topics(self.force);
+        let results = client.delete_topics(&names, own).await?;
+        let outcomes = topics.iter().zip(results).map(|(name, result)| {
+            let result = match result {
+                Err(error)
+                    if self.if_exists
+                        && error.code() == Some(ErrorCode::UnknownTopicOrPartition) =>
+                {
+                    Ok(Deleted { deleted: false })
+                }
+                other => other.map(|()| Deleted { deleted: true }),
             };
-        let outcomes = response.responses.iter().map(outcome).collect();
+            let name = name.clone();
+            Outcome { name, result }
+        });
+        let outcomes = outcomes.collect();
         let concluded = conclude(format, "topics", outcomes, |name, done| {
             match done.deleted {
                 true => format!("Deleted topic {name}."),

@@ -1,18 +1,11 @@
 //! `klamm topic delete-records`: the function of `kafka-delete-records`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use clap::Args;
-use kafka_protocol::error::ParseResponseErrorCode;
-use kafka_protocol::messages::DeleteRecordsRequest;
-use kafka_protocol::messages::delete_records_request::{
-    DeleteRecordsPartition, DeleteRecordsTopic,
-};
 use serde::{Deserialize, Serialize};
 
-use super::timeout_ms;
 use crate::connect::meant_partitions;
 use crate::error::{CliError, Result};
 use crate::files::{self, read_text};
@@ -20,14 +13,10 @@ use crate::outcome::{Outcome, conclude};
 use crate::output::Format;
 use crate::partitions::TopicPartitions;
 use crate::when;
-use klamm_base::ErrorCode;
 use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
-use klamm_client::cluster::topic_name;
-use klamm_client::configs::ConfigResource;
+use klamm_client::Client;
 use klamm_client::offsets::{IsolationLevel, OffsetSpec, all_found};
-use klamm_client::{Client, PerPartition};
-use klamm_network::connection::error_explanation::OWN_TOPIC;
-use klamm_network::connection::{ClientError, Connection};
+use klamm_client::topics::HIGH_WATERMARK;
 
 #[derive(Args)]
 #[command(
@@ -48,6 +37,9 @@ pub struct DeleteRecords {
     topic: Option<TopicPartitions>,
     #[command(flatten)]
     upto: UpTo,
+    /// Also delete records of the topic that holds the schemas
+    #[arg(long)]
+    force: bool,
 }
 
 #[derive(Args)]
@@ -94,80 +86,25 @@ struct Deleted {
     low_watermark: Offset,
 }
 
-const COMPACTED: &str = "the topic is compacted (cleanup.policy=compact), so records are deleted by key only: \
-                         produce the key with a null value, or add 'delete' to cleanup.policy";
-
-/// Means the high watermark.
-const HIGH_WATERMARK: Offset = -1;
-
 impl DeleteRecords {
     pub async fn run(self, client: &Client, format: Format) -> Result {
         let wanted = self.wanted(client).await?;
-        let timeout = timeout_ms(client);
-        let answers = client
-            .ask_leaders(wanted, async |connection, rows| {
-                ask(connection, rows, timeout).await
-            })
-            .await?;
-        let compacted = self.refused_as_compacted(client, &answers).await;
-        let outcome =
-            |(partition, answer): (TopicPartition, Result<Offset, klamm_base::ErrorCode>)| {
-                Outcome {
-                    name: partition.to_string(),
-                    result: match answer {
-                        Ok(low_watermark) => Ok(Deleted {
-                            topic: partition.topic.to_string(),
-                            partition: partition.partition,
-                            low_watermark,
-                        }),
-                        Err(code) => {
-                            let subject = format!("partition {partition}");
-                            let reason = match code {
-                                ErrorCode::InvalidTopicException => Some(OWN_TOPIC),
-                                _ if compacted.contains(&*partition.topic) => Some(COMPACTED),
-                                _ => None,
-                            };
-                            Err(ClientError::refused_with(subject, code, reason))
-                        }
-                    },
-                }
-            };
-        conclude(
-            format,
-            "partitions",
-            answers.into_iter().map(outcome).collect(),
-            |name, deleted| {
-                format!(
-                    "Partition {name} begins at offset {}.",
-                    deleted.low_watermark
-                )
-            },
-        )
-    }
-
-    /// The topics whose `cleanup.policy` prevents deletion. The response contains only an error
-    /// code.
-    async fn refused_as_compacted(
-        &self,
-        client: &Client,
-        answers: &PerPartition<Offset>,
-    ) -> BTreeSet<String> {
-        let refused = answers.iter().filter_map(|(partition, answer)| {
-            let is_refused = *answer == Err(ErrorCode::PolicyViolation);
-            is_refused.then(|| partition.topic.to_string())
+        let own = super::own_topics(self.force);
+        let answers = client.delete_records(wanted, own).await?;
+        let outcomes = answers.into_iter().map(|(partition, answer)| Outcome {
+            name: partition.to_string(),
+            result: answer.map(|low_watermark| Deleted {
+                topic: partition.topic.to_string(),
+                partition: partition.partition,
+                low_watermark,
+            }),
         });
-        let mut compacted = BTreeSet::new();
-        for topic in refused.collect::<BTreeSet<_>>() {
-            let resource = ConfigResource::Topic(topic.clone());
-            let entries = client.describe_configs(&resource, false).await;
-            let is_compacted = entries.unwrap_or_default().iter().any(|entry| {
-                entry.name == "cleanup.policy" && entry.value.as_deref() == Some("compact")
-            });
-            if is_compacted {
-                compacted.insert(topic);
-            }
-        }
-        compacted
+        conclude(format, "partitions", outcomes.collect(), |name, deleted| {
+            format!(
+                "Partition {name} begins at offset {}.",
+                deleted.low_watermark
+            )
+        })
     }
 
     async fn wanted(&self, client: &Client) -> Result<Vec<(TopicPartition, Offset)>> {
@@ -225,40 +162,6 @@ fn offsets_of(text: &str) -> Result<Vec<(TopicPartition, Offset)>, String> {
         }
     }
     Ok(offsets.into_iter().collect())
-}
-
-async fn ask(
-    connection: Arc<Connection>,
-    rows: Vec<(TopicPartition, Offset)>,
-    timeout_ms: i32,
-) -> Result<BTreeMap<TopicPartition, Result<Offset, klamm_base::ErrorCode>>, ClientError> {
-    let mut topics = BTreeMap::<&str, Vec<DeleteRecordsPartition>>::new();
-    for (partition, offset) in &rows {
-        let row = DeleteRecordsPartition::default()
-            .with_partition_index(partition.partition)
-            .with_offset(*offset);
-        topics.entry(&partition.topic).or_default().push(row);
-    }
-    let topic = |(name, rows)| {
-        DeleteRecordsTopic::default()
-            .with_name(topic_name(name))
-            .with_partitions(rows)
-    };
-    let request = DeleteRecordsRequest::default()
-        .with_topics(topics.into_iter().map(topic).collect())
-        .with_timeout_ms(timeout_ms);
-    let response = connection.send(&request).await?;
-    let mut answers = BTreeMap::new();
-    for topic in response.topics {
-        for row in topic.partitions {
-            let partition = TopicPartition::new(&**topic.name, row.partition_index);
-            answers.insert(
-                partition,
-                row.error_code.err().map_or(Ok(row.low_watermark), Err),
-            );
-        }
-    }
-    Ok(answers)
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ use super::connect::Connect;
 use super::error::Result;
 use super::output::Format;
 use super::runtime;
-use klamm_client::Client;
+use klamm_client::topics::OwnTopics;
 
 #[derive(Args)]
 #[command(after_help = "Examples:
@@ -86,7 +86,10 @@ pub fn run(args: TopicArgs) -> Result {
     })
 }
 
-/// Timeout of requests that change the cluster, as a field of the request.
-fn timeout_ms(client: &Client) -> i32 {
-    i32::try_from(client.options().request_timeout.as_millis()).unwrap_or(i32::MAX)
+fn own_topics(force: bool) -> OwnTopics {
+    if force {
+        OwnTopics::Force
+    } else {
+        OwnTopics::Protect
+    }
 }

@@ -3,7 +3,7 @@
 use clap::Args;
 use serde::Serialize;
 
-use crate::acl::lockout::{self, Change};
+use crate::acl::confirm::{Change, confirm};
 use crate::error::{CliError, Result};
 use crate::outcome::{Outcome, conclude};
 use crate::output::{Format, note};
@@ -46,7 +46,7 @@ impl Delete {
                 deleted_users: &self.names,
                 ..Change::default()
             };
-            lockout::confirm(client, change).await?;
+            confirm(client, change).await?;
         }
         let mut outcomes = Vec::new();
         for (name, mechanisms) in known {

@@ -7,8 +7,15 @@ use std::time::Duration;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 
+use crate::topics::DeleteError;
+use klamm_network::connection::ClientError;
+
 #[derive(Debug, thiserror::Error)]
 pub enum BenchError {
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    #[error(transparent)]
+    Delete(#[from] DeleteError),
     #[error("{address}: {operation}: {source}")]
     Io {
         address: String,

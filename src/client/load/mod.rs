@@ -12,6 +12,7 @@ mod answer;
 pub mod batch;
 mod connection;
 mod engine;
+pub mod blocking;
 pub mod error;
 pub mod exchange;
 pub mod figure;
@@ -277,7 +278,7 @@ impl StartingLine {
                 .expect("only this thread sets the start");
         }
         self.barrier.wait();
-        let read = || Ok((broker.cpu()?, Process::this().cpu()?));
+        let read = || -> Result<_> { Ok((broker.cpu()?, Process::this().cpu()?)) };
         self.sleep_until(window.from);
         let before: (Option<Duration>, Duration) = read()?;
         self.sleep_until(window.to);

@@ -15,7 +15,8 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::admin::{Admin, Leader, refused};
+use super::admin::Leader;
+use super::blocking::{Blocking, refused};
 use super::error::Result;
 use super::figure::Figure;
 use super::frame::{PRODUCE_VERSIONS, ProduceFrame};
@@ -73,8 +74,8 @@ struct Producer {
     transactional_id: StrBytes,
     topic: String,
     partition: i32,
-    leader: Admin,
-    coordinator: Admin,
+    leader: Blocking,
+    coordinator: Blocking,
     bumps: bool,
     produce_version: i16,
     frame: ProduceFrame,
@@ -84,11 +85,11 @@ struct Producer {
 }
 
 /// Whether the cluster has enabled `transaction.version` 2.
-fn bumps_epochs(admin: &mut Admin) -> Result<bool> {
+fn bumps_epochs(connection: &mut Blocking) -> Result<bool> {
     let (level, produce, end) = BUMPING;
-    if admin
+    if connection
         .version(ApiKey::Produce, produce, produce)
-        .and(admin.version(ApiKey::EndTxn, end, end))
+        .and(connection.version(ApiKey::EndTxn, end, end))
         .is_err()
     {
         return Ok(false);
@@ -97,7 +98,7 @@ fn bumps_epochs(admin: &mut Admin) -> Result<bool> {
     let request = ApiVersionsRequest::default()
         .with_client_software_name(software)
         .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
-    let answer = admin.call(&request, 3, 4)?;
+    let answer = connection.call(&request, 3, 4)?;
     refused(ApiKey::ApiVersions, answer.error_code, None)?;
     let finalized = answer
         .finalized_features
@@ -121,19 +122,19 @@ fn persistently<T>(api: ApiKey, mut ask: impl FnMut() -> Result<(i16, T)>) -> Re
 impl Producer {
     /// Finds the coordinator and initializes the producer id.
     fn start(broker: &Broker, number: usize, load: &TransactionLoad<'_>) -> Result<Self> {
-        let mut admin = Admin::connect(&broker.address)?;
+        let mut connection = Blocking::connect(&broker.address)?;
         let transactional_id = StrBytes::from_string(format!("{}-{number}", load.topic));
         let find = FindCoordinatorRequest::default()
             .with_key(transactional_id.clone())
             .with_key_type(1);
         let address = persistently(ApiKey::FindCoordinator, || {
-            let answer = admin.call(&find, 1, 3)?;
+            let answer = connection.call(&find, 1, 3)?;
             Ok((
                 answer.error_code,
                 format!("{}:{}", answer.host, answer.port),
             ))
         })?;
-        let mut coordinator = Admin::connect(&address)?;
+        let mut coordinator = Blocking::connect(&address)?;
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(TransactionalId(transactional_id.clone())))
             .with_transaction_timeout_ms(TIMEOUT_MS)
@@ -147,8 +148,8 @@ impl Producer {
             ))
         })?;
         let leader = &load.leaders[number % load.leaders.len()];
-        let bumps = bumps_epochs(&mut admin)?;
-        let (partition, leader) = (leader.partition, Admin::connect(&leader.address)?);
+        let bumps = bumps_epochs(&mut connection)?;
+        let (partition, leader) = (leader.partition, Blocking::connect(&leader.address)?);
         let newest = if bumps {
             PRODUCE_VERSIONS.1
         } else {

@@ -4,13 +4,13 @@ use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 
 use super::scan::Chunk;
-use crate::state::outcome;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId, Offset, TimestampMs, TopicPartition};
 use klamm_client::Client;
 use klamm_client::aborted::AbortedTransactions;
 use klamm_client::cluster::topic_name;
 use klamm_client::offsets::IsolationLevel;
+use klamm_client::problem::outcome;
 use klamm_network::connection::ClientError;
 use klamm_protocol::record::batches::batches;
 
@@ -68,14 +68,14 @@ impl Fetch {
             .await?
             .send_version(&self.request(), VERSION)
             .await?;
-        outcome(&name, response.error_code, None)?;
+        outcome(&name, response.error_code, &None)?;
         let row = response
             .responses
             .into_iter()
             .flat_map(|it| it.partitions)
             .next();
         let row = row.unwrap_or_default();
-        outcome(&name, row.error_code, None)?;
+        outcome(&name, row.error_code, &None)?;
         let batches = row.records.unwrap_or_default();
         if batches.is_empty() && response.throttle_time_ms > 0 {
             return Ok(None);

@@ -220,7 +220,7 @@ impl Controller {
         }
         check_exists(draft, kind, name)?;
         if kind == ResourceType::Topic {
-            coordinator_topics::check_changes(name, &changes)?;
+            coordinator_topics::check_changes(name, &changes, &self.config.http)?;
         }
         let resource = ConfigResource::new(kind, name);
         records.extend(

@@ -5,4 +5,5 @@ pub(crate) mod defaults;
 pub(crate) mod describe_quorum;
 pub(crate) mod features;
 pub(super) mod own_level;
+pub(crate) mod schema_ids;
 pub(crate) mod voters;

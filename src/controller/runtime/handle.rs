@@ -37,6 +37,7 @@ use klamm_network::peer::Peers;
 use klamm_protocol::agreement::{PublishDefaultsRequest, PublishDefaultsResponse};
 use klamm_protocol::balance::{BalanceRequest, BalanceResponse};
 use klamm_protocol::replicas::{ReportReplicasRequest, ReportReplicasResponse};
+use klamm_protocol::schema_ids::{KeepSchemaIdsRequest, KeepSchemaIdsResponse};
 use klamm_protocol::voters::{AlterVoterRequest, AlterVoterResponse};
 
 /// Sends requests to the active controller. Cheap to clone.
@@ -326,6 +327,13 @@ impl ControllerHandle {
         &self,
         request: PublishDefaultsRequest,
     ) -> Result<PublishDefaultsResponse, ApiError> {
+        self.ask(request).await
+    }
+
+    pub async fn keep_schema_ids(
+        &self,
+        request: KeepSchemaIdsRequest,
+    ) -> Result<KeepSchemaIdsResponse, ApiError> {
         self.ask(request).await
     }
 

@@ -66,10 +66,7 @@ fn topics_of_coordinators_never_grow() {
         world.create_on(name, &[&[1], &[1]]);
         let asked =
             |count| CreatePartitionsRequest::default().with_topics(vec![topic(name, count, None)]);
-        for (count, expected) in [
-            (4, "coordinators would no longer find"),
-            (2, "already has 2"),
-        ] {
+        for (count, expected) in [(4, "would no longer be found"), (2, "already has 2")] {
             let decision = world
                 .controller
                 .create_partitions(&world.image, &asked(count));

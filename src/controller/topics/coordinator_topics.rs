@@ -1,14 +1,15 @@
-//! Refuses changes that would lose the state of coordinators. Pure.
+//! Refuses changes that would lose the state of coordinators or of the schema registry. Pure.
 //!
 //! A coordinator finds a group or a transactional id by its hash modulo the number of partitions, and
 //! its state is the last record of every key. So the number of partitions is final, and records are
 //! compacted, never deleted by age or size. Kafka accepts such changes, and groups silently lose
-//! their committed offsets.
+//! their committed offsets. The registry reads one partition, and needs all its records, too.
 
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
 use klamm_base::config::Overrides;
 use klamm_base::config::alter::Change;
+use klamm_base::config::def::http::HttpConfig;
 use klamm_base::coordinator_topics::content;
 
 const CLEANUP_POLICY: &str = "cleanup.policy";
@@ -16,11 +17,12 @@ const COMPACT: &str = "compact";
 
 /// # Errors
 /// INVALID_PARTITIONS
-pub(crate) fn check_new_partitions(name: &str) -> Result<(), ApiError> {
+pub(crate) fn check_new_partitions(name: &str, http: &HttpConfig) -> Result<(), ApiError> {
     refuse(
         name,
+        content_with_schemas(name, http),
         ErrorCode::InvalidPartitions,
-        "with more partitions, coordinators would no longer find most of it",
+        "with more partitions, most of it would no longer be found",
     )
 }
 
@@ -29,6 +31,7 @@ pub(crate) fn check_new_partitions(name: &str) -> Result<(), ApiError> {
 pub fn check_deletion(name: &str) -> Result<(), ApiError> {
     refuse(
         name,
+        content(name),
         ErrorCode::InvalidTopicException,
         "to delete it all the same, use `klamm topic delete --force`",
     )
@@ -36,11 +39,16 @@ pub fn check_deletion(name: &str) -> Result<(), ApiError> {
 
 /// # Errors
 /// INVALID_CONFIG for another `cleanup.policy` than `compact`.
-pub(crate) fn check_changes(name: &str, changes: &[Change]) -> Result<(), ApiError> {
+pub(crate) fn check_changes(
+    name: &str,
+    changes: &[Change],
+    http: &HttpConfig,
+) -> Result<(), ApiError> {
     let policy = changes.iter().find(|change| change.name == CLEANUP_POLICY);
     match policy {
         Some(policy) if policy.value.as_deref() != Some(COMPACT) => refuse(
             name,
+            content_with_schemas(name, http),
             ErrorCode::InvalidConfig,
             "cleanup.policy must stay compact, or records would be deleted",
         ),
@@ -62,13 +70,24 @@ pub(crate) fn complete(name: &str, configs: &mut Overrides) -> Result<(), ApiErr
     }
     refuse(
         name,
+        content(name),
         ErrorCode::InvalidConfig,
         "cleanup.policy must be compact, or records would be deleted",
     )
 }
 
-fn refuse(name: &str, code: ErrorCode, reason: &str) -> Result<(), ApiError> {
-    match content(name) {
+fn content_with_schemas(name: &str, http: &HttpConfig) -> Option<&'static str> {
+    let has_schemas = http.has_registry && name == http.registry_topic;
+    content(name).or(has_schemas.then_some("the content of the schema registry"))
+}
+
+fn refuse(
+    name: &str,
+    content: Option<&str>,
+    code: ErrorCode,
+    reason: &str,
+) -> Result<(), ApiError> {
+    match content {
         Some(content) => {
             let message = format!("Topic {name} holds {content}: {reason}.");
             Err(ApiError::new(code, message))

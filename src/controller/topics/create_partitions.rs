@@ -94,7 +94,7 @@ impl Controller {
             );
             return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message));
         }
-        coordinator_topics::check_new_partitions(name)?;
+        coordinator_topics::check_new_partitions(name, &self.config.http)?;
         if additional > max_records {
             return Err(ApiError::too_many_records());
         }

@@ -87,9 +87,9 @@ impl State {
         Ok(())
     }
 
-    /// Keeps the id of a skipped schema from being given to another one.
-    pub fn reserve_id(&mut self, subject: &str, id: i32) {
-        let context = self.context_mut(names::context_of(subject));
+    /// Keeps the id of a skipped or lost schema from being given to another one.
+    pub fn reserve_id(&mut self, context: &str, id: i32) {
+        let context = self.context_mut(context);
         context.highest_id = context.highest_id.max(id);
     }
 
@@ -253,6 +253,12 @@ impl State {
 
     pub fn context(&self, name: &str) -> Context {
         self.contexts.get(name).copied().unwrap_or_default()
+    }
+
+    /// Of each context.
+    pub fn highest_ids(&self) -> impl Iterator<Item = (&str, i32)> {
+        let contexts = self.contexts.iter();
+        contexts.map(|(name, context)| (&**name, context.highest_id))
     }
 
     /// All listed contexts but the default one.

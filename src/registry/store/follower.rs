@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::leader::Leader;
+use crate::model::names::context_of;
 use crate::model::record::{Record, id_in};
 use crate::model::state::State;
 use klamm_base::ErrorCode;
@@ -133,6 +134,11 @@ async fn read(
             })?;
         }
         if next.view.position >= data.high_watermark {
+            if next.complete_at.is_none() {
+                for (context, id) in broker.metadata.image().schema_ids().iter() {
+                    next.view.state.reserve_id(context, id);
+                }
+            }
             next.complete_at = Some(Instant::now());
         }
         if next.complete_at.is_some() {
@@ -158,7 +164,7 @@ impl Progress {
         if position > 0 {
             tracing::warn!(
                 offset = position,
-                "the schema registry's topic does not begin at offset 0; if its first records were deleted, their schemas are lost, and their ids can be given again"
+                "the schema registry's topic does not begin at offset 0; if its first records were deleted, their schemas are lost"
             );
         }
         Self {
@@ -195,7 +201,7 @@ impl Progress {
             .and_then(|decoded| decoded.map_or(Ok(()), |it| self.view.state.apply(it)));
         let Err(reason) = applied else { return };
         if let Some((subject, id)) = record.value.as_deref().and_then(id_in) {
-            self.view.state.reserve_id(&subject, id);
+            self.view.state.reserve_id(context_of(&subject), id);
         }
         if !std::mem::replace(&mut self.has_warned, true) {
             tracing::warn!(

@@ -5,6 +5,7 @@
 //! - a batch is appended only at the position of the view from which it was decided
 
 mod follower;
+mod ids;
 mod leader;
 pub mod reader;
 pub mod writer;

@@ -10,8 +10,10 @@ use tokio::time::{sleep, timeout};
 
 pub use super::follower::View;
 use super::follower::{Views, follow};
+use super::ids;
 use super::leader::Leader;
 use klamm_base::ids::{NO_LEADER_EPOCH, Offset, TopicId};
+use klamm_base::metadata::MetadataImage;
 use klamm_client::offsets::OffsetSpec;
 use klamm_client::{Client, retry};
 use klamm_replica::isolation::Isolation;
@@ -115,13 +117,24 @@ impl Reader {
         })
     }
 
+    /// The leader of the topic reads it without a request, so that its ids reach the metadata.
+    pub async fn start_when_leading(&self) {
+        let broker = self.node.broker();
+        let leads = |image: &MetadataImage| {
+            let first = image.topic(&self.name).and_then(|it| it.partition(0));
+            ids::can_be_kept(image) && first.is_some_and(|it| it.leader == broker.id)
+        };
+        broker.metadata.wait_until(leads).await;
+        self.start();
+    }
+
     fn start(&self) {
         self.started.call_once(|| {
             let (node, name, views) = (self.node.clone(), self.name.clone(), self.views.clone());
             self.node.tasks().spawn(async move {
-                node.stop()
-                    .run_until_cancelled(follow(&node, &name, &views))
-                    .await;
+                let following = follow(&node, &name, &views);
+                let both = async { tokio::join!(following, ids::keep_all(node.broker(), &views)) };
+                node.stop().run_until_cancelled(both).await;
             });
         });
     }

@@ -5,18 +5,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::error::ParseResponseErrorCode;
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use kafka_protocol::messages::{CreateTopicsRequest, ListGroupsRequest};
+use kafka_protocol::messages::ListGroupsRequest;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::follower::{DECOMPRESSED_LIMIT, View};
-use super::reader::{PATIENCE, Reader};
+use super::ids;
+use super::reader::Reader;
 use crate::errors;
 use crate::model::record::Record;
 use klamm_base::ErrorCode;
 use klamm_base::coordinator_topics::CONSUMER_OFFSETS;
 use klamm_base::ids::{BrokerId, NO_LEADER_EPOCH};
-use klamm_client::cluster::topic_name;
+use klamm_base::own_topics::SCHEMAS;
+use klamm_client::topics::NewTopic;
 use klamm_client::{Client, retry};
 use klamm_network::connection::ClientError;
 use klamm_protocol::record::builder::BatchBuilder;
@@ -24,8 +25,6 @@ use klamm_protocol::record::compression::Codec;
 use klamm_protocol::record::owned;
 use klamm_web::{Error, Node};
 
-/// The topic of Confluent's registry, unless it is configured otherwise.
-const USUAL_NAME: &str = "_schemas";
 /// The protocol type of the group in which Confluent's registries elect their leader.
 const FOREIGN_PROTOCOL: &str = "sr";
 /// How the id of that group begins by default.
@@ -71,7 +70,7 @@ impl Writer {
         }
         self.check_alone(reader).await?;
         if view.topic.is_none() {
-            create_topic(reader).await?;
+            create_topic(&self.client, reader).await?;
             return reader.catch_up().await.map(Some);
         }
         check_topic(reader)?;
@@ -81,6 +80,15 @@ impl Writer {
         }
         let newer = self.append(reader, view, builder.build()).await?;
         if newer.is_none() {
+            let new_ids = records.iter().filter_map(|record| match record {
+                Record::Version(version) => Some((version.context(), version.id)),
+                _ => None,
+            });
+            let new_ids: Vec<_> = new_ids.collect();
+            self.obstacle = Some("the controller has not stored the new id".into());
+            while ids::keep(broker, &new_ids).await.is_err() {
+                sleep(PAUSE).await;
+            }
             // The next decision needs these records. They are safe even if this wait fails.
             let end = view.position + records.len() as i64;
             reader.reach((view.topic, end), retry::LONGEST_PAUSE).await;
@@ -142,7 +150,7 @@ impl Writer {
         let is_known = self
             .alone_at
             .is_some_and(|at| at.elapsed() < FOREIGN_CHECK_INTERVAL);
-        if is_known || *reader.name != *USUAL_NAME {
+        if is_known || *reader.name != *SCHEMAS {
             return Ok(());
         }
         let group = loop {
@@ -157,7 +165,7 @@ impl Writer {
             return Ok(());
         };
         Err(errors::not_permitted(format!(
-            "Another schema registry is running on this cluster (group {group}), so klamm only reads the topic {USUAL_NAME}. Send changes to that registry, or stop it. To run both, set schema.registry.topic to another topic."
+            "Another schema registry is running on this cluster (group {group}), so klamm only reads the topic {SCHEMAS}. Send changes to that registry, or stop it. To run both, set schema.registry.topic to another topic."
         )))
     }
 
@@ -243,7 +251,7 @@ fn check_topic(reader: &Reader) -> Result<(), Error> {
     Ok(())
 }
 
-async fn create_topic(reader: &Reader) -> Result<(), Error> {
+async fn create_topic(client: &Client, reader: &Reader) -> Result<(), Error> {
     let (broker, name) = (reader.node.broker(), &reader.name);
     let active = broker
         .metadata
@@ -256,41 +264,24 @@ async fn create_topic(reader: &Reader) -> Result<(), Error> {
         ("cleanup.policy", "compact"),
         ("max.message.bytes", BATCH_BYTES),
         ("unclean.leader.election.enable", "false"),
-        // A lost record would let its id be given again.
+        // Records that use a lost schema cannot be decoded.
         ("flush", "on-ack"),
     ];
-    let configs = configs.map(|(key, value)| {
-        CreatableTopicConfig::default()
-            .with_name(key.into())
-            .with_value(Some(value.into()))
-    });
-    let topic = CreatableTopic::default()
-        .with_name(topic_name(name))
-        .with_num_partitions(1)
-        .with_replication_factor(wanted.min(active as i16).max(1))
-        .with_configs(configs.into());
-    let request = CreateTopicsRequest::default()
-        .with_topics(vec![topic])
-        .with_timeout_ms(PATIENCE.as_millis() as i32);
-    let failed = |why: &dyn std::fmt::Display| {
-        errors::storage(format!(
-            "The schema registry cannot create its topic {name}: {why}"
-        ))
+    let topic = NewTopic {
+        partitions: Some(1),
+        replication_factor: Some(wanted.min(active as i16).max(1)),
+        configs: configs
+            .map(|(key, value)| (key.into(), value.into()))
+            .into(),
+        ..NewTopic::named(name)
     };
-    let response = broker.controller.create_topics(request).await;
-    for topic in response.map_err(|error| failed(&error))?.topics {
-        if let Some(code) = topic
-            .error_code
-            .err()
-            .filter(|it| *it != ErrorCode::TopicAlreadyExists)
-        {
-            return Err(failed(
-                &topic
-                    .error_message
-                    .map_or(code.to_string(), |it| it.to_string()),
-            ));
+    match client.create_topic(&topic, false).await {
+        Err(error) if error.code() != Some(ErrorCode::TopicAlreadyExists) => Err(errors::storage(
+            format!("The schema registry cannot create its topic {name}: {error}"),
+        )),
+        _ => {
+            broker.catch_up().await;
+            Ok(())
         }
     }
-    broker.catch_up().await;
-    Ok(())
 }

@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use kafka_protocol::messages::create_acls_request::AclCreation;
+use kafka_protocol::messages::DescribeAclsRequest;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
-use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
 use kafka_protocol::protocol::StrBytes;
 use serde::Deserialize;
 
-use super::call::{Answer, Call, check, only};
+use super::call::{Answer, Call, check};
 use super::resource::{List, Object, with_location};
 use klamm_base::metadata::access::{
-    AclFilter, AclOperation, AclPermission, AclResourceType, PatternType,
+    Acl, AclFilter, AclOperation, AclPermission, AclResource, AclResourceType, PatternType,
 };
+use klamm_network::connection::ClientError;
 use klamm_web::response::{self, escaped};
 use klamm_web::{Error, Request, StatusCode};
 
@@ -96,12 +96,10 @@ pub async fn delete(_: Arc<()>, request: Request) -> Answer {
         .with_host_filter(unless_empty(&filter.host))
         .with_operation(filter.operation)
         .with_permission_type(filter.permission);
-    let request = DeleteAclsRequest::default().with_filters(vec![filter]);
-    let row = only(call.client.send_controller(&request).await?.filter_results)?;
-    check(SUBJECT, row.error_code, &row.error_message)?;
+    let filters = vec![(SUBJECT.to_owned(), filter)];
+    let deleted = call.client.delete_matching_acls(filters).await?.remove(0)?;
     let mut rules = Vec::new();
-    for acl in row.matching_acls {
-        check(SUBJECT, acl.error_code, &acl.error_message)?;
+    for acl in deleted {
         rules.push(Rule {
             kind: acl.resource_type,
             name: acl.resource_name,
@@ -133,21 +131,14 @@ pub async fn create_batch(_: Arc<()>, request: Request) -> Answer {
 }
 
 async fn store(call: &Call, rules: Vec<Rule>) -> Result<(), Error> {
-    let creations = rules.into_iter().map(|rule| {
-        AclCreation::default()
-            .with_resource_type(rule.kind)
-            .with_resource_name(rule.name)
-            .with_resource_pattern_type(rule.pattern)
-            .with_principal(rule.principal)
-            .with_host(rule.host)
-            .with_operation(rule.operation)
-            .with_permission_type(rule.permission)
-    });
-    let request = CreateAclsRequest::default().with_creations(creations.collect());
-    let rows = call.client.send_controller(&request).await?.results;
-    for (number, row) in (1..).zip(&rows) {
-        let subject = format!("ACL {number} of {}", rows.len());
-        check(&subject, row.error_code, &row.error_message)?;
+    let acls: Vec<Acl> = rules.iter().map(Rule::acl).collect();
+    for (number, result) in (1..).zip(call.client.create_acls(&acls).await?) {
+        result.map_err(|mut error| {
+            if let ClientError::Refused { subject, .. } = &mut error {
+                *subject = format!("ACL {number} of {}", acls.len());
+            }
+            error
+        })?;
     }
     Ok(())
 }
@@ -172,6 +163,23 @@ impl Rule {
             operation: Choice::Operation.code(&acl.operation, is_filter)?,
             permission: Choice::Permission.code(&acl.permission, is_filter)?,
         })
+    }
+
+    /// # Panics
+    /// For a filter.
+    fn acl(&self) -> Acl {
+        const CHECKED: &str = "the codes of a new rule were checked";
+        Acl {
+            resource: AclResource {
+                kind: AclResourceType::from_code(self.kind).expect(CHECKED),
+                name: self.name.as_str().into(),
+                pattern: PatternType::from_code(self.pattern).expect(CHECKED),
+            },
+            principal: self.principal.as_str().into(),
+            host: self.host.as_str().into(),
+            operation: AclOperation::from_code(self.operation).expect(CHECKED),
+            permission: AclPermission::from_code(self.permission).expect(CHECKED),
+        }
     }
 
     /// `default` is the word for a missing choice.

@@ -7,12 +7,11 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
 use super::resource::Place;
-use klamm_base::ErrorCode;
 use klamm_base::ids::BrokerId;
 use klamm_client::cluster::Topics;
 use klamm_client::metadata::Topic;
+use klamm_client::problem::outcome;
 use klamm_client::{Client, ClusterMetadata};
-use klamm_network::connection::ClientError;
 use klamm_web::{Error, Request, Response, media};
 
 pub type Answer = Result<Response, Error>;
@@ -109,16 +108,7 @@ pub fn invalid_payload(why: &str) -> Error {
 
 /// The error in a row of a Kafka response.
 pub fn check(subject: &str, code: i16, message: &Option<StrBytes>) -> Result<(), Error> {
-    match ErrorCode::try_from_code(code) {
-        Some(code) => Err(ClientError::refused_with(subject, code, message.as_deref()).into()),
-        None => Ok(()),
-    }
-}
-
-/// The row of a response to a request with one row.
-pub fn only<T>(rows: Vec<T>) -> Result<T, Error> {
-    let empty = || Error::new(50002, "the broker's response is empty");
-    rows.into_iter().next().ok_or_else(empty)
+    Ok(outcome(subject, code, message)?)
 }
 
 /// The value of a configuration key. Confluent's proxy takes numbers and booleans, too.

@@ -3,27 +3,20 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use kafka_protocol::messages::create_topics_request::{
-    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
-};
-use kafka_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::call::{Answer, Call, check, config_value, invalid_payload, only};
+use super::call::{Answer, Call, config_value, invalid_payload};
 use super::resource::{List, Object, with_location};
 use crate::spelling::{number, required_number};
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
 use klamm_base::topic_name::validate_topic_name;
-use klamm_client::cluster::topic_name;
 use klamm_client::metadata::Topic;
+use klamm_client::topics::{self, OwnTopics};
 use klamm_web::{Error, Request, StatusCode, response};
 
 const KIND: &str = "KafkaTopic";
-/// How long the controller may take.
-const TIMEOUT_MS: i32 = 20_000;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -68,19 +61,16 @@ pub async fn create(_: Arc<()>, request: Request) -> Answer {
     let invalid = |why| invalid_payload(&format!("Invalid topic name. {why}"));
     validate_topic_name(&name).map_err(invalid)?;
     let topic = new.creatable()?;
-    let asked = match &topic.assignments[..] {
-        [] => (topic.num_partitions, topic.replication_factor),
-        all => (all.len() as i32, all[0].broker_ids.len() as i16),
+    let asked = match topic.assignment.values().next() {
+        None => (topic.partitions, topic.replication_factor),
+        Some(first) => (
+            Some(topic.assignment.len() as i32),
+            Some(first.len() as i16),
+        ),
     };
-    let request = CreateTopicsRequest::default()
-        .with_topics(vec![topic])
-        .with_timeout_ms(TIMEOUT_MS)
-        .with_validate_only(validate_only);
-    let row = only(call.client.send_controller(&request).await?.topics)?;
-    check(&format!("topic {name}"), row.error_code, &row.error_message)?;
-    // The response lacks the numbers if the caller may not describe the configuration.
-    let partitions = row.num_partitions.max(asked.0).max(0) as usize;
-    let replicas = row.replication_factor.max(asked.1).max(0) as usize;
+    let answer = call.client.create_topic(&topic, validate_only).await?;
+    let partitions = answer.partitions.or(asked.0).unwrap_or(0).max(0) as usize;
+    let replicas = answer.replication_factor.or(asked.1).unwrap_or(0).max(0) as usize;
     let created = shown(&call, &name, false, partitions, replicas).response();
     let status = match validate_only {
         true => StatusCode::OK,
@@ -94,58 +84,35 @@ pub async fn add_partitions(_: Arc<()>, request: Request) -> Answer {
     let mut call = Call::new(request)?;
     let NewCount { partitions_count } = call.body().await?;
     let name = call.request.param("topic_name");
-    let topic = CreatePartitionsTopic::default()
-        .with_name(topic_name(name))
-        .with_count(partitions_count)
-        .with_assignments(None);
-    let request = CreatePartitionsRequest::default()
-        .with_topics(vec![topic])
-        .with_timeout_ms(TIMEOUT_MS);
-    let row = only(call.client.send_controller(&request).await?.results)?;
-    check(&format!("topic {name}"), row.error_code, &row.error_message)?;
+    call.client
+        .create_partitions(name, partitions_count, false)
+        .await?;
     Ok(existing(&call, &call.topic().await?).response())
 }
 
 pub async fn delete(_: Arc<()>, request: Request) -> Answer {
     let call = Call::new(request)?;
     let name = call.request.param("topic_name");
-    let request = DeleteTopicsRequest::default()
-        .with_topic_names(vec![topic_name(name)])
-        .with_timeout_ms(TIMEOUT_MS);
-    // The last version that takes a list of names.
-    let deleted = call
-        .client
-        .controller()
-        .await?
-        .send_version(&request, 5)
-        .await?;
-    let row = only(deleted.responses)?;
-    check(&format!("topic {name}"), row.error_code, &row.error_message)?;
+    // Confluent's proxy deletes any topic, and its API has no way to insist.
+    call.client.delete_topic(name, OwnTopics::Force).await?;
     Ok(response::no_content())
 }
 
 impl NewTopic {
     /// Assignments win over the numbers, as in Confluent's proxy.
-    fn creatable(self) -> Result<CreatableTopic, Error> {
-        let mut topic = CreatableTopic::default().with_name(topic_name(&self.topic_name));
-        for (partition, brokers) in self.replicas_assignments.unwrap_or_default() {
-            let assignment = CreatableReplicaAssignment::default()
-                .with_partition_index(partition)
-                .with_broker_ids(brokers.into_iter().map(Into::into).collect());
-            topic.assignments.push(assignment);
-        }
-        let has_numbers = topic.assignments.is_empty();
-        topic.num_partitions = self.partitions_count.filter(|_| has_numbers).unwrap_or(-1);
-        topic.replication_factor = self
-            .replication_factor
-            .filter(|_| has_numbers)
-            .unwrap_or(-1);
+    fn creatable(self) -> Result<topics::NewTopic, Error> {
+        let mut configs = Vec::new();
         for NewConfig { name, value } in self.configs.unwrap_or_default() {
             let value = config_value(&name, value.as_deref())?;
-            let config = CreatableTopicConfig::default().with_name(name.into());
-            topic.configs.push(config.with_value(Some(value.into())));
+            configs.push((name, value));
         }
-        Ok(topic)
+        Ok(topics::NewTopic {
+            name: self.topic_name,
+            partitions: self.partitions_count,
+            replication_factor: self.replication_factor,
+            assignment: self.replicas_assignments.unwrap_or_default(),
+            configs,
+        })
     }
 }
 

@@ -147,7 +147,7 @@ fn an_unsafe_topic_is_not_written_and_a_new_one_is_read_from_its_start() {
     register(&http, "first", body(&["a"]));
     client.delete_topic(TOPIC);
     client.create_topic(TOPIC, &[COMPACT, ("max.message.bytes", "500")]);
-    assert_eq!(register(&http, "second", body(&["b"])), (1, 1));
+    assert_eq!(register(&http, "second", body(&["b"])), (2, 1));
     assert_eq!(http.get("/subjects").ok(), json!(["second"]));
     http.post("/subjects/s/versions", body(&[&"a".repeat(500)]))
         .error(42209);

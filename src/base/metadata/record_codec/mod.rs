@@ -43,6 +43,7 @@ mod kind {
     pub const NODE_DEFAULTS: u64 = 19;
     pub const BALANCE: u64 = 20;
     pub const AWAITED_NODES: u64 = 21;
+    pub const SCHEMA_ID: u64 = 22;
 }
 
 /// All types are still at their first version.
@@ -76,6 +77,11 @@ impl MetadataRecord {
             }),
             Self::AwaitedNodes { count } => framed(kind::AWAITED_NODES, &|w| {
                 w.uvarint(u64::from(*count));
+                w.tagged(&[]);
+            }),
+            Self::SchemaId { context, id } => framed(kind::SCHEMA_ID, &|w| {
+                w.str(context);
+                w.i64(i64::from(*id));
                 w.tagged(&[]);
             }),
             Self::FeatureLevel { name, level } => framed(kind::FEATURE_LEVEL, &|w| {
@@ -205,7 +211,7 @@ impl MetadataRecord {
         let version = input.uvarint()?;
         let len = input.len(1)?;
         let r = &mut Reader::new(input.bytes(len)?);
-        if !(kind::CLAIM_CONTROLLER..=kind::AWAITED_NODES).contains(&kind) {
+        if !(kind::CLAIM_CONTROLLER..=kind::SCHEMA_ID).contains(&kind) {
             return Err(DecodeError::UnknownType(kind));
         }
         if version != VERSION {
@@ -222,6 +228,10 @@ impl MetadataRecord {
             },
             kind::AWAITED_NODES => Self::AwaitedNodes {
                 count: u16::try_from(r.uvarint()?).map_err(|_| DecodeError::OutOfRange)?,
+            },
+            kind::SCHEMA_ID => Self::SchemaId {
+                context: r.text()?,
+                id: r.i32()?,
             },
             kind::FEATURE_LEVEL => Self::FeatureLevel {
                 name: r.text()?,

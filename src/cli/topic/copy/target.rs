@@ -2,24 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use kafka_protocol::error::ParseResponseErrorCode;
-use kafka_protocol::messages::CreateTopicsRequest;
-use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use kafka_protocol::protocol::StrBytes;
-
 use crate::error::{CliError, Result};
 use crate::output::note;
-use crate::topic::timeout_ms;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{ProducerEpoch, ProducerId, TopicId, TopicPartition};
 use klamm_client::Client;
-use klamm_client::cluster::{Topics, topic_name};
+use klamm_client::cluster::Topics;
 use klamm_client::configs::ConfigResource;
 use klamm_client::copy::resume::Checkpoint;
 use klamm_client::metadata::Topic;
 use klamm_client::producer::Identity;
+use klamm_client::topics::NewTopic;
 use klamm_client::words::plural;
-use klamm_network::connection::kafka_name;
+use klamm_network::connection::{ClientError, kafka_name};
 
 const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 
@@ -174,36 +169,24 @@ async fn create(here: &Client, there: &Client, source: &Topic, name: &str) -> Re
     let set = entries
         .into_iter()
         .filter(|entry| entry.is_set_here(&resource) && entry.name != TIMESTAMP_TYPE);
-    let configs = set.map(|entry| {
-        CreatableTopicConfig::default()
-            .with_name(StrBytes::from_string(entry.name))
-            .with_value(entry.value.map(StrBytes::from_string))
-    });
-    let topic = CreatableTopic::default()
-        .with_name(topic_name(name))
-        .with_num_partitions(source.partitions.len() as i32)
-        .with_replication_factor(-1)
-        .with_configs(configs.collect());
-    let request = CreateTopicsRequest::default()
-        .with_timeout_ms(timeout_ms(there))
-        .with_topics(vec![topic]);
-    let response = there.send_controller(&request).await?;
-    let refused = response
-        .topics
-        .first()
-        .and_then(|row| Some((row.error_code.err()?, row.error_message.as_deref())));
-    match refused {
-        None => {
+    let topic = NewTopic {
+        partitions: Some(source.partitions.len() as i32),
+        configs: set.filter_map(|it| Some((it.name, it.value?))).collect(),
+        ..NewTopic::named(name)
+    };
+    match there.create_topic(&topic, false).await {
+        Ok(_) => {
             note(format!("Created topic {name} like {}.", source.name));
             Ok(())
         }
-        Some((code, message)) => Err(CliError::failed_with_tip(
+        Err(ClientError::Refused { code, message, .. }) => Err(CliError::failed_with_tip(
             format!(
                 "cannot create topic {name} like {}: {}",
                 source.name,
-                message.map_or_else(|| kafka_name(code), str::to_owned)
+                message.unwrap_or_else(|| kafka_name(code))
             ),
             format!("create it with 'klamm topic create {name}', then copy again"),
         )),
+        Err(error) => Err(error.into()),
     }
 }

@@ -7,8 +7,9 @@ import { html } from "../lib/html.js";
 import { klamm } from "../lib/shell.js";
 import { Check, Field, FilterBox, Select } from "../ui/controls.js";
 import { Ask, Opener } from "../ui/dialog.js";
+import { useObjection } from "../ui/objection.js";
 import { Card, Content, Page } from "../ui/page.js";
-import { Badge, Empty, Loaded, Notice } from "../ui/states.js";
+import { Badge, Empty, Loaded } from "../ui/states.js";
 import { Table } from "../ui/table.js";
 import { toast } from "../ui/toast.js";
 
@@ -28,12 +29,15 @@ const TYPES = {
 const pattern = (rule) => rule.resource_name + (rule.pattern_type === "PREFIXED" ? "*" : "");
 const userOf = (rule) => rule.principal.replace(/^User:/, "");
 
-function commandOf(verb, rule, operations) {
+function commandOf(verb, rule, operations, yes) {
   const resource = { [TYPES[rule.resource_type][0]]: rule.resource_type === "CLUSTER" || pattern(rule) || "NAME" };
   const names = operations.join(",").toLowerCase().replaceAll("_", "-");
   return klamm(`acl ${verb}`, [userOf(rule) || "USER", names || "OPERATION"], {
     ...resource,
-    from: verb !== "remove" && rule.host !== "*" && rule.host,
+    // Without these two, the command would remove the similar rules, too.
+    permission: verb === "remove" && rule.permission.toLowerCase(),
+    from: (verb === "remove" || rule.host !== "*") && rule.host,
+    yes,
   });
 }
 
@@ -53,9 +57,6 @@ function ruleOf({ user, permission, type, name, host }) {
   };
 }
 
-const LockOut = () =>
-  html`<${Notice} tone="warn">Rules on the cluster decide who may change users and rules. Make sure that an administrator remains.<//>`;
-
 function Add({ reload, onClose }) {
   const { values, set, bind } = useForm({
     user: "",
@@ -68,12 +69,14 @@ function Add({ reload, onClose }) {
   const offered = [...TYPES[values.type][1], "ALL"];
   const operations = offered.filter((it) => values.chosen[it]);
   const rule = ruleOf(values);
+  const rules = operations.map((operation) => ({ ...rule, operation }));
+  const { yes, send, check } = useObjection(rules);
   async function action() {
-    await api("acls", { body: operations.map((operation) => ({ ...rule, operation })) });
-    toast(`Added ${plural(operations.length, "rule")}`);
+    const warnings = await send((yes) => api(`acls?yes=${yes}`, { body: rules }));
+    toast([`Added ${plural(operations.length, "rule")}`, ...warnings].join(". Warning: "));
     reload();
   }
-  return html`<${Ask} title="New rule" verb="Add rule" disabled=${!operations.length} command=${commandOf(values.permission.toLowerCase(), rule, operations)} action=${action} onClose=${onClose}>
+  return html`<${Ask} title="New rule" verb="Add rule" disabled=${!operations.length} command=${commandOf(values.permission.toLowerCase(), rule, operations, yes)} action=${action} onClose=${onClose}>
     <div class="columns">
       <${Field} label="User" required hint="* is everybody." ...${bind("user")} />
       <${Field} label="Permission" control=${Select} options=${[
@@ -88,21 +91,22 @@ function Add({ reload, onClose }) {
       ${offered.map((it) => html`<${Check} key=${it} checked=${values.chosen[it]} onChange=${(is) => set({ chosen: { ...values.chosen, [it]: is } })}>${words(it)}<//>`)}
     </fieldset>
     <${Field} label="From" placeholder="Any address" hint="An IP address, or a network such as 10.0.0.0/8." ...${bind("host")} />
-    ${values.type === "CLUSTER" && html`<${LockOut} />`}
+    ${check}
   <//>`;
 }
 
 function Remove({ rule, reload, onClose }) {
+  const { yes, send, check } = useObjection(rule);
   async function action() {
-    await api("acls", { method: "DELETE", body: [rule] });
+    await send((yes) => api(`acls?yes=${yes}`, { method: "DELETE", body: [rule] }));
     toast("Removed the rule");
     reload();
   }
   const resource =
     rule.resource_type === "CLUSTER" ? "the cluster" : `${words(rule.resource_type).toLowerCase()} ${pattern(rule)}`;
-  return html`<${Ask} title="Remove this rule?" verb="Remove rule" danger command=${commandOf("remove", rule, [rule.operation])} action=${action} onClose=${onClose}>
+  return html`<${Ask} title="Remove this rule?" verb="Remove rule" danger command=${commandOf("remove", rule, [rule.operation], yes)} action=${action} onClose=${onClose}>
     <p>${words(rule.permission)} <b>${visible(userOf(rule))}</b> the operation <b>${words(rule.operation)}</b> on <b>${visible(resource)}</b>.</p>
-    ${rule.resource_type === "CLUSTER" && html`<${LockOut} />`}
+    ${check}
   <//>`;
 }
 

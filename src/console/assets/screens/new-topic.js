@@ -2,7 +2,7 @@
 
 import { api } from "../lib/api.js";
 import { submitting, useAction, useForm, useLoad } from "../lib/hooks.js";
-import { html, useEffect } from "../lib/html.js";
+import { html, useEffect, useRef } from "../lib/html.js";
 import { go, link } from "../lib/route.js";
 import { klamm } from "../lib/shell.js";
 import { Button, Field } from "../ui/controls.js";
@@ -12,8 +12,12 @@ import { toast } from "../ui/toast.js";
 import { COMMON, Setting } from "./settings.js";
 
 export function NewTopic({ query }) {
-  const defaults = useLoad((signal) => api("topic-defaults", { signal }), []).data ?? { settings: [] };
   const { values, bind } = useForm({ name: query.name ?? "" });
+  // The default of min.insync.replicas depends on the number of replicas.
+  const asked = /^[1-9]\d{0,3}$/.test(values.replicas) ? `?replicas=${values.replicas}` : "";
+  const latest = useRef({ settings: [] });
+  latest.current = useLoad((signal) => api(`topic-defaults${asked}`, { signal }), [asked]).data ?? latest.current;
+  const defaults = latest.current;
   const chosen = useForm({});
   const { busy, error, run } = useAction();
   useEffect(() => document.querySelector("main input").focus(), []);

@@ -8,6 +8,7 @@ import { link } from "../lib/route.js";
 import { klamm } from "../lib/shell.js";
 import { Copy, Field, FilterBox } from "../ui/controls.js";
 import { Ask, Opener } from "../ui/dialog.js";
+import { useObjection } from "../ui/objection.js";
 import { Card, Content, Page } from "../ui/page.js";
 import { Badge, Empty, Loaded, Notice } from "../ui/states.js";
 import { Table } from "../ui/table.js";
@@ -40,15 +41,17 @@ function Password({ user, reload, onClose }) {
 }
 
 function Delete({ user, reload, onClose }) {
+  const { yes, send, check } = useObjection(user);
   async function action() {
-    await api(path`user?name=${user}`, { method: "DELETE" });
+    await send((yes) => api(path`user?name=${user}&yes=${yes}`, { method: "DELETE" }));
     toast(`Deleted user ${user}`);
     reload();
   }
   return html`<${Ask} title="Delete user ${visible(user)}?" verb="Delete user" danger typed=${isOwn(user) && user}
-    command=${klamm("user delete", [user])} action=${action} onClose=${onClose}>
+    command=${klamm("user delete", [user], { yes })} action=${action} onClose=${onClose}>
     <p>The user can no longer log in. Its ACLs remain, and would apply to a new user of the same name.</p>
-    ${isOwn(user) && html`<${Notice} tone="warn">This is your own user. Make sure that another administrator can log in.<//>`}
+    ${isOwn(user) && html`<${Notice} tone="warn">This is your own user.<//>`}
+    ${check}
   <//>`;
 }
 

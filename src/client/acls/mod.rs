@@ -1,13 +1,22 @@
-//! ACLs in Kafka's requests and responses, and in JSON output.
+//! Reads, creates and deletes ACLs. [`review`] says beforehand whether a change is a mistake.
+
+mod mistakes;
+pub mod names;
+pub mod review;
+pub mod settings;
 
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
+use kafka_protocol::messages::delete_acls_response::DeleteAclsMatchingAcl;
 use kafka_protocol::messages::describe_acls_response::DescribeAclsResource;
-use kafka_protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
+use kafka_protocol::messages::{
+    CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, DescribeAclsResponse,
+};
 use kafka_protocol::protocol::StrBytes;
 use serde::Serialize;
 
 use crate::Client;
+use crate::problem::outcome;
 use klamm_base::ErrorCode;
 use klamm_base::metadata::access::{
     Acl, AclOperation, AclPermission, AclResource, AclResourceType, PatternType,
@@ -93,6 +102,60 @@ fn read(row: &DescribeAclsResource, acls: &mut Vec<Acl>) -> Result<(), ClientErr
         });
     }
     Ok(())
+}
+
+impl Client {
+    /// Returns one result for each ACL, in their order.
+    pub async fn create_acls(
+        &self,
+        acls: &[Acl],
+    ) -> Result<Vec<Result<(), ClientError>>, ClientError> {
+        let creations = acls.iter().map(creation).collect();
+        let request = CreateAclsRequest::default().with_creations(creations);
+        let rows = self.send_controller(&request).await?.results;
+        check_count("CreateAcls", rows.len(), acls.len())?;
+        let results = acls.iter().zip(rows);
+        let results =
+            results.map(|(acl, row)| outcome(&acl.to_string(), row.error_code, &row.error_message));
+        Ok(results.collect())
+    }
+
+    /// Deletes what passes each filter, and returns it. A filter comes with its name for errors.
+    pub async fn delete_matching_acls(
+        &self,
+        filters: Vec<(String, DeleteAclsFilter)>,
+    ) -> Result<Vec<Result<Vec<DeleteAclsMatchingAcl>, ClientError>>, ClientError> {
+        let (names, filters): (Vec<String>, _) = filters.into_iter().unzip();
+        let request = DeleteAclsRequest::default().with_filters(filters);
+        let rows = self.send_controller(&request).await?.filter_results;
+        check_count("DeleteAcls", rows.len(), names.len())?;
+        let results = names.iter().zip(rows).map(|(name, row)| {
+            outcome(name, row.error_code, &row.error_message)?;
+            for acl in &row.matching_acls {
+                outcome(name, acl.error_code, &acl.error_message)?;
+            }
+            Ok(row.matching_acls)
+        });
+        Ok(results.collect())
+    }
+
+    /// Deletes exactly these ACLs. Returns one result for each, in their order.
+    pub async fn delete_acls(
+        &self,
+        acls: &[Acl],
+    ) -> Result<Vec<Result<(), ClientError>>, ClientError> {
+        let filters = acls.iter().map(|acl| (acl.to_string(), exactly(acl)));
+        let results = self.delete_matching_acls(filters.collect()).await?;
+        Ok(results.into_iter().map(|it| it.map(drop)).collect())
+    }
+}
+
+fn check_count(api: &'static str, rows: usize, asked: usize) -> Result<(), ClientError> {
+    if rows == asked {
+        return Ok(());
+    }
+    let missing = "a result for each rule".into();
+    Err(ClientError::Incomplete { api, missing })
 }
 
 pub fn creation(acl: &Acl) -> AclCreation {

@@ -1,11 +1,19 @@
 //! Names in a rule that probably never match, because they look like patterns or lists. Pure.
 
+use super::names;
 use klamm_base::metadata::access::{Acl, AclResource, AclResourceType};
 
 const ONLY_PREFIXES: &str = "rules know only whole names, '*' and prefixes such as 'orders-*'";
 
 /// Why a rule probably has no effect; `None` if it looks right.
 pub fn mistake(acl: &Acl) -> Option<String> {
+    if let Err(why) = names::host(&acl.host) {
+        return Some(format!("no client connects from {:?}: {why}", &*acl.host));
+    }
+    if !names::exists(acl.operation, acl.resource.kind) {
+        let operation = acl.operation.name();
+        return Some(format!("{operation} does not apply to {}", acl.resource));
+    }
     of_user(&acl.principal).or_else(|| of_resource(&acl.resource))
 }
 
@@ -57,18 +65,35 @@ fn of_resource(resource: &AclResource) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::acl::rules::{Resources, acls, principal};
-    use klamm_base::metadata::access::{AclOperation, AclPermission};
+    use klamm_base::metadata::access::{AclOperation, AclPermission, PatternType};
+
+    fn rule(user: &str, kind: AclResourceType, name: &str) -> Acl {
+        let prefix = name.strip_suffix('*').filter(|it| !it.is_empty());
+        Acl {
+            resource: AclResource {
+                kind,
+                name: prefix.unwrap_or(name).into(),
+                pattern: prefix.map_or(PatternType::Literal, |_| PatternType::Prefixed),
+            },
+            principal: format!("User:{}", user.trim_start_matches("User:")).into(),
+            host: "*".into(),
+            operation: AclOperation::Read,
+            permission: AclPermission::Deny,
+        }
+    }
 
     fn is_mistake(user: &str, topic: &str, group: &str) -> bool {
-        let resources = Resources {
-            topics: vec![topic.into()],
-            group: vec![group.into()],
-            ..Resources::default()
-        };
-        let (user, read) = (principal(user), [AclOperation::Read]);
-        let acls = acls(&user, AclPermission::Deny, &read, &resources.all(), &[]);
-        acls.unwrap().iter().any(|acl| mistake(acl).is_some())
+        let on_topic = rule(user, AclResourceType::Topic, topic);
+        let on_group = rule(user, AclResourceType::Group, group);
+        mistake(&on_topic).or(mistake(&on_group)).is_some()
+    }
+
+    #[test]
+    fn host_names_and_foreign_operations_are_mistakes() {
+        let mut acl = rule("alice", AclResourceType::Topic, "t");
+        acl.host = "db.example.org".into();
+        assert!(mistake(&acl).is_some());
+        assert!(mistake(&rule("alice", AclResourceType::Cluster, "kafka-cluster")).is_some());
     }
 
     #[test]

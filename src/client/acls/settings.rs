@@ -1,10 +1,10 @@
 //! The settings with which the brokers decide where no rule does.
 
-use crate::error::{CliError, Result};
+use crate::Client;
+use crate::cluster::Topics;
+use crate::configs::ConfigResource;
 use klamm_base::config::{BrokerConfig, Inputs, load};
-use klamm_client::Client;
-use klamm_client::cluster::Topics;
-use klamm_client::configs::ConfigResource;
+use klamm_network::connection::ClientError;
 
 const KEYS: [&str; 3] = [
     "super.users",
@@ -13,7 +13,7 @@ const KEYS: [&str; 3] = [
 ];
 
 /// Asks a broker. That needs the right to describe its configuration.
-pub async fn of_authorizer(client: &Client) -> Result<BrokerConfig> {
+pub async fn of_authorizer(client: &Client) -> Result<BrokerConfig, ClientError> {
     let metadata = client.metadata(Topics::None, false).await?;
     let Some(broker) = metadata.brokers.keys().next() else {
         return Ok(BrokerConfig::default());
@@ -29,6 +29,9 @@ pub async fn of_authorizer(client: &Client) -> Result<BrokerConfig> {
         set: set.collect(),
         ..Inputs::default()
     });
-    let settings = settings.map_err(|problems| CliError::failed(problems.to_string()))?;
+    let settings = settings.map_err(|problems| ClientError::Incomplete {
+        api: "DescribeConfigs",
+        missing: format!("usable settings of the authorizer: {problems}"),
+    })?;
     Ok(BrokerConfig::of(&settings))
 }

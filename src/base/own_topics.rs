@@ -1,0 +1,43 @@
+//! The topics that hold the cluster's state, and what is lost with them. Pure.
+
+use crate::coordinator_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
+
+/// The default of `schema.registry.topic`, here and in Confluent's registry.
+pub const SCHEMAS: &str = "_schemas";
+
+/// What happens if a topic, or records in it, are deleted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Loss {
+    pub effect: &'static str,
+    /// A less destructive command that the user probably wants.
+    pub instead: &'static str,
+}
+
+/// `None` for the topics of users. [`SCHEMAS`] counts even if `registry_topic` is another one, because
+/// another registry probably uses it then.
+pub fn loss(name: &str, registry_topic: &str) -> Option<Loss> {
+    let (effect, instead) = match name {
+        CONSUMER_OFFSETS => (
+            "all groups would lose their offsets, and read from the end or the beginning",
+            "'klamm group delete GROUP' deletes the offsets of one group",
+        ),
+        TRANSACTION_STATE => (
+            "open transactions would hang, and commits in progress could not complete",
+            "'klamm transaction fence ID' aborts the transaction of one id",
+        ),
+        SHARE_GROUP_STATE => (
+            "all share groups would get no records until their offsets are reset",
+            "'klamm group delete GROUP' deletes the progress of one group",
+        ),
+        _ if name == SCHEMAS || name == registry_topic => (
+            "schemas would be lost, and the records that use them could no longer be decoded",
+            "'klamm schema delete SUBJECT' deletes the schemas of one subject",
+        ),
+        _ => return None,
+    };
+    Some(Loss { effect, instead })
+}
+
+pub fn is_own(name: &str, registry_topic: &str) -> bool {
+    loss(name, registry_topic).is_some()
+}

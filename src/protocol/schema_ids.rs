@@ -1,0 +1,21 @@
+//! A node tells the controller which ids its schema registry has seen. Needs level 2 of `klamm.version`.
+
+use kafka_protocol::protocol::StrBytes;
+
+use super::fields::{api, fields};
+
+fields! {
+    HighestId {
+        context: StrBytes,
+        id: i32,
+    }
+
+    KeepSchemaIdsRequest {
+        broker_id: i32,
+        ids: Vec<HighestId>,
+    }
+
+    KeepSchemaIdsResponse {}
+}
+
+api!(10_019, 0..=0, KeepSchemaIdsRequest => KeepSchemaIdsResponse);

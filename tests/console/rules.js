@@ -1,0 +1,37 @@
+// The console makes the checks of `klamm acl`, and its commands change the same rules.
+
+import assert from "node:assert/strict";
+import { Broker } from "./broker.js";
+import { scenario } from "./harness.js";
+
+const SETTINGS = ["authorizer.class.name=StandardAuthorizer", "super.users=User:ANONYMOUS"];
+
+scenario("a rule that denies nothing needs a confirmation, and a removal keeps similar rules", async (user, page) => {
+  const node = await new Broker().start(SETTINGS);
+  try {
+    user.expected.push("409");
+    node.shell("klamm acl allow bob read '*-pii' && klamm acl deny bob read '*-pii' --from 10.0.0.1 --yes");
+    await user.open("acls", node.url);
+    await user.click("Add rule");
+    await user.field("User").fill("bob");
+    await user.field("Permission").selectOption("DENY");
+    await user.field("Name").fill("*-pii");
+    await user.field("Read").check();
+    await user.confirm("Add rule");
+    await user.sees("rules know only whole names");
+    await user.field("Do it all the same").check();
+    const command = () => page.getByRole("dialog").locator(".command code").textContent();
+    assert.match(await command(), / --yes/);
+    await user.confirm("Add rule");
+    await user.seesColumn("Rules", "Permission", ["Allow", "Deny", "Deny"]);
+
+    await page.getByRole("button", { name: "Remove the rule" }).nth(1).click();
+    node.shell(await command());
+    await page.reload();
+    await user.seesColumn("Rules", "Permission", ["Allow", "Deny"]);
+    await user.seesColumn("Rules", "From", ["Any address", "10.0.0.1"]);
+    await page.goto("about:blank");
+  } finally {
+    await node.stop();
+  }
+});

@@ -1,0 +1,197 @@
+//! The commands, the REST proxy and the console share their safeguards.
+
+use serde_json::{Value, json};
+
+use super::client::Http;
+use super::secured;
+use crate::cli::terminal::Terminal;
+use crate::support::TestNode;
+use crate::support::cluster::Cluster;
+
+fn register(http: &Http, subject: &str, field: &str) -> i64 {
+    let schema = json!({"type": "record", "name": "R", "fields": [{"name": field, "type": "int"}]});
+    let body = json!({"schema": schema.to_string()});
+    let answer = http.post(&format!("/subjects/{subject}/versions"), body);
+    answer.ok()["id"].as_i64().unwrap()
+}
+
+#[test]
+fn schemas_are_not_deleted_by_accident() {
+    for topic in ["_schemas", "types"] {
+        let node = TestNode::start(&[&format!("schema.registry.topic={topic}")]);
+        let (at, http) = (Terminal::at(&node), Http::to(node.address()));
+        register(&http, "s", "a");
+        at.ok("topic create orders");
+        for command in ["delete orders {}", "delete-records {} --all"] {
+            let command = format!("topic {}", command.replace("{}", topic));
+            at.fails(1, &command, &["schemas would be lost", "--force"]);
+        }
+        for change in [
+            "--config cleanup.policy=compact,delete",
+            "--delete-config cleanup.policy",
+            "--partitions 2",
+        ] {
+            let command = format!("topic alter {topic} {change}");
+            at.fails(1, &command, &["holds the content of the schema registry"]);
+        }
+        let in_console = format!("/console/api/topics/{topic}");
+        assert!(
+            http.delete(&in_console)
+                .error(400)
+                .contains("schemas would be lost")
+        );
+        let policy = json!({"cleanup.policy": "delete"});
+        assert_eq!(
+            http.put(&format!("{in_console}/settings"), policy).status,
+            400
+        );
+        assert_eq!(at.ok("topic delete '*' --yes"), "Deleted topic orders.\n");
+        assert_eq!(http.get("/subjects").ok(), json!(["s"]));
+
+        at.ok(&format!("topic delete {topic} --force"));
+        assert_eq!(http.get("/subjects").ok(), json!([]));
+    }
+}
+
+#[test]
+fn no_id_is_given_twice_after_the_topic_is_deleted() {
+    let mut cluster = Cluster::start(3, &[]);
+    let nodes = Vec::from_iter(cluster.nodes.iter().map(|it| Http::to(it.address())));
+    assert_eq!(register(&nodes[0], "s", "a"), 1);
+    assert_eq!(register(&nodes[1], "t", "b"), 2);
+    assert_eq!(register(&nodes[1], ":.eu:s", "a"), 1);
+    Terminal::of(cluster.nodes[0].address().to_string()).ok("topic delete _schemas --force");
+    cluster.nodes.iter_mut().for_each(|it| it.kill());
+    cluster.nodes.iter_mut().for_each(|it| it.start_again());
+    cluster.wait_for("the registry", || {
+        let answer = nodes[2].try_call("GET", "/subjects", &json!(null)).ok()?;
+        (answer.status == 200).then_some(())
+    });
+    assert_eq!(register(&nodes[2], "u", "c"), 3);
+    assert_eq!(register(&nodes[2], ":.eu:u", "c"), 2);
+    nodes[2].get("/schemas/ids/1").error(40403);
+}
+
+#[test]
+fn ids_that_a_mirror_has_written_are_kept_without_a_request() {
+    let node = TestNode::start(&[]);
+    let at = Terminal::at(&node);
+    at.ok("topic create _schemas --config cleanup.policy=compact");
+    let key = json!({"keytype": "SCHEMA", "subject": "s", "version": 1, "magic": 1});
+    let value = json!({"id": 41, "schema": "\"int\""});
+    let line = json!({"key": key.to_string(), "value": value.to_string()});
+    at.ok_with(&format!("{line}\n"), "produce _schemas --input json");
+    let metadata = &node.node().broker().metadata;
+    node.block_on(async {
+        let kept = metadata.wait_until(|image| !image.schema_ids().lacks(".", 41));
+        tokio::time::timeout(crate::support::node::DEADLINE, kept)
+            .await
+            .unwrap()
+    });
+    at.ok("topic delete _schemas --force");
+    assert_eq!(register(&Http::to(node.address()), "t", "a"), 42);
+}
+
+fn rule(user: &str, permission: &str, operation: &str, kind: &str, name: &str) -> Value {
+    json!({
+        "principal": format!("User:{user}"), "permission": permission, "operation": operation, "host": "*",
+        "resource_type": kind, "resource_name": name, "pattern_type": "LITERAL",
+    })
+}
+
+#[test]
+fn console_refuses_the_deny_rules_that_the_command_refuses() {
+    let node = secured::node(&[]);
+    let admin = secured::user(&node, "admin");
+    let mut from_name = rule("bob", "DENY", "READ", "TOPIC", "t");
+    from_name["host"] = json!("db.example.org");
+    for (useless, reason) in [
+        (
+            rule("bob", "DENY", "READ", "TOPIC", "*-pii"),
+            "only whole names",
+        ),
+        (
+            rule("bob,carol", "DENY", "READ", "TOPIC", "t"),
+            "for one user",
+        ),
+        (rule("admin", "DENY", "READ", "TOPIC", "t"), "super.users"),
+        (from_name, "IP address"),
+    ] {
+        let refusal = admin
+            .post("/console/api/acls", json!([useless]))
+            .error(40910);
+        assert!(refusal.contains(reason), "{refusal}");
+    }
+    assert_eq!(admin.get("/console/api/acls").ok(), json!([]));
+
+    let insisted = json!([rule("bob", "DENY", "READ", "TOPIC", "*-pii")]);
+    admin
+        .post("/console/api/acls?yes=true", insisted.clone())
+        .ok();
+    assert_eq!(admin.get("/console/api/acls").ok(), insisted);
+    let allowed = json!([rule("bob", "ALLOW", "READ", "TOPIC", "a,b")]);
+    let warnings = admin.post("/console/api/acls", allowed).ok();
+    assert!(
+        warnings[0]
+            .as_str()
+            .unwrap()
+            .contains("nothing is likely to match")
+    );
+    // The registry checks rights on one spelling of a subject.
+    let spelt = json!([rule("bob", "DENY", "READ", "SUBJECT", ":.:z")]);
+    admin.post("/console/api/acls", spelt).ok();
+    let stored = admin.get("/console/api/acls").ok();
+    let expected = rule("bob", "DENY", "READ", "SUBJECT", "z");
+    assert!(stored.as_array().unwrap().contains(&expected));
+}
+
+#[test]
+fn console_asks_before_it_locks_out_the_last_administrator() {
+    let node = secured::node(&[]);
+    let (admin, alice) = (secured::user(&node, "admin"), secured::user(&node, "alice"));
+    let on_cluster = |permission| {
+        json!([rule(
+            "alice",
+            permission,
+            "ALTER",
+            "CLUSTER",
+            "kafka-cluster"
+        )])
+    };
+    admin.post("/console/api/acls", on_cluster("ALLOW")).ok();
+    for (method, permission) in [("DELETE", "ALLOW"), ("POST", "DENY")] {
+        let refusal = alice.call(method, "/console/api/acls", on_cluster(permission));
+        assert!(refusal.error(40910).contains("no known user"));
+    }
+    alice
+        .call("DELETE", "/console/api/acls?yes=true", on_cluster("ALLOW"))
+        .ok();
+    assert_eq!(admin.get("/console/api/acls").ok(), json!([]));
+}
+
+#[test]
+fn console_shows_the_defaults_that_a_new_topic_gets() {
+    let cluster = Cluster::start(3, &[]);
+    let http = Http::to(cluster.nodes[0].address());
+    let min_isr = |settings: &Value| {
+        let mut all = settings.as_array().unwrap().iter();
+        all.find(|it| it["name"] == "min.insync.replicas").unwrap()["default"].clone()
+    };
+    for (name, replicas, expected) in [("usual", None, "2"), ("single", Some(1), "1")] {
+        let query = replicas.map_or(String::new(), |count| format!("?replicas={count}"));
+        let shown = http
+            .get(&format!("/console/api/topic-defaults{query}"))
+            .ok();
+        assert_eq!(shown["replicas"], "3");
+        assert_eq!(min_isr(&shown["settings"]), expected);
+        http.post(
+            "/console/api/topics",
+            json!({"name": name, "replicas": replicas}),
+        )
+        .ok();
+        let settings = http
+            .get(&format!("/console/api/topics/{name}/settings"))
+            .ok();
+        assert_eq!(min_isr(&settings), expected);
+    }
+}
