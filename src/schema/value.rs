@@ -176,6 +176,26 @@ pub fn fits_escaped(text: &[u8], is_escaped: fn(u8) -> bool, room: usize) -> boo
     text.len() * 6 <= room || text.len() + escaped() * 5 <= room
 }
 
+/// Whether two numbers are equal digit by digit, as `1.50` and `15e-1` are. Signs are not compared.
+pub fn same_digits(a: &str, b: &str) -> bool {
+    let significant = |text: &str| {
+        let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
+        let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+        let all = [whole.trim_start_matches(['-', '+']), fraction].concat();
+        let digits = all.trim_matches('0');
+        if digits.is_empty() {
+            return Some((String::new(), 0));
+        }
+        let zeros = all.len() - all.trim_end_matches('0').len();
+        let exponent = i64::from(exponent.parse::<i32>().ok()?);
+        Some((
+            digits.into(),
+            exponent + zeros as i64 - fraction.len() as i64,
+        ))
+    };
+    significant(a).is_some_and(|it| Some(it) == significant(b))
+}
+
 /// `None` if the number stays as it was written.
 fn java_number(text: &str, numbers: Numbers) -> Option<String> {
     match numbers {

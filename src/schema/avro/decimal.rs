@@ -56,6 +56,17 @@ impl Decimal {
         Ok(())
     }
 
+    /// Whether a text looks like the plain spelling of this decimal. Digits without a point count only if
+    /// the scale is 0, because short bytes often look like them.
+    pub fn is_numeral(self, text: &str) -> bool {
+        let is_digits = |it: &str| !it.is_empty() && it.bytes().all(|byte| byte.is_ascii_digit());
+        let unsigned = text.strip_prefix('-').unwrap_or(text);
+        match unsigned.split_once('.') {
+            Some((whole, fraction)) => is_digits(whole) && is_digits(fraction),
+            None => self.scale == 0 && is_digits(unsigned),
+        }
+    }
+
     /// The fewest bytes for a number such as `-12.50` or `1e3`. It is never rounded.
     pub fn parse(self, text: &str) -> Result<Vec<u8>, String> {
         let Self { precision, scale } = self;

@@ -6,7 +6,7 @@ use super::types::{Enum, Id, Kind, Record, Shape, Type, Types, Union};
 use crate::description::{Mismatch, Spelling};
 use crate::fault::{Fault, Outcome, excerpt, fault, listed, nearest, too_deep};
 use crate::limits;
-use crate::value::Value;
+use crate::value::{Value, same_digits};
 use crate::varint;
 use crate::work::Work;
 
@@ -16,9 +16,38 @@ const STEPS_PER_ATTEMPT: usize = 16;
 #[derive(Clone, Copy, PartialEq)]
 enum Syntax {
     Avro,
+    /// Avro's own, from a sender that may have meant the plain spelling.
+    Assumed,
     Plain,
     /// A default in the schema: unions are bare, and logical types have no text.
     Default,
+}
+
+/// How much a value changes in a type. A union takes the branch that changes it least.
+#[derive(Clone, Copy, PartialEq, PartialOrd)]
+enum Change {
+    None,
+    /// It is rounded to a double.
+    Slight,
+    /// It is rounded to a float, or it reads differently afterwards, as a number that becomes a date.
+    Any,
+}
+
+impl crate::Schema {
+    /// Like [`encode`](Self::encode) with [`Spelling::Avro`], for a sender that has stated no spelling.
+    /// It rejects a record that has another value in the plain spelling.
+    pub fn encode_unambiguous(
+        &self,
+        json: &str,
+        message: Option<&str>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Mismatch> {
+        let Self::Avro(schema) = self else {
+            return self.encode(json, Spelling::Avro, message, out);
+        };
+        let before = out.len();
+        encode_in(&schema.0, json, Syntax::Assumed, out).inspect_err(|_| out.truncate(before))
+    }
 }
 
 pub fn encode(
@@ -27,17 +56,24 @@ pub fn encode(
     spelling: Spelling,
     out: &mut Vec<u8>,
 ) -> Result<(), Mismatch> {
+    let syntax = match spelling {
+        Spelling::Avro => Syntax::Avro,
+        Spelling::Plain => Syntax::Plain,
+    };
+    encode_in(types, json, syntax, out)
+}
+
+fn encode_in(types: &Types, json: &str, syntax: Syntax, out: &mut Vec<u8>) -> Result<(), Mismatch> {
     let value = Value::parse_record(json)?;
     let mut encoder = Encoder {
         types,
-        syntax: match spelling {
-            Spelling::Avro => Syntax::Avro,
-            Spelling::Plain => Syntax::Plain,
-        },
+        syntax,
         work: Work::for_record(json),
         out_limit: out.len() + limits::DECODED_BYTES,
         depth: 0,
         trying: false,
+        allowed: Change::Any,
+        denied_changes: 0,
         out,
     };
     let root = &types[types.root];
@@ -61,6 +97,9 @@ struct Encoder<'a> {
     depth: usize,
     /// Set while one of several branches is tried. Its error is dropped, so it need not be worded.
     trying: bool,
+    /// Less than [`Change::Any`] only while branches are tried.
+    allowed: Change,
+    denied_changes: usize,
     out: &'a mut Vec<u8>,
 }
 
@@ -87,6 +126,15 @@ impl Encoder<'_> {
         self.fault(&|| format!("expected {what}, found {}", value.shown()))
     }
 
+    /// Rules out the branch that is being tried if `changes` is true, unless this change is allowed.
+    fn check_change(&mut self, change: Change, changes: &dyn Fn() -> bool) -> Outcome {
+        if change <= self.allowed || self.syntax == Syntax::Default || !changes() {
+            return Ok(());
+        }
+        self.denied_changes += 1;
+        Err(fault(""))
+    }
+
     fn count(&mut self, count: usize) {
         varint::write_signed(count as i64, self.out);
     }
@@ -105,7 +153,12 @@ impl Encoder<'_> {
         match (&it.kind, value) {
             (Kind::Null, Value::Null) => {}
             (Kind::Boolean, Value::Bool(value)) => self.out.push(u8::from(*value)),
-            (Kind::Int | Kind::Long, _) => varint::write_signed(self.integer(it, value)?, self.out),
+            (Kind::Int | Kind::Long, _) => {
+                let number = self.integer(it, value)?;
+                let becomes_time = self.logical(it).is_some() && value.as_str().is_none();
+                self.check_change(Change::Any, &|| becomes_time)?;
+                varint::write_signed(number, self.out);
+            }
             (Kind::Float | Kind::Double, _) => self.fraction(it, value)?,
             (Kind::String, Value::String(text)) => self.sized(text.as_bytes()),
             (Kind::Bytes, _) => self.bytes(it, value).map(|bytes| self.sized(&bytes))?,
@@ -173,21 +226,31 @@ impl Encoder<'_> {
             }
             _ => ("", false),
         };
-        let written = if let Kind::Float = it.kind {
-            let number = text
-                .parse::<f32>()
-                .ok()
-                .filter(|it| is_special || it.is_finite());
-            number.map(|it| self.out.extend(it.to_le_bytes()))
+        let misfit = || self.expected(it.kind.word(), value);
+        if let Kind::Float = it.kind {
+            let number = text.parse::<f32>().ok();
+            let number = number.filter(|it| is_special || it.is_finite());
+            let number = number.ok_or_else(misfit)?;
+            self.check_change(Change::Any, &|| !is_special && is_rounded(text, number))?;
+            self.out.extend(number.to_le_bytes());
         } else {
-            text.parse::<f64>()
-                .ok()
-                .map(|it| self.out.extend(it.to_le_bytes()))
-        };
-        written.ok_or_else(|| self.expected(it.kind.word(), value))
+            let number = text.parse::<f64>().map_err(|_| misfit())?;
+            self.check_change(Change::Slight, &|| !is_special && is_rounded(text, number))?;
+            self.out.extend(number.to_le_bytes());
+        }
+        Ok(())
     }
 
     fn bytes(&mut self, it: &Type, value: &Value) -> Outcome<Vec<u8>> {
+        if let (Syntax::Assumed, Some(Logical::Decimal(decimal))) = (self.syntax, it.logical)
+            && decimal.has_text()
+            && value.as_str().is_some_and(|text| decimal.is_numeral(text))
+        {
+            return Err(fault(format!(
+                "{} is a number in the plain spelling, but the bytes of another number in Avro's own; state the spelling, plain or avro",
+                value.shown()
+            )));
+        }
         let bytes = match (self.logical(it), value) {
             (Some(Logical::Decimal(decimal)), Value::String(text) | Value::Number(text)) => {
                 decimal.parse(text)
@@ -208,9 +271,19 @@ impl Encoder<'_> {
             }
         };
         let bytes = bytes.map_err(|what| self.expected(&what, value))?;
-        if let Some(Logical::Decimal(_)) = self.logical(it) {
-            // The conversion takes quadratic time, and a text as short as `1e999` has many digits.
-            self.spend(bytes.len().pow(2) / 4)?;
+        let text = value.as_str().unwrap_or_default();
+        match self.logical(it) {
+            Some(Logical::Decimal(_)) => {
+                // The conversion takes quadratic time, and a text as short as `1e999` has many digits.
+                self.spend(bytes.len().pow(2) / 4)?;
+                let has_leading_zero = matches!(text.as_bytes(), [b'0', b'0'..=b'9', ..]);
+                self.check_change(Change::Any, &|| has_leading_zero)?;
+            }
+            Some(Logical::Uuid) => {
+                let is_respelled = text.len() != uuid::fmt::Hyphenated::LENGTH;
+                self.check_change(Change::Any, &|| is_respelled)?;
+            }
+            _ => {}
         }
         Ok(bytes)
     }
@@ -291,8 +364,10 @@ impl Encoder<'_> {
             _ => None,
         };
         match (named, self.syntax) {
-            (Some((at, inner)), Syntax::Avro) => return self.branch(union, at, inner),
-            (None, Syntax::Avro) => return Err(self.unnamed_branch(union, value)),
+            (Some((at, inner)), Syntax::Avro | Syntax::Assumed) => {
+                return self.branch(union, at, inner);
+            }
+            (None, Syntax::Avro | Syntax::Assumed) => return Err(self.unnamed_branch(union, value)),
             (Some((at, inner)), _) if self.attempt(union, at, inner) => return Ok(()),
             _ => {}
         }
@@ -321,9 +396,29 @@ impl Encoder<'_> {
         }
     }
 
-    /// Encodes the value in the first branch that accepts it. Except in a default, branches of the
-    /// value's own shape come first: `5` is an int in a union of double and int.
+    /// Encodes the value in the branch that changes it least.
     fn fitting_branch(&mut self, union: &Union, value: &Value) -> Option<usize> {
+        let (types, shape, allowed) = (self.types, Shape::of(value), self.allowed);
+        let branches = union.branches.iter();
+        let alike = branches.filter(|it| types[it.id].shape() == Some(shape));
+        if matches!(shape, Shape::Array | Shape::Object) && alike.count() < 2 {
+            return self.first_fitting_branch(union, value);
+        }
+        for change in [Change::None, Change::Slight, Change::Any] {
+            let denied = self.denied_changes;
+            self.allowed = change;
+            let found = self.first_fitting_branch(union, value);
+            self.allowed = allowed;
+            if found.is_some() || change == allowed || self.denied_changes == denied {
+                return found;
+            }
+        }
+        None
+    }
+
+    /// Except in a default, branches of the value's own shape come first: `5` is an int in a union of
+    /// double and int.
+    fn first_fitting_branch(&mut self, union: &Union, value: &Value) -> Option<usize> {
         let (types, shape) = (self.types, Some(Shape::of(value)));
         let is_default = self.syntax == Syntax::Default;
         let preferred = |at: &usize| is_default || types[union.branches[*at].id].shape() == shape;
@@ -366,6 +461,12 @@ impl Encoder<'_> {
             },
         )
     }
+}
+
+/// Whether the decoder prints another number than `text`.
+fn is_rounded(text: &str, stored: impl serde::Serialize) -> bool {
+    let printed = serde_json::to_string(&stored).expect("a float is JSON");
+    !same_digits(text, &printed)
 }
 
 fn unknown_field(it: &Type, record: &Record, members: &[(String, Value)]) -> String {

@@ -186,6 +186,79 @@ fn other_inputs_are_accepted_in_the_plain_spelling() {
 }
 
 #[test]
+fn union_takes_the_branch_that_keeps_the_value() {
+    let decimal = logical("bytes", "decimal");
+    let date = logical("int", "date");
+    let uuid = "{'type':'fixed','name':'U','size':16,'logicalType':'uuid'}";
+    let with = |name, kind| record(name, &format!("{{'name':'x','type':'{kind}'}}"));
+    let records = format!("{},{}", with("A", "float"), with("B", "double"));
+    let hash = "'0123456789abcdef0123456789abcdef'";
+    for (branches, typed, printed) in [
+        ("'float','double'", "0.1", "0.1"),
+        ("'float','double'", "0.123456789", "{'double':0.123456789}"),
+        ("'float','double'", "1e-60", "{'double':1e-60}"),
+        (
+            "'int','float','double'",
+            "3000000001",
+            "{'double':3000000001.0}",
+        ),
+        ("'double','long'", "9007199254740993.0", "9007199254740993"),
+        (
+            &format!("'double',{decimal}"),
+            "9007199254740993.25",
+            "'9007199254740993.25'",
+        ),
+        (&format!("{date},'double'"), "5", "5.0"),
+        (&format!("{decimal},'string'"), "'007'", "{'string':'007'}"),
+        (
+            &format!("{uuid},'string'"),
+            hash,
+            &format!("{{'string':{hash}}}"),
+        ),
+        (&records, "{'x':0.5}", "{'A':{'x':0.5}}"),
+        (&records, "{'x':0.123456789}", "{'B':{'x':0.123456789}}"),
+        // No branch keeps these.
+        (
+            "'float','double'",
+            "0.10000000000000000001",
+            "{'double':0.1}",
+        ),
+        ("'string','float'", "0.123456789", "0.12345679"),
+        (&format!("'string',{date}"), "5", "{'int':'1970-01-06'}"),
+        // The sender has chosen.
+        ("'float','double'", "{'float':0.123456789}", "0.12345679"),
+    ] {
+        let schema = schema(&format!("[{branches}]"));
+        let bytes = encode(&schema, &json(typed), Plain).unwrap();
+        assert_eq!(decode(&schema, &bytes, Plain).unwrap(), json(printed));
+    }
+}
+
+#[test]
+fn decimal_that_depends_on_the_spelling_is_rejected_unless_that_is_stated() {
+    for (scale, typed, is_ambiguous) in [
+        (2, "12.50", true),
+        (2, "-0.5", true),
+        (2, "12", false),
+        (2, "1.", false),
+        (0, "12", true),
+        (0, "a", false),
+    ] {
+        let decimal =
+            format!("{{'type':'bytes','logicalType':'decimal','precision':20,'scale':{scale}}}");
+        let schema = schema(&holding(&decimal));
+        let (typed, mut out) = (json(&format!("{{'a':'{typed}'}}")), Vec::new());
+        let stated = encode(&schema, &typed, Avro).unwrap();
+        let assumed = schema.encode_unambiguous(&typed, None, &mut out);
+        if is_ambiguous {
+            assert_fails(assumed, "state the spelling");
+        } else {
+            assert_eq!((assumed, out), (Ok(()), stated));
+        }
+    }
+}
+
+#[test]
 fn json_that_does_not_fit_is_rejected_with_its_place() {
     let customer = record("C", "{'name':'email','type':'string'}");
     let customers = format!("{{'type':'array','items':['null',{customer}]}}");

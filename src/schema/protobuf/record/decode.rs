@@ -185,7 +185,10 @@ impl Decoder<'_> {
                 }
             }
             self.comma();
-            self.string(&slot.json_name);
+            match wire::member_name(message, slot) {
+                Some(name) => self.string(name),
+                None => self.string(&slot.number.to_string()),
+            }
             self.put(":");
             self.field(slot, items)
                 .map_err(|it| it.in_field(&slot.name))?;
@@ -296,7 +299,9 @@ impl Decoder<'_> {
             Kind::Scalar(scalar) => {
                 let bits = match integer(written) {
                     Some(number) => numbers::from_integer(scalar, number),
-                    None => numbers::from_text(scalar, written),
+                    // For protoc, `1e999` is infinity.
+                    None => numbers::from_text(scalar, written)
+                        .or_else(|| numbers::from_float(scalar, written.parse().ok()?)),
                 };
                 numbers::print(scalar, bits.unwrap_or(0), self.out);
             }
@@ -316,13 +321,19 @@ impl Decoder<'_> {
             Special::Any => self.any(text(last(items, 1))?, last(items, 2))?,
             Special::Wrapper => self.field(&message.slots[0], items)?,
             Special::Value => match items.last().and_then(|it| message.numbered(it.number)) {
+                Some(Slot {
+                    kind: Kind::Scalar(Scalar::Double),
+                    number,
+                    ..
+                }) if !f64::from_bits(last(items, *number).bits()).is_finite() => {
+                    return Err(fault(
+                        "the Value is infinite or NaN, and would become a string in JSON",
+                    ));
+                }
                 Some(slot) => self.field(slot, numbered(items, slot.number))?,
                 None => self.put("null"),
             },
-            Special::FieldMask => {
-                let paths = items.iter().map(|&it| Ok(camel_case(text(it)?, false)));
-                self.checked_string(&paths.collect::<Outcome<Vec<_>>>()?.join(","))?;
-            }
+            Special::FieldMask => self.field_mask(message, items)?,
             Special::Timestamp
                 if wire::TIMESTAMP_SECONDS.contains(&seconds)
                     && (0..1_000_000_000).contains(&nanos) =>
@@ -342,6 +353,23 @@ impl Decoder<'_> {
             }
         }
         Ok(())
+    }
+
+    /// A mask with a path that its string would change, such as `userId`, is printed as a plain message.
+    fn field_mask(&mut self, message: &MessageType, items: &[Item]) -> Outcome {
+        let mut paths = Vec::with_capacity(items.len());
+        for item in items {
+            let stored = text(*item)?;
+            let path = camel_case(stored, false);
+            if path.is_empty() || path.contains(',') || wire::snake_case(&path).ne(stored.bytes()) {
+                self.put("{");
+                self.members(message, items)?;
+                self.put("}");
+                return Ok(());
+            }
+            paths.push(path);
+        }
+        self.checked_string(&paths.join(","))
     }
 
     /// A message that the schema does not define is printed in base64.

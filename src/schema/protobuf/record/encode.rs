@@ -1,5 +1,7 @@
 //! Encodes a record from Protobuf's JSON mapping. Fields are written in the order of their numbers.
 
+use std::str::FromStr;
+
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD_NO_PAD;
 use prost_reflect::prost_types::{Duration, Timestamp};
@@ -49,6 +51,22 @@ fn string(value: &Value) -> Outcome<&str> {
     value.as_str().ok_or_else(|| expected("a string", value))
 }
 
+/// A time or a duration. The parser would cut off digits after the ninth, and a leap second.
+fn exact_time<T: FromStr>(text: &str) -> Option<T> {
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+    let digits = fraction.bytes().take_while(u8::is_ascii_digit);
+    let is_cut = digits.skip(9).any(|digit| digit != b'0') || whole.contains(":60");
+    text.parse().ok().filter(|_| !is_cut)
+}
+
+/// The field that a member means. The decoder uses the number of a field whose names belong to others.
+fn slot_of<'a>(message: &'a MessageType, key: &str) -> Option<&'a Slot> {
+    message.named(key).or_else(|| {
+        let slot = message.numbered(key.parse().ok()?)?;
+        wire::member_name(message, slot).is_none().then_some(slot)
+    })
+}
+
 fn bits(scalar: Scalar, value: &Value) -> Option<u64> {
     match value {
         Value::Bool(flag) if scalar == Scalar::Bool => Some(u64::from(*flag)),
@@ -81,7 +99,7 @@ impl Encoder<'_> {
         let mut given = Vec::with_capacity(members.len());
         for (key, value) in members.iter().filter(|it| Some(&*it.0) != ignored) {
             let unknown = || fault("the schema has no such field").in_field(key);
-            let slot = message.named(key).ok_or_else(unknown)?;
+            let slot = slot_of(message, key).ok_or_else(unknown)?;
             if *value != Value::Null || self.accepts_null(slot) {
                 given.push((slot, value));
             }
@@ -243,6 +261,14 @@ impl Encoder<'_> {
             Special::Value => {
                 let number = match value {
                     Value::Null => 1,
+                    // This type stands for any JSON, so senders do not expect an id to be rounded.
+                    Value::Number(text)
+                        if !text.contains(['.', 'e', 'E'])
+                            && numbers::exact_double(text).is_none() =>
+                    {
+                        let what = "an integer that a double can hold, or a string";
+                        return Err(expected(what, value));
+                    }
                     Value::Number(_) => 2,
                     Value::String(_) => 3,
                     Value::Bool(_) => 4,
@@ -255,20 +281,19 @@ impl Encoder<'_> {
                     value,
                 )
             }
-            Special::FieldMask => self.field_mask(string(value)?),
+            Special::FieldMask => match value {
+                Value::Object(members) => self.members(message, members, None),
+                _ => self.field_mask(string(value)?),
+            },
             Special::Timestamp => {
-                let time = string(value)?
-                    .parse()
-                    .ok()
+                let time = exact_time(string(value)?)
                     .filter(|it: &Timestamp| wire::TIMESTAMP_SECONDS.contains(&it.seconds));
                 let time =
                     time.ok_or_else(|| expected("a time such as \"2030-01-31T12:00:00Z\"", value))?;
                 self.time(time.seconds, time.nanos)
             }
             Special::Duration => {
-                let time = string(value)?
-                    .parse()
-                    .ok()
+                let time = exact_time(string(value)?)
                     .filter(|it: &Duration| wire::DURATION_SECONDS.contains(&it.seconds));
                 let time = time.ok_or_else(|| expected("a duration such as \"1.5s\"", value))?;
                 self.time(time.seconds, time.nanos)
@@ -292,10 +317,7 @@ impl Encoder<'_> {
     fn field_mask(&mut self, paths: &str) -> Outcome {
         for path in paths.split(',').filter(|it| !it.is_empty()) {
             let start = self.tag(1, DELIMITED);
-            for byte in path.bytes() {
-                self.out.extend(byte.is_ascii_uppercase().then_some(b'_'));
-                self.out.push(byte.to_ascii_lowercase());
-            }
+            self.out.extend(wire::snake_case(path));
             wire::put_length(start, self.out);
         }
         Ok(())

@@ -3,18 +3,38 @@
 use std::io::Write;
 
 use crate::protobuf::tree::Scalar::{self, *};
+use crate::value::same_digits;
 use crate::varint::{unzigzag, zigzag};
 
 /// `None` if the text is not a value of this type.
 pub fn from_text(scalar: Scalar, text: &str) -> Option<u64> {
     match scalar {
         Bool => text.parse::<bool>().ok().map(u64::from),
-        Float | Double => from_float(scalar, text.parse().ok()?),
+        // By way of a double, it would be rounded twice.
+        Float => {
+            let number = text.parse::<f32>().ok()?;
+            is_in_range(text, number.into()).then_some(number.to_bits().into())
+        }
+        Double => {
+            let number = text.parse::<f64>().ok()?;
+            is_in_range(text, number).then_some(number.to_bits())
+        }
         _ => match text.parse() {
             Ok(number) => from_integer(scalar, number),
-            Err(_) => from_float(scalar, text.parse().ok()?),
+            Err(_) => from_float(scalar, exact_double(text)?),
         },
     }
+}
+
+/// Only a word, such as `Infinity`, may mean infinity.
+fn is_in_range(text: &str, number: f64) -> bool {
+    number.is_finite() || !text.contains(|c: char| c.is_ascii_digit())
+}
+
+/// `None` if the nearest double is printed as another number.
+pub fn exact_double(text: &str) -> Option<f64> {
+    let number = text.parse::<f64>().ok()?;
+    same_digits(text, &format!("{number:e}")).then_some(number)
 }
 
 pub fn from_float(scalar: Scalar, number: f64) -> Option<u64> {

@@ -3,7 +3,7 @@
 use crate::fault::{Fault, Outcome, excerpt, fault, too_deep};
 use crate::limits::DEPTH;
 use crate::protobuf::tree::Scalar;
-use crate::protobuf::types::{Id, Kind, ROOT, Types};
+use crate::protobuf::types::{Id, Kind, MessageType, ROOT, Slot, Types};
 use crate::varint;
 
 pub const VARINT: u8 = 0;
@@ -64,6 +64,20 @@ pub fn packed_type(types: &Types, url: &str) -> Option<Id> {
         Kind::Message(id) => Some(id),
         _ => None,
     }
+}
+
+/// The name of a field in JSON. In proto2, `a_b` and `aB` can be two fields with one JSON name.
+pub fn member_name<'a>(message: &MessageType, slot: &'a Slot) -> Option<&'a str> {
+    let is_own = |name: &&str| message.named(name).map(|it| it.number) == Some(slot.number);
+    [&*slot.json_name, &*slot.name].into_iter().find(is_own)
+}
+
+/// A path of a `FieldMask`, from its spelling in JSON.
+pub fn snake_case(path: &str) -> impl Iterator<Item = u8> {
+    path.bytes().flat_map(|byte| {
+        let underscore = byte.is_ascii_uppercase().then_some(b'_');
+        underscore.into_iter().chain([byte.to_ascii_lowercase()])
+    })
 }
 
 pub fn wire_type(kind: &Kind) -> u8 {

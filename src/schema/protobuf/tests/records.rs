@@ -44,6 +44,59 @@ fn well_known_types_have_their_own_json() {
 }
 
 #[test]
+fn values_that_a_type_would_change_are_rejected() {
+    let numbers = proto3("message M { int64 n = 1; double d = 2; float f = 3; }");
+    let known = parsed(KNOWN);
+    for (schema, json) in [
+        (&numbers, r#"{"n":4503599627370497.5}"#),
+        (&numbers, r#"{"n":1.00000000000000000001}"#),
+        (&numbers, r#"{"n":1e-400}"#),
+        (&numbers, r#"{"d":"1e999"}"#),
+        (&numbers, r#"{"f":1e39}"#),
+        (&known, r#"{"t":"2030-01-31T12:00:00.0000000001Z"}"#),
+        (&known, r#"{"t":"2016-12-31T23:59:60Z"}"#),
+        (&known, r#"{"d":"0.0000000001s"}"#),
+        (&known, r#"{"v":{"id":9007199254740993}}"#),
+    ] {
+        let error = encoded(schema, None, json).expect_err(json);
+        assert!(error.contains("expected"), "{error}");
+    }
+    let nan_value = [&[0, 0x1a, 9, 0x11][..], &f64::NAN.to_le_bytes()].concat();
+    assert!(decoded(&known, &nan_value).unwrap_err().contains("NaN"));
+}
+
+#[test]
+fn printed_records_encode_to_the_same_bytes() {
+    let floats = proto3("message M { float f = 1; }");
+    let twins = parsed(
+        "message M { optional int32 a_b = 1; optional int32 aB = 2; optional int32 cD = 3; optional int32 c_d = 4; }",
+    );
+    // As a double, the digits of this float are nearer to its neighbour.
+    let float = [&[0, 0x0d][..], &0x15ae_43fd_u32.to_le_bytes()].concat();
+    for (schema, bytes, json) in [
+        (&floats, &float[..], r#"{"f":7.038531E-26}"#),
+        (
+            &twins,
+            b"\0\x08\x01\x10\x02\x18\x03\x20\x04",
+            r#"{"a_b":1,"aB":2,"3":3,"cD":4}"#,
+        ),
+        (
+            &parsed(KNOWN),
+            b"\0\x2a\x04\x0a\x02aB",
+            r#"{"f":{"paths":["aB"]}}"#,
+        ),
+        (
+            &parsed(KNOWN),
+            b"\0\x2a\x05\x0a\x03a_1",
+            r#"{"f":{"paths":["a_1"]}}"#,
+        ),
+    ] {
+        assert_eq!(decoded(schema, bytes).unwrap(), json);
+        assert_eq!(encoded(schema, None, json).unwrap(), bytes);
+    }
+}
+
+#[test]
 fn indexes_name_the_message() {
     let schema = proto3(
         "package p; message A { message X {} } message B { message W {} message X { bool on = 1; } }",
