@@ -114,7 +114,8 @@ pub struct ProduceArgs {
 enum FormName {
     /// A line is a value, or a key and a value with --key-separator
     Lines,
-    /// JSON objects as 'klamm consume --output json' prints them, or an array of them
+    /// JSON objects as 'klamm consume --output json' prints them, or an array of them, such as a
+    /// download of the console
     Json,
     /// Each file, or all of standard input, is one value
     Whole,
@@ -188,14 +189,15 @@ impl ProduceArgs {
                 self.topic
             )));
         }
-        let encoder = self.schemas.encoder(&self.connect, &self.topic);
-        let encoder = runtime::unless_interrupted(encoder).await?;
+        let is_json = self.input == FormName::Json;
+        let schemas = self.schemas.open(&self.connect, &self.topic, is_json);
+        let (encoder, lookup) = runtime::unless_interrupted(schemas).await?;
         if self.files.is_empty() && io::stdin().is_terminal() && io::stderr().is_terminal() {
             note("Each line is one record. Ctrl-D ends the input.");
         }
         let progress = self.progress()?;
         let stop = producer.stopper();
-        let feeder = Feeder::new(producer, self.template(), encoder, self.rate);
+        let feeder = Feeder::new(producer, self.template(), encoder, lookup, self.rate);
         let (files, bar) = (self.files.clone(), progress.clone());
         let feeding = thread::spawn(move || source::feed(feeder, &files, &bar));
 

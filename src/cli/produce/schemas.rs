@@ -12,6 +12,7 @@ use crate::schema::file::FileOptions;
 use crate::schema::lookup::{self, PartName};
 use klamm_base::visible::escaped;
 use klamm_client::input::encoder::{Encoder, Encoding};
+use klamm_client::input::lookup::Lookup;
 use klamm_client::registry::{Part, Registry, Version};
 use klamm_schema::Format;
 use klamm_schema::framing::SchemaId;
@@ -23,6 +24,10 @@ pub struct Schemas {
     /// the following options implies this for its part [default: value]
     #[arg(long, value_enum, value_name = "PARTS", value_delimiter = ',', num_args = 0..=1, require_equals = true, default_missing_value = "value")]
     encode: Vec<PartName>,
+    /// With --input json, write decoded keys or values as JSON, and not with the schema that their line
+    /// names [default: key,value]
+    #[arg(long, value_enum, value_name = "PARTS", value_delimiter = ',', num_args = 0..=1, require_equals = true, default_missing_values = ["key", "value"])]
+    no_encode: Vec<PartName>,
     /// Subject of the values
     #[arg(long, value_name = "SUBJECT", value_parser = lookup::subject)]
     value_subject: Option<String>,
@@ -72,18 +77,32 @@ impl Schemas {
         self.encode.iter().any(|it| it.part() == part) || self.chosen(part) != Chosen::default()
     }
 
-    /// Fetches the schemas. Without any, no registry is needed.
-    pub async fn encoder(&self, connect: &Connect, topic: &str) -> Result<Encoder> {
+    /// Fetches the schemas of the options. Those that JSON objects name are looked up later. Without any
+    /// schema, no registry is needed.
+    pub async fn open(
+        &self,
+        connect: &Connect,
+        topic: &str,
+        is_json: bool,
+    ) -> Result<(Encoder, Option<Lookup>)> {
         let mut encoder = Encoder::default();
-        if !Part::BOTH.into_iter().any(|part| self.encodes(part)) {
-            return Ok(encoder);
+        for part in self.no_encode.iter().map(|it| it.part()) {
+            if self.encodes(part) {
+                return Err(CliError::Usage(format!(
+                    "--no-encode includes the {part}s, but another option chooses their schema; name only the other part, as in --no-encode=PART"
+                )));
+            }
+            encoder.never_encode(part);
+        }
+        if !is_json && !Part::BOTH.into_iter().any(|part| self.encodes(part)) {
+            return Ok((encoder, None));
         }
         let registry = connect.registry(&self.registry)?;
         for part in Part::BOTH.into_iter().filter(|part| self.encodes(*part)) {
             let encoding = self.chosen(part).encoding(&registry, part, topic).await?;
             encoder.set(part, encoding);
         }
-        Ok(encoder)
+        Ok((encoder, is_json.then(|| Lookup::new(registry, topic))))
     }
 
     fn chosen(&self, part: Part) -> Chosen {

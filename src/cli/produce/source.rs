@@ -15,12 +15,7 @@ use klamm_client::input::feeder::{Feeder, InputError};
 /// producer accepts no more records.
 pub fn feed(mut feeder: Feeder, files: &[PathBuf], progress: &ProgressBar) -> Result {
     let mut feed_one = |input: &mut dyn Read, path: &Path| {
-        let warn = |saved_as: &str| {
-            note(format!(
-                "warning: {} is saved as {saved_as}, and its bytes go into the records as they are; save it as plain UTF-8 to change that",
-                path.display()
-            ));
-        };
+        let warn = |about: &str| note(format!("warning: {} {about}", path.display()));
         let fed = feeder.feed(input, &warn, &|bytes| progress.inc(bytes));
         fed.map_err(|error| match error {
             InputError::Read(error) => CliError::file("read", path)(error),

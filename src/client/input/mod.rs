@@ -3,5 +3,8 @@
 pub mod encoder;
 pub mod encoding;
 pub mod feeder;
+pub mod lookup;
+mod object;
+mod order;
 mod pieces;
 pub mod template;

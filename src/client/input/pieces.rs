@@ -19,7 +19,7 @@ pub struct Pieces<R> {
     /// Number of the next line.
     line: u64,
     /// Whether an open array contains the JSON objects.
-    in_array: bool,
+    pub in_array: bool,
     done: bool,
 }
 

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 
+use super::object::Object;
 use crate::producer::accumulator::NewRecord;
-use crate::records::json;
 use klamm_base::ids::TimestampMs;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,52 +51,46 @@ impl Template {
         separators.any(|it| it.contains(&0))
     }
 
-    /// The record for one piece of the input, and its partition if that is fixed. `None` for an
-    /// empty line in keyed input.
-    pub fn record(
+    /// Applies the options to the record of a JSON object.
+    pub(super) fn complete(&self, object: &mut Object<'_>, now: TimestampMs) {
+        // Another topic may have fewer partitions.
+        let own_partition = object.partition.filter(|_| self.keep_partition);
+        object.partition = self.partition.or(own_partition);
+        object.record.timestamp = self.timestamp.or(object.timestamp).unwrap_or(now);
+        if let Some(key) = &self.key {
+            object.replace_key(key.clone());
+        }
+        object.record.headers.extend(self.headers.iter().cloned());
+    }
+
+    /// The record for a line or a whole input. `None` for an empty line in keyed input.
+    pub(super) fn record(
         &self,
         input: Bytes,
         now: TimestampMs,
-    ) -> Result<Option<(Option<i32>, NewRecord)>, String> {
+    ) -> Result<Option<NewRecord>, String> {
         let stamp = self.timestamp.unwrap_or(now);
-        match self.form {
-            InputForm::Json => {
-                let mut parsed = json::parse(&input, self.keep_partition)?;
-                let record = &mut parsed.record;
-                record.timestamp = self.timestamp.or(parsed.timestamp).unwrap_or(now);
-                record.headers.extend(self.headers.iter().cloned());
-                if let Some(key) = &self.key {
-                    record.key = Some(key.clone());
-                }
-                Ok(Some((self.partition.or(parsed.partition), parsed.record)))
-            }
-            InputForm::Whole => Ok(Some((
-                self.partition,
-                self.with(self.key.clone(), Some(input), stamp),
-            ))),
-            InputForm::Lines => {
-                let (key, value) = match &self.key_separator {
-                    None => (self.key.clone(), input),
-                    Some(separator) => match find(&input, separator) {
-                        Some(at) => (Some(input.slice(..at)), input.slice(at + separator.len()..)),
-                        None if input.trim_ascii().is_empty() => return Ok(None),
-                        None => {
-                            let separator = String::from_utf8_lossy(separator);
-                            return Err(format!("there is no {separator:?} between key and value"));
-                        }
-                    },
-                };
-                let not_null = |bytes: &Bytes| {
-                    self.null_marker
-                        .as_ref()
-                        .is_none_or(|marker| bytes != marker.as_bytes())
-                };
-                Ok(Some((
-                    self.partition,
-                    self.with(key.filter(not_null), Some(value).filter(not_null), stamp),
-                )))
-            }
+        if self.form == InputForm::Whole {
+            return Ok(Some(self.with(self.key.clone(), Some(input), stamp)));
         }
+        let (key, value) = match &self.key_separator {
+            None => (self.key.clone(), input),
+            Some(separator) => match find(&input, separator) {
+                Some(at) => (Some(input.slice(..at)), input.slice(at + separator.len()..)),
+                None if input.trim_ascii().is_empty() => return Ok(None),
+                None => {
+                    let separator = String::from_utf8_lossy(separator);
+                    return Err(format!("there is no {separator:?} between key and value"));
+                }
+            },
+        };
+        let not_null = |bytes: &Bytes| {
+            self.null_marker
+                .as_ref()
+                .is_none_or(|marker| bytes != marker.as_bytes())
+        };
+        let (key, value) = (key.filter(not_null), Some(value).filter(not_null));
+        Ok(Some(self.with(key, value, stamp)))
     }
 
     fn with(&self, key: Option<Bytes>, value: Option<Bytes>, timestamp: TimestampMs) -> NewRecord {
@@ -153,7 +147,7 @@ mod tests {
     }
 
     fn pair(template: &Template, line: &str) -> Result<(Option<String>, Option<String>), String> {
-        let (_, record) = template
+        let record = template
             .record(Bytes::from(line.to_owned()), 5)?
             .expect("the line is not empty");
         let text = |bytes: Option<Bytes>| bytes.map(|b| String::from_utf8(b.to_vec()).unwrap());
@@ -194,29 +188,24 @@ mod tests {
 
     #[test]
     fn options_apply_to_json_too() {
-        let json = Template {
-            form: InputForm::Json,
+        let completed = |template: Template, line: &str| {
+            let mut object = Object::parse(line.as_bytes(), false).unwrap();
+            template.complete(&mut object, 5);
+            (object.partition, object.record.timestamp)
+        };
+        let fixed = Template {
             partition: Some(1),
             timestamp: Some(9),
             ..template()
         };
-        let (partition, record) = json
-            .record(
-                Bytes::from_static(br#"{"partition": 2, "timestamp": 3, "value": "v"}"#),
-                5,
-            )
-            .unwrap()
-            .unwrap();
-        assert_eq!((partition, record.timestamp), (Some(1), 9));
-        let json = Template {
-            form: InputForm::Json,
+        let ignoring = Template {
+            keep_partition: false,
             ..template()
         };
-        let (partition, record) = json
-            .record(Bytes::from_static(br#"{"partition": 2, "value": "v"}"#), 5)
-            .unwrap()
-            .unwrap();
-        assert_eq!((partition, record.timestamp), (Some(2), 5));
+        let line = r#"{"partition": 2, "timestamp": 3}"#;
+        assert_eq!(completed(fixed, line), (Some(1), 9));
+        assert_eq!(completed(ignoring, line), (None, 3));
+        assert_eq!(completed(template(), r#"{"partition": 2}"#), (Some(2), 5));
     }
 
     #[test]

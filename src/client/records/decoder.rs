@@ -14,7 +14,7 @@ use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::visible::escaped;
 use klamm_protocol::record::owned::Record;
 use klamm_schema::framing::{Framed, SchemaId};
-use klamm_schema::{Schema, Spelling};
+use klamm_schema::{Format, Schema, Spelling};
 
 /// Most ids that are remembered as unknown. Binary data can look like any id.
 const MOST_UNKNOWN: usize = 10_000;
@@ -173,6 +173,38 @@ impl Decoder {
         };
         let message = schema.message_of(payload).map(|name| keep(name.as_bytes()));
         Ok((keep(&self.json), message))
+    }
+
+    /// The stored key and value of a decoded record, if encoding their JSON would not restore them.
+    ///
+    /// A key must keep its bytes, because they decide its partition and compaction. Among values, only
+    /// those of Protobuf can hold more than their JSON: unknown fields, and whether a field is set.
+    pub(super) fn originals<'a>(
+        &mut self,
+        topic: &str,
+        record: &'a Record,
+        decoded: &Decoded,
+    ) -> [Option<&'a [u8]>; 2] {
+        Part::BOTH.map(|part| {
+            let Outcome::Decoded(id, message) = &decoded.outcomes[part as usize] else {
+                return None;
+            };
+            let schemas = &self.topics.get(topic)?[part as usize];
+            let schema = schemas.known.get(id)?.as_ref().ok()?;
+            if part == Part::Value && schema.format() != Format::Protobuf {
+                return None;
+            }
+            let json = part.pick(&decoded.record.key, &decoded.record.value);
+            let json = str::from_utf8(json.as_deref()?).ok()?;
+            let message = message.as_deref().and_then(|it| str::from_utf8(it).ok());
+            let restored = &mut self.json;
+            restored.clear();
+            let encoded = schema.encode(json, Spelling::Plain, message, restored);
+            let payload = framed(record, part)?.bytes(&mut self.payload);
+            let is_restored = encoded.is_ok() && restored[..] == *payload;
+            let stored = part.pick(&record.key, &record.value);
+            stored.as_deref().filter(|_| !is_restored)
+        })
     }
 
     /// Counts a record, and warns if it was not decoded.

@@ -4,6 +4,8 @@ pub mod choice;
 pub mod decoder;
 pub mod escapes;
 pub mod format;
+pub mod hex;
 pub mod json;
+pub mod json_text;
 pub mod latest;
 pub mod writer;

@@ -108,11 +108,15 @@ impl RecordWriter {
             on_schema();
         }
         match &mut self.decoder {
-            None => self.append(from, record, &Default::default())?,
+            None => self.append(from, record, &Default::default(), [None; 2])?,
             Some(decoder) => {
                 let decoded = decoder.decode(&from.topic, record);
                 decoder.report(from, record.offset, &decoded.outcomes);
-                self.append(from, &decoded.record, &decoded.outcomes)?;
+                let originals = match self.form {
+                    Form::Json => decoder.originals(&from.topic, record, &decoded),
+                    Form::Text(_) => [None; 2],
+                };
+                self.append(from, &decoded.record, &decoded.outcomes, originals)?;
             }
         }
         Ok(true)
@@ -123,6 +127,7 @@ impl RecordWriter {
         from: &TopicPartition,
         record: &Record,
         outcomes: &[Outcome; 2],
+        originals: [Option<&[u8]>; 2],
     ) -> io::Result<()> {
         let (topic, partition) = (&*from.topic, from.partition);
         match &self.form {
@@ -130,7 +135,7 @@ impl RecordWriter {
                 format.write(&mut self.buffer, &self.style, topic, partition, record)
             }
             Form::Json => {
-                let record = OutputRecord::new(topic, partition, record, outcomes);
+                let record = OutputRecord::new(topic, partition, record, outcomes, originals);
                 if self.style.escape {
                     let json = serde_json::to_string(&record)?;
                     self.buffer.extend(visible::json(&json).bytes());

@@ -74,7 +74,7 @@ fn avro_is_encoded_and_decoded_with_all_filters() {
     at.ok_with(r#"{"value": "{\"id\": 9007199254740993}"}"#, copy);
     assert_eq!(
         at.ok(&format!("consume copy {ALL} --decode --print key")),
-        "7\t{\"id\":5,\"note\":null}\nnull\t{\"id\":9007199254740993,\"note\":null}\n"
+        "\"7\"\t{\"id\":5,\"note\":null}\nnull\t{\"id\":9007199254740993,\"note\":null}\n"
     );
 }
 
