@@ -1,7 +1,10 @@
-//! How clients write things that several calls share: media types, and numbers.
+//! How clients write things that several calls share: media types, numbers, and records of Avro.
 
 use serde::de::{Deserialize, Deserializer, Error};
 use serde_json::Value;
+
+use klamm_schema::Spelling;
+use klamm_web::Request;
 
 /// Of all bodies of version 2 without records.
 pub const V2: &str = "application/vnd.kafka.v2+json";
@@ -13,6 +16,19 @@ pub const PROTOBUF: &str = "application/vnd.kafka.protobuf.v2+json";
 
 /// Some editors and Windows tools put it before a text in UTF-8.
 pub const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+
+/// The parameter `spelling` of a request that writes records.
+pub fn stated(request: &Request) -> Result<Option<Spelling>, klamm_web::Error> {
+    match request.query("spelling").as_deref() {
+        None => Ok(None),
+        Some("avro") => Ok(Some(Spelling::Avro)),
+        Some("plain") => Ok(Some(Spelling::Plain)),
+        Some(_) => {
+            let message = "the parameter spelling must be avro or plain";
+            Err(klamm_web::Error::new(400, message))
+        }
+    }
+}
 
 /// A whole number or null. Like Confluent's proxy, it accepts a number in quotes.
 pub fn number<'de, D: Deserializer<'de>, T: TryFrom<i64>>(input: D) -> Result<Option<T>, D::Error> {

@@ -1,21 +1,30 @@
 //! Converts the JSON of a key or a value to the bytes of a record. Pure.
 
-use std::borrow::Cow;
-
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT as BASE64;
 use serde_json::value::RawValue;
 
 use super::records::Span;
+use klamm_client::records::json_text::compact;
+pub use klamm_client::records::json_text::string;
 use klamm_registry::Parsed;
-use klamm_schema::{Spelling, framing};
+use klamm_schema::{Format, Spelling, framing};
 
 #[derive(Clone, Copy)]
 pub enum Encoding<'a> {
     Binary,
     Json,
     String,
-    Schema(&'a Parsed),
+    Schema(WithSchema<'a>),
+}
+
+#[derive(Clone, Copy)]
+pub struct WithSchema<'a> {
+    pub parsed: &'a Parsed,
+    /// Without it, the JSON is Avro's own, and must not have another value in the plain spelling.
+    pub spelling: Option<Spelling>,
+    /// The name of a Protobuf message, as JSON.
+    pub message: Option<&'a RawValue>,
 }
 
 impl Encoding<'_> {
@@ -36,55 +45,35 @@ impl Encoding<'_> {
             Self::String => {
                 out.extend_from_slice(string(json).ok_or("is not a string")?.as_bytes());
             }
-            Self::Schema(Parsed { id, schema, .. }) => {
-                out.extend_from_slice(&framing::prefix(*id));
-                let encoded = schema.encode(json, Spelling::Avro, None, out);
-                encoded.map_err(|why| format!("does not match schema {id}: {why}"))?;
-            }
+            Self::Schema(with_schema) => with_schema.append(json, out)?,
         }
         Ok(Some(start..out.len()))
     }
 }
 
-/// The text of valid JSON, if it is a string.
-pub fn string(json: &str) -> Option<Cow<'_, str>> {
-    let text = json.strip_prefix('"')?.strip_suffix('"')?;
-    match text.contains('\\') {
-        true => serde_json::from_str(json).ok().map(Cow::Owned),
-        false => Some(text.into()),
+impl WithSchema<'_> {
+    fn append(self, json: &str, out: &mut Vec<u8>) -> Result<(), String> {
+        let Parsed { id, schema } = self.parsed;
+        let message = self.message.map(|it| string(it.get()));
+        let message = message.map(|it| it.ok_or("has a message that is not a string"));
+        let message = message.transpose()?;
+        out.extend_from_slice(&framing::prefix(*id));
+        let encoded = match self.spelling {
+            Some(spelling) => schema.encode(json, spelling, message.as_deref(), out),
+            None => schema.encode_unambiguous(json, message.as_deref(), out),
+        };
+        encoded.map_err(|why| {
+            let is_plain = self.spelling.is_none()
+                && schema.format() == Format::Avro
+                && schema.encode(json, Spelling::Plain, None, &mut Vec::new()).is_ok();
+            let advice = if is_plain {
+                ". If it is in the plain spelling, as klamm shows records by default, add ?spelling=plain to the URL"
+            } else {
+                ""
+            };
+            format!("does not match schema {id}: {why}{advice}")
+        })
     }
-}
-
-/// Appends valid JSON without spaces and needless escapes, as Confluent's proxy does. Otherwise, the
-/// partition of a key would depend on the JSON library of the client.
-fn compact(json: &str, out: &mut Vec<u8>) {
-    let bytes = json.as_bytes();
-    let (mut copied, mut at) = (0, 0);
-    while let Some(byte) = bytes.get(at) {
-        let start = at;
-        at += 1;
-        if *byte <= b' ' {
-            out.extend_from_slice(&bytes[copied..start]);
-            copied = at;
-        } else if *byte == b'"' {
-            let mut has_needless_escape = false;
-            while bytes[at] != b'"' {
-                if bytes[at] == b'\\' {
-                    at += 1;
-                    has_needless_escape |= matches!(bytes[at], b'u' | b'/');
-                }
-                at += 1;
-            }
-            at += 1;
-            // Half of a surrogate pair cannot be decoded, and stays as it is.
-            if has_needless_escape && let Some(text) = string(&json[start..at]) {
-                out.extend_from_slice(&bytes[copied..start]);
-                serde_json::to_writer(&mut *out, &text).expect("a Vec takes everything");
-                copied = at;
-            }
-        }
-    }
-    out.extend_from_slice(&bytes[copied..]);
 }
 
 #[cfg(test)]

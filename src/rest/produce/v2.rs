@@ -7,15 +7,15 @@ use serde::de::{self, IgnoredAny, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 
-use super::encoding::Encoding;
+use super::encoding::{Encoding, WithSchema};
 use super::offload;
 use super::records::{Outcome, Record, Records};
 use super::schemas::{Source, Strategy, Wanted};
 use super::writer::Producer;
-use crate::spelling::{AVRO, BINARY, JSON, JSON_SCHEMA, PROTOBUF, number};
+use crate::spelling::{self, AVRO, BINARY, JSON, JSON_SCHEMA, PROTOBUF, number};
 use klamm_base::ids::{Offset, TimestampMs};
 use klamm_registry::Parsed;
-use klamm_schema::Format;
+use klamm_schema::{Format, Spelling};
 use klamm_web::{Error, Request, Response, StatusCode, response};
 
 /// An empty record has three bytes in a request, but needs fifty times as much memory.
@@ -44,6 +44,10 @@ struct Entry<'a> {
     key: Option<&'a RawValue>,
     #[serde(borrow)]
     value: Option<&'a RawValue>,
+    #[serde(borrow)]
+    key_message: Option<&'a RawValue>,
+    #[serde(borrow)]
+    value_message: Option<&'a RawValue>,
     #[serde(default, deserialize_with = "number")]
     partition: Option<i32>,
 }
@@ -53,6 +57,7 @@ struct Conversion {
     media_type: &'static str,
     /// For keys and for values.
     schemas: [Option<Parsed>; 2],
+    spelling: Option<Spelling>,
     partition: Option<i32>,
     now: TimestampMs,
     /// The defaults of a schema can make a record much larger than its JSON.
@@ -81,6 +86,7 @@ pub async fn produce(producer: Arc<Producer>, mut request: Request) -> Result<Re
         text.parse().map_err(|_| Error::new(40402, message))
     });
     let partition = partition.transpose()?;
+    let spelling = spelling::stated(&request)?;
     let body = request.bytes().await?;
     let (caller, topic) = (request.caller.clone(), request.param("topic").to_owned());
     let mut schemas = [None, None];
@@ -104,6 +110,7 @@ pub async fn produce(producer: Arc<Producer>, mut request: Request) -> Result<Re
     let conversion = Conversion {
         media_type,
         schemas,
+        spelling,
         partition,
         now: broker.record_time(),
         bytes_max: 2 * broker.config().http.request_max_bytes as usize,
@@ -165,15 +172,23 @@ impl Conversion {
         let entries = entries.filter(|it| !it.0.is_empty());
         let Entries(entries) =
             entries.ok_or_else(|| Error::new(422, "records may not be empty"))?;
-        let encodings = self.schemas.each_ref().map(|schema| match self.media_type {
+        let schemaless = match self.media_type {
             BINARY => Some(Encoding::Binary),
             JSON => Some(Encoding::Json),
-            _ => schema.as_ref().map(Encoding::Schema),
-        });
+            _ => None,
+        };
         let mut bytes = Vec::with_capacity(body.len());
         let mut all = Vec::with_capacity(entries.len());
         for (index, entry) in entries.into_iter().enumerate() {
-            let mut append = |side: usize, data| match encodings[side] {
+            let messages = [entry.key_message, entry.value_message];
+            let with_schema = |side: usize| {
+                Some(Encoding::Schema(WithSchema {
+                    parsed: self.schemas[side].as_ref()?,
+                    spelling: self.spelling,
+                    message: messages[side],
+                }))
+            };
+            let mut append = |side: usize, data| match with_schema(side).or(schemaless) {
                 Some(encoding) => encoding.append(data, &mut bytes).map_err(|why| {
                     let message = format!("the {} of records[{index}] {why}", PARTS[side]);
                     match encoding {

@@ -9,14 +9,15 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use super::encoding::{self, Encoding};
+use super::encoding::{self, Encoding, WithSchema};
 use super::offload;
 use super::records::{Outcome, Record, Records, Span};
 use super::schemas::{Found, Source, Strategy, Wanted};
 use super::writer::Producer;
-use crate::spelling::number;
+use crate::spelling::{self, number};
 use klamm_base::ids::{Offset, TimestampMs};
-use klamm_schema::Format;
+use klamm_schema::framing::Part;
+use klamm_schema::{Format, Spelling};
 use klamm_web::{Caller, Error, Request};
 
 /// Records are written as soon as they have this many bytes.
@@ -64,6 +65,8 @@ struct Data<'a> {
     schema_version: Option<i32>,
     schema: Option<String>,
     #[serde(borrow)]
+    message: Option<&'a RawValue>,
+    #[serde(borrow)]
     data: Option<&'a RawValue>,
 }
 
@@ -84,6 +87,7 @@ struct Conversion {
     /// The parts of `text` that are left.
     objects: std::vec::IntoIter<Range<usize>>,
     now: TimestampMs,
+    spelling: Option<Spelling>,
     schemas: Vec<(Wanted, Result<Arc<Found>, Error>)>,
     records: Records,
     /// For each object. Those without an error are in `records`.
@@ -109,6 +113,7 @@ pub struct Target {
     caller: Arc<Caller>,
     cluster_id: String,
     topic: String,
+    spelling: Option<Spelling>,
 }
 
 #[derive(Serialize)]
@@ -156,6 +161,7 @@ impl Target {
             caller: request.caller.clone(),
             cluster_id: cluster_id.into(),
             topic: topic.into(),
+            spelling: spelling::stated(request)?,
         })
     }
 
@@ -165,6 +171,7 @@ impl Target {
             text,
             objects: objects.into_iter(),
             now: self.caller.node.broker().record_time(),
+            spelling: self.spelling,
             schemas: Vec::new(),
             records: Records::default(),
             converted: Vec::new(),
@@ -256,6 +263,11 @@ impl Conversion {
         let entry: Entry<'_> = serde_json::from_slice(json)
             .map_err(|why| bad(format!("the record is not the expected JSON: {why}")))?;
         let timestamp = entry.timestamp.map(timestamp).transpose()?;
+        let (key, key_shape) = self.append("key", entry.key)?;
+        let (value, value_shape) = self.append("value", entry.value)?;
+        // Readers would believe such a header, and not the id that now precedes the data.
+        let stale = [(Part::Key, &key_shape), (Part::Value, &value_shape)]
+            .map(|(part, shape)| shape.as_ref()?.has_prefix().then_some(part.header()));
         let Records { bytes, headers, .. } = &mut self.records;
         let first_header = headers.len();
         for header in entry.headers.into_iter().flatten() {
@@ -263,10 +275,11 @@ impl Conversion {
             let name = name.map_err(|why| bad(format!("the name of a header {why}")))?;
             let value = Encoding::Binary.append(header.value, bytes);
             let value = value.map_err(|why| bad(format!("the value of a header {why}")))?;
-            headers.push((name.unwrap_or_default(), value));
+            let name = name.unwrap_or_default();
+            if !stale.contains(&Some(&bytes[name.clone()])) {
+                headers.push((name, value));
+            }
         }
-        let (key, key_shape) = self.append("key", entry.key)?;
-        let (value, value_shape) = self.append("value", entry.value)?;
         self.records.all.push(Record {
             partition: entry.partition_id,
             timestamp: timestamp.unwrap_or(self.now),
@@ -285,11 +298,18 @@ impl Conversion {
         let Some(data) = data else {
             return Ok((None, None));
         };
-        let (json, kind) = (data.data, data.kind);
+        let (json, kind, message) = (data.data, data.kind, data.message);
         let schema = data.wanted(part)?.map(|it| self.known(it)).transpose()?;
         let parsed = schema.as_ref().map(|it| &it.version.parsed);
         let (kind, encoding) = match (parsed, kind) {
-            (Some(parsed), _) => (Kind::of(parsed.schema.format()), Encoding::Schema(parsed)),
+            (Some(parsed), _) => {
+                let encoding = Encoding::Schema(WithSchema {
+                    parsed,
+                    spelling: self.spelling,
+                    message,
+                });
+                (Kind::of(parsed.schema.format()), encoding)
+            }
             (None, Some(Kind::Json)) => (Kind::Json, Encoding::Json),
             (None, Some(Kind::String)) => (Kind::String, Encoding::String),
             (None, _) => (Kind::Binary, Encoding::Binary),
@@ -360,6 +380,10 @@ impl Kind {
 }
 
 impl Shape {
+    fn has_prefix(&self) -> bool {
+        self.schema.is_some() && self.size >= 0
+    }
+
     fn shown(&self) -> ShownShape<'_> {
         let schema = self.schema.as_deref();
         ShownShape {

@@ -161,13 +161,17 @@ impl Page {
                 self.write_decoded(datum, Spelling::Avro)?;
             }
             Format::Readable => {
+                // Null would become a tombstone if it were sent back.
+                let is_null = bytes.trim_ascii() == b"null";
                 let format = match self.write_decoded(datum, Spelling::Plain) {
                     Ok((id, format)) => {
                         self.name(name, "_schema_id");
                         self.field("", &id);
                         format.name()
                     }
-                    Err(Pause::Unfit(_)) if self.write_json(bytes).is_ok() => Format::Json.name(),
+                    Err(Pause::Unfit(_)) if !is_null && self.write_json(bytes).is_ok() => {
+                        Format::Json.name()
+                    }
                     Err(Pause::Unfit(_)) => self.write_text(bytes),
                     Err(pause) => return Err(pause),
                 };
@@ -218,8 +222,24 @@ impl Page {
         let Parsed { id, schema } = parsed.map_err(|Error { message, .. }| {
             Pause::Unfit(format!("needs the schema {id} ({message})"))
         })?;
-        let decoded = schema.decode(framed.bytes(&mut Vec::new()), spelling, &mut self.json);
+        let mut buffer = Vec::new();
+        let payload = framed.bytes(&mut buffer);
+        let start = self.json.len();
+        let decoded = schema.decode(payload, spelling, &mut self.json);
         decoded.map_err(|it| Pause::Unfit(format!("does not fit the schema {id} ({it})")))?;
+        if self.format == Format::Readable {
+            if self.json[start..] == *b"null" {
+                self.json.truncate(start);
+                return Err(Pause::Unfit("would look like a tombstone".into()));
+            }
+            // The first message has the index 0, and is the default of all writers.
+            if let Some(message) = schema.message_of(payload).filter(|_| payload[0] != 0) {
+                // The names of messages need no escapes.
+                for text in [",\"", datum.part.name(), "_message\":\"", message, "\""] {
+                    self.json.extend_from_slice(text.as_bytes());
+                }
+            }
+        }
         let format = match schema.format() {
             klamm_schema::Format::Avro => Format::Avro,
             klamm_schema::Format::Json => Format::JsonSchema,
