@@ -6,14 +6,15 @@ use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::messages::hex;
 use crate::state::{Console, compute, required};
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
 use klamm_client::Producer;
+use klamm_client::input::encoder::encode_typed;
 use klamm_client::producer::ProducerOptions;
 use klamm_client::producer::accumulator::NewRecord;
+use klamm_client::records::hex;
 use klamm_registry::Registry;
-use klamm_schema::{Spelling, framing};
+use klamm_schema::framing::{self, Framed, Part};
 use klamm_web::{Caller, Error, Request, Response, response};
 
 #[derive(Deserialize)]
@@ -46,12 +47,13 @@ pub async fn send(console: Arc<Console>, mut request: Request) -> Result<Respons
     caller.check(AclOperation::Write, AclResourceType::Topic, topic)?;
     let mut record = NewRecord {
         timestamp: console.now(),
-        key: encode(&console, caller, "the key", form.key).await?,
-        value: encode(&console, caller, "the value", form.value).await?,
+        key: encode(&console, caller, "the key", Part::Key, form.key).await?,
+        value: encode(&console, caller, "the value", Part::Value, form.value).await?,
         headers: Vec::new(),
     };
     for (name, input) in form.headers {
-        let value = encode(&console, caller, &format!("header {name}"), input).await?;
+        let what = format!("header {name}");
+        let value = encode(&console, caller, &what, Part::Value, input).await?;
         record.headers.push((name.into(), value));
     }
     let options = ProducerOptions::default();
@@ -74,18 +76,29 @@ pub async fn send(console: Arc<Console>, mut request: Request) -> Result<Respons
     ))
 }
 
-/// A record that fits the latest schema of `subject`, as a start for the form.
+/// A record that fits the latest schema of `subject`, as a start for the form. `like` is the start of a
+/// key or value in hex, whose Protobuf message the form keeps.
 pub async fn example(console: Arc<Console>, request: Request) -> Result<Response, Error> {
     let subject = required(&request, "subject")?;
     let latest = registry(&console)?
         .version(&request.caller, &subject, None)
         .await?;
+    let like = hex::decode(&request.query("like").unwrap_or_default()).unwrap_or_default();
+    let mut message = None;
+    if let Some(framed) = Framed::find(Part::Value, &like, []) {
+        let own = registry(&console)?.schema(&request.caller, framed.id, Some(&subject));
+        let schema = own.await?.schema;
+        message = schema
+            .message_of(framed.bytes(&mut Vec::new()))
+            .map(String::from);
+    }
     compute(move || {
         let schema = &latest.parsed.schema;
         response::json(&json!({
             "version": latest.version,
             "format": schema.format().name(),
             "names": schema.record_names(),
+            "message": message,
             "example": schema.example(),
         }))
     })
@@ -96,17 +109,15 @@ async fn encode(
     console: &Console,
     caller: &Caller,
     what: &str,
+    part: Part,
     input: Option<Input>,
 ) -> Result<Option<Bytes>, Error> {
     let bytes = match input {
         None => return Ok(None),
         Some(Input::Text(text)) => text.into_bytes(),
-        Some(Input::Hex(digits)) => hex::decode(&digits).ok_or_else(|| {
-            Error::new(
-                422,
-                format!("{what} must be pairs of hexadecimal digits, such as 00 ff 1a"),
-            )
-        })?,
+        Some(Input::Hex(digits)) => {
+            hex::decode(&digits).map_err(|why| Error::new(422, format!("{what} {why}")))?
+        }
         Some(Input::Schema {
             subject,
             message,
@@ -118,10 +129,7 @@ async fn encode(
                 .parsed;
             let encoded = compute(move || {
                 let mut out = framing::prefix(latest.id).to_vec();
-                let done =
-                    latest
-                        .schema
-                        .encode(&json, Spelling::Plain, message.as_deref(), &mut out);
+                let done = encode_typed(&latest.schema, &json, message.as_deref(), part, &mut out);
                 done.map(|()| out)
             });
             let misfit = |why| Error::new(422, format!("{what} does not fit {subject}: {why}"));

@@ -3,7 +3,7 @@
 import { api, path, registry, session } from "../lib/api.js";
 import { submitting, useAction, useLoad } from "../lib/hooks.js";
 import { html, useState } from "../lib/html.js";
-import { indented } from "../lib/json.js";
+import { indented, tokens } from "../lib/json.js";
 import { messageLink } from "../lib/route.js";
 import { klamm, quoted } from "../lib/shell.js";
 import { Button, Field, Input, Segments, Select } from "../ui/controls.js";
@@ -11,17 +11,33 @@ import { Card, Content } from "../ui/page.js";
 import { Failure, Loaded, Notice } from "../ui/states.js";
 import { letterHeader } from "./message.js";
 
-// A draft of a key, a value or a header has a `format` and a `text`. With a schema it also has a `subject`, and the `hex` of
-// the original until it is edited.
+// A draft of a key, a value or a header has a `format` and a `text`. With a schema it also has a `subject` and perhaps a
+// `message`. `first` is the draft as it was filled from an existing message, and `hex` has the bytes of a decoded one.
 
-function draftOf(datum, subject) {
-  if (!datum) return { format: "null", text: "", subject };
-  if (datum.hex) return { format: "schema", text: indented(datum.text), subject, hex: datum.hex };
-  return { format: datum.format === "hex" ? "hex" : "text", text: datum.text, subject };
+const SIDES = ["key", "value"];
+
+function draftOf(datum, subject, message) {
+  const { hex, text = "" } = datum ?? {};
+  const format = !datum ? "null" : hex !== undefined ? "schema" : datum.format === "hex" ? "hex" : "text";
+  const first = { format, text: format === "schema" ? indented(text) : text, subject, message };
+  return { ...first, first, hex };
 }
 
-function inputOf({ format, text, subject, message, hex }) {
-  if (hex || format === "null") return hex ? { hex } : null;
+function isUnchanged(draft) {
+  const compared = { null: [], schema: ["text", "subject", "message"] }[draft.format] ?? ["text"];
+  return ["format", ...compared].every((it) => draft[it] === draft.first?.[it]);
+}
+
+/** Encoding the same JSON again could give other bytes, for example with a newer version of the schema. */
+const keepsBytes = (draft) => draft.hex !== undefined && isUnchanged(draft);
+
+/** Producers differ in how they place keys, so an unchanged key stays in its partition unless the user chooses one. */
+const partitionOf = ({ key, partition, firstPartition }) => partition ?? (isUnchanged(key) ? firstPartition : "") ?? "";
+
+function inputOf(draft) {
+  const { format, text, subject, message, hex } = draft;
+  if (keepsBytes(draft)) return { hex };
+  if (format === "null") return null;
   return format === "schema" ? { schema: { subject, message, json: text } } : { [format]: text };
 }
 
@@ -30,18 +46,32 @@ async function original(like, signal) {
   const get = ([topic, partition, offset]) => api(path`topics/${topic}/messages/${partition}/${offset}`, { signal });
   const message = await get(like.split(":"));
   const origin = ["topic", "partition", "offset"].map((name) => letterHeader(message, name));
-  return !message.key && !message.value && origin.every(Boolean) ? get(origin) : message;
+  if (!origin.every(Boolean)) return { ...message, topic: like.split(":")[0] };
+  return { ...(message.key || message.value ? message : await get(origin)), topic: origin[0], partition: origin[1] };
 }
 
-async function start(topic, like, signal) {
+/** An edited Protobuf record must stay the same message of its schema. */
+async function copyOf(message, side, subject, signal) {
+  const datum = message[side];
+  if (datum?.format !== "PROTOBUF") return draftOf(datum, subject);
+  const header = message.headers.findLast(([name]) => name === `__${side}_schema_id`)?.[1];
+  const like = ((header?.format === "hex" ? header.text : "") + datum.hex).slice(0, 512);
+  const answer = subject && (await api(path`example?subject=${subject}&like=${like}`, { signal }).catch(() => null));
+  return draftOf(datum, subject, answer?.message ?? undefined);
+}
+
+async function start({ name: topic, partitions }, like, signal) {
   const subjects = session.get().has_registry ? await registry("subjects", { signal }).catch(() => []) : [];
   const subject = (side) => (subjects.includes(`${topic}-${side}`) ? `${topic}-${side}` : undefined);
   if (like) {
-    const { key, value, headers } = await original(like, signal);
-    const own = headers
+    const message = await original(like, signal);
+    if (message.cut) throw new Error("This message has too many headers for the form. Copy it with klamm consume.");
+    const headers = message.headers
       .filter(([name]) => !name.startsWith("__dlq.errors."))
       .map(([name, datum]) => ({ name, ...draftOf(datum) }));
-    return { subjects, key: draftOf(key, subject("key")), value: draftOf(value, subject("value")), headers: own };
+    const [key, value] = await Promise.all(SIDES.map((side) => copyOf(message, side, subject(side), signal)));
+    const isOwn = message.topic === topic && partitions.some((it) => `${it.partition}` === `${message.partition}`);
+    return { subjects, key, value, headers, firstPartition: isOwn ? `${message.partition}` : "" };
   }
   async function fresh(side) {
     const answer = subject(side) && (await api(path`example?subject=${subject(side)}`, { signal }).catch(() => null));
@@ -63,7 +93,7 @@ function SchemaChoice({ title, draft, subjects, onChange }) {
   const pairs = (names) => names.map((name) => [name, name]);
   return html`
     <div class="toolbar">
-      <${Select} aria-label="Subject of the ${title}" required=${!draft.hex} options=${[["", "Choose a subject"], ...pairs(subjects)]} value=${draft.subject ?? ""}
+      <${Select} aria-label="Subject of the ${title}" required=${!keepsBytes(draft)} options=${[["", "Choose a subject"], ...pairs(subjects)]} value=${draft.subject ?? ""}
         onChange=${(event) => onChange({ subject: event.target.value, message: undefined })} />
       ${
         data?.format === "PROTOBUF" &&
@@ -71,9 +101,9 @@ function SchemaChoice({ title, draft, subjects, onChange }) {
         html`<${Select} aria-label="Message type of the ${title}" options=${pairs(data.names)}
         value=${draft.message} onChange=${(event) => onChange({ message: event.target.value })} />`
       }
-      <span class="muted">${draft.hex ? "Unchanged, so the original bytes are sent." : data && `Encoded with version ${data.version}.`}</span>
+      <span class="muted">${keepsBytes(draft) ? "Unchanged, so the original bytes are sent." : data && `Encoded with version ${data.version}.`}</span>
       <span class="gap" />
-      ${data && !draft.message && html`<button type="button" class="plain" onClick=${() => onChange({ text: indented(data.example) })}>Insert an example</button>`}
+      ${data && (!draft.message || draft.message === data.names[0]) && html`<button type="button" class="plain" onClick=${() => onChange({ text: indented(data.example) })}>Insert an example</button>`}
     </div>
     <${Failure} error=${error} />`;
 }
@@ -81,11 +111,11 @@ function SchemaChoice({ title, draft, subjects, onChange }) {
 function Editor({ title, rows, draft, subjects, onChange }) {
   const formats = [
     ["text", "Text"],
-    ...(subjects.length || draft.hex ? [["schema", "Schema"]] : []),
+    ...(subjects.length || draft.hex !== undefined ? [["schema", "Schema"]] : []),
     ["hex", "Hex"],
     ["null", "Null"],
   ];
-  const change = (changes) => onChange({ ...draft, hex: undefined, ...changes });
+  const change = (changes) => onChange({ ...draft, ...changes });
   const placeholder = { hex: "00 ff 1a", text: draft.isOptional ? "Empty for no key" : "Text or JSON" }[draft.format];
   const choice = html`<${Segments} label="Format of the ${title.toLowerCase()}" options=${formats} value=${draft.format} onChange=${(format) => change({ format })} />`;
   return html`<${Card} title=${title} actions=${choice} padded=${draft.format !== "null"}>
@@ -114,11 +144,11 @@ function Headers({ headers, onChange }) {
 }
 
 /** The record as it is sent. A newly encoded key or value has its schema id in front, so a header with the old id must go. */
-function recordOf({ key, value, headers, partition }) {
+function recordOf(draft) {
+  const { key, value, headers } = draft;
+  const partition = partitionOf(draft);
   const isStale = ({ name }) =>
-    Object.entries({ key, value }).some(
-      ([side, it]) => name === `__${side}_schema_id` && it.format === "schema" && !it.hex,
-    );
+    SIDES.some((side) => name === `__${side}_schema_id` && draft[side].format === "schema" && !keepsBytes(draft[side]));
   return {
     partition: partition ? Number(partition) : undefined,
     key: key.isOptional && !key.text ? null : inputOf(key),
@@ -127,22 +157,38 @@ function recordOf({ key, value, headers, partition }) {
   };
 }
 
+/** Whether `klamm produce` encodes this JSON as it is. It takes null for a tombstone, and may look into a string. */
+function isEmbeddable(json) {
+  try {
+    const value = JSON.parse(json);
+    return value !== null && !(typeof value === "string" && /[{[]/.test(value));
+  } catch {
+    return false;
+  }
+}
+
+/** A member of the line for `klamm produce --input json`. JSON is embedded as text, so that numbers keep their digits. */
+function member(name, input) {
+  if (input?.hex !== undefined) return `"${name}_hex":${JSON.stringify(input.hex)}`;
+  if (!input?.schema) return `"${name}":${JSON.stringify(input?.text ?? null)}`;
+  const { json } = input.schema;
+  const inOneLine = tokens(json, { indent: false }).map(([, token]) => token);
+  if (isEmbeddable(json)) return `"${name}":${inOneLine.join("")}`;
+  const bytes = Array.from(new TextEncoder().encode(json), (byte) => String.fromCharCode(byte));
+  return `"${name}_base64":"${btoa(bytes.join(""))}"`;
+}
+
+/** There is none while a subject is missing, because the form cannot be sent then. */
 function commandOf(topic, record) {
-  const base64 = (hex) =>
-    btoa((hex.match(/[0-9a-f]{2}/gi) ?? []).map((it) => String.fromCharCode(parseInt(it, 16))).join(""));
-  const field = (name, it) =>
-    it?.hex === undefined
-      ? { [name]: it?.text ?? it?.schema?.json.replace(/\n\s*/g, "") ?? null }
-      : { [`${name}_base64`]: base64(it.hex) };
-  const headers = record.headers.length
-    ? record.headers.map(([key, it]) => ({ key, ...field("value", it) }))
-    : undefined;
-  const line = JSON.stringify({
-    ...(record.key && field("key", record.key)),
-    ...field("value", record.value),
-    headers,
-  });
-  const schemas = ["key", "value"].flatMap((side) =>
+  if (SIDES.some((side) => record[side]?.schema && !record[side].schema.subject)) return undefined;
+  const headers = record.headers.map(([name, it]) => `{"key":${JSON.stringify(name)},${member("value", it)}}`);
+  const members = [
+    record.key && member("key", record.key),
+    member("value", record.value),
+    headers.length && `"headers":[${headers}]`,
+  ];
+  const line = `{${members.filter(Boolean)}}`;
+  const schemas = SIDES.flatMap((side) =>
     ["subject", "message"].map((it) => [`${side}-${it}`, record[side]?.schema?.[it]]),
   );
   return `printf '%s\\n' ${quoted(line)} | ${klamm("produce", [topic], { input: "json", partition: record.partition, ...Object.fromEntries(schemas) })}`;
@@ -166,6 +212,7 @@ function Form({ topic, initial: { subjects, ...initial } }) {
       <${Editor} title="Value" rows=${8} draft=${draft.value} subjects=${subjects} onChange=${setter("value")} />
       <${Headers} headers=${draft.headers} onChange=${setter("headers")} />
       <div class="stack sticky">
+        ${draft.headers.some((it) => it.name.includes("\ufffd")) && html`<${Notice}>The name of a header may not be UTF-8. It is sent as it is shown.<//>`}
         <${Failure} error=${error} />
         ${
           written &&
@@ -176,7 +223,7 @@ function Form({ topic, initial: { subjects, ...initial } }) {
         <div class="toolbar">
           <${Button} type="submit" kind="primary" icon="send" busy=${busy}>Produce<//>
           <span class="gap" />
-          <${Field} label="Partition" control=${Select} options=${partitions} value=${draft.partition ?? ""} onChange=${(event) => setter("partition")(event.target.value)} />
+          <${Field} label="Partition" control=${Select} options=${partitions} value=${partitionOf(draft)} onChange=${(event) => setter("partition")(event.target.value)} />
         </div>
       </div>
     </form>
@@ -184,7 +231,7 @@ function Form({ topic, initial: { subjects, ...initial } }) {
 }
 
 export function Produce({ topic, query }) {
-  const loaded = useLoad((signal) => start(topic.name, query.like, signal), [query.like]);
+  const loaded = useLoad((signal) => start(topic, query.like, signal), [query.like]);
   return loaded.data
     ? html`<${Form} key=${query.like} topic=${topic} initial=${loaded.data} />`
     : html`<${Content} narrow><${Loaded} from=${loaded} /><//>`;
