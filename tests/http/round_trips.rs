@@ -1,1 +1,0 @@
-//! What klamm hands out can be given back, and is stored unchanged or refused.
