@@ -1,7 +1,10 @@
 // Browsing, finding, following, producing and downloading messages.
 
 import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
 import { readFileSync, readdirSync } from "node:fs";
+import { Broker } from "./broker.js";
 import { HOSTILE, eventually, node, range, scenario } from "./harness.js";
 
 const START = Math.floor(Date.now() / 1000) * 1000 - 3_600_000;
@@ -16,16 +19,291 @@ const numbered = (numbers) =>
 
 node.fill("numbers", numbered(range(120)), 3);
 
+const hex = (digits) => Buffer.from(digits, "hex").toString("base64");
+const caveats = (page) => page.getByRole("note").allTextContents();
+
+/** One field of each record that the command under the screen prints, sorted. */
+async function printed(user, name = "key") {
+  const lines = node.shell(`${await user.command()} --output json`).split("\n");
+  return lines
+    .filter(Boolean)
+    .map((it) => JSON.parse(it)[name])
+    .sort();
+}
+
+/** The list has these keys, and its command prints the same messages. */
+async function listsAndPrints(user, expected) {
+  await user.seesColumn("Messages", "Key", expected);
+  await user.page.locator(".summary [aria-busy=false]").waitFor();
+  assert.deepEqual(await printed(user), expected.toSorted());
+}
+
+/** As a new user does it, from the first page. */
+async function goToTopic(user, name) {
+  await user.open("");
+  await user.page.getByRole("navigation", { name: "Main" }).getByText("Topics").click();
+  await user.click(name, "link");
+}
+
+async function find(user, by, name, text) {
+  await user.field("Find by").selectOption({ label: by });
+  if (name) await user.field(`Name of the ${by.toLowerCase()}`).fill(name);
+  await user.field("Find").fill(text);
+  await user.click("Search");
+}
+
+async function download(user, format) {
+  const [file] = await Promise.all([user.page.waitForEvent("download"), user.click(`Download as ${format}`)]);
+  return { name: file.suggestedFilename(), text: readFileSync(await file.path(), "utf8") };
+}
+
+scenario("job: newest messages", async (user, page) => {
+  // Many timestamps are equal, so the screen and the command must agree on their order.
+  const records = range(70).map((n) => ({ key: `k${n}`, partition: n % 3, timestamp: START, value: `v${n}` }));
+  node.fill("newest", [...records, { key: "last", timestamp: START + 1, value: "the newest" }], 3);
+  await goToTopic(user, "newest");
+  await user.sees("50 messages");
+  const listed = await user.column("Messages", "Key");
+  assert.equal(listed[0], "last");
+  await listsAndPrints(user, listed);
+  await user.click("Show older");
+  await eventually(async () => assert.equal((await user.column("Messages", "Key")).length, 71));
+  assert.equal((await printed(user)).length, 71);
+  assert.deepEqual(await caveats(page), []);
+  await page.getByRole("cell", { name: "the newest" }).click();
+  await page.getByRole("complementary", { name: "Message" }).getByText("the newest").waitFor();
+});
+
+scenario("job: find by key", async (user, page) => {
+  // Whatever the partitioner is, it chooses one of these.
+  const placed = range(6).map((n) => ({ key: "customer-42", partition: n, timestamp: START + n, value: `v${n}` }));
+  node.fill("customers", [...placed, { key: "customer-420", value: "customer-42" }], 6);
+  await goToTopic(user, "customers");
+  await find(user, "Key", "", "customer-42");
+  await user.seesColumn("Messages", "Value", ["v5", "v4", "v3", "v2", "v1", "v0"]);
+  await listsAndPrints(user, Array(6).fill("customer-42"));
+  assert.deepEqual(await caveats(page), []);
+  await find(user, "Key", "", "customer");
+  await user.sees("No message matches");
+  assert.deepEqual(await printed(user), []);
+});
+
+scenario("job: find by field", async (user, page) => {
+  const order = (status, ...skus) => JSON.stringify({ status, items: skus.map((sku) => ({ sku })) });
+  const values = [order("paid", "A", "B"), order("open", "A"), order("paid", "B", "A"), order("unpaid", "C")];
+  node.fill(
+    "purchases",
+    values.map((value, n) => ({ key: `k${n}`, value })),
+  );
+  await goToTopic(user, "purchases");
+  await find(user, "Field", "$.status", "paid");
+  await listsAndPrints(user, keys([2, 0]));
+  await user.click("Add a condition");
+  await user.field("Name of the field, condition 2").fill("items[0].sku");
+  await user.field("Find, condition 2").fill("A");
+  await page.keyboard.press("Enter");
+  await user.seesColumn("Messages", "Key", keys([0]));
+  assert.deepEqual(await printed(user), keys([0, 2]));
+  assert.match((await caveats(page))[0], /cannot follow a path.*ignores condition 2/);
+  await page.reload();
+  await user.seesColumn("Messages", "Key", keys([0]));
+  await user.click("Remove condition 2");
+  await user.seesColumn("Messages", "Key", keys([2, 0]));
+  await find(user, "Field", "$..sku", "A");
+  await user.sees("A path looks like");
+});
+
+scenario("job: export matches", async (user, page) => {
+  const long = "x".repeat(5000);
+  const value = (n) => JSON.stringify({ kind: n % 2 ? "refund" : "sale", text: n === 1 ? long : "" });
+  node.fill(
+    "ledger",
+    range(2400).map((n) => ({ key: `k${n}`, timestamp: START + n, value: value(n) })),
+    3,
+  );
+  const refunds = keys(range(1200).map((n) => 2399 - 2 * n));
+  await goToTopic(user, "ledger");
+  await find(user, "Text", "", "refund");
+  await user.sees("50 found");
+  const json = await download(user, "JSON");
+  const saved = JSON.parse(json.text);
+  assert.deepEqual([json.name, saved.map((it) => it.key), saved.at(-1).value.text], ["ledger.json", refunds, long]);
+  const csv = (await download(user, "CSV")).text.trimEnd().split("\r\n");
+  assert.deepEqual(
+    csv.slice(1).map((it) => JSON.parse(it.split(",")[4])),
+    refunds,
+  );
+  assert.deepEqual(await printed(user), refunds.toSorted());
+  assert.deepEqual(await caveats(page), ["The command also prints the messages that are not listed yet."]);
+});
+
+scenario("a download can be cancelled, and saves nothing after an error", async (user, page) => {
+  await user.open("topics/numbers");
+  await user.sees("50 messages");
+  const files = [];
+  const onDownload = (file) => files.push(file);
+  page.on("download", onDownload);
+  await page.route("**/read", () => {});
+  await user.click("Download as JSON");
+  await user.click("Cancel");
+  await page.route("**/read", (route) => route.fulfill({ body: '{"partitions":[],"ends":{}}\n' }));
+  await user.click("Download as JSON");
+  await user.sees("no file was saved");
+  await page.unroute("**/read");
+  assert.equal(JSON.parse((await download(user, "JSON")).text).length, 120);
+  page.off("download", onDownload);
+  assert.equal(files.length, 1);
+});
+
+scenario("text is found as it is shown, by the screen and by its command", async (user, page) => {
+  const values = [
+    '{"id":1,"status":"paid","tags":["a, b",2]}',
+    '{\n "id" : 1,\n "status" : "paid" }',
+    '{"id":12,"status":"open","tags":["a,b"],"name":"J\\u00f6rg (x)"}',
+    "two\r\n  lines\u202e",
+  ];
+  node.fill(
+    "shown",
+    values.map((value, n) => ({ key: `k${n}`, value })),
+  );
+  await user.open("topics/shown?message=0:0");
+  await user.seesColumn("Messages", "Key", keys([3, 2, 1, 0]));
+  const inPanel = await page.getByRole("complementary").locator("pre").last().innerText();
+  const inList = await page.locator("td.main").allInnerTexts();
+  for (const [text, found] of [
+    [inPanel.replaceAll("\n", " "), [0]],
+    ...inList.map((it, at) => [it, [3 - at]]),
+    ['"status": "paid"', [1, 0]],
+    ['d": 1, "sta', [1, 0]],
+    [' "open"', [2]],
+    ['["a, b"', [0]],
+    ['"name": "Jörg (', [2]],
+  ]) {
+    await find(user, "Text", "", text);
+    await listsAndPrints(user, keys(found));
+    assert.ok(await page.locator("td.main mark").count(), text);
+    assert.deepEqual(await caveats(page), [], text);
+  }
+});
+
+scenario("the command has the limits of the screen, or says that it lacks them", async (user, page) => {
+  const time = (n) => new Date(START + n * 1000).toISOString();
+  await user.open(`topics/numbers?since=${time(10)}&until=${time(12)}`);
+  await listsAndPrints(user, keys([12, 11, 10]));
+  await user.open("topics/numbers?by=key&find=k39&find2=t39");
+  await listsAndPrints(user, keys([39]));
+  await user.open("topics/numbers?by=header&name=trace&find=h11");
+  await user.seesColumn("Messages", "Key", keys([11]));
+  assert.deepEqual(await caveats(page), ["The command cannot select by header."]);
+  await user.open("topics/numbers?from=offset&offset=9999&partition=1");
+  await user.sees("No message matches");
+  assert.deepEqual(await printed(user), []);
+});
+
+scenario("columns show the payload of an envelope", async (user, page) => {
+  const schema = { type: "struct", fields: range(200).map((n) => ({ type: "string", field: `f${n}` })) };
+  const change = (id, payload) => ({
+    key: JSON.stringify({ schema, payload: { id } }),
+    value: payload && JSON.stringify({ schema, payload: { before: null, ...payload, source: { db: "shop" } } }),
+  });
+  node.fill("changes", [
+    change(1, { after: { name: HOSTILE, "a.b": [{ n: 1 }, { n: 2 }] }, op: "c" }),
+    change(2, { after: null, op: "d" }),
+    change(2, null),
+  ]);
+  await user.open("topics/changes");
+  await user.click("Show the payload");
+  await user.seesColumn("Messages", "Key: id", ["2", "2", "1"]);
+  await user.seesColumn("Messages", "op", ["null", "d", "c"]);
+  await user.seesColumn("Messages", "after.name", ["–", HOSTILE]);
+  await user.seesColumn("Messages", 'after["a.b"].n', ["–", "[1, 2]"]);
+  await user.click("Columns");
+  await user.click("Deselect all");
+  await user.field("payload.source.db").check();
+  await user.field("Another field of the value").fill("$.payload.after['a.b'][1].n");
+  await user.confirm("Apply");
+  await page.reload();
+  await user.seesColumn("Messages", "source.db", ["null", "shop", "shop"]);
+  await user.seesColumn("Messages", "$.payload.after['a.b'][1].n", ["–", "2"]);
+  assert.deepEqual(await caveats(page), ["The command prints whole values instead of columns."]);
+});
+
+scenario("chosen decoders change what is shown and found, but not what is saved", async (user, page) => {
+  node.fill("binary", [
+    { key_base64: hex("0020000000000001"), value_base64: hex("08960112026869") },
+    { key: "text", value_base64: hex("ff") },
+  ]);
+  await user.open("topics/binary");
+  await user.click("Decoders");
+  await user.field("Show keys as").selectOption({ label: "Long" });
+  await user.field("Show values as").selectOption({ label: "Protobuf without a schema" });
+  await user.confirm("Apply");
+  await user.seesColumn("Messages", "Value", ["ff", '{"1": 150, "2": "hi"}']);
+  await page.getByRole("cell", { name: "text" }).click();
+  await user.sees("a long has 8 bytes");
+  await page.getByRole("cell", { name: "9007199254740993" }).click();
+  await user.sees("Offset 0");
+  await user.click("Find all with this key", "link");
+  await user.seesColumn("Messages", "Key", ["9007199254740993"]);
+  assert.deepEqual(await printed(user, "offset"), [0]);
+  assert.match((await caveats(page))[0], /lacks the chosen decoder/);
+  const [saved] = JSON.parse((await download(user, "JSON")).text);
+  assert.deepEqual([saved.key_hex, saved.value_hex], ["0020000000000001", "08960112026869"]);
+});
+
+/** Starts a second node. Returns a function that stops it. */
+function join(first) {
+  const words = ["serve", "--join", first.address, "--listen", "127.0.0.1:0", "--data", "second"];
+  const child = spawn(process.env.KLAMM, words, { cwd: first.directory, stdio: "ignore" });
+  const exited = once(child, "exit");
+  return (signal) => (child.kill(signal), exited);
+}
+
+scenario("an offline partition does not look like lost messages", async (user, page) => {
+  const first = await new Broker().start();
+  let stopSecond = join(first);
+  try {
+    // It succeeds when the second node has joined.
+    await eventually(() => first.shell("klamm topic create probe --replication-factor 2"));
+    first.shell("klamm topic create halves --partitions 2 --replication-factor 1");
+    first.produce(
+      "halves",
+      numbered(range(60)).map((it, n) => ({ ...it, partition: n % 2 })),
+    );
+    await user.open("topics/halves", first.url);
+    await user.sees("50 messages");
+    await stopSecond("SIGTERM");
+    await user.sees(/Partition \d is offline/);
+    const offline = Number((await page.locator(".notice b").innerText()).match(/\d/)[0]);
+    await user.click("Show older");
+    await user.sees("55 messages · 1 partition not read");
+
+    await page.reload();
+    const others = keys(range(60).filter((n) => n % 2 !== offline)).reverse();
+    await user.seesColumn("Messages", "Key", others);
+    await user.sees("This does not mean that they are lost");
+    const lines = first.shell(`${await user.command()} --format '%k\\n'`);
+    assert.deepEqual(lines.trim().split("\n").reverse(), others);
+    assert.equal((await download(user, "JSON")).name, "halves.incomplete.json");
+    await user.sees("The saved file lacks");
+    await find(user, "Key", "", `k${offline}`);
+    await user.sees("Nothing in the other partitions");
+    await user.field("Partition").selectOption(String(offline));
+    await user.sees("The messages cannot be read now");
+
+    stopSecond = join(first);
+    await user.click("Read again");
+    await user.seesColumn("Messages", "Key", keys([offline]));
+    await page.goto("about:blank");
+  } finally {
+    await stopSecond("SIGKILL");
+    await first.stop();
+  }
+});
+
 scenario("messages are paged from the newest, the oldest, a time or an offset", async (user, page) => {
   await user.open("topics/numbers");
   await user.seesColumn("Messages", "Key", keys(range(120).reverse().slice(0, 50)));
-  assert.equal(
-    node
-      .shell(await user.command())
-      .trim()
-      .split("\n").length,
-    50,
-  );
   await user.click("Show older");
   await user.seesColumn("Messages", "Key", keys(range(120).reverse()));
   await user.field("Start").selectOption("oldest");
@@ -34,43 +312,24 @@ scenario("messages are paged from the newest, the oldest, a time or an offset", 
   const local = new Date(START + 117_000).toLocaleString("sv", { timeZone: "Europe/Vienna" });
   await page.getByLabel("Since").fill(local.replace(" ", "T").replace(/:00$/, ""));
   await user.seesColumn("Messages", "Key", keys([117, 118, 119]));
-  assert.equal(
-    node
-      .shell(await user.command())
-      .trim()
-      .split("\n").length,
-    3,
-  );
+  assert.deepEqual(await printed(user), keys([117, 118, 119]));
   await user.open("topics/numbers?from=offset&offset=7&partition=1");
   await eventually(async () => assert.deepEqual((await user.column("Messages", "Offset")).slice(0, 2), ["7", "8"]));
 });
 
 scenario("messages are found by text, key, field and header", async (user, page) => {
   await user.open("topics/numbers");
-  async function find(by, name, text, found) {
-    await user.field("Find by").selectOption(by);
-    if (name) await user.field(`Name of the ${by}`).fill(name);
-    await user.field("Find").fill(text);
-    await page.keyboard.press("Enter");
-    if (found) await user.seesColumn("Messages", "Key", keys(found));
-  }
-  await find("", "", "T39", [119, 79, 39]);
+  await find(user, "Text", "", "T39");
+  await listsAndPrints(user, keys([119, 79, 39]));
   await user.sees("searched 120 of 120");
   assert.equal(await page.locator("mark").count(), 3);
-  assert.equal(
-    node
-      .shell(await user.command())
-      .trim()
-      .split("\n").length,
-    3,
-  );
-  await find("field", "tag", "t3", [83, 43, 3]);
-  await find("header", "trace", "h11", [11]);
-  await find("key", "", "k7", [7]);
-  await user.sees(/in partition \d/);
-  await find("key", "", "absent");
-  await user.click("Look in all partitions");
-  await user.sees("No message matches");
+  assert.deepEqual(await caveats(page), ["The command does not search headers."]);
+  await find(user, "Field", "tag", "t3");
+  await listsAndPrints(user, keys([83, 43, 3]));
+  await find(user, "Header", "trace", "h11");
+  await user.seesColumn("Messages", "Key", keys([11]));
+  await find(user, "Key", "", "k7");
+  await listsAndPrints(user, keys([7]));
 });
 
 scenario("a stopped search continues", async (user, page) => {
@@ -139,11 +398,8 @@ scenario("hostile text stays text on the screen, in downloads and in commands", 
   await eventually(async () => assert.match(await panel.innerText(), /"n": 9007199254740993,\s+"__proto__": 1.10/));
   assert.equal(await panel.getByText(HOSTILE).count(), 2);
 
-  async function download(format) {
-    const [file] = await Promise.all([page.waitForEvent("download"), user.click(`Download as ${format}`)]);
-    return readFileSync(await file.path(), "utf8");
-  }
-  const [json, csv] = [await download("JSON"), await download("CSV")];
+  const json = (await download(user, "JSON")).text;
+  const csv = (await download(user, "CSV")).text;
   assert.deepEqual(
     JSON.parse(json).map((it) => it.key ?? it.key_hex),
     ["ff00", HOSTILE, "=1+1"],

@@ -1,7 +1,7 @@
 // Subjects, their versions, and messages with a schema.
 
 import assert from "node:assert/strict";
-import { HOSTILE, eventually, node, scenario } from "./harness.js";
+import { HOSTILE, eventually, node, range, scenario } from "./harness.js";
 
 const record = (...fields) =>
   JSON.stringify({ type: "record", name: "Order", fields: [{ name: "id", type: "long" }, ...fields] });
@@ -40,6 +40,68 @@ scenario("a schema is checked, registered, compared and deleted", async (user, p
   await user.sees("No schemas");
 });
 
+scenario("job: check a schema", async (user, page) => {
+  const fields = range(20).map((n) => ({ name: `f${n}`, type: "int" }));
+  await node.http("POST", "subjects/invoices-value/versions", { schema: record(...fields) });
+  await user.open("");
+  await user.click("Schemas", "link");
+  await user.field("Filter subjects").fill("VOICES-");
+  await user.seesColumn("Subjects", "Subject", ["invoices-value"]);
+  assert.equal(node.shell(`${await user.command()} --names`), "invoices-value\n");
+  await user.click("invoices-value", "link");
+  await user.click("New version", "link");
+  const text = await user.field("Schema").inputValue();
+  const withField = (field) => text.replace('"name": "f10",', `${field}},\n{"name": "f10",`);
+
+  await user.field("Schema").fill(withField('"name": "tax", "type": "int"'));
+  await user.click("Check compatibility");
+  await page.getByRole("alert").getByText(/tax/).first().waitFor();
+  const refused = await user.command();
+  assert.throws(() => node.shell(refused), /does not accept/);
+
+  await user.field("Schema").fill(withField('"name": "tax", "type": "int", "default": 0'));
+  const register = await user.command();
+  await user.click("Check compatibility");
+  await user.sees("The subject accepts this schema");
+  assert.match(node.shell(await user.command()), /^Compatible/);
+  assert.deepEqual(await node.http("GET", "subjects/invoices-value/versions"), [1]);
+
+  const differences = page.getByRole("table", { name: "Differences" });
+  const folds = differences.getByRole("button", { name: /^Show \d+ equal lines$/ });
+  await differences.locator("ins").getByText('"name": "tax"').waitFor();
+  assert.deepEqual([await folds.count(), await differences.getByText('"f0"').count()], [2, 0]);
+  await folds.first().click();
+  await differences.getByText('"f0"').first().waitFor();
+  assert.equal(await differences.getByText('"f19"').count(), 0);
+
+  node.shell(register);
+  assert.deepEqual(await node.http("GET", "subjects/invoices-value/versions"), [1, 2]);
+});
+
+scenario("versions that differ only in a reference show it, as the command does", async (user, page) => {
+  const address = (...fields) => ({ schema: JSON.stringify({ type: "record", name: "Address", fields }) });
+  await node.http("POST", "subjects/address/versions", address());
+  const { id } = await node.http(
+    "POST",
+    "subjects/address/versions",
+    address({ name: "zip", type: "int", default: 0 }),
+  );
+  for (const version of [1, 2]) {
+    await node.http("POST", "subjects/parcel/versions", {
+      schema: record({ name: "to", type: "Address" }),
+      references: [{ name: "Address", subject: "address", version }],
+    });
+  }
+  await user.open("schemas/parcel?against=1");
+  await page.locator("ins").getByText("Address=address@2").waitFor();
+  assert.match(node.shell(await user.command()), /^\+.*Address=address@2/m);
+  await user.field("Compare with").selectOption("");
+  await user.sees('"Order"');
+  assert.match(node.shell(await user.command()), /"Order"/);
+  await user.open(`schemas?id=${id}`);
+  await user.sees('"zip"');
+});
+
 scenario("a message is produced with a schema, and leads to it", async (user, page) => {
   node.fill("typed", []);
   await node.http("POST", "subjects/typed-value/versions", {
@@ -67,6 +129,6 @@ scenario("a message is produced with a schema, and leads to it", async (user, pa
   await page.getByRole("link", { name: /^Avro · schema/ }).click();
   await user.click("typed", "link");
   await eventually(async () => assert.deepEqual(await user.column("Messages", "Value"), [shown, shown, shown]));
-  await user.open("schemas");
+  await user.open("schemas?q=typed");
   await user.seesColumn("Subjects", "Type", ["Avro"]);
 });

@@ -1,13 +1,15 @@
-//! Turns the bytes of a record into text: by its schema, as JSON, as text, or as hex. Pure.
+//! Turns the bytes of a record into text: by a chosen decoder, by its schema, as JSON, as text, or as hex.
+//! Pure.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use serde::Serialize;
-use serde::de::IgnoredAny;
 
+use super::binary::Binary;
 use super::hex;
+use super::json::{self, Path};
 use klamm_base::ids::{Offset, TimestampMs};
 use klamm_protocol::record::batch::BatchHeader;
 use klamm_protocol::record::compression::Codec;
@@ -20,6 +22,7 @@ const SCHEMAS_MAX: usize = 256;
 /// In a list, keys and values are cut to this many bytes.
 const SHORT_BYTES: usize = 4096;
 const SHORT_HEADER_BYTES: usize = 256;
+const FIELD_BYTES: usize = 256;
 const SHORT_HEADERS: usize = 32;
 /// Even a complete message shows no more, because a small compressed record can have millions.
 const HEADERS_MAX: usize = 10_000;
@@ -29,6 +32,10 @@ pub struct Decoder {
     pub has_registry: bool,
     /// Whether to show everything, and the bytes of what has a schema.
     pub is_complete: bool,
+    /// For the key and for the value. Bytes that do not fit are shown as without it.
+    pub chosen: [Option<Binary>; 2],
+    /// The fields that each message returns, of its key and of its value.
+    pub columns: [Vec<Path>; 2],
     /// Each schema, or why it is not available.
     pub schemas: HashMap<(Part, SchemaId), Result<Arc<Schema>, String>>,
     /// Schemas that must be looked up. Until then, results are not valid.
@@ -47,11 +54,14 @@ struct Message<'a> {
     cut: bool,
     transactional: bool,
     compression: Option<&'static str>,
+    /// One for each column; null where the message has no such field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    fields: Option<[Vec<Option<Datum<'a>>>; 2]>,
 }
 
 #[derive(Default, Serialize)]
 struct Datum<'a> {
-    /// `text`, `json`, `hex`, or the type of the schema.
+    /// `text`, `json`, `hex`, the type of the schema, or the chosen decoder.
     format: &'static str,
     text: Cow<'a, str>,
     size: usize,
@@ -61,6 +71,9 @@ struct Datum<'a> {
     /// Why the schema was not used.
     #[serde(skip_serializing_if = "Option::is_none")]
     problem: Option<String>,
+    /// Why the chosen decoder was not used.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    misfit: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     hex: Option<String>,
 }
@@ -71,8 +84,12 @@ fn framed<'a>(record: &RecordRef<'a>, side: Part) -> Option<Framed<'a>> {
 }
 
 impl Decoder {
-    /// Replaces `out` with the JSON of a key or value. False if it has no schema that fits.
+    /// Replaces `out` with the text of a key or value. False if neither a chosen decoder nor a schema fits.
     pub fn decode(&mut self, record: &RecordRef<'_>, side: Part, out: &mut Vec<u8>) -> bool {
+        let chosen = self.chosen[side as usize].zip(side.pick(record.key, record.value));
+        if chosen.is_some_and(|(decoder, bytes)| decoder.decode(bytes, out).is_ok()) {
+            return true;
+        }
         let framed = framed(record, side).filter(|_| self.has_registry);
         framed.is_some_and(|it| self.apply(side, it, out).is_ok())
     }
@@ -122,7 +139,9 @@ impl Decoder {
         }
         let bytes = limit(SHORT_BYTES);
         let [key, value] = [Part::Key, Part::Value].map(|side| self.datum(record, side, bytes));
+        let has_columns = self.columns.iter().any(|it| !it.is_empty());
         let message = Message {
+            fields: has_columns.then(|| Part::BOTH.map(|side| self.fields(record, side))),
             partition,
             offset: record.offset,
             timestamp: record.timestamp,
@@ -138,24 +157,57 @@ impl Decoder {
         serde_json::to_string(&message).expect("a message has no maps")
     }
 
+    /// The node finds them, because they may be in the part that the list cuts off.
+    fn fields(&mut self, record: &RecordRef<'_>, side: Part) -> Vec<Option<Datum<'static>>> {
+        if self.columns[side as usize].is_empty() {
+            return Vec::new();
+        }
+        let mut decoded = Vec::new();
+        let text = if self.decode(record, side, &mut decoded) {
+            Some(&decoded[..])
+        } else {
+            side.pick(record.key, record.value)
+        };
+        let text = text.filter(|it| json::is_valid(it));
+        let paths = self.columns[side as usize].iter();
+        paths.map(|path| Datum::field(text?, path)).collect()
+    }
+
     fn datum<'a>(&mut self, record: &RecordRef<'a>, side: Part, limit: usize) -> Option<Datum<'a>> {
+        let bytes = side.pick(record.key, record.value)?;
+        let Some(decoder) = self.chosen[side as usize] else {
+            return self.automatic(record, side, limit);
+        };
+        let mut text = Vec::new();
+        Some(match decoder.decode(bytes, &mut text) {
+            Ok(()) => Datum {
+                // The command under a list needs the bytes of a key.
+                hex: (self.is_complete || bytes.len() <= FIELD_BYTES).then(|| hex::encode(bytes)),
+                ..Datum::decoded(decoder.name(), &text, bytes.len(), limit)
+            },
+            Err(why) => Datum {
+                misfit: Some(why),
+                ..self.automatic(record, side, limit)?
+            },
+        })
+    }
+
+    fn automatic<'a>(
+        &mut self,
+        record: &RecordRef<'a>,
+        side: Part,
+        limit: usize,
+    ) -> Option<Datum<'a>> {
         let bytes = side.pick(record.key, record.value)?;
         let Some(framed) = framed(record, side).filter(|_| self.has_registry) else {
             return Some(Datum::plain(bytes, limit));
         };
         let (mut json, is_complete) = (Vec::new(), self.is_complete);
         let datum = match self.apply(side, framed, &mut json) {
-            Ok(format) => {
-                let text = String::from_utf8_lossy(&json);
-                Datum {
-                    format,
-                    text: text[..text.floor_char_boundary(limit)].to_owned().into(),
-                    size: bytes.len(),
-                    cut: text.len() > limit,
-                    hex: is_complete.then(|| hex::encode(bytes)),
-                    ..Datum::default()
-                }
-            }
+            Ok(format) => Datum {
+                hex: is_complete.then(|| hex::encode(bytes)),
+                ..Datum::decoded(format, &json, bytes.len(), limit)
+            },
             Err(why) => Datum {
                 problem: Some(why.into_owned()),
                 ..Datum::plain(bytes, limit)
@@ -169,13 +221,38 @@ impl Decoder {
 }
 
 impl<'a> Datum<'a> {
+    fn decoded(format: &'static str, text: &[u8], size: usize, limit: usize) -> Self {
+        let text = String::from_utf8_lossy(text);
+        Self {
+            format,
+            text: text[..text.floor_char_boundary(limit)].to_owned().into(),
+            size,
+            cut: text.len() > limit,
+            ..Self::default()
+        }
+    }
+
+    /// A string loses its quotes. Several values become an array.
+    fn field(text: &[u8], path: &Path) -> Option<Self> {
+        let mut values = Vec::new();
+        path.any(text, &mut |value| {
+            values.push(value);
+            values.len() == FIELD_BYTES
+        });
+        let shown = |format, text: &[u8]| Self::decoded(format, text, text.len(), FIELD_BYTES);
+        Some(match values[..] {
+            [] => return None,
+            [value] => match json::string(value) {
+                Some(content) => shown("text", content.as_bytes()),
+                None => shown("json", value),
+            },
+            _ => shown("json", &[&b"["[..], &values.join(&b','), b"]"].concat()),
+        })
+    }
+
     fn plain(bytes: &'a [u8], limit: usize) -> Self {
-        let is_binary = |byte: &u8| *byte < b' ' && !b"\t\n\r\x1b".contains(byte);
         let size = bytes.len();
-        let Some(text) = str::from_utf8(bytes)
-            .ok()
-            .filter(|_| !bytes.iter().any(is_binary))
-        else {
+        let Some(text) = hex::as_text(bytes) else {
             let text = hex::encode(&bytes[..size.min(limit / 2)]).into();
             return Self {
                 format: "hex",
@@ -185,8 +262,7 @@ impl<'a> Datum<'a> {
                 ..Self::default()
             };
         };
-        let is_json = text.trim_start().starts_with(['{', '['])
-            && serde_json::from_str::<IgnoredAny>(text).is_ok();
+        let is_json = json::is_container(bytes);
         Self {
             format: if is_json { "json" } else { "text" },
             text: text[..text.floor_char_boundary(limit)].into(),

@@ -2,18 +2,22 @@
 //!
 //! A page, a search and a step of a live view are the same call: a [`query`] becomes ranges of offsets, the
 //! [`reader`] fetches them, [`scan`] picks records with [`filter`] and [`decoder`], and [`page`] merges them.
-//! The node keeps nothing between calls.
+//! The node keeps nothing between calls. A download is a series of pages with whole messages.
 
+mod binary;
 mod decoder;
 mod fetch;
 mod filter;
 pub mod hex;
+mod json;
 mod page;
+mod protobuf;
 mod query;
 mod reader;
 mod scan;
 #[cfg(test)]
 mod tests;
+mod text;
 
 pub use self::fetch::first_timestamp;
 
@@ -23,6 +27,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
+use self::binary::Binary;
 use self::query::Query;
 use self::reader::Reader;
 use crate::state::Console;
@@ -101,7 +106,7 @@ fn progress(reader: &mut Reader, end: Option<&(&str, Value)>) -> String {
     ) + "\n"
 }
 
-/// One message, complete.
+/// One message, complete. The parameters `key` and `value` may name a decoder.
 pub async fn one(console: Arc<Console>, request: Request) -> Result<Response, Error> {
     let [topic, partition, offset] = ["topic", "partition", "offset"].map(|it| request.param(it));
     let unknown = || {
@@ -120,6 +125,7 @@ pub async fn one(console: Arc<Console>, request: Request) -> Result<Response, Er
         partition: Some(partition),
         cursor: Some(vec![(partition, offset, offset.saturating_add(1))]),
         uncommitted: true,
+        decoders: [decoder(&request, "key")?, decoder(&request, "value")?],
         ..Query::default()
     };
     let mut reader = Reader::open(console, request.caller.clone(), topic, query).await?;
@@ -128,10 +134,18 @@ pub async fn one(console: Arc<Console>, request: Request) -> Result<Response, Er
     if reader.extent.ends.is_empty() {
         return Err(Error::new(
             503,
-            format!("partition {partition} of {topic} has no leader"),
+            format!(
+                "partition {partition} of {topic} is offline; the message can be read when it has a leader again"
+            ),
         ));
     }
     Ok(response::bytes(
         reader.page.release().pop().ok_or_else(unknown)?,
     ))
+}
+
+fn decoder(request: &Request, parameter: &str) -> Result<Option<Binary>, Error> {
+    let name = json!(request.non_empty_query(parameter));
+    let unknown = |why| Error::new(400, format!("the decoder of the {parameter}: {why}"));
+    serde_json::from_value(name).map_err(unknown)
 }

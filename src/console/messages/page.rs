@@ -4,7 +4,7 @@
 //! timestamp that its partition has had so far, so ranks only grow even if timestamps are out of order.
 //!
 //! Invariants:
-//! - a page holds at most as many messages as it may still release
+//! - a page holds at most as many messages as it may still release, and few if they are large
 //! - the cursor covers every record that was neither released nor rejected by the filter
 
 use std::collections::BTreeMap;
@@ -17,6 +17,8 @@ use klamm_base::ids::{Offset, TimestampMs};
 /// The first fetch of a partition is small, because most pages need only a few of its records.
 const FIRST_FETCH_BYTES: usize = 128 << 10;
 const LARGEST_FETCH_BYTES: usize = 2 << 20;
+/// A page ends early rather than hold more. It always has room for one message.
+const HELD_BYTES_MAX: usize = 8 << 20;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -29,8 +31,8 @@ pub enum Order {
 /// A partition and a range of its offsets.
 pub type Span = (i32, Offset, Offset);
 
-/// The rank and the partition of a record. Smaller ones come first.
-pub type Place = (i64, i32);
+/// The rank and the turned partition of a record. Smaller ones come first.
+pub type Place = (i64, i64);
 
 /// The state of reading one partition.
 #[derive(Clone, Debug)]
@@ -60,7 +62,7 @@ pub struct Page {
 }
 
 impl Order {
-    /// Turns a timestamp or an offset into a number that grows while reading, and back.
+    /// Turns a timestamp, a partition or an offset into a number that grows while reading, and back.
     pub fn turned(self, number: TimestampMs) -> i64 {
         match self {
             Self::Newest => !number,
@@ -78,8 +80,9 @@ impl Order {
 }
 
 impl Lane {
-    pub fn place(&self) -> Place {
-        (self.rank, self.partition)
+    /// Equal timestamps are ordered as by `klamm consume --last`, so both choose the same newest messages.
+    pub fn place(&self, order: Order) -> Place {
+        (self.rank, order.turned(self.partition.into()))
     }
 
     pub fn fetch_offset(&self, order: Order) -> Offset {
@@ -127,20 +130,20 @@ impl Page {
         let last = self
             .held
             .last_key_value()
-            .map_or((i64::MIN, i32::MIN), |(key, _)| key.0);
+            .map_or((i64::MIN, i64::MIN), |(key, _)| key.0);
         (self.held.len() == self.room).then_some(last)
     }
 
     fn open_lanes(&self) -> impl Iterator<Item = &Lane> {
         let bar = self.bar();
         let lanes = self.lanes.values().filter(|lane| !lane.unread.is_empty());
-        lanes.filter(move |lane| bar.is_none_or(|bar| lane.place() < bar))
+        lanes.filter(move |lane| bar.is_none_or(|bar| lane.place(self.order) < bar))
     }
 
     /// The lanes to read next. None if the page is complete.
     pub fn next_lanes(&self, most: usize) -> Vec<Lane> {
         let mut open: Vec<_> = self.open_lanes().collect();
-        open.sort_unstable_by_key(|lane| lane.place());
+        open.sort_unstable_by_key(|lane| lane.place(self.order));
         open.into_iter().take(most).cloned().collect()
     }
 
@@ -149,13 +152,23 @@ impl Page {
     pub fn add(&mut self, step: Vec<(Lane, Vec<Found>)>) {
         for (lane, found) in step {
             for it in found {
-                let key = ((it.rank, lane.partition), self.order.turned(it.offset));
+                let place = (it.rank, lane.place(self.order).1);
+                let key = (place, self.order.turned(it.offset));
                 self.held.insert(key, it.json);
             }
             self.lanes.insert(lane.partition, lane);
         }
+        let mut bytes = 0;
+        let too_much = self.held.values().position(|json| {
+            bytes += json.len();
+            bytes > HELD_BYTES_MAX
+        });
+        if let Some(fitting) = too_much {
+            self.room = self.room.min(fitting.max(1));
+        }
         while self.held.len() > self.room {
-            let (((_, partition), turned), _) = self.held.pop_last().expect("it is not empty");
+            let ((place, turned), _) = self.held.pop_last().expect("it is not empty");
+            let partition = self.partition_at(place);
             let lane = self
                 .lanes
                 .get_mut(&partition)
@@ -164,9 +177,13 @@ impl Page {
         }
     }
 
+    fn partition_at(&self, place: Place) -> i32 {
+        self.order.turned(place.1) as i32
+    }
+
     /// Removes the messages that no unread record can overtake.
     pub fn release(&mut self) -> Vec<String> {
-        let front = self.open_lanes().map(Lane::place).min();
+        let front = self.open_lanes().map(|it| it.place(self.order)).min();
         let is_final =
             |key: &(Place, i64), _: &mut String| front.is_none_or(|front| key.0 <= front);
         let released: Vec<_> = self.held.extract_if(.., is_final).map(|it| it.1).collect();
@@ -181,8 +198,10 @@ impl Page {
             .iter()
             .map(|(id, it)| (*id, it.unread.clone()))
             .collect();
-        for ((_, partition), turned) in self.held.keys().rev() {
-            let range = rest.get_mut(partition).expect("messages come from lanes");
+        for (place, turned) in self.held.keys().rev() {
+            let range = rest
+                .get_mut(&self.partition_at(*place))
+                .expect("messages come from lanes");
             *range = self.order.rest(range, self.order.turned(*turned));
         }
         let rest = rest.into_iter().filter(|(_, range)| !range.is_empty());

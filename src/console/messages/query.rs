@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 
+use super::binary::Binary;
 use super::filter::Search;
 use super::page::{Order, Span};
 use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
@@ -14,6 +16,8 @@ use klamm_web::Error;
 
 const LIMIT_MAX: usize = 1000;
 const SEARCH_BYTES_MAX: usize = 16 << 10;
+const CONDITIONS_MAX: usize = 8;
+const COLUMNS_MAX: usize = 24;
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -27,8 +31,17 @@ pub struct Query {
     pub since: Option<TimestampMs>,
     pub until: Option<TimestampMs>,
     pub search: Option<Search>,
-    /// Looks for a key in all partitions. Some producers do not choose the partition as Java's does.
-    pub everywhere: bool,
+    /// Further conditions. A message must meet all of them.
+    pub also: Vec<Search>,
+    /// Pages that were opened before an upgrade send it. A key is always looked for in all partitions.
+    #[serde(rename = "everywhere")]
+    pub _everywhere: IgnoredAny,
+    /// For the key and for the value.
+    pub decoders: [Option<Binary>; 2],
+    /// The paths of fields that each message returns, of its key and of its value.
+    pub columns: [Vec<String>; 2],
+    /// Returns messages without cuts.
+    pub whole: bool,
     /// Includes the records of open and aborted transactions.
     pub uncommitted: bool,
     /// Reads only these offsets: the rest after an earlier page.
@@ -53,17 +66,25 @@ impl Query {
                 format!("the limit must be between 1 and {LIMIT_MAX}"),
             ));
         }
-        match self
-            .search
-            .as_ref()
-            .is_some_and(|it| it.size() > SEARCH_BYTES_MAX)
-        {
-            true => Err(Error::new(
-                400,
-                format!("search for at most {SEARCH_BYTES_MAX} bytes"),
-            )),
-            false => Ok(()),
+        let searches = || self.search.iter().chain(&self.also);
+        let columns = || self.columns.iter().flatten();
+        let sizes = searches()
+            .map(Search::size)
+            .chain(columns().map(String::len));
+        for (amount, most, unit) in [
+            (searches().count(), CONDITIONS_MAX, "conditions"),
+            (columns().count(), COLUMNS_MAX, "columns"),
+            (
+                sizes.sum(),
+                SEARCH_BYTES_MAX,
+                "bytes in conditions and columns",
+            ),
+        ] {
+            if amount > most {
+                return Err(Error::new(400, format!("use at most {most} {unit}")));
+            }
         }
+        Ok(())
     }
 
     pub fn limit(&self) -> usize {

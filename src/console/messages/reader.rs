@@ -1,4 +1,6 @@
 //! Reads one page in steps. Each step fetches from some partitions, and scans beside the runtime's threads.
+//!
+//! The futures that call the client are boxed. Otherwise they are nested too deeply for the compiler.
 
 use std::sync::Arc;
 
@@ -9,6 +11,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::decoder::Decoder;
 use super::fetch::Fetch;
 use super::filter::Filter;
+use super::json::Path;
 use super::page::{Lane, Order, Page};
 use super::query::{Extent, Query};
 use super::scan::{Chunk, Scan, Scanner};
@@ -20,8 +23,6 @@ use klamm_client::Client;
 use klamm_client::bounds::bounds;
 use klamm_client::metadata::Topic;
 use klamm_client::offsets::IsolationLevel;
-use klamm_client::producer::partition_for_key;
-use klamm_schema::framing::Part;
 use klamm_web::{Caller, Error, Threads};
 
 /// Partitions that are fetched at the same time.
@@ -61,18 +62,18 @@ impl Reader {
             .clone()
             .try_acquire_owned()
             .map_err(|_| Error::new(429, busy))?;
-        let filter = query.search.take().map(Filter::new);
-        let (client, threads) = match filter {
-            // The fetches of a long search would delay the caller's other requests.
-            Some(_) => (
-                Arc::new(caller.client().another()),
-                console.search_threads.clone(),
-            ),
-            None => (caller.client().clone(), console.page_threads.clone()),
+        let searches = query.search.take().into_iter();
+        let filter = Filter::new(searches.chain(query.also.drain(..)));
+        // The fetches of a long search or a download would delay the caller's other requests.
+        let (client, threads) = if filter.is_some() || query.whole {
+            let client = Arc::new(caller.client().another());
+            (client, console.search_threads.clone())
+        } else {
+            (caller.client().clone(), console.page_threads.clone())
         };
         let topic = client.topic(name, false).await?;
         let count = topic.partitions.len() as i32;
-        let keys = filter.as_ref().map_or(&[][..], |it| &it.keys);
+        // A key can be in any partition: producers choose differently, and partitions can be added.
         let mut partitions: Vec<i32> = (0..count).collect();
         if let Some(chosen) = query.partition {
             if !partitions.contains(&chosen) {
@@ -82,17 +83,13 @@ impl Reader {
                 ));
             }
             partitions = vec![chosen];
-        } else if !keys.is_empty()
-            && !query.everywhere
-            && !has_key_schema(&console, &caller, name).await
-        {
-            partitions.retain(|it| keys.iter().any(|key| partition_for_key(key, count) == *it));
         }
         let named = partitions
             .iter()
             .map(|it| TopicPartition::new(name, *it))
             .collect();
-        let extent = query.extent(&client, named).await?;
+        let extent = Box::pin(query.extent(&client, named)).await?;
+        let paths = |all: &Vec<String>| all.iter().map(|it| Path::new(it)).collect();
         let scanner = Scanner {
             order: query.order,
             times: query.since.unwrap_or(TimestampMs::MIN)
@@ -100,6 +97,9 @@ impl Reader {
             filter,
             decoder: Decoder {
                 has_registry: console.registry.is_some(),
+                is_complete: query.whole,
+                chosen: query.decoders,
+                columns: query.columns.each_ref().map(paths),
                 ..Decoder::default()
             },
             buffers: Default::default(),
@@ -141,16 +141,14 @@ impl Reader {
                 bytes: lane.fetch_bytes,
                 isolation: self.isolation,
             };
-            fetches.push(fetch.send(
-                &self.client,
-                self.topic.partitions[lane.partition as usize].leader,
-            ));
+            let leader = self.topic.partitions[lane.partition as usize].leader;
+            fetches.push(Box::pin(fetch.send(&self.client, leader)));
         }
         let mut chunks = Vec::new();
         for (lane, fetched) in lanes.into_iter().zip(join_all(fetches).await) {
             match fetched {
                 Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {
-                    if !self.leave_out_deleted(lane).await? {
+                    if !Box::pin(self.leave_out_deleted(lane)).await? {
                         return Err(error.into());
                     }
                 }
@@ -193,7 +191,7 @@ impl Reader {
                 chunks.iter().map(scan).collect()
             });
             let scans = scans.await?;
-            if !self.look_up_schemas().await {
+            if !Box::pin(self.look_up_schemas()).await {
                 return scans;
             }
         }
@@ -227,16 +225,5 @@ impl Reader {
 
     fn name_of(&self, lane: &Lane) -> TopicPartition {
         TopicPartition::new(&*self.topic.name, lane.partition)
-    }
-}
-
-/// The partition of such a key depends on the id of its schema, so the text does not tell it.
-async fn has_key_schema(console: &Console, caller: &Caller, topic: &str) -> bool {
-    match &console.registry {
-        Some(registry) => registry
-            .version(caller, &Part::Key.subject(topic), None)
-            .await
-            .is_ok(),
-        None => false,
     }
 }

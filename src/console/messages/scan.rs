@@ -1,7 +1,7 @@
 //! Finds the wanted records in the batches of one fetch, forward or backward. Pure.
 //!
-//! A search looks at the bytes of a whole batch first. If the text is not in them, only records with a
-//! schema are examined.
+//! A search looks at the bytes of a whole batch first. If the text is not in them, only records that
+//! are decoded are examined.
 
 use std::collections::VecDeque;
 use std::ops::{Range, RangeInclusive};
@@ -11,6 +11,7 @@ use bytes::Bytes;
 use super::decoder::Decoder;
 use super::filter::{Filter, Shown};
 use super::page::{Found, Lane, Order, Place};
+use super::text::Scratch;
 use klamm_base::ids::{Offset, TimestampMs};
 use klamm_client::aborted::AbortedTransactions;
 use klamm_protocol::record::batches::{Batch, batches};
@@ -22,6 +23,8 @@ use klamm_schema::framing::Part;
 const DECOMPRESSED_MAX: usize = 64 << 20;
 /// Most records of one batch in one scan. A small compressed batch can have millions.
 const RECORDS_MAX: usize = if cfg!(test) { 3 } else { 1 << 17 };
+/// One scan ends when its messages have more bytes.
+const FOUND_BYTES_MAX: usize = if cfg!(test) { 400 } else { 1 << 20 };
 
 /// The response to a fetch. It is empty only if the partition has no record from `from` on.
 pub struct Chunk {
@@ -41,7 +44,7 @@ pub struct Scanner {
 #[derive(Default)]
 pub struct Buffers {
     body: Vec<u8>,
-    lower: Vec<u8>,
+    scratch: Scratch,
     key: Vec<u8>,
     value: Vec<u8>,
 }
@@ -51,6 +54,7 @@ pub struct Scan {
     pub found: Vec<Found>,
     /// After decompression.
     pub bytes: usize,
+    found_bytes: usize,
     /// The scan ends with this many messages, or at this place.
     room: usize,
     bar: Option<Place>,
@@ -69,6 +73,7 @@ impl Scanner {
             lane: lane.clone(),
             found: Vec::new(),
             bytes: 0,
+            found_bytes: 0,
             room,
             bar,
         };
@@ -122,19 +127,23 @@ impl Scanner {
         let (all, beyond) = next_records(batch, body, &scan.lane.unread, self.order)?;
         scan.bytes += body.len();
         let filter = self.filter.as_ref();
-        let has_text = filter.is_none_or(|it| it.may_be_in(body, &mut self.buffers.lower));
+        let has_text = filter.is_none_or(|it| it.may_be_in(body, &mut self.buffers.scratch));
         for record in &all {
-            if is_used_up || scan.found.len() == scan.room {
+            if is_used_up || scan.found.len() == scan.room || scan.found_bytes > FOUND_BYTES_MAX {
                 return Ok(Some(record.offset));
             }
             scan.lane.rank = scan.lane.rank.max(self.order.turned(record.timestamp));
-            if scan.bar.is_some_and(|bar| scan.lane.place() >= bar) {
+            if scan
+                .bar
+                .is_some_and(|bar| scan.lane.place(self.order) >= bar)
+            {
                 return Ok(Some(record.offset));
             }
             if self.is_wanted(record, has_text) {
                 let json = self
                     .decoder
                     .render(scan.lane.partition, &batch.header, record);
+                scan.found_bytes += json.len();
                 scan.found.push(Found {
                     rank: scan.lane.rank,
                     offset: record.offset,
@@ -154,7 +163,10 @@ impl Scanner {
         };
         let (
             Buffers {
-                lower, key, value, ..
+                scratch,
+                key,
+                value,
+                ..
             },
             [at_key, at_value],
         ) = (&mut self.buffers, filter.looks_at());
@@ -167,7 +179,7 @@ impl Scanner {
                 value: if has_value { Some(value) } else { record.value },
                 headers: record.headers,
             };
-            filter.matches(&shown, lower)
+            filter.matches(&shown, scratch)
         }
     }
 }

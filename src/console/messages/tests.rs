@@ -5,7 +5,7 @@ use proptest::test_runner::RngSeed;
 use serde_json::Value;
 
 use super::filter::{Filter, Search};
-use super::page::{Order, Page, Span};
+use super::page::{Found, Order, Page, Span};
 use super::scan::{Chunk, Scanner};
 use klamm_protocol::record::builder::BatchBuilder;
 use klamm_protocol::record::compression::Codec;
@@ -42,7 +42,7 @@ fn read(logs: &[Log], order: Order, limit: usize, per_fetch: usize) -> Vec<Value
     let mut scanner = Scanner {
         order,
         times: i64::MIN..=i64::MAX,
-        filter: Some(Filter::new(Search::Text("hIT".into()))),
+        filter: Filter::new([Search::Text("hIT".into())]),
         decoder: Default::default(),
         buffers: Default::default(),
     };
@@ -85,6 +85,25 @@ fn read(logs: &[Log], order: Order, limit: usize, per_fetch: usize) -> Vec<Value
     all.iter()
         .map(|it| serde_json::from_str(it).unwrap())
         .collect()
+}
+
+#[test]
+fn a_page_of_large_messages_ends_early_and_keeps_the_rest_in_its_cursor() {
+    for (megabytes, expected) in [(3, 2), (20, 1)] {
+        let mut page = Page::new(Order::Oldest, &[(0, 0, 5)], 1000);
+        let mut lane = page.next_lanes(1).remove(0);
+        lane.unread = 4..5;
+        lane.rank = 0;
+        let found = (0..4).map(|offset| Found {
+            rank: 0,
+            offset,
+            json: "x".repeat(megabytes << 20),
+        });
+        page.add(vec![(lane, found.collect())]);
+        assert_eq!(page.release().len(), expected);
+        assert!(page.next_lanes(1).is_empty());
+        assert_eq!(page.cursor(), [(0, expected as i64, 5)]);
+    }
 }
 
 proptest! {

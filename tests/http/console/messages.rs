@@ -186,19 +186,160 @@ fn searches_find_text_fields_headers_and_keys() {
         [2]
     );
     assert_eq!(found(json!({ "search": { "key": "0xff00" } })), [2]);
+    assert_eq!(found(json!({ "search": { "key": "k-" } })), [0; 0]);
+    assert_eq!(found(json!({ "search": { "key": "k-1" } })), [0, 1]);
+    let both = json!({ "search": { "key": "k-1" }, "also": [{ "text": "note" }] });
+    assert_eq!(found(both), [1]);
+    let apart = json!({ "search": { "text": "user" }, "also": [{ "header": ["trace", "A7"] }] });
+    assert_eq!(found(apart), [0; 0]);
+}
+
+#[test]
+fn searches_find_what_the_pages_show() {
+    let node = TestNode::start(&[]);
+    let api = Api::of(node.address());
+    api.create("t", 1);
+    let order = r#"{"status":"paid","items":[{"sku":"A"},{"sku":"B"}]}"#;
+    api.produce(
+        "t",
+        json!({ "key": text(r#"{"id":1}"#), "value": text(order) }),
+    );
+    api.produce(
+        "t",
+        json!({ "key": text("a\u{202e}"), "value": text("two\n  lines") }),
+    );
+    let headers = json!([["trace", { "hex": "00c0ffee" }]]);
+    let binary =
+        json!({ "key": { "hex": "ff00" }, "value": { "hex": "80deadbe" }, "headers": headers });
+    api.produce("t", binary);
+    for (search, offsets) in [
+        (
+            json!({ "text": r#""status": "paid", "items": [{"# }),
+            &[0][..],
+        ),
+        (
+            json!({ "text": "\"items\": [\n    {\n      \"sku\"" }),
+            &[0],
+        ),
+        (json!({ "text": r#""status": "A""# }), &[]),
+        (json!({ "text": "two lines" }), &[1]),
+        (json!({ "text": "a\\u202e" }), &[1]),
+        (json!({ "text": "de ad be" }), &[2]),
+        (json!({ "text": "0x00c0ffee" }), &[2]),
+        // These are the digits of `two`, which is shown as text.
+        (json!({ "text": "74 77 6f" }), &[]),
+        (json!({ "key": r#"{"id": 1}"# }), &[0]),
+        (json!({ "key": "a\\u202e" }), &[1]),
+        (json!({ "key": "ff 00" }), &[2]),
+        (json!({ "header": ["trace", "0x00c0ffee"] }), &[2]),
+        (json!({ "field": ["$.status", "\"paid\""] }), &[0]),
+        (json!({ "field": ["items[1].sku", "B"] }), &[0]),
+        (json!({ "field": ["items[0].sku", "B"] }), &[]),
+        (json!({ "field": ["items[0]", r#"{"sku": "A"}"#] }), &[0]),
+    ] {
+        let page = api.read("t", json!({ "search": search }));
+        assert_eq!(
+            column(&json!(page.messages), "offset"),
+            json!(offsets),
+            "{search}"
+        );
+    }
+}
+
+#[test]
+fn chosen_decoders_show_and_find_binary_data() {
+    let node = TestNode::start(&[]);
+    let api = Api::of(node.address());
+    api.create("t", 1);
+    let uuid = "00112233-4455-6677-8899-aabbccddeeff";
+    let cases = [
+        ("long", "0020000000000001".into(), "9007199254740993"),
+        ("long", "0000018bcfe56800".into(), "1700000000000"),
+        ("int", "fffffffe".into(), "-2"),
+        ("uuid", uuid.replace('-', ""), uuid),
+        ("protobuf", "08960112026869".into(), r#"{"1":150,"2":"hi"}"#),
+    ];
+    for (offset, (decoder, hex, shown)) in cases.iter().enumerate() {
+        api.produce(
+            "t",
+            json!({ "key": { "hex": hex }, "value": { "hex": hex } }),
+        );
+        for (search, decoders) in [
+            (json!({ "key": shown }), json!([decoder, decoder])),
+            (json!({ "text": shown }), json!([null, decoder])),
+        ] {
+            let query = json!({ "search": search, "decoders": decoders });
+            assert_eq!(api.values("t", query), [*shown]);
+        }
+        let one = api.get(&format!("topics/t/messages/0/{offset}?key={decoder}"));
+        assert_eq!([&one["key"]["text"], &one["key"]["hex"]], [shown, &&**hex]);
+        assert_eq!(one["value"]["text"], *hex);
+    }
+    let by_field = json!({ "search": { "field": ["2", "hi"] }, "decoders": [null, "protobuf"] });
+    assert_eq!(api.values("t", by_field).len(), 1);
+    let misfit = &api.get("topics/t/messages/0/2?value=long")["value"];
     assert_eq!(
-        found(json!({ "search": { "key": "k-" }, "everywhere": true })),
-        [0; 0]
+        [&misfit["text"], &misfit["misfit"]],
+        ["fffffffe", "a long has 8 bytes"]
+    );
+    let unknown = api.call("GET", "topics/t/messages/0/2?key=short", json!(0));
+    assert!(unknown.error(400).contains("uuid"));
+}
+
+#[test]
+fn columns_have_the_fields_that_the_list_cuts_off() {
+    let node = TestNode::start(&[]);
+    let api = Api::of(node.address());
+    api.create("t", 1);
+    let payload = r#"{"id":9007199254740993,"name":"J\u00f6rg","l":[{"n":1},{"n":2}],"no":null}"#;
+    let value = format!(r#"{{"schema":"{}","payload":{payload}}}"#, "s".repeat(9000));
+    api.produce(
+        "t",
+        json!({ "key": text(r#"{"id":7}"#), "value": text(&value) }),
+    );
+    api.produce("t", json!({ "value": text(r#"{"payload":{"id":1}"#) }));
+    let paths = ["id", "name", "l.n", "l[1]", "no", "absent"].map(|it| format!("payload.{it}"));
+    let page = api.read("t", json!({ "columns": [["id"], paths] }));
+    let texts = |at: usize, side: usize| column(&page.messages[at]["fields"][side], "text");
+    assert_eq!(texts(1, 0), json!(["7"]));
+    assert_eq!(
+        texts(1, 1),
+        json!([
+            "9007199254740993",
+            "Jörg",
+            "[1,2]",
+            r#"{"n":2}"#,
+            "null",
+            null
+        ])
     );
     assert_eq!(
-        found(json!({ "search": { "key": "k-1" }, "everywhere": true })),
-        [0, 1]
+        texts(0, 1),
+        json!(vec![Value::Null; 6]),
+        "malformed JSON has no fields"
     );
-    let by_key = api.read("t", json!({ "search": { "key": "k-1" } }));
-    assert_eq!(
-        (&by_key.head["partitions"], by_key.values()),
-        (&json!([home]), vec![values[0].into()])
-    );
+}
+
+#[test]
+fn whole_messages_come_in_pages_of_bounded_size() {
+    let node = TestNode::start(&[]);
+    let api = Api::of(node.address());
+    api.create("t", 12);
+    let mut client = node.connect();
+    let value = |number: i64| format!("{number:02}{}", "x".repeat(900_000));
+    for number in 0..12 {
+        let mut batch = BatchBuilder::new(Codec::Lz4);
+        batch.push_plain(START + number, None, Some(value(number).as_bytes()));
+        client
+            .try_produce("t", number as i32, 1, batch.build())
+            .unwrap();
+    }
+    let mut query = json!({ "whole": true, "limit": 1000 });
+    let first = api.read("t", query.clone());
+    assert!(first.messages.len() < 12, "8 MiB hold nine of them");
+    query["cursor"] = first.cursor.clone();
+    let all = [first.values(), api.values("t", query)].concat();
+    assert!(all == Vec::from_iter((0..12).rev().map(value)));
 }
 
 #[test]
@@ -343,6 +484,18 @@ fn bad_requests_get_clear_errors() {
             json!({ "search": { "text": "x".repeat(20_000) } }),
             400,
             "bytes",
+        ),
+        (
+            "topics/t/read",
+            json!({ "also": vec![json!({ "text": "x" }); 9] }),
+            400,
+            "8 conditions",
+        ),
+        (
+            "topics/t/read",
+            json!({ "columns": [[], vec!["x"; 25]] }),
+            400,
+            "24 columns",
         ),
         (
             "topics/t/messages",

@@ -2,6 +2,8 @@
 
 /** Above this product of the numbers of changed lines, they are shown as one replaced block. */
 const MOST_CELLS = 4_000_000;
+/** Equal lines that stay visible before and after a change. */
+const CONTEXT = 3;
 
 /** The indexes of equal lines, by their longest common subsequence. */
 function anchors(left, right) {
@@ -49,4 +51,15 @@ export function sideBySide(before, after) {
     if (l < left.length) rows.push({ left: left[l++], right: right[r++] });
   }
   return rows;
+}
+
+/** Groups rows as `{rows, isFolded}`. Equal lines far from a change are folded, unless there is only one. */
+export function folded(rows) {
+  const groups = [];
+  rows.forEach((row, at) => {
+    const isFar = !rows.slice(Math.max(0, at - CONTEXT), at + CONTEXT + 1).some((it) => it.changed);
+    if (groups.at(-1)?.isFar !== isFar) groups.push({ isFar, rows: [] });
+    groups.at(-1).rows.push(row);
+  });
+  return groups.map(({ isFar, rows }) => ({ rows, isFolded: isFar && rows.length > 1 }));
 }

@@ -1,8 +1,11 @@
 // Messages as files.
 
-import { api, path } from "./api.js";
+import { readMessages } from "./api.js";
+import { leftOut } from "./feed.js";
 import { utc } from "./format.js";
 import { isJson } from "./json.js";
+
+const PAGE = 1000;
 
 export function save(name, type, parts) {
   const href = URL.createObjectURL(new Blob(parts, { type }));
@@ -13,18 +16,17 @@ export function save(name, type, parts) {
 /** JSON is embedded as it is, so that numbers keep their digits. */
 function field(name, datum) {
   if (datum?.format === "hex") return `"${name}_hex":"${datum.text}"`;
+  // Nothing could turn the text of a chosen decoder back into these bytes.
+  if (datum?.hex !== undefined && !datum.schema) return `"${name}_hex":"${datum.hex}"`;
   return `"${name}":${datum && isJson(datum) ? datum.text : JSON.stringify(datum?.text ?? null)}`;
 }
 
 const headersJson = (headers) =>
   `[${headers.map(([name, datum]) => `{"key":${JSON.stringify(name)},${field("value", datum)}}`)}]`;
 
-function asJson(topic, messages) {
-  const line = ({ partition, offset, timestamp, key, value, headers }) =>
-    `{"topic":"${topic}","partition":${partition},"offset":${offset},"timestamp":${timestamp},` +
-    `${field("key", key)},${field("value", value)},"headers":${headersJson(headers)}}`;
-  return ["[\n", messages.map(line).join(",\n"), "\n]\n"];
-}
+const jsonLine = (topic, { partition, offset, timestamp, key, value, headers }) =>
+  `{"topic":"${topic}","partition":${partition},"offset":${offset},"timestamp":${timestamp},` +
+  `${field("key", key)},${field("value", value)},"headers":${headersJson(headers)}}`;
 
 /** An apostrophe keeps spreadsheets from running a formula, and from rounding a long number. */
 function cell(text) {
@@ -33,20 +35,40 @@ function cell(text) {
   return `"${isRisky ? "'" : ""}${text.replaceAll('"', '""')}"`;
 }
 
-function asCsv(topic, messages) {
+function csvLine(topic, { partition, offset, timestamp, key, value, headers }) {
   const text = (datum) => cell(datum && (datum.format === "hex" ? `0x${datum.text}` : datum.text));
-  const line = ({ partition, offset, timestamp, key, value, headers }) =>
-    `${[cell(topic), partition, offset, utc(timestamp), text(key), text(value), cell(headersJson(headers))]}\r\n`;
-  // Without the byte order mark, Excel does not read UTF-8.
-  return ["\ufefftopic,partition,offset,timestamp,key,value,headers\r\n", ...messages.map(line)];
+  return `${[cell(topic), partition, offset, utc(timestamp), text(key), text(value), cell(headersJson(headers))]}\r\n`;
 }
 
-/** Fetches the rest of the messages that were cut for the list. */
-export async function downloadMessages(topic, listed, format) {
-  const messages = [];
-  for (const it of listed) {
-    messages.push(it.cut ? await api(path`topics/${topic}/messages/${it.partition}/${it.offset}`) : it);
+const FORMATS = {
+  json: { type: "application/json", start: "[\n", line: jsonLine, between: ",\n", end: "\n]\n" },
+  csv: {
+    type: "text/csv",
+    // Without the byte order mark, Excel does not read UTF-8.
+    start: "\ufefftopic,partition,offset,timestamp,key,value,headers\r\n",
+    line: csvLine,
+    between: "",
+    end: "",
+  },
+};
+
+/** Saves all messages of a query, uncut. After an error it saves nothing. Returns the partitions that were offline. */
+export async function downloadMessages(topic, query, format, signal, onCount) {
+  const { type, start, line, between, end } = FORMATS[format];
+  const parts = [start];
+  const offline = new Set();
+  let cursor = query.cursor;
+  let count = 0;
+  while (cursor?.length !== 0) {
+    const page = { ...query, cursor, columns: undefined, whole: true, limit: PAGE };
+    await readMessages(topic, page, signal, (answer) => {
+      if (answer.ends) return leftOut(answer, cursor).forEach((it) => offline.add(it));
+      // The browser can move a blob to its disk, but not a string.
+      parts.push(new Blob(answer.messages.map((it) => (count++ ? between : "") + line(topic, it))));
+      cursor = answer.cursor;
+      onCount(count);
+    });
   }
-  if (format === "csv") save(`${topic}.csv`, "text/csv", asCsv(topic, messages));
-  else save(`${topic}.json`, "application/json", asJson(topic, messages));
+  save(`${topic}${offline.size ? ".incomplete" : ""}.${format}`, type, [...parts, end]);
+  return [...offline];
 }

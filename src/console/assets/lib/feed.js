@@ -17,7 +17,11 @@ const LIVE_ROWS = 500;
 export const idOf = (row) => (row.gap ? `gap ${row.gap}` : `${row.partition}:${row.offset}`);
 export const offsetsIn = (cursor) => sum(cursor.map(([, start, end]) => end - start));
 
-/** Extends the cursor of a list with the newest messages first, so that it covers these last rows again. */
+/** The partitions that a read leaves out because they are offline. `head` is the first line of its answer. */
+export const leftOut = (head, cursor) =>
+  (cursor?.map(([it]) => it) ?? head.partitions).filter((it) => !(it in head.ends));
+
+/** Extends the cursor of a list, so that it covers these last rows again. */
 function including(cursor, rows) {
   const spans = new Map();
   for (const [partition, start, end] of [
@@ -37,6 +41,8 @@ class Feed {
   state = "reading";
   /** Offsets and bytes that all pages have examined. */
   scanned = { offsets: 0, bytes: 0, ms: 0 };
+  /** Partitions whose messages are not in the rows or the cursor, because they were offline. */
+  missing = new Set();
 
   constructor(topic, query, redraw) {
     Object.assign(this, { topic, query, redraw });
@@ -52,6 +58,8 @@ class Feed {
     try {
       await readMessages(this.topic, query, signal, (line) => {
         if (line.ends) {
+          if (!this.hasCursor) this.missing.clear();
+          for (const partition of leftOut(line, query.cursor)) this.missing.add(partition);
           if (!this.hasCursor) Object.assign(this, { head: line, ends: line.ends });
         } else {
           const scanned = {
@@ -79,11 +87,18 @@ class Feed {
     this.control.abort();
   }
 
+  /** The query for the listed and the unread messages. It skips what a search has rejected at both ends. */
+  queryForAll() {
+    const isKnown = this.hasCursor && !this.missing.size;
+    return { ...this.query, cursor: isKnown ? including(this.cursor, this.rows) : undefined };
+  }
+
   /** A whole page, with a gap after it if there is more. */
   async #page(part, signal) {
     const page = { rows: [] };
     await readMessages(this.topic, { ...this.query, ...part }, signal, (line) => {
       page.ends ??= line.ends;
+      if (line.ends && part.cursor) leftOut(line, part.cursor).forEach((it) => this.missing.add(it));
       page.rows.push(...(line.messages ?? []));
       if (line.done && line.cursor.length) page.rows.push({ gap: line.cursor });
     });

@@ -38,4 +38,4 @@ export const indented = (text) =>
     .join("");
 
 /** Whether the text of a key or value is JSON. Records with a schema are shown as JSON. */
-export const isJson = (datum) => datum.format !== "text" && datum.format !== "hex";
+export const isJson = (datum) => !["text", "hex", "uuid"].includes(datum.format);

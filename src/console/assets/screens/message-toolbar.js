@@ -6,6 +6,7 @@ import { html, useLayoutEffect, useState } from "../lib/html.js";
 import { setQuery } from "../lib/route.js";
 import { Button, Check, Input, Select } from "../ui/controls.js";
 import { Icon } from "../ui/icon.js";
+import { MOST_CONDITIONS, conditionsOf, hasName, withConditions } from "./message-query.js";
 
 const KINDS = [
   ["", "Text"],
@@ -25,22 +26,42 @@ export function toggleLive(view) {
   setQuery(view.live ? { live: "" } : { live: "1", from: "", offset: "", until: "" });
 }
 
+/** The first condition has the button that searches, and the others one that removes them. */
+function Finder({ condition, at, onChange, onRemove }) {
+  const label = (name) => (at ? `${name}, condition ${at + 1}` : name);
+  const bind = (name) => ({
+    value: condition[name],
+    onInput: (event) => onChange({ ...condition, [name]: event.target.value }),
+  });
+  return html`<div class="finder">
+    <${Select} aria-label=${label("Find by")} options=${KINDS} ...${bind("by")} />
+    ${hasName(condition) && html`<${Input} aria-label=${label(`Name of the ${condition.by}`)} required placeholder=${condition.by === "field" ? "items[0].sku" : "trace-id"} ...${bind("name")} />`}
+    <${Input} type="search" data-search aria-label=${label("Find")} placeholder=${PROMPTS[condition.by]} ...${bind("find")} />
+    ${
+      at
+        ? html`<button type="button" aria-label="Remove condition ${at + 1}" title="Remove this condition" onClick=${onRemove}><${Icon} name="close" /></button>`
+        : html`<button type="submit" aria-label="Search" title="Search"><${Icon} name="search" /></button>`
+    }
+  </div>`;
+}
+
 export function Toolbar({ topic, view, onSubmit }) {
-  const { values, set, bind } = useForm(view);
+  const { offset = "", from = "" } = view;
+  const applied = { conditions: conditionsOf(view), offset };
+  const { values, set, bind } = useForm(applied);
+  const { conditions } = values;
   const [wantsOptions, setWantsOptions] = useState(false);
-  const { by = "", find = "", name = "", offset = "", from = "" } = view;
-  useLayoutEffect(() => set({ by, find, name, offset }), [by, find, name, offset]);
-  const kind = Object.hasOwn(PROMPTS, values.by) ? values.by : "";
-  const hasName = kind === "field" || kind === "header";
+  useLayoutEffect(() => set(applied), [JSON.stringify(applied)]);
   const apply = (changes) =>
-    setQuery({
-      by: kind,
-      find: values.find,
-      name: hasName && values.name,
-      offset: from === "offset" && values.offset,
-      message: "",
-      ...changes,
-    });
+    setQuery({ ...withConditions(conditions), offset: from === "offset" && values.offset, message: "", ...changes });
+  function remove(at) {
+    const rest = conditions.toSpliced(at, 1);
+    set({ conditions: rest });
+    apply(withConditions(rest));
+  }
+  const finder = (at) => html`<${Finder} condition=${conditions[at]} at=${at} onRemove=${() => remove(at)}
+    onChange=${(condition) => set({ conditions: conditions.with(at, condition) })} />`;
+  const add = () => set({ conditions: [...conditions, { ...conditions.at(-1), name: "", find: "" }] });
   function submit() {
     apply();
     onSubmit();
@@ -59,16 +80,14 @@ export function Toolbar({ topic, view, onSubmit }) {
     ["", "All partitions"],
     ...topic.partitions.map((it) => [it.partition, `Partition ${it.partition}`]),
   ];
-  const isOpen = wantsOptions || Boolean(view.since || view.until || view.everywhere || view.uncommitted);
-  const closeOptions = () =>
-    apply({ since: "", until: "", everywhere: "", uncommitted: "", from: from !== "time" && from });
+  const isOpen = wantsOptions || Boolean(view.since || view.until || view.uncommitted);
+  const closeOptions = () => apply({ since: "", until: "", uncommitted: "", from: from !== "time" && from });
   return html`<form class="filters" role="search" onSubmit=${submitting(submit)}>
     <div class="toolbar">
-      <div class="finder">
-        <${Select} aria-label="Find by" options=${KINDS} value=${kind} onChange=${(event) => set({ by: event.target.value })} />
-        ${hasName && html`<${Input} aria-label="Name of the ${kind}" required placeholder=${kind === "field" ? "customer.id" : "trace-id"} ...${bind("name")} />`}
-        <${Input} type="search" data-search aria-label="Find" placeholder=${PROMPTS[kind]} ...${bind("find")} />
-        <button type="submit" aria-label="Search" title="Search"><${Icon} name="search" /></button>
+      <div class="conditions">
+        ${finder(0)}
+        <${Button} icon="plus" label="Add a condition" disabled=${conditions.length === MOST_CONDITIONS} onClick=${add} />
+        ${conditions.slice(1).map((_, at) => html`<div class="further"><span class="muted">and</span>${finder(at + 1)}</div>`)}
       </div>
       <${Select} aria-label="Start" options=${STARTS} value=${from} onChange=${onStart} />
       ${from === "offset" && html`<${Input} class="short" type="number" min="0" aria-label="Offset" placeholder="Offset" ...${bind("offset")} onChange=${() => apply()} />`}
@@ -82,7 +101,6 @@ export function Toolbar({ topic, view, onSubmit }) {
       html`<div class="toolbar">
       ${timeInput("since", "Since")}${timeInput("until", "Until")}
       <${Check} checked=${view.uncommitted} onChange=${(is) => apply({ uncommitted: is && "1" })}>Include open and aborted transactions<//>
-      ${kind === "key" && html`<${Check} checked=${view.everywhere} onChange=${(is) => apply({ everywhere: is && "1" })}>Look in all partitions<//>`}
     </div>`
     }
   </form>`;

@@ -9,8 +9,18 @@ import { link, messageLink } from "../lib/route.js";
 import { Datum, Preview } from "../ui/code.js";
 import { Button, Copy } from "../ui/controls.js";
 import { Badge, Loaded, Notice } from "../ui/states.js";
+import { DECODERS, decodersOf, lookOf } from "./message-query.js";
 
-const FORMATS = { text: "Text", json: "JSON", hex: "Binary", AVRO: "Avro", JSON: "JSON Schema", PROTOBUF: "Protobuf" };
+const FORMATS = {
+  text: "Text",
+  json: "JSON",
+  hex: "Binary",
+  AVRO: "Avro",
+  JSON: "JSON Schema",
+  PROTOBUF: "Protobuf",
+  ...DECODERS,
+  protobuf: "Protobuf",
+};
 /** More characters are shown on request, because the browser needs seconds for them. */
 const LONG = 200_000;
 
@@ -23,6 +33,12 @@ export function againLink(topic, message) {
   return link(["topics", letterHeader(message, "topic") ?? topic, "produce"], {
     like: `${topic}:${message.partition}:${message.offset}`,
   });
+}
+
+/** A message without cuts. `decoders` is a pair, for the key and for the value. */
+export function wholeMessage(topic, { partition, offset }, [key, value], signal) {
+  const address = path`topics/${topic}/messages/${partition}/${offset}?key=${key ?? ""}&value=${value ?? ""}`;
+  return api(address, { signal });
 }
 
 function Part({ title, datum, found, action }) {
@@ -43,18 +59,19 @@ function Part({ title, datum, found, action }) {
         }
         <span class="muted">${size(datum.size)}</span>
         <span class="gap" />
-        ${isJson(datum) && html`<${Button} kind="quiet" aria-pressed=${raw} onClick=${() => setRaw(!raw)}>Raw<//>`}
+        ${(isJson(datum) || datum.hex) && html`<${Button} kind="quiet" aria-pressed=${raw} onClick=${() => setRaw(!raw)}>Raw<//>`}
         ${action}
         <${Copy} text=${datum.text} label="Copy the ${title.toLowerCase()}" />`
       }
     </header>
+    ${datum?.misfit && html`<${Notice}>The chosen decoder does not fit: ${datum.misfit}.<//>`}
     ${datum?.problem && html`<${Notice}>It looks like a record with schema ${datum.schema}, but was not decoded: ${datum.problem}<//>`}
     <${Datum} datum=${isCut ? { ...datum, text: datum.text.slice(0, LONG), hex: datum.hex?.slice(0, LONG) } : datum} found=${found} raw=${raw} />
     ${isCut && html`<button type="button" class="plain" onClick=${() => setWhole(true)}>Show all ${size(datum.size)}</button>`}
   </section>`;
 }
 
-function Body({ topic, message, found }) {
+function Body({ topic, message, view, found }) {
   const { timestamp, key, value, headers, transactional, compression } = message;
   const origin = ["topic", "partition", "offset"].map((name) => letterHeader(message, name));
   const sameKey =
@@ -62,7 +79,7 @@ function Body({ topic, message, found }) {
     link(["topics", topic.name], {
       by: "key",
       find: key.format === "hex" ? `0x${key.text}` : key.text,
-      partition: message.partition,
+      ...lookOf(view),
     });
   return html`
     <dl class="pairs">
@@ -84,9 +101,11 @@ function Body({ topic, message, found }) {
     }`;
 }
 
-export function Message({ topic, id, found, onClose }) {
+export function Message({ topic, view, found, onClose }) {
+  const id = view.message;
   const [partition, offset] = id.split(":");
-  const loaded = useLoad((signal) => api(path`topics/${topic.name}/messages/${partition}/${offset}`, { signal }), [id]);
+  const decoders = decodersOf(view);
+  const loaded = useLoad((signal) => wholeMessage(topic.name, { partition, offset }, decoders, signal), [id, decoders]);
   const message = loaded.data;
   useKeys({ Escape: onClose });
   const mayRepeat = message && !topic.internal && (topic.rights.includes("WRITE") || letterHeader(message, "topic"));
@@ -95,11 +114,11 @@ export function Message({ topic, id, found, onClose }) {
       <h2>Offset ${offset}</h2>
       <span class="gap" />
       ${mayRepeat && html`<${Button} kind="quiet" icon="again" href=${againLink(topic.name, message)}>Produce again<//>`}
-      <${Copy} icon="link" label="Copy the link" text=${new URL(messageLink(topic.name, partition, offset), location).href} />
+      <${Copy} icon="link" label="Copy the link" text=${new URL(link(["topics", topic.name], { message: id, ...lookOf(view) }), location).href} />
       <${Button} kind="quiet" icon="close" label="Close" onClick=${onClose} />
     </header>
     <div class="stack padded" tabindex="0">
-      <${Loaded} from=${loaded}>${() => html`<${Body} key=${id} topic=${topic} message=${message} found=${found} />`}<//>
+      <${Loaded} from=${loaded}>${() => html`<${Body} key=${id} topic=${topic} message=${message} view=${view} found=${found} />`}<//>
     </div>
   </aside>`;
 }

@@ -1,29 +1,53 @@
 // The messages of a topic: browsing, finding and following them.
 
 import { useFeed } from "../lib/feed.js";
-import { plural } from "../lib/format.js";
+import { namesIn } from "../lib/fields.js";
+import { plural, visible } from "../lib/format.js";
 import { useKeys } from "../lib/hooks.js";
-import { classes, html, useState } from "../lib/html.js";
+import { classes, html, useMemo, useState } from "../lib/html.js";
+import { highlighter } from "../lib/pattern.js";
 import { link, setQuery } from "../lib/route.js";
+import { CommandWithCaveat } from "../ui/caveat.js";
 import { Button } from "../ui/controls.js";
-import { Command } from "../ui/page.js";
 import { Empty, Failure, Loaded, Loading, Notice } from "../ui/states.js";
+import { commandFor } from "./message-command.js";
 import { MessageTable, More, Summary } from "./message-list.js";
-import { forNode, forShell, isNewestFirst } from "./message-query.js";
+import { EnvelopeOffer, Look } from "./message-look.js";
+import { forNode, isNewestFirst, lookOf, searchesOf } from "./message-query.js";
 import { Toolbar, toggleLive } from "./message-toolbar.js";
 import { Message } from "./message.js";
 
-function Nothing({ topic, feed: { query, head }, isLive }) {
+const MOST_NAMED = 12;
+
+/** The partitions of a list that cannot be read now. The topic is loaded again every few seconds. */
+function offlineIn(topic, { query }) {
+  const offline = topic.partitions.filter((it) => it.end === null).map((it) => it.partition);
+  return offline.filter((it) => query.partition === undefined || it === query.partition);
+}
+
+/** "Partition 1 is" or "Partitions 1, 2 are". */
+function partitionsAre(numbers, verbs = ["is", "are"]) {
+  const more = numbers.length > MOST_NAMED ? ` and ${numbers.length - MOST_NAMED} more` : "";
+  const names = numbers.slice(0, MOST_NAMED).join(", ") + more;
+  return numbers.length === 1 ? `Partition ${names} ${verbs[0]}` : `Partitions ${names} ${verbs[1]}`;
+}
+
+function Nothing({ topic, view, feed: { query, head, missing }, isLive }) {
+  if (missing.size) {
+    const title =
+      missing.size === head.partitions.length ? "The messages cannot be read now" : "Nothing in the other partitions";
+    return html`<${Empty} icon="warning" title=${title}>${partitionsAre([...missing], ["was", "were"])} offline, and may have messages.<//>`;
+  }
   if (isLive)
     return html`<${Empty} icon="overview" title="Waiting for messages">New messages appear here as they are written.<//>`;
-  if (query.search?.key && query.partition === undefined && head.partitions.length < topic.partitions.length) {
-    const action = html`<${Button} onClick=${() => setQuery({ everywhere: "1" })}>Look in all partitions<//>`;
-    return html`<${Empty} icon="search" title="No message has this key" action=${action}>
-      Java’s producer writes it to partition ${head.partitions.join(" or ")}, so only that was searched. Other producers may choose differently.
+  const malformed = searchesOf(query).find(({ field }) => field && !namesIn(field[0]));
+  if (malformed) {
+    return html`<${Empty} icon="search" title="No message has this field">
+      <code>${visible(malformed.field[0])}</code> was read as a name. A path looks like <code>customer.id</code> or <code>$.items[0].sku</code>, without filters, slices or <code>..</code>
     <//>`;
   }
   if ([query.search, query.partition, query.offset, query.since, query.until].some((it) => it !== undefined)) {
-    const action = html`<${Button} href=${link(["topics", topic.name])}>Show all messages<//>`;
+    const action = html`<${Button} href=${link(["topics", topic.name], lookOf(view))}>Show all messages<//>`;
     return html`<${Empty} icon="search" title="No message matches" action=${action}>Try another text, time range or partition.<//>`;
   }
   const produce =
@@ -33,11 +57,19 @@ function Nothing({ topic, feed: { query, head }, isLive }) {
 }
 
 /** What the list cannot show. */
-function Omissions({ feed: { head, liveError }, isLive }) {
-  const missing = head?.partitions.filter((it) => !(it in head.ends)) ?? [];
+function Omissions({ topic, feed: { head, liveError, missing }, offline, isLive, onReadAgain }) {
+  const earlier = [...missing].filter((it) => !offline.includes(it));
+  const details = html`<${Button} href=${link(["topics", topic.name, "partitions"])}>Show the partitions<//>`;
+  const again = html`<${Button} onClick=${onReadAgain}>Read again<//>`;
   const include = html`<${Button} onClick=${() => setQuery({ uncommitted: "1" })}>Show them<//>`;
   return html`
-    ${missing.length > 0 && html`<${Notice} tone="warn">Partitions without a leader are left out: ${missing.join(", ")}.<//>`}
+    ${
+      offline.length > 0 &&
+      html`<${Notice} tone="warn" action=${details}>
+      <b>${partitionsAre(offline)} offline.</b> ${offline.length === 1 ? "Its" : "Their"} messages cannot be read now. This does not mean that they are lost.
+    <//>`
+    }
+    ${earlier.length > 0 && html`<${Notice} tone="warn" action=${again}>${partitionsAre(earlier, ["was", "were"])} offline when this list was read, so it may be incomplete.<//>`}
     ${head?.held_back > 0 && html`<${Notice} action=${include}>An open transaction holds back up to ${plural(head.held_back, "message")}.<//>`}
     ${isLive && liveError && html`<${Notice} tone="warn">The live view is interrupted, and will catch up. ${liveError.message}<//>`}`;
 }
@@ -47,7 +79,9 @@ export function Messages({ topic, query: view }) {
   const isLive = Boolean(view.live) && isNewestFirst(view);
   const feed = useFeed(topic.name, forNode(view), isLive, round);
   useKeys({ l: () => toggleLive(view) });
-  const found = feed.query.search?.text ?? feed.query.search?.field?.[1];
+  const found = useMemo(() => highlighter(searchesOf(feed.query).map((it) => it.text ?? it.field?.[1])), [feed]);
+  const offline = offlineIn(topic, feed);
+  const readAgain = () => setRound(round + 1);
   const open = (message) => setQuery({ message }, { replace: Boolean(view.message) });
   function close() {
     document.querySelector("tr.selected a")?.focus();
@@ -55,24 +89,25 @@ export function Messages({ topic, query: view }) {
   }
   if (feed.error?.status === 403) return html`<div class="content"><${Loaded} from=${feed} /></div>`;
   return html`
-    <${Toolbar} topic=${topic} view=${view} onSubmit=${() => setRound(round + 1)} />
+    <${Toolbar} topic=${topic} view=${view} onSubmit=${readAgain} />
     <div class=${classes("split", view.message && "open")}>
       <div class="list">
-        <${Summary} feed=${feed} />
-        <${Omissions} feed=${feed} isLive=${isLive} />
+        <${Summary} feed=${feed}><${Look} feed=${feed} /><//>
+        <${Omissions} topic=${topic} feed=${feed} offline=${offline} isLive=${isLive} onReadAgain=${readAgain} />
+        <${EnvelopeOffer} feed=${feed} />
         <${Failure} error=${feed.error} retry=${() => feed.read()} />
         <div class="scroller" key=${JSON.stringify(feed.query)}>
           ${
             feed.rows.length > 0
               ? html`<${MessageTable} feed=${feed} found=${found} open=${view.message} onOpen=${open} />`
               : feed.state === "done"
-                ? html`<${Nothing} topic=${topic} feed=${feed} isLive=${isLive} />`
+                ? html`<${Nothing} topic=${topic} view=${view} feed=${feed} isLive=${isLive} />`
                 : feed.state === "reading" && html`<${Loading} />`
           }
           <${More} feed=${feed} />
         </div>
       </div>
-      ${view.message && html`<${Message} topic=${topic} id=${view.message} found=${found} onClose=${close} />`}
+      ${view.message && html`<${Message} topic=${topic} view=${view} found=${found} onClose=${close} />`}
     </div>
-    <${Command} text=${forShell(topic.name, view, feed.rows)} />`;
+    <${CommandWithCaveat} ...${commandFor(topic, feed, offline, isLive)} />`;
 }

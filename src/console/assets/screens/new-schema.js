@@ -4,13 +4,13 @@ import { path, registry } from "../lib/api.js";
 import { submitting, useAction, useForm, useLoad } from "../lib/hooks.js";
 import { html, useState } from "../lib/html.js";
 import { go, link } from "../lib/route.js";
-import { klamm } from "../lib/shell.js";
+import { klamm, quoted } from "../lib/shell.js";
 import { Button, Field, Select } from "../ui/controls.js";
 import { Card, Content, Page } from "../ui/page.js";
 import { Differences } from "../ui/schema.js";
 import { Failure, Loaded, Notice } from "../ui/states.js";
 import { toast } from "../ui/toast.js";
-import { TYPES, readable } from "./subjects.js";
+import { TYPES, comparable, readable, referenceLines } from "./subjects.js";
 
 const FILES = { AVRO: "schema.avsc", PROTOBUF: "schema.proto", JSON: "schema.json" };
 const EXAMPLES = {
@@ -40,12 +40,21 @@ function Verdict({ is_compatible, messages }) {
   return html`<${Notice} tone="bad"><b>Not compatible.</b><ul class="findings">${reasons(messages).map((it) => html`<li>${it}</li>`)}</ul><//>`;
 }
 
+/** The command gets the text of the form, so that it works without a file. */
+function commandOf(verb, { subject, schema, schemaType }, reference) {
+  const name = subject || "SUBJECT";
+  if (!schema.trim()) return klamm(`schema ${verb}`, [name, FILES[schemaType]], { reference });
+  const text = schemaType === "PROTOBUF" ? schema : schema.replace(/\n[ \t]*/g, "");
+  const command = klamm(`schema ${verb}`, [name, "-"], { format: schemaType.toLowerCase(), reference });
+  return `printf %s ${quoted(text)} | ${command}`;
+}
+
 function Form({ latest }) {
   const { values, bind } = useForm({
     subject: latest?.subject ?? "",
     schemaType: latest?.schemaType ?? "AVRO",
     schema: latest ? readable(latest) : "",
-    references: (latest?.references ?? []).map((it) => `${it.name}=${it.subject}@${it.version}`).join("\n"),
+    references: referenceLines(latest ?? {}).join("\n"),
   });
   const [checked, setChecked] = useState({});
   const { busy, error, run } = useAction();
@@ -68,7 +77,7 @@ function Form({ latest }) {
     go(link(["schemas", subject]));
   }
   const verdict = checked.values === values && checked.verdict;
-  return html`<${Content} narrow command=${klamm("schema register", [subject || "SUBJECT", FILES[schemaType]], { reference: lines })}>
+  return html`<${Content} narrow command=${commandOf(verdict && !busy ? "check" : "register", values, lines)}>
     <form class="stack" onSubmit=${submitting(() => run(register))}>
       <${Card} padded>
         <div class="columns">
@@ -86,7 +95,7 @@ function Form({ latest }) {
         <${Button} onClick=${(event) => event.target.form.reportValidity() && run(check)}>Check compatibility<//>
       </div>
     </form>
-    ${verdict && latest && html`<${Card}><${Differences} before=${[`Version ${latest.version}`, readable(latest)]} after=${["New", readable(values)]} /><//>`}
+    ${verdict && latest && html`<${Card}><${Differences} before=${[`Version ${latest.version}`, comparable(latest)]} after=${["New", comparable({ schema, schemaType, references: references(lines) })]} /><//>`}
   <//>`;
 }
 

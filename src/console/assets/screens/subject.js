@@ -12,7 +12,7 @@ import { Card, Content, Page } from "../ui/page.js";
 import { Differences, SchemaText } from "../ui/schema.js";
 import { Loaded } from "../ui/states.js";
 import { toast } from "../ui/toast.js";
-import { TYPES, readable } from "./subjects.js";
+import { TYPES, comparable, readable } from "./subjects.js";
 
 const LEVELS = {
   BACKWARD: "Consumers with a new version can read what was written with the previous one.",
@@ -107,7 +107,7 @@ function Version({ name, versions, version, against }) {
     const [before, after] = [schema, other]
       .filter(Boolean)
       .sort((a, b) => a.version - b.version)
-      .map((it) => [`Version ${it.version}`, readable(it)]);
+      .map((it) => [`Version ${it.version}`, comparable(it)]);
     return html`<div class="beside">
       <${Card} title=${TYPES[schema.schemaType ?? "AVRO"]} actions=${html`<${Copy} text=${readable(schema)} label="Copy the schema" />`}>
         ${other ? html`<${Differences} before=${before} after=${after} />` : html`<${SchemaText} text=${schema.schema} isJson=${schema.schemaType !== "PROTOBUF"} />`}

@@ -6,7 +6,8 @@ import { useLoad } from "../lib/hooks.js";
 import { html, useEffect } from "../lib/html.js";
 import { indented } from "../lib/json.js";
 import { link } from "../lib/route.js";
-import { klamm } from "../lib/shell.js";
+import { escapedForRegex, klamm } from "../lib/shell.js";
+import { CommandWithCaveat } from "../ui/caveat.js";
 import { Button, FilterBox } from "../ui/controls.js";
 import { Card, Content, Page } from "../ui/page.js";
 import { Badge, Empty, Loaded, Notice } from "../ui/states.js";
@@ -16,6 +17,27 @@ export const TYPES = { AVRO: "Avro", PROTOBUF: "Protobuf", JSON: "JSON Schema" }
 
 /** The registry stores JSON in one line. */
 export const readable = ({ schema, schemaType }) => (schemaType === "PROTOBUF" ? schema : indented(schema));
+
+export const referenceLines = ({ references = [] }) => references.map((it) => `${it.name}=${it.subject}@${it.version}`);
+
+/** Two versions can differ only in their references. */
+export const comparable = (schema) =>
+  [readable(schema).trimEnd(), ...referenceLines(schema).map((it) => `// Reference: ${it}`)].join("\n");
+
+/** The command takes names or one pattern. */
+function listCommand({ id, q = "" }, rows = []) {
+  const words = q.split(/\s+/).filter(Boolean);
+  const names = rows.map((it) => `^${escapedForRegex(it.subject)}$`);
+  const pattern = words.slice(0, 1).map((word) => `^(?i).*${escapedForRegex(word)}.*`);
+  return {
+    text: klamm("schema list", id ? [...new Set(names)] : pattern, { "all-versions": Boolean(id) }),
+    differences: [
+      id
+        ? "cannot select by id, so it lists all versions of these subjects"
+        : words.length > 1 && "filters only by the first word",
+    ],
+  };
+}
 
 /** The versions that have the schema with an id or a GUID. */
 async function versionsWith(id, signal) {
@@ -72,11 +94,12 @@ function Registered({ query }) {
     <//>`;
   }
   return html`<${Page} title="Schemas" facts=${loaded.data && plural(loaded.data.length, "subject")} actions=${register}>
-    <${Content} command=${klamm("schema list")}>
+    <${Content}>
       <div class="toolbar"><${FilterBox} label="Filter subjects" /></div>
       ${query.id && html`<${Notice} action=${html`<${Button} href="#/schemas">Show all<//>`}>These subjects have schema ${query.id}.<//>`}
       <${Loaded} from=${loaded}>${list}<//>
     <//>
+    <${CommandWithCaveat} ...${listCommand(query, loaded.data)} />
   <//>`;
 }
 

@@ -1,4 +1,4 @@
-// Keys, values and schemas as text with colours.
+// Keys, values and schemas as text with colours. `found` is a global regular expression for what a search has found.
 
 import { visible } from "../lib/format.js";
 import { html } from "../lib/html.js";
@@ -10,27 +10,43 @@ const COLOURED = 60_000;
 const PREVIEW = 260;
 /** Characters that a preview shows before what was found. */
 const CONTEXT = 24;
+const MOST_MARKS = 100;
 /** Bytes in a line of a hex dump. */
 const DUMP_WIDTH = 8;
 
-/** Like the node, it ignores only the case of ASCII letters. */
-function positionOf(found, text) {
-  const lower = (all) => all.replace(/[A-Z]+/g, (it) => it.toLowerCase());
-  return found ? lower(text).indexOf(lower(found)) : -1;
+/** The start and the end of each match. */
+function matches(text, found) {
+  const spans = [];
+  for (const match of found ? text.matchAll(found) : []) {
+    if (spans.push([match.index, match.index + match[0].length]) === MOST_MARKS) break;
+  }
+  return spans;
 }
 
-/** Marks the first place at which `found` occurs. */
-function marked(text, found) {
-  const at = positionOf(found, text);
-  if (at < 0) return visible(text);
-  const end = at + found.length;
-  return [visible(text.slice(0, at)), html`<mark>${visible(text.slice(at, end))}</mark>`, visible(text.slice(end))];
+/** Marks the spans of a text in the part of it that begins at `start`. */
+function marked(part, spans, start = 0) {
+  const out = [];
+  let done = 0;
+  for (const [from, to] of spans.map((span) => span.map((it) => Math.max(it - start, 0)))) {
+    if (from >= part.length || to === 0) continue;
+    out.push(visible(part.slice(done, from)), html`<mark>${visible(part.slice(from, to))}</mark>`);
+    done = to;
+  }
+  return [...out, visible(part.slice(done))];
 }
+
+const plain = (text, found) => marked(text, matches(text, found));
 
 export function Json({ text, indent, found }) {
   const all = tokens(text, { indent });
-  if (text.length > COLOURED) return visible(all.map(([, token]) => token).join(""));
-  return all.map(([kind, token]) => html`<span class="json-${kind}">${marked(token, found)}</span>`);
+  const shown = all.map(([, token]) => token).join("");
+  if (text.length > COLOURED) return plain(shown, found);
+  const spans = matches(shown, found);
+  let end = 0;
+  return all.map(([kind, token]) => {
+    end += token.length;
+    return html`<span class="json-${kind}">${marked(token, spans, end - token.length)}</span>`;
+  });
 }
 
 function hexDump(digits) {
@@ -57,14 +73,14 @@ export function Preview({ datum, found }) {
   if (!datum.text) return html`<span class="absent">empty</span>`;
   if (datum.format === "hex")
     return html`<span class="muted">${datum.text.slice(0, PREVIEW).replace(/..(?!$)/g, "$& ")}</span>`;
-  const start = startNear(positionOf(found, datum.text), datum);
+  const start = startNear(found ? datum.text.search(found) : 0, datum);
   const text = datum.text.slice(start, start + PREVIEW);
-  return [start > 0 && "… ", isJson(datum) ? html`<${Json} text=${text} found=${found} />` : marked(text, found)];
+  return [start > 0 && "… ", isJson(datum) ? html`<${Json} text=${text} found=${found} />` : plain(text, found)];
 }
 
 export function Datum({ datum, found, raw }) {
   if (!datum?.text) return html`<pre class="code"><${Preview} datum=${datum} /></pre>`;
   if (datum.format === "hex") return html`<pre class="code dump" tabindex="0">${hexDump(datum.text)}</pre>`;
   if (raw && datum.hex) return html`<pre class="code dump" tabindex="0">${hexDump(datum.hex)}</pre>`;
-  return html`<pre class="code">${isJson(datum) && !raw ? html`<${Json} indent text=${datum.text} found=${found} />` : marked(datum.text, found)}</pre>`;
+  return html`<pre class="code">${isJson(datum) && !raw ? html`<${Json} indent text=${datum.text} found=${found} />` : plain(datum.text, found)}</pre>`;
 }
