@@ -81,11 +81,7 @@ scenario("job: check a schema", async (user, page) => {
 scenario("versions that differ only in a reference show it, as the command does", async (user, page) => {
   const address = (...fields) => ({ schema: JSON.stringify({ type: "record", name: "Address", fields }) });
   await node.http("POST", "subjects/address/versions", address());
-  const { id } = await node.http(
-    "POST",
-    "subjects/address/versions",
-    address({ name: "zip", type: "int", default: 0 }),
-  );
+  await node.http("POST", "subjects/address/versions", address({ name: "zip", type: "int", default: 0 }));
   for (const version of [1, 2]) {
     await node.http("POST", "subjects/parcel/versions", {
       schema: record({ name: "to", type: "Address" }),
@@ -98,8 +94,31 @@ scenario("versions that differ only in a reference show it, as the command does"
   await user.field("Compare with").selectOption("");
   await user.sees('"Order"');
   assert.match(node.shell(await user.command()), /"Order"/);
+});
+
+scenario("the commands of the schema screens do what the screens do", async (user, page) => {
+  const inDialog = () => page.getByRole("dialog").locator(".command code").textContent();
+  const schema = 'syntax = "proto3";\n// It\'s a comment.\nmessage Note {\n  string text = 1;\n}';
+  await user.open("new-schema");
+  await user.field("Subject").fill("notes*");
+  await user.field("Type").selectOption("PROTOBUF");
+  await user.field("Schema").fill(schema);
+  node.shell(await user.command());
+  const { id } = await node.http("POST", "subjects/notes-copy/versions", { schema, schemaType: "PROTOBUF" });
   await user.open(`schemas?id=${id}`);
-  await user.sees('"zip"');
+  await user.seesColumn("Subjects", "Subject", ["notes*", "notes-copy"]);
+  assert.match(node.shell(await user.command()), /notes\* [^]*notes-copy /);
+  await user.sees("cannot select by id");
+
+  await user.click("notes*", "link");
+  await user.click("Change");
+  await user.field("Level").selectOption("FORWARD_TRANSITIVE");
+  node.shell(await inDialog());
+  assert.equal((await node.http("GET", "config/notes*")).compatibilityLevel, "FORWARD_TRANSITIVE");
+  await user.confirm("Cancel");
+  await user.click("Delete");
+  node.shell(await inDialog());
+  assert.deepEqual(await node.http("GET", "subjects?subjectPrefix=notes"), ["notes-copy"]);
 });
 
 scenario("a message is produced with a schema, and leads to it", async (user, page) => {
