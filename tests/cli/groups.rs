@@ -284,3 +284,19 @@ fn group_names_stay_text_and_survive_an_export() {
         assert!(all.is_ascii() && !all.contains("\nforged"), "{line}: {all}");
     }
 }
+
+#[test]
+fn list_with_a_topic_shows_its_readers_and_their_lag_in_it() {
+    let (_node, at) = with_a_group();
+    at.ok("topic create payments");
+    at.ok_with("a\nb\n", "produce payments");
+    at.ok("group reset-offsets audit --topic payments --topic orders --to-earliest --execute");
+    let listed = at.json("group list --topic payments");
+    assert_eq!(listed.as_array().unwrap().len(), 1);
+    assert_eq!(
+        (&listed[0]["group"], &listed[0]["lag"]),
+        (&json!("audit"), &json!(2))
+    );
+    assert_eq!(at.ok("group list -t orders --names"), "audit\nbilling\n");
+    at.fails(1, "group list --topic order", &["did you mean \"orders\"?"]);
+}

@@ -9,14 +9,12 @@ use super::{chosen_groups, explain, latencies};
 use crate::error::Result;
 use crate::outcome::show;
 use crate::output::{Format, Table, note, or_dash};
-use klamm_base::ids::TopicPartition;
 use klamm_base::metrics::clients::Report;
 use klamm_base::visible::escaped;
 use klamm_client::Client;
-use klamm_client::bounds::known_bounds;
 use klamm_client::coordinator::Coordinated;
 use klamm_client::group::describe::GroupMember;
-use klamm_client::group::lag::{Progress, partitions, progress, total};
+use klamm_client::group::lag::{Progress, total};
 use klamm_client::name::NameOrPattern;
 use klamm_client::words::list;
 
@@ -172,21 +170,7 @@ async fn describe(client: &Client, group: &str, reports: &[Report]) -> Result<De
         Ok(description) => description,
         Err(error) => return Err(explain(client, group, error).await),
     };
-    let (committed, lags) = match description.is_share() {
-        true => client
-            .share_offsets(group)
-            .await
-            .map(|it| (it.starts, it.lags))?,
-        false => (client.committed_offsets(group).await?, BTreeMap::new()),
-    };
-    let bounds = known_bounds(client, partitions(&description.members, &committed)).await?;
-    let mut offsets = progress(&description.members, &committed, &bounds);
-    // A share group may have completed records after its offset.
-    for row in &mut offsets {
-        if let Some(lag) = lags.get(&TopicPartition::new(&*row.topic, row.partition)) {
-            row.lag = row.lag.min(Some(*lag));
-        }
-    }
+    let offsets = client.group_progress(&description).await?;
     Ok(Described {
         group: description.group,
         state: description.state,

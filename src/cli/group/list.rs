@@ -6,19 +6,26 @@ use clap::Args;
 use futures_util::{StreamExt, stream};
 use serde::Serialize;
 
+use crate::connect::existing_topic;
 use crate::error::Result;
 use crate::output::{Format, Table, lines, note, or_dash};
+use klamm_base::ErrorCode;
 use klamm_client::Client;
 use klamm_client::bounds::known_bounds;
 use klamm_client::group::admin::ListedGroup;
 use klamm_client::group::lag::{progress, total};
 use klamm_client::name::NameOrPattern;
+use klamm_network::connection::ClientError;
+
+/// Groups whose offsets are requested at the same time.
+const AT_ONCE: usize = 32;
 
 #[derive(Args)]
 #[command(after_help = "Examples:
   klamm group list
   klamm group list 'billing-*'
   klamm group list --state empty
+  klamm group list --topic orders
   klamm group list --names | xargs -n1 klamm group describe")]
 pub struct List {
     /// Show only these groups, names or patterns
@@ -30,6 +37,9 @@ pub struct List {
     /// Show only groups of these types: classic, consumer, share, streams
     #[arg(long = "type", value_name = "TYPES", value_delimiter = ',')]
     types: Vec<String>,
+    /// Show only groups that read this topic, with their lag in it
+    #[arg(long, short, value_name = "TOPIC")]
+    topic: Option<String>,
     /// Print only names, one per line
     #[arg(long, short)]
     names: bool,
@@ -55,6 +65,9 @@ impl List {
             .filter(|group| self.shows(group))
             .map(row)
             .collect();
+        if let Some(topic) = &self.topic {
+            rows = readers_of(client, topic, rows).await?;
+        }
         if rows.is_empty() && !format.is_json() {
             note(if none_at_all {
                 "There are no groups."
@@ -65,6 +78,9 @@ impl List {
         if self.names {
             let names: Vec<&str> = rows.iter().map(|row| &*row.group).collect();
             return format.print(&names, || lines(&names));
+        }
+        if self.topic.is_some() {
+            return format.print(&rows, || table(&rows));
         }
         let lags = lags(client, rows.iter().map(|row| &*row.group)).await?;
         for (row, lag) in rows.iter_mut().zip(lags) {
@@ -109,14 +125,42 @@ fn row(listed: ListedGroup) -> Row {
     }
 }
 
+/// The groups with an offset or an assigned partition in a topic. Groups that the user may not describe,
+/// or that were just deleted, are left out.
+async fn readers_of(client: &Client, topic: &str, rows: Vec<Row>) -> Result<Vec<Row>> {
+    existing_topic(client, topic).await?;
+    let described = rows.iter().map(async |row| {
+        let description = client.describe_group(&row.group).await?;
+        client.group_progress(&description).await
+    });
+    let described: Vec<_> = stream::iter(described).buffered(AT_ONCE).collect().await;
+    let mut readers = Vec::new();
+    for (row, offsets) in rows.into_iter().zip(described) {
+        let mut offsets = match offsets {
+            Err(ClientError::Refused {
+                code:
+                    ErrorCode::GroupAuthorizationFailed
+                    | ErrorCode::TopicAuthorizationFailed
+                    | ErrorCode::GroupIdNotFound,
+                ..
+            }) => continue,
+            offsets => offsets?,
+        };
+        offsets.retain(|it| it.topic == topic);
+        if !offsets.is_empty() {
+            let lag = total(&offsets);
+            readers.push(Row { lag, ..row });
+        }
+    }
+    Ok(readers)
+}
+
 /// The lag of each group. A group whose offsets cannot be read has none, like a group without
 /// offsets.
 async fn lags<'a>(
     client: &Client,
     groups: impl Iterator<Item = &'a str>,
 ) -> Result<Vec<Option<i64>>> {
-    /// Groups whose offsets are requested at the same time.
-    const AT_ONCE: usize = 32;
     let offsets =
         groups.map(async |group| client.committed_offsets(group).await.unwrap_or_default());
     let offsets: Vec<_> = stream::iter(offsets).buffered(AT_ONCE).collect().await;
@@ -169,6 +213,7 @@ mod tests {
                 groups: Vec::new(),
                 state: own(states),
                 types: own(types),
+                topic: None,
                 names: false,
             };
             assert_eq!(list.shows(&group), shown);

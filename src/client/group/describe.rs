@@ -49,6 +49,11 @@ impl GroupDescription {
     pub fn is_share(&self) -> bool {
         self.group_type == "share"
     }
+
+    /// Active members would keep their positions, and overwrite new offsets.
+    pub fn is_active(&self) -> bool {
+        !["Empty", "Dead"].contains(&self.state.as_str())
+    }
 }
 
 impl Client {

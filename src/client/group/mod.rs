@@ -7,6 +7,7 @@ pub mod describe;
 pub mod lag;
 pub mod member;
 pub mod offsets;
+mod progress;
 pub mod protocol;
 pub mod reset;
 pub mod share_offsets;

@@ -1,338 +1,221 @@
 //! Sends the dead letters of a share group back to the partitions that they came from.
 //!
-//! Invariant: an [`Attempt`] is committed before its records are sent. If a run ends without the
-//! result, the next one repeats the attempt, and the brokers drop the batches that they already have.
+//! Invariant: between two steps of a [`Redrive`], the progress of all sent records is committed.
 
+mod letters;
 mod origins;
 pub mod progress;
 mod sending;
 
-use std::collections::{BTreeMap, VecDeque};
-use std::ops::Range;
+use std::collections::VecDeque;
+use std::pin::Pin;
 use std::sync::Arc;
 
 use futures_util::future::LocalBoxFuture;
 use serde::Serialize;
 
-use self::origins::{Job, Origins, Skip, read};
-use self::progress::{Attempt, Progress, RANGES_MAX};
-use self::sending::{Sender, concerns_record, is_refusal};
-use super::cluster::Client;
-use klamm_base::ErrorCode;
-use klamm_base::ids::{Offset, TopicPartition};
+use self::letters::DeadLetters;
+pub use self::letters::{RedriveOptions, Source, Summary, progress_group};
+use self::progress::Progress;
+use crate::Client;
+use crate::bounds::bounds;
+use crate::configs::ConfigResource;
+use crate::metadata::Topic;
+use crate::offsets::IsolationLevel;
+use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
 use klamm_network::connection::ClientError;
 use klamm_protocol::record::owned::Record;
 
-/// No further letter is added to a portion of this size.
-const PORTION_BYTES: usize = 16 << 20;
-/// Maximum size of an attempt with several letters. Its batches fit into the default of
-/// `max.message.bytes`.
-const ATTEMPT_BYTES: usize = 900 << 10;
+/// The key of a share group that names its dead-letter topic.
+pub const TOPIC_KEY: &str = "errors.deadletterqueue.topic.name";
+
+/// [`Redrive::newest`] reads this many offsets at the end of a partition.
+const NEWEST_OFFSETS: Offset = 200;
+/// Most fetches of [`Redrive::newest`].
+const NEWEST_FETCHES: usize = 16;
 
 /// Returned instead of an `async fn`, which would be compiled in the unoptimized crate that awaits it.
-type Step<'a, T> = LocalBoxFuture<'a, Result<T, ClientError>>;
+type Step<'a, T> = LocalBoxFuture<'a, Result<T, RedriveError>>;
 
-pub struct RedriveOptions {
-    pub group: String,
-    /// The group that stores the progress.
-    pub progress_group: String,
-    /// The dead-letter topic.
-    pub from: String,
-    /// Whether to send the records. Otherwise they are only counted.
-    pub execute: bool,
-    /// Whether to give up letters that a later run might be able to send.
-    pub forget_skipped: bool,
+#[derive(Debug, thiserror::Error)]
+pub enum RedriveError {
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    /// The next run continues after them.
+    #[error("dead letters of {0} were deleted before they were read")]
+    Deleted(TopicPartition),
+    #[error("interrupted")]
+    Interrupted,
 }
 
+/// The letters near the end of the dead-letter topic that were not sent back.
 #[derive(Default, Serialize)]
-pub struct Summary {
-    pub from: String,
-    /// Numbers of records by their topic.
-    pub records: BTreeMap<String, i64>,
-    /// Dead letters whose records cannot be sent back.
-    pub skipped: usize,
-    /// Those of them that the next run tries again.
-    pub kept: usize,
-    pub executed: bool,
+pub struct Newest {
+    pub count: usize,
+    /// Whether other offsets, which were not read, may have more of them.
+    pub has_more: bool,
+    /// The time of the newest one.
+    pub timestamp: Option<TimestampMs>,
 }
 
-/// A partition of the dead-letter topic.
-pub struct Source {
-    pub partition: TopicPartition,
-    pub progress: Progress,
-    pub committed: Option<Progress>,
-    /// The log end offset at the start. Records that fail again must not go round in circles.
-    pub end: Offset,
-    /// This run has dealt with all earlier offsets.
-    pub next: Offset,
+/// One run over the dead-letter topic.
+pub struct Redrive {
+    letters: DeadLetters,
+    /// The partitions that are not finished, in the order of work. A caller that continues an earlier
+    /// run may narrow them before the first step.
+    pub sources: VecDeque<Source>,
+    /// Whether the first source is ready to be read.
+    has_begun: bool,
+    /// The letters of the last fetch that are left, and the offset after that fetch.
+    fetched: Option<(VecDeque<Record>, Offset)>,
 }
 
-/// Letters by their offsets, each with its record or the reason to skip it.
-pub struct Portion(Vec<(Offset, Result<Job, Skip>)>);
-
-/// A letter to send, with the offsets that are finished with it.
-struct Letter {
-    offsets: Range<Offset>,
-    job: Job,
-}
-
-pub struct DeadLetters {
-    client: Arc<Client>,
-    options: RedriveOptions,
-    origins: Origins,
-    sender: Sender,
-    pub summary: Summary,
-}
-
-impl DeadLetters {
-    pub async fn open(client: Arc<Client>, options: RedriveOptions) -> Result<Self, ClientError> {
-        Ok(Self {
-            origins: Origins::of_group(&client, &options.group).await?,
-            sender: Sender::new(client.clone()),
-            summary: Summary {
-                from: options.from.clone(),
-                executed: options.execute,
-                ..Summary::default()
-            },
-            client,
-            options,
-        })
+impl Client {
+    /// `None` if the group has no dead-letter topic.
+    pub async fn dead_letter_topic(&self, group: &str) -> Result<Option<String>, ClientError> {
+        let resource = ConfigResource::Group(group.to_owned());
+        let entries = self.describe_configs(&resource, false).await?;
+        let entry = entries.into_iter().find(|it| it.name == TOPIC_KEY);
+        Ok(entry.and_then(|it| it.value).filter(|it| !it.is_empty()))
     }
+}
 
-    /// The group's open letters from `source.next` on, and the offset after the fetched records.
-    /// `None` if that offset was deleted.
-    pub fn read<'a>(&'a self, source: &'a Source) -> Step<'a, Option<(VecDeque<Record>, Offset)>> {
-        Box::pin(self.read_from(source, source.next))
-    }
-
-    /// Takes the next letters, as many as the progress has room for.
-    pub fn take_portion<'a>(
-        &'a mut self,
-        source: &'a Source,
-        letters: &'a mut VecDeque<Record>,
-    ) -> Step<'a, Portion> {
-        Box::pin(self.find_portion(source, letters))
-    }
-
-    /// Commits the progress, if it has changed and this run sends records.
-    pub fn commit<'a>(&'a self, source: &'a mut Source) -> Step<'a, ()> {
+impl Redrive {
+    /// `from` is the dead-letter topic. Changes nothing.
+    pub fn open(client: Arc<Client>, from: &Topic, options: RedriveOptions) -> Step<'_, Self> {
         Box::pin(async move {
-            if self.options.execute && source.committed.as_ref() != Some(&source.progress) {
-                let offsets = [(source.partition.clone(), source.progress.stored())].into();
-                let group = &self.options.progress_group;
-                self.client.commit_progress(group, &offsets).await?;
-                source.committed = Some(source.progress.clone());
-            }
-            Ok(())
+            let numbers = from.partitions.iter().map(|it| it.partition);
+            let partitions: Vec<_> = numbers
+                .map(|number| TopicPartition::new(&*from.name, number))
+                .collect();
+            let group = progress_group(&options.group);
+            let committed = client.committed_offsets(&group).await?;
+            let ends = bounds(&client, &partitions, IsolationLevel::ReadUncommitted).await?;
+            let sources = ends.into_iter().map(|(partition, bounds)| {
+                let stored = committed.get(&partition);
+                let stored = stored.map(|it| (it.offset, &*it.metadata));
+                Source {
+                    progress: Progress::load(stored, from.id, bounds),
+                    committed: None,
+                    partition,
+                    end: bounds.latest,
+                    next: 0,
+                }
+            });
+            Ok(Self {
+                sources: sources.collect(),
+                letters: DeadLetters::open(client, &from.name, options).await?,
+                has_begun: false,
+                fetched: None,
+            })
         })
     }
 
-    /// Repeats the attempt whose result an earlier run has not committed. Letters that cannot be sent
-    /// stay open.
-    pub fn repeat_attempt<'a>(&'a mut self, source: &'a mut Source) -> Step<'a, ()> {
-        Box::pin(async move {
-            let attempt = source.progress.attempt.clone();
-            let Some(Attempt { offsets, producer }) = attempt.filter(|_| self.options.execute)
-            else {
-                return Ok(());
-            };
-            let letters = self.letters_in(source, offsets).await?;
-            let jobs: Vec<_> = letters.iter().map(|it| &it.job).collect();
-            let results = self.sender.send(&jobs, Some(producer)).await;
-            self.note_results(source, letters, results).map(drop)
-        })
+    pub fn summary(&self) -> &Summary {
+        &self.letters.summary
     }
 
-    /// Also updates the progress if it returns an error. `warn` gets the offset of each skipped
-    /// letter, and the reason.
-    pub fn send_back<'a>(
+    /// Sends or counts the next letters. Returns whether the run has further steps. An error ends the
+    /// run.
+    ///
+    /// `interrupt` ends the step only while all sent records are committed. `warn` gets each skipped
+    /// letter with the reason.
+    pub fn step<'a>(
         &'a mut self,
-        source: &'a mut Source,
-        portion: Portion,
-        warn: &'a dyn Fn(Offset, &str),
-    ) -> Step<'a, ()> {
-        Box::pin(self.send_portion(source, portion, warn))
+        interrupt: Pin<&'a mut dyn Future<Output = ()>>,
+        warn: &'a dyn Fn(&TopicPartition, Offset, &str),
+    ) -> Step<'a, bool> {
+        Box::pin(async move {
+            self.advance(interrupt, warn).await?;
+            Ok(!self.sources.is_empty())
+        })
     }
 
-    async fn read_from(
-        &self,
-        source: &Source,
-        offset: Offset,
-    ) -> Result<Option<(VecDeque<Record>, Offset)>, ClientError> {
-        let is_open = |it: &Record| {
-            it.offset < source.end
-                && source.progress.next_open(it.offset) == it.offset
-                && origins::header(it, "group") == Some(&self.options.group)
+    async fn advance(
+        &mut self,
+        mut interrupt: Pin<&mut dyn Future<Output = ()>>,
+        warn: &dyn Fn(&TopicPartition, Offset, &str),
+    ) -> Result<(), RedriveError> {
+        let Some(source) = self.sources.front_mut() else {
+            return Ok(());
         };
-        let fetched = read(&self.client, &source.partition, offset).await?;
-        Ok(fetched.map(|mut fetched| {
-            fetched.records.retain(is_open);
-            (fetched.records.into(), fetched.position)
-        }))
-    }
-
-    async fn find_portion(
-        &mut self,
-        source: &Source,
-        letters: &mut VecDeque<Record>,
-    ) -> Result<Portion, ClientError> {
-        let (mut portion, mut bytes) = (Vec::new(), 0);
-        while portion.len() < source.progress.room().max(1)
-            && bytes < PORTION_BYTES
-            && let Some(letter) = letters.pop_front()
-        {
-            let offset = letter.offset;
-            let found = match source.progress.can_finish(&(source.next..offset + 1)) {
-                true => self.origins.find(letter).await?,
-                false => Err(Skip::Postponed),
-            };
-            bytes += found.as_ref().map_or(0, Job::size);
-            portion.push((offset, found));
+        if !self.has_begun {
+            // Fails before anything is sent if the user may not commit.
+            self.letters.commit(source).await?;
+            let repeated = self.letters.repeat_attempt(source).await;
+            self.letters.commit(source).await?;
+            repeated?;
+            self.has_begun = true;
         }
-        Ok(Portion(portion))
-    }
-
-    async fn send_portion(
-        &mut self,
-        source: &mut Source,
-        Portion(portion): Portion,
-        warn: &dyn Fn(Offset, &str),
-    ) -> Result<(), ClientError> {
-        let mut letters = Vec::new();
-        for (offset, found) in portion {
-            let offsets = source.next..offset + 1;
-            source.next = offsets.end;
-            match found {
-                Ok(job) => letters.push(Letter { offsets, job }),
-                Err(skip) => {
-                    // An attempt must include all open letters between its first and last one.
-                    self.send_letters(source, std::mem::take(&mut letters), warn)
-                        .await?;
-                    if self.skip(offset, skip, warn) {
-                        source.progress.finish(offsets);
-                    }
+        let (mut waiting, position) = match self.fetched.take() {
+            Some(fetched) => fetched,
+            None => {
+                source.next = source.progress.next_open(source.next);
+                if source.next >= source.end {
+                    self.sources.pop_front();
+                    self.has_begun = false;
+                    return Ok(());
                 }
+                let reading = self.letters.read_from(source, source.next);
+                let fetched = unless(interrupt.as_mut(), reading).await?;
+                fetched.ok_or_else(|| RedriveError::Deleted(source.partition.clone()))?
             }
+        };
+        if !waiting.is_empty() {
+            let portion =
+                unless(interrupt, self.letters.find_portion(source, &mut waiting)).await?;
+            let partition = source.partition.clone();
+            let warn = |offset: Offset, why: &str| warn(&partition, offset, why);
+            let sent = self.letters.send_portion(source, portion, &warn).await;
+            self.letters.commit(source).await?;
+            sent?;
         }
-        self.send_letters(source, letters, warn).await
-    }
-
-    /// Sends consecutive letters in their order. A rejected record does not stop the others.
-    async fn send_letters(
-        &mut self,
-        source: &mut Source,
-        letters: Vec<Letter>,
-        warn: &dyn Fn(Offset, &str),
-    ) -> Result<(), ClientError> {
-        let mut parts = vec![letters];
-        while let Some(mut letters) = parts.pop() {
-            let bytes: usize = letters.iter().map(|it| it.job.size()).sum();
-            if letters.len() == 1 || bytes <= ATTEMPT_BYTES {
-                let count = letters.len();
-                let refused = self.attempt(source, letters).await?;
-                if count == 1 || !refused.iter().any(|(_, error)| concerns_record(error)) {
-                    for (Letter { offsets, .. }, error) in refused {
-                        if self.skip(offsets.end - 1, Skip::ForNow(error.to_string()), warn) {
-                            source.progress.finish(offsets);
-                        }
-                    }
-                    continue;
-                }
-                // The error does not name the record.
-                letters = refused.into_iter().map(|(letter, _)| letter).collect();
-            }
-            parts.push(letters.split_off(letters.len() / 2));
-            parts.push(letters);
+        if !waiting.is_empty() {
+            self.fetched = Some((waiting, position));
+            return Ok(());
+        }
+        let rest = source.next..position.min(source.end);
+        source.next = rest.end;
+        if source.progress.can_finish(&rest) {
+            source.progress.finish(rest);
+            self.letters.commit(source).await?;
         }
         Ok(())
     }
 
-    /// Commits a new attempt, and sends its letters. Returns those that were rejected.
-    async fn attempt(
-        &mut self,
-        source: &mut Source,
-        letters: Vec<Letter>,
-    ) -> Result<Vec<(Letter, ClientError)>, ClientError> {
-        let results = match (letters.first(), letters.last()) {
-            (Some(first), Some(last)) if self.options.execute => {
-                let offsets = first.offsets.start..last.offsets.end;
-                let producer = self.sender.next_producer().await?;
-                source.progress.attempt = producer.map(|producer| Attempt { offsets, producer });
-                self.commit(source).await?;
-                let jobs: Vec<_> = letters.iter().map(|it| &it.job).collect();
-                self.sender.send(&jobs, producer).await
-            }
-            _ => vec![Ok(()); letters.len()],
-        };
-        self.note_results(source, letters, results)
-    }
-
-    /// Finishes the letters that were sent, and returns the rejected ones. The attempt stays in the
-    /// progress if any result is unknown.
-    fn note_results(
-        &mut self,
-        source: &mut Source,
-        letters: Vec<Letter>,
-        results: Vec<Result<(), ClientError>>,
-    ) -> Result<Vec<(Letter, ClientError)>, ClientError> {
-        let (mut refused, mut unknown) = (Vec::new(), None);
-        for (letter, result) in letters.into_iter().zip(results) {
-            match result {
-                Ok(()) => {
-                    let topic = letter.job.to.topic.to_string();
-                    *self.summary.records.entry(topic).or_default() += 1;
-                    source.progress.finish(letter.offsets);
+    /// Counts with a bounded cost, whatever the size of the topic.
+    pub fn newest(&self) -> Step<'_, Newest> {
+        Box::pin(async move {
+            let mut newest = Newest::default();
+            let mut fetches = 0;
+            for source in &self.sources {
+                let mut next = source.progress.next_open(source.end - NEWEST_OFFSETS);
+                newest.has_more |= source.progress.next_open(0) < next;
+                while next < source.end && fetches < NEWEST_FETCHES {
+                    fetches += 1;
+                    let Some((letters, position)) = self.letters.read_from(source, next).await?
+                    else {
+                        break;
+                    };
+                    newest.count += letters.len();
+                    let latest = letters.iter().map(|it| it.timestamp).max();
+                    newest.timestamp = newest.timestamp.max(latest);
+                    next = source.progress.next_open(position);
                 }
-                Err(error) if is_refusal(&error) => refused.push((letter, error)),
-                Err(error) => unknown = Some(error),
+                newest.has_more |= next < source.end;
             }
-        }
-        if let Some(error) = unknown {
-            return Err(error);
-        }
-        source.progress.attempt = None;
-        Ok(refused)
+            Ok(newest)
+        })
     }
+}
 
-    /// The open letters at these offsets whose records can be sent.
-    async fn letters_in(
-        &mut self,
-        source: &Source,
-        offsets: Range<Offset>,
-    ) -> Result<Vec<Letter>, ClientError> {
-        let (mut letters, mut start) = (Vec::new(), offsets.start);
-        let mut next = source.progress.next_open(start);
-        while next < offsets.end {
-            let Some((found, position)) = self.read_from(source, next).await? else {
-                let subject = format!("dead letters of {}", source.partition);
-                return Err(ClientError::refused(subject, ErrorCode::OffsetOutOfRange));
-            };
-            for letter in found.into_iter().filter(|it| it.offset < offsets.end) {
-                let offsets = start..letter.offset + 1;
-                start = offsets.end;
-                if let Ok(job) = self.origins.find(letter).await? {
-                    letters.push(Letter { offsets, job });
-                }
-            }
-            next = source.progress.next_open(position);
-        }
-        Ok(letters)
-    }
-
-    /// Reports a skipped letter. Returns whether it is given up.
-    fn skip(&mut self, offset: Offset, skip: Skip, warn: &dyn Fn(Offset, &str)) -> bool {
-        let (why, is_given_up) = match skip {
-            Skip::ForNow(why) => (why, self.options.forget_skipped),
-            Skip::ForGood(why) => (why.to_owned(), true),
-            Skip::Postponed => {
-                let why =
-                    format!("the progress has the limit of {RANGES_MAX} ranges of skipped letters");
-                (why, false)
-            }
-        };
-        warn(offset, &why);
-        self.summary.skipped += 1;
-        self.summary.kept += usize::from(!is_given_up);
-        is_given_up
+async fn unless<T>(
+    interrupt: Pin<&mut dyn Future<Output = ()>>,
+    work: impl Future<Output = Result<T, ClientError>>,
+) -> Result<T, RedriveError> {
+    tokio::select! {
+        biased;
+        () = interrupt => Err(RedriveError::Interrupted),
+        result = work => Ok(result?),
     }
 }

@@ -57,10 +57,15 @@ pub struct Origins {
     topics: BTreeMap<Arc<str>, (TopicId, i32)>,
     /// The next original is often near the last one.
     last_read: Option<Fetched>,
+    read_max_bytes: usize,
 }
 
 impl Origins {
-    pub async fn of_group(client: &Arc<Client>, group: &str) -> Result<Self, ClientError> {
+    pub async fn of_group(
+        client: &Arc<Client>,
+        group: &str,
+        read_max_bytes: usize,
+    ) -> Result<Self, ClientError> {
         let starts = client.share_offsets(group).await?.starts;
         let mut topics = BTreeMap::new();
         for name in BTreeSet::from_iter(starts.into_keys().map(|it| it.topic)) {
@@ -71,6 +76,7 @@ impl Origins {
             client: client.clone(),
             topics,
             last_read: None,
+            read_max_bytes,
         })
     }
 
@@ -106,6 +112,12 @@ impl Origins {
             }
             Ok(Some(record)) => Ok(Job { to, record }),
             Ok(None) => Err(Skip::ForGood("it has no copy, and the record was deleted")),
+            Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
+                Err(Skip::ForNow(format!(
+                    "{error}; a letter without a copy needs the right READ on topic {}",
+                    to.topic
+                )))
+            }
             Err(error) if is_unreadable(&error) => Err(Skip::ForNow(error.to_string())),
             Err(error) => return Err(error),
         })
@@ -131,7 +143,7 @@ impl Origins {
                 .values()
                 .any(|it| (it.earliest..it.latest).contains(&offset))
             {
-                self.last_read = read(&self.client, partition, offset).await?;
+                self.last_read = read(&self.client, partition, offset, self.read_max_bytes).await?;
             }
         }
         Ok(look_up(&self.last_read))
@@ -140,12 +152,9 @@ impl Origins {
 
 /// Whether the records of other letters may still be readable.
 fn is_unreadable(error: &ClientError) -> bool {
-    use ErrorCode::{CorruptMessage, KafkaStorageError, TopicAuthorizationFailed};
+    use ErrorCode::{CorruptMessage, KafkaStorageError};
     matches!(error, ClientError::Records { .. })
-        || matches!(
-            error.code(),
-            Some(TopicAuthorizationFailed | CorruptMessage | KafkaStorageError)
-        )
+        || matches!(error.code(), Some(CorruptMessage | KafkaStorageError))
 }
 
 /// The value of a header that the broker has added to a dead letter.
@@ -168,12 +177,15 @@ pub async fn read(
     client: &Arc<Client>,
     partition: &TopicPartition,
     offset: Offset,
+    max_bytes: usize,
 ) -> Result<Option<Fetched>, ClientError> {
     // The consumer reads ahead, and later requests on its connection wait for that.
     let mut consumer = Consumer::new(
         client.clone(),
         ConsumerOptions {
             max_wait: Duration::from_millis(1),
+            batch_max_bytes: max_bytes,
+            decoded_max_bytes: max_bytes,
             ..ConsumerOptions::default()
         },
     );

@@ -84,6 +84,11 @@ impl Progress {
         (last.start, metadata)
     }
 
+    /// The offsets that a run still has to look at. The last range ends at `Offset::MAX`.
+    pub fn open(&self) -> &[Range<Offset>] {
+        &self.open
+    }
+
     /// The first open offset that is not below `from`.
     pub fn next_open(&self, from: Offset) -> Offset {
         let at = self.open.partition_point(|it| it.end <= from);

@@ -326,9 +326,7 @@ impl ResetOffsets {
 /// exist yet may get initial offsets. Returns whether it is a share group.
 async fn refuse_if_active(client: &Client, group: &str) -> Result<bool> {
     match client.describe_group(group).await {
-        Ok(description) if ["Empty", "Dead"].contains(&description.state.as_str()) => {
-            Ok(description.is_share())
-        }
+        Ok(description) if !description.is_active() => Ok(description.is_share()),
         Ok(description) => Err(CliError::failed_with_tip(
             format!(
                 "cannot reset the offsets of group {group}: its state is {}",

@@ -1,0 +1,34 @@
+//! Collects the offsets from which the lag of a group is computed.
+
+use std::collections::BTreeMap;
+
+use super::describe::GroupDescription;
+use super::lag::{Progress, partitions, progress};
+use crate::bounds::known_bounds;
+use crate::cluster::Client;
+use klamm_base::ids::TopicPartition;
+use klamm_network::connection::ClientError;
+
+impl Client {
+    /// The offsets and the lag of a group, in each partition that is assigned or committed.
+    pub async fn group_progress(
+        &self,
+        group: &GroupDescription,
+    ) -> Result<Vec<Progress>, ClientError> {
+        let (committed, lags) = if group.is_share() {
+            let offsets = self.share_offsets(&group.group).await?;
+            (offsets.starts, offsets.lags)
+        } else {
+            (self.committed_offsets(&group.group).await?, BTreeMap::new())
+        };
+        let bounds = known_bounds(self, partitions(&group.members, &committed)).await?;
+        let mut rows = progress(&group.members, &committed, &bounds);
+        // A share group may have completed records after its offset.
+        for row in &mut rows {
+            if let Some(lag) = lags.get(&TopicPartition::new(&*row.topic, row.partition)) {
+                row.lag = row.lag.min(Some(*lag));
+            }
+        }
+        Ok(rows)
+    }
+}
