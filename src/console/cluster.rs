@@ -4,16 +4,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use serde::Serialize;
 use serde_json::json;
 use tokio::time::timeout;
 
+use crate::command_login::CommandLogin;
 use crate::state::{Console, compute};
+use crate::topics::is_own;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::access::AclOperation;
 use klamm_client::Client;
 use klamm_client::cluster::Topics;
 use klamm_client::log_dirs::{Dir, dirs_of};
-use klamm_client::status::facts::Facts;
+use klamm_client::status::facts::{Facts, Replicated};
 use klamm_client::status::judgement::judge;
 use klamm_web::{Error, Request, Response, response};
 
@@ -27,6 +30,8 @@ pub async fn session(console: Arc<Console>, request: Request) -> Result<Response
         .client()
         .metadata(Topics::None, false)
         .await?;
+    let caller = request.caller.clone();
+    let command_login = compute(move || CommandLogin::of(&caller)).await?;
     let config = broker.config();
     let listener = config.listener(&session.listener);
     Ok(response::json(&json!({
@@ -38,12 +43,13 @@ pub async fn session(console: Arc<Console>, request: Request) -> Result<Response
         "cluster_id": metadata.cluster_id,
         "address": metadata.brokers.get(&broker.id).map(|it| it.address.to_string()),
         "has_tls": listener.is_some_and(|it| it.protocol.has_tls()),
+        "command_login": command_login,
         "node": broker.id,
         "version": env!("CARGO_PKG_VERSION"),
     })))
 }
 
-pub async fn status(_: Arc<Console>, request: Request) -> Result<Response, Error> {
+pub async fn status(console: Arc<Console>, request: Request) -> Result<Response, Error> {
     // Without a controller some answers take long, and would delay the caller's other requests.
     let client = request.caller.client().another();
     let facts = Facts::collect(&client).await?;
@@ -57,16 +63,45 @@ pub async fn status(_: Arc<Console>, request: Request) -> Result<Response, Error
                 json!(node.sizes.as_ref()?.values().sum::<i64>()),
             ))
         });
-        let partitions = || facts.partitions.iter();
+        let mut of_users = Counts::default();
+        let mut internal = Counts::default();
+        for topic in facts
+            .partitions
+            .chunk_by(|a, b| a.name.topic == b.name.topic)
+        {
+            if is_own(console.node.broker(), &topic[0].name.topic) {
+                internal.add(topic);
+            } else {
+                of_users.add(topic);
+            }
+        }
         response::json(&json!({
             "status": judge(&facts),
             "disks": disks,
             "sizes": sizes.collect::<serde_json::Map<_, _>>(),
-            "under_replicated": partitions().filter(|it| it.is_under_replicated()).count(),
-            "leaderless": partitions().filter(|it| it.leader.is_none()).count(),
+            "counts": of_users,
+            "internal": internal,
         }))
     })
     .await
+}
+
+/// All numbers are about the same topics, so that they can be compared.
+#[derive(Default, Serialize)]
+struct Counts {
+    topics: usize,
+    partitions: usize,
+    under_replicated: usize,
+    leaderless: usize,
+}
+
+impl Counts {
+    fn add(&mut self, topic: &[Replicated]) {
+        self.topics += 1;
+        self.partitions += topic.len();
+        self.under_replicated += topic.iter().filter(|it| it.is_under_replicated()).count();
+        self.leaderless += topic.iter().filter(|it| it.leader.is_none()).count();
+    }
 }
 
 /// None if the node does not answer; the status reports that.

@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use serde_json::json;
 
+use crate::rights::{check_group, check_topic};
 use crate::state::{Console, compute};
 use klamm_base::events::Filter;
+use klamm_base::metadata::access::AclOperation::Describe;
 use klamm_client::events::{collect, subjects};
 use klamm_web::{Error, Request, Response, response};
 
@@ -20,6 +22,12 @@ pub async fn list(_: Arc<Console>, request: Request) -> Result<Response, Error> 
         group: name("group"),
         node: request.number("node")?,
     };
+    if let Some(topic) = &filter.topic {
+        check_topic(&request.caller, Describe, topic)?;
+    }
+    if let Some(group) = &filter.group {
+        check_group(&request.caller, Describe, group)?;
+    }
     let history = collect(&request.caller.client().another(), &filter, LIMIT).await?;
     compute(move || {
         let subjects: Vec<String> = history.events.iter().map(subjects).collect();

@@ -6,13 +6,18 @@
 mod access;
 mod assets;
 mod cluster;
+mod command_login;
+mod dead_letters;
+mod empty_topic;
 mod events;
 mod groups;
 mod messages;
 mod produce;
 mod reset;
+mod rights;
 mod settings;
 mod state;
+mod stillness;
 mod throughput;
 mod topics;
 
@@ -53,6 +58,11 @@ pub fn add_routes(routes: &mut Routes, node: &Arc<Node>, registry: Option<Arc<Re
 
     messages::add_routes(&mut all);
     all.add(Method::POST, "/topics/{topic}/messages", produce::send);
+    all.add(
+        Method::DELETE,
+        "/topics/{topic}/messages",
+        empty_topic::empty,
+    );
     all.add(Method::GET, "/example", produce::example);
 
     // Groups and users are named in the query, because browsers remove `..` from a path.
@@ -69,4 +79,15 @@ pub fn add_routes(routes: &mut Routes, node: &Arc<Node>, registry: Option<Arc<Re
     all.add(Method::GET, "/acls", access::rules);
     all.add(Method::POST, "/acls", access::add_rules);
     all.add(Method::DELETE, "/acls", access::remove_rules);
+
+    let mut letters = Section {
+        routes: all.routes,
+        part: all.part,
+        media_type: all.media_type,
+        prefixes: all.prefixes,
+        state: Arc::new(dead_letters::Calls::default()),
+    };
+    letters.add(Method::GET, "/group/dead-letters", dead_letters::newest);
+    letters.add(Method::POST, "/group/redrive-preview", dead_letters::count);
+    letters.add(Method::POST, "/group/redrive", dead_letters::send_back);
 }

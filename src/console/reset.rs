@@ -7,8 +7,10 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::groups::{Group, partition_of};
+use crate::rights::check_topic;
 use crate::state::{Console, required};
 use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
+use klamm_base::metadata::access::AclOperation::Read;
 use klamm_client::bounds::{Bounds, offsets_at};
 use klamm_client::group::reset::{Facts, Target};
 use klamm_client::offsets::IsolationLevel;
@@ -19,6 +21,8 @@ use klamm_web::{Error, Request, Response, response};
 struct Wish {
     /// All topics of the group if it is missing.
     topic: Option<String>,
+    /// All partitions of the group in that topic if it is missing.
+    partition: Option<i32>,
     to: To,
 }
 
@@ -36,14 +40,21 @@ enum To {
 struct Change {
     topic: String,
     partition: i32,
+    /// The offset that the user has seen.
+    current: Option<Offset>,
     new: Offset,
 }
 
 pub async fn preview(_: Arc<Console>, mut request: Request) -> Result<Response, Error> {
+    let name = required(&request, "name")?;
     let wish: Wish = request.json().await?;
-    let (client, name) = (request.caller.client(), required(&request, "name")?);
+    if wish.partition.is_some() && wish.topic.is_none() {
+        return Err(Error::new(400, "name the topic of the partition"));
+    }
+    let client = request.caller.client();
     let mut rows = Group::describe(client, &name).await?.rows;
     rows.retain(|row| wish.topic.as_ref().is_none_or(|topic| *topic == row.topic));
+    rows.retain(|row| wish.partition.is_none_or(|number| number == row.partition));
     let mut at_time = BTreeMap::new();
     let target = match wish.to {
         To::Earliest => Target::Earliest,
@@ -85,23 +96,40 @@ pub async fn preview(_: Arc<Console>, mut request: Request) -> Result<Response, 
 
 /// The body has rows of the preview.
 pub async fn apply(_: Arc<Console>, mut request: Request) -> Result<Response, Error> {
+    let name = required(&request, "name")?;
     let mut offsets = BTreeMap::new();
+    let mut seen = BTreeMap::new();
     for change in request.json::<Vec<Change>>().await? {
         if change.new < 0 {
             return Err(Error::new(400, "an offset cannot be negative"));
         }
-        offsets.insert(
-            TopicPartition::new(change.topic, change.partition),
-            change.new,
-        );
+        check_topic(&request.caller, Read, &change.topic)?;
+        let partition = TopicPartition::new(change.topic, change.partition);
+        seen.extend(change.current.map(|offset| (partition.clone(), offset)));
+        offsets.insert(partition, change.new);
     }
-    let (client, name) = (request.caller.client(), required(&request, "name")?);
-    let group = client.describe_group(&name).await?;
-    if !group.members.is_empty() {
+    let client = request.caller.client();
+    let Group {
+        description: group,
+        rows,
+    } = Group::describe(client, &name).await?;
+    if group.is_active() {
         let why = format!(
             "group {name} has members, which would overwrite the new offsets; stop them first"
         );
         return Err(Error::new(409, why));
+    }
+    for row in &rows {
+        let partition = partition_of(row);
+        if seen
+            .get(&partition)
+            .is_some_and(|it| row.current_offset != Some(*it))
+        {
+            let why = format!(
+                "group {name} has moved in {partition} since the preview, so nothing was reset; check the new preview"
+            );
+            return Err(Error::new(409, why));
+        }
     }
     let results = match group.is_share() {
         true => client.set_share_offsets(&name, &offsets).await?,

@@ -43,7 +43,9 @@ pub async fn get(console: Arc<Console>, request: Request) -> Result<Response, Er
             }
         }
     }
+    let asked = partitions.len();
     let bounds = known_bounds(&client, partitions).await?.into_iter();
+    let offline = asked - bounds.len();
     let filled = bounds.filter(|(_, it)| it.latest > it.earliest);
     let mut ends = filled
         .map(|(partition, it)| (partition, it.latest))
@@ -59,7 +61,7 @@ pub async fn get(console: Arc<Console>, request: Request) -> Result<Response, Er
         before = after;
     }
     Ok(response::json(
-        &json!({ "start": start, "step": span / steps, "counts": counts }),
+        &json!({ "start": start, "step": span / steps, "counts": counts, "offline": offline }),
     ))
 }
 

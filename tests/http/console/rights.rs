@@ -9,6 +9,7 @@ use klamm_network::connection::{Address, ClientOptions, Credentials};
 use serde_json::json;
 
 use super::Api;
+use crate::cli::terminal::Terminal;
 use crate::http::secured::Denied::{Hidden, Open, Refused};
 use crate::http::secured::{self, Rights};
 use crate::support::TestNode;
@@ -44,11 +45,20 @@ fn every_route_checks_rights() {
         .post("/subjects/s/versions", json!({ "schema": "\"int\"" }))
         .ok();
     commit(&node, "payroll", "salaries");
+    admin.create("dlq.jobs", 1);
+    let at = Terminal::at(&node);
+    at.file("password", "secret");
+    at.ok(
+        "config alter --group workers -a errors.deadletterqueue.topic.name=dlq.jobs \
+           --user admin --password-file password --mechanism PLAIN",
+    );
+    let bob = secured::user(&node, "bob");
     let offsets = r#"[{"topic":"salaries","partition":0,"new":1}]"#;
     let rules = r#"[{"principal":"User:x","permission":"ALLOW","operation":"READ","host":"*",
         "resource_type":"TOPIC","resource_name":"x","pattern_type":"LITERAL"}]"#;
 
     let mut rights = Rights::new(&node);
+    let mut unnamed = Vec::new();
     for (method, path, body, denied) in [
         ("GET", "session", "", Open),
         ("GET", "status", "", Refused),
@@ -68,6 +78,7 @@ fn every_route_checks_rights() {
             r#"{"retention.ms":"1d"}"#,
             Refused,
         ),
+        ("DELETE", "topics/new/messages", "", Refused),
         ("DELETE", "topics/new", "", Refused),
         ("POST", "topics/salaries/read", "", Refused),
         ("GET", "topics/salaries/messages/0/0", "", Refused),
@@ -84,6 +95,14 @@ fn every_route_checks_rights() {
         ),
         ("PUT", "group/offsets?name=payroll", offsets, Refused),
         ("DELETE", "group?name=payroll", "", Refused),
+        (
+            "GET",
+            "group/dead-letters?name=workers",
+            "",
+            Hidden("count"),
+        ),
+        ("POST", "group/redrive-preview?name=workers", "", Refused),
+        ("POST", "group/redrive?name=workers", "", Refused),
         ("PUT", "user?name=x", r#""secret""#, Refused),
         ("GET", "users", "", Refused),
         ("DELETE", "user?name=x", "", Refused),
@@ -91,12 +110,20 @@ fn every_route_checks_rights() {
         ("GET", "acls", "", Refused),
         ("DELETE", "acls", rules, Refused),
     ] {
-        rights.check(method, &format!("/console/api/{path}"), body, denied);
+        let path = format!("/console/api/{path}");
+        if matches!(denied, Refused) {
+            let refusal = bob.call(method, &path, body).body;
+            if !refusal.contains(" lacks the right ") {
+                unnamed.push(format!("{method} {path}: {refusal}"));
+            }
+        }
+        rights.check(method, &path, body, denied);
     }
     rights.headers.push(("accept", "text/html"));
     rights.check("GET", "/", "", Open);
     rights.check("GET", "/console/assets/app.js", "", Open);
     rights.assert_complete(Part::Console, |_, _| true);
+    assert!(unnamed.is_empty(), "no right is named: {unnamed:#?}");
 }
 
 #[test]

@@ -1,0 +1,278 @@
+//! Counts the dead letters of a share group and sends them back, as `klamm share redrive` does.
+//!
+//! A call works for a short time, and returns a cursor with which the page continues. So no run outlasts
+//! its page or its login.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::future::pending;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::runtime::Handle;
+
+use crate::rights::{check_group, check_topic};
+use crate::state::required;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{Offset, TopicPartition};
+use klamm_base::metadata::access::AclOperation::{Describe, DescribeConfigs, Read, Write};
+use klamm_base::metadata::access::AclResourceType::{Group, Topic};
+use klamm_client::redrive::{Redrive, RedriveError, RedriveOptions, TOPIC_KEY, progress_group};
+use klamm_web::{Caller, Error, Request, Response, compute, response};
+
+/// A call begins no further step after this time.
+const CALL_TIME: Duration = Duration::from_secs(2);
+/// Maximum decompressed size of a batch. The command reads larger ones.
+const READ_BYTES: usize = 16 << 20;
+/// Most calls at the same time. Each has a thread, and holds letters and their records.
+const CALLS_MAX: usize = 8;
+const CALLS_PER_USER: usize = 4;
+/// Most skipped letters whose reasons an answer lists.
+const REASONS_MAX: usize = 20;
+
+/// The calls that run now.
+#[derive(Default)]
+pub struct Calls(Mutex<Vec<Call>>);
+
+#[derive(Clone, PartialEq)]
+struct Call {
+    principal: String,
+    /// The group whose letters it sends. Two such calls would send records twice.
+    sends_for: Option<String>,
+}
+
+/// Ends a call when it is dropped.
+struct Admitted(Arc<Calls>, Call);
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Wish {
+    /// From the previous answer: the next offset and the end of each partition that is left.
+    cursor: Option<BTreeMap<i32, (Offset, Offset)>>,
+    forget_skipped: bool,
+}
+
+/// The letters near the end of the topic that were not sent back. The overview asks for every share group,
+/// so the answer is null instead of an error if the group has no such topic, or if a right is missing.
+pub async fn newest(calls: Arc<Calls>, request: Request) -> Result<Response, Error> {
+    let group = required(&request, "name")?;
+    let caller = request.caller;
+    let may = |operation, kind, name: &str| caller.session.may_quietly(operation, kind, name);
+    let mut from = None;
+    if may(Describe, Group, &group)
+        && may(DescribeConfigs, Group, &group)
+        && may(Describe, Group, &progress_group(&group))
+    {
+        from = caller.client().dead_letter_topic(&group).await?;
+    }
+    let Some(from) = from.filter(|topic| may(Read, Topic, topic)) else {
+        return Ok(response::json(&Value::Null));
+    };
+    let options = options(group, false, false);
+    let count = async |run: Option<Redrive>| match run {
+        Some(run) => Ok(json!(run.newest().await.map_err(explained)?)),
+        None => Ok(Value::Null),
+    };
+    on_thread(calls, caller, from, options, count).await
+}
+
+/// Changes nothing.
+pub async fn count(calls: Arc<Calls>, request: Request) -> Result<Response, Error> {
+    redrive(calls, request, false).await
+}
+
+pub async fn send_back(calls: Arc<Calls>, request: Request) -> Result<Response, Error> {
+    redrive(calls, request, true).await
+}
+
+async fn redrive(
+    calls: Arc<Calls>,
+    mut request: Request,
+    execute: bool,
+) -> Result<Response, Error> {
+    let group = required(&request, "name")?;
+    let caller = request.caller.clone();
+    check_group(&caller, Describe, &group)?;
+    check_group(&caller, DescribeConfigs, &group)?;
+    let on_progress = if execute { Read } else { Describe };
+    check_group(&caller, on_progress, &progress_group(&group))?;
+    let from = caller.client().dead_letter_topic(&group).await?;
+    let from = from.ok_or_else(|| Error::new(404, format!("group {group} has no {TOPIC_KEY}")))?;
+    check_topic(&caller, Read, &from)?;
+
+    let wish: Wish = request.json().await?;
+    let options = options(group, execute, execute && wish.forget_skipped);
+    let session = caller.session.clone();
+    let missing = Error::new(404, format!("topic {from} does not exist"));
+    let work = async move |run: Option<Redrive>| {
+        let mut run = run.ok_or(missing)?;
+        let mut answer = work_for_a_while(&mut run, wish).await;
+        let topics = run.summary().records.keys();
+        let unwritable = topics.filter(|topic| !session.may_quietly(Write, Topic, topic));
+        answer["unwritable"] = json!(unwritable.collect::<Vec<_>>());
+        Ok(answer)
+    };
+    on_thread(calls, caller, from, options, work).await
+}
+
+fn options(group: String, execute: bool, forget_skipped: bool) -> RedriveOptions {
+    RedriveOptions {
+        group,
+        execute,
+        forget_skipped,
+        read_max_bytes: READ_BYTES,
+    }
+}
+
+/// An error is a part of the answer, because the records before it were sent.
+async fn work_for_a_while(run: &mut Redrive, wish: Wish) -> Value {
+    let mut open = BTreeMap::new();
+    for source in &run.sources {
+        let ranges = source.progress.open().iter();
+        // The last range has no end, which JavaScript's numbers could not hold.
+        let ranges = ranges.map(|it| (it.start, Some(it.end).filter(|end| *end < Offset::MAX)));
+        open.insert(source.partition.partition, ranges.collect::<Vec<_>>());
+    }
+    if let Some(cursor) = wish.cursor {
+        run.sources.retain_mut(|source| {
+            let Some(&(next, end)) = cursor.get(&source.partition.partition) else {
+                return false;
+            };
+            source.next = next;
+            source.end = source.end.min(end);
+            true
+        });
+    }
+    let reasons = RefCell::new(Vec::new());
+    let warn = |partition: &TopicPartition, offset: Offset, why: &str| {
+        let mut reasons = reasons.borrow_mut();
+        if reasons.len() < REASONS_MAX {
+            reasons.push(json!({ "partition": partition.partition, "offset": offset, "why": why }));
+        }
+    };
+    let deadline = Instant::now() + CALL_TIME;
+    let error = loop {
+        match run.step(pin!(pending::<()>()), &warn).await {
+            Ok(true) if Instant::now() < deadline => {}
+            Ok(_) => break None,
+            Err(error) => break Some(explained(error)),
+        }
+    };
+    let left = run.sources.iter();
+    let cursor = left.map(|it| (it.partition.partition, (it.next, it.end)));
+    json!({
+        "summary": run.summary(),
+        "reasons": reasons.take(),
+        "open": open,
+        "cursor": cursor.collect::<BTreeMap<_, _>>(),
+        "error": error,
+    })
+}
+
+/// Opens a run, and passes it to `work`; `None` if the topic does not exist yet. Decompressing and
+/// compressing records would block the runtime's threads.
+async fn on_thread(
+    calls: Arc<Calls>,
+    caller: Arc<Caller>,
+    from: String,
+    options: RedriveOptions,
+    work: impl AsyncFnOnce(Option<Redrive>) -> Result<Value, Error> + Send + 'static,
+) -> Result<Response, Error> {
+    let admitted = calls.admit(Call {
+        principal: caller.session.principal().to_string(),
+        sends_for: options.execute.then(|| options.group.clone()),
+    })?;
+    let runtime = Handle::current();
+    let answer = compute(move || {
+        let _admitted = admitted;
+        let client = Arc::new(caller.client().another());
+        let working = async {
+            let topic = match client.topic(&from, false).await {
+                Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
+                    return work(None).await;
+                }
+                topic => topic?,
+            };
+            let run = Redrive::open(client, &topic, options).await;
+            work(Some(run.map_err(explained)?)).await
+        };
+        // A run may end at any moment: the next one repeats its last attempt.
+        runtime.block_on(caller.node.stop().run_until_cancelled(working))
+    });
+    let stopping = || Error::new(503, "the node is stopping");
+    Ok(response::json(&answer.await?.ok_or_else(stopping)??))
+}
+
+fn explained(error: RedriveError) -> Error {
+    match error {
+        RedriveError::Client(error) => error.into(),
+        other => Error::new(409, format!("{other}; try again to continue")),
+    }
+}
+
+impl Calls {
+    fn admit(self: Arc<Self>, call: Call) -> Result<Admitted, Error> {
+        let mut running = self.0.lock();
+        if let Some(group) = &call.sends_for
+            && running.iter().any(|it| it.sends_for == call.sends_for)
+        {
+            let why = format!(
+                "the dead letters of group {group} are being sent back already; try again in a moment"
+            );
+            return Err(Error::new(409, why));
+        }
+        let own = running.iter().filter(|it| it.principal == call.principal);
+        if running.len() >= CALLS_MAX || own.count() >= CALLS_PER_USER {
+            let why = "too many calls read dead letters on this node; try again in a moment";
+            return Err(Error::new(429, why));
+        }
+        running.push(call.clone());
+        drop(running);
+        Ok(Admitted(self, call))
+    }
+}
+
+impl Drop for Admitted {
+    fn drop(&mut self) {
+        let mut running = self.0.0.lock();
+        if let Some(at) = running.iter().position(|it| *it == self.1) {
+            running.swap_remove(at);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn admit(calls: &Arc<Calls>, user: &str, sends_for: Option<&str>) -> Result<Admitted, u32> {
+        let call = Call {
+            principal: user.into(),
+            sends_for: sends_for.map(str::to_owned),
+        };
+        calls.clone().admit(call).map_err(|error| error.code)
+    }
+
+    #[test]
+    fn letters_of_a_group_are_sent_by_one_call_at_a_time() {
+        let calls = Arc::default();
+        let first = admit(&calls, "ann", Some("g")).unwrap();
+        assert_eq!(admit(&calls, "bob", Some("g")).err(), Some(409));
+        assert!(admit(&calls, "bob", Some("h")).is_ok());
+        drop(first);
+        assert!(admit(&calls, "bob", Some("g")).is_ok());
+    }
+
+    #[test]
+    fn one_user_cannot_take_all_calls() {
+        let calls = Arc::default();
+        let admitted = (0..CALLS_MAX).map(|_| admit(&calls, "ann", None));
+        let admitted: Vec<_> = admitted.flatten().collect();
+        assert_eq!(admitted.len(), CALLS_PER_USER);
+        assert!(admit(&calls, "bob", None).is_ok());
+    }
+}
