@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync, symlinkSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
@@ -17,28 +17,49 @@ export class Broker {
   #children = [];
   directory = mkdtempSync(join(tmpdir(), "klamm-console-"));
 
+  /** What `shell` answers when a command asks for the password. */
+  password = "secret";
+
   /** `settings` override the listener, too. */
-  async start(settings = []) {
+  async start(settings = [], options = []) {
+    const all = ["listeners=PLAINTEXT://127.0.0.1:0", ...settings];
+    [, this.address] = await this.#serve(all, options, /bootstrap\.servers=(127\.0\.0\.1:\d+)\D/);
+    this.url = `http://${this.address}/`;
+    return this;
+  }
+
+  /** With `--secure`. `password` is then that of `admin`, and the profile `secure` exists. */
+  async startSecure() {
+    await this.#serve([], ["--secure", "--listen", "127.0.0.1:0"], /Ctrl-C/);
+    const profile = readFileSync(join(this.directory, ".config/klamm/secure.toml"), "utf8");
+    const value = (key) => JSON.parse(profile.match(new RegExp(`^${key} = (.*)`, "m"))[1]);
+    this.address = value("bootstrap-server");
+    this.password = value("password");
+    this.url = `https://${this.address}/`;
+    return this;
+  }
+
+  /** Resolves with the match of `ready` in the node's output. */
+  #serve(settings, options, ready) {
     symlinkSync(process.env.KLAMM, join(this.directory, "klamm"));
-    const all = ["listeners=PLAINTEXT://127.0.0.1:0", ...SETTINGS, ...settings].flatMap((it) => ["--set", it]);
-    const node = this.#spawn(["serve", "--data", join(this.directory, "data"), ...all]);
+    const all = [...SETTINGS, ...settings].flatMap((it) => ["--set", it]);
+    const node = this.#spawn(["serve", "--data", join(this.directory, "data"), ...options, ...all]);
     let said = "";
-    this.address = await new Promise((resolve, reject) => {
+    return new Promise((resolve, reject) => {
       const listen = (text) => {
         said += text;
-        const found = said.match(/bootstrap\.servers=(127\.0\.0\.1:\d+)\D/);
-        if (found) resolve(found[1]);
+        const found = said.match(ready);
+        if (found) resolve(found);
       };
       node.stdout.on("data", listen);
       node.stderr.on("data", listen);
       node.on("exit", () => reject(new Error(`the node has stopped:\n${said}`)));
     });
-    this.url = `http://${this.address}/`;
-    return this;
   }
 
   #spawn(words) {
-    const child = spawn(process.env.KLAMM, words, { cwd: this.directory });
+    const env = { PATH: process.env.PATH, HOME: this.directory };
+    const child = spawn(process.env.KLAMM, words, { cwd: this.directory, env });
     this.#children.push(child);
     return child;
   }
@@ -54,7 +75,7 @@ export class Broker {
     const env = {
       PATH: `${this.directory}:${process.env.PATH}`,
       KLAMM_BOOTSTRAP_SERVER: this.address,
-      KLAMM_PASSWORD: "secret",
+      KLAMM_PASSWORD: this.password,
       HOME: this.directory,
     };
     return execFileSync("bash", ["-c", line], {
@@ -90,6 +111,12 @@ export class Broker {
       .split("\n")
       .filter(Boolean)
       .map((it) => JSON.parse(it));
+  }
+
+  /** The committed offsets of a group, in the order of its partitions. */
+  offsets(group) {
+    const [described] = JSON.parse(this.shell(`klamm group describe ${group} --output json`));
+    return described.offsets.map((it) => it.current_offset);
   }
 
   async http(method, path, body) {

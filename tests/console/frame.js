@@ -58,7 +58,7 @@ scenario("every screen fits a phone, and names its controls", async (user, page)
   const screens = [
     ...["", "topics", "new-topic", "groups", "queues", "schemas", "new-schema", "users", "acls"],
     ...tabs("topics", ["", "?message=0:0", "/partitions", "/consumers", "/settings", "/produce"]),
-    ...tabs("groups", ["", "/members", "/reset"]),
+    ...tabs("groups", ["", "/members", "/reset", "/reset?topic=gone&partition=7"]),
     ...tabs("schemas", ["-value"]),
   ];
   const faults = () => {

@@ -1,7 +1,7 @@
 // Consumer groups and share groups.
 
 import assert from "node:assert/strict";
-import { HOSTILE, eventually, node, range, scenario } from "./harness.js";
+import { HOSTILE, eventually, node, range, scenario, withNode } from "./harness.js";
 
 scenario("a group shows its lag, is reset after a preview, and is deleted", async (user, page) => {
   node.fill(
@@ -31,10 +31,7 @@ scenario("a group shows its lag, is reset after a preview, and is deleted", asyn
   await user.seesColumn("Partitions", "Lag", ["4"]);
   await page.getByRole("img", { name: /^Lag: now 4/ }).waitFor();
   // A minute passes.
-  await page.route(/api\/group\?/, async (route) => {
-    const group = await (await route.fetch()).json();
-    await route.fulfill({ json: { ...group, at: group.at + 60_000 } });
-  });
+  await user.skipTime(60_000);
   await user.sees("This group stands still");
   await page.unrouteAll({ behavior: "wait" });
   await user.click("lagging", "link");
@@ -59,14 +56,31 @@ scenario("the dead letters of a share group are listed and produced again", asyn
   await user.click("workers", "link");
   await user.click("Dead letters", "link");
   await user.seesColumn("Dead letters", "From", ["jobs 0:0"]);
-  const redrive = await user.command();
+  assert.match(node.shell(await user.command()), /Would send 1 record/);
   await user.click("Produce again", "link");
   assert.equal(await user.field("Value").inputValue(), HOSTILE);
   await page.getByRole("button", { name: "Produce" }).click();
   await user.sees("at offset 1");
-  node.shell(redrive);
   assert.deepEqual(
     node.records("jobs").map((it) => it.value),
-    [HOSTILE, HOSTILE, HOSTILE],
+    [HOSTILE, HOSTILE],
   );
 });
+
+scenario(
+  "skipping passes the first message that exists, not the committed offset",
+  withNode(async (own, user) => {
+    own.fill(
+      "orders",
+      range(6).map((n) => ({ value: `v${n}` })),
+    );
+    own.shell(`klamm group reset-offsets billing --topic orders --to-offset 1 --execute &&
+      klamm topic delete-records orders --offset 3`);
+    await user.open("groups/billing", own.url);
+    await user.click("Skip one message of orders:0");
+    await user.sees("v3");
+    await user.confirm("Skip");
+    await user.dialogCloses();
+    assert.deepEqual(own.offsets("billing"), [4]);
+  }),
+);

@@ -20,8 +20,15 @@ export const HOSTILE = `-<img src=x onerror="alert(1)">'$(touch owned)*/../?a=1&
 
 const browser = await chromium.launch({ executablePath: process.env.CHROMIUM, args: FLAGS });
 const viewport = { width: 1280, height: 800 };
-const page = await browser.newPage({ viewport, timezoneId: "Europe/Vienna", reducedMotion: "reduce" });
-page.setDefaultTimeout(PATIENCE);
+const context = await browser.newContext({
+  viewport,
+  timezoneId: "Europe/Vienna",
+  reducedMotion: "reduce",
+  // A secured node has an authority of its own.
+  ignoreHTTPSErrors: true,
+});
+context.setDefaultTimeout(PATIENCE);
+const page = await context.newPage();
 
 /** The node that tests share. The console must not need the REST proxy. */
 export const node = await new Broker().start(["rest.proxy.enable=false"]);
@@ -57,6 +64,26 @@ class User {
   confirm = (name) => this.page.getByRole("dialog").getByRole("button", { name, exact: true }).click();
   sees = (text) => this.page.getByText(text).filter({ visible: true }).first().waitFor();
   command = () => this.page.locator("main > .command code").textContent();
+  dialogCommand = () => this.page.locator("dialog > .command code").textContent();
+  dialogCloses = () => this.page.getByRole("dialog").waitFor({ state: "detached" });
+  goTo = (name) => this.page.getByRole("navigation", { name: "Main" }).getByRole("link", { name, exact: true }).click();
+  newTab = async () => new User(await context.newPage());
+
+  /** Waits for the text of a large number, with its note. */
+  seesFigure = (name, text) =>
+    eventually(async () => {
+      const figure = this.page.locator(".figures > div", { has: this.page.getByText(name, { exact: true }) });
+      assert.equal((await figure.locator("dd").innerText()).replace("\n", " "), text);
+    });
+
+  /** Lets the node's clock seem later in the answers about groups, so that tests need not wait. */
+  skipTime = (ms) =>
+    this.page.route(/api\/group(-lags)?(\?|$)/, async (route) => {
+      const response = await route.fetch();
+      const later = (group) => ({ ...group, at: group.at + ms });
+      const body = await response.json();
+      await route.fulfill({ response, json: Array.isArray(body) ? body.map(later) : later(body) });
+    });
 
   async column(table, title) {
     const cells = (element, title) => {
@@ -89,10 +116,25 @@ export function scenario(name, body) {
       throw new Error(`${error.stack}\n${problems.join("\n")}\nThe page shows: ${shown}`);
     } finally {
       await page.unrouteAll({ behavior: "ignoreErrors" });
+      await Promise.all(context.pages().map((tab) => tab !== page && tab.close()));
       await page.goto("about:blank");
       await page.setViewportSize(viewport);
       for (const event of ["pageerror", "dialog", "console"]) page.removeAllListeners(event);
     }
     assert.deepEqual(problems, []);
   });
+}
+
+/** The body of a scenario that needs a node of its own. `body` gets the node first. */
+export function withNode(body, settings) {
+  return async (user, page) => {
+    const own = new Broker();
+    try {
+      await body(await own.start(settings), user, page);
+      await page.unrouteAll({ behavior: "ignoreErrors" });
+      await page.goto("about:blank");
+    } finally {
+      await own.stop();
+    }
+  };
 }

@@ -80,7 +80,7 @@ async function lookAround(user, page) {
   await user.seesColumn("Messages", "Value", ["visible"]);
   assert.equal(await page.getByRole("link", { name: "Produce" }).count(), 0);
   await user.click("Settings", "link");
-  await user.sees("You may not see this");
+  await user.sees("lacks the right DESCRIBE_CONFIGS on topic orders");
 }
 
 scenario("an administrator creates a user, who sees only what the rules allow", async (user, page) => {
@@ -92,6 +92,7 @@ scenario("an administrator creates a user, who sees only what the rules allow", 
     user.expected.push("401", "403");
     await user.open("users", node.url);
     await administer(user, page);
+    assert.match(node.shell(await user.command()), /ord\*/);
     await user.click("Log out");
     await page.getByRole("heading", { name: "Log in" }).waitFor();
     await lookAround(user, page);
@@ -101,6 +102,9 @@ scenario("an administrator creates a user, who sees only what the rules allow", 
     await user.page.getByRole("textbox", { name: "Token" }).fill(tokenOf("admin"));
     await user.click("Log in");
     await user.click("Users", "link");
+    node.password = tokenOf("admin");
+    await user.seesColumn("Users", "User", [HOSTILE]);
+    assert.ok(node.shell(await user.command()).includes("onerror"));
     await user.click(`Delete ${HOSTILE}`);
     await user.confirm("Delete user");
     await user.sees("No users");
@@ -109,3 +113,45 @@ scenario("an administrator creates a user, who sees only what the rules allow", 
     await node.stop();
   }
 });
+
+scenario(
+  "a new tab is logged in, no lasting storage has the password, and logging out ends all tabs",
+  async (user, page) => {
+    const node = new Broker();
+    try {
+      await node.startSecure();
+      user.expected.push("401");
+      await user.open("", node.url);
+      await logIn(user, "admin", node.password);
+      await user.sees("Nodes up");
+
+      const second = await user.newTab();
+      await second.open("users", node.url);
+      await second.seesColumn("Users", "User", ["adminyou"]);
+      await page.reload();
+      await user.sees("Nodes up");
+      const lasting = JSON.stringify(await page.context().storageState({ indexedDB: true }));
+      for (const secret of [node.password, btoa(`admin:${node.password}`)])
+        assert.ok(!lasting.includes(secret), lasting);
+      assert.deepEqual(await page.context().cookies(), []);
+
+      // This tab does not see the logout, because it shows another page meanwhile.
+      const away = await user.newTab();
+      await away.open("", node.url);
+      await away.sees("Nodes up");
+      await away.page.goto("about:blank");
+      await second.click("Log out");
+      await away.page.goBack();
+      for (const tab of [user, second, away]) await tab.page.getByRole("heading", { name: "Log in" }).waitFor();
+
+      await logIn(second, "admin", node.password);
+      await user.sees("Nodes up");
+      await Promise.all([second.page.close(), away.page.close(), page.goto("about:blank")]);
+      const alone = await user.newTab();
+      await alone.open("", node.url);
+      await alone.page.getByRole("heading", { name: "Log in" }).waitFor();
+    } finally {
+      await node.stop();
+    }
+  },
+);

@@ -7,4 +7,8 @@ import "./schemas.js";
 import "./events.js";
 import "./frame.js";
 import "./rules.js";
+import "./jobs.js";
+import "./attention.js";
+import "./commands.js";
+import "./read-only.js";
 import "./secured.js";

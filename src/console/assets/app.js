@@ -1,9 +1,11 @@
 // Starts the console, and chooses the screen for an address.
 
-import { logIn, session } from "./lib/api.js";
+import { logIn } from "./lib/api.js";
 import { useLoad } from "./lib/hooks.js";
 import { html, render, useErrorBoundary } from "./lib/html.js";
 import { route } from "./lib/route.js";
+import { received, session } from "./lib/session.js";
+import { profile } from "./lib/shell.js";
 import { Acls } from "./screens/acls.js";
 import { Events } from "./screens/events.js";
 import { Group } from "./screens/group.js";
@@ -52,7 +54,9 @@ function Screen({ parts: [section, name, tab], query }) {
 function App() {
   const caller = session.use();
   const { parts, query } = route.use();
-  const start = useLoad(() => logIn(), []);
+  const start = useLoad(() => logIn(), [received.use()]);
+  // All commands change with the profile.
+  profile.use();
   if (caller === null) return html`<${Login} />`;
   if (!caller) return html`<div class="alone"><${Failure} error=${start.error} retry=${start.reload} /></div>`;
   return html`<${Frame}><${Screen} key=${parts.slice(0, 2).join("/")} parts=${parts} query=${query} /><//>`;

@@ -1,23 +1,15 @@
 // Calls to the node, and the login that they carry. All addresses are relative, so that a reverse proxy can add a prefix.
 
-import { store } from "./store.js";
+import { askedOtherTabs, authorization, dropLogin, keepLogin, session } from "./session.js";
 
-const LOGIN = "klamm.authorization";
+export { session };
 
-/** What the node says about the caller. Undefined at first, and null while a login is needed. */
-export const session = store(undefined);
-
-export const hasLogin = () => sessionStorage.getItem(LOGIN) !== null;
-
-export async function logIn(authorization) {
-  if (authorization) sessionStorage.setItem(LOGIN, authorization);
-  session.set(await api("session"));
-}
-
-export function logOut() {
-  sessionStorage.removeItem(LOGIN);
-  // Nothing that the last user has seen may stay in memory.
-  location.reload();
+/** Without `login`, it uses that of this tab or of another one. A new login is kept only if the node accepts it. */
+export async function logIn(login) {
+  await askedOtherTabs;
+  const caller = await api("session", { login });
+  if (login) keepLogin(login);
+  session.set(caller);
 }
 
 /** A tag for paths, which escapes the values. */
@@ -30,9 +22,9 @@ const failure = (code, message) =>
 const exactly = (_, value, context) =>
   (Number.isInteger(value) && !Number.isSafeInteger(value) && context?.source) || value;
 
-async function request(address, { method, body, signal } = {}) {
+async function request(address, { method, body, signal, login = authorization() } = {}) {
   const headers = { accept: "application/json", "content-type": "application/json", "x-klamm-console": "1" };
-  if (hasLogin()) headers.authorization = sessionStorage.getItem(LOGIN);
+  if (login) headers.authorization = login;
   method ??= body === undefined ? "GET" : "POST";
   const response = await fetch(address, { method, headers, body: JSON.stringify(body), signal }).catch((error) => {
     throw signal?.aborted
@@ -40,10 +32,8 @@ async function request(address, { method, body, signal } = {}) {
       : failure(0, "The node does not answer. Check that it runs and that you can reach it.");
   });
   if (response.ok) return response;
-  if (response.status === 401) {
-    sessionStorage.removeItem(LOGIN);
-    session.set(null);
-  }
+  // Another tab may have passed on a login in the meantime.
+  if (response.status === 401 && (login === authorization() || !authorization())) dropLogin();
   const error = await response.json().catch(() => ({}));
   throw failure(error.error_code ?? response.status, error.message ?? `The answer was HTTP ${response.status}.`);
 }

@@ -1,8 +1,11 @@
 // `klamm` commands, quoted for a shell.
 
-import { session } from "./api.js";
+import { matcher } from "./format.js";
+import { authorization, session } from "./session.js";
+import { store } from "./store.js";
 
 const CONTROL = /[\0-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]/g;
+const PROFILE = `klamm.profile:${location.pathname}`;
 
 export function quoted(value) {
   const text = String(value);
@@ -19,13 +22,52 @@ export const escapedForRegex = (text) => text.replace(/[\\.+*?()|[\]{}^$]/g, "\\
 /** The commands take a group's name with wildcards for a pattern. */
 export const onlyGroup = (name) => (/^\^|[*?]/.test(name) ? `^${escapedForRegex(name)}$` : name);
 
+/** The operands that select the same of `names` as a filter. A pattern heeds case and the order of words; a filter does not. */
+export function filtered(names, filter = "") {
+  const words = filter.split(/\s+/).filter(Boolean);
+  if (!words.length) return [];
+  const shown = names.filter(matcher(filter));
+  const pattern = new RegExp(words.map(escapedForRegex).join(".*"), "s");
+  if (!/[*?]/.test(filter) && shown.every((name) => pattern.test(name))) return [`*${words.join("*")}*`];
+  return shown.length ? shown.map(onlyGroup) : ["^$"];
+}
+
+/** `orders:0-2,5` for each topic of these rows, which are sorted by partition. */
+export function partitionLists(rows) {
+  return [...Map.groupBy(rows, (it) => it.topic)].map(([topic, own]) => {
+    const ranges = [];
+    for (const { partition } of own) {
+      if (ranges.at(-1)?.[1] === partition - 1) ranges.at(-1)[1] = partition;
+      else ranges.push([partition, partition]);
+    }
+    return `${topic}:${ranges.map(([first, last]) => (first === last ? first : `${first}-${last}`))}`;
+  });
+}
+
+/** The user's profile for this cluster. It replaces the options that connect and log in. */
+export const profile = store(localStorage.getItem(PROFILE) ?? "");
+
+export function setProfile(name) {
+  localStorage.setItem(PROFILE, name);
+  profile.set(name);
+}
+
+/** A proxy on the node's machine looks like a local user to the node, so the page's own address must be local, too. */
+function authorityFile({ path }) {
+  const isLocal = /^(localhost|127\.[\d.]+|\[::1\])$/.test(location.hostname);
+  return (isLocal && path) || "ca.pem";
+}
+
 function connection() {
-  const { address, has_tls, is_authenticated, principal } = session.get() ?? {};
-  const hasPassword = is_authenticated && sessionStorage.getItem("klamm.authorization")?.startsWith("Basic");
+  if (profile.get()) return { profile: profile.get() };
+  const { address, has_tls, is_authenticated, principal, command_login: login = {} } = session.get() ?? {};
+  const scheme = is_authenticated && authorization()?.split(" ")[0];
   return {
     "bootstrap-server": !/^(127\.0\.0\.1|localhost):9092$/.test(address) && address,
-    tls: has_tls,
-    user: hasPassword && principal.replace(/^User:/, ""),
+    ...(login.authority ? { ca: authorityFile(login.authority) } : { tls: has_tls }),
+    cert: login.needs_certificate && "client.pem",
+    user: scheme === "Basic" && principal.replace(/^User:/, ""),
+    mechanism: scheme === "Bearer" ? "OAUTHBEARER" : scheme === "Basic" && login.needs_plain && "PLAIN",
   };
 }
 

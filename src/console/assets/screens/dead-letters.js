@@ -1,21 +1,29 @@
 // The records that a share group has given up.
 
 import { useFeed } from "../lib/feed.js";
-import { localTime, visible } from "../lib/format.js";
+import { count, localTime, visible } from "../lib/format.js";
 import { html, useState } from "../lib/html.js";
 import { link, messageLink } from "../lib/route.js";
+import { readOnly } from "../lib/session.js";
 import { klamm } from "../lib/shell.js";
 import { Preview } from "../ui/code.js";
 import { Button } from "../ui/controls.js";
-import { Card, Content } from "../ui/page.js";
-import { Empty, Failure, Loading } from "../ui/states.js";
+import { Card, Content, Figures } from "../ui/page.js";
+import { Badge, Empty, Failure, Loading } from "../ui/states.js";
 import { Table } from "../ui/table.js";
 import { More } from "./message-list.js";
 import { againLink, letterHeader } from "./message.js";
+import { SendBack, Skipped, isOpen, recordsOf, useCount } from "./redrive.js";
+
+const TOPIC_KEY = "errors.deadletterqueue.topic.name";
 
 function Letters({ group, topic }) {
   const [round, setRound] = useState(0);
   const feed = useFeed(topic, { order: "newest", search: { header: ["__dlq.errors.group", group] } }, false, round);
+  const { totals, error } = useCount(group, round);
+  // The dialog keeps the numbers with which it was opened.
+  const [confirmed, setConfirmed] = useState();
+  const [sent, setSent] = useState();
   const href = (it) => messageLink(topic, it.partition, it.offset);
   const header = (it, name) => visible(letterHeader(it, name) ?? "–");
   const columns = [
@@ -34,34 +42,66 @@ function Letters({ group, topic }) {
     },
     { title: "Value", main: true, cell: (it) => html`<span class="mono"><${Preview} datum=${it.value} /></span>` },
     {
+      title: "State",
+      cell: (it) => totals && (isOpen(totals, it) ? html`<${Badge} tone="warn">waiting<//>` : html`<${Badge}>done<//>`),
+    },
+    !readOnly() && {
       title: "Actions",
       untitled: true,
       cell: (it) => html`<${Button} kind="quiet" icon="again" label="Produce again" href=${againLink(topic, it)} />`,
     },
   ];
-  const actions = html`<a href=${link(["topics", topic], { by: "header", name: "__dlq.errors.group", find: group })}>Open ${topic}</a>
-    <${Button} onClick=${() => setRound(round + 1)}>Refresh<//>`;
+  function onEnd(last) {
+    setSent(last);
+    setRound((old) => old + 1);
+  }
+  const waiting = totals && recordsOf(totals) + totals.skipped;
+  const figures = [
+    [
+      "Waiting to be sent back",
+      totals ? count(waiting) : "–",
+      waiting > 0 && "warn",
+      !error && !totals?.isDone && "counting…",
+    ],
+    [
+      "Dead-letter topic",
+      html`<a class="clipped" href=${link(["topics", topic], { by: "header", name: "__dlq.errors.group", find: group })}>${topic}</a>`,
+    ],
+  ];
+  const actions = html`<${Button} onClick=${() => onEnd()}>Refresh<//>
+    ${!readOnly() && html`<${Button} kind="primary" aria-haspopup="dialog" disabled=${!waiting} onClick=${() => setConfirmed(totals)}>Send all back<//>`}`;
   if (feed.error?.status === 404)
     return html`<${Empty} icon="check" title="No dead letters">Their topic ${topic} does not exist yet.<//>`;
   return html`<${Failure} error=${feed.error} retry=${() => feed.read()} />
+    <${Failure} error=${!feed.error && error} retry=${() => onEnd()} />
+    <${Figures} items=${figures} />
+    ${sent?.skipped > 0 ? html`<${Skipped} topic=${topic} totals=${sent} verb="could not" />` : totals && html`<${Skipped} topic=${topic} totals=${totals} verb="cannot" />`}
     <${Card} title="Dead letters" actions=${actions}>
       ${feed.rows.length > 0 && html`<${Table} label="Dead letters" columns=${columns} rows=${feed.rows} href=${href} />`}
       ${!feed.rows.length && feed.state === "reading" && html`<${Loading} />`}
       ${!feed.rows.length && feed.state === "done" && html`<${Empty} icon="check" title="No dead letters">The group has not given up any message.<//>`}
       <${More} feed=${feed} />
     <//>
-    ${feed.rows.length > 0 && html`<p class="muted">The command below sends each dead letter back once. It does not know which ones you have produced again here.</p>`}`;
+    ${confirmed && html`<${SendBack} group=${group} counted=${confirmed} mayForget=${confirmed.kept > 0 || sent?.kept > 0} onEnd=${onEnd} onClose=${() => setConfirmed()} />`}`;
+}
+
+/** The commands that give a group a dead-letter topic. */
+function setup(group) {
+  const topic = `dlq.${group.replace(/[^\w.-]/g, "-")}`.slice(0, 249);
+  return [
+    klamm("topic create", [topic], { config: "errors.deadletterqueue.group.enable=true" }),
+    klamm("config alter", [], { group, "add-config": `${TOPIC_KEY}=${topic}` }),
+  ];
 }
 
 export function DeadLetters({ group: { name, dead_letter_topic: topic, hides_settings } }) {
   if (topic)
-    return html`<${Content} command=${klamm("share redrive", [name], { execute: true })}><${Letters} group=${name} topic=${topic} /><//>`;
+    return html`<${Content} command=${klamm("share redrive", [name])}><${Letters} group=${name} topic=${topic} /><//>`;
   if (hides_settings) {
-    return html`<${Content}><${Empty} icon="lock" title="You may not see this">The name of the dead-letter topic needs the right to describe the group’s configuration.<//><//>`;
+    return html`<${Content}><${Empty} icon="lock" title="You may not see this">The name of the dead-letter topic needs the right DESCRIBE_CONFIGS on group ${visible(name)}.<//><//>`;
   }
-  return html`<${Content} command=${klamm("config alter", [], { group: name, "add-config": "errors.deadletterqueue.topic.name=dlq.NAME" })}>
-    <${Empty} icon="queues" title="No dead-letter topic">
-      The group skips the messages that it gives up. To keep them, create a topic whose name begins with <code>dlq.</code> and that has <code>errors.deadletterqueue.group.enable=true</code>. Then run the command below.
-    <//>
+  return html`<${Content} command=${klamm("config describe", [TOPIC_KEY], { group: name })}>
+    <${Empty} icon="queues" title="No dead-letter topic">The group skips the messages that it gives up. These commands make it keep them:<//>
+    <${Card}><pre class="code">${setup(name).join("\n")}</pre><//>
   <//>`;
 }

@@ -17,6 +17,8 @@ const HOURS = [
   ["24", "Last day"],
   ["168", "Last week"],
 ];
+/** As many events as the node lists. */
+const LIMIT = 500;
 const BAD = ["directory_failed", "leader_lost", "repair_failed", "unclean_election"];
 const WARN = ["isr_shrunk", "member_removed", "node_fenced"];
 
@@ -52,7 +54,7 @@ export function Events({ query: { hours = "", topic = "", group = "", node = "" 
     html`<${Input} aria-label=${label} placeholder=${label} defaultValue=${value} key=${name + value}
       onChange=${(event) => setQuery({ [name]: event.target.value, ...cleared })} />`;
   return html`<${Page} title="Events">
-    <${Content} command=${klamm("cluster events", [], { since: hours > 0 && `${hours}h`, topic, group, node })}>
+    <${Content} command=${klamm("cluster events", [], { since: hours > 0 && `${hours}h`, topic, group, node, limit: LIMIT })}>
       <div class="toolbar">
         <${Select} aria-label="Time" options=${HOURS} value=${hours} onChange=${(event) => setQuery({ hours: event.target.value })} />
         ${filter("Topic", "topic", topic, { group: "" })}

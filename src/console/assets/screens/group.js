@@ -1,34 +1,50 @@
 // A group: its lag, its members, and its further tabs.
 
 import { api, path } from "../lib/api.js";
-import { count, duration, localTime, visible } from "../lib/format.js";
+import { count, duration, localTime, plural, sum, visible } from "../lib/format.js";
 import { useLoad } from "../lib/hooks.js";
-import { html } from "../lib/html.js";
-import { lagHistory, recordLag, stillFor } from "../lib/lag.js";
+import { html, useState } from "../lib/html.js";
+import { lagHistory, lagText, recordLag, stillFor, stuckPartitions } from "../lib/lag.js";
 import { go, link } from "../lib/route.js";
+import { readOnly } from "../lib/session.js";
 import { klamm, onlyGroup } from "../lib/shell.js";
 import { Chart } from "../ui/chart.js";
+import { Button } from "../ui/controls.js";
 import { Ask, Opener } from "../ui/dialog.js";
 import { Card, Content, Figures, Page } from "../ui/page.js";
-import { Empty, Failure, Loaded, Notice } from "../ui/states.js";
+import { Badge, Empty, Failure, Loaded, Notice } from "../ui/states.js";
 import { Meter, Table, numbers } from "../ui/table.js";
 import { toast } from "../ui/toast.js";
 import { DeadLetters } from "./dead-letters.js";
 import { GroupState } from "./groups.js";
-import { Reset } from "./reset.js";
+import { Reset, Skip } from "./reset.js";
 
-function Offsets({ group: { offsets, type } }) {
+const idOf = (it) => `${it.topic}:${it.partition}`;
+
+function Offsets({ group, reload }) {
+  const { name, offsets, type, at } = group;
+  const [skipped, setSkipped] = useState();
   if (!offsets.length)
     return html`<${Empty} icon="groups" title="No offsets">The group has committed none in the topics that you may describe.<//>`;
   const most = offsets.reduce((largest, it) => Math.max(largest, it.lag), 0);
   const href = (it) =>
     link(["topics", it.topic], { partition: it.partition, from: "offset", offset: it.current_offset ?? 0 });
+  const waiting = new Set(group.waiting.map(idOf));
+  const stuck = new Map(stuckPartitions(group).map((it) => [idOf(it), it]));
+  const resetLink = ({ topic, partition }) =>
+    link([type === "share" ? "queues" : "groups", name, "reset"], { topic, partition });
+  // A share group gives up a bad message by itself, and a reset would repeat the later ones.
+  const repairs = (it) => html`<div class="actions end">
+    ${type !== "share" && waiting.has(idOf(it)) && html`<${Button} kind="quiet" aria-haspopup="dialog" aria-label="Skip one message of ${idOf(it)}" onClick=${() => setSkipped(idOf(it))}>Skip one<//>`}
+    <${Button} kind="quiet extra" aria-label="Reset ${idOf(it)}" href=${resetLink(it)}>Reset<//>
+  </div>`;
   const columns = [
     {
       title: "Topic",
       main: true,
       by: (it) => it.topic,
-      cell: (it) => html`<a href=${href(it)} title="Show the unread messages">${it.topic}</a>`,
+      cell: (it) => html`<a href=${href(it)} title="Show the unread messages">${it.topic}</a>
+        ${stuck.has(idOf(it)) && html`<${Badge} tone="warn">still for ${duration(at - stuck.get(idOf(it)).still_since)}<//>`}`,
     },
     numbers("Partition", (it) => it.partition),
     type !== "share" && {
@@ -38,19 +54,30 @@ function Offsets({ group: { offsets, type } }) {
     },
     numbers(type === "share" ? "Start offset" : "Committed", (it) => it.current_offset, count, { extra: true }),
     numbers("End offset", (it) => it.log_end_offset, count, { extra: true }),
-    numbers(
-      "Lag",
-      (it) => it.lag,
-      (lag) => html`<${Meter} share=${lag / most} /><span class="figure">${count(lag)}</span>`,
-    ),
+    numbers("Lag", (it) => it.lag, count, {
+      cell: (it) =>
+        it.log_end_offset == null
+          ? html`<${Badge} tone="bad">offline<//>`
+          : html`<span class="extra"><${Meter} share=${it.lag / most} /></span><span class="figure">${count(it.lag)}</span>`,
+    }),
+    !readOnly() && { title: "Actions", untitled: true, cell: repairs },
   ];
-  return html`<${Card} title="Partitions"><${Table} label="Partitions" columns=${columns} rows=${offsets} href=${href} /><//>`;
+  const row = offsets.find((it) => idOf(it) === skipped);
+  return html`<${Card} title="Partitions"><${Table} label="Partitions" columns=${columns} rows=${offsets} href=${href} /><//>
+    ${row && html`<${Skip} group=${group} row=${row} onDone=${reload} onClose=${() => setSkipped()} />`}`;
 }
 
-function Lag({ group, error }) {
+function Lag({ group, error, reload }) {
   const { name, at, lag, oldest_unread, still_since } = group;
+  const offline = sum(Object.values(group.offline));
+  const stuck = stuckPartitions(group).length;
   const figures = [
-    ["Lag", count(lag), stillFor(group) > 0 && "warn"],
+    [
+      "Lag",
+      lagText(lag, offline),
+      stuck > 0 && "warn",
+      offline > 0 && `without ${plural(offline, "offline partition")}`,
+    ],
     ["Oldest unread message", oldest_unread ? `${duration(at - oldest_unread)} old` : "–"],
     ["Members", count(group.member_count)],
     ["Topics", count(Object.keys(group.topics).length)],
@@ -64,14 +91,21 @@ function Lag({ group, error }) {
       ${group.member_count ? " Its members may be stuck at the first unread messages." : " It has no members."}
     <//>`
     }
+    ${
+      !stillFor(group) &&
+      stuck > 0 &&
+      html`<${Notice} tone="warn">
+      <b>This group is stuck in ${plural(stuck, "partition")}.</b> A consumer may fail at the first unread message there.
+    <//>`
+    }
     <${Figures} items=${figures} />
+    <${Offsets} group=${group} reload=${reload} />
     ${
       lagHistory(name).length > 0 &&
       html`<${Card} title="Lag" actions=${html`<span class="muted">Recorded while you look</span>`}>
       <div class="chart-space"><${Chart} label="Lag" points=${lagHistory(name)} format=${count} shortest=${60_000} /></div>
     <//>`
     }
-    <${Offsets} group=${group} />
   <//>`;
 }
 
@@ -108,14 +142,14 @@ function Delete({ group: { name, member_count }, section }) {
   const dialog = (
     close,
   ) => html`<${Ask} title="Delete group ${visible(name)}?" verb="Delete group" danger disabled=${member_count > 0}
-    command=${klamm("group delete", [onlyGroup(name)])} action=${action} onClose=${close}>
+    command=${klamm("group delete", [onlyGroup(name)], { yes: onlyGroup(name) !== name })} action=${action} onClose=${close}>
     <p>Its offsets are deleted. Consumers that join later start as in a new group.</p>
     ${member_count > 0 && html`<${Notice} tone="warn">The group has members. Stop them first.<//>`}
   <//>`;
-  return html`<${Opener} kind="risky" icon="trash" dialog=${dialog}>Delete<//>`;
+  return html`<${Opener} changes kind="risky" icon="trash" dialog=${dialog}>Delete<//>`;
 }
 
-export function Group({ section, name, tab = "" }) {
+export function Group({ section, name, tab = "", query }) {
   async function load(signal) {
     const group = await api(path`group?name=${name}`, { signal });
     recordLag(group);
@@ -141,6 +175,6 @@ export function Group({ section, name, tab = "" }) {
     html`<${GroupState} state=${group.state} /><span>${isShare ? "" : [`${group.type} protocol`, group.assignor].filter(Boolean).join(" · ")}</span>`;
   return html`<${Page} title=${name} parent=${[link([section]), isShare ? "Share groups" : "Consumer groups"]} facts=${facts} tabs=${tabs}
     actions=${group && html`<${Delete} group=${group} section=${section} />`}>
-    ${group ? html`<${screen} group=${group} error=${loaded.error} reload=${loaded.reload} />` : html`<${Content}><${Loaded} from=${loaded} /><//>`}
+    ${group ? html`<${screen} group=${group} query=${query} error=${loaded.error} reload=${loaded.reload} />` : html`<${Content}><${Loaded} from=${loaded} /><//>`}
   <//>`;
 }

@@ -1,12 +1,12 @@
 // Lists of consumer groups and share groups, with their lag.
 
 import { api, inPortions } from "../lib/api.js";
-import { count, duration, matcher, visible, words } from "../lib/format.js";
+import { count, duration, matcher, sum, visible, words } from "../lib/format.js";
 import { useLoad } from "../lib/hooks.js";
 import { html, useRef, useState } from "../lib/html.js";
-import { recordLag, stillFor } from "../lib/lag.js";
+import { lagText, recordLag, stillFor, stuckPartitions } from "../lib/lag.js";
 import { link } from "../lib/route.js";
-import { klamm } from "../lib/shell.js";
+import { filtered, klamm } from "../lib/shell.js";
 import { FilterBox } from "../ui/controls.js";
 import { Card, Content, Page } from "../ui/page.js";
 import { Badge, Empty, Failure, Loaded, Loading, State } from "../ui/states.js";
@@ -46,7 +46,11 @@ function List({ groups, topic }) {
   const href = (it) => link([it.type === "share" ? "queues" : "groups", it.name]);
   const name = (it) => html`<a href=${href(it)}>${visible(it.name)}</a>
     ${topic && it.type === "share" && html`<${Badge}>share group<//>`}
-    ${stillFor(it) > 0 && html`<${Badge} tone="warn">still for ${duration(stillFor(it))}<//>`}`;
+    ${stillFor(it) > 0 && html`<${Badge} tone="warn">still for ${duration(stillFor(it))}<//>`}
+    ${!stillFor(it) && stuckPartitions(it).some((row) => !topic || row.topic === topic) && html`<${Badge} tone="warn">stuck partition<//>`}`;
+  const lag = (it) => (topic ? it.topics[topic] : it.lag);
+  const offline = (it) =>
+    sum(Object.entries(it.offline ?? {}).map(([name, all]) => (!topic || name === topic ? all : 0)));
   const columns = [
     { title: "Group", main: true, by: (it) => it.name, cell: name },
     { title: "State", by: (it) => it.state, cell: GroupState },
@@ -56,7 +60,7 @@ function List({ groups, topic }) {
       cell: (it) => html`<span class="clipped muted">${Object.keys(it.topics ?? {}).join(", ")}</span>`,
     },
     numbers("Members", (it) => it.member_count, count, { extra: true }),
-    numbers("Lag", (it) => (topic ? it.topics[topic] : it.lag)),
+    numbers("Lag", lag, count, { cell: (it) => lagText(lag(it), offline(it)) }),
   ];
   return html`<${Failure} error=${error} /><${Card}><${Table} label="Groups" columns=${columns} rows=${rows} href=${href} onView=${onView} /><//>`;
 }
@@ -71,27 +75,34 @@ function None({ isShare }) {
       <//>`;
 }
 
-/** The groups that read `topic`, or those of one kind. */
-export function GroupList({ topic, isShare, filter }) {
-  const loaded = useLoad((signal) => api("groups", { signal }), [], 5000);
-  function list(all) {
-    const matches = matcher(filter);
-    const offered = all.filter((it) => topic || (it.type === "share") === isShare);
-    const groups = offered.filter((it) => matches(it.name));
-    if (groups.length) return html`<${List} groups=${groups} topic=${topic} />`;
-    return offered.length
-      ? html`<${Empty} icon="search" title="No group matches">No name contains “${filter}”.<//>`
-      : html`<${None} isShare=${isShare} />`;
-  }
-  return html`<${Loaded} from=${loaded}>${list}<//>`;
+const useGroups = () => useLoad((signal) => api("groups", { signal }), [], 5000);
+
+/** The groups that read `topic`. */
+export function GroupList({ topic }) {
+  const list = (all) => (all.length ? html`<${List} groups=${all} topic=${topic} />` : html`<${None} />`);
+  return html`<${Loaded} from=${useGroups()}>${list}<//>`;
 }
 
 export function Groups({ section, query }) {
   const isShare = section === "queues";
+  const loaded = useGroups();
+  const offered = loaded.data?.filter((it) => (it.type === "share") === isShare) ?? [];
+  function list() {
+    const matches = matcher(query.q);
+    const groups = offered.filter((it) => matches(it.name));
+    if (groups.length) return html`<${List} groups=${groups} />`;
+    return offered.length
+      ? html`<${Empty} icon="search" title="No group matches">No name contains “${query.q}”.<//>`
+      : html`<${None} isShare=${isShare} />`;
+  }
+  const names = filtered(
+    offered.map((it) => it.name),
+    query.q,
+  );
   return html`<${Page} title=${isShare ? "Share groups" : "Consumer groups"}>
-    <${Content} command=${klamm("group list", [], { type: isShare && "share" })}>
+    <${Content} command=${klamm("group list", names, { type: isShare ? "share" : "classic,consumer,streams" })}>
       <div class="toolbar"><${FilterBox} label="Filter groups" /></div>
-      <${GroupList} isShare=${isShare} filter=${query.q} />
+      <${Loaded} from=${loaded}>${list}<//>
     <//>
   <//>`;
 }

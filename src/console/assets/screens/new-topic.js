@@ -2,16 +2,18 @@
 
 import { api } from "../lib/api.js";
 import { submitting, useAction, useForm, useLoad } from "../lib/hooks.js";
-import { html, useEffect, useRef } from "../lib/html.js";
+import { html, useEffect, useRef, useState } from "../lib/html.js";
 import { go, link } from "../lib/route.js";
+import { readOnly } from "../lib/session.js";
 import { klamm } from "../lib/shell.js";
 import { Button, Field } from "../ui/controls.js";
+import { Ask } from "../ui/dialog.js";
 import { Card, Content, Page } from "../ui/page.js";
-import { Failure } from "../ui/states.js";
+import { Empty, Failure } from "../ui/states.js";
 import { toast } from "../ui/toast.js";
-import { COMMON, Setting } from "./settings.js";
+import { COMMON, Setting, UnitQuestions, lacksUnit } from "./settings.js";
 
-export function NewTopic({ query }) {
+function Form({ query }) {
   const { values, bind } = useForm({ name: query.name ?? "" });
   // The default of min.insync.replicas depends on the number of replicas.
   const asked = /^[1-9]\d{0,3}$/.test(values.replicas) ? `?replicas=${values.replicas}` : "";
@@ -20,6 +22,7 @@ export function NewTopic({ query }) {
   const defaults = latest.current;
   const chosen = useForm({});
   const { busy, error, run } = useAction();
+  const [isAsking, setAsking] = useState(false);
   useEffect(() => document.querySelector("main input").focus(), []);
   const name = values.name.trim();
   const settings = Object.entries(chosen.values)
@@ -43,9 +46,11 @@ export function NewTopic({ query }) {
     "replication-factor": values.replicas,
     config: settings.map((pair) => pair.join("=")),
   };
-  return html`<${Page} title="New topic" parent=${["#/topics", "Topics"]}>
-    <${Content} narrow command=${klamm("topic create", [name || "NAME"], options)}>
-      <form class="stack" onSubmit=${submitting(() => run(create))}>
+  const command = klamm("topic create", [name || "NAME"], options);
+  const isUnclear = settings.some(lacksUnit);
+  return html`
+    <${Content} narrow command=${command}>
+      <form class="stack" onSubmit=${submitting(() => (isUnclear ? setAsking(true) : run(create)))}>
         <${Card} padded>
           <${Field} label="Name" required maxlength="249" hint="Letters, digits, dots, underscores and hyphens." ...${bind("name")} />
           <div class="columns">
@@ -66,5 +71,21 @@ export function NewTopic({ query }) {
         </div>
       </form>
     <//>
+    ${
+      isAsking &&
+      html`<${Ask} title="Create topic ${name}?" verb="Create topic" disabled=${isUnclear} command=${command} action=${create} onClose=${() => setAsking(false)}>
+      <ul class="findings">${settings.map(([key, value]) => html`<li><code>${key}</code>: <b>${value}</b></li>`)}</ul>
+      <${UnitQuestions} pairs=${settings} onAnswer=${(key, value) => chosen.set({ [key]: value })} />
+    <//>`
+    }`;
+}
+
+export function NewTopic({ query }) {
+  return html`<${Page} title="New topic" parent=${["#/topics", "Topics"]}>
+    ${
+      readOnly()
+        ? html`<${Content}><${Empty} icon="lock" title="This console is read-only">It creates no topics.<//><//>`
+        : html`<${Form} query=${query} />`
+    }
   <//>`;
 }

@@ -4,12 +4,14 @@ import { api, session } from "../lib/api.js";
 import { count, sentence, size, sum } from "../lib/format.js";
 import { useLoad } from "../lib/hooks.js";
 import { html } from "../lib/html.js";
+import { readOnly } from "../lib/session.js";
 import { klamm } from "../lib/shell.js";
 import { Button } from "../ui/controls.js";
 import { Card, Content, Figures, Page } from "../ui/page.js";
 import { Badge, Empty, Failure, Loading, Notice, State } from "../ui/states.js";
 import { Meter, Table, numbers } from "../ui/table.js";
 import { Throughput } from "../ui/throughput.js";
+import { Attention } from "./attention.js";
 
 const TONES = { ok: "good", behind: "warn", down: "bad", unreachable: "bad" };
 
@@ -20,8 +22,8 @@ const findings = (all) => html`<ul class="findings">
   ${all.map((it) => html`<li>${withCode(sentence(it.message))}${it.advice && html`<p class="muted">${withCode(it.advice)}</p>`}</li>`)}
 </ul>`;
 
-function Health({ status, leaderless }) {
-  const tone = leaderless ? "bad" : status.problems.length ? "warn" : "good";
+function Health({ status, counts, internal }) {
+  const tone = counts.leaderless + internal.leaderless ? "bad" : status.problems.length ? "warn" : "good";
   return html`<${Notice} tone=${tone}>
     <b>${withCode(status.summary)}</b>
     ${status.problems.length > 0 && findings(status.problems)}
@@ -51,7 +53,7 @@ function Nodes({ status: { nodes }, sizes }) {
     numbers("Size", (it) => sizes[it.id], size),
     nodes.length > 1 && { title: "May stop", cell: (it) => (it.may_stop ? "yes" : "no") },
   ];
-  return html`<${Card} title="Nodes"><${Table} label="Nodes" columns=${columns} rows=${nodes} /><//>
+  return html`<${Card} title="Nodes" actions=${html`<span class="muted extra">With internal topics</span>`}><${Table} label="Nodes" columns=${columns} rows=${nodes} /><//>
     ${needed.length > 0 && html`<${Card} title="Nodes that should not stop now" padded>${findings(reasons)}<//>`}`;
 }
 
@@ -80,36 +82,44 @@ function Disks({ disks }) {
   );
 }
 
-function figures({ status, sizes, under_replicated, leaderless }, topics) {
+/** The large numbers are all about the topics of users. Those of internal topics are below them. */
+function figures({ status, sizes, counts, internal }) {
   const up = status.nodes.filter((it) => TONES[it.state] !== "bad").length;
+  const isPartial = up < status.nodes.length;
+  const counted = (name, key, tone) => [
+    name,
+    count(counts[key]),
+    counts[key] + internal[key] > 0 && tone,
+    internal[key] > 0 && `and ${count(internal[key])} internal`,
+  ];
   return [
-    ["Nodes up", `${up} of ${status.nodes.length}`, up < status.nodes.length && "bad"],
-    ["Topics", count(topics?.length)],
-    ["Partitions", count(topics && sum(topics.map((it) => it.partitions)))],
-    ["Under-replicated", count(under_replicated), under_replicated > 0 && "warn"],
-    ["Without a leader", count(leaderless), leaderless > 0 && "bad"],
-    ["On disk", size(sum(Object.values(sizes)))],
+    ["Nodes up", `${up} of ${status.nodes.length}`, isPartial && "bad"],
+    counted("Topics", "topics"),
+    counted("Partitions", "partitions"),
+    counted("Under-replicated", "under_replicated", "warn"),
+    counted("Without a leader", "leaderless", "bad"),
+    ["On disk", size(sum(Object.values(sizes))), false, isPartial && "on running nodes"],
   ];
 }
 
 export function Overview() {
   const { data, error, reload } = useLoad((signal) => api("status", { signal }), [], 5000);
-  const topics = useLoad((signal) => api("topics", { signal }), [], 15_000).data?.filter((it) => !it.internal);
   const isDenied = error?.status === 403;
-  const start = html`<${Card}><${Empty} icon="topics" title="Ready for the first topic" action=${html`<${Button} kind="primary" icon="plus" href="#/new-topic">Create topic<//>`}>
+  const start = html`<${Card}><${Empty} icon="topics" title="Ready for the first topic" action=${!readOnly() && html`<${Button} kind="primary" icon="plus" href="#/new-topic">Create topic<//>`}>
     Kafka clients connect to <code>${session.get().address}</code>. Their messages appear here.
   <//><//>`;
   return html`<${Page} title="Overview" facts=${html`<span class="extra">Cluster ${session.get().cluster_id}</span>`}>
     <${Content} command=${klamm("cluster status")}>
       ${
         isDenied
-          ? html`<${Notice}>The status needs the right to describe the cluster. You see only the topics that you may describe.<//>`
+          ? html`<${Notice}>The status needs the right DESCRIBE on the cluster. You see only the topics that you may describe.<//>`
           : html`<${Failure} error=${error} retry=${reload} />`
       }
       ${!data && !error && html`<${Loading} />`}
-      ${data && html`<${Health} ...${data} /><${Figures} items=${figures(data, topics)} />`}
+      ${data && html`<${Health} ...${data} /><${Figures} items=${figures(data)} />`}
+      <${Attention} />
       ${data?.status.warnings.length > 0 && html`<${Card} title="Warnings" padded>${findings(data.status.warnings)}<//>`}
-      ${(data || error) && (topics?.length === 0 && !isDenied ? start : html`<${Throughput} />`)}
+      ${(data || error) && (data?.counts.topics === 0 ? start : html`<${Throughput} />`)}
       ${data && html`<${Nodes} ...${data} /><${Disks} ...${data} />`}
       ${data?.status.events.length > 0 && html`<${Card} title="Events" padded>${findings(data.status.events)}<//>`}
     <//>

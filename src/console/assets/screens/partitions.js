@@ -6,7 +6,7 @@ import { useForm } from "../lib/hooks.js";
 import { html } from "../lib/html.js";
 import { link } from "../lib/route.js";
 import { klamm } from "../lib/shell.js";
-import { Field } from "../ui/controls.js";
+import { Button, Field } from "../ui/controls.js";
 import { Ask, Opener } from "../ui/dialog.js";
 import { Card, Content } from "../ui/page.js";
 import { Badge, Notice, State } from "../ui/states.js";
@@ -35,22 +35,29 @@ export function Partitions({ topic, reload }) {
     it.isr.includes(node) ? html`<${Badge}>${node}<//>` : html`<${Badge} tone="warn">${node} (not in sync)<//>`;
   const columns = [
     { title: "Partition", cell: (it) => html`<a href=${href(it)}>${it.partition}</a>` },
-    { title: "Leader", cell: (it) => it.leader ?? html`<${State} tone="bad">none<//>` },
+    { title: "Leader", cell: (it) => it.leader ?? html`<${State} tone="bad">offline<//>` },
     { title: "Replicas", main: true, cell: (it) => it.replicas.map(replica(it)) },
     numbers("First offset", (it) => it.start, count, { extra: true }),
     numbers("End offset", (it) => it.end, count, { extra: true }),
-    numbers(
-      "Messages",
-      messages,
-      (number) => html`<${Meter} share=${number / most} /><span class="figure">${count(number)}</span>`,
+    numbers("Messages", messages, (number) =>
+      number == null
+        ? html`<span class="muted">unknown</span>`
+        : html`<${Meter} share=${number / most} /><span class="figure">${count(number)}</span>`,
     ),
     numbers("Size", (it) => it.bytes, size, { extra: true }),
   ];
   const grow = (close) => html`<${Grow} topic=${topic} reload=${reload} onClose=${close} />`;
+  const offline = topic.partitions.filter((it) => it.end == null).length;
   const mayGrow = topic.rights.includes("ALTER") && !topic.internal;
   return html`<${Content} command=${klamm("topic describe", [topic.name])}>
+    ${
+      offline > 0 &&
+      html`<${Notice} tone="bad" action=${html`<${Button} href="#/">See why<//>`}>
+      <b>${plural(offline, "partition")} ${offline === 1 ? "is" : "are"} offline.</b> That deletes no messages, but they cannot be counted or read until a replica leads again.
+    <//>`
+    }
     <${Throughput} topic=${topic.name} />
-    <${Card} title="Partitions" actions=${mayGrow && html`<${Opener} icon="plus" dialog=${grow}>Add partitions<//>`}>
+    <${Card} title="Partitions" actions=${mayGrow && html`<${Opener} changes icon="plus" dialog=${grow}>Add partitions<//>`}>
       <${Table} label="Partitions" columns=${columns} rows=${topic.partitions} href=${href} />
     <//>
   <//>`;

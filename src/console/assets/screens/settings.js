@@ -1,7 +1,7 @@
 // The settings of a topic, with their defaults and meanings.
 
 import { api, path } from "../lib/api.js";
-import { matcher, plural } from "../lib/format.js";
+import { count, matcher, plural } from "../lib/format.js";
 import { useLoad } from "../lib/hooks.js";
 import { classes, html, useState } from "../lib/html.js";
 import { go } from "../lib/route.js";
@@ -11,9 +11,52 @@ import { Ask, Opener } from "../ui/dialog.js";
 import { Card, Content } from "../ui/page.js";
 import { Badge, Loaded, Notice } from "../ui/states.js";
 import { toast } from "../ui/toast.js";
+import { EmptyTopic } from "./empty-topic.js";
 
 /** The keys that people change most often. They also decide which messages are deleted. */
 export const COMMON = ["cleanup.policy", "retention.ms", "retention.bytes"];
+
+const TIME = {
+  below: 3_600_000,
+  units: [
+    ["d", "day"],
+    ["h", "hour"],
+    ["s", "second"],
+    ["ms", "millisecond"],
+  ],
+};
+const SIZE = {
+  below: 1 << 20,
+  units: [
+    ["GiB", "gibibyte"],
+    ["MiB", "mebibyte"],
+    ["B", "byte"],
+  ],
+};
+/** Keys with which a forgotten unit deletes messages. The last unit is that of a plain number. */
+const RISKY = new Map([
+  ["retention.ms", TIME],
+  ["delete.retention.ms", TIME],
+  ["segment.ms", TIME],
+  ["retention.bytes", SIZE],
+]);
+
+/** Whether a value is a plain number that is too small to be likely. */
+export const lacksUnit = ([name, value]) => /^\+?\d+$/.test(value) && value > 0 && value < RISKY.get(name)?.below;
+
+/** Asks for the unit of each such value. `onAnswer` gets the key, and the value with a unit. */
+export function UnitQuestions({ pairs, onAnswer }) {
+  return pairs.filter(lacksUnit).map(([name, value]) => {
+    const number = Number(value);
+    const { units } = RISKY.get(name);
+    return html`<${Notice} key=${name} tone="warn">
+      <b>Do you mean ${count(number)} ${units.at(-1)[0]}?</b> Without a unit, <code>${name}</code> is in ${units.at(-1)[1]}s.
+      <div class="toolbar">
+        ${units.map(([unit, word]) => html`<${Button} onClick=${() => onAnswer(name, number + unit)}>${plural(number, word)}<//>`)}
+      </div>
+    <//>`;
+  });
+}
 
 /** `value` is empty for the default. */
 export function Setting({ setting, value, isEdited, disabled, onChange }) {
@@ -33,7 +76,7 @@ export function Setting({ setting, value, isEdited, disabled, onChange }) {
   </div>`;
 }
 
-function Save({ topic, settings, changes, onSaved, onClose }) {
+function Save({ topic, settings, changes, onChange, onSaved, onClose }) {
   const pairs = Object.entries(changes);
   const command = klamm("topic alter", [topic], {
     config: pairs.filter(([, value]) => value).map((pair) => pair.join("=")),
@@ -49,8 +92,9 @@ function Save({ topic, settings, changes, onSaved, onClose }) {
   }
   const line = (it) =>
     html`<li><code>${it.name}</code>: ${it.value ?? it.default} → <b>${changes[it.name] || `${it.default} (default)`}</b></li>`;
-  return html`<${Ask} title="Change ${plural(pairs.length, "setting")}?" verb="Change" command=${command} action=${action} onClose=${onClose}>
+  return html`<${Ask} title="Change ${plural(pairs.length, "setting")}?" verb="Change" disabled=${pairs.some(lacksUnit)} command=${command} action=${action} onClose=${onClose}>
     <ul class="findings">${settings.filter((it) => it.name in changes).map(line)}</ul>
+    <${UnitQuestions} pairs=${pairs} onAnswer=${onChange} />
     ${COMMON.some((name) => name in changes) && html`<${Notice} tone="warn">A shorter retention, or another cleanup policy, deletes messages for good.<//>`}
   <//>`;
 }
@@ -67,10 +111,10 @@ function Delete({ topic }) {
     command=${klamm("topic delete", [topic.name])} action=${action} onClose=${close}>
     <p>All its messages are deleted. They cannot be restored.</p>
   <//>`;
-  return html`<${Opener} kind="risky" icon="trash" dialog=${dialog}>Delete topic<//>`;
+  return html`<${Opener} changes kind="risky" icon="trash" dialog=${dialog}>Delete topic<//>`;
 }
 
-export function Settings({ topic, query }) {
+export function Settings({ topic, query, reload }) {
   const loaded = useLoad((signal) => api(path`topics/${topic.name}/settings`, { signal }), [topic.name]);
   const [typed, setTyped] = useState({});
   const settings = loaded.data ?? [];
@@ -80,28 +124,30 @@ export function Settings({ topic, query }) {
     setTyped({});
     loaded.reload();
   }
+  const onChange = (name, value) => setTyped((old) => ({ ...old, [name]: value }));
+  const matches = matcher(query.q);
+  const rank = (it) => (it.value != null ? 0 : COMMON.includes(it.name) ? 1 : 2);
+  const shown = settings.filter((it) => matches(`${it.name} ${it.meaning}`)).sort((a, b) => rank(a) - rank(b));
+  const keys = shown.length < settings.length ? shown.map((it) => it.name) : [];
   function list() {
-    const matches = matcher(query.q);
-    const rank = (it) => (it.value != null ? 0 : COMMON.includes(it.name) ? 1 : 2);
-    const shown = settings.filter((it) => matches(`${it.name} ${it.meaning}`)).sort((a, b) => rank(a) - rank(b));
     return html`<${Card}>
       ${shown.map(
         (
           it,
         ) => html`<${Setting} key=${it.name} setting=${it} value=${typed[it.name] ?? it.value ?? ""} isEdited=${it.name in changes}
-        disabled=${!topic.rights.includes("ALTER_CONFIGS")} onChange=${(value) => setTyped((old) => ({ ...old, [it.name]: value }))} />`,
+        disabled=${!topic.rights.includes("ALTER_CONFIGS")} onChange=${(value) => onChange(it.name, value)} />`,
       )}
       ${!shown.length && html`<p class="padded muted">No setting matches.</p>`}
     <//>`;
   }
   const save = (close) =>
-    html`<${Save} topic=${topic.name} settings=${settings} changes=${changes} onSaved=${onSaved} onClose=${close} />`;
-  return html`<${Content} narrow command=${klamm("config describe", [], { topic: topic.name, all: true, documentation: true })}>
+    html`<${Save} topic=${topic.name} settings=${settings} changes=${changes} onChange=${onChange} onSaved=${onSaved} onClose=${close} />`;
+  return html`<${Content} narrow command=${klamm("config describe", keys, { topic: topic.name, all: !keys.length, documentation: true })}>
     <div class="toolbar">
       <${FilterBox} label="Filter settings" />
       <span class="muted extra">Sizes and times take units: 10GiB, 7d.</span>
       <span class="gap" />
-      ${topic.rights.includes("DELETE") && !topic.internal && html`<${Delete} topic=${topic} />`}
+      ${topic.rights.includes("DELETE") && !topic.internal && html`<${EmptyTopic} topic=${topic} reload=${reload} /><${Delete} topic=${topic} />`}
     </div>
     <${Loaded} from=${loaded}>${list}<//>
     ${
@@ -109,7 +155,7 @@ export function Settings({ topic, query }) {
       html`<div class="pending">
       <span>${plural(edited.length, "unsaved change")}</span>
       <${Button} onClick=${() => setTyped({})}>Discard<//>
-      <${Opener} kind="primary" dialog=${save}>Save<//>
+      <${Opener} changes kind="primary" dialog=${save}>Save<//>
     </div>`
     }
   <//>`;

@@ -1,14 +1,15 @@
 // A topic with its tabs.
 
 import { api, path } from "../lib/api.js";
-import { plural, size, sum } from "../lib/format.js";
+import { count, plural, size, sum } from "../lib/format.js";
 import { useLoad } from "../lib/hooks.js";
 import { html } from "../lib/html.js";
 import { link } from "../lib/route.js";
+import { readOnly } from "../lib/session.js";
 import { klamm } from "../lib/shell.js";
 import { Button } from "../ui/controls.js";
 import { Content, Page } from "../ui/page.js";
-import { Loaded } from "../ui/states.js";
+import { Loaded, State } from "../ui/states.js";
 import { GroupList } from "./groups.js";
 import { Messages } from "./messages.js";
 import { Partitions } from "./partitions.js";
@@ -16,7 +17,7 @@ import { Produce } from "./produce.js";
 import { Settings } from "./settings.js";
 
 function Consumers({ topic }) {
-  return html`<${Content} command=${klamm("group describe", [], { "all-groups": true })}><${GroupList} topic=${topic.name} /><//>`;
+  return html`<${Content} command=${klamm("group list", [], { topic: topic.name })}><${GroupList} topic=${topic.name} /><//>`;
 }
 
 const TABS = new Map([
@@ -26,18 +27,29 @@ const TABS = new Map([
   ["settings", ["Settings", Settings]],
 ]);
 
+const READING = ["READ", "DESCRIBE", "DESCRIBE_CONFIGS"];
+
+/** The screens offer only what the rights allow, so a read-only console takes the others away. */
+const usable = (topic) =>
+  readOnly() ? { ...topic, rights: topic.rights.filter((it) => READING.includes(it)) } : topic;
+
+/** The messages of an offline partition exist, but cannot be counted. */
 function facts({ partitions }) {
-  const hasSizes = partitions.some((it) => it.bytes != null);
-  return [
-    plural(sum(partitions.map((it) => it.end - it.start)), "message"),
-    plural(partitions.length, "partition"),
-    ...(hasSizes ? [size(sum(partitions.map((it) => it.bytes)))] : []),
-  ].join(" · ");
+  const online = partitions.filter((it) => it.end != null);
+  const offline = partitions.length - online.length;
+  const messages = plural(sum(online.map((it) => it.end - it.start)), "message");
+  const all = plural(partitions.length, "partition");
+  if (offline) {
+    return html`<${State} tone="bad">${count(offline)} of ${all} offline<//>
+      ${online.length > 0 && html`<span>${messages} in the ${online.length > 1 ? "others" : "other"}</span>`}`;
+  }
+  const hasSizes = partitions.every((it) => it.bytes != null);
+  return [messages, all, ...(hasSizes ? [size(sum(partitions.map((it) => it.bytes)))] : [])].join(" · ");
 }
 
 export function Topic({ name, tab = "", query }) {
   const loaded = useLoad((signal) => api(path`topics/${name}`, { signal }), [name], 3000);
-  const topic = loaded.data;
+  const topic = loaded.data && usable(loaded.data);
   const address = (part) => link(["topics", name, part].filter(Boolean));
   const tabs = [...TABS].map(([part, [title]]) => [address(part), title, part === tab]);
   if (tab === "produce") tabs.push([address(tab), "Produce", true]);

@@ -5,7 +5,8 @@ import { count, matcher, plural, rate, size } from "../lib/format.js";
 import { useLoad } from "../lib/hooks.js";
 import { html, useRef, useState } from "../lib/html.js";
 import { link, setQuery } from "../lib/route.js";
-import { klamm } from "../lib/shell.js";
+import { readOnly } from "../lib/session.js";
+import { filtered, klamm } from "../lib/shell.js";
 import { Button, Check, FilterBox } from "../ui/controls.js";
 import { Card, Content, Page } from "../ui/page.js";
 import { Badge, Empty, Failure, Loaded } from "../ui/states.js";
@@ -46,20 +47,26 @@ function List({ topics }) {
   const href = (it) => link(["topics", it.name]);
   const name = (it) => html`<a href=${href(it)}>${it.name}</a>
     ${it.internal && html`<${Badge}>internal<//>`}
-    ${it.leaderless > 0 && html`<${Badge} tone="bad">${count(it.leaderless)} without a leader<//>`}
+    ${it.leaderless > 0 && html`<${Badge} tone="bad">${count(it.leaderless)} of ${plural(it.partitions, "partition")} offline<//>`}
     ${it.under_replicated > 0 && html`<${Badge} tone="warn">${count(it.under_replicated)} under-replicated<//>`}`;
+  const unknown = html`<span class="muted" title="Offline partitions cannot be measured. Their messages are not deleted.">unknown</span>`;
+  function measured(title, key, format) {
+    const by = (it) => known.get(it.name)?.[key];
+    return numbers(title, by, format, { cell: (it) => (it.leaderless && by(it) == null ? unknown : format(by(it))) });
+  }
   const columns = [
-    { title: "Name", main: true, by: (it) => it.name, cell: name },
+    // In a narrow window, a clipped badge would leave an unknown size unexplained.
+    { title: "Name", main: true, wrap: topics.some((it) => it.leaderless), by: (it) => it.name, cell: name },
     numbers("Partitions", (it) => it.partitions, count, { extra: true }),
     numbers("Replicas", (it) => it.replicas, count, { extra: true }),
-    numbers("Messages", (it) => known.get(it.name)?.records),
+    measured("Messages", "records", count),
     numbers(
       "Rate",
       (it) => known.get(it.name)?.rate,
       (it) => (it ? rate(it) : html`<span class="muted">${rate(it)}</span>`),
       { extra: true },
     ),
-    numbers("Size", (it) => known.get(it.name)?.bytes, size),
+    measured("Size", "bytes", size),
   ];
   return html`<${Failure} error=${error} /><${Card}><${Table} label="Topics" columns=${columns} rows=${topics} href=${href} onView=${onView} /><//>`;
 }
@@ -67,7 +74,9 @@ function List({ topics }) {
 export function Topics({ query }) {
   const loaded = useLoad((signal) => api("topics", { signal }), [], 10_000);
   const offered = loaded.data?.filter((it) => query.internal || !it.internal);
-  const create = html`<${Button} kind="primary" icon="plus" href=${link(["new-topic"], { name: offered?.length ? "" : query.q })}>Create topic<//>`;
+  const create =
+    !readOnly() &&
+    html`<${Button} kind="primary" icon="plus" href=${link(["new-topic"], { name: offered?.length ? "" : query.q })}>Create topic<//>`;
   const matches = matcher(query.q);
   function list() {
     const topics = offered.filter((it) => matches(it.name));
@@ -76,7 +85,7 @@ export function Topics({ query }) {
       ? html`<${Empty} icon="search" title="No topic matches">No name contains “${query.q}”.<//>`
       : html`<${Empty} icon="topics" title="No topics yet" action=${create}>Topics that you may describe appear here.<//>`;
   }
-  const pattern = query.q?.trim() ? [`*${query.q.trim().split(/\s+/).join("*")}*`] : [];
+  const pattern = filtered(offered?.map((it) => it.name) ?? [], query.q);
   return html`<${Page} title="Topics" facts=${offered && plural(offered.length, "topic")} actions=${create}>
     <${Content} command=${klamm("topic list", pattern, { internal: Boolean(query.internal) })}>
       <div class="toolbar">

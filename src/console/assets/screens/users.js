@@ -3,8 +3,9 @@
 import { api, path, session } from "../lib/api.js";
 import { matcher, plural, visible } from "../lib/format.js";
 import { useForm, useLoad } from "../lib/hooks.js";
-import { html } from "../lib/html.js";
+import { html, useState } from "../lib/html.js";
 import { link } from "../lib/route.js";
+import { readOnly } from "../lib/session.js";
 import { klamm } from "../lib/shell.js";
 import { Copy, Field, FilterBox } from "../ui/controls.js";
 import { Ask, Opener } from "../ui/dialog.js";
@@ -22,7 +23,8 @@ const randomPassword = () =>
 
 /** Without `user`, it creates one. */
 function Password({ user, reload, onClose }) {
-  const { values, bind } = useForm(() => ({ name: user ?? "", password: randomPassword() }));
+  const [random] = useState(randomPassword);
+  const { values, bind } = useForm({ name: user ?? "", password: random });
   const name = user ?? values.name.trim().replace(/^User:/, "");
   async function action() {
     await api(path`user?name=${name}&new=${!user}`, { method: "PUT", body: values.password });
@@ -30,7 +32,7 @@ function Password({ user, reload, onClose }) {
     reload();
   }
   return html`<${Ask} title=${user ? `New password for ${visible(user)}` : "New user"} verb=${user ? "Change password" : "Create user"}
-    command=${klamm(user ? "user set-password" : "user create", [name || "NAME"])} action=${action} onClose=${onClose}>
+    command=${klamm(user ? "user set-password" : "user create", [name || "NAME"], { ask: values.password !== random })} action=${action} onClose=${onClose}>
     ${!user && html`<${Field} label="Name" required ...${bind("name")} />`}
     <div class="with-button">
       <${Field} label="Password" required class="mono" hint="Copy it now. The cluster cannot show it again." ...${bind("password")} />
@@ -57,13 +59,13 @@ function Delete({ user, reload, onClose }) {
 
 export function Users({ query }) {
   const loaded = useLoad((signal) => api("users", { signal }), []);
-  const { may_administer } = session.get();
+  const may_administer = session.get().may_administer && !readOnly();
   const dialog = (screen, user) => (close) => html`<${screen} user=${user} reload=${loaded.reload} onClose=${close} />`;
   const create =
-    may_administer && html`<${Opener} kind="primary" icon="plus" dialog=${dialog(Password)}>Create user<//>`;
+    may_administer && html`<${Opener} changes kind="primary" icon="plus" dialog=${dialog(Password)}>Create user<//>`;
   const actions = ({ name }) => html`<div class="actions" key=${name}>
-    <${Opener} kind="quiet" icon="lock" label="Change the password of ${name}" dialog=${dialog(Password, name)} />
-    <${Opener} kind="quiet" icon="trash" label="Delete ${name}" dialog=${dialog(Delete, name)} />
+    <${Opener} changes kind="quiet" icon="lock" label="Change the password of ${name}" dialog=${dialog(Password, name)} />
+    <${Opener} changes kind="quiet" icon="trash" label="Delete ${name}" dialog=${dialog(Delete, name)} />
   </div>`;
   const columns = [
     {

@@ -1,13 +1,15 @@
 // What surrounds every screen: the navigation, the theme and the keyboard.
 
-import { hasLogin, logOut, session } from "../lib/api.js";
 import { isShortcut, useKeys } from "../lib/hooks.js";
 import { html, useEffect, useRef, useState } from "../lib/html.js";
 import { go, link, route } from "../lib/route.js";
-import { Button } from "./controls.js";
+import { authorization, logOut, readOnly, session } from "../lib/session.js";
+import { klamm, profile, setProfile } from "../lib/shell.js";
+import { Button, Field } from "./controls.js";
 import { Dialog } from "./dialog.js";
 import { Icon } from "./icon.js";
 import { Jump } from "./jump.js";
+import { Command } from "./page.js";
 import { Toast } from "./toast.js";
 
 const SECTIONS = [
@@ -81,8 +83,26 @@ function Shortcuts({ onClose }) {
   <//>`;
 }
 
+/** What the commands below the screens need on the user's machine. */
+function CommandLogin({ onClose }) {
+  const { authority, needs_certificate } = session.get().command_login;
+  const download = authority && `data:application/x-pem-file,${encodeURIComponent(authority.pem)}`;
+  return html`<${Dialog} label="How commands log in" onClose=${onClose}>
+    <div class="stack padded">
+      <h2>How commands log in</h2>
+      <p>The commands below the screens connect as you do here.${authorization() && html` They ask for your password or token, or take it from <code>KLAMM_PASSWORD</code>.`}</p>
+      ${authority && html`<p>On another machine than the node’s, they need the cluster’s authority in the current folder: <a href=${download} download="ca.pem">download ca.pem</a>.</p>`}
+      ${needs_certificate && html`<p>They expect your certificate and its key in <code>client.pem</code>.</p>`}
+      <${Field} label="Profile" placeholder="None" hint="If you have a profile for this cluster in ~/.config/klamm, the commands use it instead."
+        value=${profile.get()} onInput=${(event) => setProfile(event.target.value)} />
+      <div class="actions end"><${Button} onClick=${onClose}>Close<//></div>
+    </div>
+    <${Command} text=${klamm("topic list")} />
+  <//>`;
+}
+
 export function Frame({ children }) {
-  const { principal, is_authenticated, node, version } = session.get();
+  const { principal, is_authenticated, has_tls, node, version } = session.get();
   const [part, name] = route.use().parts;
   const [open, setOpen] = useState(null);
   const main = useRef();
@@ -102,6 +122,7 @@ export function Frame({ children }) {
     <button type="button" class="skip button" onClick=${() => main.current.focus()}>Skip to the content</button>
     <aside class="side">
       <a class="brand" href="#/"><img src="console/assets/icon.svg" alt="" />klamm</a>
+      ${readOnly() && html`<p class="read-only" title="console.read.only is set on this node"><${Icon} name="lock" />Read-only</p>`}
       <button type="button" class="jump-button" onClick=${() => setOpen("jump")}>
         <${Icon} name="search" /><span>Jump to…</span><kbd aria-hidden="true">${MODIFIER} K</kbd>
       </button>
@@ -117,13 +138,15 @@ export function Frame({ children }) {
       <footer>
         <p>${is_authenticated && html`<b>${principal.replace(/^User:/, "")}</b>`}<span>Node ${node} · ${version}</span></p>
         <${Button} kind="quiet extra" icon="keys" label="Keyboard shortcuts" onClick=${() => setOpen("keys")} />
+        ${(has_tls || is_authenticated) && html`<${Button} kind="quiet extra" icon="terminal" label="How commands log in" onClick=${() => setOpen("commands")} />`}
         <${Button} kind="quiet" icon="theme" label="Switch between light and dark" onClick=${switchTheme} />
-        ${hasLogin() && html`<${Button} kind="quiet" icon="out" label="Log out" onClick=${logOut} />`}
+        ${authorization() && html`<${Button} kind="quiet" icon="out" label="Log out" onClick=${logOut} />`}
       </footer>
     </aside>
     <main ref=${main} tabindex="-1">${children}</main>
     ${open === "jump" && html`<${Jump} sections=${SECTIONS} onClose=${close} />`}
     ${open === "keys" && html`<${Shortcuts} onClose=${close} />`}
+    ${open === "commands" && html`<${CommandLogin} onClose=${close} />`}
     <${Toast} />
   </div>`;
 }

@@ -48,9 +48,9 @@ export function Card({ title, actions, padded, children }) {
   </section>`;
 }
 
-/** Each item has a name, a value, and perhaps a tone. */
+/** Each item has a name, a value, and perhaps a tone and a note. */
 export function Figures({ items }) {
   return html`<dl class="figures">
-    ${items.map(([name, value, tone]) => html`<div><dt>${name}</dt><dd class=${tone}>${value}</dd></div>`)}
+    ${items.map(([name, value, tone, note]) => html`<div><dt>${name}</dt><dd class=${tone}>${value}${note && html`<small>${note}</small>`}</dd></div>`)}
   </dl>`;
 }

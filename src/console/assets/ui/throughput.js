@@ -29,5 +29,8 @@ export function Throughput({ topic }) {
     const points = counts.map((number, at) => [start + (at + 1) * step, (1000 * number) / step]);
     return html`<${Chart} label="Messages written" points=${points} format=${rate} />`;
   };
-  return html`<${Card} title="Messages per second" actions=${actions}><div class="chart-space"><${Loaded} from=${loaded}>${chart}<//></div><//>`;
+  return html`<${Card} title="Messages per second" actions=${actions}>
+    <div class="chart-space"><${Loaded} from=${loaded}>${chart}<//></div>
+    ${loaded.data?.offline > 0 && html`<footer class="more">The chart leaves out ${plural(loaded.data.offline, "offline partition")}.</footer>`}
+  <//>`;
 }
