@@ -119,7 +119,10 @@ function Rules({ rules, filter, reload }) {
     .map((rule) => ({ rule, ...rule, text: text(rule) }))
     .filter((it) => matches(it.text))
     .sort((a, b) => (a.text < b.text ? -1 : 1));
-  const remove = ({ rule, text }) => html`<${Opener} key=${text} kind="quiet" icon="trash" label="Remove the rule"
+  const remove = ({
+    rule,
+    text,
+  }) => html`<${Opener} changes key=${text} kind="quiet" icon="trash" label="Remove the rule"
     dialog=${(close) => html`<${Remove} rule=${rule} reload=${reload} onClose=${close} />`} />`;
   const columns = [
     {
@@ -155,7 +158,7 @@ function Rules({ rules, filter, reload }) {
 export function Acls({ query }) {
   const { has_authorizer, may_administer } = session.get();
   const loaded = useLoad((signal) => api("acls", { signal }), []);
-  const add = html`<${Opener} kind="primary" icon="plus" dialog=${(close) => html`<${Add} reload=${loaded.reload} onClose=${close} />`}>Add rule<//>`;
+  const add = html`<${Opener} changes kind="primary" icon="plus" dialog=${(close) => html`<${Add} reload=${loaded.reload} onClose=${close} />`}>Add rule<//>`;
   return html`<${Page} title="ACLs" facts=${has_authorizer && loaded.data && plural(loaded.data.length, "rule")} actions=${has_authorizer && may_administer && add}>
     <${Content} command=${klamm("acl list")}>
       ${

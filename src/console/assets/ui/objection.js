@@ -17,6 +17,7 @@ export function useObjection(change) {
       throw error;
     });
   const check =
-    isObjected && html`<${Check} checked=${yes} onChange=${(is) => setObjected({ key, yes: is })}>Do it all the same<//>`;
+    isObjected &&
+    html`<${Check} checked=${yes} onChange=${(is) => setObjected({ key, yes: is })}>Do it all the same<//>`;
   return { yes, send, check };
 }
