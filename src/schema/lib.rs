@@ -18,6 +18,7 @@ mod varint;
 mod work;
 
 pub use description::{Conflict, Format, Import, Invalid, Mismatch, Policy, Spelling};
+pub use protobuf::imports as protobuf_imports;
 
 /// A parsed schema with everything that it refers to.
 pub enum Schema {
@@ -70,6 +71,21 @@ impl Schema {
     /// The text that a registry stores with `normalize=true`.
     pub fn normalized(&self) -> String {
         each!(self, it => it.normalized())
+    }
+
+    /// The text that Confluent's registry stores for Protobuf. It can round defaults and reorder enums, so
+    /// it only serves to recognize stored schemas.
+    pub fn confluent_text(&self, normalize: bool) -> Option<String> {
+        match self {
+            Self::Protobuf(it) => Some(it.confluent_text(normalize)),
+            Self::Avro(_) | Self::Json(_) => None,
+        }
+    }
+
+    /// The fields of the record, the properties of the object, or the fields of the messages at the top
+    /// level. A field of Protobuf is also named by its number.
+    pub fn field_names(&self) -> Vec<String> {
+        each!(self, it => it.field_names())
     }
 
     /// The text for a registry's parameter `format`, such as `serialized` or `resolved`. `None` if it

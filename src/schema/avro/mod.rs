@@ -55,6 +55,13 @@ impl Schema {
         }
     }
 
+    pub fn field_names(&self) -> Vec<String> {
+        match &self.0[self.0.root].kind {
+            Kind::Record(record) => record.fields.iter().map(|it| it.name.clone()).collect(),
+            _ => Vec::new(),
+        }
+    }
+
     pub fn conflicts(&self, writer: &Self) -> Vec<Conflict> {
         compatibility::conflicts(&self.0, &writer.0)
     }

@@ -187,7 +187,6 @@ impl Parser {
     fn named(&mut self, json: &Value, enclosing: &str) -> Parsed<Named> {
         let space = json.get("namespace").and_then(Value::as_str);
         let name = self.full_name(text(json, "name")?, space.unwrap_or(enclosing))?;
-        check_name(name.simple())?;
         if Kind::primitive(&name.0).is_some() {
             return Err(format!(
                 "{} is a primitive type; choose another name",
@@ -209,7 +208,7 @@ impl Parser {
         let mut positions = HashMap::new();
         for json in list(json, "fields")? {
             let field = text(json, "name")?;
-            check_name(field)?;
+            check_length(field)?;
             if positions.insert(field.to_owned(), fields.len()).is_some() {
                 let record = &name.0;
                 return Err(format!(
@@ -313,7 +312,7 @@ fn enumeration(json: &Value) -> Parsed<Kind> {
     for symbol in list(json, "symbols")? {
         let not_text = || format!("the enum symbol {} is not a string", symbol.shown());
         let symbol = symbol.as_str().ok_or_else(not_text)?;
-        check_name(symbol)?;
+        check_length(symbol)?;
         if positions.insert(symbol.to_owned(), symbols.len()).is_some() {
             return Err(format!(
                 "Duplicate enum symbol: {symbol}. List each symbol once"
@@ -382,19 +381,7 @@ fn aliases(json: &Value) -> Parsed<Vec<String>> {
     Ok(aliases)
 }
 
-/// Stored schemas may have letters of any script. New ones are checked more strictly later.
-fn check_name(name: &str) -> Parsed<()> {
-    check_length(name)?;
-    if !name.starts_with(|c: char| c.is_alphabetic() || c == '_')
-        || !name.chars().all(|c| c.is_alphanumeric() || c == '_')
-    {
-        return Err(format!(
-            "Illegal character in the name {name:?}: use letters, digits and _, and do not start with a digit"
-        ));
-    }
-    Ok(())
-}
-
+/// Stored schemas may have any character in a name. `validate` checks the names of new ones.
 fn check_length(name: &str) -> Parsed<()> {
     let limit = limits::AVRO_NAME_BYTES;
     if name.len() > limit {

@@ -87,6 +87,13 @@ impl Schema {
         self.title.iter().cloned().collect()
     }
 
+    pub fn field_names(&self) -> Vec<String> {
+        let root = Value::parse(&self.canonical).unwrap_or(Value::Null);
+        let properties = root.get("properties").and_then(Value::as_object);
+        let names = properties.unwrap_or_default().iter();
+        names.map(|(name, _)| name.clone()).collect()
+    }
+
     pub fn conflicts(&self, writer: &Self, policy: Policy) -> Vec<Conflict> {
         comparison::conflicts(&self.model, &writer.model, policy)
     }

@@ -4,9 +4,11 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use super::reserved::Reserved;
 use super::text::scanner::{Flaw, Parsed};
 use super::tree::{
-    Enum, Field, File, Label, MAX_FIELD_NUMBER, Message, Scalar, Written, camel_case, setting,
+    Enum, Field, File, Label, MAX_FIELD_NUMBER, Message, Scalar, Value, Written, camel_case,
+    numeric_default, setting,
 };
 use super::types::{Definition, EnumType, Id, Kind, MessageType, Node, ROOT, Slot, Types};
 use crate::limits::{PROTOBUF_DEFINITIONS as DEFINITIONS, PROTOBUF_NAME_BYTES as NAME_BYTES};
@@ -101,6 +103,7 @@ impl Linker<'_> {
     /// Creates the names in a scope, and returns its messages.
     fn declare(&mut self, scope: Id, body: &Message) -> Parsed<Vec<Id>> {
         for it in &body.enums {
+            self.check_constants(it);
             self.define(
                 scope,
                 &it.name,
@@ -151,9 +154,13 @@ impl Linker<'_> {
     fn message_type(&mut self, id: Id, message: &Message) -> MessageType {
         let mut it = MessageType::default();
         let (mut numbers, mut names) = (HashSet::new(), HashSet::new());
+        let reserved = Reserved::new(&message.reserved);
         for (field, oneof) in message.members() {
             let (name, number) = (&field.name, field.number);
             self.check_label(field, oneof.is_some());
+            if let Some(problem) = reserved.problem(name, number) {
+                self.note(field.at, format!("the field '{name}' {problem}"));
+            }
             if !names.insert(name) {
                 self.note(
                     field.at,
@@ -187,6 +194,46 @@ impl Linker<'_> {
             it.entry = Some([key.kind.clone(), value.kind.clone()]);
         }
         it
+    }
+
+    fn check_constants(&mut self, written: &Enum) {
+        let reserved = Reserved::new(&written.reserved);
+        for constant in &written.constants {
+            let name = &constant.name;
+            if let Some(problem) = reserved.problem(name, constant.number) {
+                self.note(constant.at, format!("the constant '{name}' {problem}"));
+            }
+        }
+    }
+
+    /// Notes a string that readers cannot get as protoc reads it.
+    fn default(&mut self, field: &Field, kind: &Kind) -> Option<String> {
+        let written = setting(&field.options, "default")?;
+        let Kind::Scalar(scalar) = *kind else {
+            return Some(written.into());
+        };
+        let mut defaults = field
+            .options
+            .iter()
+            .filter(|it| !it.custom && it.name == "default");
+        let has_escaped_bytes = defaults.any(|it| matches!(it.value, Value::Bytes(_)));
+        let is_latin = !written.is_ascii() && written.chars().all(|c| c <= '\u{ff}');
+        let problem = match scalar {
+            Scalar::String if has_escaped_bytes => {
+                "is not UTF-8; correct its escapes, or use the type bytes"
+            }
+            Scalar::Bytes if is_latin && !has_escaped_bytes => {
+                "has characters beyond ASCII, which protoc and registries turn into different bytes; write the bytes as escapes, such as \\303\\251"
+            }
+            Scalar::String | Scalar::Bytes => return Some(written.into()),
+            _ => return Some(numeric_default(written, scalar)),
+        };
+        let name = &field.name;
+        self.note(
+            field.at,
+            format!("the default of the field '{name}' {problem}"),
+        );
+        Some(written.into())
     }
 
     fn check_label(&mut self, field: &Field, in_oneof: bool) {
@@ -230,6 +277,7 @@ impl Linker<'_> {
             },
         };
         let proto3 = self.file.is_proto3();
+        let default = self.default(field, &kind).filter(|_| !proto3);
         let option = |name| setting(&field.options, name);
         Slot {
             name: field.name.clone(),
@@ -241,7 +289,7 @@ impl Linker<'_> {
             oneof,
             packed: option("packed").map_or(proto3, |it| it == "true"),
             proto3,
-            default: option("default").filter(|_| !proto3).map(String::from),
+            default,
         }
     }
 

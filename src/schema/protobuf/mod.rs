@@ -6,6 +6,7 @@ mod compatibility;
 mod descriptor;
 mod linker;
 mod record;
+mod reserved;
 mod text;
 mod tree;
 mod types;
@@ -23,8 +24,8 @@ use crate::description::{Conflict, Import, Invalid, Mismatch};
 use crate::limits::SCHEMA_BYTES;
 use builtin::BUILTIN;
 use record::indexes;
-use text::printer::{Style, print};
-use tree::File;
+use text::printer::{Style, print, print_as_confluent};
+use tree::{File, ImportKind};
 use types::{Id, Types};
 
 pub struct Schema {
@@ -94,6 +95,25 @@ impl Schema {
         print(&self.file, &self.types, Style::Normalized)
     }
 
+    pub fn confluent_text(&self, normalize: bool) -> String {
+        let style = if normalize {
+            Style::Normalized
+        } else {
+            Style::Canonical
+        };
+        print_as_confluent(&self.file, &self.types, style)
+    }
+
+    pub fn field_names(&self) -> Vec<String> {
+        let slots = self
+            .top
+            .iter()
+            .flat_map(|&id| &self.types.message(id).slots);
+        slots
+            .flat_map(|slot| [slot.name.clone(), slot.number.to_string()])
+            .collect()
+    }
+
     pub fn formatted(&self, style: &str) -> Option<String> {
         if style.eq_ignore_ascii_case("serialized") {
             let bytes = descriptor::serialize(
@@ -159,6 +179,16 @@ impl Schema {
     }
 }
 
+/// The paths of the imports of a `.proto` file that need a reference, in the order of the text. Empty if
+/// the text cannot be parsed.
+pub fn imports(given: &str) -> Vec<String> {
+    let file = source(given)
+        .ok()
+        .and_then(|it| text::parser::parse(&it).ok());
+    let paths = file.unwrap_or_default().imports.into_iter().map(|it| it.1);
+    paths.filter(|path| !tree::is_built_in(path)).collect()
+}
+
 /// Adds a file to `types`. Returns it with its messages, and with the first mistake that only a new
 /// schema is rejected for.
 fn load(given: &str, types: &mut Types) -> Result<(File, Vec<Id>, Option<String>), String> {
@@ -192,13 +222,9 @@ fn source(given: &str) -> Result<Cow<'_, str>, String> {
 /// The path of the public import, if the file has nothing else.
 fn forwarded(file: &File) -> Option<&str> {
     let body = &file.body;
-    let others = body.messages.len()
-        + body.enums.len()
-        + body.extends.len()
-        + file.services.len()
-        + file.imports.len();
-    match &file.public_imports[..] {
-        [path] if others == 0 => Some(path),
+    let others = body.messages.len() + body.enums.len() + body.extends.len() + file.services.len();
+    match &file.imports[..] {
+        [(ImportKind::Public, path)] if others == 0 => Some(path),
         _ => None,
     }
 }

@@ -7,8 +7,8 @@ pub const MAX_FIELD_NUMBER: i32 = (1 << 29) - 1;
 pub struct File {
     pub syntax: Option<String>,
     pub package: Option<String>,
-    pub imports: Vec<String>,
-    pub public_imports: Vec<String>,
+    /// The paths, in the order of the text.
+    pub imports: Vec<(ImportKind, String)>,
     /// The options, messages, enums and `extend` blocks at the top level.
     pub body: Message,
     pub services: Vec<Service>,
@@ -18,6 +18,19 @@ impl File {
     pub fn is_proto3(&self) -> bool {
         self.syntax.as_deref() == Some("proto3")
     }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ImportKind {
+    Plain,
+    Weak,
+    Public,
+}
+
+/// Whether every registry knows the file of an import.
+pub fn is_built_in(path: &str) -> bool {
+    let folders = ["google/protobuf/", "google/type/", "confluent/"];
+    folders.iter().any(|it| path.starts_with(it))
 }
 
 #[derive(Default)]
@@ -106,6 +119,7 @@ pub struct Enum {
 }
 
 pub struct Constant {
+    pub at: usize,
     pub name: String,
     pub number: i32,
     pub options: Vec<Setting>,
@@ -150,6 +164,8 @@ pub struct Setting {
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub enum Value {
     Text(String),
+    /// A string that needs escapes. Each character stands for one byte.
+    Bytes(String),
     /// A number, a boolean or a constant.
     Word(String),
     List(Vec<Value>),
@@ -164,11 +180,11 @@ impl Setting {
     }
 }
 
-/// The value of a standard option, if it is a text or a word.
+/// The value of a standard option, if it is a string or a word.
 pub fn setting<'a>(options: &'a [Setting], name: &str) -> Option<&'a str> {
     let found = options.iter().rfind(|it| !it.custom && it.name == name)?;
     match &found.value {
-        Value::Text(text) | Value::Word(text) => Some(text),
+        Value::Text(text) | Value::Bytes(text) | Value::Word(text) => Some(text),
         _ => None,
     }
 }
@@ -234,6 +250,30 @@ pub fn integer(word: &str) -> Option<i128> {
     Some(sign * i128::from(magnitude))
 }
 
+/// The default of a numeric field, in a spelling that every library reads as protoc does.
+pub fn numeric_default(written: &str, scalar: Scalar) -> String {
+    let whole = integer(written);
+    let decimal = whole.map_or(written.into(), |it| it.to_string());
+    let number = match (scalar, decimal.parse::<f64>()) {
+        (Scalar::Double, Ok(number)) => number,
+        (Scalar::Float, Ok(number)) => f64::from(number as f32),
+        _ => return decimal,
+    };
+    let sign = if written.starts_with('-') { "-" } else { "" };
+    if number.is_nan() {
+        "nan".into()
+    } else if number.is_infinite() {
+        format!("{sign}inf")
+    } else if number == 0.0 && written != "0" {
+        format!("{sign}0.0")
+    } else if decimal.len() > 40 {
+        // A normalized text has no exponents, and Protobuf's library for Python takes only 63 characters.
+        format!("{number:e}")
+    } else {
+        decimal
+    }
+}
+
 /// `order_id` becomes `orderId`, or `OrderId` with `capital`.
 pub fn camel_case(name: &str, mut capital: bool) -> String {
     let mut out = String::with_capacity(name.len());
@@ -246,7 +286,8 @@ pub fn camel_case(name: &str, mut capital: bool) -> String {
     out
 }
 
-/// The default of a `bytes` field. The parser has read each escaped byte as one character.
+/// The default of a `bytes` field. Each character is one byte, in [`Value::Bytes`] and in the text that
+/// Confluent's registry stores. A text with wider characters is UTF-8.
 pub fn bytes(text: &str) -> Vec<u8> {
     let narrow: Result<_, _> = text.chars().map(u8::try_from).collect();
     narrow.unwrap_or_else(|_| text.into())

@@ -119,11 +119,9 @@ fn invalid_schemas_are_rejected_with_the_reason() {
             &holding("'int'},{'name':'a','type':'int'"),
             "Duplicate field a",
         ),
-        (&record("my-record", ""), "Illegal character"),
         (&record("int", ""), "int is a primitive type"),
         (&record(&"n".repeat(1001), ""), "longer than 1000 bytes"),
         (&enumeration("['A','A']"), "Duplicate enum symbol: A"),
-        (&enumeration("['1']"), "Illegal character"),
         (
             &enumeration("['A'],'default':'B'"),
             "default B is not one of its symbols",
@@ -165,6 +163,16 @@ fn only_new_schemas_need_valid_defaults_and_ascii_names() {
         (holding("'R','default':{}"), "not a value of record R"),
         (record("my-space.R", ""), "the name 'my-space'"),
         (record("Größe", ""), "use A-Z"),
+        (record("my-record", ""), "the name 'my-record'"),
+        (
+            record("R", "{'name':'first name','type':'int'}"),
+            "the name 'first name'",
+        ),
+        (record("R", "{'name':'','type':'int'}"), "the name ''"),
+        (
+            "{'type':'enum','name':'E','symbols':['1']}".into(),
+            "the name '1'",
+        ),
     ] {
         assert_fails(schema(&text).validate(), reason);
     }

@@ -3,7 +3,8 @@
 
 use prost_reflect::{DynamicMessage, Kind, ReflectMessage, Value};
 
-use crate::protobuf::text::scanner::{is_word, quote};
+use crate::protobuf::text::scanner::is_word;
+use crate::protobuf::text::strings::quote;
 use crate::protobuf::tree::{Label, Scalar};
 
 /// The standard options that Confluent's registry keeps, in its order.

@@ -9,12 +9,10 @@ use prost_reflect::{
 };
 
 use crate::protobuf::tree::{
-    Enum, Field, File, Label, Message, Range, Ranges, Scalar, Service, Setting, Value, Written,
-    bytes, camel_case, integer, setting,
+    Enum, Field, File, ImportKind, Label, Message, Range, Ranges, Scalar, Service, Setting, Value,
+    Written, bytes, camel_case, integer, is_built_in, numeric_default, setting,
 };
 use crate::protobuf::types::{Id, Kind, Types};
-
-const BUILT_IN: [&str; 3] = ["google/protobuf/", "google/type/", "confluent/"];
 
 const TYPE_GROUP: i32 = 10;
 const TYPE_MESSAGE: i32 = 11;
@@ -44,18 +42,14 @@ pub fn serialize(
         .for_each(|it| set_text(out, "syntax", it));
     let references: HashSet<_> = references.iter().collect();
     let mut listed = HashSet::new();
-    for (paths, public) in [(&file.imports, false), (&file.public_imports, true)] {
-        for path in paths {
-            let built_in = BUILT_IN.iter().any(|it| path.starts_with(it));
-            if (built_in || references.contains(path)) && listed.insert(path) {
-                push(out, "dependency", Dynamic::String(path.clone()));
-                if public {
-                    push(
-                        out,
-                        "public_dependency",
-                        Dynamic::I32(listed.len() as i32 - 1),
-                    );
-                }
+    let mut imports: Vec<_> = file.imports.iter().collect();
+    imports.sort_by_key(|(kind, _)| *kind);
+    for (kind, path) in imports {
+        if (is_built_in(path) || references.contains(path)) && listed.insert(path) {
+            push(out, "dependency", Dynamic::String(path.clone()));
+            if *kind == ImportKind::Public {
+                let position = listed.len() as i32 - 1;
+                push(out, "public_dependency", Dynamic::I32(position));
             }
         }
     }
@@ -115,7 +109,9 @@ impl Writer<'_> {
             let id = self.types.child(scope, &message.name);
             self.message(declare(out, list, &message.name, &[]), id, message);
         }
-        body.enums.iter().for_each(|it| enumeration(out, it));
+        body.enums
+            .iter()
+            .for_each(|it| enumeration(out, it, self.proto3));
         for extend in &body.extends {
             let extended = self.types.qualified(&self.types.kind(scope, &extend.name));
             for field in &extend.fields {
@@ -254,13 +250,19 @@ fn default_value(written: &str, kind: &Kind) -> String {
             };
             bytes(written).into_iter().map(escaped).collect()
         }
-        _ => integer(written).map_or(written.into(), |it| it.to_string()),
+        Kind::Scalar(scalar) => numeric_default(written, *scalar),
+        _ => written.into(),
     }
 }
 
-fn enumeration(out: &mut DynamicMessage, it: &Enum) {
+fn enumeration(out: &mut DynamicMessage, it: &Enum, proto3: bool) {
     let out = declare(out, "enum_type", &it.name, &it.options);
-    for constant in &it.constants {
+    // Confluent's normalized text begins with the negative numbers, but proto3 must begin with zero.
+    let mut constants: Vec<_> = it.constants.iter().collect();
+    if proto3 && let Some(zero) = constants.iter().position(|it| it.number == 0) {
+        constants[..=zero].rotate_right(1);
+    }
+    for constant in constants {
         let value = declare(out, "value", &constant.name, &constant.options);
         value.set_field_by_name("number", Dynamic::I32(constant.number));
     }

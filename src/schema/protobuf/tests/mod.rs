@@ -2,6 +2,7 @@
 
 mod compatibility;
 mod hostile;
+mod meaning;
 mod random;
 mod records;
 mod texts;

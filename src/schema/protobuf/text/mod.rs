@@ -5,3 +5,4 @@ mod options;
 pub mod parser;
 pub mod printer;
 pub mod scanner;
+pub mod strings;

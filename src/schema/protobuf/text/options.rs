@@ -7,17 +7,21 @@ use crate::protobuf::tree::{Setting, Value};
 
 /// The rest of a statement after the word `option`.
 pub fn statement(s: &mut Scanner) -> Parsed<Setting> {
-    let setting = assignment(s)?;
+    let setting = assignment(s, false)?;
     s.require(';')?;
     Ok(setting)
 }
 
-/// The options in brackets after a field, if there are any.
+/// The options in brackets after a constant or a range, if there are any.
 pub fn bracketed(s: &mut Scanner) -> Parsed<Vec<Setting>> {
+    of_field(s, false)
+}
+
+pub fn of_field(s: &mut Scanner, has_bytes: bool) -> Parsed<Vec<Setting>> {
     let mut options = Vec::new();
     if s.eat('[') {
         while !s.eat(']') {
-            options.push(assignment(s)?);
+            options.push(assignment(s, has_bytes)?);
             if !s.eat(',') && s.peek() != Some(']') {
                 return s.expected("',' or ']'");
             }
@@ -26,9 +30,9 @@ pub fn bracketed(s: &mut Scanner) -> Parsed<Vec<Setting>> {
     Ok(options)
 }
 
-fn assignment(s: &mut Scanner) -> Parsed<Setting> {
+fn assignment(s: &mut Scanner, has_bytes: bool) -> Parsed<Setting> {
     let custom = s.eat('(');
-    let name = s.word("the name of an option")?;
+    let name = s.dotted("the name of an option")?;
     let mut path = Vec::new();
     if custom {
         s.require(')')?;
@@ -41,7 +45,11 @@ fn assignment(s: &mut Scanner) -> Parsed<Setting> {
         }
     }
     s.require('=')?;
-    let value = value(s)?;
+    let value = if has_bytes && !custom && name == "default" && s.at_string() {
+        s.literal()?.into_bytes_value()
+    } else {
+        value(s)?
+    };
     path.iter().for_each(|_| s.leave());
     Ok(Setting {
         name,
@@ -56,21 +64,27 @@ fn enclosed(s: &mut Scanner, open: char, close: char) -> Parsed<Option<String>> 
     if !s.eat(open) {
         return Ok(None);
     }
-    let name = s.word("the name of an extension")?;
+    let mut name = s.dotted("the name of an extension")?;
+    // The type in an `Any`, as in `[type.googleapis.com/shop.Order]`.
+    if open == '[' && s.eat('/') {
+        name = format!("{name}/{}", s.dotted("the name of a message")?);
+    }
     s.require(close)?;
     Ok(Some(format!("{open}{name}{close}")))
 }
 
 fn value(s: &mut Scanner) -> Parsed<Value> {
     if s.at_string() {
-        return s.string().map(Value::Text);
+        return Ok(s.literal()?.into_value());
     }
-    let rest = if s.eat('{') {
-        map
+    let rest: fn(&mut Scanner) -> Parsed<Value> = if s.eat('{') {
+        |s| map(s, '}')
+    } else if s.eat('<') {
+        |s| map(s, '>')
     } else if s.eat('[') {
         list
     } else {
-        return s.word("a value").map(Value::Word);
+        return s.constant("a value").map(Value::Word);
     };
     s.enter()?;
     let value = rest(s)?;
@@ -90,18 +104,18 @@ fn list(s: &mut Scanner) -> Parsed<Value> {
 }
 
 /// The values of a repeated key are collected in a list.
-fn map(s: &mut Scanner) -> Parsed<Value> {
+fn map(s: &mut Scanner, close: char) -> Parsed<Value> {
     let mut entries: Vec<(String, Value)> = Vec::new();
     let mut positions = HashMap::new();
-    while !s.eat('}') {
+    while !s.eat(close) {
         let key = match enclosed(s, '[', ']')? {
             Some(key) => key,
             None => match enclosed(s, '(', ')')? {
                 Some(key) => key,
-                None => s.word("a key or '}'")?,
+                None => s.dotted(&format!("a key or '{close}'"))?,
             },
         };
-        if s.peek() != Some('{') {
+        if !matches!(s.peek(), Some('{' | '<' | '[')) {
             s.require(':')?;
         }
         let value = value(s)?;

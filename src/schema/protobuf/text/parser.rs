@@ -5,8 +5,8 @@ use super::options;
 use super::scanner::{Flaw, Parsed, Scanner};
 use crate::limits::{PROTOBUF_PACKAGE_PARTS, PROTOBUF_RANGES_WITH_OPTIONS};
 use crate::protobuf::tree::{
-    Block, Constant, Enum, Field, File, Label, MAX_FIELD_NUMBER, Message, Method, Range, Ranges,
-    Service, Setting, Value, Written,
+    Block, Constant, Enum, Field, File, ImportKind, Label, MAX_FIELD_NUMBER, Message, Method,
+    Range, Ranges, Service, Setting, Value, Written,
 };
 
 pub fn parse(text: &str) -> Parsed<File> {
@@ -36,7 +36,7 @@ fn header(s: &mut Scanner, file: &mut File) -> Parsed<()> {
         }
         file.syntax = Some(syntax);
     } else if file.package.is_none() && s.eat_word("package") {
-        let package = s.word("the name of a package")?;
+        let package = s.dotted("the name of a package")?;
         if package.split('.').count() > PROTOBUF_PACKAGE_PARTS {
             return s.fail(format!(
                 "the package has more than {PROTOBUF_PACKAGE_PARTS} parts; shorten it"
@@ -44,14 +44,14 @@ fn header(s: &mut Scanner, file: &mut File) -> Parsed<()> {
         }
         file.package = Some(package);
     } else if s.eat_word("import") {
-        if s.eat_word("public") {
-            file.public_imports.push(s.string()?);
+        let kind = if s.eat_word("public") {
+            ImportKind::Public
         } else if s.eat_word("weak") {
-            // Confluent's canonical text leaves weak imports out.
-            s.string()?;
+            ImportKind::Weak
         } else {
-            file.imports.push(s.string()?);
-        }
+            ImportKind::Plain
+        };
+        file.imports.push((kind, s.string()?));
     } else if s.peek_word() == "edition" {
         return s.fail("editions are not supported; use the syntax proto2 or proto3".into());
     } else {
@@ -69,7 +69,7 @@ fn declaration(s: &mut Scanner, parent: &mut Message) -> Parsed<bool> {
         parent.messages.push(*message(s, at, name)?);
     } else if s.eat_word("enum") {
         parent.enums.push(enumeration(s)?);
-    } else if s.eat_word("extend") {
+    } else if s.eat_keyword("extend") {
         parent.extends.push(block(s)?);
     } else {
         return Ok(false);
@@ -101,9 +101,10 @@ fn message(s: &mut Scanner, at: usize, name: String) -> Parsed<Box<Message>> {
     });
     braces(s, &mut |s| {
         if s.eat_word("reserved") {
-            it.reserved.push(ranges(s, true)?);
+            it.reserved.push(ranges(s, true, MAX_FIELD_NUMBER)?);
         } else if s.eat_word("extensions") {
-            it.extension_ranges.push(ranges(s, false)?);
+            it.extension_ranges
+                .push(ranges(s, false, MAX_FIELD_NUMBER)?);
         } else if s.eat_word("oneof") {
             it.oneofs.push(block(s)?);
         } else if !declaration(s, &mut it)? {
@@ -115,7 +116,7 @@ fn message(s: &mut Scanner, at: usize, name: String) -> Parsed<Box<Message>> {
 }
 
 fn block(s: &mut Scanner) -> Parsed<Block> {
-    let (at, name) = (s.at(), s.word("a name")?);
+    let (at, name) = (s.at(), s.dotted("a name")?);
     let mut it = Block {
         at,
         name,
@@ -134,13 +135,13 @@ fn block(s: &mut Scanner) -> Parsed<Block> {
 
 fn field(s: &mut Scanner) -> Parsed<Field> {
     let at = s.at();
-    let label = Label::ALL.into_iter().find(|it| s.eat_word(it.name()));
+    let label = Label::ALL.into_iter().find(|it| s.eat_keyword(it.name()));
     let mut kind = field_type(s)?;
     let mut name = s.name()?;
     s.require('=')?;
     let number = s.number()?;
-    let mut options = options::bracketed(s)?;
     let is_named = |wanted| matches!(&kind, Written::Name(name) if name == wanted);
+    let mut options = options::of_field(s, is_named("bytes"))?;
     order_special_options(&mut options, is_named("string"));
     if is_named("group") && s.peek() == Some('{') {
         kind = Written::Group(message(s, at, name.clone())?);
@@ -159,13 +160,13 @@ fn field(s: &mut Scanner) -> Parsed<Field> {
 }
 
 fn field_type(s: &mut Scanner) -> Parsed<Written> {
-    let name = s.word("the type of a field")?;
+    let name = s.dotted("the type of a field")?;
     if name != "map" || !s.eat('<') {
         return Ok(Written::Name(name));
     }
-    let key = s.word("the type of the keys")?;
+    let key = s.dotted("the type of the keys")?;
     s.require(',')?;
-    let value = s.word("the type of the values")?;
+    let value = s.dotted("the type of the values")?;
     s.require('>')?;
     Ok(Written::Map(key, value))
 }
@@ -186,17 +187,18 @@ fn order_special_options(options: &mut [Setting], is_string: bool) {
     }
 }
 
-fn ranges(s: &mut Scanner, reserved: bool) -> Parsed<Ranges> {
+/// `max` is the number that this word stands for.
+fn ranges(s: &mut Scanner, reserved: bool, max: i32) -> Parsed<Ranges> {
     let mut items = Vec::new();
     while items.is_empty() || s.eat(',') {
         items.push(if reserved && s.at_string() {
             Range::Name(s.string()?)
         } else {
             let first = s.number()?;
-            let last = if !s.eat_word("to") {
+            let last = if !s.eat_keyword("to") {
                 None
             } else if s.eat_word("max") {
-                Some(MAX_FIELD_NUMBER)
+                Some(max)
             } else {
                 Some(s.number()?)
             };
@@ -225,14 +227,21 @@ fn enumeration(s: &mut Scanner) -> Parsed<Enum> {
         ..Enum::default()
     };
     braces(s, &mut |s| {
-        let name = s.name()?;
+        let at = s.at();
+        // A negative number can follow without a space.
+        let name = if s.eat_keyword("reserved") {
+            "reserved".into()
+        } else {
+            s.name()?
+        };
         match name.as_str() {
             "option" if s.peek() != Some('=') => it.options.push(options::statement(s)?),
-            "reserved" if s.peek() != Some('=') => it.reserved.push(ranges(s, true)?),
+            "reserved" if s.peek() != Some('=') => it.reserved.push(ranges(s, true, i32::MAX)?),
             _ => {
                 s.require('=')?;
                 let (number, options) = (s.number()?, options::bracketed(s)?);
                 it.constants.push(Constant {
+                    at,
                     name,
                     number,
                     options,
@@ -284,7 +293,7 @@ fn method(s: &mut Scanner) -> Parsed<Method> {
 
 fn method_end(s: &mut Scanner) -> Parsed<(bool, String)> {
     s.require('(')?;
-    let end = (s.eat_word("stream"), s.word("the name of a message")?);
+    let end = (s.eat_keyword("stream"), s.dotted("the name of a message")?);
     s.require(')')?;
     Ok(end)
 }

@@ -1,12 +1,12 @@
-//! Prints a file exactly as Confluent's registry does, including its irregular blank lines. Ids and
-//! GUIDs of schemas depend on every byte.
+//! Prints a file as Confluent's registry does, including its irregular blank lines. Ids and GUIDs of
+//! schemas depend on every byte. The text differs only where Confluent's would change what protoc reads.
 
 use super::normal;
-use super::scanner::quote;
+use super::strings::{quote, quote_with_octal};
 use crate::limits::SCHEMA_BYTES;
 use crate::protobuf::tree::{
-    Block, Enum, Field, File, MAX_FIELD_NUMBER, Message, Range, Ranges, Service, Setting, Value,
-    Written,
+    Block, Enum, Field, File, ImportKind, MAX_FIELD_NUMBER, Message, Range, Ranges, Service,
+    Setting, Value, Written,
 };
 use crate::protobuf::types::{Id, Kind, Types};
 
@@ -19,15 +19,12 @@ pub enum Style {
 }
 
 pub fn print(file: &File, types: &Types, style: Style) -> String {
-    let mut printer = Printer {
-        out: String::new(),
-        depth: 0,
-        scope: types.package,
-        types,
-        style,
-    };
-    printer.file(file);
-    printer.out
+    Printer::run(file, types, style, true)
+}
+
+/// Confluent's text, even if it means something else than the file.
+pub fn print_as_confluent(file: &File, types: &Types, style: Style) -> String {
+    Printer::run(file, types, style, false)
 }
 
 struct Printer<'a> {
@@ -36,9 +33,24 @@ struct Printer<'a> {
     scope: Id,
     types: &'a Types,
     style: Style,
+    /// Whether the text must keep the meaning of the file.
+    is_exact: bool,
 }
 
 impl Printer<'_> {
+    fn run(file: &File, types: &Types, style: Style, is_exact: bool) -> String {
+        let mut printer = Printer {
+            out: String::new(),
+            depth: 0,
+            scope: types.package,
+            types,
+            style,
+            is_exact,
+        };
+        printer.file(file);
+        printer.out
+    }
+
     fn normalizes(&self) -> bool {
         self.style == Style::Normalized
     }
@@ -84,27 +96,38 @@ impl Printer<'_> {
         if let Some(package) = &file.package {
             self.put(&["package ", package, ";\n"]);
         }
-        self.section(!file.imports.is_empty() || !file.public_imports.is_empty());
-        for (keyword, paths) in [
-            ("import ", &file.imports),
-            ("import public ", &file.public_imports),
-        ] {
-            let mut paths: Vec<_> = paths.iter().collect();
-            if self.normalizes() {
-                paths.sort();
-                paths.dedup();
-            }
-            for path in paths {
-                self.put(&[keyword]);
-                quote(path, &mut self.out);
-                self.put(&[";\n"]);
-            }
-        }
+        self.imports(&file.imports);
         self.option_section(&file.body.options);
         self.definitions(&file.body);
         self.extends(&file.body.extends);
         self.section(!file.services.is_empty());
         file.services.iter().for_each(|it| self.service(it));
+    }
+
+    /// Confluent's text leaves weak imports out. They become plain ones, which every client can read.
+    fn imports(&mut self, imports: &[(ImportKind, String)]) {
+        let kept = imports
+            .iter()
+            .filter(|(kind, _)| self.is_exact || *kind != ImportKind::Weak);
+        let mut lines: Vec<_> = kept
+            .map(|(kind, path)| (*kind == ImportKind::Public, path))
+            .collect();
+        if self.normalizes() {
+            lines.sort();
+            lines.dedup();
+        } else {
+            lines.sort_by_key(|(is_public, _)| *is_public);
+        }
+        self.section(!lines.is_empty());
+        for (is_public, path) in lines {
+            self.put(&[if is_public {
+                "import public "
+            } else {
+                "import "
+            }]);
+            quote(path, &mut self.out);
+            self.put(&[";\n"]);
+        }
     }
 
     /// Messages keep their order in every style, because records name them by position.
@@ -129,7 +152,7 @@ impl Printer<'_> {
         let outer = self.scope;
         self.scope = self.types.child(outer, &message.name);
         self.open(&[" {"]);
-        self.ranges("reserved ", &message.reserved);
+        self.ranges("reserved ", &message.reserved, MAX_FIELD_NUMBER);
         self.option_section(&message.options);
         self.fields(&message.fields, false);
         self.section(!message.oneofs.is_empty());
@@ -147,7 +170,7 @@ impl Printer<'_> {
         }
         self.fields(&message.fields, true);
         if self.style != Style::WithoutExtensions {
-            self.ranges("extensions ", &message.extension_ranges);
+            self.ranges("extensions ", &message.extension_ranges, MAX_FIELD_NUMBER);
         }
         self.extends(&message.extends);
         self.definitions(message);
@@ -243,7 +266,8 @@ impl Printer<'_> {
         written.into()
     }
 
-    fn ranges(&mut self, keyword: &str, statements: &[Ranges]) {
+    /// Ranges that reach `max` end with that word.
+    fn ranges(&mut self, keyword: &str, statements: &[Ranges], max: i32) {
         self.section(!statements.is_empty());
         let size = if self.normalizes() { 1 } else { usize::MAX };
         let mut lines = Vec::new();
@@ -264,20 +288,20 @@ impl Printer<'_> {
         for (items, options) in lines {
             for (i, item) in items.iter().enumerate() {
                 self.put(&[if i == 0 { keyword } else { ", " }]);
-                self.range(item);
+                self.range(item, max);
             }
             self.bracketed(options);
             self.put(&[";\n"]);
         }
     }
 
-    fn range(&mut self, range: &Range) {
+    fn range(&mut self, range: &Range, max: i32) {
         match *range {
             Range::Name(ref name) => quote(name, &mut self.out),
             Range::Numbers(first, last) => {
                 self.put(&[&first.to_string()]);
                 match last.filter(|&last| last != first || !self.normalizes()) {
-                    Some(MAX_FIELD_NUMBER..) => self.put(&[" to max"]),
+                    Some(last) if last >= max => self.put(&[" to max"]),
                     Some(last) => self.put(&[" to ", &last.to_string()]),
                     None => {}
                 }
@@ -287,12 +311,27 @@ impl Printer<'_> {
 
     fn enumeration(&mut self, it: &Enum) {
         self.open(&["enum ", &it.name, " {"]);
-        self.ranges("reserved ", &it.reserved);
+        let max = if self.is_exact {
+            i32::MAX
+        } else {
+            MAX_FIELD_NUMBER
+        };
+        self.ranges("reserved ", &it.reserved, max);
         self.section(it.reserved.is_empty() && !(it.options.is_empty() && it.constants.is_empty()));
         self.statements(&self.shown(&it.options));
         let mut constants: Vec<_> = it.constants.iter().collect();
         if self.normalizes() {
             constants.sort_by_key(|it| (it.number, &it.name));
+        }
+        if self.normalizes() && self.is_exact {
+            // The first constant is the default, and the first name of a number is the one in JSON.
+            let linked = self
+                .types
+                .enumeration(self.types.child(self.scope, &it.name));
+            constants.sort_by_key(|constant| {
+                let is_alias = linked.names.get(&constant.number) != Some(&constant.name);
+                (constant.number != linked.default, constant.number, is_alias)
+            });
         }
         for constant in constants {
             self.put(&[&constant.name, " = ", &constant.number.to_string()]);
@@ -327,7 +366,7 @@ impl Printer<'_> {
         let kept = |it: &&Setting| !it.custom || it.name.starts_with("confluent.");
         match self.style {
             Style::Canonical => options.to_vec(),
-            Style::Normalized => normal::options(options, self.types, self.scope),
+            Style::Normalized => normal::options(options, self.types, self.scope, self.is_exact),
             Style::WithoutExtensions => options.iter().filter(kept).cloned().collect(),
         }
     }
@@ -376,9 +415,14 @@ impl Printer<'_> {
     fn value(&mut self, value: &Value) {
         match value {
             Value::Word(word) => self.put(&[word]),
-            Value::Text(text) => {
+            Value::Text(text) | Value::Bytes(text) => {
                 self.put(&[]);
-                quote(text, &mut self.out);
+                let is_octal: fn(char) -> bool = match value {
+                    _ if !self.is_exact => |_| false,
+                    Value::Bytes(_) => |c| c == '\0' || !c.is_ascii(),
+                    _ => |c| c == '\0',
+                };
+                quote_with_octal(text, is_octal, &mut self.out);
             }
             Value::List(list) => self.lines(["[\n", "]"], list.len(), &|p, i| p.value(&list[i])),
             Value::Map(entries) => self.lines(["{\n", "}"], entries.len(), &|p, i| {

@@ -1,5 +1,6 @@
 //! Reads the words, numbers and strings of a `.proto` file, and skips its comments.
 
+use super::strings::Literal;
 use crate::limits::{DEPTH, PROTOBUF_NAME_BYTES};
 use crate::protobuf::tree::integer;
 
@@ -24,31 +25,6 @@ pub fn is_word(c: char) -> bool {
     c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.' | '+')
 }
 
-/// Appends a string in quotes, with the escapes that Confluent's registry uses.
-pub fn quote(text: &str, out: &mut String) {
-    out.push('"');
-    for c in text.chars() {
-        match ESCAPES.iter().find(|it| it.1 == c) {
-            Some((letter, _)) => out.extend(['\\', *letter]),
-            None => out.push(c),
-        }
-    }
-    out.push('"');
-}
-
-const ESCAPES: [(char, char); 10] = [
-    ('a', '\x07'),
-    ('b', '\x08'),
-    ('f', '\x0c'),
-    ('n', '\n'),
-    ('r', '\r'),
-    ('t', '\t'),
-    ('v', '\x0b'),
-    ('\\', '\\'),
-    ('\'', '\''),
-    ('"', '"'),
-];
-
 pub struct Scanner<'a> {
     text: &'a str,
     /// Starts with a token, or is empty.
@@ -68,7 +44,9 @@ impl<'a> Scanner<'a> {
     fn advance(&mut self, bytes: usize) {
         self.rest = &self.rest[bytes..];
         loop {
-            self.rest = self.rest.trim_ascii_start();
+            self.rest = self
+                .rest
+                .trim_start_matches([' ', '\t', '\n', '\r', '\x0b', '\x0c']);
             let block = self.rest.strip_prefix("/*");
             if self.rest.starts_with("//") {
                 self.rest = self.rest.split_once('\n').map_or("", |it| it.1);
@@ -125,6 +103,15 @@ impl<'a> Scanner<'a> {
         found
     }
 
+    /// For a keyword that a dot or a sign can follow without a space, as in `repeated.shop.Order`.
+    pub fn eat_keyword(&mut self, keyword: &str) -> bool {
+        let found = self.peek_word().split(['.', '-']).next() == Some(keyword);
+        if found {
+            self.advance(keyword.len());
+        }
+        found
+    }
+
     pub fn require(&mut self, c: char) -> Parsed<()> {
         if self.eat(c) {
             return Ok(());
@@ -145,8 +132,24 @@ impl<'a> Scanner<'a> {
         self.depth -= 1;
     }
 
-    pub fn word(&mut self, what: &str) -> Parsed<String> {
-        self.take(self.peek_word(), what)
+    /// A name with dots. Spaces and comments may surround each dot.
+    pub fn dotted(&mut self, what: &str) -> Parsed<String> {
+        let at = self.at();
+        let mut name = self.take(self.peek_word(), what)?;
+        while name.ends_with('.') || self.rest.starts_with('.') {
+            name += &self.take(self.peek_word(), "the rest of the name")?;
+            check_length(&name).map_err(|problem| Flaw { at, problem })?;
+        }
+        Ok(name)
+    }
+
+    /// A number, a boolean or a constant. Spaces and comments may follow its sign.
+    pub fn constant(&mut self, what: &str) -> Parsed<String> {
+        let mut word = self.take(self.peek_word(), what)?;
+        if word == "-" {
+            word += &self.take(self.peek_word(), what)?;
+        }
+        Ok(word)
     }
 
     /// A word without dots.
@@ -159,23 +162,23 @@ impl<'a> Scanner<'a> {
         if word.is_empty() {
             return self.expected(what);
         }
-        if word.strip_prefix('.').unwrap_or(word).len() > PROTOBUF_NAME_BYTES {
-            return self.fail(format!(
-                "'{word:.60}...' is longer than {PROTOBUF_NAME_BYTES} bytes"
-            ));
+        if let Err(problem) = check_length(word) {
+            return self.fail(problem);
         }
         self.advance(word.len());
         Ok(word.into())
     }
 
-    /// Unlike protoc, Confluent's registry reads a number with a leading zero as decimal.
+    /// A leading zero means octal. Stored schemas can have `09`, which is read as decimal.
     pub fn number(&mut self) -> Parsed<i32> {
-        let word = self.peek_word();
-        let other = || integer(word)?.try_into().ok();
-        let Some(number) = word.parse().ok().or_else(other) else {
-            return self.expected("an integer of 32 bits");
+        const WHAT: &str = "an integer of 32 bits";
+        let start = self.rest;
+        let word = self.constant(WHAT)?;
+        let number = integer(&word).or_else(|| word.parse().ok());
+        let Some(number) = number.and_then(|it| it.try_into().ok()) else {
+            self.rest = start;
+            return self.expected(WHAT);
         };
-        self.advance(word.len());
         Ok(number)
     }
 
@@ -183,45 +186,31 @@ impl<'a> Scanner<'a> {
         self.rest.starts_with(['"', '\''])
     }
 
-    /// Adjacent strings are joined.
     pub fn string(&mut self) -> Parsed<String> {
+        self.literal().map(Literal::into_text)
+    }
+
+    /// Adjacent strings are joined.
+    pub fn literal(&mut self) -> Parsed<Literal> {
         if !self.at_string() {
             return self.expected("a string in quotes");
         }
-        let mut out = String::new();
+        let mut literal = Literal::default();
         while self.at_string() {
-            let Some(after) = unquote(self.rest, &mut out) else {
+            let Some(after) = literal.read(self.rest) else {
                 return self.fail("the string has no end, or an invalid escape".into());
             };
             self.advance(self.rest.len() - after.len());
         }
-        Ok(out)
+        Ok(literal)
     }
 }
 
-/// Appends the string at the start of `text`, and returns the rest.
-fn unquote<'a>(text: &'a str, out: &mut String) -> Option<&'a str> {
-    let mut chars = text.chars();
-    let end = chars.next()?;
-    loop {
-        match chars.next()? {
-            c if c == end => return Some(chars.as_str()),
-            '\\' => {
-                let escape = chars.as_str();
-                let (digits, radix, most) = match chars.next()? {
-                    'x' | 'X' => (chars.as_str(), 16, 2),
-                    '0'..='7' => (escape, 8, 3),
-                    c => {
-                        out.push(ESCAPES.iter().find(|it| it.0 == c).map_or(c, |it| it.1));
-                        continue;
-                    }
-                };
-                let run = digits.chars().take(most).take_while(|c| c.is_digit(radix));
-                let (digits, after) = digits.split_at(run.count());
-                out.push(char::from_u32(u32::from_str_radix(digits, radix).ok()?)?);
-                chars = after.chars();
-            }
-            c => out.push(c),
-        }
+fn check_length(word: &str) -> Result<(), String> {
+    if word.strip_prefix('.').unwrap_or(word).len() > PROTOBUF_NAME_BYTES {
+        return Err(format!(
+            "'{word:.60}...' is longer than {PROTOBUF_NAME_BYTES} bytes"
+        ));
     }
+    Ok(())
 }
