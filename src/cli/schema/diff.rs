@@ -7,20 +7,22 @@ use clap::Args;
 use serde_json::json;
 use similar::TextDiff;
 
-use super::format::recognize;
+use super::file::FileOptions;
 use super::layout::pretty;
-use super::{file, lookup};
+use super::lookup;
 use crate::error::{CliError, Result};
 use crate::output::{Format, note};
 use klamm_base::visible::escaped;
-use klamm_client::registry::{Definition, Registry, RegistryError, Stored, Version};
+use klamm_client::registry::{
+    Definition, Pending, Reference, Registry, RegistryError, Stored, Version,
+};
 
 /// After this time, the difference is still right, but may be longer than necessary.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 #[derive(Args)]
 #[command(
-    after_help = "Each side is a number, latest, or a file; - is the standard input. Without a side, the command compares the last two versions. With one, it compares an older version with the latest one, or the latest one with a file. The layout of a file makes no difference.
+    after_help = "Each side is a number, latest, or a file; - is the standard input. Without a side, the command compares the last two versions. With one, it compares an older version with the latest one, or the latest one with a file. A file is compared as 'klamm schema register' would store it, with the files that it imports. Its layout makes no difference.
 
 Examples:
   klamm schema diff orders-value
@@ -37,6 +39,8 @@ pub struct Diff {
     /// Exit with 1 if there is a difference
     #[arg(long)]
     exit_code: bool,
+    #[command(flatten)]
+    options: FileOptions,
 }
 
 struct Side {
@@ -44,14 +48,16 @@ struct Side {
     text: String,
 }
 
+/// The old side and the new one.
+type Pair = [Side; 2];
+
 impl Diff {
     pub async fn run(self, registry: &Registry, format: Format) -> Result {
-        let [old, new] = self.sides(registry).await?;
-        let is_equal = old.text == new.text;
-        let mut config = TextDiff::configure();
-        let diff = config.timeout(PATIENCE).diff_lines(&old.text, &new.text);
+        let pairs = self.pairs(registry).await?;
+        let [old, new] = &pairs[0];
         let (old_name, new_name) = (escaped(&old.name), escaped(&new.name));
-        let diff = diff.unified_diff().header(&old_name, &new_name).to_string();
+        let diff: String = pairs.iter().map(unified).collect();
+        let is_equal = pairs.iter().all(|[old, new]| old.text == new.text);
         let answer = json!({ "old": old.name, "new": new.name, "equal": is_equal, "diff": diff });
         format.print(&answer, || {
             if is_equal {
@@ -65,7 +71,8 @@ impl Diff {
         }
     }
 
-    async fn sides(&self, registry: &Registry) -> Result<[Side; 2]> {
+    /// The two sides, and then the imports that have changed.
+    async fn pairs(&self, registry: &Registry) -> Result<Vec<Pair>> {
         let stored = async |version| lookup::existing(registry, &self.subject, version).await;
         let words: Vec<&str> = self.sides.iter().map(String::as_str).collect();
         let (old, new) = match words[..] {
@@ -77,12 +84,16 @@ impl Diff {
         match (old.parse::<Version>(), new.parse::<Version>()) {
             (Ok(old), Ok(new)) => {
                 let both = [stored(old).await?, stored(new).await?];
-                Ok(both.map(|it| with_references(&it)))
+                Ok(vec![both.map(|stored| {
+                    let mut side = of_version(&stored, &stored.definition.text);
+                    side.add_references(&stored.definition.references);
+                    side
+                })])
             }
-            (Ok(version), Err(_)) => beside(registry, stored(version).await?, &new).await,
+            (Ok(version), Err(_)) => self.beside(registry, version, &new).await,
             (Err(_), Ok(version)) => {
-                let [version, file] = beside(registry, stored(version).await?, &old).await?;
-                Ok([file, version])
+                let pairs = self.beside(registry, version, &old).await?.into_iter();
+                Ok(pairs.map(|[version, file]| [file, version]).collect())
             }
             (Err(why), Err(_)) => Err(CliError::Usage(format!("{old}: {why}"))),
         }
@@ -101,6 +112,126 @@ impl Diff {
             }
         }
     }
+
+    /// A version and a file, and each changed import with the latest version of its subject.
+    async fn beside(&self, registry: &Registry, version: Version, path: &str) -> Result<Vec<Pair>> {
+        let (subject, options) = (&self.subject, &self.options);
+        let stored = lookup::existing(registry, subject, version).await?;
+        let file = options
+            .load_beside(registry, subject, Path::new(path), &stored.definition)
+            .await?;
+        let texts = Texts {
+            registry,
+            pending: &file.pending,
+            normalize: options.normalize,
+        };
+        let mut pair = texts
+            .pair(&stored.subject, Some(&stored), &file.name, &file.definition)
+            .await?;
+        // The registry decides what is the same schema, because it knows metadata and older spellings.
+        let found = file.find(registry, subject, options.normalize).await?;
+        let [old, new] = &mut pair;
+        match found {
+            Some(found) if found.id == stored.id => new.text.clone_from(&old.text),
+            None if version == Version::Latest && old.text == new.text => {
+                new.text += "// A registration would not find this version, because of the settings of the subject.\n";
+            }
+            _ => {}
+        }
+        let mut pairs = vec![pair];
+        for import in &file.pending {
+            let latest = match registry.version(&import.subject, Version::Latest).await {
+                Err(error) if error.is_not_found() => None,
+                latest => Some(latest?),
+            };
+            let pair = texts.pair(
+                &import.subject,
+                latest.as_ref(),
+                &import.file,
+                &import.definition,
+            );
+            pairs.push(pair.await?);
+        }
+        Ok(pairs)
+    }
+}
+
+/// Prints schemas as the registry stores them.
+struct Texts<'a> {
+    registry: &'a Registry,
+    pending: &'a [Pending],
+    normalize: bool,
+}
+
+impl Texts<'_> {
+    async fn pair(
+        &self,
+        subject: &str,
+        stored: Option<&Stored>,
+        name: &str,
+        file: &Definition,
+    ) -> Result<Pair> {
+        let normalize = self.normalize || self.registry.normalizes(subject).await?;
+        let mut references = file.references.clone();
+        if normalize {
+            references.sort();
+            references.dedup();
+        }
+        let mut new = Side {
+            name: name.into(),
+            text: pretty(
+                file.format,
+                &self.text(subject, name, file, normalize).await?,
+            ),
+        };
+        let Some(stored) = stored else {
+            let name = format!("{subject} (no version)");
+            let text = String::new();
+            return Ok([Side { name, text }, new]);
+        };
+        let text = self
+            .text(subject, subject, &stored.definition, false)
+            .await?;
+        let mut old = of_version(stored, &text);
+        if stored.definition.references != references {
+            old.add_references(&stored.definition.references);
+            new.add_references(&references);
+        }
+        Ok([old, new])
+    }
+
+    async fn text(
+        &self,
+        subject: &str,
+        name: &str,
+        schema: &Definition,
+        normalize: bool,
+    ) -> Result<String> {
+        match self
+            .registry
+            .parse_with(subject, schema, self.pending)
+            .await
+        {
+            Ok(parsed) if normalize => Ok(parsed.normalized()),
+            Ok(parsed) => Ok(parsed.canonical()),
+            Err(RegistryError::Unusable(why)) => {
+                note(escaped(&format!(
+                    "warning: {name} is compared as it is written: {why}"
+                )));
+                Ok(schema.text.clone())
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
+impl Side {
+    /// Two schemas can differ only in their references.
+    fn add_references(&mut self, references: &[Reference]) {
+        for reference in references {
+            self.text += &format!("// Reference: {}\n", escaped(&reference.to_string()));
+        }
+    }
 }
 
 fn of_version(stored: &Stored, text: &str) -> Side {
@@ -110,43 +241,9 @@ fn of_version(stored: &Stored, text: &str) -> Side {
     }
 }
 
-/// Two versions can differ only in their references.
-fn with_references(stored: &Stored) -> Side {
-    let mut side = of_version(stored, &stored.definition.text);
-    for reference in &stored.definition.references {
-        side.text += &format!("// Reference: {}\n", escaped(&reference.to_string()));
-    }
-    side
-}
-
-/// A version and a file, both in canonical text. The file gets the references of the version.
-async fn beside(registry: &Registry, stored: Stored, path: &str) -> Result<[Side; 2]> {
-    let format = stored.definition.format;
-    let mut file = file::read(Path::new(path), |path, text| {
-        recognize(path, text).or(Ok(format))
-    })
-    .await?;
-    file.definition.references = stored.definition.references.clone();
-    let canonical =
-        async |name: &str, schema: &Definition| match registry.parse(&stored.subject, schema).await
-        {
-            Ok(parsed) => Ok(parsed.canonical()),
-            Err(RegistryError::Unusable(why)) => {
-                note(escaped(&format!(
-                    "warning: {name} is compared as it is written: {why}"
-                )));
-                Ok(schema.text.clone())
-            }
-            Err(error) => Err(error),
-        };
-    let version = of_version(
-        &stored,
-        &canonical(&stored.subject, &stored.definition).await?,
-    );
-    let text = canonical(&file.name, &file.definition).await?;
-    let file = Side {
-        name: file.name,
-        text: pretty(file.definition.format, &text),
-    };
-    Ok([version, file])
+fn unified([old, new]: &Pair) -> String {
+    let mut config = TextDiff::configure();
+    let diff = config.timeout(PATIENCE).diff_lines(&old.text, &new.text);
+    let (old_name, new_name) = (escaped(&old.name), escaped(&new.name));
+    diff.unified_diff().header(&old_name, &new_name).to_string()
 }

@@ -1,20 +1,20 @@
 //! A schema in a file or in the standard input, with its references.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use clap::Args;
 
 use super::format::{FormatName, recognize};
-use super::{imports, lookup, reasons};
+use super::{lookup, reasons};
 use crate::error::{CliError, Result};
 use crate::files;
 use crate::output::note;
 use klamm_base::visible::escaped;
 use klamm_client::registry::{
-    Definition, Reference, Registry, RegistryError, Version, in_context_of,
+    Definition, Pending, Reference, Registry, RegistryError, Stored, Version, in_context_of,
 };
-use klamm_schema::{Format, limits};
+use klamm_schema::{Format, limits, protobuf_imports};
 
 /// A file is larger than its schema because of comments, indentation and UTF-16.
 const FILE_BYTES: u64 = 8 * limits::SCHEMA_BYTES as u64;
@@ -57,6 +57,8 @@ pub struct SchemaFile {
     /// The file, for messages.
     pub name: String,
     pub definition: Definition,
+    /// The direct and indirect imports that are not registered yet, each after those that it imports.
+    pub pending: Vec<Pending>,
 }
 
 /// A schema in its subject.
@@ -72,8 +74,11 @@ struct Linker<'a> {
     options: &'a FileOptions,
     subject: &'a str,
     directories: Vec<PathBuf>,
-    /// Whether imports may be registered.
+    /// Whether imports are registered. Otherwise they become `pending`.
     registers: bool,
+    pending: Vec<Pending>,
+    /// For imports that are neither a file nor a subject.
+    fallbacks: &'a [Reference],
     /// By the path of the import. `None` while its own imports are resolved.
     imports: BTreeMap<String, Option<Reference>>,
 }
@@ -88,30 +93,79 @@ impl FileOptions {
         path: &Path,
         registers: bool,
     ) -> Result<SchemaFile> {
+        let mut file = self.read(path, None).await?;
+        let linker = self.linker(registry, subject, path);
+        Linker {
+            registers,
+            ..linker
+        }
+        .complete(&mut file)
+        .await?;
+        Ok(file)
+    }
+
+    /// Reads a schema for a comparison with a version, and registers nothing. The version supplies the
+    /// format and the references that the file and the options leave open.
+    pub async fn load_beside(
+        &self,
+        registry: &Registry,
+        subject: &str,
+        path: &Path,
+        version: &Definition,
+    ) -> Result<SchemaFile> {
+        let mut file = self.read(path, Some(version.format)).await?;
+        let fallbacks = &version.references;
+        if file.definition.format != Format::Protobuf && self.reference.is_empty() {
+            file.definition.references.clone_from(fallbacks);
+            return Ok(file);
+        }
+        let linker = self.linker(registry, subject, path);
+        match (Linker {
+            fallbacks,
+            ..linker
+        })
+        .complete(&mut file)
+        .await
+        {
+            Err(CliError::Failed { message, .. }) => {
+                note(escaped(&format!(
+                    "warning: the references are not compared: {message}"
+                )));
+                file.definition.references.clone_from(fallbacks);
+            }
+            linked => linked?,
+        }
+        Ok(file)
+    }
+
+    async fn read(&self, path: &Path, otherwise: Option<Format>) -> Result<SchemaFile> {
         let format_of = |path: &Path, text: &str| match self.format {
             Some(name) => Ok(name.into()),
-            None => recognize(path, text),
+            None => recognize(path, text).or_else(|why| otherwise.ok_or(why)),
         };
-        let mut file = read(path, format_of).await?;
-        let beside = path.parent().unwrap_or(path).to_owned();
-        let mut linker = Linker {
+        read(path, format_of).await
+    }
+
+    fn linker<'a>(&'a self, registry: &'a Registry, subject: &'a str, path: &Path) -> Linker<'a> {
+        let mut directories = self.proto_path.clone();
+        if directories.is_empty() {
+            directories = vec![path.parent().unwrap_or(path).to_owned(), PathBuf::new()];
+        }
+        Linker {
             registry,
             options: self,
             subject,
-            directories: match self.proto_path.is_empty() {
-                true => vec![beside, PathBuf::new()],
-                false => self.proto_path.clone(),
-            },
-            registers,
+            directories,
+            registers: false,
+            pending: Vec::new(),
+            fallbacks: &[],
             imports: BTreeMap::new(),
-        };
-        linker.link(&mut file, 0).await?;
-        Ok(file)
+        }
     }
 }
 
 /// Reads a schema without its references. `-` is the standard input.
-pub async fn read(
+async fn read(
     path: &Path,
     format_of: impl Fn(&Path, &str) -> Result<Format, String>,
 ) -> Result<SchemaFile> {
@@ -135,10 +189,37 @@ pub async fn read(
         text,
         references: Vec::new(),
     };
-    Ok(SchemaFile { name, definition })
+    Ok(SchemaFile {
+        name,
+        definition,
+        pending: Vec::new(),
+    })
 }
 
 impl SchemaFile {
+    /// The version of the subject that has this schema.
+    pub async fn find(
+        &self,
+        registry: &Registry,
+        subject: &str,
+        normalize: bool,
+    ) -> Result<Option<Stored>> {
+        let references = &self.definition.references;
+        if references.iter().any(|it| it.version == Pending::VERSION) {
+            return Ok(None);
+        }
+        // A lookup also finds subjects of this name in other contexts.
+        let is_elsewhere = |stored: &Stored| {
+            let context = stored.subject.strip_suffix(subject);
+            context.is_some_and(|it| it.starts_with(":.") && it.ends_with(':'))
+        };
+        match registry.find(subject, &self.definition, normalize).await {
+            // A registration or a check reports a refusal better, and may be allowed if the lookup is not.
+            Err(RegistryError::Refused { status: ..500, .. }) => Ok(None),
+            found => Ok(found?.filter(|stored| !is_elsewhere(stored))),
+        }
+    }
+
     /// Finds the schema in a subject, or adds it. A user who may only read can thus use existing ones.
     pub async fn register(
         &self,
@@ -147,12 +228,7 @@ impl SchemaFile {
         normalize: bool,
     ) -> Result<Entry> {
         let schema = &self.definition;
-        // The registration reports a refusal better, and may be allowed if the lookup is not.
-        let find = async || match registry.find(subject, schema, normalize).await {
-            Err(RegistryError::Refused { status: ..500, .. }) => Ok(None),
-            // A lookup also finds subjects of this name in other contexts.
-            found => found.map(|it| it.filter(|stored| stored.subject == subject)),
-        };
+        let find = async || self.find(registry, subject, normalize).await;
         if let Some(stored) = find().await? {
             return Ok(Entry {
                 id: stored.id,
@@ -198,10 +274,16 @@ impl SchemaFile {
 }
 
 impl Linker<'_> {
+    async fn complete(mut self, file: &mut SchemaFile) -> Result {
+        self.link(file, 0).await?;
+        file.pending = self.pending;
+        Ok(())
+    }
+
     async fn link(&mut self, file: &mut SchemaFile, depth: usize) -> Result {
         let named = self.options.reference.iter();
         let names = match file.definition.format {
-            Format::Protobuf => imports::of(&file.definition.text),
+            Format::Protobuf => protobuf_imports(&file.definition.text),
             _ => named.map(|it| it.name.clone()).collect(),
         };
         for name in names {
@@ -235,10 +317,14 @@ impl Linker<'_> {
         self.imports.insert(path.to_owned(), None);
         let subject = in_context_of(self.subject, path);
         let mut places = self.directories.iter().map(|it| it.join(path));
-        let version = match places.find(|it| imports::stays_inside(path) && it.is_file()) {
+        let version = match places.find(|it| stays_inside(path) && it.is_file()) {
             Some(place) => self.version_of(&place, &subject, depth).await?,
             None => match self.registry.version(&subject, Version::Latest).await {
                 Err(error) if error.is_not_found() => {
+                    if let Some(fallback) = self.fallbacks.iter().find(|it| it.name == path) {
+                        self.imports.insert(path.to_owned(), Some(fallback.clone()));
+                        return Ok(fallback.clone());
+                    }
                     return Err(CliError::failed_with_tip(
                         format!(
                             "{parent} imports {path}, which is neither a file in the searched directories nor a subject"
@@ -266,23 +352,27 @@ impl Linker<'_> {
         let mut file = read(place, |_, _| Ok(Format::Protobuf)).await?;
         self.link(&mut file, depth + 1).await?;
         let (registry, normalize) = (self.registry, self.options.normalize);
-        let version = if self.registers {
+        if self.registers {
             let entry = file.register(registry, subject, normalize).await?;
             if entry.is_new {
                 note(escaped(&entry.sentence(&file.name, subject)));
             }
-            entry.version
-        } else {
-            let found = registry.find(subject, &file.definition, normalize).await;
-            let found = found.map_err(|error| file.refused(subject, error))?;
-            found.map(|stored| stored.version)
-        };
-        version.ok_or_else(|| {
-            CliError::failed_with_tip(
-                format!("the imported file {} is not a version of subject {subject}", file.name),
-                format!("the registry can check only with registered imports; 'klamm schema register {subject} {}' adds it", file.name),
-            )
-        })
+            return entry.version.ok_or_else(|| {
+                CliError::failed(format!(
+                    "the registry does not show the version of {} in subject {subject}; name it with --reference",
+                    file.name
+                ))
+            });
+        }
+        if let Some(stored) = file.find(registry, subject, normalize).await? {
+            return Ok(stored.version);
+        }
+        self.pending.push(Pending {
+            subject: subject.to_owned(),
+            definition: file.definition,
+            file: file.name,
+        });
+        Ok(Pending::VERSION)
     }
 }
 
@@ -298,6 +388,13 @@ impl Entry {
             false => format!("Nothing changed: {file} is already {place}."),
         }
     }
+}
+
+/// Whether a path stays in the directory that is searched. Otherwise a schema could have any file of
+/// this machine sent to the registry.
+fn stays_inside(path: &str) -> bool {
+    let mut parts = Path::new(path).components();
+    parts.all(|it| matches!(it, Component::Normal(_) | Component::CurDir))
 }
 
 /// A `$ref` can contain `=`, and a subject can contain `@`.

@@ -6,7 +6,6 @@ mod delete;
 mod diff;
 pub(super) mod file;
 mod format;
-mod imports;
 mod layout;
 mod list;
 pub(super) mod lookup;

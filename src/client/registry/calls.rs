@@ -3,14 +3,14 @@
 use bytes::Bytes;
 use hyper::Method;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
-use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::error::RegistryError;
 use super::exchange::Call;
 use super::failover::Registry;
-use super::stored::{Definition, Registered, Stored, Verdict, Version};
+use super::stored::{Definition, Pending, Registered, Stored, Verdict, Version};
 use klamm_schema::framing::SchemaId;
 
 type Result<T> = std::result::Result<T, RegistryError>;
@@ -23,6 +23,20 @@ const MOST_PAGES: usize = 10_000;
 struct Config {
     #[serde(rename = "compatibilityLevel")]
     level: Option<String>,
+    normalize: Option<bool>,
+}
+
+#[derive(Deserialize)]
+struct Mode {
+    mode: String,
+}
+
+#[derive(Serialize)]
+struct Checked<'a> {
+    #[serde(flatten)]
+    schema: &'a Definition,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    imports: &'a [Pending],
 }
 
 #[derive(Deserialize)]
@@ -105,20 +119,36 @@ impl Registry {
         self.post(&target, schema).await
     }
 
-    /// Without a version, it checks what a registration would check.
+    /// Without a version, it checks what a registration would check. Only klamm's registry knows
+    /// `imports`; [`Verdict::is_dry_run`] shows that.
     pub async fn check(
         &self,
         subject: &str,
         version: Option<Version>,
         schema: &Definition,
+        imports: &[Pending],
         normalize: bool,
     ) -> Result<Verdict> {
         let version = version.map(|it| format!("/{it}")).unwrap_or_default();
         let target = format!(
-            "/compatibility/subjects/{}/versions{version}?verbose=true&normalize={normalize}",
+            "/compatibility/subjects/{}/versions{version}?verbose=true&dryRun=true&normalize={normalize}",
             encoded(subject)
         );
-        self.post(&target, schema).await
+        self.post(&target, &Checked { schema, imports }).await
+    }
+
+    /// The mode that applies to a subject, such as `READONLY`. `None` if the registry does not show it.
+    pub async fn mode(&self, subject: &str) -> Result<Option<String>> {
+        let target = format!("/mode/{}?defaultToGlobal=true", encoded(subject));
+        let mode: Option<Mode> = if_shown(self.get(&target).await)?;
+        Ok(mode.map(|it| it.mode))
+    }
+
+    /// Whether the settings of a subject normalize every schema, as far as the registry shows them.
+    pub async fn normalizes(&self, subject: &str) -> Result<bool> {
+        let target = format!("{}?defaultToGlobal=true", config_path(Some(subject)));
+        let config: Option<Config> = if_shown(self.get(&target).await)?;
+        Ok(config.and_then(|it| it.normalize) == Some(true))
     }
 
     /// Deletes one version, or all. `latest` is not offered, because a retry would delete another one.
@@ -153,8 +183,8 @@ impl Registry {
         self.call(Method::GET, target, Bytes::new()).await
     }
 
-    async fn post<T: DeserializeOwned>(&self, target: &str, schema: &Definition) -> Result<T> {
-        let body = serde_json::to_vec(schema).expect("it has only texts and numbers");
+    async fn post<T: DeserializeOwned>(&self, target: &str, body: &impl Serialize) -> Result<T> {
+        let body = serde_json::to_vec(body).expect("it has only texts and numbers");
         self.call(Method::POST, target, body.into()).await
     }
 
@@ -187,6 +217,14 @@ impl Registry {
 fn optional<T>(answer: Result<T>) -> Result<Option<T>> {
     match answer {
         Err(error) if error.is_not_found() => Ok(None),
+        answer => answer.map(Some),
+    }
+}
+
+/// A setting may need a further right, and not every registry has it.
+fn if_shown<T>(answer: Result<T>) -> Result<Option<T>> {
+    match answer {
+        Err(RegistryError::Refused { status: ..500, .. }) => Ok(None),
         answer => answer.map(Some),
     }
 }

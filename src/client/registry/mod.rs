@@ -14,4 +14,6 @@ pub use failover::Registry;
 pub use klamm_schema::framing::Part;
 pub use login::Authorization;
 pub use server::{Server, Url};
-pub use stored::{Definition, Reference, Registered, Stored, Verdict, Version, in_context_of};
+pub use stored::{
+    Definition, Pending, Reference, Registered, Stored, Verdict, Version, in_context_of,
+};

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use super::error::RegistryError;
 use super::failover::Registry;
-use super::stored::{Definition, Stored, Version, in_context_of};
+use super::stored::{Definition, Pending, Version, in_context_of};
 use klamm_schema::limits::{REFERENCED_BYTES, REFERENCES};
 use klamm_schema::{Import, Schema};
 
@@ -20,7 +20,17 @@ struct Open {
 impl Registry {
     /// Parses a schema of `subject` with its direct and indirect references.
     pub async fn parse(&self, subject: &str, schema: &Definition) -> Result<Schema, RegistryError> {
-        let fetched = self.referenced(subject, schema).await?;
+        self.parse_with(subject, schema, &[]).await
+    }
+
+    /// The same for a schema that refers to files which are not registered yet.
+    pub async fn parse_with(
+        &self,
+        subject: &str,
+        schema: &Definition,
+        pending: &[Pending],
+    ) -> Result<Schema, RegistryError> {
+        let fetched = self.referenced(subject, schema, pending).await?;
         let imports = fetched.iter().map(|it| Import {
             name: &it.name,
             text: &it.definition.text,
@@ -35,6 +45,7 @@ impl Registry {
         &self,
         subject: &str,
         schema: &Definition,
+        pending: &[Pending],
     ) -> Result<Vec<Open>, RegistryError> {
         let mut path = vec![Open {
             name: String::new(),
@@ -54,7 +65,12 @@ impl Registry {
             }
             let subject = in_context_of(&parent.subject, &reference.subject);
             let version = Version::Number(reference.version);
-            let Stored { definition, .. } = self.version(&subject, version).await?;
+            let is_meant =
+                |it: &&Pending| reference.version == Pending::VERSION && it.subject == subject;
+            let definition = match pending.iter().find(is_meant) {
+                Some(import) => import.definition.clone(),
+                None => self.version(&subject, version).await?.definition,
+            };
             bytes += definition.text.len();
             if names.len() > REFERENCES || bytes > REFERENCED_BYTES {
                 return Err(RegistryError::Unusable(format!(

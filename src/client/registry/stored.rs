@@ -24,12 +24,29 @@ pub struct Definition {
     pub references: Vec<Reference>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
 pub struct Reference {
     /// How the schema calls the other one: a full name, a `$ref`, or the path of an import.
     pub name: String,
     pub subject: String,
     pub version: i32,
+}
+
+/// An imported file that a registration would add to its subject first. References to it have the version
+/// [`Pending::VERSION`].
+#[derive(Serialize)]
+pub struct Pending {
+    pub subject: String,
+    #[serde(flatten)]
+    pub definition: Definition,
+    /// For messages.
+    #[serde(skip)]
+    pub file: String,
+}
+
+impl Pending {
+    /// For a registry, this is the latest version.
+    pub const VERSION: i32 = -1;
 }
 
 /// A version of a subject.
@@ -54,11 +71,17 @@ pub struct Registered {
 }
 
 /// The result of a compatibility check.
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 pub struct Verdict {
     pub is_compatible: bool,
     #[serde(default)]
     pub messages: Vec<String>,
+    /// Whether the registry has tried the whole registration. Others only compare schemas.
+    #[serde(default, rename = "dryRun")]
+    pub is_dry_run: bool,
+    /// The position of the pending import that the messages are about.
+    #[serde(rename = "refusedImport")]
+    pub refused_import: Option<usize>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -91,7 +114,11 @@ impl fmt::Display for Version {
 
 impl fmt::Display for Reference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}={}@{}", self.name, self.subject, self.version)
+        write!(f, "{}={}@", self.name, self.subject)?;
+        match self.version {
+            Pending::VERSION => f.write_str("new"),
+            number => number.fmt(f),
+        }
     }
 }
 

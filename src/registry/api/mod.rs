@@ -1,6 +1,7 @@
 //! The routes of the registry. A handler is a plain function of the request and a snapshot.
 
 mod call;
+mod check;
 mod schemas;
 mod server;
 mod settings;
@@ -48,8 +49,8 @@ const ROUTES: &[(&str, &str, Need, Handler)] = &[
     ("GET", "/subjects/{subject}/versions/{version}/schema", Recent, subjects::text),
     ("GET", "/subjects/{subject}/versions/{version}/referencedby", Recent, subjects::referrers),
     ("POST", "/subjects/{subject}/versions/{version}/tags", Current, subjects::change_contract),
-    ("POST", "/compatibility/subjects/{subject}/versions", Current, subjects::test),
-    ("POST", "/compatibility/subjects/{subject}/versions/{version}", Current, subjects::test),
+    ("POST", "/compatibility/subjects/{subject}/versions", Current, check::check),
+    ("POST", "/compatibility/subjects/{subject}/versions/{version}", Current, check::check),
     ("GET", "/config", Recent, settings::config),
     ("PUT", "/config", Current, settings::change_config),
     ("DELETE", "/config", Current, settings::delete_config),

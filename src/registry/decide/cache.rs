@@ -42,7 +42,7 @@ impl Source {
         )
     }
 
-    fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         let contents = self.imports.iter().map(|it| &it.1).chain([&self.content]);
         LEAST_BYTES + contents.map(|it| it.definition.text.len()).sum::<usize>()
     }

@@ -3,8 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use serde_json::Value;
-
 use super::draft::{Draft, Submission};
 use super::find::{self, LATEST};
 use super::scene::{Scene, no_reference};
@@ -44,7 +42,7 @@ pub fn reasons(
 ) -> Result<Vec<String>, Error> {
     let (checks_fields, level) = (config.validate_fields == Some(true), config.level());
     let mut reasons = match checks_fields {
-        true => misuses_of_reserved_fields(&draft.definition, earlier.first().copied()),
+        true => misuses_of_reserved_fields(draft, earlier.first().copied()),
         false => Vec::new(),
     };
     reasons.extend(first_conflicts(scene, config, draft, earlier)?);
@@ -64,25 +62,20 @@ fn reserved_fields(definition: &Definition) -> BTreeSet<&str> {
     names.map(str::trim).filter(|it| !it.is_empty()).collect()
 }
 
-/// Protobuf reserves names in the schema itself, so its fields are not looked at.
-fn misuses_of_reserved_fields(new: &Definition, latest: Option<&Arc<Version>>) -> Vec<String> {
-    let reserved = reserved_fields(new);
+fn misuses_of_reserved_fields(new: &Draft, latest: Option<&Arc<Version>>) -> Vec<String> {
+    let reserved = reserved_fields(&new.definition);
     let earlier = latest
         .map(|it| reserved_fields(it.definition()))
         .unwrap_or_default();
     let removed = earlier.difference(&reserved).map(|name| {
         format!("The new schema has reserved field {name} removed from its metadata which is present in the old schema's metadata.")
     });
-    let tree: Value = serde_json::from_slice(new.text.as_bytes()).unwrap_or_default();
-    let fields = tree["fields"].as_array().into_iter().flatten();
-    let properties = tree["properties"]
-        .as_object()
-        .into_iter()
-        .flat_map(|it| it.keys());
-    let names = fields
-        .filter_map(|it| it["name"].as_str())
-        .chain(properties.map(String::as_str));
-    let used = names.filter(|name| reserved.contains(name)).map(|name| {
+    let mut fields = Vec::new();
+    if !reserved.is_empty() {
+        fields = new.schema.field_names();
+    }
+    let fields: BTreeSet<_> = fields.iter().map(String::as_str).collect();
+    let used = reserved.intersection(&fields).map(|name| {
         format!("The new schema has field that conflicts with the reserved field {name}.")
     });
     removed.chain(used).take(SHOWN_CONFLICTS).collect()

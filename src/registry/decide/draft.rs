@@ -34,6 +34,10 @@ pub struct Draft {
     /// With the canonical text, and with a number in every reference.
     pub definition: Definition,
     pub schema: Arc<Schema>,
+    /// The text that Confluent's registry and older releases store, if it is another one.
+    confluent_text: Option<Arc<str>>,
+    /// For [`Version::is_exact`].
+    pub is_exact: bool,
 }
 
 /// A version whose stored text is exactly the submitted one. Needs no parser.
@@ -81,16 +85,24 @@ impl Draft {
             ..definition.clone()
         };
         let schema = scene.parse(subject, &Content::new(bare))?;
-        let is_normalized = sent.normalize || config.normalize == Some(true);
-        if is_normalized && !scene.state.mode(subject).imports() {
+        let imports = scene.state.mode(subject).imports();
+        let is_normalized = (sent.normalize || config.normalize == Some(true)) && !imports;
+        let confluent_text = schema.confluent_text(is_normalized).map(Arc::<str>::from);
+        if is_normalized {
             definition.text = schema.normalized().into();
             definition.references.sort();
             definition.references.dedup();
-        } else {
+        } else if !imports || confluent_text.as_ref() != Some(&definition.text) {
+            // An import keeps Confluent's text, because the guid in records depends on it.
             definition.text = schema.canonical().into();
         }
         check_size(&definition)?;
-        Ok(Self { definition, schema })
+        Ok(Self {
+            confluent_text: confluent_text.filter(|text| *text != definition.text),
+            is_exact: is_normalized && definition.format == Format::Protobuf,
+            definition,
+            schema,
+        })
     }
 
     /// Adds what the configuration and the latest version contribute to metadata and rules.
@@ -128,7 +140,10 @@ impl Draft {
                 return false;
             }
             let has_same_references = own.references == other.references;
-            if has_same_references && own.text == other.text {
+            // An exact text that equals Confluent's was written that way, so it is another schema.
+            let is_from_confluent =
+                !it.is_exact && self.confluent_text.as_ref() == Some(&other.text);
+            if has_same_references && (own.text == other.text || is_from_confluent) {
                 return true;
             }
             (has_same_references || own.references.is_empty())

@@ -4,6 +4,7 @@ pub mod cache;
 pub mod compatibility;
 pub mod delete;
 pub mod draft;
+pub mod dry_run;
 pub mod find;
 pub mod register;
 pub mod scene;

@@ -18,7 +18,7 @@ use crate::model::names::{self, DEFAULT_CONTEXT};
 use crate::model::record::Record;
 use crate::model::settings::Config;
 use crate::model::state::State;
-use klamm_base::metadata::access::AclOperation::{AlterConfigs, Read, Write};
+use klamm_base::metadata::access::AclOperation::{self, AlterConfigs, Read, Write};
 use klamm_web::Error;
 
 /// With `is_forced`, compatibility is not checked.
@@ -27,6 +27,24 @@ pub fn register(
     name: &str,
     sent: &Submission,
     is_forced: bool,
+) -> Result<Decision<Version>, Error> {
+    decide(scene, name, sent, is_forced, Write)
+}
+
+/// What [`register`] would decide. The caller only needs the right to read, so the records must not be
+/// written.
+pub fn rehearse(scene: &Scene, name: &str, sent: &Submission) -> Result<Decision<Version>, Error> {
+    scene.subject(Read, name)?;
+    decide(scene, name, sent, false, Read)
+}
+
+/// `right` is needed for a new version.
+fn decide(
+    scene: &Scene,
+    name: &str,
+    sent: &Submission,
+    is_forced: bool,
+    right: AclOperation,
 ) -> Result<Decision<Version>, Error> {
     let state = scene.state;
     let target = state.alias(name).unwrap_or_else(|| name.into());
@@ -73,9 +91,10 @@ pub fn register(
         return Ok(Decision::only(Version::clone(found)));
     }
 
-    scene.subject(Write, name)?;
+    scene.subject(right, name)?;
     check_mode(state, &subject, sent.id.is_some())?;
-    let version = match sent.id {
+    let is_exact = draft.is_exact;
+    let mut version = match sent.id {
         Some(id) => imported(state, &subject, draft, id, sent.version)?,
         None => {
             let earlier = if is_forced { &[][..] } else { &live };
@@ -86,6 +105,7 @@ pub fn register(
             next(state, &subject, draft, sent.version)?
         }
     };
+    version.is_exact = is_exact;
     // A stored schema must stay readable, whatever its printer has made of it.
     scene.parse_stored(&version)?;
     Ok(Decision {
@@ -208,6 +228,7 @@ fn version(subject: &str, number: i32, id: i32, content: Arc<Content>) -> Versio
         id,
         content,
         is_deleted: false,
+        is_exact: false,
         timestamp: 0,
     }
 }

@@ -143,6 +143,11 @@ impl Scene<'_> {
         self.parse_source(source)
     }
 
+    pub fn bytes_with_references(&self, version: &Version) -> Result<usize, Error> {
+        let (source, _) = self.source(&version.subject, &version.content)?;
+        Ok(source.bytes())
+    }
+
     fn parse_source(&self, source: Source) -> Result<Arc<Schema>, Error> {
         if let Some(schema) = self.cache.get(&source) {
             return Ok(schema);

@@ -57,6 +57,8 @@ pub struct Version {
     pub content: Arc<Content>,
     /// Soft-deleted.
     pub is_deleted: bool,
+    /// Whether klamm has normalized its Protobuf text. Confluent's registry can lose values when it does.
+    pub is_exact: bool,
     /// Of its record.
     pub timestamp: TimestampMs,
 }

@@ -2,6 +2,7 @@
 
 pub mod content;
 pub mod contract;
+pub mod keys;
 pub mod names;
 pub mod record;
 pub mod settings;

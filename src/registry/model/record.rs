@@ -75,6 +75,9 @@ struct Value {
     schema: Option<Arc<str>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     deleted: Option<bool>,
+    /// Other registries ignore it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    exact: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     mode: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -114,6 +117,7 @@ impl Record {
             Self::Version(version) => {
                 let definition = version.definition().clone();
                 value.id = Some(version.id);
+                value.exact = version.is_exact.then_some(true);
                 value.schema_type = Some(definition.format.name().into());
                 value.references = definition.references;
                 (value.metadata, value.rule_set) = (definition.metadata, definition.rules);
@@ -125,6 +129,10 @@ impl Record {
             Self::ClearSubject(_) | Self::Context(_, true) => {}
         }
         (json(&key), Some(json(&value)))
+    }
+
+    pub fn encoded_key(&self) -> Vec<u8> {
+        json(&self.key())
     }
 
     fn key(&self) -> Key {
@@ -216,6 +224,7 @@ impl Value {
                 rules: self.rule_set,
             }),
             is_deleted: self.deleted.unwrap_or_default(),
+            is_exact: self.exact.unwrap_or_default(),
             timestamp,
         })
     }

@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::leader::Leader;
+use crate::model::keys::ForeignKeys;
 use crate::model::names::context_of;
 use crate::model::record::{Record, id_in};
 use crate::model::state::State;
@@ -36,6 +37,7 @@ pub struct View {
     /// The offset of the next record.
     pub position: Offset,
     pub state: State,
+    pub keys: ForeignKeys,
 }
 
 /// `None` until the topic has been read to its end.
@@ -172,6 +174,7 @@ impl Progress {
                 topic: Some(topic),
                 position,
                 state: State::default(),
+                keys: ForeignKeys::default(),
             },
             last_epoch: NO_LEADER_EPOCH,
             complete_at: None,
@@ -197,8 +200,11 @@ impl Progress {
 
     fn apply_record(&mut self, record: &owned::Record) {
         let key = record.key.as_deref().unwrap_or_default();
-        let applied = Record::decode(key, record.value.as_deref(), record.timestamp)
-            .and_then(|decoded| decoded.map_or(Ok(()), |it| self.view.state.apply(it)));
+        let decoded = Record::decode(key, record.value.as_deref(), record.timestamp);
+        if let Ok(Some(decoded)) = &decoded {
+            self.view.keys.note(key, record.value.is_some(), decoded);
+        }
+        let applied = decoded.and_then(|it| it.map_or(Ok(()), |it| self.view.state.apply(it)));
         let Err(reason) = applied else { return };
         if let Some((subject, id)) = record.value.as_deref().and_then(id_in) {
             self.view.state.reserve_id(context_of(&subject), id);

@@ -75,8 +75,9 @@ impl Writer {
         }
         check_topic(reader)?;
         let mut builder = BatchBuilder::new(Codec::None);
-        for (key, value) in records.iter().map(Record::encode) {
-            builder.push_plain(broker.record_time(), Some(&key), value.as_deref());
+        let records = view.keys.encode(records);
+        for (key, value) in &records {
+            builder.push_plain(broker.record_time(), Some(key), value.as_deref());
         }
         let newer = self.append(reader, view, builder.build()).await?;
         if newer.is_none() {

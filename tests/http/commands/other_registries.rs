@@ -1,6 +1,6 @@
 //! What the commands send to a registry, and how they cope with its failures.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener};
 use std::sync::mpsc::{Receiver, channel};
 
@@ -8,7 +8,7 @@ use super::records::raw;
 use super::start;
 use crate::cli::terminal::Terminal;
 
-/// A server for GET that gives each of its answers once. Status 0 closes the connection, as Kafka does.
+/// A server that gives each of its answers once. Status 0 closes the connection, as Kafka does.
 struct Scripted {
     address: SocketAddr,
     requests: Receiver<String>,
@@ -22,8 +22,14 @@ impl Scripted {
         std::thread::spawn(move || {
             for (status, body) in answers {
                 let (mut socket, _) = listener.accept().unwrap();
-                let lines = BufReader::new(&socket).lines().map(Result::unwrap);
+                let mut reader = BufReader::new(&socket);
+                let lines = reader.by_ref().lines().map(Result::unwrap);
                 let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
+                let length = head
+                    .iter()
+                    .find_map(|it| it.strip_prefix("content-length: "));
+                let length = length.map_or(0, |it| it.parse().unwrap());
+                reader.read_exact(&mut vec![0; length]).unwrap();
                 sender.send(head.join("\n")).unwrap();
                 if status > 0 {
                     let length = body.len();
@@ -122,5 +128,22 @@ fn schema_is_fetched_once_and_a_refusal_commits_nothing() {
     assert!(
         request.starts_with("GET /base/schemas/ids/7?subject=t-value "),
         "{request}"
+    );
+}
+
+#[test]
+fn check_without_a_dry_run_reads_the_mode_and_needs_registered_imports() {
+    let missing = (404, r#"{"error_code":40403,"message":"Schema not found"}"#);
+    let compatible = (200, r#"{"is_compatible":true}"#);
+    let read_only = (200, r#"{"mode":"READONLY"}"#);
+    let registry = Scripted::start(&[missing, compatible, read_only, missing, compatible]);
+    let at = Terminal::of(registry.address.to_string());
+    at.file("a.proto", "import 'b.proto'; message A {}");
+    at.file("b.proto", "message B {}");
+    at.fails(1, "schema check b b.proto", &["mode READONLY"]);
+    at.fails(
+        1,
+        "schema check a a.proto",
+        &["klamm schema register b.proto"],
     );
 }

@@ -3,6 +3,8 @@
 use serde_json::json;
 
 use super::{ORDER, start};
+use crate::cli::terminal::Terminal;
+use crate::http::client::Http;
 
 #[test]
 fn versions_are_registered_shown_compared_and_deleted() {
@@ -147,11 +149,7 @@ fn imports_are_registered_or_explained() {
     proto("b.proto", "a.proto", "B {}");
     at.fails(1, register, &["circle"]);
     proto("b.proto", "google/protobuf/empty.proto", "B {}");
-    at.fails(
-        1,
-        "schema check a a.proto",
-        &["klamm schema register b.proto"],
-    );
+    at.fails(0, "schema check a a.proto", &["b.proto would become"]);
     assert_eq!(at.ok("schema list --names"), "");
 
     at.fails(0, register, &["Registered b.proto as version 1"]);
@@ -164,4 +162,129 @@ fn imports_are_registered_or_explained() {
     let outside = at.dir().join("b.proto");
     proto("c.proto", outside.to_str().unwrap(), "C {}");
     at.fails(1, "schema register c c.proto", &["neither a file"]);
+}
+
+/// Runs `check`, `diff` and `register`, and asserts that they agree. Returns whether a version was
+/// added, or `None` if the schema was refused.
+#[track_caller]
+fn agreed(at: &Terminal, arguments: &str) -> Option<bool> {
+    let listed = || at.ok("schema list --all-versions");
+    let before = listed();
+    let check = at.run(&format!("schema check {arguments}"));
+    let diff = at.run(&format!("schema diff {arguments} --exit-code"));
+    assert_eq!(listed(), before);
+    let register = at.run(&format!("schema register {arguments} --output json"));
+    assert_eq!(check.code, register.code, "{}", check.stderr);
+    let answer = serde_json::from_str::<serde_json::Value>(&register.stdout).ok();
+    let is_created = answer.map(|it| it["created"] == true);
+    assert_eq!(
+        diff.stdout.is_empty(),
+        is_created == Some(false),
+        "{}",
+        diff.stdout
+    );
+    assert_eq!(
+        diff.code == Some(0),
+        is_created == Some(false),
+        "{}",
+        diff.stderr
+    );
+    is_created
+}
+
+fn write_proto(at: &Terminal, name: &str, body: &str) {
+    at.file(name, format!("syntax = 'proto3'; {body}"));
+}
+
+#[test]
+fn check_and_diff_follow_changes_in_imported_files() {
+    let (node, at) = start();
+    let unit =
+        |fields: &str| write_proto(&at, "unit.proto", &format!("message Unit {{ {fields} }}"));
+    unit("string code = 1;");
+    write_proto(
+        &at,
+        "money.proto",
+        "import 'unit.proto'; message Money { Unit unit = 1; }",
+    );
+    write_proto(
+        &at,
+        "order.proto",
+        "import 'money.proto'; message Order { Money total = 1; }",
+    );
+    for subject in ["s", ":.c:s"] {
+        let arguments = format!("{subject} order.proto");
+        unit("string code = 1;");
+        at.ok(&format!("schema register {arguments}"));
+        assert_eq!(agreed(&at, &arguments), Some(false));
+
+        unit("string code = 1; int32 digits = 2;");
+        let diff = at.ok(&format!("schema diff {arguments}"));
+        for part in [
+            "+// Reference: money.proto=money.proto@new",
+            "+  int32 digits = 2;",
+        ] {
+            assert!(diff.contains(part), "{diff}");
+        }
+        at.ok(&format!("schema check {arguments} --version 1"));
+        assert_eq!(agreed(&at, &arguments), Some(true));
+    }
+
+    unit("int32 code = 1;");
+    let refusal = [
+        "subject unit.proto does not accept",
+        "FIELD_SCALAR_KIND_CHANGED",
+    ];
+    at.fails(1, "schema check s order.proto", &refusal);
+    assert_eq!(agreed(&at, "s order.proto"), None);
+    // The import is accepted now, but the files that use it are not.
+    at.ok("schema compatibility unit.proto --set none");
+    assert_eq!(agreed(&at, "s order.proto"), None);
+
+    unit("string code = 1; int32 digits = 2; bool is_old = 3;");
+    let http = Http::to(node.address());
+    http.put("/mode/money.proto", json!({"mode": "READONLY"}))
+        .ok();
+    at.fails(
+        1,
+        "schema check s order.proto",
+        &["money.proto", "read-only"],
+    );
+    assert_eq!(agreed(&at, "s order.proto"), None);
+}
+
+#[test]
+fn check_and_diff_follow_the_settings_of_the_subject() {
+    let (node, at) = start();
+    let http = Http::to(node.address());
+    write_proto(&at, "a.proto", "message A { int32 a = 1; int32 b = 2; }");
+    write_proto(&at, "b.proto", "message A { int32 b = 2; int32 a = 1; }");
+    write_proto(&at, "c.proto", "message A { int32 a = 1; }");
+    at.ok("schema register s a.proto");
+    assert_eq!(agreed(&at, "s b.proto --normalize"), Some(false));
+    http.put("/config/s", json!({"normalize": true})).ok();
+    http.put("/config/alias", json!({"alias": "s"})).ok();
+    for subject in ["s", "alias"] {
+        assert_eq!(agreed(&at, &format!("{subject} b.proto")), Some(false));
+    }
+    for mode in ["READONLY", "IMPORT"] {
+        http.put("/mode/s?force=true", json!({ "mode": mode })).ok();
+        assert_eq!(agreed(&at, "s a.proto"), Some(false));
+        assert_eq!(agreed(&at, "alias c.proto"), None);
+    }
+
+    at.ok("schema register unsorted b.proto");
+    http.put("/config/unsorted", json!({"normalize": true}))
+        .ok();
+    assert_eq!(agreed(&at, "unsorted b.proto"), Some(true));
+
+    // An older version needs no compatibility with the latest one.
+    at.file("other.avsc", "\"int\"");
+    at.ok("schema compatibility old --set none");
+    at.ok("schema register old 1.avsc");
+    at.ok("schema register old other.avsc");
+    at.ok("schema compatibility old --set full");
+    at.ok("schema check old 1.avsc");
+    assert_eq!(at.json("schema register old 1.avsc")["created"], false);
+    at.fails(1, "schema check __GLOBAL 1.avsc", &["not valid"]);
 }

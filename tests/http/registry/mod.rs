@@ -5,6 +5,7 @@ mod cluster;
 mod rights;
 mod settings;
 mod storage;
+mod texts;
 
 use serde_json::{Value, json};
 

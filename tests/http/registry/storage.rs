@@ -134,6 +134,27 @@ garbage garbage
 }
 
 #[test]
+fn a_delete_removes_the_records_of_every_spelling_of_its_key() {
+    let (node, http) = started();
+    let mut client = node.connect();
+    client.create_topic(TOPIC, &[COMPACT]);
+    let lines = r#"
+{"subject":"s","version":1,"magic":0,"keytype":"SCHEMA"} {"id":1,"schema":"\"int\""}
+{"subject":"s","magic":0,"keytype":"CONFIG"} {"compatibilityLevel":"NONE"}
+{"keytype":"CONFIG","subject":null,"magic":0} {"compatibilityLevel":"FULL"}
+{"subject":"gone","version":1,"magic":1,"keytype":"SCHEMA"} {"id":2,"schema":"\"long\""}
+{"keytype":"SCHEMA","subject":"gone","version":1,"magic":1} null"#;
+    write(&mut client, lines);
+    purge(&http, "s");
+    http.delete("/config").ok();
+    let stored = stored(&mut client);
+    for (key, _) in lines.lines().filter_map(|line| line.split_once(' ')) {
+        let last = stored.iter().rfind(|line| line.starts_with(key));
+        assert_eq!(last, Some(&format!("{key} null")));
+    }
+}
+
+#[test]
 fn an_unsafe_topic_is_not_written_and_a_new_one_is_read_from_its_start() {
     let node = TestNode::start(&["num.partitions=2"]);
     let (http, mut client) = (Http::to(node.address()), node.connect());
