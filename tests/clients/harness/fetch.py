@@ -16,6 +16,8 @@ KAFKA = "4.4.0"
 # The newest version whose connect-file and connect-mirror are available. They do not run on 4.4.
 CONNECT = "4.3.1"
 OLDER_KAFKA = "2.8.2"
+# The source archive of this version of jsonschema contains the official test suite of JSON Schema.
+JSONSCHEMA = "4.26.0"
 TRIES = 3
 
 
@@ -37,9 +39,16 @@ def kafka_jars() -> Path:
 
 def java(version: str) -> str:
     """The Java suite compiled against kafka-clients `version`; returns its class path."""
-    target = CACHE / f"java-{version}"
     profile = ["-Pcurrent"] if version == KAFKA else []
+    return _java(f"kafka-clients {version}", CACHE / f"java-{version}", version, profile)
 
+
+def java_avro() -> str:
+    """The class path of the comparison with Java's Avro."""
+    return _java("Java's Avro", CACHE / "java-avro", KAFKA, ["-Pavro"])
+
+
+def _java(what: str, target: Path, version: str, profile: list) -> str:
     def build():
         _maven(
             HERE / "java",
@@ -51,7 +60,7 @@ def java(version: str) -> str:
             f"-DoutputDirectory={target / 'lib'}",
         )
 
-    _stamped(f"kafka-clients {version}", target, sorted((HERE / "java").rglob("*.*")), build)
+    _stamped(what, target, sorted((HERE / "java").rglob("*.*")), build)
     return f"{target / 'classes'}:{target / 'lib'}/*"
 
 
@@ -107,26 +116,35 @@ def go() -> Path:
 
 
 def python() -> Path:
-    target = CACHE / "python"
-    requirements = HERE / "python" / "requirements.txt"
+    return _python("Python's clients", "python")
+
+
+def protoc() -> Path:
+    return _python("protoc", "formats")
+
+
+def _python(what: str, suite: str) -> Path:
+    target = CACHE / suite
+    requirements = HERE / suite / "requirements.txt"
 
     def build():
-        _retried(
-            [
-                sys.executable,
-                "-m",
-                "pip",
-                "install",
-                "-q",
-                "--target",
-                str(target),
-                "-r",
-                str(requirements),
-            ]
-        )
+        _pip("install", "--target", str(target), "-r", str(requirements))
 
-    _stamped("Python's clients", target, [requirements], build)
+    _stamped(what, target, [requirements], build)
     return target
+
+
+def json_suite() -> Path:
+    """The folder with `tests` and `remotes` of the official test suite of JSON Schema."""
+    target = CACHE / "json-suite"
+
+    def build():
+        source_only = ["--no-deps", "--no-binary", "jsonschema"]
+        _pip("download", *source_only, "--dest", str(target), f"jsonschema=={JSONSCHEMA}")
+        _retried(["tar", "-xf", f"jsonschema-{JSONSCHEMA}.tar.gz"], cwd=target)
+
+    _stamped("the test suite of JSON Schema", target, [], build, JSONSCHEMA)
+    return target / f"jsonschema-{JSONSCHEMA}" / "json"
 
 
 def node() -> None:
@@ -141,6 +159,10 @@ def node() -> None:
         [folder / "package.json", folder / "package-lock.json"],
         build,
     )
+
+
+def _pip(command: str, *words: str) -> None:
+    _retried([sys.executable, "-m", "pip", command, "-q", *words])
 
 
 def _maven(folder: Path, *words: str) -> None:

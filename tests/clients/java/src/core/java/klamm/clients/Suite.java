@@ -21,13 +21,21 @@ final class Suite {
 
     /** Named after the version of kafka-clients. Its class AppInfoParser has no stable package. */
     Suite() {
+        this("java-" + kafkaVersion());
+    }
+
+    Suite(String client) {
+        this.client = client;
+    }
+
+    private static String kafkaVersion() {
         Properties release = new Properties();
         try (InputStream file = Suite.class.getResourceAsStream("/kafka/kafka-version.properties")) {
             release.load(file);
         } catch (IOException error) {
             throw new UncheckedIOException(error);
         }
-        client = "java-" + release.getProperty("version");
+        return release.getProperty("version");
     }
 
     void promise(String name, Promise promise) {
