@@ -7,6 +7,7 @@ mod api;
 mod decide;
 mod errors;
 mod model;
+mod rights;
 mod service;
 mod store;
 mod validation;
@@ -21,6 +22,7 @@ use self::model::content::Version;
 use self::model::names::{self, DEFAULT_CONTEXT};
 use self::service::{Need, Service};
 use klamm_base::metadata::access::AclOperation::Read;
+use klamm_base::metrics::http::Part;
 use klamm_schema::framing::SchemaId;
 use klamm_schema::{Format, Schema};
 use klamm_web::{Caller, Error, Node, Routes};
@@ -138,4 +140,6 @@ fn parsed(scene: &Scene, version: &Version) -> Result<Decision<ParsedVersion>, E
 
 pub fn add_routes(routes: &mut Routes, registry: &Arc<Registry>) {
     api::add_routes(routes, &registry.service);
+    let own = routes.iter_mut().filter(|it| it.part == Part::Registry);
+    own.for_each(rights::declare);
 }

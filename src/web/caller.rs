@@ -79,14 +79,18 @@ impl Caller {
         if self.session.may(operation, kind, name) {
             return Ok(());
         }
-        let (principal, operation) = (self.session.principal(), operation.name());
         let resource = match kind {
             AclResourceType::Cluster => "the cluster".into(),
             kind => format!("{} {name}", kind.name().to_lowercase()),
         };
-        Err(Error::forbidden(format!(
+        Err(self.lacks(operation, &resource))
+    }
+
+    pub(crate) fn lacks(&self, operation: AclOperation, resource: &str) -> Error {
+        let (principal, operation) = (self.session.principal(), operation.name());
+        Error::forbidden(format!(
             "{principal} lacks the right {operation} on {resource}; `klamm acl allow` gives it"
-        )))
+        ))
     }
 
     /// A stream can last longer than its token or password, so it must ask again and again.

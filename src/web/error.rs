@@ -4,6 +4,7 @@ use hyper::StatusCode;
 use serde::Serialize;
 
 use klamm_base::ErrorCode;
+use klamm_base::metadata::access::AclOperation;
 use klamm_network::connection::ClientError;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -27,6 +28,17 @@ impl Error {
 
     pub fn forbidden(message: impl Into<String>) -> Self {
         Self::new(40301, message)
+    }
+
+    /// Adds the needed right if this is the broker's denial of a topic, which names none.
+    pub fn with_topic_right(mut self, operation: AclOperation) -> Self {
+        if self.code == 40301 && self.message.contains("TOPIC_AUTHORIZATION_FAILED") {
+            let operation = operation.name();
+            self.message += &format!(
+                "; the call needs the right {operation} on the topic, and `klamm acl allow` gives it"
+            );
+        }
+        self
     }
 
     pub fn status(&self) -> StatusCode {

@@ -13,6 +13,7 @@ mod node;
 mod request;
 mod request_body;
 pub mod response;
+mod rights;
 mod routes;
 mod threads;
 
@@ -24,5 +25,6 @@ pub use node::Node;
 pub use request::{Request, parse_json};
 pub use request_body::RequestBody;
 pub use response::Response;
+pub use rights::{CLUSTER, On};
 pub use routes::{Found, Route, Routes, Section};
 pub use threads::{Threads, compute};

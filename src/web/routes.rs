@@ -10,6 +10,8 @@ use percent_encoding::percent_decode_str;
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::Response;
+use crate::rights::{On, Right};
+use klamm_base::metadata::access::AclOperation;
 use klamm_base::metrics::http::Part;
 
 type Handler = Box<dyn Fn(Request) -> BoxFuture<'static, Result<Response, Error>> + Send + Sync>;
@@ -27,7 +29,32 @@ pub struct Route {
     pub is_public: bool,
     /// A GET that changes something.
     pub has_effect: bool,
-    pub handler: Handler,
+    /// It changes nothing, so `console.read.only` allows it. The default is true only for GET.
+    pub is_reading: bool,
+    /// Checks rights that [`needs`](Self::needs) cannot express, before the body is read.
+    pub check_rights: Option<fn(&Request) -> Result<(), Error>>,
+    rights: Vec<Right>,
+    handler: Handler,
+}
+
+impl Route {
+    /// A caller without this right is refused before the body is read, with the name of the right.
+    pub fn needs(&mut self, operation: AclOperation, on: On) -> &mut Self {
+        self.rights.push(Right { operation, on });
+        self
+    }
+
+    pub async fn answer(&self, request: Request) -> Result<Response, Error> {
+        for right in &self.rights {
+            right.check(&request)?;
+        }
+        if let Some(check_rights) = self.check_rights {
+            check_rights(&request)?;
+        }
+        let explain = |error, right: &Right| right.explain(error);
+        let answered = (self.handler)(request).await;
+        answered.map_err(|error| self.rights.iter().fold(error, explain))
+    }
 }
 
 #[derive(Default)]
@@ -66,6 +93,7 @@ impl<S: Send + Sync + 'static> Section<'_, S> {
     ) -> &mut Route {
         let state = self.state.clone();
         self.routes.add(Route {
+            is_reading: method == Method::GET,
             method,
             path,
             prefixes: self.prefixes,
@@ -73,6 +101,8 @@ impl<S: Send + Sync + 'static> Section<'_, S> {
             media_type: self.media_type,
             is_public: false,
             has_effect: false,
+            check_rights: None,
+            rights: Vec::new(),
             handler: Box::new(move |request| Box::pin(handler(state.clone(), request))),
         })
     }
@@ -97,6 +127,10 @@ impl Routes {
 
     pub fn iter(&self) -> impl Iterator<Item = &Route> {
         self.all.iter()
+    }
+
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut Route> {
+        self.all.iter_mut()
     }
 
     /// The error has the methods that the path allows; none if it is unknown. HEAD finds the route of

@@ -79,6 +79,14 @@ impl Http {
         Answer::read(&mut socket)
     }
 
+    /// Announces a body, and does not send it.
+    pub fn call_without_body(&self, method: &str, path: &str, length: usize) -> Answer {
+        let with_length = self.with("content-length", &length.to_string());
+        let (mut socket, head) = (self.connect().unwrap(), with_length.head(method, path));
+        socket.get_mut().write_all(head.as_bytes()).unwrap();
+        Answer::read(&mut socket).unwrap_or_else(|error| panic!("{method} {path}: {error}"))
+    }
+
     pub fn connect(&self) -> std::io::Result<BufReader<TcpStream>> {
         let socket = TcpStream::connect(self.address)?;
         socket.set_read_timeout(Some(DEADLINE))?;

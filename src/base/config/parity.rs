@@ -78,6 +78,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ("rest.proxy.consumer.instances.max", "Only in klamm."),
     ("rest.proxy.consumer.instance.timeout.ms", "Only in klamm."),
     ("console.enable", "Only in klamm."),
+    ("console.read.only", "Only in klamm."),
     ("http.security.listener.name", "Only in klamm."),
     ("http.allowed.hosts", "Only in klamm."),
     ("http.allowed.origins", "Only in klamm."),

@@ -25,7 +25,8 @@ use klamm_web::{
 
 /// How long a request waits until this node has joined its cluster, and knows users and rights.
 const JOIN_PATIENCE: Duration = Duration::from_secs(5);
-/// The console sends this header. It has a form for the login, so the browser must not ask.
+/// The console sends this header, also to the registry. It has a form for the login, so the browser must
+/// not ask.
 const FROM_CONSOLE: &str = "x-klamm-console";
 
 const DEFAULT_HEADERS: [(HeaderName, &str); 3] = [
@@ -120,6 +121,7 @@ impl Entrance {
                     .await?
             }
         };
+        self.check_read_only(found.route, &head)?;
         check_encoding(&head)?;
         handle(found, head, body, caller, false).await
     }
@@ -157,6 +159,16 @@ impl Entrance {
             guard::check_host(text(head, "host"), session.local.ip(), &config.http, is_own)?;
         }
         guard::page(head, &config.http)
+    }
+
+    fn check_read_only(&self, route: &Route, head: &Parts) -> Result<(), Error> {
+        let is_change = !route.is_reading || route.has_effect;
+        let is_console = route.part == Part::Console || head.headers.contains_key(FROM_CONSOLE);
+        if is_change && is_console && self.node.broker().config().http.is_console_read_only {
+            let message = "the console is read-only (console.read.only); make this change with a klamm command";
+            return Err(Error::new(403, message));
+        }
+        Ok(())
     }
 
     fn find(
@@ -245,7 +257,7 @@ async fn handle(
         caller,
         is_forwarded,
     };
-    let handled = AssertUnwindSafe((route.handler)(request)).catch_unwind();
+    let handled = AssertUnwindSafe(route.answer(request)).catch_unwind();
     let bug = |_| {
         Err(Error::new(
             500,

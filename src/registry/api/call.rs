@@ -12,7 +12,8 @@ use crate::decide::scene::{Decision, Scene};
 use crate::errors;
 use crate::model::content::{Definition, Reference};
 use crate::model::contract::{Metadata, RuleSet, or_empty};
-use crate::model::names::{self, DEFAULT_CONTEXT};
+use crate::model::names;
+use crate::rights::context_in;
 use klamm_schema::Format;
 use klamm_schema::framing::SchemaId;
 use klamm_web::{Error, Request, Response, parse_json, response};
@@ -55,9 +56,7 @@ struct SchemaBody {
 
 impl Call {
     pub fn new(request: Request, body: Bytes) -> Result<Self, Error> {
-        let part = request.optional_param("context").unwrap_or(DEFAULT_CONTEXT);
-        let malformed = || Error::new(400, format!("Context name '{part}' cannot contain a colon"));
-        let context = names::context_in_path(part).ok_or_else(malformed)?;
+        let context = context_in(&request)?;
         Ok(Self {
             request,
             body,

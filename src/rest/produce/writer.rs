@@ -71,7 +71,8 @@ impl Producer {
     ) -> Result<Vec<Outcome>, Error> {
         // The leaders check this, too. It comes first because errors reveal what this node knows.
         may_write(caller, name)?;
-        let topic = find_or_create(caller, name).await?;
+        let topic = find_or_create(caller, name).await;
+        let topic = topic.map_err(|it| Error::from(it).with_topic_right(AclOperation::Create))?;
         let mut lease = self.lease(caller).await?;
         let keyless = self.keyless_partition(&topic);
         let mut queues = Queues::new(records, &topic, keyless, limits(caller, &topic));

@@ -3,6 +3,7 @@
 
 use klamm_base::ErrorCode;
 use klamm_base::ids::TopicPartition;
+use klamm_base::metadata::access::AclOperation;
 use klamm_network::connection::ClientError;
 use klamm_web::Error;
 
@@ -19,7 +20,7 @@ pub fn kafka_error(error: ClientError) -> Error {
             | ErrorCode::IllegalGeneration
             | ErrorCode::UnknownMemberId,
         ) => try_again(format!("the group is rebalancing ({error})")),
-        _ => error.into(),
+        _ => Error::from(error).with_topic_right(AclOperation::Read),
     }
 }
 

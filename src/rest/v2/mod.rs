@@ -9,22 +9,31 @@ use std::sync::Arc;
 
 use self::instance::entry::{self, Action, Instances};
 use self::records::reader::Resources;
+use klamm_base::metadata::access::AclOperation::{Describe, DescribeConfigs};
 use klamm_base::metrics::http::Part;
 use klamm_client::offsets::OffsetSpec;
 use klamm_registry::Registry;
-use klamm_web::{Method, Node, Routes, Section};
+use klamm_web::{Method, Node, On, Routes, Section};
 
 pub fn add_routes(routes: &mut Routes, node: &Arc<Node>, registry: Option<Arc<Registry>>) {
     let mut plain = section(routes, Arc::new(()));
     plain.add(Method::GET, "/brokers", topics::brokers);
     plain.add(Method::GET, "/topics", topics::list);
-    plain.add(Method::GET, "/topics/{topic}", topics::topic);
+    let topic = On::Topic("topic");
+    let route = plain.add(Method::GET, "/topics/{topic}", topics::topic);
+    route.needs(Describe, topic).needs(DescribeConfigs, topic);
     let path = "/topics/{topic}/partitions";
-    plain.add(Method::GET, path, topics::partitions);
+    plain
+        .add(Method::GET, path, topics::partitions)
+        .needs(Describe, topic);
     let path = "/topics/{topic}/partitions/{partition}";
-    plain.add(Method::GET, path, topics::partition);
+    plain
+        .add(Method::GET, path, topics::partition)
+        .needs(Describe, topic);
     let path = "/topics/{topic}/partitions/{partition}/offsets";
-    plain.add(Method::GET, path, topics::offsets);
+    plain
+        .add(Method::GET, path, topics::offsets)
+        .needs(Describe, topic);
     let resources = Resources::new(registry);
     let path = "/topics/{topic}/partitions/{partition}/records";
     section(routes, resources.clone()).add(Method::GET, path, records::single::read);

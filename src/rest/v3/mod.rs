@@ -11,11 +11,17 @@ mod topics;
 
 use std::sync::Arc;
 
+use klamm_base::metadata::access::AclOperation;
 use klamm_base::metrics::http::Part;
-use klamm_web::{Method, Routes, Section, media};
+use klamm_web::{Method, On, Routes, Section, media};
 
 /// Confluent Cloud and Confluent Server have the second one.
 pub const PREFIXES: &[&str] = &["/v3", "/kafka/v3"];
+
+const CLUSTER: On = On::Cluster;
+const TOPIC: On = On::Topic("topic_name");
+const TOPICS_IN_BODY: On = On::TopicsInBody;
+const GROUP: On = On::Group("consumer_group_id");
 
 pub fn add_routes(routes: &mut Routes) {
     let mut section = Section {
@@ -27,9 +33,9 @@ pub fn add_routes(routes: &mut Routes) {
     };
     section.add(Method::GET, "/clusters", clusters::clusters);
     macro_rules! add {
-        ($($method:ident $handler:path: $($path:literal)+;)*) => {$(
+        ($($method:ident $handler:path $(, $operation:ident on $on:ident)?: $($path:literal)+;)*) => {$(
             for path in [$(concat!("/clusters/{cluster_id}", $path)),+] {
-                section.add(Method::$method, path, $handler);
+                section.add(Method::$method, path, $handler)$(.needs(AclOperation::$operation, $on))?;
             }
         )*};
     }
@@ -37,46 +43,46 @@ pub fn add_routes(routes: &mut Routes) {
         GET clusters::clusters: "";
         GET clusters::brokers: "/brokers" "/brokers/{broker_id}";
 
-        GET acls::search: "/acls";
-        POST acls::create: "/acls";
-        POST acls::create_batch: "/acls:batch";
-        DELETE acls::delete: "/acls";
+        GET acls::search, Describe on CLUSTER: "/acls";
+        POST acls::create, Alter on CLUSTER: "/acls";
+        POST acls::create_batch, Alter on CLUSTER: "/acls:batch";
+        DELETE acls::delete, Alter on CLUSTER: "/acls";
 
-        GET topics::get: "/topics" "/topics/{topic_name}";
-        POST topics::create: "/topics";
-        PATCH topics::add_partitions: "/topics/{topic_name}";
-        DELETE topics::delete: "/topics/{topic_name}";
+        GET topics::get, Describe on TOPIC: "/topics" "/topics/{topic_name}";
+        POST topics::create, Create on TOPICS_IN_BODY: "/topics";
+        PATCH topics::add_partitions, Alter on TOPIC: "/topics/{topic_name}";
+        DELETE topics::delete, Delete on TOPIC: "/topics/{topic_name}";
 
-        GET configs::get:
+        GET configs::get, DescribeConfigs on CLUSTER:
             "/broker-configs" "/broker-configs/{name}"
-            "/brokers/{broker_id}/configs" "/brokers/{broker_id}/configs/{name}"
-            "/topics/{topic_name}/configs" "/topics/{topic_name}/configs/{name}";
-        PUT configs::set:
-            "/broker-configs/{name}"
-            "/brokers/{broker_id}/configs/{name}"
-            "/topics/{topic_name}/configs/{name}";
-        DELETE configs::reset:
-            "/broker-configs/{name}"
-            "/brokers/{broker_id}/configs/{name}"
-            "/topics/{topic_name}/configs/{name}";
-        POST configs::alter:
-            "/broker-configs:alter"
-            "/brokers/{broker_id}/configs:alter"
-            "/topics/{topic_name}/configs:alter";
-        GET configs::of_all_brokers: "/brokers/-/configs";
-        GET configs::of_all_topics: "/topics/-/configs";
-        POST configs::alter_topics: "/topics/-/configs:alter";
+            "/brokers/{broker_id}/configs" "/brokers/{broker_id}/configs/{name}";
+        PUT configs::set, AlterConfigs on CLUSTER:
+            "/broker-configs/{name}" "/brokers/{broker_id}/configs/{name}";
+        DELETE configs::reset, AlterConfigs on CLUSTER:
+            "/broker-configs/{name}" "/brokers/{broker_id}/configs/{name}";
+        POST configs::alter, AlterConfigs on CLUSTER:
+            "/broker-configs:alter" "/brokers/{broker_id}/configs:alter";
+        GET configs::of_all_brokers, DescribeConfigs on CLUSTER: "/brokers/-/configs";
 
-        GET partitions::get:
+        GET configs::get, DescribeConfigs on TOPIC:
+            "/topics/{topic_name}/configs" "/topics/{topic_name}/configs/{name}";
+        PUT configs::set, AlterConfigs on TOPIC: "/topics/{topic_name}/configs/{name}";
+        DELETE configs::reset, AlterConfigs on TOPIC: "/topics/{topic_name}/configs/{name}";
+        POST configs::alter, AlterConfigs on TOPIC: "/topics/{topic_name}/configs:alter";
+        GET configs::of_all_topics: "/topics/-/configs";
+        POST configs::alter_topics, AlterConfigs on TOPICS_IN_BODY: "/topics/-/configs:alter";
+
+        GET partitions::get, Describe on TOPIC:
             "/topics/{topic_name}/partitions"
             "/topics/{topic_name}/partitions/{partition_id}";
-        GET partitions::offsets: "/topics/{topic_name}/partitions/{partition_id}/offset";
-        GET partitions::replicas:
+        GET partitions::offsets, Describe on TOPIC:
+            "/topics/{topic_name}/partitions/{partition_id}/offset";
+        GET partitions::replicas, Describe on TOPIC:
             "/topics/{topic_name}/partitions/{partition_id}/replicas"
             "/topics/{topic_name}/partitions/{partition_id}/replicas/{broker_id}";
         GET partitions::replicas_of_broker: "/brokers/{broker_id}/partition-replicas";
         // Confluent's lists have the plural in their links.
-        GET partitions::reassignments:
+        GET partitions::reassignments, Describe on CLUSTER:
             "/topics/-/partitions/-/reassignment"
             "/topics/-/partitions/-/reassignments"
             "/topics/{topic_name}/partitions/-/reassignment"
@@ -85,16 +91,17 @@ pub fn add_routes(routes: &mut Routes) {
             "/topics/{topic_name}/partitions/{partition_id}/reassignments";
 
         GET groups::list: "/consumer-groups";
-        GET groups::get: "/consumer-groups/{consumer_group_id}";
-        GET groups::consumers:
+        GET groups::get, Describe on GROUP: "/consumer-groups/{consumer_group_id}";
+        GET groups::consumers, Describe on GROUP:
             "/consumer-groups/{consumer_group_id}/consumers"
             "/consumer-groups/{consumer_group_id}/consumers/{consumer_id}";
-        GET groups::assignments:
+        GET groups::assignments, Describe on GROUP:
             "/consumer-groups/{consumer_group_id}/consumers/{consumer_id}/assignments"
             "/consumer-groups/{consumer_group_id}/consumers/{consumer_id}/assignments/{topic_name}/partitions/{partition_id}";
-        GET groups::lags:
+        GET groups::lags, Describe on GROUP:
             "/consumer-groups/{consumer_group_id}/lags"
             "/consumer-groups/{consumer_group_id}/lags/{topic_name}/partitions/{partition_id}";
-        GET groups::lag_summary: "/consumer-groups/{consumer_group_id}/lag-summary";
+        GET groups::lag_summary, Describe on GROUP:
+            "/consumer-groups/{consumer_group_id}/lag-summary";
     }
 }

@@ -31,6 +31,10 @@ keys! {
         /// Serve the console, the web interface of klamm.
         "console.enable" = "true" => has_console: bool
 
+        /// Refuse every change that is made in the console. The schema registry and the REST proxy
+        /// still accept changes from other clients; ACLs limit those.
+        "console.read.only" = "false" => is_console_read_only: bool
+
         /// The listener whose TLS and logins apply to `schema.registry.listener` and
         /// `rest.proxy.listener`. The default is the first one in `listeners`.
         "http.security.listener.name" = null => security_listener: Option<String> { example("PLAINTEXT") }
