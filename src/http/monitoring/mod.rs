@@ -3,6 +3,7 @@
 //! All data comes through [`App`], closures over the broker that `node/` passes in. This layer
 //! knows nothing else about the broker.
 
+mod admitted;
 mod health;
 mod routes;
 mod server;

@@ -37,8 +37,8 @@ pub struct App {
     readiness: Box<dyn Fn(Probe) -> Readiness + Send + Sync>,
     connections: Box<dyn Fn() -> String + Send + Sync>,
     /// Metrics of a broker with many partitions are expensive, so they are collected for one
-    /// request at a time.
-    scrape: Semaphore,
+    /// request at a time. The work keeps the permit, because it continues after a disconnect.
+    scrape: Arc<Semaphore>,
 }
 
 impl App {
@@ -55,7 +55,7 @@ impl App {
             clock,
             readiness: Box::new(readiness),
             connections: Box::new(connections),
-            scrape: Semaphore::new(1),
+            scrape: Arc::new(Semaphore::new(1)),
         })
     }
 
@@ -101,9 +101,12 @@ impl App {
     }
 
     async fn connections(self: Arc<Self>) -> Response<Full<Bytes>> {
-        let app = self.clone();
-        let _turn = self.scrape.acquire().await;
-        match tokio::task::spawn_blocking(move || (app.connections)()).await {
+        let turn = self.scrape.clone().acquire_owned().await;
+        let listed = tokio::task::spawn_blocking(move || {
+            let _turn = turn;
+            (self.connections)()
+        });
+        match listed.await {
             Ok(json) => respond(StatusCode::OK, JSON, json),
             Err(_) => respond(
                 StatusCode::INTERNAL_SERVER_ERROR,
@@ -116,11 +119,11 @@ impl App {
     async fn metrics(self: Arc<Self>, headers: &HeaderMap) -> Response<Full<Bytes>> {
         let format = Format::of_accept(text_of(headers, header::ACCEPT));
         let gzip = accepts_gzip(text_of(headers, header::ACCEPT_ENCODING));
-        let app = self.clone();
-        let _turn = self.scrape.acquire().await;
+        let turn = self.scrape.clone().acquire_owned().await;
         // Collecting metrics may take milliseconds. That must not delay client connections.
         let rendered = tokio::task::spawn_blocking(move || {
-            let text = app.exporter.render(app.clock.mono(), format);
+            let _turn = turn;
+            let text = self.exporter.render(self.clock.mono(), format);
             if gzip && text.len() >= WORTH_COMPRESSING {
                 compressed(&text).map_err(|_| text)
             } else {

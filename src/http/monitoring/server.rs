@@ -1,7 +1,7 @@
 //! The HTTP server: few connections, small requests, and strict timeouts.
 //!
-//! Invariants: at most [`MAX_CONNECTIONS`] connections are served at a time, and others wait to be
-//! accepted. The head of a request has at most [`MAX_HEAD`] bytes and [`MAX_HEADERS`] fields, and
+//! Invariants: at most [`MAX_CONNECTIONS`] connections are served at a time, and a further one replaces
+//! one of them. The head of a request has at most [`MAX_HEAD`] bytes and [`MAX_HEADERS`] fields, and
 //! arrives within [`HEAD_TIMEOUT`]. If a client does not read its response, the connection ends
 //! within [`SEND_TIMEOUT`].
 
@@ -16,13 +16,15 @@ use futures_util::future::join_all;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use parking_lot::Mutex;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{debug, warn};
 
+use super::admitted::Admitted;
 use super::routes::App;
 use klamm_base::bind::{BindError, bind, listen};
 
@@ -38,6 +40,23 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 const BACKLOG: i32 = 128;
 /// Pause before accepting again when the system has no free file descriptor.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+struct Limit {
+    room: Arc<Semaphore>,
+    admitted: Mutex<Admitted<CancellationToken>>,
+}
+
+impl Limit {
+    /// Waits only until an evicted connection is closed, because a probe must not wait for idle clients.
+    async fn make_room(&self) -> OwnedSemaphorePermit {
+        if self.room.available_permits() == 0 {
+            let evicted = self.admitted.lock().evict();
+            evicted.inspect(CancellationToken::cancel);
+        }
+        let room = self.room.clone().acquire_owned().await;
+        room.expect("the semaphore is never closed")
+    }
+}
 
 /// A bound HTTP listener.
 pub struct HttpListener {
@@ -62,7 +81,10 @@ impl HttpListener {
 
     /// Serves until `stop`, then finishes the pending responses.
     pub async fn serve(self, app: Arc<App>, stop: CancellationToken) {
-        let limit = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+        let limit = Arc::new(Limit {
+            room: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
+            admitted: Mutex::new(Admitted::new()),
+        });
         let connections = TaskTracker::new();
         join_all(
             self.sockets
@@ -87,7 +109,7 @@ impl HttpListener {
 async fn accept(
     socket: &TcpListener,
     app: &Arc<App>,
-    limit: &Arc<Semaphore>,
+    limit: &Arc<Limit>,
     connections: &TaskTracker,
     stop: &CancellationToken,
 ) {
@@ -100,13 +122,18 @@ async fn accept(
             Ok((stream, peer)) => {
                 let room = tokio::select! {
                     () = stop.cancelled() => return,
-                    room = limit.clone().acquire_owned() => room,
+                    room = limit.make_room() => room,
                 };
                 let serve = serve_connection(stream, app.clone(), stop.clone());
+                let (limit, evicted) = (limit.clone(), CancellationToken::new());
+                let number = limit.admitted.lock().add(peer.ip(), evicted.clone());
                 connections.spawn(async move {
-                    if let Err(e) = serve.await {
-                        debug!(%peer, error = %e, "HTTP connection lost");
+                    match evicted.run_until_cancelled(serve).await {
+                        Some(Ok(())) => {}
+                        Some(Err(e)) => debug!(%peer, error = %e, "HTTP connection lost"),
+                        None => debug!(%peer, "HTTP connection closed for a newer one"),
                     }
+                    limit.admitted.lock().remove(number);
                     drop(room);
                 });
             }

@@ -203,6 +203,26 @@ async fn oversized_request_head_is_rejected() {
 }
 
 #[tokio::test]
+async fn probe_is_answered_beside_idle_and_stalled_connections() {
+    let server = start().await;
+    for sent in [
+        "",
+        "GET /metrics HTTP/1.1\r\nHo",
+        "GET /metrics HTTP/1.1\r\n\r\n",
+    ] {
+        let mut others = Vec::new();
+        for _ in 0..100 {
+            let mut other = TcpStream::connect(server.address).await.unwrap();
+            other.write_all(sent.as_bytes()).await.unwrap();
+            others.push(other);
+        }
+        let probe = ask(server.address, "GET /healthz", "");
+        let answer = tokio::time::timeout(std::time::Duration::from_secs(30), probe).await;
+        assert_eq!(answer.expect(sent).status, 200);
+    }
+}
+
+#[tokio::test]
 async fn a_stop_ends_idle_connections_and_the_listener() {
     let server = start().await;
     let mut idle = TcpStream::connect(server.address).await.unwrap();
