@@ -12,7 +12,8 @@ use tokio_util::task::TaskTracker;
 
 use super::error::StartError;
 use klamm_base::config::BrokerConfig;
-use klamm_base::config::listeners::{Listener as ListenerAddress, host_and_port};
+use klamm_base::config::http_addresses::REGISTRY_LISTENER;
+use klamm_base::config::listeners::Listener as ListenerAddress;
 use klamm_base::metrics::http::Part;
 use klamm_broker::Broker;
 use klamm_broker::server::connections::Connections;
@@ -38,36 +39,16 @@ pub(super) fn bind(config: &BrokerConfig) -> Result<(Sockets, Sockets), StartErr
 
 /// The addresses get the name and the TLS of the listener `like`.
 fn bind_http(config: &BrokerConfig, like: &Bound) -> Result<Vec<Bound>, StartError> {
-    let http = &config.http;
-    let mut bound = Vec::new();
-    for (part, is_enabled, key, address) in [
-        (
-            Part::Registry,
-            http.has_registry,
-            "schema.registry.listener",
-            &http.registry_listener,
-        ),
-        (
-            Part::Rest,
-            http.has_rest_proxy,
-            "rest.proxy.listener",
-            &http.rest_listener,
-        ),
-    ] {
-        let address = address.as_deref().filter(|_| is_enabled);
-        let Some((host, port)) = address.and_then(host_and_port) else {
-            continue;
+    let bind = |(key, address): (&str, ListenerAddress)| {
+        let part = match key {
+            REGISTRY_LISTENER => Part::Registry,
+            _ => Part::Rest,
         };
-        let name = like.name().to_owned();
-        let address = ListenerAddress { name, host, port };
         let sockets = Bound::bind(&address, &config.network, like.tls().cloned());
-        bound.push(
-            sockets
-                .map_err(|error| StartError::bind(key, error))?
-                .only(part),
-        );
-    }
-    Ok(bound)
+        let sockets = sockets.map_err(|error| StartError::bind(key, error))?;
+        Ok(sockets.only(part))
+    };
+    config.http_addresses().into_iter().map(bind).collect()
 }
 
 /// The certificates of a listener; `None` if its clients do not use TLS.

@@ -34,7 +34,16 @@ pub(super) fn warn_about(settings: &Settings) {
     for (key, value, why) in settings.without_effect() {
         warn!(key, value, "a configured value has no effect: {why}");
     }
-    if BrokerConfig::of(settings).cluster.security_downgrade_enable {
+    let config = BrokerConfig::of(settings);
+    for (key, address) in config.widened_http_addresses() {
+        let (name, security) = (&address.name, config.listener(&address.name));
+        if !security.is_some_and(|it| it.protocol.has_sasl()) {
+            warn!(
+                "{key} opens this node to the network: it has the security of listener {name}, which is meant for this machine and asks for no password"
+            );
+        }
+    }
+    if config.cluster.security_downgrade_enable {
         warn!(
             "{DOWNGRADE} is set, so a missing key can open this node; remove it after this start"
         );

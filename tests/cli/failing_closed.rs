@@ -18,7 +18,7 @@ use rcgen::{
 
 use crate::cli::served::Served;
 use crate::cli::terminal::Terminal;
-use crate::support::process::own_port;
+use crate::support::process::{BrokerProcess, own_port};
 
 const SECURE: &str = "--data data --listen 127.0.0.1:0";
 const PROFILE: &str = "--profile ./.config/klamm/secure.toml";
@@ -387,4 +387,28 @@ fn accidents_never_admit_more_clients() {
         });
         outcome.unwrap();
     }
+}
+
+#[test]
+fn http_address_does_not_open_a_node_by_accident() {
+    let at = Terminal::without_broker();
+    let key = "http.security.listener.name";
+    let options = |first: &str| {
+        let listeners = format!("PLAINTEXT://{first}:0,SASL_PLAINTEXT://:{}", own_port());
+        format!("--data data --set listeners={listeners} --set rest.proxy.listener=0.0.0.0:0")
+    };
+    let (local, open) = (options("localhost"), options(""));
+    at.fails(
+        2,
+        &format!("serve --check {local}"),
+        &["rest.proxy.listener", key],
+    );
+    Served::start(&at, &format!("{open} --set {key}=SASL_PLAINTEXT")).stop();
+    Served::refused(&at, &open, &[MORE_OPEN, key]);
+}
+
+#[test]
+fn http_address_that_opens_a_local_node_is_logged() {
+    let node = BrokerProcess::start(&["schema.registry.listener=0.0.0.0:0"]);
+    node.wait_until_it_says("schema.registry.listener opens this node to the network");
 }

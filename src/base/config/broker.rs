@@ -108,20 +108,15 @@ impl BrokerConfig {
         config
     }
 
-    /// The index of the listener whose security applies to the addresses that serve only HTTP.
-    pub fn http_security_listener(&self) -> Option<usize> {
-        let Some(name) = &self.http.security_listener else {
-            return Some(0);
-        };
-        let mut listeners = self.network.listeners().into_iter();
-        listeners.position(|one| one.name.eq_ignore_ascii_case(name))
-    }
-
     /// Values that are valid by themselves but not together (`KafkaConfig.validateValues`,
     /// `GroupCoordinatorConfig`).
     pub fn conflicts(&self) -> Vec<Conflict> {
         let mut found = self.network.conflicts();
         found.extend(self.missing_certificates());
+        for (key, message) in self.ambiguous_http_addresses() {
+            let with = "listeners";
+            found.push(Conflict { key, with, message });
+        }
         let mut rule =
             |holds: bool, key: &'static str, relation: &str, with: &'static str, why: &str| {
                 if !holds {

@@ -76,6 +76,14 @@ impl Protocol {
 }
 
 impl Listener {
+    /// Whether only programs on the same machine can connect.
+    pub fn is_local(&self) -> bool {
+        self.host.as_deref().is_some_and(|host| {
+            let address = host.parse::<std::net::IpAddr>();
+            host.eq_ignore_ascii_case(LOCALHOST) || address.is_ok_and(|it| it.is_loopback())
+        })
+    }
+
     /// Parses `NAME://host:port`. An IPv6 host is in brackets, and an empty host means all
     /// interfaces.
     pub fn parse(text: &str) -> Result<Listener, String> {

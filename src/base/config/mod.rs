@@ -17,6 +17,7 @@ mod docs;
 mod dynamic;
 mod file;
 pub mod group;
+pub mod http_addresses;
 pub mod key;
 pub mod listener_keys;
 pub mod listener_security;

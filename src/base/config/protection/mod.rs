@@ -9,12 +9,12 @@ mod guards;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
 use self::guards::{CLIENT_AUTH, Guard, OF_LISTENERS, OF_NODE, PROTOCOL, Values};
 use super::broker::BrokerConfig;
+use super::http_addresses::SECURITY_LISTENER;
 use super::listeners::Protocol;
 use super::settings::Settings;
 
@@ -35,6 +35,20 @@ pub struct Protection {
     has_chosen_listeners: bool,
     /// The listener that other nodes use.
     node_listener: String,
+    /// `None` if the version that wrote this did not record it.
+    http: Option<OfHttp>,
+}
+
+/// The addresses that serve only HTTP.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+struct OfHttp {
+    /// By their keys: whether only programs on the same machine can connect.
+    is_local: BTreeMap<String, bool>,
+    /// The listener whose security they have; empty without addresses.
+    listener: String,
+    /// Whether the user has named this listener.
+    is_chosen: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -116,19 +130,24 @@ impl Protection {
     pub fn of(settings: &Settings) -> Self {
         let config = BrokerConfig::of(settings);
         let listeners = config.network.listeners();
-        let is_local = |host: &str| {
-            host.eq_ignore_ascii_case("localhost")
-                || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
-        };
         let all = listeners.iter().filter_map(|listener| {
             let security = config.listener(&listener.name)?;
             let own = OfListener {
-                is_local: listener.host.as_deref().is_some_and(is_local),
+                is_local: listener.is_local(),
                 values: guards::of_listener(settings, &listener.name, security),
             };
             Some((listener.name.clone(), own))
         });
+        let mut http = OfHttp {
+            is_chosen: config.http.security_listener.is_some(),
+            ..OfHttp::default()
+        };
+        for (key, address) in config.http_addresses() {
+            http.is_local.insert(key.into(), address.is_local());
+            http.listener = address.name;
+        }
         Self {
+            http: Some(http),
             node: guards::of_node(settings, &config),
             listeners: all.collect(),
             has_chosen_listeners: settings.has_chosen_listeners(),
@@ -181,6 +200,7 @@ impl Protection {
             let login = self.open_listener(before, OfListener::needs_login, "a login");
             losses.extend(login.or_else(|| self.open_listener(before, OfListener::has_tls, "TLS")));
         }
+        losses.extend(self.other_http_listener(before, standard));
         losses.sort();
         losses.dedup();
         losses
@@ -223,17 +243,69 @@ impl Protection {
             OfListener { is_local: true, .. } => Reach::ThisMachine,
             _ => Reach::Network,
         };
-        let mut accepted = before.listeners.values().map(reach).max()?;
+        let earlier = before.http_addresses();
+        let earlier = earlier.iter().map(|(_, it)| it);
+        let mut accepted = before.listeners.values().chain(earlier).map(reach).max()?;
         if self.listeners.values().any(has) {
             accepted = accepted.max(Reach::ThisMachine);
         }
         // The guards judge a listener that has lost it under the same name.
         let is_judged = |name: &String| before.listeners.get(name).is_some_and(has);
         let mut listeners = self.listeners.iter();
-        let (name, _) = listeners.find(|(name, it)| reach(it) > accepted && !is_judged(name))?;
+        let listener = listeners.find(|(name, it)| reach(it) > accepted && !is_judged(name));
+        let open = listener.map(|(name, _)| format!("listener {name} in {LISTENERS}"));
+        let open = open.or_else(|| {
+            // An older version may have had the same address.
+            before.http.as_ref()?;
+            let mut addresses = self.http_addresses().into_iter();
+            let (key, _) = addresses.find(|(_, it)| reach(it) > accepted)?;
+            Some(key.to_owned())
+        })?;
         before.listeners.values().any(has).then(|| Loss {
             key: LISTENERS,
-            text: format!("listener {name} in {LISTENERS} accepts clients without {what}"),
+            text: format!("{open} accepts clients without {what}"),
+        })
+    }
+
+    /// The addresses that serve only HTTP, by their keys, as if they were listeners.
+    fn http_addresses(&self) -> Vec<(&str, OfListener)> {
+        let Some(http) = &self.http else {
+            return Vec::new();
+        };
+        let addresses = http.is_local.iter().filter_map(|(key, &is_local)| {
+            let values = self.listeners.get(&http.listener)?.values.clone();
+            Some((&**key, OfListener { is_local, values }))
+        });
+        addresses.collect()
+    }
+
+    /// Without their key, these addresses follow the first listener, which may let in more clients.
+    fn other_http_listener(&self, before: &Self, standard: Standard) -> Option<Loss> {
+        let (now, old) = (self.http.as_ref()?, before.http.as_ref()?);
+        let was_chosen = old.is_chosen || standard == Standard::LastStart;
+        if now.is_chosen || !was_chosen || now.listener == old.listener {
+            return None;
+        }
+        // The loss of a whole listener is judged with the listeners.
+        let kept = self.listeners.get(&old.listener)?;
+        let first = self.listeners.get(&now.listener)?;
+        let is_weaker = kept.needs_login() && !first.needs_login()
+            || !compare(
+                OF_LISTENERS,
+                &first.values,
+                &kept.values,
+                Standard::OtherNode,
+            )
+            .is_empty();
+        let keys: Vec<_> = now.is_local.keys().map(String::as_str).collect();
+        is_weaker.then(|| Loss {
+            key: SECURITY_LISTENER,
+            text: format!(
+                "{SECURITY_LISTENER} is not set, so {} would have the security of listener {} instead of {}",
+                keys.join(" and "),
+                now.listener,
+                old.listener
+            ),
         })
     }
 }

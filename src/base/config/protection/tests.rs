@@ -223,3 +223,38 @@ fn empty_variable_counts_as_left_out() {
             .is_err()
     );
 }
+
+#[test]
+fn http_address_keeps_its_listener_unless_the_key_names_another() {
+    let rest = "rest.proxy.listener=0.0.0.0:8082";
+    let open_first = ["listeners=PLAINTEXT://:1,SASL_PLAINTEXT://:2", rest];
+    let with = |key| [open_first[0], rest, key];
+    let chosen = with("http.security.listener.name=SASL_PLAINTEXT");
+    let sasl_first = ["listeners=SASL_PLAINTEXT://:2,PLAINTEXT://:1", rest];
+    let explicit = with("http.security.listener.name=PLAINTEXT");
+    let (last, other, none) = (Standard::LastStart, Standard::OtherNode, [""; 0]);
+    assert_eq!(lost(&chosen, &open_first, last), [SECURITY_LISTENER]);
+    assert_eq!(lost(&chosen, &open_first, other), [SECURITY_LISTENER]);
+    assert_eq!(lost(&sasl_first, &open_first, last), [SECURITY_LISTENER]);
+    assert_eq!(lost(&chosen, &explicit, last), none);
+    assert_eq!(lost(&chosen, &sasl_first, last), none);
+    assert_eq!(lost(&chosen, &open_first[..1], last), none);
+    assert_eq!(lost(&open_first, &sasl_first, last), none);
+}
+
+#[test]
+fn open_http_address_is_a_loss_against_nodes_that_are_known_to_have_none() {
+    let listeners = "listeners=SASL_PLAINTEXT://:2,PLAINTEXT://localhost:1";
+    let with = |address| [listeners, "http.security.listener.name=PLAINTEXT", address];
+    let open = with("schema.registry.listener=:8081");
+    let local = with("schema.registry.listener=localhost:8081");
+    let (other, none) = (Standard::OtherNode, [""; 0]);
+    assert_eq!(lost(&[listeners], &open, other), [LISTENERS]);
+    assert_eq!(lost(&[listeners], &local, other), none);
+    assert_eq!(lost(&open, &open, other), none);
+
+    let mut released: serde_json::Value = protection(&open).to_text().parse().unwrap();
+    released.as_object_mut().unwrap().remove("http").unwrap();
+    let released = Protection::parse(&released.to_string()).unwrap();
+    assert_eq!(protection(&open).losses(&released, other), []);
+}
