@@ -6,19 +6,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Mutex;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
+use crate::capacity;
 use crate::decide::cache::Cache;
 use crate::decide::scene::{Age, Decision, Scene};
+use crate::model::record::Record;
 use crate::store::reader::{Reader, View};
 use crate::store::writer::Writer;
 use klamm_broker::api::session::Session;
-use klamm_web::{Error, Node, Threads};
+use klamm_network::quota::QuotaKind;
+use klamm_web::{Error, Node, Threads, Turns, quota};
 
 /// Most decisions that do long work at the same time.
 const THREADS: usize = 4;
 /// Long enough for an election, and shorter than the timeout of usual HTTP clients.
 const WRITE_PATIENCE: Duration = Duration::from_secs(20);
+/// Longest part of that time in which a change waits for the produce quota of its caller.
+const THROTTLE_MAX: Duration = Duration::from_secs(10);
 
 /// How recent the state must be for a success without records. Errors and changes always need the
 /// current state.
@@ -39,6 +44,8 @@ pub type Work<T> = Arc<dyn Fn(&Scene) -> Result<Decision<T>, Error> + Send + Syn
 pub struct Service {
     pub reader: Reader,
     writer: Mutex<Writer>,
+    /// A user has one change at a time, so that each is charged before the next one begins.
+    turns_to_write: Turns,
     pub cache: Arc<Cache>,
     threads: Threads,
 }
@@ -53,6 +60,7 @@ impl Service {
         Self {
             reader: Reader::new(node),
             writer: Mutex::new(Writer::new(node)),
+            turns_to_write: Turns::new(1),
             cache: Arc::default(),
             threads: Threads::new(THREADS),
         }
@@ -112,6 +120,9 @@ impl Service {
         mut decision: Decision<T>,
     ) -> Result<T, Error> {
         let deadline = Instant::now() + WRITE_PATIENCE;
+        let turn = timeout_at(deadline, self.turns_to_write.take(&job.session)).await;
+        let _turn = turn.map_err(|_| timed_out(None))?;
+        charge(&job.session, &decision.records, deadline).await?;
         let writer = timeout_at(deadline, self.writer.lock()).await;
         let mut writer = writer.map_err(|_| timed_out(None))?;
         writer.obstacle = None;
@@ -164,9 +175,37 @@ impl<T> Job<T> {
             has_thread,
             needs_thread: Cell::new(false),
         };
-        let result = (self.work)(&scene);
+        let result = (self.work)(&scene).and_then(|decision| {
+            if decision.records.iter().any(capacity::grows) {
+                scene.take_thread()?;
+                let limit = self.session.broker.config().http.registry_max_bytes;
+                capacity::check(scene.state, &decision.records, limit as usize)?;
+            }
+            Ok(decision)
+        });
         (!scene.needs_thread.get()).then_some(result)
     }
+}
+
+/// The writer has the rights of the node, which has no quotas.
+async fn charge(session: &Session, records: &[Record], deadline: Instant) -> Result<(), Error> {
+    if !session.broker.quotas.is_set() {
+        return Ok(());
+    }
+    let throttle = quota::remaining_throttle(session, QuotaKind::Produce);
+    let for_writing = WRITE_PATIENCE - THROTTLE_MAX;
+    if !throttle.is_zero() && Instant::now() + throttle + for_writing > deadline {
+        let (principal, seconds) = (session.principal(), throttle.as_secs() + 1);
+        let message = format!(
+            "{principal} has exceeded its quota producer_byte_rate, which schemas count for. Nothing was changed; try again in {seconds} s."
+        );
+        return Err(Error::new(429, message));
+    }
+    sleep(throttle).await;
+    let encoded = records.iter().map(Record::encode);
+    let sizes = encoded.map(|(key, value)| key.len() + value.map_or(0, |it| it.len()));
+    quota::charge_produced(session, sizes.sum());
+    Ok(())
 }
 
 fn timed_out(obstacle: Option<String>) -> Error {

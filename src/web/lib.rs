@@ -4,27 +4,32 @@
 //! A handler is an `async fn(Arc<State>, Request) -> Result<Response, Error>`. It runs in the task of its
 //! connection, and is dropped at any await if the client disconnects.
 
-mod body_memory;
 mod caller;
 mod error;
 pub mod forward;
 pub mod media;
 mod node;
+mod parsing_cost;
+mod pool;
+pub mod quota;
 mod request;
 mod request_body;
 pub mod response;
 mod rights;
 mod routes;
 mod threads;
+mod turns;
 
 pub use hyper::{Method, StatusCode, header};
 
 pub use caller::{Caller, Credentials, Login};
 pub use error::Error;
-pub use node::Node;
+pub use node::{LentClient, Node};
+pub use pool::{Exceeded, Pool, Share};
 pub use request::{Request, parse_json};
 pub use request_body::RequestBody;
 pub use response::Response;
 pub use rights::{CLUSTER, On};
 pub use routes::{Found, Route, Routes, Section};
 pub use threads::{Threads, compute};
+pub use turns::Turns;

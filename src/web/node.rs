@@ -1,6 +1,6 @@
 //! The node as the HTTP interfaces see it: its broker, and Kafka clients that reach every node.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::body_memory::BodyMemory;
+use crate::pool::Pool;
 use klamm_base::time::Mono;
 use klamm_broker::Broker;
 use klamm_broker::api::session::Origin;
@@ -18,26 +18,67 @@ use klamm_client::cluster::Inside;
 use klamm_network::connection::ClientOptions;
 
 /// For quotas, and in the descriptions of groups.
-const CLIENT_ID: &str = "klamm-http";
+pub(crate) const CLIENT_ID: &str = "klamm-http";
 /// Long enough for an election, and shorter than the timeout of usual HTTP clients.
 const OPERATION_TIMEOUT: Duration = Duration::from_secs(20);
 /// Most callers whose clients are kept for their next request.
 const KEPT_CLIENTS: usize = 256;
+/// Most clients that are kept for the next request that needs one to itself.
+const SPARE_CLIENTS: usize = 64;
+/// All bodies fit into this many of the largest, unless `queued.max.request.bytes` is lower.
+const LARGEST_BODIES: usize = 8;
 
 pub struct Node {
     shared: Shared,
     clients: Mutex<HashMap<Origin, (Arc<Client>, Mono)>>,
-    pub(crate) body_memory: Arc<BodyMemory>,
+    /// The oldest comes first.
+    spare_clients: Mutex<VecDeque<(Origin, Arc<Client>)>>,
+    body_limit: (usize, &'static str),
+    pub(crate) body_memory: Arc<Pool>,
+}
+
+/// A client that no other request uses meanwhile. Afterwards, its connections serve a later request.
+pub struct LentClient {
+    node: Arc<Node>,
+    origin: Origin,
+    pub client: Arc<Client>,
+}
+
+impl Drop for LentClient {
+    fn drop(&mut self) {
+        let mut spare = self.node.spare_clients.lock();
+        spare.push_back((self.origin.clone(), self.client.clone()));
+        if spare.len() > SPARE_CLIENTS {
+            spare.pop_front();
+        }
+    }
 }
 
 impl Node {
     pub fn new(shared: Shared) -> Arc<Self> {
-        let body_limit = shared.broker.config().http.request_max_bytes as usize;
+        let of_http = shared.broker.config().http.request_max_bytes as usize;
+        let of_kafka = (shared.frame_limit, "socket.request.max.bytes");
+        let (largest, key) = of_kafka.min((of_http, "http.request.max.bytes"));
+        // Bodies do not use the memory of Kafka's requests itself: they would wait for it a second
+        // time, as the requests that they cause. Half of their own memory must hold the largest body.
+        let memory = (shared.memory.limit() as usize).clamp(2 * largest, LARGEST_BODIES * largest);
         Arc::new(Self {
             shared,
             clients: Mutex::default(),
-            body_memory: BodyMemory::new(body_limit),
+            spare_clients: Mutex::default(),
+            body_limit: (largest, key),
+            body_memory: Pool::new(memory),
         })
+    }
+
+    /// The largest body, and the key that sets this limit.
+    pub fn body_limit(&self) -> (usize, &'static str) {
+        self.body_limit
+    }
+
+    /// `connections.max.idle.ms`.
+    pub fn idle_limit(&self) -> Duration {
+        self.shared.idle_after
     }
 
     /// What is read here passes no check of rights.
@@ -86,6 +127,23 @@ impl Node {
         let client = Arc::new(Self::client(self.shared.clone(), Some(origin.clone())));
         clients.insert(origin, (client.clone(), now));
         client
+    }
+
+    /// Prefers the client that was returned first, because its last fetch has had most time to end.
+    pub(crate) fn lend_client(self: &Arc<Self>, mut origin: Origin) -> LentClient {
+        origin.peer.set_port(0);
+        let mut spare = self.spare_clients.lock();
+        let at = spare.iter().position(|(owner, _)| *owner == origin);
+        let client = match at.and_then(|at| spare.remove(at)) {
+            Some((_, client)) => client,
+            None => Arc::new(Self::client(self.shared.clone(), Some(origin.clone()))),
+        };
+        let node = self.clone();
+        LentClient {
+            node,
+            origin,
+            client,
+        }
     }
 
     fn client(shared: Shared, origin: Option<Origin>) -> Client {

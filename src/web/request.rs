@@ -102,7 +102,7 @@ impl Request {
         })
     }
 
-    /// The scheme, host and port as the client has written them, also behind a reverse proxy.
+    /// The scheme, host, port and prefix as the client has written them, also behind a reverse proxy.
     pub fn base_url(&self) -> String {
         let session = &self.caller.session;
         let first = |name| {
@@ -115,14 +115,17 @@ impl Request {
         let config = session.broker.config();
         let listener = config.listener(&session.listener);
         let has_tls = listener.is_some_and(|it| it.protocol.has_tls());
-        let scheme = match first("x-forwarded-proto") {
-            given @ ("http" | "https") => given,
+        let scheme = match &*first("x-forwarded-proto").to_ascii_lowercase() {
+            "http" => "http",
+            "https" => "https",
             _ if has_tls => "https",
             _ => "http",
         };
+        let prefix = first("x-forwarded-prefix").trim_matches('/');
+        let slash = if prefix.is_empty() { "" } else { "/" };
         match [first("x-forwarded-host"), first("host")] {
-            ["", ""] => format!("{scheme}://{}", session.local),
-            ["", host] | [host, _] => format!("{scheme}://{host}"),
+            ["", ""] => format!("{scheme}://{}{slash}{prefix}", session.local),
+            ["", host] | [host, _] => format!("{scheme}://{host}{slash}{prefix}"),
         }
     }
 
@@ -136,9 +139,15 @@ impl Request {
         parse_json(&self.bytes().await?)
     }
 
-    /// The next part of a body that is a stream; `None` at its end. It waits without a limit.
+    /// The next part of a body that is a stream; `None` at its end. It waits for
+    /// `connections.max.idle.ms` at most.
     pub async fn chunk(&mut self) -> Result<Option<Bytes>, Error> {
-        self.body.chunk().await
+        self.body.chunk(&self.caller).await
+    }
+
+    /// Says which part of a stream the handler parses now. Call [`hold`](Self::hold) next.
+    pub fn count_parsing(&mut self, json: &[u8]) -> Result<(), Error> {
+        self.body.count_parsing(json)
     }
 
     /// Says how many bytes of a stream the handler keeps now. Fails like a body of that size.

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::convert::Infallible;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
@@ -13,6 +14,9 @@ use hyper::header::{CONTENT_TYPE, HeaderValue};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 use tokio::sync::mpsc;
+
+use crate::quota;
+use klamm_broker::api::session::Session;
 
 /// Without a `Content-Type`, a response with a body gets the media type of its route.
 pub type Response = hyper::Response<Body>;
@@ -36,6 +40,18 @@ impl Sink {
     pub async fn send(&self, part: impl Into<Bytes>) {
         // The receiver lives as long as the writer.
         let _ = self.0.send(part.into()).await;
+        // The writer is not polled while the client is behind. It must not be in the queue for a
+        // thread then, or it would get the thread and keep it from others.
+        let _ = self.0.reserve().await;
+    }
+}
+
+impl Stream {
+    /// The work for the parts counts for the quotas of this client.
+    pub fn charge_to(&mut self, session: Arc<Session>) {
+        if let Some(writer) = self.writer.take() {
+            self.writer = Some(Box::pin(quota::charged(session, writer)));
+        }
     }
 }
 

@@ -33,6 +33,8 @@ pub struct Route {
     pub is_reading: bool,
     /// Checks rights that [`needs`](Self::needs) cannot express, before the body is read.
     pub check_rights: Option<fn(&Request) -> Result<(), Error>>,
+    /// Set if the body has records and may be large: the parameter of the path that names their topic.
+    pub records_for: Option<&'static str>,
     rights: Vec<Right>,
     handler: Handler,
 }
@@ -44,13 +46,18 @@ impl Route {
         self
     }
 
-    pub async fn answer(&self, request: Request) -> Result<Response, Error> {
+    pub fn is_change(&self) -> bool {
+        !self.is_reading || self.has_effect
+    }
+
+    pub async fn answer(&self, mut request: Request) -> Result<Response, Error> {
         for right in &self.rights {
             right.check(&request)?;
         }
         if let Some(check_rights) = self.check_rights {
             check_rights(&request)?;
         }
+        request.body.topic = self.records_for.map(|it| request.param(it).into());
         let explain = |error, right: &Right| right.explain(error);
         let answered = (self.handler)(request).await;
         answered.map_err(|error| self.rights.iter().fold(error, explain))
@@ -102,6 +109,7 @@ impl<S: Send + Sync + 'static> Section<'_, S> {
             is_public: false,
             has_effect: false,
             check_rights: None,
+            records_for: None,
             rights: Vec::new(),
             handler: Box::new(move |request| Box::pin(handler(state.clone(), request))),
         })

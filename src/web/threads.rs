@@ -1,22 +1,31 @@
 //! Keeps long work away from the threads of the runtime.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
 use crate::error::Error;
+use crate::quota;
+use crate::turns::Turns;
 
 /// For work without a limit of its own. Requests must leave threads for the disks.
-static SHARED: Semaphore = Semaphore::const_new(32);
+static SHARED: LazyLock<Threads> = LazyLock::new(|| Threads::new(32));
 
-/// Limits how much work of one kind runs at the same time.
+/// Limits how much work of one kind runs at the same time. Users take turns, and the time counts for
+/// their quotas.
 #[derive(Clone)]
-pub struct Threads(Arc<Semaphore>);
+pub struct Threads {
+    free: Arc<Semaphore>,
+    turns: Arc<Turns>,
+}
 
 impl Threads {
     pub fn new(count: usize) -> Self {
-        Self(Arc::new(Semaphore::new(count)))
+        Self {
+            free: Arc::new(Semaphore::new(count)),
+            turns: Arc::new(Turns::new(count)),
+        }
     }
 
     /// Waits for a free thread, and runs `work` on it.
@@ -24,7 +33,22 @@ impl Threads {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Error> {
-        run_with(self.0.clone().acquire_owned().await, work).await
+        let (session, mut turn) = (quota::charged_session(), None);
+        if let Some(session) = &session {
+            turn = Some(self.turns.take(session).await);
+            quota::wait_for_request_time(session).await;
+        }
+        let thread = self.free.clone().acquire_owned().await;
+        let running = spawn_blocking(move || {
+            // The work continues if the caller disconnects.
+            let _permits = (turn, thread);
+            match session {
+                Some(session) => quota::timed(&session, work),
+                None => work(),
+            }
+        });
+        let bug = |_| Error::new(500, "an internal error; the node's log has details");
+        running.await.map_err(bug)
     }
 }
 
@@ -32,20 +56,7 @@ impl Threads {
 pub async fn compute<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Error> {
-    run_with(SHARED.acquire().await, work).await
-}
-
-/// The work keeps the permit, because it continues if the caller disconnects.
-async fn run_with<T: Send + 'static>(
-    permit: impl Send + 'static,
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, Error> {
-    let running = spawn_blocking(move || {
-        let _permit = permit;
-        work()
-    });
-    let bug = |_| Error::new(500, "an internal error; the node's log has details");
-    running.await.map_err(bug)
+    SHARED.run(work).await
 }
 
 #[cfg(test)]

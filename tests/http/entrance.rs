@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 
 use kafka_protocol::messages::MetadataRequest;
-use klamm_base::metadata::access::AclOperation::Describe;
+use klamm_base::metadata::access::AclOperation::{self, Describe};
 use klamm_base::metadata::access::AclResourceType::Topic;
 use klamm_base::metrics::http::Part;
 use klamm_protocol::front::{ActAsRequest, AppendAtRequest, ForwardHttpRequest};
@@ -283,9 +283,11 @@ fn large_bodies_and_heads_are_refused_with_the_reason() {
 #[test]
 fn one_user_cannot_take_all_memory_for_bodies() {
     let node = secured::node(&["http.request.max.bytes=1000000"]);
+    allow(&node, "bob", AclOperation::Write, Topic, "t");
     let records = "application/vnd.kafka.json.v2+json";
     let [admin, bob] = ["admin", "bob"].map(|it| user(&node, it).with("content-type", records));
     let body = " ".repeat(999_000) + r#"{"records":[{"value":1}]}"#;
+    admin.post("/topics/t", &body).ok();
     let (request, mut stalled) = (bob.request("POST", "/topics/t", &body), Vec::new());
     eventually("the end of bob's share", || {
         let mut socket = bob.connect().unwrap().into_inner();
@@ -295,13 +297,10 @@ fn one_user_cannot_take_all_memory_for_bodies() {
         stalled.push(socket);
         (bob.post("/topics/t", &body).status == 503).then_some(())
     });
-    assert_eq!(
-        admin.post("/topics/t", &body).ok()["offsets"][0]["offset"],
-        0
-    );
+    assert!(admin.post("/topics/t", &body).ok()["offsets"][0]["offset"].is_i64());
     drop(stalled);
     eventually("the release of bob's share", || {
-        (bob.post("/topics/t", &body).status == 403).then_some(())
+        (bob.post("/topics/t", &body).status == 200).then_some(())
     });
 }
 

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use kafka_protocol::messages::CreateAclsRequest;
+use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::create_acls_request::AclCreation;
+use kafka_protocol::messages::{AlterClientQuotasRequest, CreateAclsRequest};
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
 use klamm_base::metrics::http::Part;
 use klamm_broker::server::limits::{Bounds, ConnectionLimits, RequestMemory};
@@ -54,6 +55,18 @@ pub fn allow(
     let created =
         node.block_on(async { web_node(node).privileged_client().send_any(&request).await });
     assert_eq!(created.unwrap().results[0].error_code, 0);
+}
+
+pub fn set_quota(node: &TestNode, user: &str, key: &str, value: f64) {
+    let entity = EntityData::default().with_entity_type(text("user"));
+    let entry = EntryData::default()
+        .with_entity(vec![entity.with_entity_name(Some(text(user)))])
+        .with_ops(vec![
+            OpData::default().with_key(text(key)).with_value(value),
+        ]);
+    let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
+    let set = node.block_on(async { web_node(node).privileged_client().send_any(&request).await });
+    assert_eq!(set.unwrap().entries[0].error_code, 0);
 }
 
 fn web_node(node: &TestNode) -> Arc<Node> {

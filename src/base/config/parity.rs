@@ -73,6 +73,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ("schema.registry.enable", "Only in klamm."),
     ("schema.registry.listener", "Only in klamm."),
     ("schema.registry.topic", "Only in klamm."),
+    ("schema.registry.max.bytes", "Only in klamm."),
     ("rest.proxy.enable", "Only in klamm."),
     ("rest.proxy.listener", "Only in klamm."),
     ("rest.proxy.consumer.instances.max", "Only in klamm."),

@@ -19,8 +19,8 @@ use klamm_broker::api::session::Session;
 use klamm_protocol::front::{ForwardHttpRequest, ForwardHttpResponse};
 use klamm_web::response::{self, Body};
 use klamm_web::{
-    Caller, Error, Found, Login, Node, Request, RequestBody, Response, Route, Routes, forward,
-    media,
+    Caller, Error, Found, Login, Node, Pool, Request, RequestBody, Response, Route, Routes,
+    forward, media, quota,
 };
 
 /// How long a request waits until this node has joined its cluster, and knows users and rights.
@@ -28,6 +28,11 @@ const JOIN_PATIENCE: Duration = Duration::from_secs(5);
 /// The console sends this header, also to the registry. It has a form for the login, so the browser must
 /// not ask.
 const FROM_CONSOLE: &str = "x-klamm-console";
+
+/// Memory for the responses of reading calls, until their clients have received them.
+const RESPONSES_BYTES: usize = 256 << 20;
+/// Responses up to this size are not counted, so large ones cannot keep them waiting.
+const UNCOUNTED: usize = 64 << 10;
 
 const DEFAULT_HEADERS: [(HeaderName, &str); 3] = [
     (header::CACHE_CONTROL, "no-store"),
@@ -42,6 +47,7 @@ pub(super) struct Entrance {
     pub node: Arc<Node>,
     routes: Routes,
     passwords: Passwords,
+    responses: Arc<Pool>,
     /// The name of this machine.
     hostname: String,
 }
@@ -56,6 +62,7 @@ impl Entrance {
             node,
             routes,
             passwords: Passwords::default(),
+            responses: Pool::new(RESPONSES_BYTES),
             hostname,
         }
     }
@@ -123,7 +130,28 @@ impl Entrance {
         };
         self.check_read_only(found.route, &head)?;
         check_encoding(&head)?;
-        handle(found, head, body, caller, false).await
+        let (session, is_repeatable) = (caller.session.clone(), !found.route.is_change());
+        let mut response = handle(found, head, body, caller, false).await?;
+        if is_repeatable {
+            self.count_memory(&session, &mut response)?;
+        }
+        Ok(response)
+    }
+
+    /// A short request can have a large response, which stays in memory while its client does not read.
+    fn count_memory(&self, session: &Session, response: &mut Response) -> Result<(), Error> {
+        if let Body::Complete(all) = response.body_mut()
+            && all.len() > UNCOUNTED
+        {
+            // Even the largest response must fit into the share of a user.
+            let counted = all.len().min(RESPONSES_BYTES / 4);
+            let busy = "too many large responses are not received yet; try again in a moment";
+            let share = self.responses.take(session, counted);
+            *all = share
+                .map_err(|_| Error::new(503, busy))?
+                .attach_to(all.clone());
+        }
+        Ok(())
     }
 
     async fn wait_for_cluster(
@@ -162,9 +190,9 @@ impl Entrance {
     }
 
     fn check_read_only(&self, route: &Route, head: &Parts) -> Result<(), Error> {
-        let is_change = !route.is_reading || route.has_effect;
         let is_console = route.part == Part::Console || head.headers.contains_key(FROM_CONSOLE);
-        if is_change && is_console && self.node.broker().config().http.is_console_read_only {
+        if route.is_change() && is_console && self.node.broker().config().http.is_console_read_only
+        {
             let message = "the console is read-only (console.read.only); make this change with a klamm command";
             return Err(Error::new(403, message));
         }
@@ -217,7 +245,12 @@ pub(super) async fn forwarded(
         head.headers = forward::from_wire(request.headers);
         let found = entrance.find(&head, None, &mut HeaderMap::new())?;
         route = Some(found.route);
-        let caller = Caller::new(entrance.node.clone(), &session.origin(), Login::Lasting);
+        let caller = Caller::new(
+            entrance.node.clone(),
+            &session.origin(),
+            Login::Lasting,
+            None,
+        );
         handle(found, head, request.body.into(), caller, true).await
     };
     let (head, body) = finish(answering.await, route).into_parts();
@@ -250,6 +283,7 @@ async fn handle(
     caller: Arc<Caller>,
     is_forwarded: bool,
 ) -> Result<Response, Error> {
+    let session = caller.session.clone();
     let request = Request {
         head,
         body,
@@ -257,7 +291,22 @@ async fn handle(
         caller,
         is_forwarded,
     };
-    let handled = AssertUnwindSafe(route.answer(request)).catch_unwind();
+    let answering = async {
+        // Clients without a login would all be charged as one user.
+        if route.is_public {
+            return route.answer(request).await;
+        }
+        quota::wait_for_request_time(&session).await;
+        let mut response = quota::charged(session.clone(), route.answer(request)).await?;
+        if let Body::Stream(stream) = response.body_mut() {
+            stream.charge_to(session);
+            // Otherwise nginx holds back the parts.
+            let no = HeaderValue::from_static("no");
+            response.headers_mut().insert("x-accel-buffering", no);
+        }
+        Ok(response)
+    };
+    let handled = AssertUnwindSafe(answering).catch_unwind();
     let bug = |_| {
         Err(Error::new(
             500,

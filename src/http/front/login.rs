@@ -4,6 +4,8 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT as BASE64;
@@ -12,6 +14,7 @@ use sha2::{Digest, Sha256};
 
 use klamm_base::config::BrokerConfig;
 use klamm_base::metrics::http::Part;
+use klamm_base::time::Mono;
 use klamm_broker::Broker;
 use klamm_broker::api::http_login::Proof;
 use klamm_broker::api::session::{Origin, Session};
@@ -29,6 +32,7 @@ pub(super) struct Visitor {
     pub only: Option<Part>,
     /// The caller of the previous request. A proxy may send those of several users.
     last: Mutex<Option<Arc<Caller>>>,
+    has_logged_in: AtomicBool,
 }
 
 /// Checking a password takes milliseconds, and every request has one.
@@ -48,12 +52,18 @@ impl Visitor {
             session,
             only,
             last,
+            has_logged_in: AtomicBool::new(false),
         }
+    }
+
+    /// Whether any request of this connection had a valid password or token.
+    pub(super) fn has_logged_in(&self) -> bool {
+        self.has_logged_in.load(Relaxed)
     }
 
     /// The client as the connection knows it, without a look at `Authorization`.
     pub(super) fn as_connected(&self, node: &Arc<Node>) -> Arc<Caller> {
-        self.caller(node, self.session.origin().principal, Login::Lasting)
+        self.caller(node, self.session.origin().principal, Login::Lasting, None)
     }
 
     pub(super) async fn log_in(
@@ -65,10 +75,20 @@ impl Visitor {
         if !self.session.must_log_in() && !self.session.is_refused() {
             return Ok(self.as_connected(node));
         }
+        let (principal, login) = self.verify(passwords, authorization).await?;
+        self.has_logged_in.store(true, Relaxed);
+        let session_end = self.session_end(&login);
+        Ok(self.caller(node, Some(principal), login, session_end))
+    }
+
+    async fn verify(
+        &self,
+        passwords: &Passwords,
+        authorization: &str,
+    ) -> Result<(Principal, Login), Error> {
         let (scheme, secret) = authorization.split_once(' ').unwrap_or_default();
         if scheme.eq_ignore_ascii_case("basic") {
-            let (principal, login) = passwords.check(&self.session, secret.trim()).await?;
-            return Ok(self.caller(node, Some(principal), login));
+            return passwords.check(&self.session, secret.trim()).await;
         }
         if !scheme.eq_ignore_ascii_case("bearer") {
             let how = "this listener needs a login: send a user and a password (curl -u), or a bearer token";
@@ -76,9 +96,26 @@ impl Visitor {
         }
         let verified = self.session.verify(Proof::Token(secret.trim())).await;
         let identity = verified.map_err(Error::unauthorized)?;
-        let origin = self.origin(Some(identity.principal));
         let login = identity.expires_ms.map_or(Login::Lasting, Login::Token);
-        Ok(Caller::new(node.clone(), &origin, login))
+        Ok((identity.principal, login))
+    }
+
+    /// Each request begins a session. A password names no mechanism, so the shortest session of those
+    /// that could check it applies.
+    fn session_end(&self, login: &Login) -> Option<Mono> {
+        let broker = &self.session.broker;
+        let config = broker.config();
+        let listener = config.listener(&self.session.listener)?;
+        let enabled = listener.sasl.sasl_enabled_mechanisms.iter();
+        let usable = enabled.filter(|name| match (login, Mechanism::from_name(name)) {
+            (Login::Password(_), Some(Mechanism::Plain)) => true,
+            (Login::Password(credentials), Some(Mechanism::Scram(hash))) => credentials.has(hash),
+            (Login::Password(_), _) => false,
+            (_, mechanism) => mechanism == Some(Mechanism::OauthBearer),
+        });
+        let limits = usable.map(|name| listener.sasl_of(name).connections_max_reauth_ms);
+        let shortest_ms = limits.filter(|limit_ms| *limit_ms > 0).min()?;
+        Some(broker.clock.mono() + Duration::from_millis(shortest_ms as u64))
     }
 
     /// The values of `WWW-Authenticate`.
@@ -98,11 +135,22 @@ impl Visitor {
         all
     }
 
-    fn caller(&self, node: &Arc<Node>, principal: Option<Principal>, login: Login) -> Arc<Caller> {
+    fn caller(
+        &self,
+        node: &Arc<Node>,
+        principal: Option<Principal>,
+        login: Login,
+        session_end: Option<Mono>,
+    ) -> Arc<Caller> {
         let origin = self.origin(principal);
         let mut last = self.last.lock();
-        last.take_if(|last| last.session.origin() != origin || last.login != login);
-        let caller = last.get_or_insert_with(|| Caller::new(node.clone(), &origin, login));
+        last.take_if(|last| {
+            last.session.origin() != origin
+                || last.login != login
+                || last.session_end != session_end
+        });
+        let caller =
+            last.get_or_insert_with(|| Caller::new(node.clone(), &origin, login, session_end));
         caller.clone()
     }
 
@@ -146,7 +194,7 @@ impl Accounts {
     fn of(broker: &Broker, user: &str) -> Self {
         Self {
             config: broker.config().clone(),
-            credentials: Credentials::of(broker, user),
+            credentials: Credentials::of(&broker.metadata.image(), user),
         }
     }
 

@@ -16,15 +16,16 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) struct Socket {
     connection: HttpConnection,
+    send_timeout: Duration,
     stalled: Option<Pin<Box<Sleep>>>,
 }
 
 impl Socket {
-    pub(super) fn new(connection: HttpConnection) -> Self {
-        let stalled = None;
+    pub(super) fn new(connection: HttpConnection, idle_limit: Duration) -> Self {
         Self {
             connection,
-            stalled,
+            send_timeout: SEND_TIMEOUT.min(idle_limit),
+            stalled: None,
         }
     }
 
@@ -39,7 +40,7 @@ impl Socket {
         }
         let timer = self
             .stalled
-            .get_or_insert_with(|| Box::pin(sleep(SEND_TIMEOUT)));
+            .get_or_insert_with(|| Box::pin(sleep(self.send_timeout)));
         timer
             .as_mut()
             .poll(cx)

@@ -77,6 +77,10 @@ impl Meter {
         self.throttled_until_ms > now_ms
     }
 
+    pub fn remaining_throttle_ms(&self, now_ms: u64) -> u64 {
+        self.throttled_until_ms.saturating_sub(now_ms)
+    }
+
     /// The average of the recent throttle times in milliseconds; 0 if there was none.
     pub fn throttle_time_ms(&mut self, now_ms: u64) -> f64 {
         self.throttle_times.average(Self::average_window(), now_ms)

@@ -121,6 +121,13 @@ impl Quotas {
         self.charge(QuotaKind::Request, client, percent, most_ms, now)
     }
 
+    /// How long a client is still throttled. For clients without a connection that could be muted.
+    pub fn remaining_throttle(&self, kind: QuotaKind, client: Client<'_>, now: Mono) -> Duration {
+        let now_ms = ms(now);
+        let remaining = |meter: &mut Meter, _| meter.remaining_throttle_ms(now_ms);
+        Duration::from_millis(self.with(kind, client, now_ms, remaining).unwrap_or(0))
+    }
+
     fn charge(
         &self,
         kind: QuotaKind,

@@ -153,3 +153,13 @@ fn clients_reach_their_quota_but_hardly_more() {
         }
     }
 }
+
+#[test]
+fn throttle_outlasts_the_window() {
+    let quotas = quotas(QuotaKind::Produce, 1_000.0);
+    let remaining = |ms| quotas.remaining_throttle(QuotaKind::Produce, ALICE, at(ms));
+    assert_eq!(remaining(0), Duration::ZERO);
+    assert_eq!(quotas.produced(ALICE, 70_000, at(0)), seconds(60));
+    assert_eq!(remaining(45_000), seconds(15));
+    assert_eq!(remaining(61_000), Duration::ZERO);
+}

@@ -32,12 +32,12 @@ pub fn add_routes(routes: &mut Routes, registry: Option<Arc<Registry>>) {
         state: Arc::new(Producer::new(registry)),
     };
     for path in ["/topics/{topic}", "/topics/{topic}/partitions/{partition}"] {
-        section.add(Method::POST, path, v2::produce);
+        section.add(Method::POST, path, v2::produce).records_for = Some("topic");
     }
     section.media_type = media::JSON;
     section.prefixes = crate::v3::PREFIXES;
     let path = "/clusters/{cluster_id}/topics/{topic_name}/records";
-    section.add(Method::POST, path, stream::produce);
+    section.add(Method::POST, path, stream::produce).records_for = Some("topic_name");
     let path = "/clusters/{cluster_id}/topics/{topic_name}/records:batch";
-    section.add(Method::POST, path, batch::produce);
+    section.add(Method::POST, path, batch::produce).records_for = Some("topic_name");
 }

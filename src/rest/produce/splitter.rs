@@ -20,7 +20,6 @@ const GROUP_BYTES: usize = 1 << 20;
 /// Follows only strings and brackets. The parser of each object checks the rest.
 #[derive(Default)]
 pub struct Splitter {
-    /// `http.request.max.bytes`.
     object_bytes_max: usize,
     buffer: BytesMut,
     /// Set once it is known whether the stream begins with a byte order mark.
@@ -143,7 +142,9 @@ impl Splitter {
             return Ok(());
         }
         let limit = self.object_bytes_max;
-        let message = format!("a record has more than {limit} bytes (http.request.max.bytes)");
+        let message = format!(
+            "a record has more than {limit} bytes (http.request.max.bytes, socket.request.max.bytes)"
+        );
         Err(Error::new(413, message))
     }
 }

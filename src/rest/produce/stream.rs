@@ -2,13 +2,16 @@
 //!
 //! Invariant: nothing is read while records are being written or the client is behind with the receipts,
 //! so a stream holds one group of records.
+//!
+//! Once a response has begun, nginx no longer continues a request that had to wait for this node. So behind
+//! a proxy, the response begins only when the node has caught up with the client.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::task::yield_now;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::splitter::Splitter;
 use super::v3::{Receipt, Target, with_plain_code};
@@ -22,6 +25,11 @@ const RECORD_TIMEOUT: Duration = Duration::from_secs(30);
 const SMALL_BODY: usize = 16 << 10;
 /// The most that is scanned at a time.
 const PIECE_BYTES: usize = 256 << 10;
+/// The node has caught up with a client when it has found no backlog for this long.
+const CAUGHT_UP_AFTER: Duration = Duration::from_millis(500);
+/// The most that is read ahead of a group.
+const BACKLOG_BYTES: usize = 4 * PIECE_BYTES;
+const PROXY_HEADERS: [&str; 2] = ["x-forwarded-proto", "x-forwarded-for"];
 const LINE_END: &[u8] = b"\r\n";
 
 struct Stream {
@@ -31,14 +39,18 @@ struct Stream {
     /// Received, but not yet in the splitter.
     unread: Bytes,
     has_ended: bool,
-    /// `http.request.max.bytes`.
+    /// Of each record.
     limit: usize,
+    /// When the response begins, unless a backlog delays it. `None` if it does not wait.
+    response_at: Option<Instant>,
+    /// Bytes of the receipts that wait for the response to begin.
+    held_back: usize,
 }
 
 pub async fn produce(producer: Arc<Producer>, mut request: Request) -> Result<Response, Error> {
     request.content_type(&[media::JSON])?;
     let target = Target::of(producer, &request)?;
-    let limit = request.caller.node.broker().config().http.request_max_bytes as usize;
+    let (limit, _) = request.caller.node.body_limit();
     let length = request.header(header::CONTENT_LENGTH).parse::<usize>().ok();
     // Many clients send all of a body before they read. They would stall once the receipts fill the socket.
     let is_whole = length.is_some_and(|length| length <= limit);
@@ -55,6 +67,10 @@ pub async fn produce(producer: Arc<Producer>, mut request: Request) -> Result<Re
         return Err(with_plain_code(Error::new(42206, message)));
     }
     let is_small = is_whole && unread.len() <= SMALL_BODY;
+    let has_proxy = PROXY_HEADERS
+        .iter()
+        .any(|it| !request.header(*it).is_empty());
+    let holds_back = has_proxy && !is_whole;
     let mut stream = Stream {
         request,
         target,
@@ -62,17 +78,29 @@ pub async fn produce(producer: Arc<Producer>, mut request: Request) -> Result<Re
         unread,
         has_ended: is_whole,
         limit,
+        response_at: holds_back.then(|| Instant::now() + CAUGHT_UP_AFTER),
+        held_back: 0,
     };
-    if !is_small {
-        return Ok(response::stream(move |sink| stream.serve(sink)));
-    }
     let mut receipts = Vec::new();
-    while stream.advance(&mut receipts).await {}
-    Ok(response::bytes(receipts))
+    while is_small || stream.holds_back() {
+        if !stream.advance(&mut receipts).await {
+            return Ok(response::bytes(receipts));
+        }
+        stream.held_back = receipts.len();
+    }
+    Ok(response::stream(move |sink| stream.serve(receipts, sink)))
 }
 
 impl Stream {
-    async fn serve(mut self, sink: Sink) {
+    fn holds_back(&self) -> bool {
+        self.held_back < self.limit && self.response_at.is_some_and(|at| Instant::now() < at)
+    }
+
+    async fn serve(mut self, first_receipts: Vec<u8>, sink: Sink) {
+        if !first_receipts.is_empty() {
+            sink.send(first_receipts).await;
+        }
+        (self.response_at, self.held_back) = (None, 0);
         let mut goes_on = true;
         while goes_on {
             let mut receipts = Vec::new();
@@ -95,20 +123,28 @@ impl Stream {
 
     async fn write_group(&mut self, out: &mut Vec<u8>) -> Result<bool, Error> {
         let mut deadline = None;
-        let (text, objects) = loop {
+        let ((text, objects), has_backlog) = loop {
             // With records at hand, only what has arrived already is added.
             while self.splitter.has_objects()
                 && !self.splitter.is_full()
                 && self.add_arrived().await?
             {}
+            let has_backlog = self.splitter.is_full() || self.splitter.buffered() > BACKLOG_BYTES;
             if let Some(group) = self.splitter.take()? {
-                break group;
+                break (group, has_backlog);
             }
             if self.splitter.is_inside() {
                 deadline.get_or_insert_with(|| Instant::now() + RECORD_TIMEOUT);
             }
-            self.hold(0)?;
-            if !self.add_next(deadline).await? {
+            self.hold(&[])?;
+            let has_more = match self.response_at {
+                None => self.add_next(deadline).await?,
+                Some(at) => match timeout_at(at, self.add_next(deadline)).await {
+                    Ok(added) => added?,
+                    Err(_) => return Ok(true),
+                },
+            };
+            if !has_more {
                 return match self.splitter.is_inside() {
                     true => Err(Error::new(400, "the body ends inside a record")),
                     false => Ok(false),
@@ -119,15 +155,19 @@ impl Stream {
         if self.request.caller.node.stop().is_cancelled() {
             return Err(stopping());
         }
-        self.hold(text.len())?;
+        self.hold(&text)?;
         let mut report = |result: Result<Receipt<'_>, &Error>| append(result, out);
         self.target.write(text, objects, &mut report).await;
+        if has_backlog && let Some(response_at) = &mut self.response_at {
+            *response_at = Instant::now() + CAUGHT_UP_AFTER;
+        }
         Ok(true)
     }
 
     /// The splitter limits each record. Together with its neighbours, one may exceed the limit a little.
-    fn hold(&mut self, taken: usize) -> Result<(), Error> {
-        let bytes = taken + self.splitter.buffered() + self.unread.len();
+    fn hold(&mut self, taken: &[u8]) -> Result<(), Error> {
+        self.request.count_parsing(taken)?;
+        let bytes = taken.len() + self.splitter.buffered() + self.unread.len() + self.held_back;
         self.request.hold(bytes.min(self.limit))
     }
 
@@ -151,7 +191,7 @@ impl Stream {
     /// Returns false if there is no input now.
     async fn add_arrived(&mut self) -> Result<bool, Error> {
         // Spaces or a large record after the group must not delay it.
-        if self.splitter.buffered() > 4 * PIECE_BYTES {
+        if self.splitter.buffered() > BACKLOG_BYTES {
             return Ok(false);
         }
         // The connection polls its response up to twice before it reads the next piece.

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::support::cluster::Cluster;
+use crate::support::process::{Launch, own_port};
 
 fn cluster(more: &[&str]) -> (Cluster, [SocketAddr; 3]) {
     let cluster = Cluster::start(3, &[&QUICK, more].concat());
@@ -82,4 +83,39 @@ fn a_name_is_created_once_and_a_slow_node_is_not_taken_for_dead() {
     cluster.wait_for("the instance", || {
         (instance.get("/subscription").status == 200).then_some(())
     });
+}
+
+#[test]
+fn reads_reuse_their_connections_to_a_remote_leader() {
+    let monitoring = Http::to(([127, 0, 0, 1], own_port()).into());
+    let setting = format!("http.listener={}", monitoring.address);
+    let launch = Launch::with(&[&QUICK[..], &[&setting]].concat());
+    let mut cluster = Cluster::of(launch.in_memory().on_own_port().start());
+    cluster.create_topic(0, "t", 1, 1);
+    write(&cluster, 0, 7);
+    cluster.add();
+    cluster.wait_for_members();
+    let accepted = || -> u32 {
+        let name = "kafka_server_socket_server_metrics_connection_creation_total";
+        let metrics = monitoring.get("/metrics").body;
+        let line = metrics.lines().find(|it| it.starts_with(name)).unwrap();
+        line.rsplit(' ').next().unwrap().parse().unwrap()
+    };
+    let (http, path) = (
+        Http::to(cluster.nodes[1].address()),
+        "/topics/t/partitions/0/records",
+    );
+    let instance = Instance::assigned(&http, json!({"auto.commit.enable": false}));
+    assert_eq!(instance.read(), json!([7]));
+    let before = accepted();
+    for _ in 0..10 {
+        assert_eq!(values(&http.get(path).ok()), json!([7]));
+        for waiting in ["?offset=1", "?offset=1&timeout=50"] {
+            assert_eq!(http.get(&format!("{path}{waiting}")).ok(), json!([]));
+        }
+        instance.post("/positions", offset(0)).ok();
+        assert_eq!(instance.read(), json!([7]));
+    }
+    let opened = accepted() - before;
+    assert!(opened < 10, "40 calls have opened {opened} connections");
 }

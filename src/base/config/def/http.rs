@@ -16,13 +16,18 @@ keys! {
         /// The topic in which the schema registry stores its state. Must be the same on all nodes.
         "schema.registry.topic" = "_schemas" => registry_topic: String { form("a topic name", topic_name) }
 
+        /// Largest size of all schemas and their settings, which every node keeps in memory. One
+        /// subject can use a quarter of it.
+        "schema.registry.max.bytes" = "268435456" => registry_max_bytes: i64 { bytes, at_least(0) }
+
         /// Serve the REST proxy.
         "rest.proxy.enable" = "true" => has_rest_proxy: bool
 
         /// A further address that serves only the REST proxy, as `host:port`.
         "rest.proxy.listener" = null => rest_listener: Option<String> { form("host:port", listeners::check_host_and_port), example("0.0.0.0:8082") }
 
-        /// Largest number of consumer instances of the REST proxy on one node.
+        /// Largest number of consumer instances of the REST proxy on one node. With logins or an
+        /// authorizer, a user can have half of those that the other users leave.
         "rest.proxy.consumer.instances.max" = "1000" => consumer_instances_max: i32 { at_least(0) }
 
         /// Time without a call after which a consumer instance of the REST proxy is deleted.
@@ -36,7 +41,8 @@ keys! {
         "console.read.only" = "false" => is_console_read_only: bool
 
         /// The listener whose TLS and logins apply to `schema.registry.listener` and
-        /// `rest.proxy.listener`. The default is the first one in `listeners`.
+        /// `rest.proxy.listener`. The default is the first one in `listeners`. The key is required if
+        /// that one is local and less secure than another, and an address is on the network.
         "http.security.listener.name" = null => security_listener: Option<String> { example("PLAINTEXT") }
 
         /// Further host names under which a listener without TLS and logins answers HTTP. Other
@@ -49,6 +55,7 @@ keys! {
         "http.allowed.origins" = "" => allowed_origins: Vec<String> { form("origins like https://example.com", origins) }
 
         /// Largest body of an HTTP request. In a stream of records, this applies to each record.
+        /// Bodies without records have at most 4 MiB, and `socket.request.max.bytes` applies, too.
         "http.request.max.bytes" = "16777216" => request_max_bytes: i32 { bytes, at_least(1024) }
     }
 }

@@ -292,6 +292,6 @@ async fn take_body(request: &mut Request) -> Result<Bytes, Error> {
         let embedded = Format::EMBEDDED.map(Format::media_type);
         request.content_type(&[&[V2, media::JSON][..], &embedded].concat())?;
     }
-    request.body = body.clone().into();
+    request.body.put_back(body.clone());
     Ok(body)
 }

@@ -119,7 +119,7 @@ impl Reading<'_> {
         let idle = idle.filter(|reader| reader.positions == *from);
         let mut reader = idle.unwrap_or_else(|| {
             wait.deadline = wait.deadline.max(Instant::now() + FIRST_FETCH);
-            Reader::new(self.caller, from.clone(), settings.isolation)
+            Reader::new(self.caller, from.clone(), settings.isolation, LONGEST_WAIT)
         });
         let page = Page::new(settings.format, self.max_bytes, usize::MAX);
         let read = reader.read(self.resources, self.caller, page, wait, advice);
@@ -131,7 +131,7 @@ impl Reading<'_> {
         match read {
             Read::Records(json) => {
                 let steps = steps(from, &reader.positions);
-                let memory = self.resources.admit_idle(&reader);
+                let memory = self.resources.admit_idle(self.caller, &reader);
                 *instance.idle_reader.lock() = memory.map(|memory| (reader, memory));
                 Ok(Some((json, steps)))
             }

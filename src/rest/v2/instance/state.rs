@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
@@ -22,7 +22,7 @@ use klamm_client::Client;
 use klamm_client::group::offsets::Membership;
 use klamm_network::connection::ClientError;
 use klamm_network::security::Principal;
-use klamm_web::{Caller, Error};
+use klamm_web::{Caller, Error, Share};
 
 /// Longest time for which a call waits for a rebalance. It outlasts the session of a dead member.
 pub const JOIN_PATIENCE: Duration = Duration::from_secs(15);
@@ -42,7 +42,7 @@ pub struct Instance {
     pub creator: Arc<Caller>,
     pub progress: watch::Sender<Progress>,
     /// The reader of the last call, with its share of memory.
-    pub idle_reader: Mutex<Option<(Reader, OwnedSemaphorePermit)>>,
+    pub idle_reader: Mutex<Option<(Reader, Share)>>,
     /// The number of calls in progress, and the end of the last one.
     activity: Mutex<(usize, Instant)>,
     /// Set when no other node is known to have the same key.

@@ -8,11 +8,11 @@ use parking_lot::Mutex;
 
 use super::state::{Instance, Key};
 use super::task::Task;
-use klamm_web::{Error, Node};
+use klamm_web::{Caller, Error, Exceeded, Node, Pool, Share};
 
 pub struct Table {
     instances: Mutex<HashMap<Key, Arc<Instance>>>,
-    limit: usize,
+    room: Arc<Pool>,
     idle_limit: Duration,
 }
 
@@ -21,7 +21,7 @@ impl Table {
         let config = node.broker().config();
         Arc::new(Self {
             instances: Mutex::default(),
-            limit: config.http.consumer_instances_max as usize,
+            room: Pool::new(config.http.consumer_instances_max as usize),
             idle_limit: Duration::from_millis(config.http.consumer_instance_timeout_ms as u64),
         })
     }
@@ -34,17 +34,19 @@ impl Table {
     /// Adds an instance and starts its task, which removes it again.
     pub fn start(self: &Arc<Self>, instance: &Arc<Instance>) -> Result<(), Error> {
         let mut instances = self.instances.lock();
-        match instances.get(&instance.key) {
-            Some(other) if !other.ending.is_cancelled() => return Err(exists()),
-            None if instances.len() >= self.limit => return Err(self.full()),
-            _ => instances.insert(instance.key.clone(), instance.clone()),
-        };
+        let other = instances.get(&instance.key);
+        if other.is_some_and(|it| !it.ending.is_cancelled()) {
+            return Err(exists());
+        }
+        let counted = self.count(&instance.creator)?;
+        instances.insert(instance.key.clone(), instance.clone());
         drop(instances);
         let (table, own) = (self.clone(), instance.clone());
         instance.creator.node.tasks().spawn(async move {
             let mut task = Task::new(own.clone());
             task.run(table.idle_limit).await;
             table.remove(&own);
+            drop(counted);
             task.finish().await;
         });
         Ok(())
@@ -60,12 +62,25 @@ impl Table {
         }
     }
 
-    fn full(&self) -> Error {
-        let message = format!(
-            "this node has reached its limit of {} consumer instances; delete unused ones, or raise rest.proxy.consumer.instances.max",
-            self.limit
-        );
-        Error::new(429, message)
+    fn count(&self, Caller { session, .. }: &Caller) -> Result<Share, Error> {
+        let mut share = self.room.empty_share(session);
+        // An open node has no users, and all its clients may have the address of a load balancer.
+        if !session.is_authenticated() && !session.is_limited() {
+            share.allow_all();
+        }
+        let limit = self.room.capacity();
+        let problem = match share.resize(1) {
+            Ok(()) => return Ok(share),
+            Err(Exceeded::Node) => {
+                format!("this node has reached its limit of {limit} consumer instances")
+            }
+            Err(Exceeded::User) => format!(
+                "{} has its share of the {limit} consumer instances of this node",
+                session.principal()
+            ),
+        };
+        let advice = "delete unused ones, or raise rest.proxy.consumer.instances.max";
+        Err(Error::new(429, format!("{problem}; {advice}")))
     }
 }
 

@@ -55,6 +55,7 @@ impl Task {
             // The other nodes then say that the instance is gone, and its name may be used again.
             _ = broker.metadata.wait_until(|it| !it.is_active(broker.id)) => "the node is fenced",
             _ = broker.metadata.wait_until(|_| !may_read()) => "its owner may not read the group",
+            _ = broker.metadata.wait_until(|it| caller.is_deleted_in(it)) => "its owner was deleted",
             () = upkeep(&instance) => unreachable!("the upkeep has no end"),
             () = self.follow_subscriptions() => unreachable!("only the instance's end stops it"),
         };

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
 use super::page::{Chunk, Page, Pause, Wanted};
@@ -17,10 +16,12 @@ use klamm_client::Consumer;
 use klamm_client::consumer::{ConsumerOptions, Polled, memory_of};
 use klamm_client::offsets::IsolationLevel;
 use klamm_registry::{Parsed, Registry};
-use klamm_web::{Caller, Error, Threads};
+use klamm_web::{Caller, Error, Exceeded, LentClient, Pool, Share, Threads};
 
 /// Longest time for which a call waits for records.
 pub const LONGEST_WAIT: Duration = Duration::from_secs(20);
+/// Longest time for which a fetch waits. The last fetch of a reader delays the next one on its connection.
+const FETCH_WAIT: Duration = Duration::from_millis(200);
 /// How long a page that has enough records waits for those of other brokers.
 const LINGER: Duration = Duration::from_millis(10);
 /// Size of a fetch from one broker, and of its decoded records.
@@ -42,15 +43,16 @@ pub type Positions = BTreeMap<TopicPartition, Offset>;
 /// What all readers of a node share.
 pub struct Resources {
     pub registry: Option<Arc<Registry>>,
-    /// Both have one permit for each byte.
-    responses: Arc<Semaphore>,
-    idle: Arc<Semaphore>,
+    /// Both count bytes.
+    responses: Arc<Pool>,
+    idle: Arc<Pool>,
     conversions: Threads,
 }
 
 /// After an error or a cancelled read, it must not be used again.
 pub struct Reader {
     consumer: Consumer,
+    _client: LentClient,
     /// After the records that are in pages.
     pub positions: Positions,
     /// Records that did not fit into the last page.
@@ -73,37 +75,22 @@ pub enum Read {
     OutOfRange(TopicPartition),
 }
 
-/// The memory of one response.
-struct Held {
-    json: Vec<u8>,
-    _permit: OwnedSemaphorePermit,
-}
-
 impl Resources {
     pub fn new(registry: Option<Arc<Registry>>) -> Arc<Self> {
         Arc::new(Self {
             registry,
-            responses: Arc::new(Semaphore::new(RESPONSES_BYTES)),
-            idle: Arc::new(Semaphore::new(IDLE_BYTES)),
+            responses: Pool::new(RESPONSES_BYTES),
+            idle: Pool::new(IDLE_BYTES),
             conversions: Threads::new(CONVERSIONS),
         })
     }
 
     /// The memory to keep a reader until the next call; `None` if too many others are kept.
-    pub fn admit_idle(&self, reader: &Reader) -> Option<OwnedSemaphorePermit> {
+    pub fn admit_idle(&self, caller: &Caller, reader: &Reader) -> Option<Share> {
         let rest = reader.rest.as_ref().map_or(0, memory_of_chunk);
         // Its connections keep the buffers of the last response, too.
         let bytes = rest.max(FETCH_BYTES) + FETCH_BYTES + reader.consumer.expected_bytes();
-        take(&self.idle, bytes)
-    }
-
-    /// Resizes the share of one response.
-    fn hold(&self, permit: &mut OwnedSemaphorePermit, bytes: usize) -> Result<(), Error> {
-        let (held, needed) = (permit.num_permits(), bytes.saturating_sub(UNCOUNTED));
-        drop(permit.split(held.saturating_sub(needed)));
-        let busy = || try_again("this node is sending too many large responses");
-        permit.merge(take(&self.responses, needed.saturating_sub(held)).ok_or_else(busy)?);
-        Ok(())
+        self.idle.take(&caller.session, bytes).ok()
     }
 
     /// The inner error is one that another attempt would meet again.
@@ -154,18 +141,27 @@ impl Resources {
 }
 
 impl Reader {
-    pub fn new(caller: &Caller, positions: Positions, isolation: IsolationLevel) -> Self {
+    /// `longest_wait` is the longest time for which a call will wait for new records.
+    pub fn new(
+        caller: &Caller,
+        positions: Positions,
+        isolation: IsolationLevel,
+        longest_wait: Duration,
+    ) -> Self {
         let options = ConsumerOptions {
             isolation,
+            max_wait: longest_wait.min(FETCH_WAIT),
             max_bytes: FETCH_BYTES as i32,
             batch_max_bytes: BATCH_BYTES,
             decoded_max_bytes: FETCH_BYTES,
             ..ConsumerOptions::default()
         };
-        let mut consumer = Consumer::new(Arc::new(caller.client().another()), options);
+        let lent = caller.lend_client();
+        let mut consumer = Consumer::new(lent.client.clone(), options);
         consumer.assign(positions.clone());
         Self {
             consumer,
+            _client: lent,
             positions,
             rest: None,
         }
@@ -180,7 +176,7 @@ impl Reader {
         mut wait: Wait,
         advice: fn(&TopicPartition, Offset) -> String,
     ) -> Result<Read, Error> {
-        let mut permit = take(&resources.responses, 0).expect("no bytes are always available");
+        let mut memory = resources.responses.empty_share(&caller.session);
         while !page.is_full() {
             let chunk = match self.rest.take() {
                 Some(rest) => rest,
@@ -201,10 +197,10 @@ impl Reader {
             // The records may have been fetched before the right was taken away.
             let topic = &chunk.partition.topic;
             caller.check(AclOperation::Read, AclResourceType::Topic, topic)?;
-            resources.hold(&mut permit, page.json_len() + memory_of_chunk(&chunk))?;
+            hold(&mut memory, page.json_len() + memory_of_chunk(&chunk))?;
             let (filled, chunk, pause) = resources.convert(caller, page, chunk).await?;
             page = filled;
-            resources.hold(&mut permit, page.json_len())?;
+            hold(&mut memory, page.json_len())?;
             let next = chunk.records.front().map_or(chunk.end, |it| it.offset);
             self.positions.insert(chunk.partition.clone(), next);
             match pause {
@@ -223,24 +219,18 @@ impl Reader {
                 None => {}
             }
         }
-        caller.check_login()?;
-        let json = page.into_json();
-        Ok(Read::Records(Bytes::from_owner(Held {
-            json,
-            _permit: permit,
-        })))
+        caller.check_secret()?;
+        Ok(Read::Records(memory.attach_to(page.into_json())))
     }
 }
 
-impl AsRef<[u8]> for Held {
-    fn as_ref(&self) -> &[u8] {
-        &self.json
-    }
-}
-
-fn take(bytes: &Arc<Semaphore>, count: usize) -> Option<OwnedSemaphorePermit> {
-    let count = u32::try_from(count).ok()?;
-    bytes.clone().try_acquire_many_owned(count).ok()
+/// Resizes the share of one response.
+fn hold(memory: &mut Share, bytes: usize) -> Result<(), Error> {
+    let resized = memory.resize(bytes.saturating_sub(UNCOUNTED));
+    resized.map_err(|exceeded| match exceeded {
+        Exceeded::User => try_again("this user is receiving too many large responses"),
+        Exceeded::Node => try_again("this node is sending too many large responses"),
+    })
 }
 
 fn memory_of_chunk(chunk: &Chunk) -> usize {

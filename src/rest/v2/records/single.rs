@@ -33,6 +33,13 @@ pub async fn read(resources: Arc<Resources>, request: Request) -> Result<Respons
         return Err(Error::new(400, message));
     }
     let start = bounds.earliest.max(offset as Offset);
+    if start >= end && timeout.is_zero() {
+        return Ok(response::with_type(
+            format.media_type(),
+            response::bytes("[]"),
+        ));
+    }
+    let fetch_wait = if start < end { Duration::ZERO } else { timeout };
     // `timeout` limits only the wait for new records.
     let (timeout, min_bytes, until) = match start < end {
         true => (LONGEST_WAIT, usize::MAX, end),
@@ -44,7 +51,12 @@ pub async fn read(resources: Arc<Resources>, request: Request) -> Result<Respons
         end: until,
     };
     let positions = [(partition.clone(), start)].into();
-    let mut reader = Reader::new(caller, positions, IsolationLevel::ReadUncommitted);
+    let mut reader = Reader::new(
+        caller,
+        positions,
+        IsolationLevel::ReadUncommitted,
+        fetch_wait,
+    );
     let page = Page::new(format, max_bytes, count);
     let Read::Records(json) = reader.read(&resources, caller, page, wait, advice).await? else {
         let reason = format!("the records at offset {start} have just been deleted");

@@ -1,0 +1,57 @@
+//! One user cannot take what the others need.
+
+use klamm_base::metadata::access::AclOperation::Read;
+use klamm_base::metadata::access::AclResourceType::{Group, Topic};
+
+use super::*;
+use crate::http::secured::allow;
+use crate::support::share::eventually;
+
+#[test]
+fn one_user_cannot_take_all_consumer_instances() {
+    let node = node_with_topic(&["rest.proxy.consumer.instances.max=8"]);
+    let create =
+        |name, number: usize| user(&node, name).post("/consumers/g", json!({ "name": number }));
+    for (name, share) in [("bob", 4), ("alice", 2), ("admin", 1)] {
+        allow(&node, name, Read, Group, "g");
+        for number in 0..share {
+            create(name, number).ok();
+        }
+        let message = create(name, share).error(429);
+        assert!(message.contains(name), "{message}");
+    }
+    let admin = user(&node, "admin");
+    admin.delete("/consumers/g/instances/0").ok();
+    eventually("the freed share", || {
+        (create("admin", 1).status == 200).then_some(())
+    });
+}
+
+#[test]
+fn unread_responses_of_one_user_take_only_its_share_of_memory() {
+    let node = node_with_topic(&["message.max.bytes=16000000"]);
+    let (admin, bob) = (user(&node, "admin"), user(&node, "bob"));
+    allow(&node, "bob", Read, Topic, "t");
+    let records = json!({"records": [{"value": "x".repeat(15_000_000)}]});
+    let v2 = admin.with("content-type", JSON_RECORDS);
+    assert_eq!(
+        v2.post("/topics/t", records).ok()["offsets"][0]["offset"],
+        0
+    );
+    let path = "/console/api/topics/t/messages/0/0";
+    let mut unread = Vec::new();
+    let status = loop {
+        assert!(unread.len() < 20, "all responses are kept");
+        let mut socket = begin(&bob, "GET", path, "");
+        match Answer::read_head(&mut socket).unwrap().status {
+            200 => unread.push(socket),
+            status => break status,
+        }
+    };
+    assert_eq!(status, 503);
+    assert_eq!(admin.get(path).status, 200);
+    drop(unread);
+    eventually("the freed share", || {
+        (bob.get(path).status == 200).then_some(())
+    });
+}
