@@ -19,9 +19,13 @@ mod topics;
 use std::sync::Arc;
 
 use self::state::Console;
+use klamm_base::metadata::access::AclOperation::*;
 use klamm_base::metrics::http::Part;
 use klamm_registry::Registry;
-use klamm_web::{Method, Node, Routes, Section, media};
+use klamm_web::{Method, Node, On, Routes, Section, media};
+
+const TOPIC: On = On::Topic("topic");
+const GROUP: On = On::Group("name");
 
 pub fn add_routes(routes: &mut Routes, node: &Arc<Node>, registry: Option<Arc<Registry>>) {
     let mut all = Section {
@@ -37,36 +41,61 @@ pub fn add_routes(routes: &mut Routes, node: &Arc<Node>, registry: Option<Arc<Re
 
     all.prefixes = &["/console/api"];
     all.add(Method::GET, "/session", cluster::session);
-    all.add(Method::GET, "/status", cluster::status);
-    all.add(Method::GET, "/events", events::list);
-    all.add(Method::GET, "/throughput", throughput::get);
+    all.add(Method::GET, "/status", cluster::status)
+        .needs(Describe, On::Cluster);
+    all.add(Method::GET, "/events", events::list)
+        .needs(Describe, On::Cluster);
+    all.add(Method::GET, "/throughput", throughput::get)
+        .needs(Describe, TOPIC);
 
     all.add(Method::GET, "/topics", topics::list);
-    all.add(Method::POST, "/topics", topics::create);
-    all.add(Method::POST, "/topic-sizes", topics::sizes);
+    all.add(Method::POST, "/topics", topics::create)
+        .needs(Create, On::TopicsInBody);
+    all.add(Method::POST, "/topic-sizes", topics::sizes)
+        .is_reading = true;
     all.add(Method::GET, "/topic-defaults", settings::defaults);
-    all.add(Method::GET, "/topics/{topic}", topics::describe);
-    all.add(Method::DELETE, "/topics/{topic}", topics::delete);
-    all.add(Method::PUT, "/topics/{topic}/partitions", topics::grow);
-    all.add(Method::GET, "/topics/{topic}/settings", settings::get);
-    all.add(Method::PUT, "/topics/{topic}/settings", settings::alter);
+    all.add(Method::GET, "/topics/{topic}", topics::describe)
+        .needs(Describe, TOPIC);
+    all.add(Method::DELETE, "/topics/{topic}", topics::delete)
+        .needs(Delete, TOPIC);
+    all.add(Method::PUT, "/topics/{topic}/partitions", topics::grow)
+        .needs(Alter, TOPIC);
+    all.add(Method::GET, "/topics/{topic}/settings", settings::get)
+        .needs(DescribeConfigs, TOPIC);
+    all.add(Method::PUT, "/topics/{topic}/settings", settings::alter)
+        .needs(AlterConfigs, TOPIC);
 
     messages::add_routes(&mut all);
-    all.add(Method::POST, "/topics/{topic}/messages", produce::send);
+    all.add(Method::POST, "/topics/{topic}/messages", produce::send)
+        .needs(Write, TOPIC)
+        .records_for = Some("topic");
     all.add(Method::GET, "/example", produce::example);
 
     // Groups and users are named in the query, because browsers remove `..` from a path.
     all.add(Method::GET, "/groups", groups::list);
-    all.add(Method::POST, "/group-lags", groups::lags);
-    all.add(Method::GET, "/group", groups::describe);
-    all.add(Method::DELETE, "/group", groups::delete);
-    all.add(Method::POST, "/group/preview", reset::preview);
-    all.add(Method::PUT, "/group/offsets", reset::apply);
+    all.add(Method::POST, "/group-lags", groups::lags)
+        .is_reading = true;
+    all.add(Method::GET, "/group", groups::describe)
+        .needs(Describe, GROUP);
+    all.add(Method::DELETE, "/group", groups::delete)
+        .needs(Delete, GROUP);
+    all.add(Method::POST, "/group/preview", reset::preview)
+        .needs(Describe, GROUP)
+        .is_reading = true;
+    all.add(Method::PUT, "/group/offsets", reset::apply)
+        .needs(Read, GROUP)
+        .needs(Read, On::TopicsInBody);
 
-    all.add(Method::GET, "/users", access::users);
-    all.add(Method::PUT, "/user", access::set_password);
-    all.add(Method::DELETE, "/user", access::delete_user);
-    all.add(Method::GET, "/acls", access::rules);
-    all.add(Method::POST, "/acls", access::add_rules);
-    all.add(Method::DELETE, "/acls", access::remove_rules);
+    all.add(Method::GET, "/users", access::users)
+        .needs(Describe, On::Cluster);
+    all.add(Method::PUT, "/user", access::set_password)
+        .needs(Alter, On::Cluster);
+    all.add(Method::DELETE, "/user", access::delete_user)
+        .needs(Alter, On::Cluster);
+    all.add(Method::GET, "/acls", access::rules)
+        .needs(Describe, On::Cluster);
+    all.add(Method::POST, "/acls", access::add_rules)
+        .needs(Alter, On::Cluster);
+    all.add(Method::DELETE, "/acls", access::remove_rules)
+        .needs(Alter, On::Cluster);
 }

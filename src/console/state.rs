@@ -5,14 +5,13 @@ use std::sync::Arc;
 use std::thread::available_parallelism;
 
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
 
 use klamm_base::ErrorCode;
 use klamm_base::ids::TimestampMs;
 use klamm_network::connection::ClientError;
 use klamm_registry::Registry;
 pub use klamm_web::compute;
-use klamm_web::{Error, Node, Request, Threads};
+use klamm_web::{Caller, Error, Exceeded, Node, Pool, Request, Share, Threads};
 
 /// Most reads of messages at the same time. Each holds up to 16 MiB of batches.
 const READS: usize = 32;
@@ -24,7 +23,7 @@ const PAGE_THREADS: usize = 2;
 pub struct Console {
     pub node: Arc<Node>,
     pub registry: Option<Arc<Registry>>,
-    pub reads: Arc<Semaphore>,
+    reads: Arc<Pool>,
     pub search_threads: Threads,
     pub page_threads: Threads,
     /// By a hash of a group and its partitions: a hash of its offsets, and when they were first seen.
@@ -37,11 +36,24 @@ impl Console {
         Self {
             node,
             registry,
-            reads: Arc::new(Semaphore::new(READS)),
+            reads: Pool::new(READS),
             search_threads: Threads::new((cores / CORES_PER_SEARCH).max(1)),
             page_threads: Threads::new(PAGE_THREADS),
             seen_offsets: Mutex::default(),
         }
+    }
+
+    /// The read counts until the result is dropped.
+    pub fn begin_read(&self, caller: &Caller) -> Result<Share, Error> {
+        self.reads.take(&caller.session, 1).map_err(|exceeded| {
+            let reader = match exceeded {
+                Exceeded::User => "this user",
+                Exceeded::Node => "this node",
+            };
+            let busy =
+                format!("{reader} is reading too many pages of messages; try again in a moment");
+            Error::new(429, busy)
+        })
     }
 
     pub fn now(&self) -> TimestampMs {

@@ -26,13 +26,16 @@ use tokio::time::Instant;
 use self::query::Query;
 use self::reader::Reader;
 use crate::state::Console;
+use klamm_base::metadata::access::AclOperation;
 use klamm_web::response::{self, Sink};
-use klamm_web::{Error, Method, Request, Response, Section, header};
+use klamm_web::{Error, Method, Request, Response, Section};
 
 const REPORT_INTERVAL: Duration = Duration::from_millis(150);
 
 pub fn add_routes(all: &mut Section<'_, Console>) {
-    all.add(Method::POST, "/topics/{topic}/read", read);
+    all.add(Method::POST, "/topics/{topic}/read", read)
+        .needs(AclOperation::Read, crate::TOPIC)
+        .is_reading = true;
     all.add(
         Method::GET,
         "/topics/{topic}/messages/{partition}/{offset}",
@@ -52,13 +55,9 @@ pub async fn read(console: Arc<Console>, mut request: Request) -> Result<Respons
         query,
     )
     .await?;
-    let mut lines = response::stream(move |sink| async move {
+    let lines = response::stream(move |sink| async move {
         stop.run_until_cancelled(report(reader, sink)).await;
     });
-    // Otherwise nginx holds back the progress.
-    lines
-        .headers_mut()
-        .insert("x-accel-buffering", header::HeaderValue::from_static("no"));
     Ok(response::with_type("application/x-ndjson", lines))
 }
 

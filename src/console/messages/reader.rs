@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::decoder::Decoder;
 use super::fetch::Fetch;
@@ -22,7 +21,7 @@ use klamm_client::metadata::Topic;
 use klamm_client::offsets::IsolationLevel;
 use klamm_client::producer::partition_for_key;
 use klamm_schema::framing::Part;
-use klamm_web::{Caller, Error, Threads};
+use klamm_web::{Caller, Error, Share, Threads};
 
 /// Partitions that are fetched at the same time.
 const LANES_PER_STEP: usize = 8;
@@ -37,7 +36,7 @@ pub struct Reader {
     /// Locked by one step at a time.
     scanner: Arc<Mutex<Scanner>>,
     threads: Threads,
-    _counted: OwnedSemaphorePermit,
+    _counted: Share,
     pub page: Page,
     /// The partitions in which the query looks.
     pub partitions: Vec<i32>,
@@ -55,12 +54,7 @@ impl Reader {
     ) -> Result<Self, Error> {
         caller.check(AclOperation::Read, AclResourceType::Topic, name)?;
         query.check()?;
-        let busy = "this node is reading too many pages of messages; try again in a moment";
-        let counted = console
-            .reads
-            .clone()
-            .try_acquire_owned()
-            .map_err(|_| Error::new(429, busy))?;
+        let counted = console.begin_read(&caller)?;
         let filter = query.search.take().map(Filter::new);
         let (client, threads) = match filter {
             // The fetches of a long search would delay the caller's other requests.

@@ -112,7 +112,7 @@ impl Wanted {
     fn explained(&self, error: Error) -> Error {
         let (code, what) = match (error.code, error.status().as_u16()) {
             (42201, _) => (42205, "Invalid schema: "),
-            (_, 401 | 403) => return error,
+            (_, 401 | 403 | 429) => return error,
             (_, 500..) => (50003, ""),
             _ if matches!(self.source, Source::Version(Some(_))) => (400, ""),
             _ => (42207, "Error serializing message. "),

@@ -1,6 +1,7 @@
 //! HTTP has the limits, deadlines and quotas of the Kafka protocol.
 
 mod bodies;
+mod console;
 mod deadlines;
 mod proxy;
 mod quotas;
