@@ -1,4 +1,4 @@
-//! The topics in which coordinators keep their state.
+//! The topics in which coordinators keep their state. Pure.
 
 use crate::config::topic::TopicConfig;
 

@@ -1,4 +1,4 @@
-//! Validates topic names (`org.apache.kafka.common.internals.Topic`).
+//! Validates topic names (`org.apache.kafka.common.internals.Topic`). Pure.
 
 use crate::ApiError;
 use crate::ErrorCode;

@@ -39,6 +39,7 @@ pub async fn session(console: Arc<Console>, request: Request) -> Result<Response
         "is_authenticated": session.is_authenticated(),
         "may_administer": session.may_on_cluster(AclOperation::Alter),
         "has_authorizer": broker.access.authorizer().is_some(),
+        "read_only": config.http.is_console_read_only,
         "has_registry": console.registry.is_some(),
         "cluster_id": metadata.cluster_id,
         "address": metadata.brokers.get(&broker.id).map(|it| it.address.to_string()),

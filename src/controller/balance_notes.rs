@@ -1,4 +1,4 @@
-//! The records with which other decisions keep the state of balancing up to date.
+//! The records with which other decisions keep the state of balancing up to date. Pure.
 
 use klamm_base::config::throttled_replicas::ThrottledReplicas;
 use klamm_base::ids::{BrokerId, TopicId};

@@ -1,5 +1,5 @@
 //! The result of a decision: records to write and the response to send after they are committed, or
-//! an error for the whole request.
+//! an error for the whole request. Pure.
 
 use kafka_protocol::protocol::StrBytes;
 

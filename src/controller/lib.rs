@@ -1,4 +1,4 @@
-//! The controller: decides about topics, partitions, brokers, configurations and features.
+//! The controller: decides about topics, partitions, brokers, configurations and features. Pure.
 //!
 //! Everything outside `runtime/` is pure. A [`Controller`] takes a draft of the metadata, the time
 //! and a request, and returns a [`Decision`]: the records to write, and the response to send after

@@ -1,5 +1,5 @@
 //! Random numbers for decisions: topic ids and the start of replica placement. Seeded, so that a
-//! run can be repeated.
+//! run can be repeated. Pure.
 
 use uuid::Uuid;
 

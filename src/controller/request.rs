@@ -1,5 +1,5 @@
 //! The requests that the active controller decides, in one table. Requests of this node and
-//! requests that other nodes forward are decided by the same row.
+//! requests that other nodes forward are decided by the same row. Pure.
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{

@@ -1,5 +1,5 @@
 //! Chooses the nodes to which one turns while it starts or has no controller. In a large cluster, all
-//! nodes do that at the same time, so each must not turn to all others.
+//! nodes do that at the same time, so each must not turn to all others. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

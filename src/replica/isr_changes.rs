@@ -1,5 +1,5 @@
 //! Collects the changes of in-sync replicas that the partitions of this broker need, and turns them
-//! into requests to the controller. Reads no clock.
+//! into requests to the controller. Reads no clock. Pure.
 //!
 //! Invariants: one request is open at a time, for all partitions together; a partition with an open
 //! change is in the open request, or is looked at again by the next review.

@@ -1,4 +1,4 @@
-//! The parts of error messages: where in a record a problem is, and excerpts of limited length.
+//! The parts of error messages: where in a record a problem is, and excerpts of limited length. Pure.
 
 use crate::description::Mismatch;
 use crate::limits::{DECODED_BYTES, DEPTH};

@@ -1,5 +1,5 @@
 //! Dates, times and timestamps: between Avro's numbers and the texts of RFC 3339. Avro's range
-//! is wider than that of `jiff`.
+//! is wider than that of `jiff`. Pure.
 
 use std::ops::Range;
 

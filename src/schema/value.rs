@@ -1,4 +1,4 @@
-//! A JSON value that keeps the order of keys and the digits of numbers.
+//! A JSON value that keeps the order of keys and the digits of numbers. Pure.
 //!
 //! Confluent's registry identifies a schema by its text as Jackson prints it, so the printing here
 //! follows Jackson byte for byte.

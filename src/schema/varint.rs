@@ -1,4 +1,4 @@
-//! The integers of variable length that Avro and Protobuf share.
+//! The integers of variable length that Avro and Protobuf share. Pure.
 
 pub use prost::encoding::encode_varint as write;
 

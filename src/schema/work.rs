@@ -1,4 +1,4 @@
-//! A budget of steps. It ends a computation at the same point on every machine.
+//! A budget of steps. It ends a computation at the same point on every machine. Pure.
 
 use crate::limits::{RECORD_STEPS, SMALL_RECORD_STEPS, STEPS_PER_BYTE};
 

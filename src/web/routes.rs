@@ -10,6 +10,8 @@ use percent_encoding::percent_decode_str;
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::Response;
+use crate::rights::{On, Right};
+use klamm_base::metadata::access::AclOperation;
 use klamm_base::metrics::http::Part;
 
 type Handler = Box<dyn Fn(Request) -> BoxFuture<'static, Result<Response, Error>> + Send + Sync>;
@@ -21,13 +23,45 @@ pub struct Route {
     /// The first of the prefixes of its section is the documented one.
     pub prefixes: &'static [&'static str],
     pub part: Part,
-    /// Of responses that name none, and of errors.
+    /// The `Content-Type` of errors, and of responses whose handler sets none.
     pub media_type: &'static str,
     /// Served without a login. It must reveal nothing about the cluster.
     pub is_public: bool,
     /// A GET that changes something.
     pub has_effect: bool,
-    pub handler: Handler,
+    /// It changes nothing, so `console.read.only` allows it. The default is true only for GET.
+    pub is_reading: bool,
+    /// Checks rights that [`needs`](Self::needs) cannot express, before the body is read.
+    pub check_rights: Option<fn(&Request) -> Result<(), Error>>,
+    /// Set if the body has records and may be large: the parameter of the path that names their topic.
+    pub records_for: Option<&'static str>,
+    rights: Vec<Right>,
+    handler: Handler,
+}
+
+impl Route {
+    /// A caller without this right is refused before the body is read, with the name of the right.
+    pub fn needs(&mut self, operation: AclOperation, on: On) -> &mut Self {
+        self.rights.push(Right { operation, on });
+        self
+    }
+
+    pub fn is_change(&self) -> bool {
+        !self.is_reading || self.has_effect
+    }
+
+    pub async fn answer(&self, mut request: Request) -> Result<Response, Error> {
+        for right in &self.rights {
+            right.check(&request)?;
+        }
+        if let Some(check_rights) = self.check_rights {
+            check_rights(&request)?;
+        }
+        request.body.topic = self.records_for.map(|it| request.param(it).into());
+        let explain = |error, right: &Right| right.explain(error);
+        let answered = (self.handler)(request).await;
+        answered.map_err(|error| self.rights.iter().fold(error, explain))
+    }
 }
 
 #[derive(Default)]
@@ -66,6 +100,7 @@ impl<S: Send + Sync + 'static> Section<'_, S> {
     ) -> &mut Route {
         let state = self.state.clone();
         self.routes.add(Route {
+            is_reading: method == Method::GET,
             method,
             path,
             prefixes: self.prefixes,
@@ -73,6 +108,9 @@ impl<S: Send + Sync + 'static> Section<'_, S> {
             media_type: self.media_type,
             is_public: false,
             has_effect: false,
+            check_rights: None,
+            records_for: None,
+            rights: Vec::new(),
             handler: Box::new(move |request| Box::pin(handler(state.clone(), request))),
         })
     }
@@ -97,6 +135,10 @@ impl Routes {
 
     pub fn iter(&self) -> impl Iterator<Item = &Route> {
         self.all.iter()
+    }
+
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut Route> {
+        self.all.iter_mut()
     }
 
     /// The error has the methods that the path allows; none if it is unknown. HEAD finds the route of

@@ -1,6 +1,7 @@
 // All tests run in one process, so that they share a browser and a node.
 
 import "./messages.js";
+import "./produce.js";
 import "./topics.js";
 import "./groups.js";
 import "./schemas.js";

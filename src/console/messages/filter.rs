@@ -162,5 +162,7 @@ impl Whole {
 }
 
 fn spelled(text: &str) -> Option<Vec<u8>> {
-    hex::decode(text.strip_prefix("0x").unwrap_or(text)).filter(|it| !it.is_empty())
+    hex::decode(text.strip_prefix("0x").unwrap_or(text))
+        .ok()
+        .filter(|it| !it.is_empty())
 }

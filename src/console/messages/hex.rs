@@ -1,5 +1,7 @@
 //! Bytes as hexadecimal digits. Pure.
 
+pub use klamm_client::records::hex::decode;
+
 pub fn encode(bytes: &[u8]) -> String {
     digits(bytes).map(char::from).collect()
 }
@@ -7,16 +9,6 @@ pub fn encode(bytes: &[u8]) -> String {
 pub fn digits(bytes: &[u8]) -> impl Iterator<Item = u8> {
     let halves = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
     halves.map(|half| b"0123456789abcdef"[half as usize])
-}
-
-/// White space is ignored.
-pub fn decode(text: &str) -> Option<Vec<u8>> {
-    let mut digits = text.chars().filter(|it| !it.is_whitespace());
-    let mut bytes = Vec::new();
-    while let Some(high) = digits.next() {
-        bytes.push((high.to_digit(16)? << 4 | digits.next()?.to_digit(16)?) as u8);
-    }
-    Some(bytes)
 }
 
 /// `None` for bytes that are shown as digits.

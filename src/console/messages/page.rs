@@ -55,7 +55,8 @@ pub struct Found {
 pub struct Page {
     order: Order,
     lanes: BTreeMap<i32, Lane>,
-    /// Messages that others may still overtake. The last part of the key is the turned offset.
+    /// Messages that wait, because another partition may still have one that comes before them. The last
+    /// part of the key is the offset, converted by [`Order::turned`].
     held: BTreeMap<(Place, i64), String>,
     /// How many messages may still be released.
     room: usize,

@@ -1,4 +1,4 @@
-//! Decides when this node becomes a candidate, and whether it grants a pre-vote to another node.
+//! Decides when this node becomes a candidate, and whether it grants a pre-vote to another node. Pure.
 //!
 //! Raft is safe without these rules. They avoid unnecessary elections: a node campaigns only after a
 //! majority has granted pre-votes, so a node that returns from an interruption does not disturb a

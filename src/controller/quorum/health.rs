@@ -1,4 +1,4 @@
-//! Decides when a disk hangs, and has the words for the troubles of members (decision 0019).
+//! Decides when a disk hangs, and has the words for the troubles of members (decision 0019). Pure.
 //!
 //! A disk hangs if it is slower than `disk.timeout.ms`, and much slower than the disks of most voters.
 //! If all disks are slow, no other node would do better.

@@ -1,4 +1,4 @@
-//! Finds members whose log went back, and logs that contradict each other (decision 0019).
+//! Finds members whose log went back, and logs that contradict each other (decision 0019). Pure.
 //!
 //! Raft relies on every voter to keep what it has acknowledged. A disk that is set back to a
 //! snapshot breaks that. The voters therefore remember how much each of them had, and the vote of one

@@ -1,4 +1,4 @@
-//! What the leader knows about the other members: who answers, and whether a majority still follows.
+//! What the leader knows about the other members: who answers, and whether a majority still follows. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,5 +1,5 @@
 //! What the leader knows when it chooses the voters (`choice.rs`): the rules that the controller has
-//! set, and for how long each member has been silent.
+//! set, and for how long each member has been silent. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

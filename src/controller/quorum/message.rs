@@ -1,4 +1,4 @@
-//! The messages between members of the quorum, and their encoding.
+//! The messages between members of the quorum, and their encoding. Pure.
 //!
 //! Each message names its sender and its receiver with their directory ids. A node that returns
 //! with an empty directory is another member, and must not answer for the one it was.

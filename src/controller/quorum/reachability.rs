@@ -1,4 +1,4 @@
-//! Decides whether the other nodes can connect to this one (decision 0045).
+//! Decides whether the other nodes can connect to this one (decision 0045). Pure.
 //!
 //! The node asks witnesses to connect to its port, and judges itself. It needs only its outgoing
 //! connections for that, and no node can take another one out of service.

@@ -1,4 +1,4 @@
-//! How long the members of the quorum wait for each other. An ended process is noticed without them.
+//! How long the members of the quorum wait for each other. An ended process is noticed without them. Pure.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The settings of the broker and the cluster that the transaction coordinator uses.
+//! The settings of the broker and the cluster that the transaction coordinator uses. Pure.
 
 use klamm_base::config::def::transaction::TransactionCoordinatorConfig;
 use klamm_base::config::{BrokerConfig, Settings};

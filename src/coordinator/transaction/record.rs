@@ -1,5 +1,5 @@
 //! The records of `__transaction_state`, byte for byte as Kafka writes them
-//! (`TransactionLogKey.json`, `TransactionLogValue.json`).
+//! (`TransactionLogKey.json`, `TransactionLogValue.json`). Pure.
 //!
 //! ```text
 //! key    i16 version (0) · transactional_id string

@@ -1,4 +1,4 @@
-//! Tells a node that has restarted or moved from a copy of its data directory.
+//! Tells a node that has restarted or moved from a copy of its data directory. Pure.
 //!
 //! A copy has the id, the directory id and the secret of the node. Only the process differs. So a new
 //! process counts as the node unless another one still answers as that node at the known address.

@@ -21,7 +21,7 @@ use crate::connection::Address;
 const FIRST_CALL: Duration = Duration::from_millis(300);
 /// A node that limits its clients believes a call without a proof only this long after its start.
 const EARLY: Duration = Duration::from_secs(10);
-/// The calls have ended after this time without one.
+/// If no member has connected for this long, the other cluster no longer expects a member at this address.
 const ENDED: Duration = Duration::from_secs(5);
 
 const OBJECTION: &str = "This node is empty, and another cluster expects one of its members at this address. 'klamm cluster status' says what to do.";

@@ -61,7 +61,8 @@ pub struct Scene<'a> {
 }
 
 impl Scene<'_> {
-    /// Call it before long work.
+    /// Call this before long work. On a thread of the runtime it fails, and the service repeats the decision on
+    /// a thread of its own.
     pub fn take_thread(&self) -> Result<(), Error> {
         if self.has_thread {
             return Ok(());

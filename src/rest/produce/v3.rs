@@ -28,7 +28,7 @@ const SCHEMAS_MAX: usize = 16;
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Entry<'a> {
-    /// Of `records:batch`, which reads it beforehand.
+    /// The id of an entry in `records:batch`. That route has read it already, so it is ignored here.
     #[serde(rename = "id")]
     _id: Option<IgnoredAny>,
     #[serde(default, deserialize_with = "number")]

@@ -71,7 +71,8 @@ impl Producer {
     ) -> Result<Vec<Outcome>, Error> {
         // The leaders check this, too. It comes first because errors reveal what this node knows.
         may_write(caller, name)?;
-        let topic = find_or_create(caller, name).await?;
+        let topic = find_or_create(caller, name).await;
+        let topic = topic.map_err(|it| Error::from(it).with_topic_right(AclOperation::Create))?;
         let mut lease = self.lease(caller).await?;
         let keyless = self.keyless_partition(&topic);
         let mut queues = Queues::new(records, &topic, keyless, limits(caller, &topic));
@@ -109,8 +110,8 @@ impl Producer {
         Ok(self.identities.adopt(id))
     }
 
-    /// Another one for each write, with a leader if possible. The hash keeps writes to several topics
-    /// from falling into step.
+    /// The partition for records without a key: another one for each write, with a leader if possible. All
+    /// topics share the counter, so without the hash a topic could always get the same partition.
     fn keyless_partition(&self, topic: &TopicImage) -> i32 {
         let count = topic.partitions.len() as i32;
         let first = partition_for_key(&self.writes.fetch_add(1, Relaxed).to_le_bytes(), count);

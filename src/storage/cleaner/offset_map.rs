@@ -1,4 +1,4 @@
-//! The latest offset of each key in a part of a log, in bounded memory (Kafka's `SkimpyOffsetMap`).
+//! The latest offset of each key in a part of a log, in bounded memory (Kafka's `SkimpyOffsetMap`). Pure.
 //!
 //! Of each key only a 16-byte hash is stored (XXH3 with a random seed per process; Kafka uses MD5).
 //! Two keys with the same hash would lose a record; with 2³² keys this happens in one of 10¹⁹ logs.

@@ -1,12 +1,12 @@
 //! Chooses the nodes with which one compares its clock. If each node of a large cluster asked all
-//! others, the requests would grow with the square of their number.
+//! others, the requests would grow with the square of their number. Pure.
 
 use std::collections::HashMap;
 
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::MetadataImage;
 
-/// With the own clock, an odd number.
+/// Most other nodes whose clocks a node reads. With its own clock, their number is odd, so there is no tie.
 const MOST: usize = 6;
 
 /// The other nodes, in ascending order.

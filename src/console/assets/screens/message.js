@@ -6,6 +6,7 @@ import { useKeys, useLoad } from "../lib/hooks.js";
 import { html, useState } from "../lib/html.js";
 import { isJson } from "../lib/json.js";
 import { link, messageLink } from "../lib/route.js";
+import { readOnly } from "../lib/session.js";
 import { Datum, Preview } from "../ui/code.js";
 import { Button, Copy } from "../ui/controls.js";
 import { Badge, Loaded, Notice } from "../ui/states.js";
@@ -113,7 +114,7 @@ export function Message({ topic, view, found, onClose }) {
     <header>
       <h2>Offset ${offset}</h2>
       <span class="gap" />
-      ${mayRepeat && html`<${Button} kind="quiet" icon="again" href=${againLink(topic.name, message)}>Produce again<//>`}
+      ${mayRepeat && !readOnly() && html`<${Button} kind="quiet" icon="again" href=${againLink(topic.name, message)}>Produce again<//>`}
       <${Copy} icon="link" label="Copy the link" text=${new URL(link(["topics", topic.name], { message: id, ...lookOf(view) }), location).href} />
       <${Button} kind="quiet" icon="close" label="Close" onClick=${onClose} />
     </header>

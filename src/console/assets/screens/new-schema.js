@@ -4,6 +4,7 @@ import { path, registry } from "../lib/api.js";
 import { submitting, useAction, useForm, useLoad } from "../lib/hooks.js";
 import { html, useState } from "../lib/html.js";
 import { go, link } from "../lib/route.js";
+import { readOnly } from "../lib/session.js";
 import { klamm, quoted } from "../lib/shell.js";
 import { Button, Field, Select } from "../ui/controls.js";
 import { Card, Content, Page } from "../ui/page.js";
@@ -91,7 +92,7 @@ function Form({ latest }) {
       <${Failure} error=${error} />
       ${verdict && html`<${Verdict} ...${verdict} />`}
       <div class="actions">
-        <${Button} type="submit" kind="primary" busy=${busy}>Register<//>
+        <${Button} type="submit" kind="primary" busy=${busy} disabled=${readOnly()}>Register<//>
         <${Button} onClick=${(event) => event.target.form.reportValidity() && run(check)}>Check compatibility<//>
       </div>
     </form>

@@ -40,7 +40,7 @@ function Compatibility({ name }) {
   const dialog = (close) => html`<${ChangeLevel} name=${name} level=${level} reload=${reload} onClose=${close} />`;
   return (
     level &&
-    html`<${Card} title="Compatibility" padded actions=${html`<${Opener} kind="quiet" dialog=${dialog}>Change<//>`}>
+    html`<${Card} title="Compatibility" padded actions=${html`<${Opener} changes kind="quiet" dialog=${dialog}>Change<//>`}>
     <p><b>${words(level)}.</b> <span class="muted">${LEVELS[level]}</span></p>
   <//>`
   );
@@ -134,7 +134,7 @@ export function Subject({ name, query }) {
   const against = versions?.find((it) => it === Number(query.against) && it !== version);
   const remove = (close) =>
     html`<${Delete} name=${name} versions=${versions} version=${version} reload=${loaded.reload} onClose=${close} />`;
-  const actions = html`<${Opener} kind="risky" icon="trash" dialog=${remove}>Delete<//>
+  const actions = html`<${Opener} changes kind="risky" icon="trash" dialog=${remove}>Delete<//>
     <${Button} kind="primary" icon="plus" href=${link(["new-schema"], { subject: name })}>New version<//>`;
   return html`<${Page} title=${name} parent=${["#/schemas", "Schemas"]} facts=${versions && plural(versions.length, "version")} actions=${versions && actions}>
     ${versions ? html`<${Version} name=${name} versions=${versions} version=${version} against=${against} />` : html`<${Content}><${Loaded} from=${loaded} /><//>`}

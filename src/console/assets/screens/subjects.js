@@ -6,6 +6,7 @@ import { useLoad } from "../lib/hooks.js";
 import { html, useEffect } from "../lib/html.js";
 import { indented } from "../lib/json.js";
 import { link } from "../lib/route.js";
+import { readOnly } from "../lib/session.js";
 import { escapedForRegex, klamm } from "../lib/shell.js";
 import { CommandWithCaveat } from "../ui/caveat.js";
 import { Button, FilterBox } from "../ui/controls.js";
@@ -61,7 +62,7 @@ function Registered({ query }) {
   useEffect(() => {
     if (query.id && loaded.data?.length === 1) location.replace(href(loaded.data[0]));
   }, [loaded.data]);
-  const register = html`<${Button} kind="primary" icon="plus" href="#/new-schema">Register schema<//>`;
+  const register = !readOnly() && html`<${Button} kind="primary" icon="plus" href="#/new-schema">Register schema<//>`;
   const columns = [
     {
       title: "Subject",

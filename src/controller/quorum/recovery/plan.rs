@@ -1,4 +1,4 @@
-//! Decides what a recovery makes of the metadata.
+//! Decides what a recovery makes of the metadata. Pure.
 //!
 //! All brokers are fenced, and no partition has a leader. The controller then elects the best of the
 //! remaining logs, as after a power failure of all nodes.

@@ -1,4 +1,4 @@
-//! What a recovery shows before it changes anything. The fields are those of the command's JSON.
+//! What a recovery shows before it changes anything. The fields are those of the command's JSON. Pure.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! The functions of SCRAM (RFC 5802), and what the cluster stores of a password.
+//! The functions of SCRAM (RFC 5802), and what the cluster stores of a password. Pure.
 //!
 //! Passwords are used as UTF-8 without normalization, like in Kafka and its clients.
 

@@ -1,4 +1,4 @@
-//! What all mechanisms have in common: the states of a login, and its results.
+//! What all mechanisms have in common: the states of a login, and its results. Pure.
 
 use super::mechanism::Mechanism;
 use super::scram::Challenge;

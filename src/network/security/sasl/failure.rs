@@ -1,4 +1,4 @@
-//! Why a login failed, and what the client learns about it.
+//! Why a login failed, and what the client learns about it. Pure.
 
 use super::mechanism::Mechanism;
 

@@ -1,4 +1,4 @@
-//! The message of PLAIN (RFC 4616): user and password, readable.
+//! The message of PLAIN (RFC 4616): user and password, readable. Pure.
 
 use super::failure::{Failure, OTHER_USER};
 

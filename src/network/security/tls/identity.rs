@@ -1,4 +1,4 @@
-//! The own key of a listener or client, with its certificates in the order that TLS requires.
+//! The own key of a listener or client, with its certificates in the order that TLS requires. Pure.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;

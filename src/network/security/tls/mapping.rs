@@ -1,5 +1,5 @@
 //! `ssl.principal.mapping.rules`: how the name in a certificate becomes that of a principal
-//! (`SslPrincipalMapper`).
+//! (`SslPrincipalMapper`). Pure.
 //!
 //! Patterns and replacements follow Java: a rule applies if its pattern matches the whole name, and
 //! then replaces every match in it.

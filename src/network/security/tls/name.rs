@@ -1,5 +1,5 @@
 //! The name in a certificate as text, exactly as Java prints it (`X500Principal.getName`), because
-//! ACLs and mapping rules are written for that form: `CN=alice,OU=Sales,O=Example,C=DE`.
+//! ACLs and mapping rules are written for that form: `CN=alice,OU=Sales,O=Example,C=DE`. Pure.
 
 use std::fmt::Write;
 

@@ -1,5 +1,5 @@
 //! Sections of PEM texts. Keys in `ssl.keystore.key` and similar values often have no line ends, so
-//! the parsers of other crates reject them.
+//! the parsers of other crates reject them. Pure.
 
 use encoding_rs::{Encoding, UTF_16BE, UTF_16LE, mem};
 

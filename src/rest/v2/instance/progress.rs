@@ -52,7 +52,7 @@ struct Place {
     position: Option<Offset>,
     /// The position when the client last asked for more records.
     processed: Option<Offset>,
-    /// What this instance has last committed of the two.
+    /// The offset that this instance has last committed for the partition.
     committed: Option<Offset>,
 }
 
@@ -103,7 +103,7 @@ impl Progress {
         &self.standing
     }
 
-    /// With what it commits. `None` while it may neither read nor commit.
+    /// The member id and generation for commits. `None` while the instance may neither read nor commit.
     pub fn membership(&self) -> Option<Membership> {
         match &self.standing {
             Standing::Outside => Some(Membership::default()),

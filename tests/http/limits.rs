@@ -1,1 +1,0 @@
-//! HTTP has the limits, deadlines and quotas of the Kafka protocol.
