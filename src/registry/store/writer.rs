@@ -75,8 +75,8 @@ impl Writer {
         }
         check_topic(reader)?;
         let mut builder = BatchBuilder::new(Codec::None);
-        let records = view.keys.encode(records);
-        for (key, value) in &records {
+        let encoded = view.keys.encode(records);
+        for (key, value) in &encoded {
             builder.push_plain(broker.record_time(), Some(key), value.as_deref());
         }
         let newer = self.append(reader, view, builder.build()).await?;
@@ -91,7 +91,7 @@ impl Writer {
                 sleep(PAUSE).await;
             }
             // The next decision needs these records. They are safe even if this wait fails.
-            let end = view.position + records.len() as i64;
+            let end = view.position + encoded.len() as i64;
             reader.reach((view.topic, end), retry::LONGEST_PAUSE).await;
         }
         Ok(newer)
