@@ -247,11 +247,9 @@ impl<'a> Decoder<'a> {
     fn record(&mut self, record: &Record) -> Outcome {
         self.open(b'{')?;
         for (index, field) in record.fields.iter().enumerate() {
-            // The names of fields need no escapes.
-            self.out
-                .extend_from_slice(if index > 0 { b",\"" } else { b"\"" });
-            self.out.extend_from_slice(field.name.as_bytes());
-            self.out.extend_from_slice(b"\":");
+            self.out.extend((index > 0).then_some(b','));
+            write_string(&field.name, self.out);
+            self.out.push(b':');
             self.value(field.id)
                 .map_err(|fault| fault.in_field(&field.name))?;
         }

@@ -66,7 +66,7 @@ function Form({ latest }) {
     .filter(Boolean);
   const post = (address) => registry(address, { body: { schema, schemaType, references: references(lines) } });
   async function check() {
-    const verdict = await post(path`compatibility/subjects/${subject}/versions?verbose=true`);
+    const verdict = await post(path`compatibility/subjects/${subject}/versions?verbose=true&dryRun=true`);
     setChecked({ values, verdict });
     return verdict.is_compatible;
   }
