@@ -20,6 +20,7 @@ use crate::PerPartition;
 use crate::cluster::{Client, topic_name};
 use crate::problem::outcome;
 use klamm_base::ErrorCode;
+use klamm_base::coordinator_topics;
 use klamm_base::ids::{BrokerId, Offset, TopicId, TopicPartition};
 use klamm_base::own_topics::{self, Loss};
 use klamm_network::connection::error_explanation::OWN_TOPIC;
@@ -200,7 +201,11 @@ impl Client {
         before: Vec<(TopicPartition, Offset)>,
         own: OwnTopics,
     ) -> Result<BTreeMap<TopicPartition, Result<Offset, ClientError>>, DeleteError> {
-        let names: Vec<&str> = before.iter().map(|(it, _)| &*it.topic).collect();
+        // Brokers never delete the records of coordinators, so force would not help with those.
+        let names = before.iter().map(|(it, _)| &*it.topic);
+        let names: Vec<&str> = names
+            .filter(|it| coordinator_topics::content(it).is_none())
+            .collect();
         self.guard(&names, own).await?;
         let timeout_ms = self.change_timeout_ms();
         let ask = |connection, rows| ask_to_delete(connection, rows, timeout_ms);

@@ -62,7 +62,11 @@ fn no_id_is_given_twice_after_the_topic_is_deleted() {
     assert_eq!(register(&nodes[1], ":.eu:s", "a"), 1);
     Terminal::of(cluster.nodes[0].address().to_string()).ok("topic delete _schemas --force");
     cluster.nodes.iter_mut().for_each(|it| it.kill());
-    cluster.nodes.iter_mut().for_each(|it| it.start_again());
+    cluster.nodes.iter_mut().for_each(|it| it.begin_again());
+    cluster
+        .nodes
+        .iter_mut()
+        .for_each(|it| it.wait_until_it_serves());
     cluster.wait_for("the registry", || {
         let answer = nodes[2].try_call("GET", "/subjects", &json!(null)).ok()?;
         (answer.status == 200).then_some(())
