@@ -15,6 +15,7 @@ use klamm_base::metadata::access::AclOperation;
 use klamm_base::metrics::http::Part;
 
 type Handler = Box<dyn Fn(Request) -> BoxFuture<'static, Result<Response, Error>> + Send + Sync>;
+type RightsCheck = fn(&Request) -> Result<(), Error>;
 
 pub struct Route {
     pub method: Method,
@@ -32,7 +33,7 @@ pub struct Route {
     /// It changes nothing, so `console.read.only` allows it. The default is true only for GET.
     pub is_reading: bool,
     /// Checks rights that [`needs`](Self::needs) cannot express, before the body is read.
-    pub check_rights: Option<fn(&Request) -> Result<(), Error>>,
+    pub check_rights: Option<RightsCheck>,
     /// Set if the body has records and may be large: the parameter of the path that names their topic.
     pub records_for: Option<&'static str>,
     rights: Vec<Right>,

@@ -1,10 +1,10 @@
 // All tests run in one process, so that they share a browser and a node.
 
 import "./messages.js";
-import "./produce.js";
 import "./topics.js";
 import "./groups.js";
 import "./schemas.js";
+import "./produce.js";
 import "./events.js";
 import "./frame.js";
 import "./rules.js";
