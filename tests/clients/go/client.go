@@ -6,7 +6,6 @@ import (
 
 	"github.com/IBM/sarama"
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 // Kafka's special timestamps for ListOffsets. Readers also accept them as start offsets.
@@ -130,12 +129,8 @@ func made(client Client, stem string, partitions int32, configs ...string) strin
 	for i := 0; i < len(configs); i += 2 {
 		given[configs[i]] = configs[i+1]
 	}
-	// If a node is killed before it answers, the retry may find the topic. franz-go does not retry the
-	// first request of a connection itself.
+	// If a node is killed before it answers, the retry may find the topic.
 	err := client.CreateTopic(topic, partitions, nodes, given)
-	if nodes > 1 && errors.As(err, new(*kgo.ErrFirstReadEOF)) {
-		err = client.CreateTopic(topic, partitions, nodes, given)
-	}
 	if code(err) != kerr.TopicAlreadyExists.Code {
 		must(err, "create topic "+topic)
 	}

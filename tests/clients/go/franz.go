@@ -19,8 +19,14 @@ type franz struct {
 	admin     *kadm.Client
 }
 
+// newKgo makes a client that survives kills. By default, franz-go takes a connection that ends before its first answer for
+// a missing login, and gives up.
+func newKgo(options ...kgo.Opt) (*kgo.Client, error) {
+	return kgo.NewClient(append(options, kgo.AlwaysRetryEOF())...)
+}
+
 func newFranz(bootstrap string) Client {
-	client, err := kgo.NewClient(kgo.SeedBrokers(bootstrap), kgo.MetadataMinAge(10*time.Millisecond))
+	client, err := newKgo(kgo.SeedBrokers(bootstrap), kgo.MetadataMinAge(10*time.Millisecond))
 	must(err, "client")
 	return &franz{bootstrap, kadm.NewClient(client)}
 }
@@ -234,7 +240,7 @@ func (f *franz) Producer(options ProducerOptions) (Producer, error) {
 	if options.transactional != "" {
 		given = append(given, kgo.TransactionalID(options.transactional), kgo.TransactionTimeout(time.Minute))
 	}
-	client, err := kgo.NewClient(given...)
+	client, err := newKgo(given...)
 	if err == nil && options.transactional != "" {
 		_, _, err = client.ProducerID(soon()) // so that a second producer fences the first here, not at its first record
 	}
@@ -292,7 +298,7 @@ func (f *franz) Reader(topic string, from map[int32]int64, committed bool) (Read
 	if committed {
 		given = append(given, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	}
-	client, err := kgo.NewClient(given...)
+	client, err := newKgo(given...)
 	return &franzReader{client}, err
 }
 
@@ -357,7 +363,7 @@ func (f *franz) Member(options MemberOptions, handle func([]Record)) (Member, er
 	if options.clientID != "" {
 		given = append(given, kgo.ClientID(options.clientID))
 	}
-	client, err := kgo.NewClient(given...)
+	client, err := newKgo(given...)
 	if err != nil {
 		return nil, err
 	}

@@ -22,7 +22,7 @@ func readFromFollower(client Client) error {
 	must(producer.Begin(), "begin")
 	sendIn(producer, topic, "committed")
 	must(producer.Commit(), "commit")
-	consumer, err := kgo.NewClient(
+	consumer, err := newKgo(
 		kgo.SeedBrokers(client.(*franz).bootstrap),
 		kgo.MetadataMinAge(100*time.Millisecond),
 		kgo.Rack("rack-3"),

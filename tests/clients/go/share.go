@@ -72,13 +72,13 @@ func shareGroupKilled(client Client) error {
 func worker(client Client, topic string, options ...kgo.Opt) *kgo.Client {
 	seed, group := kgo.SeedBrokers(client.(*franz).bootstrap), unique("shared")
 	startAtEarliest(seed, group)
-	consumer, err := kgo.NewClient(append(options, seed, kgo.ShareGroup(group), kgo.ConsumeTopics(topic))...)
+	consumer, err := newKgo(append(options, seed, kgo.ShareGroup(group), kgo.ConsumeTopics(topic))...)
 	must(err, "consumer")
 	return consumer
 }
 
 func startAtEarliest(seed kgo.Opt, group string) {
-	admin, err := kgo.NewClient(seed)
+	admin, err := newKgo(seed)
 	must(err, "admin")
 	defer admin.Close()
 	request := kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
