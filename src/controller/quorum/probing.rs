@@ -16,10 +16,10 @@ use klamm_base::disk::{Disk, OpenMode};
 use klamm_base::remedy::is_refusal;
 use klamm_storage::checkpoint::meta_properties;
 
-/// The file that is written in the data directories without the metadata log.
+/// The file that is written in each data directory.
 const PROBE: &str = ".klamm-probe";
 
-/// Keeps the file `held` current. Its sync is the probe of the first data directory.
+/// Keeps the file `held` current. Its sync is the probe of the metadata log's directory.
 pub async fn probe_metadata(shared: &Shared, disk: Arc<dyn Disk>, dir: PathBuf) {
     let mut due = Instant::now();
     let mut is_new = true;
@@ -59,8 +59,8 @@ pub async fn probe_metadata(shared: &Shared, disk: Arc<dyn Disk>, dir: PathBuf) 
     }
 }
 
-/// Probes another data directory. Only the time counts: the logs handle its errors.
-pub async fn probe_other(shared: &Shared, disk: Arc<dyn Disk>, dir: PathBuf) {
+/// Probes a data directory. Only the time counts: the logs handle its errors.
+pub async fn probe_log_dir(shared: &Shared, disk: Arc<dyn Disk>, dir: PathBuf) {
     loop {
         shared.has_others().await;
         let (disk, dir) = (disk.clone(), dir.clone());

@@ -94,8 +94,7 @@ pub async fn start(
     let (end, ended) = oneshot::channel();
     let config = BrokerConfig::of(&options.settings);
     let id = config.node.node_id;
-    let other_dirs = config.node.data_dirs().iter().skip(1);
-    let other_dirs = other_dirs.map(PathBuf::from).collect();
+    let log_dirs = config.node.data_dirs().iter().map(PathBuf::from).collect();
     let disk_timeout = millis(config.replication.disk_timeout_ms);
     let timeouts = Timeouts::of(&config.cluster);
     let listener = config
@@ -113,7 +112,7 @@ pub async fn start(
             peers: options.peers.clone(),
             start: options.start,
             dir: options.dir,
-            other_dirs,
+            log_dirs,
             disk_timeout,
             timeouts,
             listener,

@@ -265,6 +265,13 @@ pub fn clock_jumps() -> Vec<Plan> {
     ]
 }
 
+/// The syncs of records hang on a coordinator, while those of its metadata return.
+pub fn hung_records() -> Vec<Plan> {
+    let aim = Aim(Target::Leader(Topic::TransactionState));
+    let steps = [aim, Step::Hang(0, Hang::RecordSyncs), Serve, Serve];
+    vec![plan(3, Flush::OnAck, &[Workload::Transactions], &[&steps])]
+}
+
 /// A follower with a full disk falls behind the start of its leader's log.
 pub fn full_followers() -> Vec<Plan> {
     let aim = Aim(Target::Leader(Topic::Trimmed));

@@ -162,3 +162,8 @@ fn clients_are_served_while_a_wall_clock_jumps() {
 fn records_can_be_deleted_while_a_follower_has_a_full_disk() {
     assert_all_pass(&known::full_followers());
 }
+
+#[test]
+fn clients_are_served_while_only_the_syncs_of_records_hang() {
+    assert_all_pass(&known::hung_records());
+}

@@ -25,7 +25,7 @@ use crate::quorum::log_store::LogStore;
 use crate::quorum::members::Members;
 use crate::quorum::network::{Network, Sender};
 use crate::quorum::port::QuorumPort;
-use crate::quorum::probing::{probe_metadata, probe_other};
+use crate::quorum::probing::{probe_log_dir, probe_metadata};
 use crate::quorum::raft::{self, Entry, LogId, Membership, Vote, VoterKey, VoterNode};
 use crate::quorum::receiving::Receiving;
 use crate::quorum::shared::{Shared, State};
@@ -53,8 +53,8 @@ pub struct QuorumOptions {
     pub start: Start,
     /// Directory of the metadata log. Must not contain anything else.
     pub dir: PathBuf,
-    /// The data directories besides the one with the metadata log.
-    pub other_dirs: Vec<PathBuf>,
+    /// All data directories. That of the metadata log may be another volume, mounted in the first.
+    pub log_dirs: Vec<PathBuf>,
     /// `disk.timeout.ms`
     pub disk_timeout: Duration,
     pub timeouts: Timeouts,
@@ -383,12 +383,12 @@ impl Drop for MetadataQuorum {
 
 /// Probes the disks and the port, acts on the results, and stays ready to lead, until raft stops.
 async fn keep_watch(shared: Arc<Shared>, disk: Arc<dyn Disk>, options: QuorumOptions) {
-    let others = options.other_dirs.into_iter();
-    let others = join_all(others.map(|dir| probe_other(&shared, disk.clone(), dir)));
+    let log_dirs = options.log_dirs.into_iter();
+    let log_dirs = join_all(log_dirs.map(|dir| probe_log_dir(&shared, disk.clone(), dir)));
     let watching = async {
         tokio::join!(
             probe_metadata(&shared, disk.clone(), options.dir),
-            others,
+            log_dirs,
             troubles::watch(&shared, options.peers.concerns()),
             callbacks::watch(&shared, options.peers.concerns()),
             standby::stay_connected(&shared),

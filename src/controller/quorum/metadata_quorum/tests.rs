@@ -15,7 +15,7 @@ fn options(max_bytes_between_snapshots: u64) -> QuorumOptions {
         peers: Peers::new(1, Secret::random()),
         start: Start::Found,
         dir: "/data/metadata".into(),
-        other_dirs: Vec::new(),
+        log_dirs: Vec::new(),
         disk_timeout: Duration::from_secs(10),
         timeouts: crate::quorum::Timeouts::SHORT,
         listener: String::new(),

@@ -118,7 +118,7 @@ async fn open(disk: &SimulatedDisk, node: BrokerId) -> Result<MetadataQuorum, Qu
         peers: Peers::new(node, Secret::random()),
         start: Start::Found,
         dir: dir(node).join("metadata"),
-        other_dirs: Vec::new(),
+        log_dirs: Vec::new(),
         disk_timeout: Duration::from_secs(10),
         timeouts: crate::quorum::Timeouts::SHORT,
         listener: String::new(),

@@ -84,7 +84,7 @@ impl Cluster {
             peers,
             start,
             dir: DIR.into(),
-            other_dirs: vec![OTHER_DIR.into()],
+            log_dirs: vec![OTHER_DIR.into()],
             disk_timeout: self.disk_timeout.unwrap_or(Duration::from_secs(10)),
             timeouts: crate::quorum::Timeouts::SHORT,
             listener: "PLAINTEXT".into(),
