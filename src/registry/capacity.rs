@@ -2,19 +2,13 @@
 //!
 //! Invariant: deletions are always possible, also above the limit.
 
-use std::collections::HashSet;
-use std::io;
-
-use serde::Serialize;
-
 use crate::errors;
-use crate::model::content::{Definition, Version};
+use crate::model::content::Version;
 use crate::model::record::Record;
+use crate::model::size::{content_bytes, entry_bytes, json_bytes};
 use crate::model::state::State;
 use klamm_web::Error;
 
-/// The entries of a version or a scope in the indexes.
-const ENTRY_BYTES: usize = 512;
 /// A subject can use one of this many parts of the limit, so that it cannot block the other subjects.
 const SUBJECT_PARTS: usize = 4;
 
@@ -27,7 +21,7 @@ pub fn grows(record: &Record) -> bool {
     }
 }
 
-/// Takes time in proportion to the size of the registry. `limit` is `schema.registry.max.bytes`.
+/// Takes time in proportion to the versions of the changed subjects. `limit` is `schema.registry.max.bytes`.
 pub fn check(state: &State, records: &[Record], limit: usize) -> Result<(), Error> {
     let advice = "Delete versions permanently, or raise schema.registry.max.bytes.";
     let (mut added, mut replaced) = (0, 0);
@@ -55,53 +49,10 @@ pub fn check(state: &State, records: &[Record], limit: usize) -> Result<(), Erro
             _ => {}
         }
     }
-    if added > replaced && total_bytes(state) + added - replaced > limit {
+    if added > replaced && state.bytes() + added - replaced > limit {
         return Err(errors::too_large(format!(
             "The registry would have more than {limit} bytes of schemas and settings. {advice}"
         )));
     }
     Ok(())
-}
-
-fn total_bytes(state: &State) -> usize {
-    // Versions with equal definitions share their memory.
-    let (mut total, mut counted) = (0, HashSet::new());
-    for version in state.with_prefix("") {
-        total += entry_bytes(&version.subject);
-        if counted.insert(version.content.guid) {
-            total += content_bytes(version.definition());
-        }
-    }
-    for (name, scope) in state.scopes() {
-        total += entry_bytes(name) + scope.config.as_deref().map_or(0, json_bytes);
-    }
-    total
-}
-
-fn entry_bytes(name: &str) -> usize {
-    ENTRY_BYTES + name.len()
-}
-
-fn content_bytes(definition: &Definition) -> usize {
-    let contract = (&definition.metadata, &definition.rules);
-    definition.text.len() + json_bytes(&definition.references) + json_bytes(&contract)
-}
-
-fn json_bytes(value: &impl Serialize) -> usize {
-    struct Counter(usize);
-
-    impl io::Write for Counter {
-        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            self.0 += bytes.len();
-            Ok(bytes.len())
-        }
-
-        fn flush(&mut self) -> io::Result<()> {
-            Ok(())
-        }
-    }
-
-    let mut counter = Counter(0);
-    serde_json::to_writer(&mut counter, value).expect("all keys are strings");
-    counter.0
 }

@@ -6,4 +6,5 @@ pub mod keys;
 pub mod names;
 pub mod record;
 pub mod settings;
+pub mod size;
 pub mod state;

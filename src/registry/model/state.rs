@@ -1,7 +1,7 @@
 //! The result of all records. A clone is cheap, so every request works on a snapshot.
 //!
 //! Invariants:
-//! - each index has exactly the entries that follow from `versions`
+//! - each index has exactly the entries that follow from `versions`, and `bytes` follows from the content
 //! - all versions with the same id in a context have the same text
 //! - the highest id of a context never falls
 
@@ -13,6 +13,7 @@ use super::content::{Content, Version};
 use super::names::{self, ALL_CONTEXTS, DEFAULT_CONTEXT};
 use super::record::Record;
 use super::settings::{Config, Mode};
+use super::size::{content_bytes, entry_bytes, json_bytes};
 use klamm_base::metadata::sorted_map::SortedMap;
 
 /// A subject and the number of a version.
@@ -29,6 +30,7 @@ pub struct State {
     referrers: SortedMap<(Place, Place), Arc<Version>>,
     contexts: SortedMap<Arc<str>, Context>,
     scopes: SortedMap<Arc<str>, Scope>,
+    bytes: usize,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -98,10 +100,8 @@ impl State {
         if let Some(sibling) = self.up_to(&version.subject, i32::MAX) {
             version.subject = sibling.subject.clone();
         }
-        let equal = self.with_guid(version.content.guid);
-        let equal = equal
-            .map(|it| &it.content)
-            .find(|it| **it == version.content);
+        self.bytes += self.own_bytes(&version);
+        let equal = self.equal_content(&version);
         version.content = equal.unwrap_or(&version.content).clone();
         let context = self.context_mut(version.context());
         context.highest_id = context.highest_id.max(version.id);
@@ -127,6 +127,23 @@ impl State {
         }
         self.by_id.remove(&holder);
         self.by_guid.remove(&(version.content.guid, holder));
+        self.bytes -= self.own_bytes(&version);
+    }
+
+    fn equal_content(&self, version: &Version) -> Option<&Arc<Content>> {
+        let others = self.with_guid(version.content.guid);
+        others
+            .map(|it| &it.content)
+            .find(|it| **it == version.content)
+    }
+
+    /// What a version that is not stored would add. Equal contents share their memory.
+    fn own_bytes(&self, version: &Version) -> usize {
+        let content = match self.equal_content(version) {
+            Some(_) => 0,
+            None => content_bytes(version.definition()),
+        };
+        entry_bytes(&version.subject) + content
     }
 
     fn holder(&self, version: &Version) -> Holder {
@@ -144,10 +161,19 @@ impl State {
     }
 
     fn set_scope(&mut self, name: &str, scope: Scope) {
-        match scope == Scope::default() {
-            true => self.scopes.remove(name),
-            false => self.scopes.insert(name.into(), scope),
+        let size = |it: &Scope| entry_bytes(name) + it.config.as_deref().map_or(0, json_bytes);
+        let old = if scope == Scope::default() {
+            self.scopes.remove(name)
+        } else {
+            self.bytes += size(&scope);
+            self.scopes.insert(name.into(), scope)
         };
+        self.bytes -= old.as_ref().map_or(0, size);
+    }
+
+    /// The estimated memory of all versions and settings.
+    pub fn bytes(&self) -> usize {
+        self.bytes
     }
 
     /// The versions of all subjects that begin like this, in order. Includes soft-deleted ones, as do
