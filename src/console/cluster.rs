@@ -52,10 +52,11 @@ pub async fn session(console: Arc<Console>, request: Request) -> Result<Response
 
 pub async fn status(console: Arc<Console>, request: Request) -> Result<Response, Error> {
     // Without a controller some answers take long, and would delay the caller's other requests.
-    let client = request.caller.client().another();
-    let facts = Facts::collect(&client).await?;
+    let lent = request.caller.lend_client();
+    let client = &*lent.client;
+    let facts = Facts::collect(client).await?;
     let serving = facts.nodes.iter().filter(|(_, node)| node.answers);
-    let asked: Vec<_> = serving.map(|(id, _)| disks(&client, *id)).collect();
+    let asked: Vec<_> = serving.map(|(id, _)| disks(client, *id)).collect();
     let disks: Vec<Dir> = join_all(asked).await.into_iter().flatten().collect();
     compute(move || {
         let sizes = facts.nodes.iter().filter_map(|(id, node)| {

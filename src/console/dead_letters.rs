@@ -189,7 +189,8 @@ async fn on_thread(
     let runtime = Handle::current();
     let answer = compute(move || {
         let _admitted = admitted;
-        let client = Arc::new(caller.client().another());
+        let lent = caller.lend_client();
+        let client = lent.client.clone();
         let working = async {
             let topic = match client.topic(&from, false).await {
                 Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {

@@ -13,7 +13,8 @@ pub async fn empty(_: Arc<Console>, request: Request) -> Result<Response, Error>
     let name = request.param("topic");
     check_topic(&request.caller, Delete, name)?;
     // The answer waits for the followers, and would delay the caller's other requests.
-    let client = request.caller.client().another();
+    let lent = request.caller.lend_client();
+    let client = &*lent.client;
     let topic = client.topic(name, false).await?;
     if let Some(offline) = topic.partitions.iter().find(|it| it.leader.is_none()) {
         let number = offline.partition;

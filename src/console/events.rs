@@ -28,7 +28,7 @@ pub async fn list(_: Arc<Console>, request: Request) -> Result<Response, Error> 
     if let Some(group) = &filter.group {
         check_group(&request.caller, Describe, group)?;
     }
-    let history = collect(&request.caller.client().another(), &filter, LIMIT).await?;
+    let history = collect(&request.caller.lend_client().client, &filter, LIMIT).await?;
     compute(move || {
         let subjects: Vec<String> = history.events.iter().map(subjects).collect();
         response::json(&json!({ "history": history, "subjects": subjects }))

@@ -32,7 +32,8 @@ pub async fn get(console: Arc<Console>, request: Request) -> Result<Response, Er
             "the span must be between a minute and 31 days",
         ));
     }
-    let client = request.caller.client().another();
+    let lent = request.caller.lend_client();
+    let client = &*lent.client;
     let mut partitions = Vec::new();
     if let Some(name) = request.query("topic") {
         partitions = partitions_of(&client.topic(&name, false).await?);
@@ -44,7 +45,7 @@ pub async fn get(console: Arc<Console>, request: Request) -> Result<Response, Er
         }
     }
     let asked = partitions.len();
-    let bounds = known_bounds(&client, partitions).await?.into_iter();
+    let bounds = known_bounds(client, partitions).await?.into_iter();
     let offline = asked - bounds.len();
     let filled = bounds.filter(|(_, it)| it.latest > it.earliest);
     let mut ends = filled
@@ -52,11 +53,11 @@ pub async fn get(console: Arc<Console>, request: Request) -> Result<Response, Er
         .collect();
 
     let start = console.now() - span;
-    let mut before = count_since(&client, &mut ends, start).await?;
+    let mut before = count_since(client, &mut ends, start).await?;
     let steps = (LOOKUPS / ends.len().max(1)).clamp(FEWEST_STEPS, MOST_STEPS) as i64;
     let mut counts = Vec::new();
     for step in 1..=steps {
-        let after = count_since(&client, &mut ends, start + span * step / steps).await?;
+        let after = count_since(client, &mut ends, start + span * step / steps).await?;
         counts.push((before - after).max(0));
         before = after;
     }

@@ -22,7 +22,7 @@ use klamm_client::Client;
 use klamm_client::bounds::bounds;
 use klamm_client::metadata::Topic;
 use klamm_client::offsets::IsolationLevel;
-use klamm_web::{Caller, Error, Share, Threads};
+use klamm_web::{Caller, Error, LentClient, Share, Threads};
 
 /// Partitions that are fetched at the same time.
 const LANES_PER_STEP: usize = 8;
@@ -38,6 +38,7 @@ pub struct Reader {
     scanner: Arc<Mutex<Scanner>>,
     threads: Threads,
     _counted: Share,
+    _lent: Option<LentClient>,
     pub page: Page,
     /// The partitions in which the query looks.
     pub partitions: Vec<i32>,
@@ -59,11 +60,10 @@ impl Reader {
         let searches = query.search.take().into_iter();
         let filter = Filter::new(searches.chain(query.also.drain(..)));
         // The fetches of a long search or a download would delay the caller's other requests.
-        let (client, threads) = if filter.is_some() || query.whole {
-            let client = Arc::new(caller.client().another());
-            (client, console.search_threads.clone())
-        } else {
-            (caller.client().clone(), console.page_threads.clone())
+        let lent = (filter.is_some() || query.whole).then(|| caller.lend_client());
+        let (client, threads) = match &lent {
+            Some(lent) => (lent.client.clone(), console.search_threads.clone()),
+            None => (caller.client().clone(), console.page_threads.clone()),
         };
         let topic = client.topic(name, false).await?;
         let count = topic.partitions.len() as i32;
@@ -104,6 +104,7 @@ impl Reader {
             isolation: query.isolation(),
             scanner: Arc::new(Mutex::new(scanner)),
             _counted: counted,
+            _lent: lent,
             bytes: 0,
             console,
             caller,

@@ -115,7 +115,10 @@ fn reads_reuse_their_connections_to_a_remote_leader() {
         }
         instance.post("/positions", offset(0)).ok();
         assert_eq!(instance.read(), json!([7]));
+        for screen in ["status", "events", "throughput"] {
+            http.get(&format!("/console/api/{screen}")).ok();
+        }
     }
     let opened = accepted() - before;
-    assert!(opened < 10, "40 calls have opened {opened} connections");
+    assert!(opened < 10, "70 calls have opened {opened} connections");
 }
