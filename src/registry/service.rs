@@ -167,9 +167,13 @@ impl<T> Job<T> {
         age: Age,
         has_thread: bool,
     ) -> Option<Result<Decision<T>, Error>> {
+        let broker = &self.session.broker;
+        let image = broker.metadata.image();
         let scene = Scene {
             state: &view.state,
             age,
+            kept_ids: image.schema_ids(),
+            max_bytes: broker.config().http.registry_max_bytes as usize,
             session: Some(&self.session),
             cache,
             has_thread,
@@ -178,8 +182,7 @@ impl<T> Job<T> {
         let result = (self.work)(&scene).and_then(|decision| {
             if decision.records.iter().any(capacity::grows) {
                 scene.take_thread()?;
-                let limit = self.session.broker.config().http.registry_max_bytes;
-                capacity::check(scene.state, &decision.records, limit as usize)?;
+                capacity::check(scene.state, &decision.records, scene.max_bytes)?;
             }
             Ok(decision)
         });

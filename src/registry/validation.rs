@@ -19,6 +19,9 @@ pub fn attach(service: &Arc<Service>) {
             let scene = Scene {
                 state: &view.state,
                 age: Age::Unchecked,
+                // A check registers nothing.
+                kept_ids: &Default::default(),
+                max_bytes: 0,
                 session: None,
                 cache: &service.cache,
                 has_thread: true,

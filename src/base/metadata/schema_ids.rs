@@ -18,6 +18,11 @@ impl SchemaIds {
         self.0.iter().map(|(context, id)| (context, *id))
     }
 
+    /// 0 if none is stored.
+    pub fn highest(&self, context: &str) -> i32 {
+        self.0.get(context).copied().unwrap_or(0)
+    }
+
     /// Whether this id is higher than the stored one, and there is room for it.
     pub fn lacks(&self, context: &str, id: i32) -> bool {
         let has_room = self.0.len() < MAX_CONTEXTS && context.len() <= MAX_NAME_BYTES;

@@ -34,7 +34,7 @@ pub fn by_id(scene: &Scene, call: &Call) -> Answer {
         (shown.subject, shown.version) = (None, None);
     }
     if call.flag("fetchMaxId") {
-        shown.max_id = Some(scene.state.context(version.context()).highest_id);
+        shown.max_id = Some(scene.highest_id(version.context()));
     }
     reply(&shown)
 }

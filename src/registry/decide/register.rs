@@ -11,6 +11,7 @@ use super::draft::{Draft, Submission, find_verbatim};
 use super::find::LATEST;
 use super::scene::{Decision, Scene};
 use super::settings::{check_writable, described};
+use crate::capacity;
 use crate::errors::{self, not_permitted};
 use crate::model::content::{Content, Version};
 use crate::model::contract::VERSION_PROPERTY;
@@ -35,7 +36,9 @@ pub fn register(
 /// written.
 pub fn rehearse(scene: &Scene, name: &str, sent: &Submission) -> Result<Decision<Version>, Error> {
     scene.subject(Read, name)?;
-    decide(scene, name, sent, false, Read)
+    let decision = decide(scene, name, sent, false, Read)?;
+    capacity::check(scene.state, &decision.records, scene.max_bytes)?;
+    Ok(decision)
 }
 
 /// `right` is needed for a new version.
@@ -102,7 +105,7 @@ fn decide(
                 scene.check(AlterConfigs, &subject)?;
             }
             check_new(scene, &subject, &config, &draft, earlier)?;
-            next(state, &subject, draft, sent.version)?
+            next(scene, &subject, draft, sent.version)?
         }
     };
     version.is_exact = is_exact;
@@ -169,7 +172,8 @@ fn next_number(state: &State, subject: &str) -> Result<i32, Error> {
     last.checked_add(1).ok_or_else(exhausted)
 }
 
-fn next(state: &State, subject: &str, draft: Draft, asked: i32) -> Result<Version, Error> {
+fn next(scene: &Scene, subject: &str, draft: Draft, asked: i32) -> Result<Version, Error> {
+    let state = scene.state;
     let (number, mut definition) = (next_number(state, subject)?, draft.definition);
     if asked > 0 && asked != number {
         return Err(errors::invalid_schema(format!(
@@ -181,7 +185,7 @@ fn next(state: &State, subject: &str, draft: Draft, asked: i32) -> Result<Versio
         properties.insert(VERSION_PROPERTY.into(), number.to_string());
     }
     let (context, content) = (names::context_of(subject), Content::new(definition));
-    let unused = state.context(context).highest_id.checked_add(1);
+    let unused = scene.highest_id(context).checked_add(1);
     let exhausted = || {
         not_permitted(format!(
             "Context {context} has used the highest possible id. Use another context."

@@ -11,6 +11,7 @@ use crate::model::names;
 use crate::model::record::Record;
 use crate::model::state::State;
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
+use klamm_base::metadata::schema_ids::SchemaIds;
 use klamm_broker::api::session::Session;
 use klamm_schema::{Schema, limits};
 use klamm_web::Error;
@@ -51,6 +52,10 @@ pub enum Age {
 pub struct Scene<'a> {
     pub state: &'a State,
     pub age: Age,
+    /// Those in the metadata. They are higher than those of the state if the topic has lost records.
+    pub kept_ids: &'a SchemaIds,
+    /// `schema.registry.max.bytes`
+    pub max_bytes: usize,
     /// `None` has every right.
     pub session: Option<&'a Session>,
     pub cache: &'a Cache,
@@ -61,6 +66,12 @@ pub struct Scene<'a> {
 }
 
 impl Scene<'_> {
+    /// The highest id that was ever given in a context.
+    pub fn highest_id(&self, context: &str) -> i32 {
+        let of_state = self.state.context(context).highest_id;
+        of_state.max(self.kept_ids.highest(context))
+    }
+
     /// Call this before long work. On a thread of the runtime it fails, and the service repeats the decision on
     /// a thread of its own.
     pub fn take_thread(&self) -> Result<(), Error> {

@@ -135,6 +135,8 @@ proptest! {
             let scene = Scene {
                 state: &state,
                 age: Age::Current,
+                kept_ids: &Default::default(),
+                max_bytes: usize::MAX,
                 session: None,
                 cache: &cache,
                 has_thread: true,

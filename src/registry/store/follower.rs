@@ -136,11 +136,6 @@ async fn read(
             })?;
         }
         if next.view.position >= data.high_watermark {
-            if next.complete_at.is_none() {
-                for (context, id) in broker.metadata.image().schema_ids().iter() {
-                    next.view.state.reserve_id(context, id);
-                }
-            }
             next.complete_at = Some(Instant::now());
         }
         if next.complete_at.is_some() {

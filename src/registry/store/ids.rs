@@ -50,13 +50,15 @@ pub async fn keep(broker: &Broker, ids: &[(&str, i32)]) -> Result<(), ApiError> 
 pub async fn keep_all(broker: &Broker, views: &Views) {
     let mut views = views.subscribe();
     broker.metadata.wait_until(can_be_kept).await;
+    // No writer stores the ids of an earlier release, so the first attempt does not wait for one.
+    let mut pause = Duration::ZERO;
     loop {
         // Taken before the pause, because the topic can be deleted meanwhile.
         let view = views.borrow_and_update().clone();
         let ids: Vec<_> = view.iter().flat_map(|it| it.state.highest_ids()).collect();
         let mut is_kept = ids.is_empty();
         while !is_kept {
-            sleep(DELAY).await;
+            sleep(std::mem::replace(&mut pause, DELAY)).await;
             is_kept = keep(broker, &ids).await.is_ok();
         }
         let changed = views.changed().await;

@@ -237,7 +237,10 @@ fn check_temporary(name: &str, error: &ClientError) -> Result<(), Error> {
 fn check_topic(reader: &Reader) -> Result<(), Error> {
     let (broker, name) = (reader.node.broker(), &reader.name);
     let image = broker.metadata.image();
-    let partitions = image.topic(name).map_or(1, |it| it.partitions.len());
+    // If it was just deleted, the append fails, and the next attempt creates it.
+    let Some(partitions) = image.topic(name).map(|it| it.partitions.len()) else {
+        return Ok(());
+    };
     if partitions > 1 {
         return Err(errors::storage(format!(
             "The topic {name} has {partitions} partitions, but the schema registry needs exactly one. If it holds no schemas, delete it. Otherwise copy it to a compacted topic with one partition, and set schema.registry.topic to that."
