@@ -177,7 +177,8 @@ async fn read(
         return Err(CliError::Usage(format!("{name} is empty")));
     }
     // A comment of Protobuf ends only at a line feed.
-    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    let line_end = if text.contains('\n') { "\r\n" } else { "\r" };
+    let text = text.replace(line_end, "\n");
     let format = format_of(path, &text).map_err(|why| {
         CliError::failed_with_tip(
             format!("{name}: {why}"),
@@ -315,7 +316,11 @@ impl Linker<'_> {
             None => {}
         }
         self.imports.insert(path.to_owned(), None);
-        let subject = in_context_of(self.subject, path);
+        // Registries follow an alias when they register, but not in a reference.
+        let named = in_context_of(self.subject, path);
+        let alias = self.registry.alias(&named).await?;
+        let unqualified = alias.as_deref().unwrap_or(path);
+        let subject = in_context_of(self.subject, unqualified);
         let mut places = self.directories.iter().map(|it| it.join(path));
         let version = match places.find(|it| stays_inside(path) && it.is_file()) {
             Some(place) => self.version_of(&place, &subject, depth).await?,
@@ -339,7 +344,7 @@ impl Linker<'_> {
         };
         let reference = Reference {
             name: path.to_owned(),
-            subject: path.to_owned(),
+            subject: unqualified.to_owned(),
             version,
         };
         self.imports

@@ -136,7 +136,7 @@ impl Encoder {
             self.encoded.extend_from_slice(rest);
         } else {
             // Readers would believe the header, and not the prefix.
-            headers.retain(|(name, _)| name != part.header());
+            headers.retain(|(name, value)| name != part.header() || value.is_none());
             match id {
                 SchemaId::Number(id) => self.encoded.extend(framing::prefix(id)),
                 SchemaId::Guid(guid) => self.encoded.extend([1].iter().chain(guid.as_bytes())),

@@ -10,7 +10,7 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use super::object::Object;
-use crate::registry::{Part, Registry, RegistryError, Version};
+use crate::registry::{Part, Registry, RegistryError, Version, in_context, in_context_of};
 use klamm_base::visible::escaped;
 use klamm_schema::Schema;
 use klamm_schema::framing::{Framed, SchemaId};
@@ -19,8 +19,8 @@ pub struct Lookup {
     caller: Caller,
     /// The topic that gets the records.
     target: String,
-    /// For the keys and the values of each topic that the records come from.
-    sources: HashMap<String, [Known; 2]>,
+    /// For the keys and the values of each topic that the records come from, by its context.
+    sources: HashMap<String, HashMap<String, [Known; 2]>>,
 }
 
 /// Calls the registry from a thread outside the runtime.
@@ -62,13 +62,12 @@ impl Lookup {
             return Ok(None);
         }
         let source = object.topic.as_deref().unwrap_or(&self.target);
-        if !self.sources.contains_key(source) {
-            self.sources.insert(source.into(), Default::default());
-        }
-        let known = self.sources.get_mut(source).expect("it was just added");
-        let known = &mut known[part as usize];
+        let context = object.schema_context.as_deref();
+        let topics = entry(&mut self.sources, context.unwrap_or_default());
+        let known = &mut entry(topics, source)[part as usize];
         let subjects = || {
-            let mut subjects = vec![part.subject(source), part.subject(&self.target)];
+            let topics = [source, &self.target];
+            let mut subjects = Vec::from(topics.map(|it| in_context(context, part.subject(it))));
             subjects.dedup();
             subjects
         };
@@ -121,6 +120,14 @@ impl Lookup {
     }
 }
 
+/// Copies the name only if it is new.
+fn entry<'a, T: Default>(map: &'a mut HashMap<String, T>, name: &str) -> &'a mut T {
+    if !map.contains_key(name) {
+        map.insert(name.into(), T::default());
+    }
+    map.get_mut(name).expect("it was just added")
+}
+
 impl Caller {
     /// In another registry or context, the same number means another schema. So a number counts only if
     /// one of the subjects has its schema.
@@ -128,7 +135,15 @@ impl Caller {
         let registry = self.registry.clone();
         self.wait_for(async move {
             let (definition, context) = registry.schema(id, &subjects[0]).await?;
-            let mut is_meant = Ok(matches!(id, SchemaId::Guid(_)));
+            let mut is_meant = Ok(match id {
+                SchemaId::Guid(_) => true,
+                SchemaId::Number(id) => {
+                    let holders = registry.subjects_of(id, &context).await?;
+                    let is_holder = |it: &String| holders.contains(&in_context_of(&context, it));
+                    subjects.iter().any(is_holder)
+                }
+            });
+            // Not every registry lists the subjects, and a subject may be an alias.
             for subject in &subjects {
                 if !matches!(is_meant, Ok(true)) {
                     let version = registry.find(subject, &definition, false).await;

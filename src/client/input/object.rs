@@ -27,6 +27,8 @@ pub struct Object<'a> {
     pub topic: Option<Cow<'a, str>>,
     pub partition: Option<i32>,
     pub timestamp: Option<TimestampMs>,
+    /// The context of the schema ids.
+    pub schema_context: Option<Cow<'a, str>>,
     pub record: NewRecord,
     /// Of the key and of the value.
     pub given: [Given<'a>; 2],
@@ -60,6 +62,8 @@ struct Fields<'a> {
     offset: Option<&'a RawValue>,
     partition: Option<i32>,
     timestamp: Option<TimestampMs>,
+    #[serde(borrow)]
+    schema_context: Option<&'a RawValue>,
     #[serde(borrow, default, deserialize_with = "present")]
     key: Option<&'a RawValue>,
     key_base64: Option<String>,
@@ -156,6 +160,9 @@ impl<'a> Object<'a> {
             topic: fields.topic.and_then(|it| json_text::string(it.get())),
             partition: fields.partition,
             timestamp,
+            schema_context: fields
+                .schema_context
+                .and_then(|it| json_text::string(it.get())),
             record: NewRecord {
                 timestamp: timestamp.unwrap_or_default(),
                 key,

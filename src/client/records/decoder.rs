@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
-use crate::registry::{Part, Registry, RegistryError};
+use crate::registry::{Part, Registry, RegistryError, in_context};
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::visible::escaped;
 use klamm_protocol::record::owned::Record;
@@ -24,8 +24,7 @@ const MOST_WARNINGS: usize = 10;
 pub struct Decoder {
     registry: Registry,
     parts: Vec<Part>,
-    /// Comes before the name of each subject, as in `:.eu:`.
-    context: String,
+    context: Option<String>,
     /// Ids are counted per context, and the subject of a topic can decide the context.
     topics: HashMap<Arc<str>, [Schemas; 2]>,
     warn: fn(String),
@@ -83,11 +82,10 @@ impl Decoder {
         context: Option<&str>,
         warn: fn(String),
     ) -> Self {
-        let context = context.map(|name| format!(":.{}:", name.trim_start_matches('.')));
         Self {
             registry,
             parts,
-            context: context.unwrap_or_default(),
+            context: context.map(str::to_owned),
             topics: HashMap::new(),
             warn,
             attempts: 0,
@@ -96,6 +94,10 @@ impl Decoder {
             json: Vec::new(),
             decoded: BytesMut::new(),
         }
+    }
+
+    pub(super) fn context(&self) -> Option<&str> {
+        self.context.as_deref()
     }
 
     /// Fetches the schemas of these records. It must be called before they are decoded.
@@ -107,7 +109,7 @@ impl Decoder {
         for &part in &self.parts {
             let schemas = &mut self.topics.entry(topic.clone()).or_default()[part as usize];
             for id in schemas.missing(records, part) {
-                let subject = self.context.clone() + &part.subject(topic);
+                let subject = in_context(self.context.as_deref(), part.subject(topic));
                 let (definition, subject) = match self.registry.schema(id, &subject).await {
                     Err(error) if error.is_not_found() => {
                         schemas.unknown.insert(id);

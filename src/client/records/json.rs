@@ -24,6 +24,9 @@ pub struct OutputRecord<'a> {
     partition: i32,
     offset: Offset,
     timestamp: TimestampMs,
+    /// The context in which the ids were looked up, if the user has chosen one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) schema_context: Option<&'a str>,
     key: Option<Shown<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     key_base64: Option<String>,
@@ -97,6 +100,7 @@ impl<'a> OutputRecord<'a> {
             partition,
             offset,
             timestamp,
+            schema_context: None,
             key,
             key_base64,
             key_schema_id,

@@ -135,7 +135,8 @@ impl RecordWriter {
                 format.write(&mut self.buffer, &self.style, topic, partition, record)
             }
             Form::Json => {
-                let record = OutputRecord::new(topic, partition, record, outcomes, originals);
+                let mut record = OutputRecord::new(topic, partition, record, outcomes, originals);
+                record.schema_context = self.decoder.as_ref().and_then(Decoder::context);
                 if self.style.escape {
                     let json = serde_json::to_string(&record)?;
                     self.buffer.extend(visible::json(&json).bytes());

@@ -24,6 +24,7 @@ struct Config {
     #[serde(rename = "compatibilityLevel")]
     level: Option<String>,
     normalize: Option<bool>,
+    alias: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -97,6 +98,14 @@ impl Registry {
         Ok((found.definition, own.unwrap_or_else(|| subject.into())))
     }
 
+    /// The subjects that have a schema, also in soft-deleted versions, as far as the registry shows them.
+    /// `subject` selects the context.
+    pub async fn subjects_of(&self, id: i32, subject: &str) -> Result<Vec<String>> {
+        let subject = encoded(subject);
+        let target = format!("/schemas/ids/{id}/subjects?subject={subject}&deleted=true");
+        Ok(if_shown(self.get(&target).await)?.unwrap_or_default())
+    }
+
     /// The version of the subject that has this schema.
     pub async fn find(
         &self,
@@ -149,6 +158,12 @@ impl Registry {
         let target = format!("{}?defaultToGlobal=true", config_path(Some(subject)));
         let config: Option<Config> = if_shown(self.get(&target).await)?;
         Ok(config.and_then(|it| it.normalize) == Some(true))
+    }
+
+    /// The subject that this name stands for, as far as the registry shows it.
+    pub async fn alias(&self, subject: &str) -> Result<Option<String>> {
+        let config: Option<Config> = if_shown(self.get(&config_path(Some(subject))).await)?;
+        Ok(config.and_then(|it| it.alias).filter(|it| !it.is_empty()))
     }
 
     /// Deletes one version, or all. `latest` is not offered, because a retry would delete another one.

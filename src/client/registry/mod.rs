@@ -15,5 +15,5 @@ pub use klamm_schema::framing::Part;
 pub use login::Authorization;
 pub use server::{Server, Url};
 pub use stored::{
-    Definition, Pending, Reference, Registered, Stored, Verdict, Version, in_context_of,
+    Definition, Pending, Reference, Registered, Stored, Verdict, Version, in_context, in_context_of,
 };

@@ -131,6 +131,14 @@ pub fn in_context_of(parent: &str, subject: &str) -> String {
     }
 }
 
+/// A subject of the context that a user has named, with or without the dot.
+pub fn in_context(context: Option<&str>, subject: String) -> String {
+    match context {
+        Some(name) => format!(":.{}:{subject}", name.trim_start_matches('.')),
+        None => subject,
+    }
+}
+
 fn read_format<'de, D: Deserializer<'de>>(input: D) -> Result<Format, D::Error> {
     let name = Option::<String>::deserialize(input)?;
     name.map_or(Ok(Format::Avro), |name| {

@@ -63,13 +63,16 @@ impl WithSchema<'_> {
             None => schema.encode_unambiguous(json, message.as_deref(), out),
         };
         encoded.map_err(|why| {
-            let is_plain = self.spelling.is_none()
-                && schema.format() == Format::Avro
-                && schema.encode(json, Spelling::Plain, None, &mut Vec::new()).is_ok();
-            let advice = if is_plain {
-                ". If it is in the plain spelling, as klamm shows records by default, add ?spelling=plain to the URL"
-            } else {
-                ""
+            let fits = |spelling| {
+                self.spelling.is_none()
+                    && schema.format() == Format::Avro
+                    && schema.encode(json, spelling, None, &mut Vec::new()).is_ok()
+            };
+            let advice = match (fits(Spelling::Plain), fits(Spelling::Avro)) {
+                (true, true) => ". Add ?spelling=avro to the URL if the string holds bytes, as with Confluent's proxy, or ?spelling=plain if it is the number that klamm shows by default",
+                (true, false) => ". If it is in the plain spelling, as klamm shows records by default, add ?spelling=plain to the URL",
+                (false, true) => ". If the string holds bytes, as with Confluent's proxy, add ?spelling=avro to the URL",
+                (false, false) => "",
             };
             format!("does not match schema {id}: {why}{advice}")
         })

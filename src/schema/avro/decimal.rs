@@ -56,6 +56,12 @@ impl Decimal {
         Ok(())
     }
 
+    /// Whether a written number has more digits than the precision. Not every producer checks that.
+    pub fn is_exceeded_by(self, written: &[u8]) -> bool {
+        let digits = written.iter().filter(|byte| byte.is_ascii_digit());
+        self.has_text() && digits.skip_while(|it| **it == b'0').count() > self.precision
+    }
+
     /// Whether a text looks like the plain spelling of this decimal. Digits without a point count only if
     /// the scale is 0, because short bytes often look like them.
     pub fn is_numeral(self, text: &str) -> bool {

@@ -270,7 +270,9 @@ impl<'a> Decoder<'a> {
             let (rest, start) = (self.rest, self.out.len());
             self.value(branch.id)?;
             // NaN is a string, and a timestamp after the year 9999 is a number.
-            let is_unusual = (self.out[start] == b'"') != (it.shape() == Some(Shape::String));
+            let printed = &self.out[start..];
+            let is_unusual = (printed[0] == b'"') != (it.shape() == Some(Shape::String))
+                || matches!(it.logical, Some(Logical::Decimal(it)) if it.is_exceeded_by(printed));
             let is_alone =
                 || union.branches.len() == 1 + usize::from(union.positions.contains_key("null"));
             if !is_unusual || is_alone() {

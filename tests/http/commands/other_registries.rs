@@ -136,7 +136,11 @@ fn check_without_a_dry_run_reads_the_mode_and_needs_registered_imports() {
     let missing = (404, r#"{"error_code":40403,"message":"Schema not found"}"#);
     let compatible = (200, r#"{"is_compatible":true}"#);
     let read_only = (200, r#"{"mode":"READONLY"}"#);
-    let registry = Scripted::start(&[missing, compatible, read_only, missing, compatible]);
+    let no_alias = (404, r#"{"error_code":40408,"message":"No settings"}"#);
+    let answers = [
+        missing, compatible, read_only, no_alias, missing, compatible,
+    ];
+    let registry = Scripted::start(&answers);
     let at = Terminal::of(registry.address.to_string());
     at.file("a.proto", "import 'b.proto'; message A {}");
     at.file("b.proto", "message B {}");

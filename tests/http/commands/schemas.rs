@@ -5,6 +5,7 @@ use serde_json::json;
 use super::{ORDER, start};
 use crate::cli::terminal::Terminal;
 use crate::http::client::Http;
+use crate::support::TestNode;
 
 #[test]
 fn versions_are_registered_shown_compared_and_deleted() {
@@ -287,4 +288,31 @@ fn check_and_diff_follow_the_settings_of_the_subject() {
     at.ok("schema check old 1.avsc");
     assert_eq!(at.json("schema register old 1.avsc")["created"], false);
     at.fails(1, "schema check __GLOBAL 1.avsc", &["not valid"]);
+}
+
+#[test]
+fn check_follows_the_alias_of_an_import_and_the_size_of_the_registry() {
+    let node = TestNode::start(&["schema.registry.max.bytes=1MiB"]);
+    let (at, http) = (Terminal::at(&node), Http::to(node.address()));
+    let order = "import 'money.proto'; message Order { Money total = 1; }";
+    write_proto(&at, "order.proto", order);
+    http.put("/config/money.proto", json!({"alias": "shared"}))
+        .ok();
+    write_proto(&at, "money.proto", "message Money { int64 cents = 1; }");
+    at.ok("schema check s order.proto");
+    at.ok("schema register s order.proto");
+    write_proto(
+        &at,
+        "money.proto",
+        "message Money { int64 cents = 1; string unit = 2; }",
+    );
+    assert_eq!(agreed(&at, "s order.proto"), Some(true));
+
+    let large = json!({"type": "record", "name": "R", "doc": "x".repeat(400_000), "fields": []});
+    at.file("large.avsc", large.to_string());
+    for verb in ["check", "register"] {
+        let ran = at.run(&format!("schema {verb} large large.avsc"));
+        assert_eq!(ran.code, Some(1), "{ran:?}");
+        assert!(format!("{ran:?}").contains("schema.registry.max.bytes"));
+    }
 }

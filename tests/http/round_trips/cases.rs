@@ -36,7 +36,9 @@ fn rest_rejects_a_plain_decimal_and_names_the_parameter() {
     let shown = read(&topic, None);
     assert_eq!(shown[0].parsed("value"), "12.50");
     let message = post_v2(&topic, "avro", "", &shown).error(42203);
-    assert!(message.contains("?spelling=plain"), "{message}");
+    for advice in ["?spelling=plain", "?spelling=avro"] {
+        assert!(message.contains(advice), "{message}");
+    }
     post_v2(&topic, "avro", "?spelling=other", &shown).error(400);
     post_v2(&topic, "avro", "", &read(&topic, Some("avro"))).ok();
     topic.assert_copied(Keeps::Nothing, "Avro's own spelling");
@@ -194,4 +196,60 @@ fn rest_drops_a_header_that_contradicts_the_encoded_value() {
         Keeps::All,
         "readable",
     );
+}
+
+#[test]
+fn dump_names_the_context_of_its_ids() {
+    let node = TestNode::start(&[]);
+    let mut topic = Topic::create(&node, "t");
+    let register = |subject: &str, names: [&str; 2]| {
+        let fields = names.map(|name| json!({"name": name, "type": "int"}));
+        let schema = json!({"type": "record", "name": "R", "fields": fields});
+        let command = format!("schema register {subject} -");
+        topic.at.ok_with(&schema.to_string(), &command);
+    };
+    register(":.eu:t-value", ["net", "tax"]);
+    register("t-value", ["tax", "net"]);
+    topic.write(vec![with_value(framed(b"\0\0\0\0\x01", b"\x02\x04"))]);
+    produce(&topic, &consume(&topic, "--decode --schema-context eu"), "");
+    topic.assert_copied(Keeps::All, "consume --decode");
+}
+
+#[test]
+fn dump_may_name_a_soft_deleted_version() {
+    let node = TestNode::start(&[]);
+    let topic = topic_with(&node, "AVRO", ORDER, b"\x02");
+    topic.http.delete("/subjects/t-value").ok();
+    produce(&topic, &consume(&topic, "--decode"), "");
+    topic.assert_copied(Keeps::All, "consume --decode");
+}
+
+#[test]
+fn decimal_above_its_precision_does_not_become_a_string() {
+    let node = TestNode::start(&[]);
+    let schema = r#"[{"type":"bytes","logicalType":"decimal","precision":4,"scale":2},"string"]"#;
+    let topic = topic_with(&node, "AVRO", schema, b"\0\x04\x30\x39");
+    let (line, command) = (consume(&topic, "--decode"), "produce t --input json");
+    assert!(line.contains("123.45"), "{line}");
+    topic
+        .at
+        .pipe(&line, command)
+        .failed(1, command, &["digits"]);
+}
+
+#[test]
+fn json_in_protobuf_takes_an_integer_that_a_double_holds() {
+    let node = TestNode::start(&[]);
+    let mut topic = Topic::create(&node, "t");
+    let schema = "syntax = 'proto3'; import 'google/protobuf/struct.proto'; message M { google.protobuf.Value v = 1; }";
+    topic.register("PROTOBUF", schema);
+    let (exact, command) = (1u64 << 60, "produce t --encode");
+    topic
+        .at
+        .ok_with(&json!({ "v": exact }).to_string(), command);
+    let rounded = json!({ "v": exact + 1 }).to_string();
+    topic
+        .at
+        .pipe(&rounded, command)
+        .failed(1, command, &["a double"]);
 }

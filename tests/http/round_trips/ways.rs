@@ -95,14 +95,7 @@ pub fn decoded_by_rest(topic: &Topic, sample: &Sample) {
         "JSON" => "jsonschema",
         _ => "protobuf",
     };
-    let mut embedded = read(topic, Some(format));
-    // Confluent's formats do not name the message.
-    for shown in &mut embedded {
-        let message = serde_json::value::to_raw_value(&sample.message).unwrap();
-        shown
-            .0
-            .extend(PARTS.map(|part| (format!("{part}_message"), message.clone())));
-    }
+    let embedded = read(topic, Some(format));
     let data = |it: &Shown, part: &str| {
         let (id, message) = (topic.schema_id, it.json(&format!("{part}_message")));
         format!(

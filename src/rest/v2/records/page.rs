@@ -227,17 +227,15 @@ impl Page {
         let start = self.json.len();
         let decoded = schema.decode(payload, spelling, &mut self.json);
         decoded.map_err(|it| Pause::Unfit(format!("does not fit the schema {id} ({it})")))?;
-        if self.format == Format::Readable {
-            if self.json[start..] == *b"null" {
-                self.json.truncate(start);
-                return Err(Pause::Unfit("would look like a tombstone".into()));
-            }
-            // The first message has the index 0, and is the default of all writers.
-            if let Some(message) = schema.message_of(payload).filter(|_| payload[0] != 0) {
-                // The names of messages need no escapes.
-                for text in [",\"", datum.part.name(), "_message\":\"", message, "\""] {
-                    self.json.extend_from_slice(text.as_bytes());
-                }
+        if self.format == Format::Readable && self.json[start..] == *b"null" {
+            self.json.truncate(start);
+            return Err(Pause::Unfit("would look like a tombstone".into()));
+        }
+        // The first message has the index 0, and is the default of all writers.
+        if let Some(message) = schema.message_of(payload).filter(|_| payload[0] != 0) {
+            // The names of messages need no escapes.
+            for text in [",\"", datum.part.name(), "_message\":\"", message, "\""] {
+                self.json.extend_from_slice(text.as_bytes());
             }
         }
         let format = match schema.format() {

@@ -31,10 +31,11 @@ fn is_in_range(text: &str, number: f64) -> bool {
     number.is_finite() || !text.contains(|c: char| c.is_ascii_digit())
 }
 
-/// `None` if the nearest double is printed as another number.
+/// `None` if the nearest double is another number, and is printed as another one.
 pub fn exact_double(text: &str) -> Option<f64> {
     let number = text.parse::<f64>().ok()?;
-    same_digits(text, &format!("{number:e}")).then_some(number)
+    let is_same = |printed: &str| same_digits(text, printed);
+    (is_same(&format!("{number:e}")) || is_same(&format!("{number:.0}"))).then_some(number)
 }
 
 pub fn from_float(scalar: Scalar, number: f64) -> Option<u64> {
