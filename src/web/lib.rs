@@ -15,6 +15,7 @@ pub mod quota;
 mod request;
 mod request_body;
 pub mod response;
+mod response_memory;
 mod rights;
 mod routes;
 mod threads;

@@ -9,6 +9,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::pool::Pool;
+use crate::response_memory::RESPONSES_BYTES;
 use klamm_base::time::Mono;
 use klamm_broker::Broker;
 use klamm_broker::api::session::Origin;
@@ -35,6 +36,7 @@ pub struct Node {
     spare_clients: Mutex<VecDeque<(Origin, Arc<Client>)>>,
     body_limit: (usize, &'static str),
     pub(crate) body_memory: Arc<Pool>,
+    pub(crate) response_memory: Arc<Pool>,
 }
 
 /// A client that no other request uses meanwhile. Afterwards, its connections serve a later request.
@@ -68,6 +70,7 @@ impl Node {
             spare_clients: Mutex::default(),
             body_limit: (largest, key),
             body_memory: Pool::new(memory),
+            response_memory: Pool::new(RESPONSES_BYTES),
         })
     }
 

@@ -69,6 +69,23 @@ impl Pool {
         share.resize(amount).map(|()| share)
     }
 
+    /// Takes an amount that is in use already, even beyond the limits.
+    pub(crate) fn overdraw(self: &Arc<Self>, session: &Session, amount: usize) -> Share {
+        let mut share = self.empty_share(session);
+        let mut used = self.used.lock();
+        *used.by_user.entry(share.user.clone()).or_default() += amount;
+        (used.total, share.amount) = (used.total + amount, amount);
+        share
+    }
+
+    /// Whether a user has more than half of what the others leave.
+    pub(crate) fn is_overdrawn(&self, session: &Session) -> bool {
+        let used = self.used.lock();
+        let own = (used.total > 0).then(|| used.by_user.get(&User::of(session)));
+        own.flatten()
+            .is_some_and(|own| *own > self.capacity.saturating_sub(used.total - own).div_ceil(2))
+    }
+
     fn empty_share_of(self: &Arc<Self>, user: User) -> Share {
         Share {
             pool: self.clone(),
@@ -112,8 +129,8 @@ impl Share {
         let mut used = self.pool.used.lock();
         let before = used.by_user.get(&self.user).copied().unwrap_or(0);
         let (own, others) = (before - self.amount + amount, used.total - before);
-        let left = self.pool.capacity - others;
-        if own > left {
+        let left = self.pool.capacity.saturating_sub(others);
+        if own > before && own > left {
             return Err(Exceeded::Node);
         }
         if own > before && own > left.div_ceil(2) && !self.may_take_all {

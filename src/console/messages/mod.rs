@@ -82,7 +82,14 @@ async fn report(mut reader: Reader, sink: Sink) {
             Ok(false) => Some(("done", json!(true))),
             Err(error) => Some(("error", json!(error))),
         };
-        sink.send(progress(&mut reader, end.as_ref())).await;
+        let line = progress(&mut reader, end.as_ref());
+        match reader.caller.admit_response(line.into()) {
+            Ok(line) => sink.send(line).await,
+            Err(error) => {
+                drop(reader);
+                return sink.send(format!("{}\n", json!({ "error": error }))).await;
+            }
+        }
         reported = Instant::now();
         if end.is_some() {
             return;
@@ -100,8 +107,9 @@ fn progress(reader: &mut Reader, end: Option<&(&str, Value)>) -> String {
     let end = end
         .map(|(name, value)| format!(r#","{name}":{value}"#))
         .unwrap_or_default();
+    let (has_schemas, undecoded) = (reader.has_schemas, json!(reader.undecoded));
     format!(
-        r#"{{"messages":[{messages}],"cursor":{cursor},"unread":{unread},"bytes":{bytes}{end}}}"#
+        r#"{{"messages":[{messages}],"cursor":{cursor},"unread":{unread},"bytes":{bytes},"has_schemas":{has_schemas},"undecoded":{undecoded}{end}}}"#
     ) + "\n"
 }
 

@@ -22,14 +22,14 @@ use klamm_client::Client;
 use klamm_client::bounds::bounds;
 use klamm_client::metadata::Topic;
 use klamm_client::offsets::IsolationLevel;
-use klamm_web::{Caller, Error, LentClient, Share, Threads};
+use klamm_web::{Caller, Error, LentClient, Share, StatusCode, Threads};
 
 /// Partitions that are fetched at the same time.
 const LANES_PER_STEP: usize = 8;
 
 pub struct Reader {
     console: Arc<Console>,
-    caller: Arc<Caller>,
+    pub caller: Arc<Caller>,
     client: Arc<Client>,
     topic: Topic,
     order: Order,
@@ -45,6 +45,10 @@ pub struct Reader {
     pub extent: Extent,
     /// Bytes of records that were scanned.
     pub bytes: usize,
+    /// Whether the schema of a scanned record was found.
+    pub has_schemas: bool,
+    /// Why a schema that exists, or may exist, was not available.
+    pub undecoded: Option<String>,
 }
 
 impl Reader {
@@ -106,6 +110,8 @@ impl Reader {
             _counted: counted,
             _lent: lent,
             bytes: 0,
+            has_schemas: false,
+            undecoded: None,
             console,
             caller,
             client,
@@ -172,7 +178,7 @@ impl Reader {
     }
 
     /// Scans again if the records name schemas that were not looked up yet.
-    async fn scan(&self, chunks: Arc<[(Lane, Chunk)]>) -> Result<Vec<Scan>, Error> {
+    async fn scan(&mut self, chunks: Arc<[(Lane, Chunk)]>) -> Result<Vec<Scan>, Error> {
         let (room, bar) = (self.page.room(), self.page.bar());
         loop {
             let (scanner, chunks) = (self.scanner.clone(), chunks.clone());
@@ -193,7 +199,7 @@ impl Reader {
     }
 
     /// Returns whether any were missing.
-    async fn look_up_schemas(&self) -> bool {
+    async fn look_up_schemas(&mut self) -> bool {
         let missing = std::mem::take(&mut self.scanner.lock().decoder.missing);
         let Some(registry) = &self.console.registry else {
             return false;
@@ -207,6 +213,12 @@ impl Reader {
                 .is_err_and(|it| it.status().is_client_error())
             {
                 found = registry.schema(&self.caller, id, None).await;
+            }
+            match &found {
+                Ok(_) => self.has_schemas = true,
+                // Binary data can look like an id.
+                Err(error) if error.status() == StatusCode::NOT_FOUND => {}
+                Err(error) => self.undecoded = Some(error.message.clone()),
             }
             let found = found.map(|it| it.schema).map_err(|it| it.message);
             self.scanner

@@ -19,8 +19,8 @@ use klamm_broker::api::session::Session;
 use klamm_protocol::front::{ForwardHttpRequest, ForwardHttpResponse};
 use klamm_web::response::{self, Body};
 use klamm_web::{
-    Caller, Error, Found, Login, Node, Pool, Request, RequestBody, Response, Route, Routes,
-    forward, media, quota,
+    Caller, Error, Found, Login, Node, Request, RequestBody, Response, Route, Routes, forward,
+    media, quota,
 };
 
 /// How long a request waits until this node has joined its cluster, and knows users and rights.
@@ -28,11 +28,6 @@ const JOIN_PATIENCE: Duration = Duration::from_secs(5);
 /// The console sends this header, also to the registry. It has a form for the login, so the browser must
 /// not ask.
 const FROM_CONSOLE: &str = "x-klamm-console";
-
-/// Memory for the responses of reading calls, until their clients have received them.
-const RESPONSES_BYTES: usize = 256 << 20;
-/// Responses up to this size are not counted, so large ones cannot keep them waiting.
-const UNCOUNTED: usize = 64 << 10;
 
 const DEFAULT_HEADERS: [(HeaderName, &str); 3] = [
     (header::CACHE_CONTROL, "no-store"),
@@ -47,7 +42,6 @@ pub(super) struct Entrance {
     pub node: Arc<Node>,
     routes: Routes,
     passwords: Passwords,
-    responses: Arc<Pool>,
     /// The name of this machine.
     hostname: String,
 }
@@ -62,7 +56,6 @@ impl Entrance {
             node,
             routes,
             passwords: Passwords::default(),
-            responses: Pool::new(RESPONSES_BYTES),
             hostname,
         }
     }
@@ -130,28 +123,18 @@ impl Entrance {
         };
         self.check_read_only(found.route, &head)?;
         check_encoding(&head)?;
-        let (session, is_repeatable) = (caller.session.clone(), !found.route.is_change());
-        let mut response = handle(found, head, body, caller, false).await?;
-        if is_repeatable {
-            self.count_memory(&session, &mut response)?;
+        let is_change = found.route.is_change();
+        if is_change {
+            caller.check_responses()?;
+        }
+        let mut response = handle(found, head, body, caller.clone(), false).await?;
+        if let Body::Complete(all) = response.body_mut() {
+            *all = match is_change {
+                true => caller.charge_response(std::mem::take(all)),
+                false => caller.admit_response(std::mem::take(all))?,
+            };
         }
         Ok(response)
-    }
-
-    /// A short request can have a large response, which stays in memory while its client does not read.
-    fn count_memory(&self, session: &Session, response: &mut Response) -> Result<(), Error> {
-        if let Body::Complete(all) = response.body_mut()
-            && all.len() > UNCOUNTED
-        {
-            // Even the largest response must fit into the share of a user.
-            let counted = all.len().min(RESPONSES_BYTES / 4);
-            let busy = "too many large responses are not received yet; try again in a moment";
-            let share = self.responses.take(session, counted);
-            *all = share
-                .map_err(|_| Error::new(503, busy))?
-                .attach_to(all.clone());
-        }
-        Ok(())
     }
 
     async fn wait_for_cluster(

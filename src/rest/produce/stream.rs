@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::task::yield_now;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::splitter::Splitter;
 use super::v3::{Receipt, Target, with_plain_code};
@@ -21,6 +21,8 @@ use klamm_web::{Error, Request, Response, header, media};
 
 /// Longest time for the rest of a record that has begun. It uses memory that all requests share.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(30);
+/// How often a silent stream checks its login.
+const LOGIN_CHECK: Duration = Duration::from_secs(5);
 /// A body up to this size gets its receipts in one piece.
 const SMALL_BODY: usize = 16 << 10;
 /// The most that is scanned at a time.
@@ -96,9 +98,13 @@ impl Stream {
         self.held_back < self.limit && self.response_at.is_some_and(|at| Instant::now() < at)
     }
 
+    fn charged(&self, receipts: Vec<u8>) -> Bytes {
+        self.request.caller.charge_response(receipts.into())
+    }
+
     async fn serve(mut self, first_receipts: Vec<u8>, sink: Sink) {
         if !first_receipts.is_empty() {
-            sink.send(first_receipts).await;
+            sink.send(self.charged(first_receipts)).await;
         }
         (self.response_at, self.held_back) = (None, 0);
         let mut goes_on = true;
@@ -106,7 +112,7 @@ impl Stream {
             let mut receipts = Vec::new();
             goes_on = self.advance(&mut receipts).await;
             if !receipts.is_empty() {
-                sink.send(receipts).await;
+                sink.send(self.charged(receipts)).await;
             }
         }
     }
@@ -173,15 +179,23 @@ impl Stream {
 
     /// Waits for input. Returns false at the end of the body.
     async fn add_next(&mut self, deadline: Option<Instant>) -> Result<bool, Error> {
-        let stop = self.request.caller.node.stop().clone();
+        let caller = self.request.caller.clone();
+        // Neither spaces nor silence may keep a stream open after its login.
+        let logged_out = async {
+            loop {
+                caller.check_login()?;
+                sleep(LOGIN_CHECK).await;
+            }
+        };
         let late = async {
             sleep_until(deadline?).await;
             Some(RECORD_TIMEOUT.as_secs())
         };
         tokio::select! {
             biased;
+            ended = logged_out => ended,
             added = self.add() => added,
-            () = stop.cancelled() => Err(stopping()),
+            () = caller.node.stop().cancelled() => Err(stopping()),
             Some(seconds) = late => {
                 Err(Error::new(408, format!("a record was not completed within {seconds} s")))
             }

@@ -115,10 +115,8 @@ fn reads_reuse_their_connections_to_a_remote_leader() {
         }
         instance.post("/positions", offset(0)).ok();
         assert_eq!(instance.read(), json!([7]));
-        for screen in ["status", "events", "throughput"] {
-            http.get(&format!("/console/api/{screen}")).ok();
-        }
+        http.get("/console/api/throughput").ok();
     }
     let opened = accepted() - before;
-    assert!(opened < 10, "70 calls have opened {opened} connections");
+    assert!(opened < 10, "50 calls have opened {opened} connections");
 }

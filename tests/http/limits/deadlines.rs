@@ -86,6 +86,15 @@ fn stream_ends_with_its_session_and_a_waiting_call_does_not() {
 }
 
 #[test]
+fn silent_stream_ends_with_its_session() {
+    let node = node_with_topic(&["connections.max.reauth.ms=2000"]);
+    let mut stream = Stream::open(&user(&node, "admin"), "");
+    assert_eq!(stream.receive()["error_code"], 200);
+    let last = stream.receive().to_string();
+    assert!(last.contains("connections.max.reauth.ms"), "{last}");
+}
+
+#[test]
 fn consumer_instance_survives_a_new_password_and_ends_with_its_user() {
     let node = node_with_topic(&["group.initial.rebalance.delay.ms=0"]);
     let (admin, account) = (user(&node, "admin"), "/console/api/user?name=carol");

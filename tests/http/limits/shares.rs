@@ -1,6 +1,6 @@
 //! One user cannot take what the others need.
 
-use klamm_base::metadata::access::AclOperation::Read;
+use klamm_base::metadata::access::AclOperation::{Read, Write};
 use klamm_base::metadata::access::AclResourceType::{Group, Topic};
 
 use super::*;
@@ -50,8 +50,38 @@ fn unread_responses_of_one_user_take_only_its_share_of_memory() {
     };
     assert_eq!(status, 503);
     assert_eq!(admin.get(path).status, 200);
+    let download = bob.post("/console/api/topics/t/read", r#"{"whole":true}"#);
+    assert!(download.body.contains("too many large responses"));
     drop(unread);
     eventually("the freed share", || {
         (bob.get(path).status == 200).then_some(())
+    });
+}
+
+#[test]
+fn unread_receipts_keep_their_user_from_producing_more() {
+    let node = node_with_topic(&[]);
+    allow(&node, "bob", Write, Topic, "t");
+    let as_user = |name| user(&node, name).with("content-type", JSON_RECORDS);
+    // Each record gets a long error.
+    let (path, body) = (
+        "/topics/t/partitions/9",
+        json!({ "records": vec![json!({}); 100_000] }).to_string(),
+    );
+    let mut unread = Vec::new();
+    let status = loop {
+        assert!(unread.len() < 20, "all responses are kept");
+        let mut socket = begin(&as_user("bob"), "POST", path, &body);
+        match Answer::read_head(&mut socket).unwrap().status {
+            200 => unread.push(socket),
+            status => break status,
+        }
+    };
+    assert_eq!(status, 503);
+    let one = json!({ "records": [{}] });
+    as_user("admin").post("/topics/t", &one).ok();
+    drop(unread);
+    eventually("the freed share", || {
+        (as_user("bob").post("/topics/t", &one).status == 200).then_some(())
     });
 }

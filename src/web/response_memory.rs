@@ -1,0 +1,48 @@
+//! Counts large responses until their clients have received them. A short request can have a large
+//! response, which stays in memory while its client does not read.
+
+use bytes::Bytes;
+
+use crate::caller::Caller;
+use crate::error::Error;
+
+pub(crate) const RESPONSES_BYTES: usize = 256 << 20;
+/// Responses up to this size are not counted, so large ones cannot keep them waiting.
+const UNCOUNTED: usize = 64 << 10;
+
+impl Caller {
+    /// For a response, or a part of one, that the client can ask for again.
+    pub fn admit_response(&self, bytes: Bytes) -> Result<Bytes, Error> {
+        if bytes.len() <= UNCOUNTED {
+            return Ok(bytes);
+        }
+        // Even the largest response must fit into the share of a user.
+        let counted = bytes.len().min(RESPONSES_BYTES / 4);
+        let share = self.node.response_memory.take(&self.session, counted);
+        Ok(share.map_err(|_| busy())?.attach_to(bytes))
+    }
+
+    /// For the response to a change, which must be sent because the change was made. If it exceeds the share
+    /// of the user, [`check_responses`](Self::check_responses) refuses the next change.
+    pub fn charge_response(&self, bytes: Bytes) -> Bytes {
+        if bytes.len() <= UNCOUNTED {
+            return bytes;
+        }
+        let pool = &self.node.response_memory;
+        pool.overdraw(&self.session, bytes.len()).attach_to(bytes)
+    }
+
+    pub fn check_responses(&self) -> Result<(), Error> {
+        match self.node.response_memory.is_overdrawn(&self.session) {
+            true => Err(busy()),
+            false => Ok(()),
+        }
+    }
+}
+
+fn busy() -> Error {
+    Error::new(
+        503,
+        "too many large responses are not received yet; try again in a moment",
+    )
+}
