@@ -38,7 +38,11 @@ impl Client {
         self.retrying(|| self.try_balance(request)).await
     }
 
-    async fn try_balance(&self, request: &BalanceRequest) -> Result<BalanceResponse, ClientError> {
+    /// One attempt. The response may have an error.
+    pub(crate) async fn send_balance(
+        &self,
+        request: &BalanceRequest,
+    ) -> Result<BalanceResponse, ClientError> {
         let connection = self.any().await?;
         let features = &connection.versions().supported_features;
         if !features.contains_key(KLAMM_VERSION) {
@@ -46,7 +50,11 @@ impl Client {
             let code = ErrorCode::UnsupportedVersion;
             return Err(ClientError::refused_with(SUBJECT, code, why));
         }
-        let response = connection.send_version(request, VERSION).await?;
+        connection.send_version(request, VERSION).await
+    }
+
+    async fn try_balance(&self, request: &BalanceRequest) -> Result<BalanceResponse, ClientError> {
+        let response = self.send_balance(request).await?;
         let subject = match request.action == Action::Describe as i8 {
             true => STATE_SUBJECT,
             false => SUBJECT,

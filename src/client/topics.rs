@@ -207,6 +207,7 @@ impl Client {
             .filter(|it| coordinator_topics::content(it).is_none())
             .collect();
         self.guard(&names, own).await?;
+        self.check_online(&before).await?;
         let timeout_ms = self.change_timeout_ms();
         let ask = |connection, rows| ask_to_delete(connection, rows, timeout_ms);
         let answers = self.ask_leaders(before, ask).await?;
@@ -239,26 +240,43 @@ impl Client {
         policies.into_keys().collect()
     }
 
-    /// The value of `schema.registry.topic`. It is the default for Kafka, and for a user who may not
-    /// describe the cluster.
+    /// The value of `schema.registry.topic`. It is the default for Kafka, and for a user who sees neither the
+    /// cluster nor that topic.
     pub async fn registry_topic(&self) -> Result<String, ClientError> {
-        use ErrorCode::{ClusterAuthorizationFailed, UnsupportedVersion};
         let request = BalanceRequest {
             action: Action::Describe as i8,
             ..BalanceRequest::default()
         };
-        match self.balance(&request).await {
-            Ok(state) if !state.registry_topic.is_empty() => Ok(state.registry_topic.to_string()),
-            Err(error)
-                if !matches!(
-                    error.code(),
-                    Some(UnsupportedVersion | ClusterAuthorizationFailed)
-                ) =>
-            {
-                Err(error)
+        let ask = async || {
+            let response = self.send_balance(&request).await?;
+            match response.error_code.err() {
+                None | Some(ErrorCode::ClusterAuthorizationFailed) => Ok(response.registry_topic),
+                Some(code) => Err(ClientError::refused("the registry's topic", code)),
             }
+        };
+        match self.retrying(ask).await {
+            Ok(name) if !name.is_empty() => Ok(name.to_string()),
+            Err(error) if error.code() != Some(ErrorCode::UnsupportedVersion) => Err(error),
             _ => Ok(own_topics::SCHEMAS.into()),
         }
+    }
+
+    /// Waits until all partitions have leaders, so that a deletion does not stop halfway.
+    async fn check_online(&self, rows: &[(TopicPartition, Offset)]) -> Result<(), ClientError> {
+        let check = async || {
+            let (_, lost) = self.leaders_of(rows.iter().cloned()).await?;
+            let code = ErrorCode::LeaderNotAvailable;
+            let offline = lost.into_iter().find(|it| it.2 == code);
+            offline.map_or(Ok(()), |(partition, ..)| {
+                let why = Some("it is offline, so nothing was deleted");
+                Err(ClientError::refused_with(
+                    format!("partition {partition}"),
+                    code,
+                    why,
+                ))
+            })
+        };
+        self.retrying(check).await
     }
 
     async fn guard(&self, names: &[&str], own: OwnTopics) -> Result<(), DeleteError> {

@@ -57,7 +57,8 @@ struct Wish {
 }
 
 /// The letters near the end of the topic that were not sent back. The overview asks for every share group,
-/// so the answer is null instead of an error if the group has no such topic, or if a right is missing.
+/// so the answer is null instead of an error if the group has no such topic, or if a right is missing. It
+/// leaves out offline partitions, which the status reports.
 pub async fn newest(calls: Arc<Calls>, request: Request) -> Result<Response, Error> {
     let group = required(&request, "name")?;
     let caller = request.caller;
@@ -77,7 +78,7 @@ pub async fn newest(calls: Arc<Calls>, request: Request) -> Result<Response, Err
         Some(run) => Ok(json!(run.newest().await.map_err(explained)?)),
         None => Ok(Value::Null),
     };
-    on_thread(calls, caller, from, options, count).await
+    on_thread(calls, caller, from, options, true, count).await
 }
 
 /// Changes nothing.
@@ -116,7 +117,7 @@ async fn redrive(
         answer["unwritable"] = json!(unwritable.collect::<Vec<_>>());
         Ok(answer)
     };
-    on_thread(calls, caller, from, options, work).await
+    on_thread(calls, caller, from, options, false, work).await
 }
 
 fn options(group: String, execute: bool, forget_skipped: bool) -> RedriveOptions {
@@ -180,6 +181,7 @@ async fn on_thread(
     caller: Arc<Caller>,
     from: String,
     options: RedriveOptions,
+    leaves_out_offline: bool,
     work: impl AsyncFnOnce(Option<Redrive>) -> Result<Value, Error> + Send + 'static,
 ) -> Result<Response, Error> {
     let admitted = calls.admit(Call {
@@ -192,12 +194,15 @@ async fn on_thread(
         let lent = caller.lend_client();
         let client = lent.client.clone();
         let working = async {
-            let topic = match client.topic(&from, false).await {
+            let mut topic = match client.topic(&from, false).await {
                 Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
                     return work(None).await;
                 }
                 topic => topic?,
             };
+            if leaves_out_offline {
+                topic.partitions.retain(|it| it.leader.is_some());
+            }
             let run = Redrive::open(client, &topic, options).await;
             work(Some(run.map_err(explained)?)).await
         };

@@ -16,11 +16,6 @@ pub async fn empty(_: Arc<Console>, request: Request) -> Result<Response, Error>
     let lent = request.caller.lend_client();
     let client = &*lent.client;
     let topic = client.topic(name, false).await?;
-    if let Some(offline) = topic.partitions.iter().find(|it| it.leader.is_none()) {
-        let number = offline.partition;
-        let why = format!("partition {number} of {name} is offline, so nothing was deleted");
-        return Err(Error::new(503, why));
-    }
     let partitions = partitions_of(&topic).into_iter();
     let wanted = partitions.map(|it| (it, HIGH_WATERMARK)).collect();
     let results = client.delete_records(wanted, OwnTopics::Protect).await?;

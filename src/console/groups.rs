@@ -1,6 +1,6 @@
 //! Groups with their members and their lag.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,10 +12,12 @@ use tokio::time::timeout;
 use crate::messages::first_timestamp;
 use crate::state::{Console, required};
 use crate::stillness::still_since;
+use crate::topics::partitions_of;
 use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
 use klamm_client::Client;
-use klamm_client::bounds::offsets_at;
+use klamm_client::bounds::{known_bounds, offsets_at};
+use klamm_client::cluster::Topics;
 use klamm_client::group::describe::GroupDescription;
 use klamm_client::group::lag::{Progress, total};
 use klamm_client::offsets::IsolationLevel;
@@ -28,7 +30,8 @@ const LAGS_MAX: usize = 100;
 const LAG_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first unread record is fetched in this many partitions, those with the largest lag.
 const PROBED_PARTITIONS: usize = 16;
-/// Most partitions of a group in which a lag of 1 is checked for a transaction marker.
+/// Most partitions of a topic in which a lag of 1 is checked for a transaction marker. The others are taken
+/// to be like the last of these.
 const PROBED_MARKERS: usize = 4;
 /// A list of groups names this many waiting partitions of each, those that have waited longest.
 const LISTED_PARTITIONS: usize = 3;
@@ -82,7 +85,7 @@ async fn row_of_list(
 
 pub async fn describe(console: Arc<Console>, request: Request) -> Result<Response, Error> {
     let (caller, name) = (&request.caller, required(&request, "name")?);
-    let group = Group::describe(caller.client(), &name).await?;
+    let mut group = Group::describe(caller.client(), &name).await?;
     let waiting = group.waiting(&console, caller).await;
     let members = group.description.members.iter().map(|member| {
         let mut assignment = BTreeMap::<&str, Vec<i32>>::new();
@@ -99,6 +102,10 @@ pub async fn describe(console: Arc<Console>, request: Request) -> Result<Respons
     });
     let mut all = group.summary(&console, &waiting);
     all["members"] = members.collect();
+    let topics = BTreeSet::from_iter(group.rows.iter().map(|row| row.topic.clone()));
+    group
+        .add_unread_partitions(caller.client(), &topics)
+        .await?;
     all["assignor"] = json!(group.description.assignor);
     all["offsets"] = json!(group.rows);
     all["waiting"] = json!(waiting);
@@ -144,6 +151,38 @@ impl Group {
         Ok(Self { description, rows })
     }
 
+    /// Adds the partitions of these topics that have records, but neither an offset nor a member. A consumer
+    /// that fails at the first record leaves such a partition. It has no lag, because the group may not want it.
+    pub async fn add_unread_partitions(
+        &mut self,
+        client: &Client,
+        topics: &BTreeSet<String>,
+    ) -> Result<(), ClientError> {
+        if topics.is_empty() || self.description.is_share() {
+            return Ok(());
+        }
+        let names = Vec::from_iter(topics.iter().map(String::as_str));
+        let metadata = client.metadata(Topics::Named(&names), false).await?;
+        let listed = BTreeSet::from_iter(self.rows.iter().map(partition_of));
+        let all = metadata.topics.values().flat_map(partitions_of);
+        let others = Vec::from_iter(all.filter(|it| !listed.contains(it)));
+        if others.is_empty() {
+            return Ok(());
+        }
+        let bounds = known_bounds(client, others).await?;
+        let filled = bounds.iter().filter(|(_, it)| it.latest > it.earliest);
+        self.rows.extend(filled.map(|(partition, log)| Progress {
+            topic: partition.topic.to_string(),
+            partition: partition.partition,
+            log_start_offset: Some(log.earliest),
+            log_end_offset: Some(log.latest),
+            ..Progress::default()
+        }));
+        self.rows
+            .sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+        Ok(())
+    }
+
     fn summary(&self, console: &Console, waiting: &[Waiting]) -> Value {
         let mut topics = BTreeMap::<&str, i64>::new();
         let mut offline = BTreeMap::<&str, usize>::new();
@@ -183,9 +222,11 @@ impl Group {
     /// Those that have stood still longest come first.
     async fn waiting(&self, console: &Console, caller: &Caller) -> Vec<Waiting> {
         let mut waiting = Vec::new();
-        let mut probes = 0;
-        let mut is_marker = false;
+        let (mut topic, mut probes, mut is_marker) = ("", 0, false);
         for row in &self.rows {
+            if row.topic != topic {
+                (topic, probes) = (&row.topic, 0);
+            }
             let offset = row.current_offset.max(row.log_start_offset).unwrap_or(0);
             let mut lag = row.lag.unwrap_or(0);
             // librdkafka never commits the offset after the marker that ends a transaction.

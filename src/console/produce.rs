@@ -7,6 +7,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::state::{Console, compute, required};
+use crate::topics::is_own;
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
 use klamm_client::Producer;
 use klamm_client::input::encoder::encode_typed;
@@ -45,6 +46,12 @@ pub async fn send(console: Arc<Console>, mut request: Request) -> Result<Respons
     let form: Form = request.json().await?;
     let (caller, topic) = (&*request.caller, request.param("topic"));
     caller.check(AclOperation::Write, AclResourceType::Topic, topic)?;
+    if is_own(console.node.broker(), topic) {
+        let why = format!(
+            "topic {topic} is internal: a record in it could replace or delete the cluster's state"
+        );
+        return Err(Error::new(400, why));
+    }
     let mut record = NewRecord {
         timestamp: console.now(),
         key: encode(&console, caller, "the key", Part::Key, form.key).await?,

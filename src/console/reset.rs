@@ -52,7 +52,12 @@ pub async fn preview(_: Arc<Console>, mut request: Request) -> Result<Response, 
         return Err(Error::new(400, "name the topic of the partition"));
     }
     let client = request.caller.client();
-    let mut rows = Group::describe(client, &name).await?.rows;
+    let mut group = Group::describe(client, &name).await?;
+    if wish.partition.is_some() {
+        let topics = wish.topic.iter().cloned().collect();
+        group.add_unread_partitions(client, &topics).await?;
+    }
+    let mut rows = group.rows;
     rows.retain(|row| wish.topic.as_ref().is_none_or(|topic| *topic == row.topic));
     rows.retain(|row| wish.partition.is_none_or(|number| number == row.partition));
     let mut at_time = BTreeMap::new();

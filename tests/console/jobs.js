@@ -45,6 +45,22 @@ scenario(
 );
 
 scenario(
+  "the first message of a partition without an offset can be skipped",
+  withNode(async (node, user, page) => {
+    billing(node);
+    node.shell(
+      "klamm topic alter orders --partitions 4 && printf 'bad\\ngood\\n' | klamm produce orders --partition 3",
+    );
+    await user.open("groups/billing", node.url);
+    await user.seesColumn("Partitions", "Lag", ["2", "2", "2", "no offset"]);
+    await user.click("Skip one message of orders:3");
+    await page.getByRole("dialog").getByText("bad", { exact: true }).waitFor();
+    await user.confirm("Skip");
+    await user.seesColumn("Partitions", "Lag", ["2", "2", "2", "1"]);
+  }),
+);
+
+scenario(
   "job: send dead letters back",
   withNode(async (node, user, page) => {
     // More than the list shows.

@@ -30,6 +30,18 @@ scenario("a rule that denies nothing needs a confirmation, and a removal keeps s
     await page.reload();
     await user.seesColumn("Rules", "Permission", ["Allow", "Deny"]);
     await user.seesColumn("Rules", "From", ["Any address", "10.0.0.1"]);
+
+    const rule = { principal: "User:zoe", permission: "ALLOW", operation: "READ", host: "*", resource_type: "TOPIC" };
+    const body = JSON.stringify([{ ...rule, resource_name: "pay*", pattern_type: "LITERAL" }]);
+    await page.request.post(new URL("console/api/acls", node.url).href, {
+      data: body,
+      headers: { "content-type": "application/json" },
+    });
+    await page.reload();
+    await user.sees("a whole name, not a prefix");
+    await page.getByRole("button", { name: "Remove the rule" }).last().click();
+    await user.sees("Remove this rule?");
+    assert.equal(await page.getByRole("dialog").locator(".command").count(), 0);
     await page.goto("about:blank");
   } finally {
     await node.stop();

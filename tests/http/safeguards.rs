@@ -1,5 +1,7 @@
 //! The commands, the REST proxy and the console share their safeguards.
 
+use klamm_base::metadata::access::{AclOperation, AclResourceType};
+use klamm_protocol::schema_ids::{HighestId, KeepSchemaIdsRequest};
 use serde_json::{Value, json};
 
 use super::client::Http;
@@ -40,6 +42,9 @@ fn schemas_are_not_deleted_by_accident() {
                 .error(400)
                 .contains("schemas would be lost")
         );
+        let tombstone = json!({"key": {"text": "k"}});
+        let refusal = http.post(&format!("{in_console}/messages"), tombstone);
+        assert!(refusal.error(400).contains("is internal"));
         let policy = json!({"cleanup.policy": "delete"});
         assert_eq!(
             http.put(&format!("{in_console}/settings"), policy).status,
@@ -94,6 +99,66 @@ fn ids_that_a_mirror_has_written_are_kept_without_a_request() {
     });
     at.ok("topic delete _schemas --force");
     assert_eq!(register(&Http::to(node.address()), "t", "a"), 42);
+}
+
+/// After an unclean election, the metadata has ids that the topic lacks.
+#[test]
+fn running_registry_skips_the_ids_that_its_topic_has_lost() {
+    let node = TestNode::start(&[]);
+    let http = Http::to(node.address());
+    assert_eq!(register(&http, "s", "a"), 1);
+    let broker = node.node().broker();
+    let (context, id) = (".".into(), 7);
+    let request = KeepSchemaIdsRequest {
+        broker_id: broker.id,
+        ids: vec![HighestId { context, id }],
+    };
+    node.block_on(async {
+        broker.controller.keep_schema_ids(request).await.unwrap();
+        broker.catch_up().await;
+    });
+    assert_eq!(register(&http, "t", "b"), 8);
+}
+
+#[test]
+fn user_without_rights_on_the_cluster_gets_the_guard_of_the_schemas() {
+    let node = secured::node(&["schema.registry.topic=types"]);
+    let admin = secured::user(&node, "admin");
+    register(&admin, "s", "a");
+    secured::allow(&node, "bob", AclOperation::All, AclResourceType::Topic, "*");
+    let at = Terminal::at(&node);
+    at.file("password", "secret");
+    let login = "--user bob --password-file password --mechanism PLAIN";
+    at.ok(&format!("topic create tasks {login}"));
+    at.fails(1, &format!("topic delete types {login}"), &["--force"]);
+    let deleted = at.ok(&format!("topic delete 't*' --yes {login}"));
+    assert_eq!(deleted, "Deleted topic tasks.\n");
+
+    let events = admin.get("/console/api/events?topic=types").ok();
+    assert_eq!(events["history"]["events"][0]["by"]["principal"], "Node:1");
+}
+
+#[test]
+fn no_record_is_deleted_while_one_of_the_partitions_is_offline() {
+    let mut cluster = Cluster::start(3, &["broker.session.timeout.ms=2000"]);
+    cluster.create_topic(0, "t", 3, 1);
+    let at = Terminal::of(cluster.nodes[0].address().to_string());
+    for partition in 0..3 {
+        at.ok_with("a\n", &format!("produce t -p {partition}"));
+    }
+    cluster.nodes[2].stop();
+    let http = Http::to(cluster.nodes[0].address());
+    let starts = || {
+        let topic = http.get("/console/api/topics/t").ok();
+        let rows = topic["partitions"].as_array().unwrap().iter();
+        Vec::from_iter(rows.filter_map(|it| it["start"].as_i64()))
+    };
+    cluster.wait_for("an offline partition", || {
+        (starts().len() == 2).then_some(())
+    });
+    let ran = at.run("topic delete-records t --all --timeout 3");
+    assert!(ran.stderr.contains("nothing was deleted"), "{ran:?}");
+    assert_eq!(starts(), [0, 0]);
 }
 
 fn rule(user: &str, permission: &str, operation: &str, kind: &str, name: &str) -> Value {

@@ -235,8 +235,12 @@ impl Session {
 
     /// This client, as events name it.
     pub fn actor(&self) -> Actor {
+        let principal = match self.node() {
+            Some(node) => format!("Node:{}", node.id),
+            None => shortened(&self.principal().to_string()),
+        };
         Actor {
-            principal: shortened(&self.principal().to_string()),
+            principal,
             address: self.peer.ip().to_canonical().to_string(),
         }
     }

@@ -11,7 +11,7 @@ use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::lag::lag;
 
 /// A partition with a committed offset or an assigned member.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Progress {
     pub topic: String,
     pub partition: i32,

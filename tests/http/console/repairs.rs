@@ -127,22 +127,31 @@ fn only_old_unread_records_are_overdue() {
 fn a_transaction_marker_is_no_waiting_message() {
     let node = TestNode::start(&SETTINGS);
     let (at, api) = (Terminal::at(&node), Api::of(node.address()));
-    at.ok("topic create orders");
+    at.ok("topic create orders -p 4");
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", node.address().to_string());
     config.set("transactional.id", "t");
     let producer: ThreadedProducer<DefaultProducerContext> = config.create().unwrap();
     producer.init_transactions(DEADLINE).unwrap();
     producer.begin_transaction().unwrap();
-    let record = BaseRecord::<(), _>::to("orders").payload("a");
-    producer.send(record).unwrap();
+    for partition in 0..4 {
+        let record = BaseRecord::<(), _>::to("orders").payload("a");
+        producer.send(record.partition(partition)).unwrap();
+    }
     producer.commit_transaction(DEADLINE).unwrap();
-    eventually("the marker", || {
-        (api.get("topics/orders")["partitions"][0]["end"] == 2).then_some(())
+    eventually("the markers", || {
+        let ends = column(&api.get("topics/orders")["partitions"], "end");
+        (ends == json!([2, 2, 2, 2])).then_some(())
     });
     at.ok("group reset-offsets billing --topic orders --to-offset 1 --execute");
     let group = api.get("group?name=billing");
-    assert_eq!((&group["lag"], &group["waiting"]), (&json!(1), &json!([])));
+    assert_eq!((&group["lag"], &group["waiting"]), (&json!(4), &json!([])));
+
+    at.ok("topic create plain");
+    at.ok_with("a\n", "produce plain");
+    at.ok("group reset-offsets billing --topic plain --to-earliest --execute");
+    let waiting = &api.get("group?name=billing")["waiting"];
+    assert_eq!(column(waiting, "topic"), json!(["plain"]));
 }
 
 #[test]

@@ -167,3 +167,32 @@ fn the_right_to_describe_shows_no_contents_and_changes_nothing() {
         .call("PUT", "group/offsets?name=payroll", preview)
         .error(40301);
 }
+
+#[test]
+fn search_names_the_right_that_it_lacks_to_decode() {
+    let node = secured::node(&[]);
+    let admin = Api(secured::user(&node, "admin"));
+    admin.create("t", 1);
+    let schema = json!({ "schema": "\"int\"" });
+    admin.0.post("/subjects/t-value/versions", schema).ok();
+    let value = json!({ "schema": { "subject": "t-value", "json": "4242" } });
+    admin.produce("t", json!({ "value": value }));
+    secured::allow(
+        &node,
+        "bob",
+        AclOperation::Read,
+        AclResourceType::Topic,
+        "t",
+    );
+    let bob = Api(secured::user(&node, "bob"));
+    let answer = bob.call(
+        "POST",
+        "topics/t/read",
+        json!({ "search": { "text": "4242" } }),
+    );
+    let last: serde_json::Value = answer.body.lines().last().unwrap().parse().unwrap();
+    assert!(
+        last["undecoded"].as_str().unwrap().contains("READ"),
+        "{last}"
+    );
+}

@@ -7,7 +7,7 @@ use crate::Broker;
 use crate::api::forward::{FORWARD_TIMEOUT_MS, mutate};
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use klamm_base::metadata::access::AclOperation;
+use klamm_base::metadata::access::{AclOperation, AclResourceType};
 use klamm_base::{ApiError, ErrorCode};
 use klamm_controller::balance::{check_level, describe, waiting_moves};
 use klamm_protocol::balance::{Action, BalanceRequest, BalanceResponse, MAX_MOVES, RequestedMove};
@@ -15,6 +15,19 @@ use klamm_protocol::balance::{Action, BalanceRequest, BalanceResponse, MAX_MOVES
 pub fn handle(cx: &Context, request: BalanceRequest) -> Reply<BalanceResponse> {
     let broker = cx.broker().clone();
     match admit(cx, &request) {
+        Err(error) if error.code == ErrorCode::ClusterAuthorizationFailed => {
+            // Whoever sees the topic may learn that it holds the schemas, so that commands can guard it.
+            let is_seen = |name: &StrBytes| {
+                cx.session
+                    .may_quietly(AclOperation::Describe, AclResourceType::Topic, name)
+            };
+            Reply::Now(BalanceResponse {
+                registry_topic: Some(registry_topic(&broker))
+                    .filter(is_seen)
+                    .unwrap_or_default(),
+                ..refused(&error)
+            })
+        }
         Err(error) => Reply::Now(refused(&error)),
         Ok(Action::Describe) => {
             let mut response = state(&broker, &request.moves);
@@ -61,12 +74,18 @@ fn admit(cx: &Context, request: &BalanceRequest) -> Result<Action, ApiError> {
 
 fn state(broker: &Broker, only: &[RequestedMove]) -> BalanceResponse {
     let config = broker.config();
-    let registry_topic = (config.http.has_registry).then(|| config.http.registry_topic.to_string());
     BalanceResponse {
         rate: config.replication.reassignment_rate().unwrap_or(0),
-        registry_topic: StrBytes::from_string(registry_topic.unwrap_or_default()),
+        registry_topic: registry_topic(broker),
         ..describe(&broker.metadata.image(), only)
     }
+}
+
+/// Empty without a registry.
+fn registry_topic(broker: &Broker) -> StrBytes {
+    let http = &broker.config().http;
+    let name = http.has_registry.then(|| http.registry_topic.to_string());
+    StrBytes::from_string(name.unwrap_or_default())
 }
 
 fn refused(error: &ApiError) -> BalanceResponse {

@@ -68,7 +68,7 @@ export async function readMessages(topic, query, signal, onLine) {
     const lines = (rest + value).split("\n");
     rest = lines.pop();
     for (const line of lines.map((text) => JSON.parse(text, exactly))) {
-      onLine(line);
+      if (line.ends || line.messages) onLine(line);
       if (line.error) throw failure(line.error.error_code, line.error.message);
       isDone = line.done;
     }

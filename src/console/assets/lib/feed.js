@@ -72,6 +72,8 @@ class Feed {
             cursor: line.cursor,
             hasCursor: true,
             scanned,
+            hasSchemas: this.hasSchemas || line.has_schemas,
+            undecoded: this.undecoded ?? line.undecoded,
           });
         }
         this.redraw();

@@ -27,6 +27,9 @@ const TYPES = {
 };
 
 const pattern = (rule) => rule.resource_name + (rule.pattern_type === "PREFIXED" ? "*" : "");
+/** Other tools can store a name that ends in a star. It is no prefix, and commands cannot name it. */
+const hasPlainStar = (rule) => rule.pattern_type === "LITERAL" && /.\*$/s.test(rule.resource_name);
+const shownName = (rule) => pattern(rule) + (hasPlainStar(rule) ? " (a whole name, not a prefix)" : "");
 const userOf = (rule) => rule.principal.replace(/^User:/, "");
 
 function commandOf(verb, rule, operations, yes) {
@@ -76,7 +79,7 @@ function Add({ reload, onClose }) {
     toast([`Added ${plural(operations.length, "rule")}`, ...warnings].join(". Warning: "));
     reload();
   }
-  return html`<${Ask} title="New rule" verb="Add rule" disabled=${!operations.length} command=${commandOf(values.permission.toLowerCase(), rule, operations, yes)} action=${action} onClose=${onClose}>
+  return html`<${Ask} title="New rule" verb="Add rule" disabled=${!operations.length} command=${commandOf(values.permission.toLowerCase(), rule, operations, yes)} insist=${check} action=${action} onClose=${onClose}>
     <div class="columns">
       <${Field} label="User" required hint="* is everybody." ...${bind("user")} />
       <${Field} label="Permission" control=${Select} options=${[
@@ -91,7 +94,6 @@ function Add({ reload, onClose }) {
       ${offered.map((it) => html`<${Check} key=${it} checked=${values.chosen[it]} onChange=${(is) => set({ chosen: { ...values.chosen, [it]: is } })}>${words(it)}<//>`)}
     </fieldset>
     <${Field} label="From" placeholder="Any address" hint="An IP address, or a network such as 10.0.0.0/8." ...${bind("host")} />
-    ${check}
   <//>`;
 }
 
@@ -103,17 +105,16 @@ function Remove({ rule, reload, onClose }) {
     reload();
   }
   const resource =
-    rule.resource_type === "CLUSTER" ? "the cluster" : `${words(rule.resource_type).toLowerCase()} ${pattern(rule)}`;
-  return html`<${Ask} title="Remove this rule?" verb="Remove rule" danger command=${commandOf("remove", rule, [rule.operation], yes)} action=${action} onClose=${onClose}>
+    rule.resource_type === "CLUSTER" ? "the cluster" : `${words(rule.resource_type).toLowerCase()} ${shownName(rule)}`;
+  return html`<${Ask} title="Remove this rule?" verb="Remove rule" danger command=${!hasPlainStar(rule) && commandOf("remove", rule, [rule.operation], yes)} insist=${check} action=${action} onClose=${onClose}>
     <p>${words(rule.permission)} <b>${visible(userOf(rule))}</b> the operation <b>${words(rule.operation)}</b> on <b>${visible(resource)}</b>.</p>
-    ${check}
   <//>`;
 }
 
 function Rules({ rules, filter, reload }) {
   if (!rules.length)
     return html`<${Empty} icon="acls" title="No rules">Without rules only super users have rights, unless <code>allow.everyone.if.no.acl.found</code> is set.<//>`;
-  const text = (it) => [it.principal, it.resource_type, pattern(it), it.operation, it.permission, it.host].join(" ");
+  const text = (it) => [it.principal, it.resource_type, shownName(it), it.operation, it.permission, it.host].join(" ");
   const matches = matcher(filter);
   const rows = rules
     .map((rule) => ({ rule, ...rule, text: text(rule) }))
@@ -142,7 +143,7 @@ function Rules({ rules, filter, reload }) {
       wrap: true,
       by: (it) => it.resource_type + pattern(it),
       cell: (it) =>
-        html`<span class="muted">${words(it.resource_type)}</span> ${it.resource_type !== "CLUSTER" && visible(pattern(it))}`,
+        html`<span class="muted">${words(it.resource_type)}</span> ${it.resource_type !== "CLUSTER" && visible(shownName(it))}`,
     },
     {
       title: "From",

@@ -38,7 +38,8 @@ function findingsOf(group) {
   const add = (rank, kind, tone, size, text, href = page()) => found.push({ name, rank, kind, tone, size, text, href });
   // Consumers that assign their partitions themselves are no members, but their group moves.
   const isRunning = member_count > 0 || !stillFor(group);
-  const unread = plural(lag, "unread message") + (waiting.length === 1 ? ` in ${place(waiting[0])}` : "");
+  const atLeast = Object.keys(group.offline).length ? "At least " : "";
+  const unread = atLeast + plural(lag, "unread message") + (waiting.length === 1 ? ` in ${place(waiting[0])}` : "");
   if (isRunning && stuckPartitions(group).length) add(0, "Stuck", "bad", lag, stuck(group));
   else if (member_count && overdue > 0)
     add(2, "Lagging", "warn", lag, `${unread}, ${count(overdue)} older than a minute.`);
@@ -78,20 +79,29 @@ class Watch {
     this.total = groups.length;
   }
 
-  async round(signal) {
+  #note(group) {
+    const findings = findingsOf(group);
+    if (findings.length) this.#found.set(group.name, findings);
+    else this.#found.delete(group.name);
+  }
+
+  /** `redraw` shows what is known before the dead letters are read, which can take long. */
+  async round(signal, redraw) {
     if (!this.left) await this.#list(signal);
     const queues = this.#queues.splice(0, SHARE_GROUPS);
     const next = [...queues, ...this.#consumers.splice(0, GROUPS - queues.length)];
     const names = [...new Set([...this.findings.slice(0, SHOWN).map((it) => it.name), ...next])];
     const groups = names.length ? await api("group-lags?overdue=true", { body: names, signal }) : [];
+    for (const name of names) if (!groups.some((it) => it.name === name)) this.#found.delete(name);
+    for (const group of groups) if (group.type !== "share") this.#note(group);
     let failure;
     for (const group of groups.filter((it) => it.type === "share")) {
+      redraw();
       group.letters = await api(path`group/dead-letters?name=${group.name}`, { signal }).catch((error) => {
         failure = new Error(`The dead letters of ${visible(group.name)} cannot be checked: ${error.message}`);
       });
+      this.#note(group);
     }
-    for (const name of names) this.#found.delete(name);
-    for (const findings of groups.map(findingsOf)) if (findings.length) this.#found.set(findings[0].name, findings);
     if (!this.left) this.passes++;
     if (failure) throw failure;
   }
@@ -105,7 +115,7 @@ function useWatch() {
     (async () => {
       while (!control.signal.aborted) {
         const began = Date.now();
-        const error = await watch.round(control.signal).catch((error) => error);
+        const error = await watch.round(control.signal, () => setState((old) => ({ ...old }))).catch((error) => error);
         if (control.signal.aborted) return;
         setState({ error });
         // The node works for this page at most a fifth of the time, unless it is very slow.

@@ -40,7 +40,14 @@ function Letters({ group, topic }) {
       extra: true,
       cell: (it) => html`<span class="clipped" title=${header(it, "message")}>${header(it, "message")}</span>`,
     },
-    { title: "Value", main: true, cell: (it) => html`<span class="mono"><${Preview} datum=${it.value} /></span>` },
+    {
+      title: "Value",
+      main: true,
+      cell: (it) =>
+        it.key || it.value
+          ? html`<span class="mono"><${Preview} datum=${it.value} /></span>`
+          : html`<span class="muted">No copy</span>`,
+    },
     {
       title: "State",
       cell: (it) => totals && (isOpen(totals, it) ? html`<${Badge} tone="warn">waiting<//>` : html`<${Badge}>done<//>`),

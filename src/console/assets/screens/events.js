@@ -26,9 +26,9 @@ const toneOf = ({ kind }) => (BAD.includes(kind) ? "bad" : WARN.includes(kind) ?
 
 const COLUMNS = [
   { title: "Time", cell: (it) => html`<${State} tone=${toneOf(it)}>${localTime(it.time).slice(0, 19)}<//>` },
-  { title: "About", wrap: true, cell: (it) => visible(it.subjects) },
+  { title: "About", extra: true, wrap: true, cell: (it) => visible(it.subjects) },
   { title: "Event", main: true, wrap: true, cell: (it) => visible(it.message) },
-  { title: "By", wrap: true, cell: ({ by }) => by && `${visible(by.principal)} from ${by.address}` },
+  { title: "By", extra: true, wrap: true, cell: ({ by }) => by && `${visible(by.principal)} from ${by.address}` },
 ];
 
 function List({ history, subjects }) {

@@ -28,14 +28,19 @@ function Offsets({ group, reload }) {
     return html`<${Empty} icon="groups" title="No offsets">The group has committed none in the topics that you may describe.<//>`;
   const most = offsets.reduce((largest, it) => Math.max(largest, it.lag), 0);
   const href = (it) =>
-    link(["topics", it.topic], { partition: it.partition, from: "offset", offset: it.current_offset ?? 0 });
+    link(["topics", it.topic], {
+      partition: it.partition,
+      from: "offset",
+      offset: it.current_offset ?? it.log_start_offset ?? 0,
+    });
   const waiting = new Set(group.waiting.map(idOf));
   const stuck = new Map(stuckPartitions(group).map((it) => [idOf(it), it]));
   const resetLink = ({ topic, partition }) =>
     link([type === "share" ? "queues" : "groups", name, "reset"], { topic, partition });
+  const isUnread = (it) => it.current_offset == null && it.log_end_offset > it.log_start_offset;
   // A share group gives up a bad message by itself, and a reset would repeat the later ones.
   const repairs = (it) => html`<div class="actions end">
-    ${type !== "share" && waiting.has(idOf(it)) && html`<${Button} kind="quiet" aria-haspopup="dialog" aria-label="Skip one message of ${idOf(it)}" onClick=${() => setSkipped(idOf(it))}>Skip one<//>`}
+    ${type !== "share" && (waiting.has(idOf(it)) || isUnread(it)) && html`<${Button} kind="quiet" aria-haspopup="dialog" aria-label="Skip one message of ${idOf(it)}" onClick=${() => setSkipped(idOf(it))}>Skip one<//>`}
     <${Button} kind="quiet extra" aria-label="Reset ${idOf(it)}" href=${resetLink(it)}>Reset<//>
   </div>`;
   const columns = [
@@ -58,7 +63,9 @@ function Offsets({ group, reload }) {
       cell: (it) =>
         it.log_end_offset == null
           ? html`<${Badge} tone="bad">offline<//>`
-          : html`<span class="extra"><${Meter} share=${it.lag / most} /></span><span class="figure">${count(it.lag)}</span>`,
+          : isUnread(it)
+            ? html`<span class="muted" title="The group has committed nothing here">no offset</span>`
+            : html`<span class="extra"><${Meter} share=${it.lag / most} /></span><span class="figure">${count(it.lag)}</span>`,
     }),
     !readOnly() && { title: "Actions", untitled: true, cell: repairs },
   ];

@@ -2,6 +2,7 @@
 //
 // Where the command lacks a condition, it prints more messages rather than fewer.
 
+import { session } from "../lib/api.js";
 import { namesIn } from "../lib/fields.js";
 import { utc } from "../lib/format.js";
 import { textPattern, unescaped } from "../lib/pattern.js";
@@ -105,11 +106,15 @@ export function commandFor(topic, feed, offline, isLive) {
   const { differences: ofPosition, ...placed } = position(query, list);
   // With a key and no partitions, the command reads only the one that Java's producer chooses.
   const namesPartitions = partitions.length < topic.partitions.length || (selected.key && partitions.length > 1);
+  // A search compares decoded text, also in the messages that it has not reached yet.
+  const mayHaveSchemas =
+    Boolean(selected.grep || selected.key) &&
+    (feed.hasSchemas || (!list.isComplete && session.get().has_registry && !feed.undecoded));
   const text = klamm("consume", [topic.name], {
     partition: (namesPartitions && ranges(partitions.map((it) => it.partition))) || query.partition,
     ...selected,
     ...placed,
-    decode: messages.flatMap(dataOf).some((it) => it.schema && !it.problem),
+    decode: mayHaveSchemas || messages.flatMap(dataOf).some((it) => it.schema && !it.problem),
     "isolation-level": !query.uncommitted && "read-committed",
   });
   const differences = [

@@ -57,7 +57,7 @@ function Nothing({ topic, view, feed: { query, head, missing }, isLive }) {
 }
 
 /** What the list cannot show. */
-function Omissions({ topic, feed: { head, liveError, missing }, offline, isLive, onReadAgain }) {
+function Omissions({ topic, feed: { query, head, liveError, missing, undecoded }, offline, isLive, onReadAgain }) {
   const earlier = [...missing].filter((it) => !offline.includes(it));
   const details = html`<${Button} href=${link(["topics", topic.name, "partitions"])}>Show the partitions<//>`;
   const again = html`<${Button} onClick=${onReadAgain}>Read again<//>`;
@@ -70,6 +70,7 @@ function Omissions({ topic, feed: { head, liveError, missing }, offline, isLive,
     <//>`
     }
     ${earlier.length > 0 && html`<${Notice} tone="warn" action=${again}>${partitionsAre(earlier, ["was", "were"])} offline when this list was read, so it may be incomplete.<//>`}
+    ${query.search && undecoded && html`<${Notice} tone="warn"><b>Messages with a schema were searched without decoding.</b> ${undecoded}<//>`}
     ${head?.held_back > 0 && html`<${Notice} action=${include}>An open transaction holds back up to ${plural(head.held_back, "message")}.<//>`}
     ${isLive && liveError && html`<${Notice} tone="warn">The live view is interrupted, and will catch up. ${liveError.message}<//>`}`;
 }

@@ -2,7 +2,7 @@
 
 import { path, registry } from "../lib/api.js";
 import { submitting, useAction, useForm, useLoad } from "../lib/hooks.js";
-import { html, useState } from "../lib/html.js";
+import { html, useEffect, useRef, useState } from "../lib/html.js";
 import { go, link } from "../lib/route.js";
 import { readOnly } from "../lib/session.js";
 import { klamm, quoted } from "../lib/shell.js";
@@ -78,6 +78,10 @@ function Form({ latest }) {
     go(link(["schemas", subject]));
   }
   const verdict = checked.values === values && checked.verdict;
+  const buttons = useRef();
+  useEffect(() => {
+    if (verdict) buttons.current.scrollIntoView({ block: "nearest" });
+  }, [verdict]);
   return html`<${Content} narrow command=${commandOf(verdict && !busy ? "check" : "register", values, lines)}>
     <form class="stack" onSubmit=${submitting(() => run(register))}>
       <${Card} padded>
@@ -91,7 +95,7 @@ function Form({ latest }) {
       <//>
       <${Failure} error=${error} />
       ${verdict && html`<${Verdict} ...${verdict} />`}
-      <div class="actions">
+      <div class="actions" ref=${buttons}>
         <${Button} type="submit" kind="primary" busy=${busy} disabled=${readOnly()}>Register<//>
         <${Button} onClick=${(event) => event.target.form.reportValidity() && run(check)}>Check compatibility<//>
       </div>

@@ -65,9 +65,9 @@ function StopFirst({ group: { member_count } }) {
 }
 
 /** Includes aborted records, so that no consumer loses more than the shown message. Null if there is none. */
-async function firstUnread({ topic, partition, current_offset }, signal) {
+async function firstUnread({ topic, partition, current_offset, log_start_offset }, signal) {
   const messages = [];
-  const query = { order: "oldest", partition, offset: current_offset, limit: 1, uncommitted: true };
+  const query = { order: "oldest", partition, offset: current_offset ?? log_start_offset, limit: 1, uncommitted: true };
   await readMessages(topic, query, signal, (line) => messages.push(...(line.messages ?? [])));
   return messages[0] ?? null;
 }

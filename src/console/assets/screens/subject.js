@@ -5,6 +5,7 @@ import { localTime, plural, visible, words } from "../lib/format.js";
 import { useForm, useLoad } from "../lib/hooks.js";
 import { html } from "../lib/html.js";
 import { go, link, setQuery } from "../lib/route.js";
+import { readOnly } from "../lib/session.js";
 import { klamm } from "../lib/shell.js";
 import { Button, Copy, Field, Select } from "../ui/controls.js";
 import { Ask, Opener } from "../ui/dialog.js";
@@ -135,7 +136,7 @@ export function Subject({ name, query }) {
   const remove = (close) =>
     html`<${Delete} name=${name} versions=${versions} version=${version} reload=${loaded.reload} onClose=${close} />`;
   const actions = html`<${Opener} changes kind="risky" icon="trash" dialog=${remove}>Delete<//>
-    <${Button} kind="primary" icon="plus" href=${link(["new-schema"], { subject: name })}>New version<//>`;
+    ${!readOnly() && html`<${Button} kind="primary" icon="plus" href=${link(["new-schema"], { subject: name })}>New version<//>`}`;
   return html`<${Page} title=${name} parent=${["#/schemas", "Schemas"]} facts=${versions && plural(versions.length, "version")} actions=${versions && actions}>
     ${versions ? html`<${Version} name=${name} versions=${versions} version=${version} against=${against} />` : html`<${Content}><${Loaded} from=${loaded} /><//>`}
   <//>`;

@@ -50,7 +50,7 @@ async function versionsWith(id, signal) {
 async function allSubjects(signal) {
   const [names, latest] = await Promise.all([
     registry("subjects", { signal }),
-    registry("schemas?latestOnly=true", { signal }).catch(() => []),
+    registry("schemas?latestOnly=true&subjectPrefix=:*:", { signal }).catch(() => []),
   ]);
   const details = new Map(latest.map((it) => [it.subject, { schemaType: "AVRO", ...it }]));
   return names.map((subject) => details.get(subject) ?? { subject });

@@ -29,9 +29,11 @@ const TABS = new Map([
 
 const READING = ["READ", "DESCRIBE", "DESCRIBE_CONFIGS"];
 
-/** The screens offer only what the rights allow, so a read-only console takes the others away. */
-const usable = (topic) =>
-  readOnly() ? { ...topic, rights: topic.rights.filter((it) => READING.includes(it)) } : topic;
+/** The screens offer only what the rights allow, so this takes away those that the console would not use. */
+function usable(topic) {
+  const isUsable = (right) => (readOnly() ? READING.includes(right) : !topic.internal || right !== "WRITE");
+  return { ...topic, rights: topic.rights.filter(isUsable) };
+}
 
 /** The messages of an offline partition exist, but cannot be counted. */
 function facts({ partitions }) {

@@ -50,10 +50,9 @@ function Delete({ user, reload, onClose }) {
     reload();
   }
   return html`<${Ask} title="Delete user ${visible(user)}?" verb="Delete user" danger typed=${isOwn(user) && user}
-    command=${klamm("user delete", [user], { yes })} action=${action} onClose=${onClose}>
+    command=${klamm("user delete", [user], { yes })} insist=${check} action=${action} onClose=${onClose}>
     <p>The user can no longer log in. Its ACLs remain, and would apply to a new user of the same name.</p>
     ${isOwn(user) && html`<${Notice} tone="warn">This is your own user.<//>`}
-    ${check}
   <//>`;
 }
 

@@ -20,9 +20,9 @@ export function Dialog({ label, kind, onClose, children }) {
 
 /**
  * Asks before `action` runs, and stays open if it fails. With `typed`, the user must type that name first. A dialog with a
- * `command` changes the cluster.
+ * `command` changes the cluster. `insist` follows the reason of a failure.
  */
-export function Ask({ title, verb, danger, typed, disabled, command, action, onClose, children }) {
+export function Ask({ title, verb, danger, typed, disabled, command, insist, action, onClose, children }) {
   const { busy, error, run } = useAction();
   const [text, setText] = useState("");
   const isRefused = Boolean(command) && readOnly();
@@ -35,6 +35,7 @@ export function Ask({ title, verb, danger, typed, disabled, command, action, onC
       ${typed && html`<${Field} label="Type ${typed} to confirm" value=${text} onInput=${(event) => setText(event.target.value)} />`}
       ${isRefused && html`<${Notice}>This console is read-only, so it changes nothing.<//>`}
       <${Failure} error=${error} />
+      ${insist}
       <div class="actions end">
         <${Button} onClick=${onClose}>Cancel<//>
         <${Button} type="submit" kind=${danger ? "danger" : "primary"} busy=${busy} disabled=${!isReady}>${verb}<//>
