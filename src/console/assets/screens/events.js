@@ -25,8 +25,12 @@ const WARN = ["isr_shrunk", "member_removed", "node_fenced"];
 const toneOf = ({ kind }) => (BAD.includes(kind) ? "bad" : WARN.includes(kind) ? "warn" : "");
 
 const COLUMNS = [
-  { title: "Time", cell: (it) => html`<${State} tone=${toneOf(it)}>${localTime(it.time).slice(0, 19)}<//>` },
-  { title: "About", extra: true, wrap: true, cell: (it) => visible(it.subjects) },
+  {
+    title: "Time",
+    wrap: true,
+    cell: (it) => html`<${State} tone=${toneOf(it)}>${localTime(it.time).slice(0, 19)}<//>`,
+  },
+  { title: "About", wrap: true, cell: (it) => visible(it.subjects) },
   { title: "Event", main: true, wrap: true, cell: (it) => visible(it.message) },
   { title: "By", extra: true, wrap: true, cell: ({ by }) => by && `${visible(by.principal)} from ${by.address}` },
 ];
