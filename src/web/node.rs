@@ -9,7 +9,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::pool::Pool;
-use crate::response_memory::RESPONSES_BYTES;
 use klamm_base::time::Mono;
 use klamm_broker::Broker;
 use klamm_broker::api::session::Origin;
@@ -28,6 +27,8 @@ const KEPT_CLIENTS: usize = 256;
 const SPARE_CLIENTS: usize = 64;
 /// All bodies fit into this many of the largest, unless `queued.max.request.bytes` is lower.
 const LARGEST_BODIES: usize = 8;
+/// Memory for the responses that clients have not received yet.
+pub(crate) const RESPONSES_BYTES: usize = 256 << 20;
 
 pub struct Node {
     shared: Shared,

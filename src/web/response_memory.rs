@@ -5,8 +5,8 @@ use bytes::Bytes;
 
 use crate::caller::Caller;
 use crate::error::Error;
+use crate::node::RESPONSES_BYTES;
 
-pub(crate) const RESPONSES_BYTES: usize = 256 << 20;
 /// Responses up to this size are not counted, so large ones cannot keep them waiting.
 const UNCOUNTED: usize = 64 << 10;
 
