@@ -16,7 +16,7 @@ pub fn handle(cx: &Context, request: BalanceRequest) -> Reply<BalanceResponse> {
     let broker = cx.broker().clone();
     match admit(cx, &request) {
         Err(error) if error.code == ErrorCode::ClusterAuthorizationFailed => {
-            // Whoever sees the topic may learn that it holds the schemas, so that commands can guard it.
+            // Commands need this name to guard the topic. Only a user who may describe the topic gets it.
             let is_seen = |name: &StrBytes| {
                 cx.session
                     .may_quietly(AclOperation::Describe, AclResourceType::Topic, name)
