@@ -12,7 +12,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
@@ -38,6 +38,9 @@ use klamm_protocol::peer::Purpose;
 
 /// Time for a broker to return after it has closed its connection.
 const RETURN_WITHIN: Duration = Duration::from_millis(300);
+/// How long a stop waits for the other voters. They may answer heartbeats but commit nothing, and this
+/// node then keeps the lead.
+const LAST_ROUND: Duration = Duration::from_secs(1);
 
 pub struct Driver {
     pub quorum: MetadataQuorum,
@@ -52,7 +55,8 @@ pub struct Driver {
     pub metrics: Arc<ControllerMetrics>,
     /// Nodes that have closed their connection to this controller.
     pub disconnected: mpsc::UnboundedReceiver<BrokerId>,
-    pub stop: oneshot::Receiver<()>,
+    /// Its sender is dropped when the controller must stop.
+    pub stop: watch::Receiver<()>,
 }
 
 /// Why this node stopped being the active controller.
@@ -101,7 +105,7 @@ impl Driver {
             let leads = self.leads();
             tokio::select! {
                 biased;
-                _ = &mut self.stop => return Ok(None),
+                _ = self.stop.changed() => return Ok(None),
                 led = self.quorum.lead() => return led.map(Some),
                 _ = self.leaders.changed() => {}
                 submission = self.mailbox.next(), if !leads => match submission {
@@ -127,6 +131,24 @@ impl Driver {
         *self.leaders.borrow_and_update() == Some(self.quorum.key().id)
     }
 
+    /// Runs work that needs the other voters. If it delays a stop, this node acts as if it had lost
+    /// the lead.
+    async fn until_stopped<T>(
+        &self,
+        work: impl Future<Output = Result<T, QuorumError>>,
+    ) -> Result<T, QuorumError> {
+        let mut stop = self.stop.clone();
+        let overdue = async {
+            let _ = stop.changed().await;
+            tokio::time::sleep(LAST_ROUND).await;
+        };
+        tokio::select! {
+            biased;
+            done = work => done,
+            () = overdue => Err(QuorumError::NotLeader { leader: None }),
+        }
+    }
+
     /// Claims the role of active controller. Returns false if another node claimed it first.
     async fn claim(&mut self, image: &MetadataImage) -> Result<bool, QuorumError> {
         let batch = activation_batch(
@@ -137,7 +159,7 @@ impl Driver {
             &self.first_records,
         );
         let epoch = batch.claim_epoch;
-        match self.quorum.propose(batch).await {
+        match self.until_stopped(self.quorum.propose(batch)).await {
             Ok(Applied::Ok { offset }) => {
                 tracing::info!(epoch, offset, "this node is the active controller");
                 self.report_election(image);
@@ -197,7 +219,7 @@ impl Driver {
             let wake = [Some(controller.next_deadline()), upkeep];
             let submission = tokio::select! {
                 biased;
-                _ = &mut self.stop => return Ok(End::Stop),
+                _ = self.stop.changed() => return Ok(End::Stop),
                 _ = self.leaders.changed() => continue,
                 Some(id) = self.disconnected.recv() => {
                     let now = self.clock.mono();
@@ -293,7 +315,7 @@ impl Driver {
         };
         let mut outcome = Ok(true);
         if is_read_only {
-            outcome = led(self.quorum.confirm_lead().await);
+            outcome = led(self.until_stopped(self.quorum.confirm_lead()).await);
         }
         if let Ok(true) = outcome {
             release(0, Ok(()));
@@ -307,7 +329,7 @@ impl Driver {
                 seq: seq + n as u64,
                 records,
             };
-            outcome = match self.quorum.propose(batch).await {
+            outcome = match self.until_stopped(self.quorum.propose(batch)).await {
                 Ok(Applied::Ok { .. }) => {
                     release(n + 1, Ok(()));
                     Ok(true)

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use uuid::Uuid;
 
 use super::driver::Driver;
@@ -57,12 +57,12 @@ pub struct StartedController {
 
 /// The controller's thread.
 pub struct RunningController {
-    stop: oneshot::Sender<()>,
+    stop: watch::Sender<()>,
     ended: oneshot::Receiver<Result<(), QuorumError>>,
 }
 
 impl RunningController {
-    /// Finishes the current round and closes the log.
+    /// Finishes the current round, unless the other voters delay it, and closes the log.
     pub async fn stop(self) -> Result<(), QuorumError> {
         drop(self.stop);
         self.ended
@@ -89,7 +89,7 @@ pub async fn start(
 ) -> Result<StartedController, QuorumError> {
     let (post, mailbox) = mailbox();
     let (disconnect, disconnected) = mpsc::unbounded_channel();
-    let (stop, stopped) = oneshot::channel();
+    let (stop, stopped) = watch::channel(());
     let (opened, is_open) = oneshot::channel();
     let (end, ended) = oneshot::channel();
     let config = BrokerConfig::of(&options.settings);

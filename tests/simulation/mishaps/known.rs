@@ -278,3 +278,16 @@ pub fn full_followers() -> Vec<Plan> {
     let steps = [aim, Serve, Fill(1, 0), Wait(2000), Serve, Serve, Serve];
     vec![plan(3, Flush::Auto, &[Workload::Deletions], &[&steps])]
 }
+
+/// The controller stops while the only other running voter answers, but cannot write.
+pub fn stops_without_commits() -> Vec<Plan> {
+    let aim = Aim(Target::Controller);
+    let steps = [
+        aim,
+        Stop(2),
+        Step::Hang(1, Hang::Syncs),
+        Wait(1000),
+        Stop(0),
+    ];
+    vec![plan(3, Flush::Auto, &[Workload::Settings], &[&steps])]
+}

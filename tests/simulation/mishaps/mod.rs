@@ -167,3 +167,8 @@ fn records_can_be_deleted_while_a_follower_has_a_full_disk() {
 fn clients_are_served_while_only_the_syncs_of_records_hang() {
     assert_all_pass(&known::hung_records());
 }
+
+#[test]
+fn controller_stops_although_the_disk_of_its_last_voter_hangs() {
+    assert_all_pass(&known::stops_without_commits());
+}
