@@ -81,9 +81,9 @@ def kafka(port, work, lib):
     )
 
 
-def klamm(port, work, binary, settings=None):
+def klamm(port, work, binary, settings=None, join_port=None):
     """The first node creates the cluster, the others join it."""
-    join = ["--join", f"127.0.0.1:{port}"]
+    join = ["--join", f"127.0.0.1:{join_port or port}"]
 
     def node(n: int) -> Klamm:
         arguments = SERVE + (join if n else [])

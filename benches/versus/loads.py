@@ -15,7 +15,7 @@ from .brokers import Broker, fetch_kafka, wait_for
 from .clusters import Cluster
 from .measure import Run, in_turn, output
 from .results import Figures, Rounds, number
-from .rows import KAFKA, Column, Row, Tool
+from .rows import KAFKA, ROUND_TRIP_MS, Column, Row, Tool
 
 HERE = Path(__file__).resolve().parent
 Server = Broker | Cluster
@@ -118,10 +118,22 @@ def once(run: Run, row: Row, column: Column, server: Server) -> Figures:
         case Tool.CONSUMER:
             return consumer_perf_test(run, row.load, server)
         case Tool.GO:
-            return go_clients(run, row.load, server)
+            figures = go_clients(run, row.load, server)
+            return figures | round_trips(row, figures)
     figures = run.bench(f"{row.load} {column.options}", server.address)
     kept = ("cpu_us_per_request", *(figure.key for figure in row.figures))
-    return {key: figures[key] for key in kept if key in figures}
+    return {key: figures[key] for key in kept if key in figures} | round_trips(row, figures)
+
+
+def round_trips(row: Row, figures: Figures) -> Figures:
+    """The latencies that a row wants in round trips between its nodes."""
+    converted: Figures = {}
+    for figure in row.figures:
+        percentile, _, unit = figure.key.partition("_")
+        if unit == "round_trips":
+            ms = figures.get(f"{percentile}_ms") or figures[f"{percentile}_us"] / 1000
+            converted[figure.key] = ms / ROUND_TRIP_MS
+    return converted
 
 
 def warm_up(run: Run, row: Row, kafka: Server) -> None:

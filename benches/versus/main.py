@@ -15,7 +15,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from . import clusters, failover, goals, lifecycle, loads, page, plots, rows, tls
+from . import clusters, failover, far, goals, lifecycle, loads, page, plots, rows, tls
 from .brokers import KAFKA_VERSION, SERVE, Floor, Kafka, Klamm, RabbitMq, Redis, fetch_kafka
 from .loads import Server, running
 from .measure import Run, in_turn
@@ -114,7 +114,15 @@ def measure_all(
         "klamm": clusters.klamm(port + 30, work, run.binary),
     }
     three = wanted(both | {"floor": clusters.floor(port + 40, work, floor)})
-    for table, servers in ((rows.SINGLE, alone() | wanted(others)), (rows.CLUSTER, three)):
+    distant = {
+        "kafka": far.kafka(port + 20, work, lib),
+        "klamm": far.klamm(port + 35, work, run.binary),
+    }
+    for table, servers in (
+        (rows.SINGLE, alone() | wanted(others)),
+        (rows.CLUSTER, three),
+        (rows.FAR, wanted(distant)),
+    ):
         measure_loads(run, [row for row in chosen if row in table], servers, keep)
     for row, policy in ((rows.TLS, "auto"), (rows.TLS_FROM_MEMORY, "background")):
         if row in chosen:

@@ -7,7 +7,7 @@ from string import Template
 from typing import Any
 
 from .results import Rounds, Spread, kafka_trouble, number, ratio, values
-from .rows import ROWS, Figure, Row, Section
+from .rows import FAR, ROWS, Figure, Row, Section
 
 Results = dict[str, Rounds]
 NAMES = {
@@ -38,7 +38,7 @@ README = (
 
 def trouble(row: Row, results: Results) -> str | None:
     """Why a row has no ratio. Small requests show whether the machine is too small for three Kafkas."""
-    if row.section == Section.CLUSTER:
+    if row.section == Section.CLUSTER and row not in FAR:
         if why := kafka_trouble(results.get("cluster-small", {}), "requests_per_second"):
             return why
     first = row.figures[0]
@@ -102,8 +102,9 @@ def readme_table(results: Results) -> str:
 
 
 def write(about: dict[str, Any], results: Results, root: Path) -> None:
+    measured = [row for row in ROWS.values() if row.id in results]
     tables = {
-        section.name: table([row for row in ROWS.values() if row.section == section], results)
+        section.name: table([row for row in measured if row.section == section], results)
         for section in Section
     }
     template = Template((Path(__file__).parent / "page.template").read_text(encoding="utf-8"))

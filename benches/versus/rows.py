@@ -276,6 +276,56 @@ CLUSTER = (
     ),
 )
 
+# Between the nodes of the far rows. It is longer than between zones, so that noise does not matter.
+ROUND_TRIP_MS = 20
+P50_TRIPS = Figure("p50_round_trips", "p50, round trips")
+P99_TRIPS = Figure("p99_round_trips", "p99, round trips")
+
+
+def far(id: str, title: str, tool: Tool, load: str, *figures: Figure) -> Row:
+    columns = (REPLICATED[0], IN_SYNC)
+    title = f"{ROUND_TRIP_MS} ms between the nodes: {title}"
+    return Row(f"far-{id}", title, Section.CLUSTER, tool, load, figures, columns)
+
+
+FAR = (
+    far(
+        "idle",
+        "10 requests/s",
+        Tool.BENCH,
+        "produce --connections 1 --partitions 1 --rate 10",
+        P50_TRIPS,
+    ),
+    far(
+        "connections",
+        "1,000 requests/s on 100 connections",
+        Tool.BENCH,
+        "produce --connections 100 --partitions 1 --rate 1000",
+        *(P50_TRIPS, P99_TRIPS),
+    ),
+    # Kafka handles one request of a connection at a time, so it cannot reach this rate.
+    replace(
+        far(
+            "partitions",
+            "1,000 requests/s to 12 partitions, one connection to each node",
+            Tool.BENCH,
+            "produce --connections 3 --partitions 12 --rate 1000",
+            *(P50_TRIPS, P99_TRIPS),
+        ),
+        columns=(IN_SYNC,),
+    ),
+    far(
+        "bulk",
+        "50 MiB/s offered to one partition",
+        Tool.BENCH,
+        "produce --connections 20 --partitions 1 --records 256 --record-size 1KiB --rate 200 --depth 5",
+        *(MIB, P50_TRIPS),
+    ),
+    far("transaction", "a transaction of one record", Tool.GO, "transaction 1", P50_TRIPS),
+    far("commit", "an offset commit", Tool.GO, "offset-commit 1", P50_TRIPS),
+    far("follower", "a consumer at a follower gets a record", Tool.GO, "at-follower 1", P50_TRIPS),
+)
+
 
 def own(id: str, title: str, section: Section, *figures: Figure) -> Row:
     return Row(id, title, section, Tool.OWN, "", figures)
@@ -343,6 +393,7 @@ ROWS = {
         *SINGLE,
         *(TLS, TLS_FROM_MEMORY, COLD, START, IDLE, PARTITIONS),
         *CLUSTER,
+        *FAR,
         *(CLUSTER_IDLE, FAILOVER, SILENCE, ROLLING),
     )
 }

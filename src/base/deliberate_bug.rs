@@ -77,6 +77,12 @@ pub enum Bug {
     VotersChangeWithoutMajority,
     /// A follower serves records above the high watermark.
     FollowerServesUncommitted,
+    /// Records count as copied when the leader has sent them.
+    SentCountsAsConfirmed,
+    /// A follower confirms records before the flush that acknowledgements wait for.
+    UnflushedConfirmation,
+    /// A follower appends a part that does not begin at the end of its log.
+    UncheckedPartOffset,
 }
 
 #[cfg(debug_assertions)]

@@ -117,9 +117,10 @@ impl Observed {
         out.fetch_sessions({
             let sessions = broker.fetch_sessions.lock();
             let (followers, followed) = broker.replication.follower_sessions.size();
+            let (streams, streamed) = broker.replication.senders.size();
             FetchSessionGauges {
-                sessions: sessions.len() + followers,
-                partitions: sessions.partitions() + followed,
+                sessions: sessions.len() + followers + streams,
+                partitions: sessions.partitions() + followed + streamed,
                 evictions: sessions.evictions(),
             }
         });

@@ -13,6 +13,7 @@ mod wire;
 pub mod fields;
 pub mod peer;
 pub mod repair;
+pub mod replication;
 pub mod agreement;
 pub mod balance;
 pub mod dead_letter;

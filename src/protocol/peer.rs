@@ -277,10 +277,13 @@ pub enum Purpose {
     Repair = 10,
     /// Requests to connect to the sender. Their responses wait for that. Needs level 2 of `klamm.version`.
     Callback = 11,
+    /// A [replication stream](super::replication) follows the handshake, instead of requests. Needs level 2
+    /// of `klamm.version`.
+    Stream = 12,
 }
 
 impl Purpose {
-    const ALL: [Self; 12] = [
+    const ALL: [Self; 13] = [
         Self::Quorum,
         Self::Control,
         Self::Requests,
@@ -293,6 +296,7 @@ impl Purpose {
         Self::DeadLetters,
         Self::Repair,
         Self::Callback,
+        Self::Stream,
     ];
 
     pub fn from_code(code: i8) -> Option<Self> {

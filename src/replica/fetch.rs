@@ -234,6 +234,37 @@ pub(super) fn find(
     topic.partition_or_error(wanted.partition)
 }
 
+/// A failed read of a follower. The leader's log start offset tells it where to start again.
+pub(super) fn failed(
+    replicas: &ReplicaManager,
+    wanted: &FetchPartition,
+    code: ErrorCode,
+) -> PartitionFetch {
+    let offsets = match code {
+        ErrorCode::OffsetOutOfRange => find(replicas, wanted)
+            .ok()
+            .and_then(|partition| partition.start_and_high_watermark()),
+        _ => None,
+    };
+    match offsets {
+        None => PartitionFetch::Failed(code),
+        Some((log_start_offset, high_watermark)) => PartitionFetch::OutOfRange {
+            log_start_offset,
+            high_watermark,
+        },
+    }
+}
+
+/// Whether a follower may know newer metadata. Usually this broker gets it within moments.
+pub(super) fn may_lack_metadata(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::UnknownLeaderEpoch
+            | ErrorCode::UnknownTopicId
+            | ErrorCode::UnknownTopicOrPartition
+    )
+}
+
 /// Registrations of a waiting fetch in its partitions; removed on drop.
 struct Watch {
     places: Vec<(Arc<Partition>, Isolation, Ticket)>,

@@ -1,7 +1,7 @@
-//! Tells the fetches of a follower which partitions have something new, so that a fetch costs nothing
-//! for the others. Pure.
+//! Tells the stream or the fetches of a follower which partitions have something new, so that the
+//! others cost nothing. Pure.
 //!
-//! The subscription belongs to a fetch session and lives as long as it. The partitions of the session
+//! The subscription belongs to a stream or fetch session, and lives as long as it. Its partitions
 //! report to it under their own lock, each at most once between two reads.
 
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use super::waiters::Signal;
 
-/// The position of a partition in its fetch session.
+/// The position of a partition in its fetch session, or its number in a stream.
 pub type Place = u32;
 
 #[derive(Debug, Default)]
@@ -20,37 +20,52 @@ pub struct Subscription {
 
 #[derive(Debug, Default)]
 struct State {
-    news: News,
-    /// The fetch that waits for news. An earlier one no longer gets signals.
-    fetch: Option<Arc<Signal>>,
-}
-
-/// The partitions with something new since the last [`Subscription::take`].
-#[derive(Debug, Default)]
-pub struct News {
     /// To read at once: with new records or another log start offset, or because this broker has
     /// another role.
-    pub records: Vec<Place>,
+    records: Vec<Place>,
     /// With another high watermark. It usually moves a moment before the next records come, so it
-    /// raises no signal.
-    pub offsets: Vec<Place>,
+    /// is not read at once.
+    offsets: Vec<Place>,
+    /// The stream or fetch that waits for news. An earlier fetch no longer gets signals.
+    fetch: Option<Arc<Signal>>,
+    is_stream: bool,
 }
 
 impl Subscription {
+    /// The signal is also raised for the first new offsets, so that the stream can set a timer.
+    pub fn of_stream() -> (Arc<Self>, Arc<Signal>) {
+        let subscription = Arc::new(Self::default());
+        subscription.state.lock().is_stream = true;
+        let signal = subscription.start_fetch();
+        (subscription, signal)
+    }
+
     /// Reports a partition to read. Returns the signal to raise after the partition's lock is
     /// released.
     pub fn add_records(&self, place: Place) -> Option<Arc<Signal>> {
         let mut state = self.state.lock();
-        state.news.records.push(place);
+        state.records.push(place);
         state.fetch.clone()
     }
 
-    pub fn add_offsets(&self, place: Place) {
-        self.state.lock().news.offsets.push(place);
+    /// Like [`Self::add_records`].
+    pub fn add_offsets(&self, place: Place) -> Option<Arc<Signal>> {
+        let mut state = self.state.lock();
+        state.offsets.push(place);
+        let is_first = state.is_stream && state.offsets.len() == 1;
+        state.fetch.as_ref().filter(|_| is_first).cloned()
     }
 
-    pub fn take(&self) -> News {
-        std::mem::take(&mut self.state.lock().news)
+    pub fn take_records(&self) -> Vec<Place> {
+        std::mem::take(&mut self.state.lock().records)
+    }
+
+    pub fn take_offsets(&self) -> Vec<Place> {
+        std::mem::take(&mut self.state.lock().offsets)
+    }
+
+    pub fn has_offsets(&self) -> bool {
+        !self.state.lock().offsets.is_empty()
     }
 
     /// Starts a new fetch, and wakes the previous one if it still waits, so that it ends.

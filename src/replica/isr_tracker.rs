@@ -11,7 +11,7 @@
 //! - a follower may join only after it has reached the high watermark and the offset at which this
 //!   leader took over, so it holds every committed record
 //!
-//! A follower has the records before the offset that it fetches. Lag is measured without any work
+//! A confirmation in a stream counts as a fetch at its offset. Lag is measured without any work
 //! for idle partitions: [`IsrTracker::review`] runs regularly, remembers the log end offset that a
 //! follower has not reached, and compares later.
 
@@ -60,6 +60,16 @@ impl FollowerIdentity {
             is_eligible: registered.is_some_and(|b| b.epoch == broker_epoch && b.is_active()),
         })
     }
+}
+
+/// What a follower has confirmed or fetched.
+#[derive(Clone, Copy, Debug)]
+pub struct Progress {
+    /// It has the records before this offset.
+    pub offset: Offset,
+    pub log_start: Offset,
+    /// The records before this offset are on their way to it.
+    pub sent_to: Offset,
 }
 
 /// The leader's own offsets.
@@ -210,10 +220,10 @@ impl IsrTracker {
     pub fn fetched(
         &mut self,
         from: FollowerIdentity,
-        offset: Offset,
-        log_start: Offset,
+        progress: Progress,
         leader: LeaderOffsets,
     ) -> Option<bool> {
+        let offset = progress.offset;
         let follower = self.followers.iter_mut().find(|f| f.id == from.id)?;
         if from.broker_epoch < follower.broker_epoch {
             return None;
@@ -221,7 +231,8 @@ impl IsrTracker {
         if from.broker_epoch != follower.broker_epoch {
             follower.forget_pace();
         }
-        if offset >= follower.leader_end || offset >= leader.log_end {
+        // While producers write, a stream is always one round trip ahead of its confirmations.
+        if progress.sent_to >= follower.leader_end.min(leader.log_end) {
             (follower.keeps_up, follower.fetches_behind) = (true, 0);
         } else {
             follower.fetches_behind = follower.fetches_behind.saturating_add(1);
@@ -231,7 +242,7 @@ impl IsrTracker {
         follower.broker_epoch = from.broker_epoch;
         follower.is_eligible = from.is_eligible;
         follower.log_end = offset;
-        follower.log_start = log_start;
+        follower.log_start = progress.log_start;
         follower.leader_end = leader.log_end;
         Some(self.change.is_none() && follower.may_join(leader))
     }
@@ -406,6 +417,14 @@ mod tests {
         }
     }
 
+    fn at(offset: Offset, log_start: Offset) -> Progress {
+        Progress {
+            offset,
+            log_start,
+            sent_to: offset,
+        }
+    }
+
     /// A tracker of the replicas 1, 2 and 3.
     fn tracker(isr: &[BrokerId]) -> IsrTracker {
         let mut tracker = IsrTracker::default();
@@ -441,7 +460,7 @@ mod tests {
             let mut tracker = tracker(isr);
             for (id, offset) in [2, 3].into_iter().zip(fetched) {
                 if let Some(offset) = offset {
-                    tracker.fetched(follower(id), offset, 0, leader(6, 10));
+                    tracker.fetched(follower(id), at(offset, 0), leader(6, 10));
                 }
             }
             assert_eq!(
@@ -455,7 +474,7 @@ mod tests {
     #[test]
     fn repeated_request_keeps_the_broker_epochs_of_the_first_one() {
         let (mut tracker, offsets) = (tracker(&[1]), leader(10, 10));
-        tracker.fetched(follower(2), 10, 0, offsets);
+        tracker.fetched(follower(2), at(10, 0), offsets);
         let first = tracker.request(Mono::ZERO, LAG, offsets).unwrap();
         assert_eq!(first[..], [(2, 7)]);
         tracker.answered(ChangeOutcome::Unknown);
@@ -463,7 +482,7 @@ mod tests {
             broker_epoch: 8,
             ..follower(2)
         };
-        tracker.fetched(restarted, 0, 0, offsets);
+        tracker.fetched(restarted, at(0, 0), offsets);
         assert_eq!(tracker.request(Mono::ZERO, LAG, offsets), Some(first));
     }
 
@@ -481,10 +500,10 @@ mod tests {
             (12, 10, 12, true),
         ] {
             let mut tracker = tracker(&[1, 2]);
-            tracker.fetched(follower(2), 20, 0, offsets(0, 0));
+            tracker.fetched(follower(2), at(20, 0), offsets(0, 0));
             let offsets = offsets(epoch_start, high_watermark);
             assert_eq!(
-                tracker.fetched(follower(3), offset, 0, offsets),
+                tracker.fetched(follower(3), at(offset, 0), offsets),
                 Some(joins)
             );
             let expected = joins.then(|| vec![2, 3]);
@@ -495,14 +514,17 @@ mod tests {
     #[test]
     fn ineligible_follower_joins_when_the_metadata_permits_it() {
         let mut tracker = tracker(&[1, 2]);
-        tracker.fetched(follower(2), 10, 0, leader(10, 10));
+        tracker.fetched(follower(2), at(10, 0), leader(10, 10));
         let fenced = FollowerIdentity {
             is_eligible: false,
             ..follower(3)
         };
-        assert_eq!(tracker.fetched(fenced, 10, 0, leader(10, 10)), Some(false));
+        assert_eq!(
+            tracker.fetched(fenced, at(10, 0), leader(10, 10)),
+            Some(false)
+        );
         assert_eq!(tracker.high_watermark_bound(15), 10);
-        tracker.fetched(follower(2), 15, 0, leader(10, 15));
+        tracker.fetched(follower(2), at(15, 0), leader(10, 15));
         assert_eq!(
             tracker.high_watermark_bound(15),
             15,
@@ -519,8 +541,8 @@ mod tests {
     fn proposed_member_counts_until_the_change_has_an_outcome() {
         let start = || {
             let mut tracker = tracker(&[1, 2]);
-            tracker.fetched(follower(2), 10, 0, leader(10, 10));
-            tracker.fetched(follower(3), 10, 0, leader(10, 10));
+            tracker.fetched(follower(2), at(10, 0), leader(10, 10));
+            tracker.fetched(follower(3), at(10, 0), leader(10, 10));
             assert_eq!(requested(&mut tracker, 0, leader(10, 10)), Some(vec![2, 3]));
             assert_eq!(
                 requested(&mut tracker, 0, leader(10, 10)),
@@ -528,7 +550,7 @@ mod tests {
                 "one request at a time"
             );
             // The new member stays behind.
-            tracker.fetched(follower(2), 20, 0, leader(10, 20));
+            tracker.fetched(follower(2), at(20, 0), leader(10, 20));
             assert_eq!(tracker.high_watermark_bound(20), 10);
             tracker
         };
@@ -553,7 +575,7 @@ mod tests {
     fn slow_follower_leaves_after_the_lag_time() {
         let mut tracker = tracker(&[1, 2, 3]);
         for id in [2, 3] {
-            tracker.fetched(follower(id), 10, 0, leader(10, 10));
+            tracker.fetched(follower(id), at(10, 0), leader(10, 10));
         }
         assert_eq!(
             requested(&mut tracker, 1000, leader(10, 10)),
@@ -563,7 +585,7 @@ mod tests {
         // From here on, producers write; 2 is always a little behind, 3 stands still.
         for second in 1001..=1031 {
             let end = second as Offset * 10;
-            tracker.fetched(follower(2), end - 15, 0, leader(10, end));
+            tracker.fetched(follower(2), at(end - 15, 0), leader(10, end));
             assert_eq!(requested(&mut tracker, second, leader(10, end)), None);
         }
         assert_eq!(
@@ -591,8 +613,8 @@ mod tests {
     fn joining_follower_that_stops_fetching_releases_the_high_watermark() {
         let mut tracker = tracker(&[1]);
         // It kept up once, but below the high watermark, so it cannot join yet.
-        tracker.fetched(follower(2), 5, 0, leader(8, 8));
-        tracker.fetched(follower(2), 8, 0, leader(9, 12));
+        tracker.fetched(follower(2), at(5, 0), leader(8, 8));
+        tracker.fetched(follower(2), at(8, 0), leader(9, 12));
         assert_eq!(tracker.high_watermark_bound(12), 8);
         assert_eq!(requested(&mut tracker, 0, leader(9, 12)), None);
         assert_eq!(requested(&mut tracker, 31, leader(9, 12)), None);
@@ -602,12 +624,12 @@ mod tests {
     #[test]
     fn follower_joins_although_more_than_one_fetch_arrives_during_each_flush() {
         let mut tracker = tracker(&[1]);
-        tracker.fetched(follower(2), 0, 0, leader(100, 100));
+        tracker.fetched(follower(2), at(0, 0), leader(100, 100));
         // It has flushed up to 100, while producers have written up to 200.
-        tracker.fetched(follower(2), 100, 0, leader(200, 200));
-        tracker.fetched(follower(2), 150, 0, leader(200, 210));
+        tracker.fetched(follower(2), at(100, 0), leader(200, 200));
+        tracker.fetched(follower(2), at(150, 0), leader(200, 210));
         assert_eq!(tracker.high_watermark_bound(210), 150);
-        let joins = tracker.fetched(follower(2), 200, 0, leader(200, 300));
+        let joins = tracker.fetched(follower(2), at(200, 0), leader(200, 300));
         assert_eq!(
             (joins, tracker.high_watermark_bound(300)),
             (Some(true), 200)
@@ -617,9 +639,9 @@ mod tests {
     #[test]
     fn follower_that_falls_far_behind_again_releases_the_high_watermark() {
         let mut tracker = tracker(&[1]);
-        tracker.fetched(follower(2), 0, 0, leader(100, 100));
+        tracker.fetched(follower(2), at(0, 0), leader(100, 100));
         for fetches in 0..=Offset::from(GRACE_FETCHES) + 1 {
-            tracker.fetched(follower(2), 100 + fetches, 0, leader(900, 900));
+            tracker.fetched(follower(2), at(100 + fetches, 0), leader(900, 900));
         }
         assert_eq!(tracker.high_watermark_bound(900), 900);
     }
@@ -627,31 +649,31 @@ mod tests {
     #[test]
     fn follower_that_returns_far_behind_does_not_hold_the_high_watermark() {
         let mut tracker = tracker(&[1]);
-        tracker.fetched(follower(2), 100, 0, leader(100, 100));
+        tracker.fetched(follower(2), at(100, 0), leader(100, 100));
         let restarted = FollowerIdentity {
             broker_epoch: follower(2).broker_epoch + 1,
             ..follower(2)
         };
-        tracker.fetched(restarted, 100, 0, leader(900, 900));
+        tracker.fetched(restarted, at(100, 0), leader(900, 900));
         assert_eq!(tracker.high_watermark_bound(900), 900);
 
-        tracker.fetched(restarted, 900, 0, leader(900, 900));
+        tracker.fetched(restarted, at(900, 0), leader(900, 900));
         for now in [Mono::ZERO, Mono::ZERO + 2 * LAG] {
             tracker.review(now, LAG, leader(900, 2000), |_, _| true);
         }
-        tracker.fetched(restarted, 900, 0, leader(2000, 2000));
+        tracker.fetched(restarted, at(900, 0), leader(2000, 2000));
         assert_eq!(tracker.high_watermark_bound(2000), 2000);
     }
 
     #[test]
     fn fetch_of_an_earlier_run_changes_nothing() {
         let mut tracker = tracker(&[1, 2]);
-        tracker.fetched(follower(2), 5, 0, leader(0, 10));
+        tracker.fetched(follower(2), at(5, 0), leader(0, 10));
         let earlier = FollowerIdentity {
             broker_epoch: 6,
             ..follower(2)
         };
-        assert_eq!(tracker.fetched(earlier, 10, 0, leader(0, 10)), None);
+        assert_eq!(tracker.fetched(earlier, at(10, 0), leader(0, 10)), None);
         assert_eq!(tracker.high_watermark_bound(10), 5);
     }
 
@@ -667,8 +689,8 @@ mod tests {
     #[test]
     fn low_watermark_ignores_dead_followers() {
         let mut tracker = tracker(&[1, 2, 3]);
-        tracker.fetched(follower(2), 10, 4, leader(10, 10));
-        tracker.fetched(follower(3), 10, 2, leader(10, 10));
+        tracker.fetched(follower(2), at(10, 4), leader(10, 10));
+        tracker.fetched(follower(3), at(10, 2), leader(10, 10));
         assert_eq!(tracker.low_watermark(6, |_| true), 2);
         assert_eq!(tracker.low_watermark(6, |id| id == 2), 4);
         assert_eq!(tracker.low_watermark(6, |_| false), 6);

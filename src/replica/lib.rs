@@ -1,5 +1,5 @@
-//! The partitions that this broker serves: logs with their roles, waiting requests, and fetch
-//! sessions.
+//! The partitions that this broker serves: logs with their roles, waiting requests, fetch
+//! sessions, and replication streams.
 
 pub mod acknowledgement;
 pub mod fetch;
@@ -13,6 +13,8 @@ pub mod isr_changes;
 pub mod isr_tracker;
 pub mod manager;
 pub mod partition;
+mod pass;
+pub mod sender;
 #[cfg(debug_assertions)]
 pub mod testing;
 pub mod throttle;

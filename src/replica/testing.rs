@@ -164,6 +164,7 @@ pub fn fetch(
             last_fetched_epoch,
             isolation: Isolation::ReadUncommitted,
         },
+        sent_to: None,
         log_start: 0,
         subscription: &Arc::<Subscription>::default(),
         place: 0,

@@ -77,7 +77,7 @@ async fn acknowledged_records_are_on_every_replica() {
         let options = ProducerOptions::default();
         let (producer, mut deliveries) =
             Producer::open(client.clone(), name, options).await.unwrap();
-        // The follower writes small fetch responses inline, and large ones on another thread.
+        // The follower writes few records inline, and many on another thread.
         for size in [10, 10, 900_000, 900_000, 10] {
             for partition in 0..2 {
                 let record = NewRecord {

@@ -36,6 +36,7 @@ const PURE_FOLDERS: &[&str] = &[
     "replica/fetch_follower",
     "replica/fetcher",
     "replica/partition",
+    "replica/sender",
     "replica/throttle",
     "schema/avro",
     "schema/json",

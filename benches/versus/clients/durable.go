@@ -15,9 +15,9 @@ const partitions = 64
 func synced(l load) figures {
 	switch l.system {
 	case "kafka":
-		l.createTopic(partitions, map[string]*string{"flush.messages": new("1")})
+		l.createTopic(partitions, 1, map[string]*string{"flush.messages": new("1")})
 	case "klamm":
-		l.createTopic(partitions, nil)
+		l.createTopic(partitions, 1, nil)
 	}
 	writers := each(l, func(int) func(int) {
 		write := l.writer()
@@ -52,16 +52,8 @@ func (l load) writer() func(partition int) {
 
 // commits: each client is a group that commits an offset every second.
 func commits(l load) figures {
-	l.createTopic(1, nil)
-	committers := each(l, func(client int) func() {
-		admin, offset := kadm.NewClient(l.kafka()), kadm.Offset{Topic: l.name, LeaderEpoch: -1}
-		commit := func() {
-			offset.At++
-			check(admin.CommitAllOffsets(ctx, fmt.Sprint(l.name, "-", client), kadm.OffsetsList{offset}.Offsets()))
-		}
-		commit()
-		return commit
-	})
+	l.createTopic(1, 1, nil)
+	committers := each(l, l.committer)
 	begin := beginMeasuring()
 	return l.latencies(each(l, func(client int) (times []time.Duration) {
 		for due := time.Duration(client) * time.Second / time.Duration(l.clients); due < l.duration; due += time.Second {
@@ -72,4 +64,15 @@ func commits(l load) figures {
 		}
 		return times
 	}))
+}
+
+// committer returns a function that commits the next offset of a client's group.
+func (l load) committer(client int) func() {
+	admin, offset := kadm.NewClient(l.kafka()), kadm.Offset{Topic: l.name, LeaderEpoch: -1}
+	commit := func() {
+		offset.At++
+		check(admin.CommitAllOffsets(ctx, fmt.Sprint(l.name, "-", client), kadm.OffsetsList{offset}.Offsets()))
+	}
+	commit()
+	return commit
 }

@@ -1,8 +1,9 @@
 // Loads that need a real client: franz-go for Kafka and klamm, and their own Go clients for Redis and RabbitMQ.
 //
 //	clients LOAD SYSTEM ADDRESS CLIENTS SECONDS
+//	clients relay DELAY FROM:TO…
 //
-// It prints "measuring" when the preparation has ended, and then its figures as a line of JSON.
+// A load prints "measuring" when the preparation has ended, and then its figures as a line of JSON.
 package main
 
 import (
@@ -33,10 +34,16 @@ type load struct {
 var (
 	ctx   = context.Background()
 	value = make([]byte, 100)
-	loads = map[string]func(load) figures{"synced": synced, "commits": commits, "queue": queue, "settle": settle}
+	loads = map[string]func(load) figures{
+		"synced": synced, "commits": commits, "queue": queue, "settle": settle,
+		"transaction": transaction, "offset-commit": offsetCommit, "at-follower": atFollower,
+	}
 )
 
 func main() {
+	if os.Args[1] == "relay" {
+		relay(get(time.ParseDuration(os.Args[2])), os.Args[3:])
+	}
 	time.AfterFunc(5*time.Minute, func() { log.Fatal("the load did not end within five minutes") })
 	clients, duration := get(strconv.Atoi(os.Args[4])), get(time.ParseDuration(os.Args[5]+"s"))
 	name := fmt.Sprint("bench-", time.Now().UnixNano())
@@ -65,7 +72,7 @@ func (l load) kafka(options ...kgo.Opt) *kgo.Client {
 }
 
 // createTopic returns when all partitions answer.
-func (l load) createTopic(partitions int32, configs map[string]*string) {
+func (l load) createTopic(partitions int32, replicas int16, configs map[string]*string) {
 	admin := kadm.NewClient(l.kafka())
 	defer admin.Close()
 	if partitions >= 64 {
@@ -74,7 +81,7 @@ func (l load) createTopic(partitions int32, configs map[string]*string) {
 		maps.Copy(small, configs)
 		configs = small
 	}
-	get(admin.CreateTopic(ctx, partitions, 1, configs, l.name))
+	get(admin.CreateTopic(ctx, partitions, replicas, configs, l.name))
 	for {
 		if ends, err := admin.ListEndOffsets(ctx, l.name); err == nil && ends.Error() == nil {
 			return

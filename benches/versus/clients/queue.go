@@ -55,7 +55,7 @@ func (l load) drain(records int, fill func(records int) func(client int) worker)
 }
 
 func (l load) shareGroup(records int) func(int) worker {
-	l.createTopic(1, nil)
+	l.createTopic(1, 1, nil)
 	producer := l.kafka(kgo.ProducerBatchMaxBytes(int32(portion*(len(value)+10))), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	get(producer.Request(ctx, &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
 		ResourceType: kmsg.ConfigResourceTypeGroupConfig,

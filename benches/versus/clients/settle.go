@@ -18,7 +18,7 @@ func settle(l load) figures {
 	l.name = fmt.Sprint("settle-", l.clients)
 	admin, group := kadm.NewClient(l.kafka()), fmt.Sprint("settle-", time.Now().UnixNano())
 	if !get(admin.ListTopics(ctx)).Has(l.name) {
-		l.createTopic(int32(l.clients), nil)
+		l.createTopic(int32(l.clients), 1, nil)
 	}
 	connections := make([]*kgo.Client, 50)
 	for n := range connections {

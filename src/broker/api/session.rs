@@ -379,6 +379,12 @@ impl Session {
         self.refused.set(()).is_ok()
     }
 
+    /// The member at the other end, if it has opened this connection for a replication stream.
+    pub fn follower(&self) -> Option<BrokerId> {
+        let node = self.node.get()?;
+        (node.purpose == Purpose::Stream && node.id >= 0).then_some(node.id)
+    }
+
     /// The node at the other end. `None` for clients.
     pub fn node(&self) -> Option<ProvenNode> {
         self.node.get().copied()

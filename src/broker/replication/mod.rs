@@ -1,5 +1,6 @@
 //! Keeps the replicas on this node equal to those on others, and tells the controller about them.
 
+mod alarm;
 pub mod balancing;
 pub mod directories;
 pub mod following;
@@ -7,6 +8,7 @@ pub mod isr;
 mod own_writes;
 pub mod repair;
 pub mod reports;
+pub mod sending;
 
 use self::following::Following;
 use self::repair::Repair;
@@ -15,12 +17,14 @@ use klamm_base::metrics::Samples;
 use klamm_base::time::Mono;
 use klamm_replica::fetch_follower::FollowerSessions;
 use klamm_replica::isr_changes::IsrChanges;
+use klamm_replica::sender::Senders;
 
 #[derive(Default)]
 pub struct Replication {
     /// What this broker copies from leaders.
     pub following: Following,
-    /// What followers copy from this broker.
+    /// What followers copy from this broker, in streams or with fetches.
+    pub senders: Senders,
     pub follower_sessions: FollowerSessions,
     pub isr_changes: IsrChanges,
     pub repair: Repair,

@@ -25,6 +25,8 @@ pub enum Closed {
     TooMany,
     /// The client speaks HTTP. Nothing was answered.
     Http,
+    /// A follower has opened a replication stream, so no requests follow.
+    Stream,
     Io(io::Error),
 }
 

@@ -13,6 +13,7 @@
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
+use std::io::ErrorKind::UnexpectedEof;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
+use futures_util::future::{Either, select};
 use smallvec::SmallVec;
 use tokio::time::Sleep;
 use tokio_util::sync::WaitForCancellationFutureOwned;
@@ -36,8 +38,10 @@ use crate::api::dispatch::{Dispatched, dispatch};
 use crate::api::reply::Pending;
 use crate::api::session::Session;
 use crate::api::{Answered, Handled};
+use crate::replication::sending;
 use klamm_base::disk;
 use klamm_base::metrics::Exchange;
+use klamm_network::connection::Duplex;
 use klamm_protocol::outbox::Outbox;
 
 /// Maximum pending responses of a connection. Further requests wait.
@@ -154,6 +158,20 @@ impl Connection {
                     io: self.stream.into_io(),
                     session: self.session,
                     only: None,
+                });
+            }
+            if let (Closed::Stream, Some(follower)) = (&closed, self.session.follower()) {
+                let (read, write) = tokio::io::split(self.stream.into_io());
+                let received = BytesMut::from(self.input.unread());
+                let duplex = Duplex::new(Box::new(read), Box::new(write), received);
+                // The box keeps the future of all other connections small.
+                let serving = Box::pin(sending::serve(&self.session, follower, duplex));
+                return Ok(match select(self.stop, serving).await {
+                    Either::Left(_) => Closed::Stopping,
+                    Either::Right((Err(error), _)) if error.kind() == UnexpectedEof => {
+                        Closed::ByPeer
+                    }
+                    Either::Right((Err(error), _)) => Closed::Io(error),
                 });
             }
             self.stream.say_goodbye().await;
@@ -286,10 +304,10 @@ impl Connection {
         }
     }
 
-    /// Whether no further request is handled: the broker stops, or the client could not authenticate
-    /// itself.
+    /// Whether no further request is handled: the broker stops, the client could not authenticate
+    /// itself, or a replication stream begins.
     fn is_ending(&self) -> bool {
-        self.stopping || self.session.is_refused()
+        self.stopping || self.session.is_refused() || self.session.follower().is_some()
     }
 
     /// The end of a connection from which nothing more will be read, after all finished responses
@@ -299,9 +317,10 @@ impl Connection {
             return Some(Closed::ByPeer);
         }
         let is_done = self.is_ending() && self.answers.is_empty();
-        is_done.then_some(match self.stopping {
-            true => Closed::Stopping,
-            false => Closed::NotAuthenticated,
+        is_done.then(|| match self.session.follower() {
+            _ if self.stopping => Closed::Stopping,
+            Some(_) => Closed::Stream,
+            None => Closed::NotAuthenticated,
         })
     }
 

@@ -306,7 +306,7 @@ impl Listener {
                     Ended::Error
                 }
                 Closed::TooMany => Ended::TooMany,
-                Closed::ByPeer => Ended::Peer,
+                Closed::ByPeer | Closed::Stream => Ended::Peer,
                 Closed::Stopping => Ended::Stop,
             };
             metrics.closed(why);

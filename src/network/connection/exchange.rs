@@ -32,6 +32,7 @@ use tokio::time::timeout;
 
 use super::ClientOptions;
 use super::address::Address;
+use super::duplex::{Duplex, ReadHalf, WriteHalf};
 use super::error::{ClientError, not_kafka};
 use super::versions::{ServerVersions, ours};
 use crate::security::tls;
@@ -62,7 +63,14 @@ pub struct Connection {
     versions: ServerVersions,
     outgoing: mpsc::Sender<Outgoing>,
     shared: Arc<Shared>,
-    _tasks: JoinSet<()>,
+    tasks: JoinSet<Option<Half>>,
+}
+
+/// What a task returns if its direction is still usable.
+enum Half {
+    /// With the bytes after the last response.
+    Read(ReadHalf, BytesMut),
+    Write(WriteHalf),
 }
 
 /// A request whose response has not arrived yet. Keeps the connection open.
@@ -115,6 +123,8 @@ struct State {
     waiters: VecDeque<Waiter>,
     /// Why the connection is broken.
     broken: Option<ClientError>,
+    /// See [`Connection::end_after_next_response`].
+    is_last_response: bool,
 }
 
 impl Connection {
@@ -200,6 +210,29 @@ impl Connection {
         self.client_id = StrBytes::from_string(options.client_id.clone());
         self.request_timeout = options.request_timeout;
         self
+    }
+
+    /// Something other than responses follows the next one; see [`Self::into_duplex`].
+    pub fn end_after_next_response(&self) {
+        self.shared.state.lock().is_last_response = true;
+    }
+
+    /// Continues without requests, after the [last response](Self::end_after_next_response).
+    pub async fn into_duplex(mut self) -> Result<Duplex, ClientError> {
+        drop(self.outgoing);
+        let (mut read, mut write) = (None, None);
+        while let Some(ended) = self.tasks.join_next().await {
+            match ended {
+                Ok(Some(Half::Read(half, received))) => read = Some((half, received)),
+                Ok(Some(Half::Write(half))) => write = Some(half),
+                Ok(None) | Err(_) => break,
+            }
+        }
+        let ((read, received), write) = read.zip(write).ok_or(ClientError::Closed {
+            address: self.address,
+            api: None,
+        })?;
+        Ok(Duplex::new(read, write, received))
     }
 
     pub fn address(&self) -> &Address {
@@ -481,7 +514,7 @@ impl Parts<'_> {
             versions: ServerVersions::default(),
             outgoing,
             shared,
-            _tasks: tasks,
+            tasks,
         }
     }
 }
@@ -524,10 +557,10 @@ fn decode<R: ApiRequest>(
 /// The task that writes requests. Ends when the connection is dropped or the socket fails.
 async fn write_requests(
     address: Address,
-    mut socket: impl AsyncWrite + Unpin,
+    mut socket: impl AsyncWrite + Unpin + Send + 'static,
     mut queue: mpsc::Receiver<Outgoing>,
     shared: Arc<Shared>,
-) {
+) -> Option<Half> {
     let mut correlation = 0i32;
     while let Some(Outgoing {
         api,
@@ -562,28 +595,29 @@ async fn write_requests(
             let _ = written.send(result);
         }
         if failed {
-            return;
+            return None;
         }
         correlation = correlation.wrapping_add(1);
     }
+    Some(Half::Write(Box::new(socket)))
 }
 
 /// The task that reads responses. Ends when the socket fails or is closed, and then returns the
 /// error to all waiting callers.
 async fn read_responses(
     address: Address,
-    mut socket: impl AsyncRead + Unpin,
+    mut socket: impl AsyncRead + Unpin + Send + 'static,
     shared: Arc<Shared>,
     limits: (usize, usize),
-) {
+) -> Option<Half> {
     let mut buffer = BytesMut::new();
     let error = loop {
         match next_frame(&address, &mut socket, &mut buffer, limits).await {
-            Ok(Some(frame)) => {
-                if let Err(error) = shared.answer(&address, frame) {
-                    break error;
-                }
-            }
+            Ok(Some(frame)) => match shared.answer(&address, frame) {
+                Ok(true) => return Some(Half::Read(Box::new(socket), buffer)),
+                Ok(false) => {}
+                Err(error) => break error,
+            },
             Ok(None) => {
                 break ClientError::Closed {
                     address: address.clone(),
@@ -594,6 +628,7 @@ async fn read_responses(
         }
     };
     shared.fail(error);
+    None
 }
 
 /// Reads the next complete frame. `None` if the peer has closed the connection. The limits are the
@@ -639,12 +674,16 @@ impl Shared {
     }
 
     /// Passes a frame to the first waiting caller. Drops it if the caller has stopped waiting.
-    fn answer(&self, address: &Address, frame: Bytes) -> Result<(), ClientError> {
+    /// Returns whether it was the last response.
+    fn answer(&self, address: &Address, frame: Bytes) -> Result<bool, ClientError> {
         let not_kafka = |reason: String| ClientError::NotKafka {
             address: address.clone(),
             reason,
         };
-        let waiter = self.state.lock().waiters.pop_front();
+        let (waiter, is_last) = {
+            let mut state = self.state.lock();
+            (state.waiters.pop_front(), state.is_last_response)
+        };
         let Some(waiter) = waiter else {
             return Err(not_kafka("it sent a response without a request".into()));
         };
@@ -665,7 +704,7 @@ impl Shared {
             return Err(not_kafka(reason));
         }
         let _ = waiter.answer.send(Ok(frame));
-        Ok(())
+        Ok(is_last)
     }
 
     fn fail(&self, error: ClientError) {

@@ -4,6 +4,7 @@
 
 pub mod address;
 mod credentials;
+mod duplex;
 mod error;
 pub mod error_explanation;
 mod exchange;
@@ -12,6 +13,7 @@ pub mod versions;
 
 pub use address::Address;
 pub use credentials::Credentials;
+pub use duplex::Duplex;
 pub use error::{ClientError, kafka_name};
 pub use exchange::{Connection, Started};
 pub use options::ClientOptions;

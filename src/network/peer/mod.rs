@@ -5,8 +5,8 @@
 //! may not send.
 //!
 //! Invariants:
-//! - a node has at most one open connection to another node for each [`Purpose`]; responses arrive
-//!   in order, so a slow request delays only requests of the same purpose
+//! - a node has at most one open connection for requests to another node for each [`Purpose`];
+//!   responses arrive in order, so a slow request delays only requests of the same purpose
 //! - of several processes with the same node id, one at a time counts as the node ([`occupant`])
 //! - no lock is held across an await
 
@@ -24,7 +24,7 @@ pub mod secret;
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -42,7 +42,7 @@ use self::own_address::OwnAddress;
 use self::recall::Recall;
 use self::recognition::WRONG_ADDRESS;
 pub use self::recognition::{COPY_ADVICE, Rejection};
-use crate::connection::{Address, ClientError, Connection};
+use crate::connection::{Address, ClientError, Connection, Duplex};
 use crate::security::tls::ServerTls;
 use klamm_base::ErrorCode;
 use klamm_base::concerns::Concerns;
@@ -102,12 +102,25 @@ struct State {
     /// The process that counts as each node.
     processes: HashMap<BrokerId, Uuid>,
     open: HashMap<(BrokerId, Purpose), Arc<Connection>>,
+    /// Each [`Route`] to a node refers to its entry.
+    routes: HashMap<BrokerId, Arc<()>>,
+}
+
+/// Tells the owner of a stream when it must connect again.
+pub struct Route(Weak<()>);
+
+impl Route {
+    /// Whether the node has another address or process now.
+    pub fn is_outdated(&self) -> bool {
+        self.0.strong_count() == 0
+    }
 }
 
 impl State {
     /// Later requests to this node need new connections. Pending ones still get their answers.
     fn disconnect(&mut self, id: BrokerId) {
         self.open.retain(|(to, _), _| *to != id);
+        self.routes.remove(&id);
     }
 }
 
@@ -290,6 +303,19 @@ impl Peers {
         self.connect(to, &address, Purpose::Requests).await
     }
 
+    /// A new proven connection for a replication stream.
+    pub async fn stream(&self, to: BrokerId) -> Result<(Duplex, Route), ClientError> {
+        let (address, route) = {
+            let mut state = self.state.lock();
+            let address = state.addresses.get(to).cloned();
+            let address = address.ok_or(ClientError::UnknownBroker(to))?;
+            let route = Arc::downgrade(state.routes.entry(to).or_default());
+            (address, Route(route))
+        };
+        let connection = self.connect(to, &address, Purpose::Stream).await?;
+        Ok((connection.into_duplex().await?, route))
+    }
+
     /// Gives up a connection that does not answer. The next request opens a new one.
     pub fn give_up(&self, to: BrokerId, purpose: Purpose, connection: &Arc<Connection>) {
         let mut state = self.state.lock();
@@ -373,6 +399,9 @@ impl Peers {
             if greeted.node_id != to || self.is_other_cluster(&greeted.cluster_id) {
                 self.met_other(to, &connection, &greeted).await;
                 return Err(ClientError::UnknownBroker(to));
+            }
+            if purpose == Purpose::Stream {
+                connection.end_after_next_response();
             }
             let process_id = self.prove(&connection, &greeted, purpose).await?;
             self.notices.clear(WRONG_ADDRESS, to);

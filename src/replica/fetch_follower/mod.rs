@@ -1,4 +1,5 @@
-//! Fetches of followers (KIP-227 sessions): each reads only the partitions that changed.
+//! Fetches of followers (KIP-227 sessions): each reads only the partitions that changed. Followers
+//! fetch only below level 2 of `klamm.version`; from then on, they use a [stream](super::sender).
 //!
 //! A follower has one session for each [`Purpose`]. Between two fetches, the session stays subscribed
 //! to the partitions that the follower has read to the end ([`Subscription`]); the others are read
@@ -12,7 +13,6 @@
 //!
 //! Nothing here waits. The caller reads again when the signal of the fetch is raised.
 
-mod pass;
 mod reader;
 #[cfg(test)]
 mod tests;
@@ -24,7 +24,6 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use self::pass::Bill;
 use self::reader::Reader;
 use super::fetch::PartitionFetch;
 use super::fetch_session::{FetchPartition, INVALID_SESSION_ID, SessionRequest, next_epoch};
@@ -32,6 +31,7 @@ use super::fetch_subscription::{Place, Subscription};
 use super::isr_tracker::FollowerIdentity;
 use super::manager::ReplicaManager;
 use super::partition::Partition;
+use super::pass::Bill;
 use super::throttle::{Lines, Throttles};
 use super::waiters::Signal;
 use klamm_base::ErrorCode;
@@ -113,7 +113,8 @@ pub struct FollowerResponse {
     pub joinable: Vec<Arc<Partition>>,
     /// Throttled partitions wait. Read again after this time.
     pub next_turn: Option<Duration>,
-    bills: Vec<Bill>,
+    /// With the position of each read in `partitions`.
+    bills: Vec<(usize, Place, Bill)>,
 }
 
 /// Decides how long a fetch without anything new waits. All times count from its start.
@@ -177,8 +178,7 @@ impl FollowerSessions {
             });
             let replaced = sessions.insert((follower, purpose), session.clone());
             if let Some(replaced) = replaced {
-                replaced.state.lock().epoch = i32::MIN;
-                replaced.subscription.start_fetch();
+                replaced.end();
             }
             session
         } else {
@@ -205,11 +205,26 @@ impl FollowerSessions {
         })
     }
 
+    /// Ends the sessions of a follower that has opened a stream.
+    pub fn end(&self, follower: BrokerId) {
+        for purpose in [Purpose::Fetch, Purpose::DurableFetch] {
+            let ended = self.sessions.lock().remove(&(follower, purpose));
+            ended.iter().for_each(|session| session.end());
+        }
+    }
+
     /// Number of sessions, and of their partitions.
     pub fn size(&self) -> (usize, usize) {
         let sessions = self.sessions.lock();
         let partitions = sessions.values().map(|s| s.state.lock().places.len());
         (sessions.len(), partitions.sum())
+    }
+}
+
+impl FollowerSession {
+    fn end(&self) {
+        self.state.lock().epoch = i32::MIN;
+        self.subscription.start_fetch();
     }
 }
 
@@ -241,18 +256,18 @@ impl SessionFetch {
                 ..FollowerResponse::default()
             };
         }
-        let news = self.session.subscription.take();
+        let subscription = &self.session.subscription;
         let released = state.lines.follow_rates().unwrap_or_default();
-        for place in news.records.into_iter().chain(released) {
+        for place in subscription.take_records().into_iter().chain(released) {
             state.add_due(place);
         }
-        for place in news.offsets {
+        for place in subscription.take_offsets() {
             state.add_moved(place);
         }
         let mut reader = Reader {
             replicas,
             from,
-            subscription: &self.session.subscription,
+            subscription,
             now,
             left: max_bytes,
             has_records: false,
@@ -276,8 +291,8 @@ impl SessionFetch {
 
     /// Charges the throttles. Call it before the response is sent, when its records are in memory.
     pub fn settle(&self, follower: BrokerId, response: &mut FollowerResponse) {
-        for bill in std::mem::take(&mut response.bills) {
-            let ((wanted, fetched), place) = (&mut response.partitions[bill.index], bill.place);
+        for (index, place, bill) in std::mem::take(&mut response.bills) {
+            let (wanted, fetched) = &mut response.partitions[index];
             if let PartitionFetch::Read(read) = fetched {
                 bill.settle(read, follower, wanted.fetch_offset, &self.session.throttles);
             }

@@ -2,21 +2,16 @@
 
 use std::sync::Arc;
 
-use super::pass::{Bill, Pass};
 use super::{FollowerResponse, Slot, State};
-use crate::fetch::{PartitionFetch, find};
-use crate::fetch_session::FetchPartition;
+use crate::fetch::{PartitionFetch, failed, find, may_lack_metadata};
 use crate::fetch_subscription::{Place, Subscription};
-use crate::isolation::Isolation;
 use crate::isr_tracker::FollowerIdentity;
 use crate::manager::ReplicaManager;
-use crate::partition::{Backlog, FollowerFetch, FollowerRead, ReadRequest};
-use crate::throttle::{Lines, NO_TURN};
+use crate::partition::{FollowerFetch, FollowerRead};
+use crate::pass::{Bill, Pass, read_throttled};
+use crate::throttle::Lines;
 use klamm_base::ErrorCode;
 use klamm_base::time::Mono;
-
-/// Most bytes of exempt records for a follower that waits for its turn, and so names no limit.
-const EXEMPT_BYTES: usize = 1 << 20;
 
 pub(super) struct Reader<'a> {
     pub replicas: &'a ReplicaManager,
@@ -28,7 +23,7 @@ pub(super) struct Reader<'a> {
     pub response: FollowerResponse,
 }
 
-impl<'a> Reader<'a> {
+impl Reader<'_> {
     /// The first partition with records ignores the limit for its first batch.
     pub fn has_room(&self) -> bool {
         self.left > 0 || !self.has_records
@@ -61,13 +56,10 @@ impl<'a> Reader<'a> {
             read.is_at_end && read.read.high_watermark < slot.wanted.fetch_offset;
         let offsets = Some((read.read.log_start_offset, read.read.high_watermark));
         if let (Some(pass), Some(restriction), 1..) = (pass, read.restriction, read.read.len) {
-            slot.awaits_progress = !matches!(pass, Pass::Exempt);
-            self.response.bills.push(Bill {
-                index: self.response.partitions.len(),
-                place,
-                marks: restriction.marks,
-                pass,
-            });
+            let bill = Bill::new(restriction.marks, pass);
+            slot.awaits_progress = bill.is_limited(true);
+            let index = self.response.partitions.len();
+            self.response.bills.push((index, place, bill));
         }
         // A partition that is held back for lack of room has no place in a line.
         let is_subscribed = read.is_at_end || (is_held && self.has_room());
@@ -92,7 +84,6 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reads a partition. Records that it holds back are read if the throttles permit.
     fn read_slot(
         &mut self,
         slot: &Slot,
@@ -100,41 +91,23 @@ impl<'a> Reader<'a> {
         lines: &mut Lines<Place>,
     ) -> Result<(FollowerRead, Option<Pass>), ErrorCode> {
         let partition = find(self.replicas, &slot.wanted)?;
-        let mut fetch = self.follower_fetch(slot, place);
-        let read = partition.read_for_follower(&fetch)?;
+        let mut fetch = FollowerFetch::of(&slot.wanted, self.from, self.subscription, place);
+        fetch.is_progress = slot.is_named;
+        fetch.request.max_bytes = fetch.request.max_bytes.min(self.left);
+        fetch.request.at_least_one_batch = !self.has_records;
+        let mut bills = self.response.bills.iter();
+        let is_first = !bills.any(|(_, _, bill)| bill.is_limited(true));
+        let (read, pass) = read_throttled(&partition, fetch, lines, is_first, self.now)?;
         if read.isr_change_is_due {
-            self.response.joinable.push(partition.clone());
+            self.response.joinable.push(partition);
         }
-        let Some(restriction) = read.restriction.filter(|it| it.is_held) else {
-            lines.leave(place);
-            return Ok((read, Some(Pass::Exempt)));
-        };
-        let has_turn = fetch.backlog != Backlog::Hold;
-        let request = || Pass::request(lines, place, restriction, has_turn, self.now);
-        let Some(pass) = self.has_room().then(request).flatten() else {
-            return Ok((read, None));
-        };
-        (fetch.is_progress, fetch.backlog) = (false, Backlog::Read);
-        fetch.request.max_bytes = fetch.request.max_bytes.min(pass.bytes());
-        // A throttled read is often smaller than a batch. It must make progress even if busy
-        // partitions come first in every response.
-        let is_exempt = |bill: &Bill| matches!(bill.pass, Pass::Exempt);
-        fetch.request.at_least_one_batch |=
-            matches!(pass, Pass::Turn(..)) || self.response.bills.iter().all(is_exempt);
-        Ok((partition.read_for_follower(&fetch)?, Some(pass)))
+        Ok((read, pass))
     }
 
     /// Handles a failed read. An error is returned once, until the follower names the partition again.
     fn fail(&mut self, state: &mut State, place: Place, code: ErrorCode, is_late: bool) {
         state.lines.leave(place);
-        // The follower may know newer metadata. Usually this broker gets it within moments.
-        let may_pass = matches!(
-            code,
-            ErrorCode::UnknownLeaderEpoch
-                | ErrorCode::UnknownTopicId
-                | ErrorCode::UnknownTopicOrPartition
-        );
-        if may_pass && !is_late {
+        if may_lack_metadata(code) && !is_late {
             return state.add_moved(place);
         }
         if let Some(slot) = state.slot(place)
@@ -144,47 +117,5 @@ impl<'a> Reader<'a> {
             self.response.partitions.push((slot.wanted.clone(), failed));
         }
         state.sent.push(place);
-    }
-
-    fn follower_fetch(&self, slot: &Slot, place: Place) -> FollowerFetch<'a> {
-        let wanted = &slot.wanted;
-        let (backlog, max_bytes) = match wanted.max_bytes {
-            NO_TURN => (Backlog::Hold, EXEMPT_BYTES),
-            bytes => (Backlog::Check, bytes.max(0) as usize),
-        };
-        FollowerFetch {
-            from: self.from,
-            is_progress: slot.is_named,
-            request: ReadRequest {
-                offset: wanted.fetch_offset,
-                max_bytes: self.left.min(max_bytes),
-                at_least_one_batch: !self.has_records,
-                current_leader_epoch: wanted.current_leader_epoch,
-                last_fetched_epoch: wanted.last_fetched_epoch,
-                isolation: Isolation::ReadUncommitted,
-            },
-            log_start: wanted.log_start_offset,
-            subscription: self.subscription,
-            place,
-            backlog,
-            has_readers: wanted.has_readers,
-        }
-    }
-}
-
-/// The leader's log start offset tells a follower where to start again.
-fn failed(replicas: &ReplicaManager, wanted: &FetchPartition, code: ErrorCode) -> PartitionFetch {
-    let offsets = match code {
-        ErrorCode::OffsetOutOfRange => find(replicas, wanted)
-            .ok()
-            .and_then(|partition| partition.start_and_high_watermark()),
-        _ => None,
-    };
-    match offsets {
-        None => PartitionFetch::Failed(code),
-        Some((log_start_offset, high_watermark)) => PartitionFetch::OutOfRange {
-            log_start_offset,
-            high_watermark,
-        },
     }
 }

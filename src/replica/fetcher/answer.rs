@@ -6,12 +6,15 @@ use kafka_protocol::messages::FetchResponse;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use tracing::{debug, warn};
 
+use super::stream::Stream;
 use super::{Fetcher, Obstacle, PartitionId, Performed, Session, State, Step, Work};
 use crate::fetch_session::INVALID_SESSION_ID;
 use crate::partition::{FetchedRecords, FollowError};
 use klamm_base::ErrorCode;
+use klamm_base::ids::Offset;
 use klamm_base::time::Mono;
 use klamm_protocol::repair::{PURGED_TO, UNTHROTTLED, tagged_offset};
+use klamm_protocol::replication::Content;
 use klamm_storage::leader_epochs::EpochEnd;
 
 /// Pause after the first failure. Each further one doubles it.
@@ -66,44 +69,74 @@ impl Fetcher {
 
     /// Decides about one part of an answer.
     fn part(&mut self, id: PartitionId, data: PartitionData, now: Mono) -> Option<Work> {
-        let followed = self.followed.get_mut(&id)?;
+        let followed = self.followed.get(&id)?;
         let named = followed
             .named
             .filter(|named| named.request <= self.answered && followed.state == State::Fetching)?;
-        followed.high_watermark = data.high_watermark;
-        let bytes = data.records.as_ref().map_or(0, |records| records.len());
-        let is_exempt = data.unknown_tagged_fields.contains_key(&UNTHROTTLED);
-        followed.received(bytes, is_exempt, self.lines.throttles());
-        let diverging = data.diverging_epoch;
-        let step = match ErrorCode::try_from_code(data.error_code) {
-            None if diverging.epoch >= 0 => Step::Truncate(EpochEnd {
-                epoch: diverging.epoch,
-                end_offset: diverging.end_offset,
-            }),
-            None => Step::Append(FetchedRecords {
-                records: data.records.unwrap_or_default(),
-                high_watermark: data.high_watermark,
-                log_start: data.log_start_offset,
-                purged_to: tagged_offset(&data.unknown_tagged_fields, PURGED_TO),
-            }),
-            Some(ErrorCode::OffsetOutOfRange) if data.log_start_offset >= 0 => {
-                Step::RestartAt(data.log_start_offset)
+        let step = self.step(id, content_of(data), now)?;
+        let at = named.position;
+        Some(self.begin(id, at.offset, step, at.is_joining, now))
+    }
+
+    /// What to do with a part. After an error, the partition pauses instead.
+    pub(super) fn step(&mut self, id: PartitionId, content: Content, now: Mono) -> Option<Step> {
+        let followed = self.followed.get_mut(&id)?;
+        match content {
+            Content::Records {
+                records,
+                high_watermark,
+                log_start,
+                purged_to,
+                is_exempt,
+            } => {
+                followed.high_watermark = high_watermark;
+                followed.received(records.len(), is_exempt, self.lines.throttles());
+                Some(Step::Append(FetchedRecords {
+                    records,
+                    high_watermark,
+                    log_start,
+                    purged_to,
+                }))
             }
-            Some(code) => {
+            Content::Diverging { epoch, end_offset } => {
+                Some(Step::Truncate(EpochEnd { epoch, end_offset }))
+            }
+            Content::OutOfRange {
+                log_start,
+                high_watermark,
+            } => {
+                followed.high_watermark = high_watermark;
+                Some(Step::RestartAt(log_start))
+            }
+            Content::Failed(code) => {
+                let code = ErrorCode::try_from_code(code).unwrap_or(ErrorCode::UnknownServerError);
                 self.pause_partition(id, Obstacle::of_code(code), &code, now);
-                return None;
+                None
             }
-        };
+        }
+    }
+
+    /// Makes a followed partition busy until [`Self::performed`].
+    pub(super) fn begin(
+        &mut self,
+        id: PartitionId,
+        offset: Offset,
+        step: Step,
+        is_joining: bool,
+        now: Mono,
+    ) -> Work {
+        let followed = self.followed.get_mut(&id).expect("it has a step");
         (followed.state, followed.busy_since) = (State::Busy, now);
         let was_idle = self.busy.insert(id);
         debug_assert!(was_idle, "a partition has one piece of work at a time");
-        Some(Work {
+        Work {
             partition: id,
             leader_epoch: followed.leader_epoch,
-            offset: named.position.offset,
+            offset,
             step,
-            is_joining: named.position.is_joining,
-        })
+            later: Vec::new(),
+            is_joining,
+        }
     }
 
     /// Takes results of an answer's work, all at once or one after the other. The partitions are then
@@ -129,7 +162,7 @@ impl Fetcher {
                     followed.failures = 0;
                     self.troubles.remove(&partition);
                 }
-                // The leader sends throttled records again only if the partition is named.
+                // The leader sends the records again only if the partition is named.
                 Err(FollowError::Outdated) => followed.named = None,
                 Err(error) if error.is_final() => {
                     tracing::error!(partition = %followed.name, %error, "stopped following the leader");
@@ -143,8 +176,9 @@ impl Fetcher {
         }
     }
 
-    /// The connection failed, so no request in flight will be answered.
+    /// The connection failed, so its stream has ended, or no request in flight will be answered.
     pub fn disconnected(&mut self, now: Mono) {
+        self.stream = Stream::default();
         self.answered = self.sent;
         self.failing_since.get_or_insert(now);
         self.failures += 1;
@@ -185,6 +219,28 @@ impl Fetcher {
         self.pauses.insert((until, id));
         self.changed.insert(id);
         self.note_trouble(id, obstacle, why, now);
+    }
+}
+
+fn content_of(data: PartitionData) -> Content {
+    let diverging = data.diverging_epoch;
+    match ErrorCode::try_from_code(data.error_code) {
+        None if diverging.epoch >= 0 => Content::Diverging {
+            epoch: diverging.epoch,
+            end_offset: diverging.end_offset,
+        },
+        None => Content::Records {
+            records: data.records.unwrap_or_default(),
+            high_watermark: data.high_watermark,
+            log_start: data.log_start_offset,
+            purged_to: tagged_offset(&data.unknown_tagged_fields, PURGED_TO),
+            is_exempt: data.unknown_tagged_fields.contains_key(&UNTHROTTLED),
+        },
+        Some(ErrorCode::OffsetOutOfRange) if data.log_start_offset >= 0 => Content::OutOfRange {
+            log_start: data.log_start_offset,
+            high_watermark: data.high_watermark,
+        },
+        Some(_) => Content::Failed(data.error_code),
     }
 }
 

@@ -1,26 +1,23 @@
-//! What this broker fetches from one leader as a follower: the fetch session (KIP-227), the next
-//! request, and what to do with each part of an answer. Pure.
+//! What this broker copies from one leader as a follower: where each partition continues, and what to
+//! do with each part that the leader sends. Pure.
+//!
+//! From level 2 of `klamm.version` on, the parts arrive in a [`stream`]. Below it, they answer each
+//! [`request`] of a fetch session.
 //!
 //! Invariants:
-//! - a request names only partitions whose position or turn has changed since they were last named, so
-//!   the work follows the traffic and not the number of partitions
-//! - a partition that cannot be fetched is not in the session: its error would end every wait of the
-//!   leader at once
-//! - a part of an answer applies only to the position that was named for it last. Answers arrive in
-//!   the order of the requests
-//! - while the records of a partition are being written, it is not in the session of a new request:
-//!   its position is not known yet. So other partitions are fetched in the meantime
-//! - at most [`MAX_IN_FLIGHT`] requests are unanswered. The second one names partitions that are new
-//!   here, while the leader holds the first one until it has records
-//!
-//! The walk: [`Fetcher::next_request`] → send → [`Fetcher::answered`] → [`perform`] → flush, if
-//! acknowledgements wait for the disk → [`Fetcher::performed`] → again.
+//! - only partitions whose position or turn has changed are named to the leader, so the work follows the
+//!   traffic and not the number of partitions
+//! - a partition has one piece of [`Work`] at a time, and its position is not named until that has
+//!   ended. Other partitions are copied in the meantime
+//! - after a failure, a partition pauses, and the leader does not read it until it is named again
 
 mod answer;
 mod fetchers;
 mod obstacles;
 mod perform;
+mod position;
 mod request;
+mod stream;
 #[cfg(test)]
 mod tests;
 mod throttling;
@@ -32,11 +29,13 @@ use std::time::Duration;
 pub use self::fetchers::{FetcherKey, Fetchers, SharedFetcher};
 pub use self::obstacles::Hindered;
 pub use self::perform::{Performed, Unflushed, perform};
+use self::stream::Stream;
 use super::fetch_session::INVALID_SESSION_ID;
 use super::partition::{FetchPosition, FetchedRecords};
 use super::throttle::{Lines, Marks, Turn};
 use klamm_base::ids::{BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
 use klamm_base::time::Mono;
+use klamm_protocol::replication::Number;
 use klamm_storage::leader_epochs::EpochEnd;
 
 /// Most requests without an answer.
@@ -66,9 +65,11 @@ pub struct FetchOptions {
 pub struct Work {
     pub partition: PartitionId,
     pub leader_epoch: LeaderEpoch,
-    /// The offset of the fetch.
+    /// The step applies only to a log that ends here.
     pub offset: Offset,
     pub step: Step,
+    /// Further records to append, each with its offset.
+    pub later: Vec<(Offset, FetchedRecords)>,
     /// The replica is outside of the ISR. Its flush must not delay the other partitions.
     pub is_joining: bool,
 }
@@ -76,11 +77,16 @@ pub struct Work {
 impl Work {
     /// Bytes of records to write. A truncation waits for the disk, so it counts as a long write.
     pub fn bytes(&self) -> usize {
-        match &self.step {
-            Step::Append(fetched) if fetched.purged_to.is_none() => fetched.records.len(),
-            Step::Append(fetched) => fetched.records.len().max(1 << 20),
+        let of_append = |fetched: &FetchedRecords| match fetched.purged_to {
+            None => fetched.records.len(),
+            Some(_) => fetched.records.len().max(1 << 20),
+        };
+        let first = match &self.step {
+            Step::Append(fetched) => of_append(fetched),
             Step::Truncate(_) | Step::RestartAt(_) => 1 << 20,
-        }
+        };
+        let later = self.later.iter().map(|(_, fetched)| of_append(fetched));
+        first + later.sum::<usize>()
     }
 }
 
@@ -120,7 +126,7 @@ struct Trouble {
 #[derive(Debug)]
 pub struct Fetcher {
     followed: BTreeMap<PartitionId, Followed>,
-    /// Partitions that the next request may have to name.
+    /// Partitions that may have to be named to the leader.
     changed: BTreeSet<PartitionId>,
     /// Partitions of the session that are no longer followed.
     forgotten: BTreeSet<PartitionId>,
@@ -131,10 +137,11 @@ pub struct Fetcher {
     troubles: BTreeMap<PartitionId, Trouble>,
     /// Throttled partitions that wait for a turn.
     lines: Lines<PartitionId>,
+    stream: Stream,
     session: Session,
     sent: u64,
     answered: u64,
-    /// Failures of whole requests in a row.
+    /// Failures of connections or whole requests in a row.
     failures: u32,
     failing_since: Option<Mono>,
     retry_at: Option<Mono>,
@@ -152,6 +159,7 @@ impl Default for Fetcher {
             pauses: BTreeSet::new(),
             troubles: BTreeMap::new(),
             lines: Lines::default(),
+            stream: Stream::default(),
             session: Session::Closed {
                 previous: INVALID_SESSION_ID,
             },
@@ -170,9 +178,11 @@ struct Followed {
     name: TopicPartition,
     leader_epoch: LeaderEpoch,
     state: State,
-    /// The position that the session at the leader has.
+    /// The position that the leader knows.
     named: Option<Named>,
     in_session: bool,
+    /// Its number in the stream.
+    number: Option<Number>,
     failures: u32,
     /// The leader's high watermark, as far as known.
     high_watermark: Offset,
@@ -196,13 +206,27 @@ enum State {
     Stopped,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Named {
     /// Without [`FetchPosition::read_to`], which alone is not worth a request.
     position: FetchPosition,
     max_bytes: i32,
-    /// The number of the request.
+    /// The number of the request; 0 in a stream.
     request: u64,
+}
+
+impl Named {
+    fn new(at: FetchPosition, max_bytes: i32, request: u64) -> Self {
+        let position = FetchPosition {
+            read_to: None,
+            ..at
+        };
+        Self {
+            position,
+            max_bytes,
+            request,
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -259,6 +283,7 @@ impl Fetcher {
                 state: State::Fetching,
                 named: None,
                 in_session: self.forgotten.contains(&id),
+                number: None,
                 failures: 0,
                 high_watermark: 0,
                 offset: 0,
@@ -294,7 +319,7 @@ impl Fetcher {
 
     /// No longer follows a partition. Returns whether it did.
     pub fn forget(&mut self, id: PartitionId) -> bool {
-        let Some(followed) = self.followed.remove(&id) else {
+        let Some(mut followed) = self.followed.remove(&id) else {
             return false;
         };
         if let State::Pausing(until) = followed.state {
@@ -303,6 +328,7 @@ impl Fetcher {
         if followed.in_session {
             self.forgotten.insert(id);
         }
+        self.stream.end(&mut followed.number);
         self.changed.remove(&id);
         self.lines.leave(id);
         self.busy.remove(&id);

@@ -71,7 +71,7 @@ impl Fetcher {
             })
         };
         if let Some(since) = self.failing_since {
-            let reason = "the leader does not answer its fetch requests, or rejects them";
+            let reason = "the leader does not answer, or rejects the connection";
             let all = self.followed.keys();
             let all = all.filter_map(|id| hindered(id, Obstacle::Unreachable, reason, since));
             return all.collect();

@@ -5,8 +5,9 @@ use std::task::{Context, Poll, ready};
 
 use super::{PartitionId, Step, Work};
 use crate::manager::ReplicaManager;
-use crate::partition::{Awaited, FollowError, OffsetWatch, Partition};
+use crate::partition::{Awaited, FetchedRecords, FollowError, OffsetWatch, Partition};
 use crate::waiters::Signal;
+use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{LeaderEpoch, Offset, TimestampMs};
 
 /// The result of one [`Work`].
@@ -70,11 +71,8 @@ pub fn perform(
             .topic_by_id(topic)
             .and_then(|topic| topic.partition(number));
         let result = match partition {
-            Some(partition) => apply(&partition, &work, now).map(|flush_to| {
-                if let Step::Append(fetched) = &work.step {
-                    replicas.metrics.replication.copied(fetched.records.len());
-                }
-                if let Some(offset) = flush_to {
+            Some(partition) => apply(replicas, &partition, &work, now).map(|flush_to| {
+                if let Some(offset) = flush_to.filter(|_| !has_bug(Bug::UnflushedConfirmation)) {
                     unflushed.add(partition, work.leader_epoch, offset);
                 }
             }),
@@ -90,14 +88,24 @@ pub fn perform(
     (performed, unflushed)
 }
 
+/// Returns the offset up to which the log must be flushed, if it must.
 fn apply(
+    replicas: &ReplicaManager,
     partition: &Partition,
     work: &Work,
     now: TimestampMs,
 ) -> Result<Option<Offset>, FollowError> {
     let (epoch, offset) = (work.leader_epoch, work.offset);
+    let append = |offset: Offset, fetched: &FetchedRecords| {
+        let flush_to = partition.append_as_follower(epoch, offset, fetched, now)?;
+        replicas.metrics.replication.copied(fetched.records.len());
+        Ok(flush_to)
+    };
     match &work.step {
-        Step::Append(fetched) => partition.append_as_follower(epoch, offset, fetched, now),
+        Step::Append(fetched) => {
+            let mut later = work.later.iter();
+            later.try_fold(append(offset, fetched)?, |_, (at, it)| append(*at, it))
+        }
         Step::Truncate(diverging) => partition
             .truncate_as_follower(epoch, offset, *diverging, now)
             .map(|()| None),

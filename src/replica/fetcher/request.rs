@@ -1,4 +1,16 @@
-//! The next request to the leader.
+//! The next request of a fetch session (KIP-227).
+//!
+//! Invariants:
+//! - a partition that cannot be fetched is not in the session: its error would end every wait of the
+//!   leader at once
+//! - a part of an answer applies only to the position that was named for it last. Answers arrive in
+//!   the order of the requests
+//! - while the records of a partition are being written, it is not in the session of a new request
+//! - at most [`MAX_IN_FLIGHT`] requests are unanswered. The second one names partitions that are new
+//!   here, while the leader holds the first one until it has records
+//!
+//! The walk: [`Fetcher::next_request`] → send → [`Fetcher::answered`] → [`perform`](super::perform) →
+//! flush, if acknowledgements wait for the disk → [`Fetcher::performed`] → again.
 
 use std::time::Duration;
 
@@ -7,7 +19,7 @@ use kafka_protocol::messages::fetch_request::{
 };
 use kafka_protocol::messages::{BrokerId as WireBrokerId, FetchRequest};
 
-use super::{FetchOptions, Fetcher, MAX_IN_FLIGHT, Named, Obstacle, PartitionId, Session, State};
+use super::{FetchOptions, Fetcher, MAX_IN_FLIGHT, Named, PartitionId, Session};
 use crate::fetch_session::{FINAL_EPOCH, INITIAL_EPOCH, INVALID_SESSION_ID, next_epoch};
 use crate::partition::FetchPosition;
 use klamm_base::ids::LeaderEpoch;
@@ -22,9 +34,7 @@ impl Fetcher {
         now: Mono,
         mut position: impl FnMut(&PartitionId, LeaderEpoch) -> Option<FetchPosition>,
     ) -> Option<FetchRequest> {
-        self.max_pause = options.max_pause.max(Duration::from_millis(1));
-        self.end_pauses(now);
-        self.grant_turns(now);
+        self.on_time(options, now);
         let is_open = matches!(self.session, Session::Open { .. });
         if self.retry_at.is_some_and(|retry_at| retry_at <= now) {
             self.retry_at = None;
@@ -48,59 +58,21 @@ impl Fetcher {
         let request = self.sent + 1;
         let mut topics: Vec<FetchTopic> = Vec::new();
         for id in std::mem::take(&mut self.changed) {
+            let wanted = self.wanted(id, options, now, &mut position);
             let Some(followed) = self.followed.get_mut(&id) else {
                 continue;
             };
-            let at = match followed.state {
-                State::Fetching => position(&id, followed.leader_epoch),
-                State::Busy | State::Pausing(_) | State::Stopped => None,
-            };
-            debug_assert_eq!(followed.state == State::Busy, self.busy.contains(&id));
-            let Some(at) = at.filter(|at| !at.awaits_flush) else {
-                followed.named = None;
-                if followed.state != State::Busy {
-                    followed.give_up_turn(id, &mut self.lines);
-                }
+            let Some((at, max_bytes)) = wanted else {
                 if std::mem::take(&mut followed.in_session) {
                     self.forgotten.insert(id);
                 }
-                if at.is_some() {
-                    self.pause_partition(id, Obstacle::SlowDisk, &"a flush has not ended", now);
-                    // It has left the session already.
-                    self.changed.remove(&id);
-                } else if followed.state == State::Fetching {
-                    followed.state = State::Stopped;
-                    if !self.troubles.contains_key(&id) {
-                        self.note_trouble(
-                            id,
-                            Obstacle::UnusableLog,
-                            &"its log is unavailable",
-                            now,
-                        );
-                    }
-                }
                 continue;
             };
-            // A replica that joins has just waited for its disk, and needs all that arrived meanwhile.
-            let usual = if at.is_joining && (1..=at.offset).contains(&followed.high_watermark) {
-                options.partition_max_bytes.max(options.max_bytes)
-            } else {
-                options.partition_max_bytes
-            };
-            let max_bytes = followed.max_bytes(id, at.offset, usual, &mut self.lines, now);
-            let position = FetchPosition {
-                read_to: None,
-                ..at
-            };
-            let is_same = |named: Named| (named.position, named.max_bytes) == (position, max_bytes);
+            let is_same = |named: Named| named == Named::new(at, max_bytes, named.request);
             if followed.named.is_some_and(is_same) {
                 continue;
             }
-            followed.named = Some(Named {
-                position,
-                max_bytes,
-                request,
-            });
+            followed.named = Some(Named::new(at, max_bytes, request));
             (followed.in_session, followed.offset) = (true, at.offset);
             self.forgotten.remove(&id);
             let row = FetchPartition::default()
@@ -180,28 +152,5 @@ impl Fetcher {
             }
         }
         topics
-    }
-
-    /// When [`Self::next_request`] may return a request again without another event.
-    pub fn next_deadline(&self) -> Option<Mono> {
-        let resumes = self.pauses.first().map(|(until, _)| *until);
-        let resumes = resumes.into_iter().chain(self.lines.next_check()).min();
-        match (resumes, self.retry_at) {
-            // No request is sent before `retry_at`.
-            (Some(resumes), Some(retry_at)) => Some(resumes.max(retry_at)),
-            (resumes, retry_at) => resumes.or(retry_at),
-        }
-    }
-
-    fn end_pauses(&mut self, now: Mono) {
-        while let Some((until, id)) = self.pauses.first().copied()
-            && until <= now
-        {
-            self.pauses.pop_first();
-            if let Some(followed) = self.followed.get_mut(&id) {
-                followed.state = State::Fetching;
-                self.changed.insert(id);
-            }
-        }
     }
 }

@@ -21,7 +21,8 @@ pub(super) struct Followers {
     subscribers: SmallVec<[Subscriber; 2]>,
 }
 
-/// A follower's fetch session that has read this partition to its end, or waits for a throttle.
+/// A follower's stream, or a fetch session that has read this partition to its end or waits for a
+/// throttle.
 #[derive(Debug)]
 pub(super) struct Subscriber {
     pub(super) id: BrokerId,
@@ -101,7 +102,7 @@ impl Followers {
                 signals.extend(subscriber.subscription.add_records(subscriber.place));
             } else if now != seen && !subscriber.knows_of_offsets {
                 subscriber.knows_of_offsets = true;
-                subscriber.subscription.add_offsets(subscriber.place);
+                signals.extend(subscriber.subscription.add_offsets(subscriber.place));
             }
             !is_due
         });

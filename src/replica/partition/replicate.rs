@@ -1,8 +1,8 @@
 //! The leader's side of replication: reads of followers, and changes of the in-sync replicas.
 //!
-//! The offset that a follower fetches proves which records it has. So a read first records this
-//! progress, which may move the high watermark, and then reads up to the log end offset. A read that
-//! diverges proves nothing.
+//! The offset that a follower confirms or fetches proves which records it has. So a read first records
+//! this progress, which may move the high watermark, and then reads up to the log end offset. An offset
+//! that diverges proves nothing, and neither do records that were only sent.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use super::read::{PartitionRead, ReadRequest, divergence, plan};
 use super::role::Role;
 use super::state::{State, raise};
 use crate::fetch_subscription::{Place, Subscription};
-use crate::isr_tracker::{ChangeOutcome, FollowerIdentity, LeaderOffsets, Member};
+use crate::isr_tracker::{ChangeOutcome, FollowerIdentity, LeaderOffsets, Member, Progress};
 use crate::throttle::Marks;
 use crate::waiters::{Signal, Signals};
 use klamm_base::ErrorCode;
@@ -32,6 +32,9 @@ pub struct FollowerFetch<'a> {
     pub is_progress: bool,
     /// `isolation` has no effect.
     pub request: ReadRequest,
+    /// In a stream: the read begins here, after the records that are on their way. The subscription
+    /// reports the next change in any case.
+    pub sent_to: Option<Offset>,
     /// The follower's log start offset.
     pub log_start: Offset,
     /// Where to report what is new after a read that reaches the log end offset.
@@ -64,8 +67,9 @@ pub struct Restriction {
 
 pub struct FollowerRead {
     pub read: PartitionRead,
-    /// The follower has everything. The subscription reports the next change.
+    /// There was nothing to read. The subscription reports the next change.
     pub is_at_end: bool,
+    pub log_end: Offset,
     /// The follower may join the ISR; see [`Partition::request_isr`].
     pub isr_change_is_due: bool,
     /// `None` if no throttle can apply to the follower.
@@ -91,41 +95,63 @@ impl Partition {
         let mut guard = self.state.lock();
         let state = &mut *guard;
         state.role.check_epoch(request.current_leader_epoch)?;
-        let purged_to = state.follower_reads_at(request.offset);
+        let progress = Progress {
+            offset: request.offset,
+            log_start: fetch.log_start,
+            sent_to: fetch.sent_to.unwrap_or(request.offset),
+        };
+        let purged_to = state.follower_reads_at(progress.offset, progress.sent_to);
         let (log, followers, offsets) = state.following()?;
         if !followers.tracker.has_follower(from.id) {
             // The follower may know newer metadata than this broker (KAFKA-13837).
             return Err(ErrorCode::UnknownLeaderEpoch);
         }
         followers.unsubscribe(fetch.subscription);
-        if let Some(end) = divergence(log, request)? {
+        let mut is_progress = fetch.is_progress;
+        if progress.sent_to > progress.offset {
+            // The log of the follower has grown since, so it must not be told to truncate. It learns that
+            // after its last confirmation, or when it starts again.
+            if !(log.log_start_offset()..=offsets.log_end).contains(&progress.sent_to) {
+                return Err(ErrorCode::OffsetNotAvailable);
+            }
+            is_progress = is_progress && divergence(log, request) == Ok(None);
+        } else if let Some(end) = divergence(log, request)? {
             if has_bug(Bug::DivergingProgress) {
-                let (at, start) = (request.offset, fetch.log_start);
-                followers.tracker.fetched(*from, at, start, offsets);
+                followers.tracker.fetched(*from, progress, offsets);
             }
             let read = self.start_read(log, Some(end));
             return Ok(FollowerRead {
                 read,
                 is_at_end: false,
+                log_end: offsets.log_end,
                 isr_change_is_due: false,
                 restriction: None,
             });
         }
         let mut signals = Signals::new();
         let mut isr_change_is_due = false;
-        if fetch.is_progress {
+        if is_progress {
+            let mut progress = progress;
+            if has_bug(Bug::SentCountsAsConfirmed) {
+                progress.offset = progress.sent_to;
+            }
             isr_change_is_due = followers
                 .tracker
-                .fetched(*from, request.offset, fetch.log_start, offsets)
+                .fetched(*from, progress, offsets)
                 .ok_or(ErrorCode::NotLeaderOrFollower)?;
             signals = state.advance();
             signals.append(&mut state.deletions);
         }
         let (log, followers, _) = state.following()?;
-        let is_at_end = request.offset == log.log_end_offset();
-        let restriction = restriction(followers, fetch, log.high_watermark());
+        let request = &ReadRequest {
+            offset: progress.sent_to,
+            ..*request
+        };
+        let log_end = log.log_end_offset();
+        let is_at_end = request.offset == log_end;
+        let restriction = restriction(followers, fetch, request.offset, log.high_watermark());
         let is_held = restriction.is_some_and(|it| it.is_held);
-        if is_at_end || is_held {
+        if is_at_end || is_held || fetch.sent_to.is_some() {
             followers.subscribe(Subscriber {
                 id: from.id,
                 subscription: fetch.subscription.clone(),
@@ -137,15 +163,13 @@ impl Partition {
         }
         let mut read = self.start_read(log, None);
         read.purged_to = purged_to.filter(|_| !is_held);
-        let bound = match is_held {
-            true => request.offset,
-            false => log.log_end_offset(),
-        };
+        let bound = if is_held { request.offset } else { log_end };
         let plan = plan(log, request, bound, &read);
         raise(guard, signals);
         Ok(FollowerRead {
             read: self.finish_read(read, plan, request)?,
             is_at_end,
+            log_end,
             isr_change_is_due,
             restriction,
         })
@@ -248,11 +272,12 @@ impl Partition {
 fn restriction(
     followers: &mut Followers,
     fetch: &FollowerFetch<'_>,
+    offset: Offset,
     high_watermark: Offset,
 ) -> Option<Restriction> {
     let id = fetch.from.id;
     let (marks, credit) = match followers.marked.as_mut().and_then(|it| it.get(id)) {
-        Some(marked) => (marked.marks, marked.credit_at(fetch.request.offset)),
+        Some(marked) => (marked.marks, marked.credit_at(offset)),
         None if fetch.backlog == Backlog::Hold => (Marks::default(), 0),
         None => return None,
     };

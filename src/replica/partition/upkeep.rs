@@ -94,16 +94,20 @@ impl State {
         self.others = others;
     }
 
-    /// On the leader, before a follower reads from `offset` on. Returns the value of
-    /// [`super::FetchedRecords::purged_to`].
-    pub(super) fn follower_reads_at(&mut self, offset: Offset) -> Option<Offset> {
+    /// On the leader, before a follower that has the records before `confirmed` reads from `offset` on.
+    /// Returns the value of [`super::FetchedRecords::purged_to`].
+    pub(super) fn follower_reads_at(
+        &mut self,
+        confirmed: Offset,
+        offset: Offset,
+    ) -> Option<Offset> {
         let log = self.log.as_mut();
         let log = log.filter(|log| log.config().cleanup_compact)?;
         if has_bug(Bug::CompactionIgnoresAbsentReplica) {
             return None;
         }
         // The follower may have lost its log since it was asked.
-        log.set_purge_limit(log.purge_limit().min(offset.max(0)));
+        log.set_purge_limit(log.purge_limit().min(confirmed.max(0)));
         let purged_to = log.purged_to();
         (offset < purged_to.min(log.high_watermark())).then_some(purged_to)
     }

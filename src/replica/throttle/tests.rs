@@ -14,6 +14,7 @@ use crate::fetch_follower::{FetchWait, FollowerResponse, FollowerSessions, Sessi
 use crate::fetch_session::{FetchPartition, FetchTopic, SessionRequest};
 use crate::fetcher::{FetchOptions, Fetchers, SharedFetcher, perform};
 use crate::isolation::Isolation;
+use crate::sender::tests::link::Link;
 use crate::testing::{
     BROKER_EPOCH, NOW, OWN, Replicas, TOPIC, append, append_value, flushed_position, follower,
     registration, replica_manager,
@@ -50,6 +51,8 @@ struct Pair {
     incoming: Arc<Throttles>,
     fetchers: Fetchers,
     fetcher: Arc<SharedFetcher>,
+    /// Without it, the follower fetches.
+    stream: Option<Link>,
     waiting: VecDeque<Waiting>,
     has_news: bool,
     now: Mono,
@@ -61,7 +64,7 @@ struct Pair {
 
 impl Pair {
     /// `count` partitions share a backlog of 400,000 bytes. A reassignment moves the first of them.
-    fn new(count: usize, batch: usize, is_reassignment: bool) -> Self {
+    fn new(count: usize, batch: usize, is_reassignment: bool, streams: bool) -> Self {
         let mut partitions = vec![registration(OWN, &[1]); count + 1];
         partitions[0] = registration(OWN, &[1, 2]);
         // The high watermark must not wait for the threads that flush.
@@ -78,10 +81,13 @@ impl Pair {
         fetchers.follow(2, &follower.topic(), &follower.config);
         let fetcher = fetchers.get((OWN, Purpose::Fetch)).unwrap().clone();
         fetcher.lock().throttle_with(incoming.clone());
+        let sessions = FollowerSessions::default();
+        let open = || Link::open(fetcher.clone(), OPTIONS, sessions.throttles.clone());
         let mut pair = Self {
+            stream: streams.then(open),
             leader,
             follower,
-            sessions: FollowerSessions::default(),
+            sessions,
             incoming,
             fetchers,
             fetcher,
@@ -129,8 +135,15 @@ impl Pair {
     fn run(&mut self, millis: u64) {
         for _ in 0..millis {
             self.now = self.now + Duration::from_millis(1);
-            self.fetch();
-            self.respond();
+            if let Some(stream) = &mut self.stream {
+                stream.has_news |= std::mem::take(&mut self.has_news);
+                stream.lead(&self.leader, self.now);
+                stream.follow(&self.follower, self.now);
+                (self.wake_ups, self.sent) = (stream.wake_ups, stream.sent[1..].iter().sum());
+            } else {
+                self.fetch();
+                self.respond();
+            }
         }
     }
 
@@ -248,95 +261,105 @@ fn assert_near(found: u64, expected: i64, what: &str) {
 
 #[test]
 fn rate_holds_for_any_batch_and_all_partitions_progress() {
-    // A turn has 500 bytes, and the largest batch takes one and a half seconds.
-    for (count, batch) in [(1, 300), (3, 15_000), (60, 2000)] {
-        for rates in [(RATE, UNLIMITED), (UNLIMITED, RATE), (RATE, RATE)] {
-            let what = format!("{count} partitions, batches of {batch}, rates {rates:?}");
-            let mut pair = Pair::new(count, batch, false);
-            pair.set_rates(rates.0, rates.1);
-            pair.run(20_000);
-            let copied = pair.copied();
-            assert_near(copied.iter().sum(), 20 * RATE, &what);
-            assert_near(pair.sent as u64, 20 * RATE, &what);
-            let (least, most) = (copied.iter().min().unwrap(), copied.iter().max().unwrap());
-            assert!(most - least <= batch as u64 + 100, "{what}: {copied:?}");
-            let most_wake_ups = 20 * 50 + 15 * pair.sent / batch;
-            assert!(pair.wake_ups < most_wake_ups, "{what}: {}", pair.wake_ups);
+    for streams in [false, true] {
+        // A turn has 500 bytes, and the largest batch takes one and a half seconds.
+        for (count, batch) in [(1, 300), (3, 15_000), (60, 2000)] {
+            for rates in [(RATE, UNLIMITED), (UNLIMITED, RATE), (RATE, RATE)] {
+                let what = format!("{count} partitions, batches of {batch}, rates {rates:?}");
+                let mut pair = Pair::new(count, batch, false, streams);
+                pair.set_rates(rates.0, rates.1);
+                pair.run(20_000);
+                let copied = pair.copied();
+                assert_near(copied.iter().sum(), 20 * RATE, &what);
+                assert_near(pair.sent as u64, 20 * RATE, &what);
+                let (least, most) = (copied.iter().min().unwrap(), copied.iter().max().unwrap());
+                assert!(most - least <= batch as u64 + 100, "{what}: {copied:?}");
+                let most_wake_ups = 20 * 50 + 15 * pair.sent / batch;
+                assert!(pair.wake_ups < most_wake_ups, "{what}: {}", pair.wake_ups);
+            }
         }
     }
 }
 
 #[test]
 fn throttle_does_not_delay_in_sync_partitions_and_progresses_beside_them() {
-    for rates in [(RATE, UNLIMITED), (UNLIMITED, RATE)] {
-        let mut pair = Pair::new(2, 2000, false);
-        pair.set_rates(rates.0, rates.1);
-        for _ in 0..2000 {
-            append(&pair.leader.partition(0));
-            pair.run(2);
-            assert_eq!(pair.lag(0), 0, "{rates:?}");
+    for streams in [false, true] {
+        for rates in [(RATE, UNLIMITED), (UNLIMITED, RATE)] {
+            let mut pair = Pair::new(2, 2000, false, streams);
+            pair.set_rates(rates.0, rates.1);
+            for _ in 0..2000 {
+                append(&pair.leader.partition(0));
+                pair.run(2);
+                assert_eq!(pair.lag(0), 0, "{rates:?}");
+            }
+            assert_near(pair.copied().iter().sum(), 4 * RATE, "beside busy traffic");
         }
-        assert_near(pair.copied().iter().sum(), 4 * RATE, "beside busy traffic");
     }
 }
 
 #[test]
 fn changes_of_rates_and_lists_apply_at_once() {
-    let changes: [fn(&mut Pair); 3] = [
-        |pair| pair.set_rates(UNLIMITED, UNLIMITED),
-        |pair| pair.set_rates(100_000_000, 100_000_000),
-        |pair| pair.list(false),
-    ];
-    for change in changes {
-        for (rates, batches) in [((0, UNLIMITED), 0), ((UNLIMITED, 0), 0), ((1, 1), 1)] {
-            let mut pair = Pair::new(4, 20_000, false);
-            pair.set_rates(rates.0, rates.1);
-            pair.run(2000);
-            assert_eq!(pair.sent / 20_000, batches, "{rates:?}");
-            assert!(pair.wake_ups < 150, "{rates:?}: {}", pair.wake_ups);
-            change(&mut pair);
-            pair.run(250);
-            assert_eq!([1, 2, 3, 4].map(|it| pair.lag(it)), [0; 4], "{rates:?}");
+    for streams in [false, true] {
+        let changes: [fn(&mut Pair); 3] = [
+            |pair| pair.set_rates(UNLIMITED, UNLIMITED),
+            |pair| pair.set_rates(100_000_000, 100_000_000),
+            |pair| pair.list(false),
+        ];
+        for change in changes {
+            for (rates, batches) in [((0, UNLIMITED), 0), ((UNLIMITED, 0), 0), ((1, 1), 1)] {
+                let mut pair = Pair::new(4, 20_000, false, streams);
+                pair.set_rates(rates.0, rates.1);
+                pair.run(2000);
+                assert_eq!(pair.sent / 20_000, batches, "{rates:?}");
+                assert!(pair.wake_ups < 150, "{rates:?}: {}", pair.wake_ups);
+                change(&mut pair);
+                pair.run(250);
+                assert_eq!([1, 2, 3, 4].map(|it| pair.lag(it)), [0; 4], "{rates:?}");
+            }
         }
     }
 }
 
 #[test]
 fn reassignment_gains_its_rate_on_faster_producers() {
-    for rates in [
-        (Some(RATE), None),
-        (None, Some(RATE)),
-        (Some(RATE), Some(RATE)),
-    ] {
-        let mut pair = Pair::new(1, 1000, true);
-        (pair.sessions.throttles).set_rates(UNLIMITED, rates.0, pair.now);
-        pair.incoming.set_rates(UNLIMITED, rates.1, pair.now);
-        let mut lags = Vec::new();
-        for _ in 0..2 {
-            // Ten times the rate.
-            for _ in 0..400 {
-                append_value(&pair.leader.partition(1), &[0; 1000]);
-                pair.run(10);
+    for streams in [false, true] {
+        for rates in [
+            (Some(RATE), None),
+            (None, Some(RATE)),
+            (Some(RATE), Some(RATE)),
+        ] {
+            let mut pair = Pair::new(1, 1000, true, streams);
+            (pair.sessions.throttles).set_rates(UNLIMITED, rates.0, pair.now);
+            pair.incoming.set_rates(UNLIMITED, rates.1, pair.now);
+            let mut lags = Vec::new();
+            for _ in 0..2 {
+                // Ten times the rate.
+                for _ in 0..400 {
+                    append_value(&pair.leader.partition(1), &[0; 1000]);
+                    pair.run(10);
+                }
+                lags.push(pair.lag(1));
             }
-            lags.push(pair.lag(1));
+            assert_near(lags[0] - lags[1], 4 * RATE, &format!("{rates:?}"));
+            let reassigned = pair.incoming.gauges(pair.now).reassigned_bytes;
+            assert_eq!(reassigned, pair.copied()[0]);
         }
-        assert_near(lags[0] - lags[1], 4 * RATE, &format!("{rates:?}"));
-        let reassigned = pair.incoming.gauges(pair.now).reassigned_bytes;
-        assert_eq!(reassigned, pair.copied()[0]);
     }
 }
 
 #[test]
 fn follower_that_the_high_watermark_waits_for_is_not_throttled() {
-    let mut pair = Pair::new(1, 100_000, false);
-    pair.run(100);
-    // The follower has caught up, and is not in the ISR yet.
-    pair.set_rates(0, 0);
-    for _ in 0..5 {
-        let partition = pair.leader.partition(1);
-        let end = append(&partition);
-        pair.run(3);
-        assert_eq!(partition.start_and_high_watermark(), Some((0, end)));
+    for streams in [false, true] {
+        let mut pair = Pair::new(1, 100_000, false, streams);
+        pair.run(100);
+        // The follower has caught up, and is not in the ISR yet.
+        pair.set_rates(0, 0);
+        for _ in 0..5 {
+            let partition = pair.leader.partition(1);
+            let end = append(&partition);
+            pair.run(3);
+            assert_eq!(partition.start_and_high_watermark(), Some((0, end)));
+        }
     }
 }
 

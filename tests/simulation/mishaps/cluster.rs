@@ -34,6 +34,11 @@ const LONG_SEGMENTS: [&str; 3] = [
     "log.flush.interval.messages=200",
     "log.flush.offset.checkpoint.interval.ms=500",
 ];
+const SLOW_LINK: Duration = Duration::from_millis(10);
+const SMALL_WINDOWS: [&str; 2] = [
+    "replica.fetch.max.bytes=512",
+    "replica.fetch.response.max.bytes=4096",
+];
 
 pub struct Cluster {
     pub plan: Plan,
@@ -57,6 +62,9 @@ impl Cluster {
         recorder: &Rc<Recorder>,
     ) -> Self {
         let network = Rc::new(Network::default());
+        if plan.has_slow_links {
+            network.slow_down(SLOW_LINK);
+        }
         let machines = (1..=plan.nodes).map(|id| Machine::new(id as BrokerId, &network));
         Self {
             machines: machines.collect(),
@@ -103,6 +111,9 @@ impl Cluster {
         }
         if self.plan.has_long_segments() {
             settings.extend(LONG_SEGMENTS.map(String::from));
+        }
+        if self.plan.has_slow_links {
+            settings.extend(SMALL_WINDOWS.map(String::from));
         }
         settings.extend_from_slice(&self.settings);
         if self.plan.nodes > 1 && !was_alone {

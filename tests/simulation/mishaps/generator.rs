@@ -205,6 +205,7 @@ fn generate(seed: u64, allowed: &[Mishap]) -> Generator {
             flush,
             has_journal: !random.chance(4),
             first_was_alone: random.chance(2),
+            has_slow_links: false,
             workloads,
             steps: Vec::new(),
         },
@@ -227,6 +228,9 @@ fn generate(seed: u64, allowed: &[Mishap]) -> Generator {
             }
         }
     }
+    // A long segment would take minutes.
+    let may_be_slow = nodes > 1 && !generator.plan.has_long_segments();
+    generator.plan.has_slow_links = may_be_slow && generator.random.chance(4);
     generator
 }
 
@@ -550,6 +554,7 @@ mod tests {
             let is_covered = generated.iter().any(|it| it.leading.contains(mishap));
             assert!(is_covered, "{mishap:?}");
         }
+        assert!(generated.iter().any(|it| it.plan.has_slow_links));
         for replicas in 1..=3 {
             let fits = |it: &Generator| it.plan.nodes > 1 && it.plan.replicas == replicas;
             assert!(

@@ -60,6 +60,19 @@ pub fn plans() -> Vec<(Bug, Plan)> {
             plan(3, OnAck, &[Transactions, Group], &[&[Serve; 4], &ALL_OFF]),
         ),
         (
+            Bug::UnflushedConfirmation,
+            plan(
+                3,
+                OnAck,
+                &[],
+                &[
+                    &[plain, SlowDown(1), SlowDown(2), Wait(500)],
+                    &ALL_OFF,
+                    &[Start(1), Start(2), Serve],
+                ],
+            ),
+        ),
+        (
             Bug::ShareSkipsNewRecords,
             plan(1, Background, &[ShareGroup], &[&outage, &outage, &outage]),
         ),
@@ -229,6 +242,7 @@ fn plan(nodes: usize, flush: Flush, workloads: &[Workload], steps: &[&[Step]]) -
         flush,
         has_journal: true,
         first_was_alone: true,
+        has_slow_links: false,
         workloads: workloads.to_vec(),
         steps: [&steps.concat()[..], &[Heal]].concat(),
     }

@@ -7,12 +7,14 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, spawn_local};
+use tokio::time::{Instant, sleep_until};
 
 use klamm_base::ids::BrokerId;
 
@@ -39,6 +41,8 @@ struct Links {
     cuts: BTreeSet<(Place, Place)>,
     /// Nodes that neither nodes nor clients can reach.
     closed_ports: BTreeSet<Place>,
+    /// Between nodes, in each direction.
+    delay: Duration,
 }
 
 #[derive(Default)]
@@ -87,6 +91,10 @@ impl Network {
         if presence == Presence::Closed {
             self.proxies.borrow()[&place].abort();
         }
+    }
+
+    pub fn slow_down(&self, delay: Duration) {
+        self.links.send_modify(|links| links.delay = delay);
     }
 
     pub fn cut(&self, caller: Place, called: Place) {
@@ -178,15 +186,27 @@ async fn pump(
     route: &Route,
     mut links: watch::Receiver<Links>,
 ) -> io::Result<()> {
-    let mut buffer = vec![0; 16 << 10];
-    loop {
-        let read = from.read(&mut buffer).await.unwrap_or(0);
-        route.wait_until_open(&mut links).await?;
-        if read == 0 {
-            return Ok(());
+    let delay = route.caller.map(|_| links.borrow().delay);
+    let (enter, mut on_the_way) = mpsc::channel(16);
+    let receive = async move {
+        let mut buffer = vec![0; 16 << 10];
+        while let Ok(read @ 1..) = from.read(&mut buffer).await {
+            let due = Instant::now() + delay.unwrap_or_default();
+            let _ = enter.send((due, buffer[..read].to_vec())).await;
         }
-        to.write_all(&buffer[..read]).await?;
-    }
+        Ok(())
+    };
+    let deliver = async {
+        while let Some((due, bytes)) = on_the_way.recv().await {
+            if due > Instant::now() {
+                sleep_until(due).await;
+            }
+            route.wait_until_open(&mut links).await?;
+            to.write_all(&bytes).await?;
+        }
+        route.wait_until_open(&mut links).await
+    };
+    tokio::try_join!(receive, deliver).map(|_| ())
 }
 
 /// Nodes name themselves in the client id of their requests.

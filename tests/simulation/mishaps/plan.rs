@@ -15,6 +15,9 @@ pub struct Plan {
     pub has_journal: bool,
     /// The first node was started alone, so its configuration names no other node.
     pub first_was_alone: bool,
+    /// Bytes between nodes are delayed, and the windows of replication are so small that they fill.
+    #[serde(default)]
+    pub has_slow_links: bool,
     /// In addition to idempotent producers and a consumer, which always run.
     pub workloads: Vec<Workload>,
     pub steps: Vec<Step>,

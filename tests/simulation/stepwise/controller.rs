@@ -119,7 +119,9 @@ impl ActiveController {
                         controller.report_replicas(draft, now, &request),
                         Response::Report,
                     ),
-                    Request::Fetch(_) => unreachable!("controllers get no fetches"),
+                    Request::Fetch(_) | Request::Open(_) | Request::Confirm(_) => {
+                        unreachable!("controllers do not replicate partitions")
+                    }
                 };
                 let reply: Reply = Box::new(move |outcome| {
                     let response = outcome.map_or(Response::NotController, |()| response);

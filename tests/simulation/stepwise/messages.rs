@@ -11,6 +11,7 @@ use kafka_protocol::messages::{
 use klamm_base::ErrorCode;
 use klamm_base::ids::TopicId;
 use klamm_protocol::replicas::{ReportReplicasRequest, ReportReplicasResponse};
+use klamm_protocol::replication::{Content, Open, ToFollower, ToLeader};
 use klamm_replica::fetch::PartitionFetch;
 use klamm_replica::fetch_session::{FetchPartition, FetchTopic, SessionRequest};
 
@@ -18,6 +19,9 @@ use klamm_replica::fetch_session::{FetchPartition, FetchTopic, SessionRequest};
 #[derive(Clone, Debug)]
 pub enum Request {
     Fetch(FetchRequest),
+    /// This and the next one are messages of a stream, and have no response.
+    Open(Open),
+    Confirm(Vec<ToLeader>),
     Register(BrokerRegistrationRequest),
     Heartbeat(BrokerHeartbeatRequest),
     AlterPartition(AlterPartitionRequest),
@@ -27,6 +31,8 @@ pub enum Request {
 #[derive(Clone, Debug)]
 pub enum Response {
     Fetch(FetchResponse),
+    /// Sent without a request.
+    Stream(Vec<ToFollower>),
     Register(BrokerRegistrationResponse),
     Heartbeat(BrokerHeartbeatResponse),
     AlterPartition(AlterPartitionResponse),
@@ -51,6 +57,8 @@ impl Request {
                 let (id, epoch) = (request.session_id, request.session_epoch);
                 format!("Fetch {id}/{epoch}{}", partitions.collect::<String>())
             }
+            Request::Open(open) => format!("{open:?}"),
+            Request::Confirm(messages) => format!("{messages:?}"),
             Request::Register(request) => {
                 format!("Register, previous epoch {}", request.previous_broker_epoch)
             }
@@ -98,6 +106,7 @@ impl Response {
                     partitions.collect::<String>()
                 )
             }
+            Response::Stream(messages) => messages.iter().map(brief_message).collect(),
             Response::Register(response) => {
                 format!(
                     "error {}, epoch {}",
@@ -122,6 +131,21 @@ impl Response {
             Response::NotController => "not the controller".into(),
         }
     }
+}
+
+fn brief_message(message: &ToFollower) -> String {
+    let ToFollower::Part(part) = message else {
+        return " heartbeat".into();
+    };
+    let content = match &part.content {
+        Content::Records {
+            records,
+            high_watermark,
+            ..
+        } => format!("high watermark {high_watermark} {} bytes", records.len()),
+        other => format!("{other:?}"),
+    };
+    format!(" #{} at {}: {content}", part.number, part.offset)
 }
 
 fn topic(id: TopicId) -> FetchTopic {

@@ -18,24 +18,24 @@ keys! {
         /// caught up.
         "replica.lag.time.max.ms" = "30000" => replica_lag_time_max_ms: i64 { millis, at_least(1) }
 
-        /// Longest time that a leader holds the fetch of a follower while there are no new records.
+        /// Longest time that a leader sends nothing to a follower while there are no new records.
         "replica.fetch.wait.max.ms" = "500" => replica_fetch_wait_max_ms: i32 { millis, at_least(0) }
 
-        /// Bytes that a leader collects before it answers the fetch of a follower, for at most
-        /// `replica.fetch.wait.max.ms`.
+        /// Has no effect: a leader sends records at once.
         "replica.fetch.min.bytes" = "1" => replica_fetch_min_bytes: i32 { bytes, at_least(0) }
 
-        /// Maximum bytes of one partition in the answer to a follower. A larger first batch is
-        /// returned whole.
+        /// Maximum bytes of one partition in a message to a follower. A larger first batch is sent
+        /// whole. Four times as much can be unconfirmed.
         "replica.fetch.max.bytes" = "1048576" => replica_fetch_max_bytes: i32 { bytes, at_least(0) }
 
-        /// Maximum bytes of all partitions in the answer to a follower.
+        /// Maximum bytes of all partitions that a follower has not confirmed to its leader. Replicas that
+        /// are not in sync get as much again.
         "replica.fetch.response.max.bytes" = "10485760" => replica_fetch_response_max_bytes: i32 { bytes, at_least(0) }
 
         /// Pause of a follower before it fetches a partition again after an error.
         "replica.fetch.backoff.ms" = "1000" => replica_fetch_backoff_ms: i32 { millis, at_least(0) }
 
-        /// Longest time that a follower waits for an answer of its leader.
+        /// Longest time that a follower waits for a message of its leader.
         "replica.socket.timeout.ms" = "30000" => replica_socket_timeout_ms: i32 { millis, at_least(1) }
 
         /// Bytes per second that a node sends from the replicas in the topic key

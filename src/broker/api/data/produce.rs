@@ -13,9 +13,9 @@
 //! Steps:
 //! 1. Verify transactional batches ([`verification`](super::verification)). The connection's next
 //!    request waits for this.
-//! 2. Validate the batches, without a lock. One with a schema that this node does not know is tried again
-//!    after the registry has caught up. The connection's next request waits for this, too.
-//! 3. Append them under the lock of the partition.
+//! 2. Validate each batch, without a lock. One with a schema that this node does not know is tried again
+//!    ([`unknown_schemas`]). The connection's next request waits for this, too.
+//! 3. Append it under the lock of the partition.
 //! 4. Respond: immediately (acks=1), never (acks=0), or after all appends are committed (acks=all).
 //!
 //! The order of appends is fixed before the connection's next request is handled.
@@ -28,20 +28,20 @@ use kafka_protocol::messages::produce_response::{PartitionProduceResponse, Topic
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse, TopicName};
 
 use super::produce_response::{add_leader_hints, refuse, refuse_all};
+use super::unknown_schemas::{self, Postponed};
 use super::verification::{self, Place, Proofs};
 use crate::api::reply::Reply;
-use crate::api::session::{Context, Session};
+use crate::api::session::Context;
 use klamm_base::ErrorCode;
-use klamm_base::config::TopicConfig;
 use klamm_base::ids::{TimestampMs, TopicId};
 use klamm_base::metadata::access::AclOperation::Write;
 use klamm_base::metadata::access::AclResourceType::{Topic, TransactionalId};
+use klamm_protocol::record::batch::BatchHeader;
 use klamm_protocol::record::batches::batches;
 use klamm_protocol::record::validate::{self, Refusal, Validated};
 use klamm_replica::acknowledgement::{AcknowledgementWait, Unacknowledged};
 use klamm_replica::manager::HostedTopic;
-use klamm_replica::partition::{Acks, PartitionAppend};
-use klamm_storage::producer_state::VerificationGuard;
+use klamm_replica::partition::{Acks, Partition, PartitionAppend};
 
 /// Kafka's own admin client may write to internal topics (`AdminUtils.ADMIN_CLIENT_ID`).
 const ADMIN_CLIENT_ID: &str = "__admin_client";
@@ -71,7 +71,7 @@ pub fn handle(cx: &Context, request: ProduceRequest) -> Reply<ProduceResponse> {
         return refuse(request, code);
     }
     match verification::needed(cx, &request) {
-        Ok(None) => append(cx, request, acks, Proofs::new()),
+        Ok(None) => write_all(cx, request, acks, Proofs::new()),
         Ok(Some(_)) if acks == Acks::None => {
             Reply::Close("a transaction cannot be produced with acks=0")
         }
@@ -80,20 +80,21 @@ pub fn handle(cx: &Context, request: ProduceRequest) -> Reply<ProduceResponse> {
             Reply::Postponed(Box::pin(async move {
                 let proofs = unverified.ask(&session.broker).await;
                 let (session, header) = (&session, &header);
-                append(&Context { session, header }, request, acks, proofs)
+                write_all(&Context { session, header }, request, acks, proofs)
             }))
         }
         Err(code) => refuse(request, code),
     }
 }
 
-fn append(
+/// The steps after the verification.
+fn write_all(
     cx: &Context,
     request: ProduceRequest,
     acks: Acks,
     proofs: Proofs,
 ) -> Reply<ProduceResponse> {
-    let mut walk = Walk {
+    let mut produce = Produce {
         acks,
         timeout: Duration::from_millis(request.timeout_ms.max(0) as u64),
         is_transactional: request.transactional_id.is_some(),
@@ -102,77 +103,20 @@ fn append(
         waiting: Vec::new(),
         failed: false,
         work_bytes: 0,
-        caught_up: None,
-        has_doubts: false,
-        doubted: Vec::new(),
     };
+    let mut postponed = Vec::new();
     let topics = request.topic_data.into_iter().enumerate();
-    let topics = topics.map(|(place, topic)| walk.append_topic(cx, place, topic));
-    let mut response = ProduceResponse::default().with_responses(topics.collect());
-    if walk.doubted.is_empty() {
-        return respond(cx, walk, response);
+    let topics = topics.map(|(place, topic)| produce.write_topic(cx, place, topic, &mut postponed));
+    let response = ProduceResponse::default().with_responses(topics.collect());
+    if postponed.is_empty() {
+        produce.respond(cx, response)
+    } else {
+        unknown_schemas::try_again(cx, produce, postponed, response)
     }
-    let (session, header) = (cx.session.clone(), cx.header.clone());
-    Reply::Postponed(Box::pin(async move {
-        let schemas = session.broker.front.schemas.get();
-        let schemas = schemas.expect("only a registry has doubts");
-        walk.caught_up = Some((schemas.catch_up)().await);
-        walk.work_bytes = 0;
-        let (session, header) = (&session, &header);
-        let cx = &Context { session, header };
-        for (place, topic, data) in std::mem::take(&mut walk.doubted) {
-            let rows = &mut response.responses[place.0];
-            let named = (rows.topic_id, &rows.name);
-            rows.partition_responses[place.1] =
-                walk.append_partition(cx, place, named, Some(&topic), data);
-        }
-        respond(cx, walk, response)
-    }))
 }
 
-fn respond(cx: &Context, walk: Walk, mut response: ProduceResponse) -> Reply<ProduceResponse> {
-    let Walk {
-        acks,
-        timeout,
-        waiting,
-        failed,
-        ..
-    } = walk;
-    if acks == Acks::None {
-        return match failed {
-            false => Reply::Silent,
-            true => Reply::Close(
-                "a produce request with acks=0 failed; closing the connection is the only way to report it",
-            ),
-        };
-    }
-    if failed {
-        add_leader_hints(&mut response, cx.session, cx.version());
-    }
-    if waiting.is_empty() {
-        return Reply::Now(response);
-    }
-    let (session, version) = (cx.session.clone(), cx.version());
-    let wait = AcknowledgementWait::new(waiting);
-    Reply::later(async move {
-        let is_cut_off = || session.broker.is_cut_off();
-        let failures = wait.acknowledged(timeout, is_cut_off).await;
-        if failures.is_empty() {
-            return response;
-        }
-        for ((topic, partition), code) in failures {
-            refuse(
-                &mut response.responses[topic].partition_responses[partition],
-                code,
-                None,
-            );
-        }
-        add_leader_hints(&mut response, &session, version);
-        response
-    })
-}
-
-struct Walk {
+/// What the batches of a request have in common.
+pub(super) struct Produce {
     acks: Acks,
     timeout: Duration,
     /// Whether the request has a transactional id.
@@ -183,20 +127,47 @@ struct Walk {
     waiting: Vec<(Place, Unacknowledged)>,
     failed: bool,
     /// See [`WORK_MAX_BYTES`].
-    work_bytes: usize,
-    /// Set after the schema registry was asked to catch up.
-    caught_up: Option<Result<(), Refusal>>,
-    /// Whether the current batch may only have been rejected because the registry is behind.
-    has_doubts: bool,
-    doubted: Vec<(Place, Arc<HostedTopic>, PartitionProduceData)>,
+    pub work_bytes: usize,
 }
 
-impl Walk {
-    fn append_topic(
+/// The records of a request for one partition.
+pub(super) struct Batch<'a> {
+    pub place: Place,
+    /// The topic as the request names it.
+    pub named: (TopicId, &'a TopicName),
+    pub topic: Option<&'a HostedTopic>,
+    pub data: &'a PartitionProduceData,
+}
+
+impl Batch<'_> {
+    fn header(&self) -> Option<BatchHeader> {
+        Some(batches(self.data.records.as_ref()?).next()?.ok()?.header)
+    }
+}
+
+/// An append, with its number of records.
+type Appended = (PartitionAppend, u64);
+
+/// Why a batch was not appended.
+pub(super) enum Failure {
+    Rejected(Refusal),
+    /// The batch may be valid, if the schema registry of this node is behind.
+    UnknownSchema(Refusal),
+}
+
+impl From<Refusal> for Failure {
+    fn from(refusal: Refusal) -> Self {
+        Self::Rejected(refusal)
+    }
+}
+
+impl Produce {
+    fn write_topic(
         &mut self,
         cx: &Context,
         place: usize,
         topic: TopicProduceData,
+        postponed: &mut Vec<Postponed>,
     ) -> TopicProduceResponse {
         let by_id = cx.version() >= 13;
         let replicas = &cx.broker().replicas;
@@ -213,12 +184,25 @@ impl Walk {
         let is_denied = name.is_some_and(|name| !cx.session.may(Write, Topic, name));
         let partitions = topic.partition_data.into_iter().enumerate();
         let partitions = partitions.map(|(at, data)| {
-            if !is_denied {
-                let named = (topic.topic_id, &topic.name);
-                return self.append_partition(cx, (place, at), named, hosted.as_ref(), data);
+            if is_denied {
+                let denial = Refusal::of(ErrorCode::TopicAuthorizationFailed);
+                return self.refusal_row(cx, data.index, denial);
             }
-            let denial = Refusal::of(ErrorCode::TopicAuthorizationFailed);
-            self.row(cx, data.index, Err(denial))
+            let batch = Batch {
+                place: (place, at),
+                named: (topic.topic_id, &topic.name),
+                topic: hosted.as_deref(),
+                data: &data,
+            };
+            match self.write(cx, &batch) {
+                Ok(appended) => self.finish(cx, &batch, Ok(appended)),
+                Err(Failure::Rejected(refusal)) => self.finish(cx, &batch, Err(refusal)),
+                Err(Failure::UnknownSchema(_)) => {
+                    let (place, topic) = (batch.place, hosted.clone());
+                    postponed.push(Postponed { place, topic, data });
+                    PartitionProduceResponse::default()
+                }
+            }
         });
         let response =
             TopicProduceResponse::default().with_partition_responses(partitions.collect());
@@ -229,191 +213,183 @@ impl Walk {
         }
     }
 
-    fn append_partition(
-        &mut self,
-        cx: &Context,
-        place: Place,
-        named: (TopicId, &TopicName),
-        topic: Option<&Arc<HostedTopic>>,
-        data: PartitionProduceData,
-    ) -> PartitionProduceResponse {
-        let append = || self.append(cx, place, topic.map(|it| &**it), &data);
-        let appended = in_order(cx.session, named, &data, append);
-        if let (true, Some(topic)) = (std::mem::take(&mut self.has_doubts), topic) {
-            self.doubted.push((place, topic.clone(), data));
-            return PartitionProduceResponse::default();
-        }
-        self.row(cx, data.index, appended)
+    /// Validates and appends a batch. Pass the result to [`Self::finish`].
+    pub(super) fn write(&mut self, cx: &Context, batch: &Batch<'_>) -> Result<Appended, Failure> {
+        let (topic, partition) = destination(cx, batch)?;
+        let validated = self.validate(cx, topic, batch)?;
+        let appended = self.append(partition, batch.place, &validated)?;
+        Ok((appended, validated.header().record_count.max(0) as u64))
     }
 
-    fn row(
+    fn validate(
         &mut self,
         cx: &Context,
-        index: i32,
-        appended: Result<PartitionAppend, Refusal>,
-    ) -> PartitionProduceResponse {
-        let mut response = PartitionProduceResponse::default().with_index(index);
-        match appended {
-            Ok(appended) => {
-                response.base_offset = appended.first_offset;
-                response.log_append_time_ms = appended.log_append_time;
-                response.log_start_offset = appended.log_start_offset;
-            }
-            Err(refusal) => {
-                self.failed = true;
-                // Only versions from 8 on have fields for the details. Older clients get only the code.
-                refuse(
-                    &mut response,
-                    refusal.code,
-                    (cx.version() >= 8).then_some(refusal),
-                );
-            }
-        }
-        response
-    }
-
-    fn append(
-        &mut self,
-        cx: &Context,
-        place: Place,
-        topic: Option<&HostedTopic>,
-        data: &PartitionProduceData,
-    ) -> Result<PartitionAppend, Refusal> {
-        let size = data.records.as_ref().map_or(0, |records| records.len());
-        let appended = self.append_to(cx, place, topic, data);
-        let metrics = topic.map_or_else(
-            || cx.broker().metrics.topics.unknown(),
-            HostedTopic::metrics,
-        );
-        match &appended {
-            Ok((_, records)) => metrics.produced(*records, size as u64),
-            Err(refusal) if refusal.code == ErrorCode::MessageTooLarge => {
-                metrics.produce_too_large(size as u64)
-            }
-            Err(_) if self.has_doubts => {}
-            Err(_) => metrics.produce_failed(),
-        }
-        appended.map(|(appended, _)| appended)
-    }
-
-    /// A registration that another node has acknowledged may not have arrived here yet.
-    fn check_schemas(
-        &mut self,
-        cx: &Context,
-        topic: &str,
-        config: &TopicConfig,
-        batch: &Validated,
-    ) -> Result<(), Refusal> {
-        // Dead letters must not wait for ever.
-        if cx.session.node().is_some() {
-            return Ok(());
-        }
-        let Some(schemas) = cx.broker().front.schemas.get() else {
-            let message =
-                "the topic validates schemas, but schema.registry.enable is false on its leader";
-            return Err(Refusal::new(ErrorCode::InvalidRecord, message));
-        };
-        (schemas.check)(topic, config, batch).map_err(|refusal| {
-            self.has_doubts = self.caught_up.is_none();
-            self.caught_up
-                .clone()
-                .and_then(Result::err)
-                .unwrap_or(refusal)
-        })
-    }
-
-    /// Returns the verification of a transactional batch. `None` if its transaction is already open
-    /// in the partition.
-    fn proof(&self, place: Place) -> Result<Option<VerificationGuard>, ErrorCode> {
-        if !self.is_transactional {
-            return Err(ErrorCode::TransactionalIdAuthorizationFailed);
-        }
-        self.proofs.get(&place).copied().transpose()
-    }
-
-    /// Appends a batch. Returns the result and the number of records.
-    fn append_to(
-        &mut self,
-        cx: &Context,
-        place: Place,
-        topic: Option<&HostedTopic>,
-        data: &PartitionProduceData,
-    ) -> Result<(PartitionAppend, u64), Refusal> {
-        let unknown = match cx.version() {
-            13.. => ErrorCode::UnknownTopicId,
-            _ => ErrorCode::UnknownTopicOrPartition,
-        };
-        let topic = topic.ok_or(unknown).map_err(Refusal::of)?;
-        let partition = topic.partition_or_error(data.index).map_err(Refusal::of)?;
-        if cx.session.sent_away.must_leave(cx.broker()) {
-            return Err(Refusal::of(ErrorCode::NotLeaderOrFollower));
-        }
-        if topic.is_internal() && cx.client_id() != ADMIN_CLIENT_ID {
-            return Err(Refusal::new(
-                ErrorCode::InvalidTopicException,
-                "this topic is the cluster's own, which clients cannot write to",
-            ));
-        }
+        topic: &HostedTopic,
+        batch: &Batch<'_>,
+    ) -> Result<Validated, Failure> {
         if self.work_bytes >= WORK_MAX_BYTES {
             let message = format!(
                 "the batches before this one exceed the limit of {WORK_MAX_BYTES} decompressed bytes; send it again"
             );
-            return Err(Refusal::new(ErrorCode::RequestTimedOut, message));
+            return Err(Refusal::new(ErrorCode::RequestTimedOut, message).into());
         }
         let config = topic.config();
-        let batch = validate::validate_counting(
-            data.records.as_ref(),
+        let validated = validate::validate_counting(
+            batch.data.records.as_ref(),
             &config,
             cx.version(),
             self.now,
             &mut self.work_bytes,
         )
         .inspect_err(|it| self.work_bytes += it.record_errors.len() * RECORD_ERROR_BYTES)?;
-        if config.validates_keys || config.validates_values {
-            self.check_schemas(cx, topic.name(), &config, &batch)?;
+        let has_schemas = config.validates_keys || config.validates_values;
+        // Nodes write dead letters, which must not wait for ever.
+        if !has_schemas || cx.session.node().is_some() {
+            return Ok(validated);
         }
-        let guard = if batch.header().is_transactional() {
-            self.proof(place).map_err(Refusal::of)?
-        } else {
-            None
+        let Some(schemas) = cx.broker().front.schemas.get() else {
+            let message =
+                "the topic validates schemas, but schema.registry.enable is false on its leader";
+            return Err(Refusal::new(ErrorCode::InvalidRecord, message).into());
         };
-        let appended = partition.append_records_to_leader(&batch, guard, self.acks, self.now)?;
-        if let Some(offset) = appended.commits_at {
-            self.waiting.push((
-                place,
-                Unacknowledged {
-                    partition,
-                    acks: self.acks,
-                    led_since: appended.led_since,
-                    offset,
-                },
-            ));
+        (schemas.check)(topic.name(), &config, &validated).map_err(Failure::UnknownSchema)?;
+        Ok(validated)
+    }
+
+    fn append(
+        &mut self,
+        partition: Arc<Partition>,
+        place: Place,
+        batch: &Validated,
+    ) -> Result<PartitionAppend, Refusal> {
+        let mut guard = None;
+        if batch.header().is_transactional() {
+            if !self.is_transactional {
+                return Err(Refusal::of(ErrorCode::TransactionalIdAuthorizationFailed));
+            }
+            // There is no proof if the transaction is already open in the partition.
+            let proof = self.proofs.get(&place).copied();
+            guard = proof.transpose().map_err(Refusal::of)?;
         }
-        Ok((appended, batch.header().record_count.max(0) as u64))
+        let appended = partition.append_records_to_leader(batch, guard, self.acks, self.now)?;
+        if let Some(offset) = appended.commits_at {
+            let append = Unacknowledged {
+                partition,
+                acks: self.acks,
+                led_since: appended.led_since,
+                offset,
+            };
+            self.waiting.push((place, append));
+        }
+        Ok(appended)
+    }
+
+    /// Counts the final result of a batch, and returns its row of the response.
+    pub(super) fn finish(
+        &mut self,
+        cx: &Context,
+        batch: &Batch<'_>,
+        result: Result<Appended, Refusal>,
+    ) -> PartitionProduceResponse {
+        let (index, records) = (batch.data.index, batch.data.records.as_ref());
+        let bytes = records.map_or(0, |records| records.len() as u64);
+        let unknown = || cx.broker().metrics.topics.unknown();
+        let metrics = batch.topic.map_or_else(unknown, HostedTopic::metrics);
+        let refusal = match result {
+            Ok((appended, records)) => {
+                metrics.produced(records, bytes);
+                return PartitionProduceResponse::default()
+                    .with_index(index)
+                    .with_base_offset(appended.first_offset)
+                    .with_log_append_time_ms(appended.log_append_time)
+                    .with_log_start_offset(appended.log_start_offset);
+            }
+            Err(refusal) => refusal,
+        };
+        if refusal.code == ErrorCode::MessageTooLarge {
+            metrics.produce_too_large(bytes);
+        } else {
+            metrics.produce_failed();
+        }
+        if let Some(header) = batch.header().filter(|_| refusal.code.is_retriable()) {
+            let rejected = cx.session.rejected_batches.get_or_init(Box::default);
+            (rejected.lock()).add((batch.named, index), &header, refusal.code);
+        }
+        self.refusal_row(cx, index, refusal)
+    }
+
+    fn refusal_row(&mut self, cx: &Context, index: i32, why: Refusal) -> PartitionProduceResponse {
+        self.failed = true;
+        let mut row = PartitionProduceResponse::default().with_index(index);
+        // Only versions from 8 on have fields for the details. Older clients get only the code.
+        refuse(&mut row, why.code, (cx.version() >= 8).then_some(why));
+        row
+    }
+
+    pub(super) fn respond(
+        self,
+        cx: &Context,
+        mut response: ProduceResponse,
+    ) -> Reply<ProduceResponse> {
+        if self.acks == Acks::None && self.failed {
+            return Reply::Close(
+                "a produce request with acks=0 failed; closing the connection is the only way to report it",
+            );
+        }
+        if self.acks == Acks::None {
+            return Reply::Silent;
+        }
+        if self.failed {
+            add_leader_hints(&mut response, cx.session, cx.version());
+        }
+        if self.waiting.is_empty() {
+            return Reply::Now(response);
+        }
+        let (session, version, timeout) = (cx.session.clone(), cx.version(), self.timeout);
+        let wait = AcknowledgementWait::new(self.waiting);
+        Reply::later(async move {
+            let is_cut_off = || session.broker.is_cut_off();
+            let failures = wait.acknowledged(timeout, is_cut_off).await;
+            if failures.is_empty() {
+                return response;
+            }
+            for ((topic, partition), code) in failures {
+                let row = &mut response.responses[topic].partition_responses[partition];
+                refuse(row, code, None);
+            }
+            add_leader_hints(&mut response, &session, version);
+            response
+        })
     }
 }
 
-/// Runs `append`, unless the producer must first send its previous batch again.
-fn in_order(
-    session: &Session,
-    topic: (TopicId, &TopicName),
-    data: &PartitionProduceData,
-    append: impl FnOnce() -> Result<PartitionAppend, Refusal>,
-) -> Result<PartitionAppend, Refusal> {
-    let (rejected, partition) = (&session.rejected_batches, (topic, data.index));
-    let header = || Some(batches(data.records.as_ref()?).next()?.ok()?.header);
-    let previous = rejected
-        .get()
-        .and_then(|it| it.lock().take_previous(partition, &header()?));
-    let appended = previous.map_or_else(append, |code| Err(Refusal::of(code)));
-    if let Err(refusal) = &appended
-        && refusal.code.is_retriable()
-        && let Some(header) = header()
+/// The partition of a batch, if this client may write to it now.
+fn destination<'a>(
+    cx: &Context,
+    batch: &Batch<'a>,
+) -> Result<(&'a HostedTopic, Arc<Partition>), Refusal> {
+    let index = batch.data.index;
+    // The producer must first send its previous batch again.
+    if let Some(rejected) = cx.session.rejected_batches.get()
+        && let Some(header) = batch.header()
+        && let Some(code) = rejected.lock().take_previous((batch.named, index), &header)
     {
-        rejected
-            .get_or_init(Box::default)
-            .lock()
-            .add(partition, &header, refusal.code);
+        return Err(Refusal::of(code));
     }
-    appended
+    let unknown = match cx.version() {
+        13.. => ErrorCode::UnknownTopicId,
+        _ => ErrorCode::UnknownTopicOrPartition,
+    };
+    let topic = batch.topic.ok_or(unknown).map_err(Refusal::of)?;
+    let partition = topic.partition_or_error(index).map_err(Refusal::of)?;
+    if cx.session.sent_away.must_leave(cx.broker()) {
+        return Err(Refusal::of(ErrorCode::NotLeaderOrFollower));
+    }
+    if topic.is_internal() && cx.client_id() != ADMIN_CLIENT_ID {
+        return Err(Refusal::new(
+            ErrorCode::InvalidTopicException,
+            "this topic is the cluster's own, which clients cannot write to",
+        ));
+    }
+    Ok((topic, partition))
 }

@@ -480,6 +480,7 @@ fn follower_that_waits_for_its_disk_is_woken_after_a_change_of_the_metadata() {
     follower.apply(&now, false, config.clone(), true, NOW);
     append(&leader, 0, EPOCH, 2);
     let work = Work {
+        later: Vec::new(),
         partition: id(0),
         leader_epoch: EPOCH,
         offset: 0,

@@ -30,6 +30,7 @@ fn plan(replicas: usize, flush: Flush) -> Plan {
         flush,
         has_journal: true,
         first_was_alone: false,
+        has_slow_links: false,
         workloads: Vec::new(),
         steps: Vec::new(),
     }

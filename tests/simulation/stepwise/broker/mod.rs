@@ -7,8 +7,9 @@
 
 mod coordinator;
 mod leading;
+mod streams;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::task::{Context, Waker};
@@ -19,6 +20,8 @@ use uuid::Uuid;
 
 use self::coordinator::Coordinator;
 use self::leading::{WaitingFetch, WaitingProduce};
+use self::streams::Served;
+use super::cluster::ConnectionId;
 use super::messages::{Request, Response};
 use super::plan::Plan;
 use klamm_base::ErrorCode;
@@ -30,6 +33,7 @@ use klamm_base::metrics::Metrics;
 use klamm_base::time::Mono;
 use klamm_controller::testing::{heartbeat, registration};
 use klamm_protocol::peer::Purpose;
+use klamm_protocol::replication::ToFollower;
 use klamm_replica::fetch_follower::FollowerSessions;
 use klamm_replica::fetcher::{
     FetchOptions, FetcherKey, Fetchers, Performed, Unflushed, Work, perform,
@@ -37,6 +41,7 @@ use klamm_replica::fetcher::{
 use klamm_replica::isr_changes::{IsrChange, IsrChanges};
 use klamm_replica::manager::ReplicaManager;
 use klamm_replica::partition::Partition;
+use klamm_replica::sender::Senders;
 use klamm_storage::{LogManager, LogManagerConfig};
 
 pub const TOPIC: &str = "t";
@@ -57,6 +62,9 @@ pub type CallId = u64;
 pub struct Outbox {
     pub requests: Vec<(BrokerId, Purpose, Request)>,
     pub responses: Vec<(CallId, Response)>,
+    pub streamed: Vec<(ConnectionId, Vec<ToFollower>)>,
+    /// Streams that this leader ends.
+    pub closed: Vec<ConnectionId>,
     /// Acknowledged records: partition, offset, value.
     pub acknowledged: Vec<(i32, Offset, u64)>,
 }
@@ -106,6 +114,11 @@ pub struct Broker {
     writing: BTreeMap<FetcherKey, Vec<Work>>,
     pub is_pool_busy: bool,
     flushing: BTreeMap<FetcherKey, (Vec<Performed>, Unflushed)>,
+    /// This follower uses streams, and has opened them to these leaders.
+    streams: bool,
+    connected: BTreeSet<BrokerId>,
+    senders: Senders,
+    served: BTreeMap<ConnectionId, Served>,
     sessions: FollowerSessions,
     next_session: i32,
     fetches: Vec<WaitingFetch>,
@@ -167,6 +180,10 @@ impl Broker {
             writing: BTreeMap::new(),
             is_pool_busy: false,
             flushing: BTreeMap::new(),
+            streams: false,
+            connected: BTreeSet::new(),
+            senders: Senders::default(),
+            served: BTreeMap::new(),
             sessions: FollowerSessions::default(),
             next_session: 0,
             fetches: Vec::new(),
@@ -270,14 +287,16 @@ impl Broker {
     /// Does everything that can be done now without another event.
     pub fn work(&mut self, now: Moment, out: &mut Outbox) {
         self.answer_fetches(now, out);
-        self.apply_fetched(now);
+        self.serve_streams(now, out);
+        self.follow_level(now);
+        self.apply_fetched(now, out);
         self.finish_produces(now, out);
         self.coordinator
             .take_if(|it| it.respond(&mut out.acknowledged).is_err());
         if self.epoch >= 0 {
             self.change_isrs(now, out);
         }
-        if matches!(self.stage, Stage::Serving | Stage::Leaving) {
+        if self.may_copy() && !self.streams {
             let options = self.fetch_options();
             for (key, fetcher) in self.fetchers.iter() {
                 let mut fetcher = fetcher.lock();
@@ -294,6 +313,12 @@ impl Broker {
     /// Takes the response to the oldest request on a connection.
     pub fn answered(&mut self, key: FetcherKey, response: Response, now: Moment) {
         match response {
+            Response::Stream(messages) => {
+                let key = self.fetcher_of(key.0).expect("it has opened the stream");
+                let mut fetcher = self.fetchers.get(key).expect("it exists").lock();
+                messages.into_iter().for_each(|it| fetcher.received(it));
+            }
+            Response::Fetch(_) if self.streams => {}
             Response::Fetch(response) => self.fetched.entry(key).or_default().push_back(response),
             Response::Register(response) => {
                 self.registering = false;
@@ -337,8 +362,14 @@ impl Broker {
         if key.1 == Purpose::Control {
             return self.controller_failed(now);
         }
-        self.fetched.remove(&key);
-        if let Some(fetcher) = self.fetchers.get(key) {
+        if self.streams != (key.1 == Purpose::Stream) {
+            return;
+        }
+        self.connected.remove(&key.0);
+        if let Some(key) = self.fetcher_of(key.0)
+            && let Some(fetcher) = self.fetchers.get(key)
+        {
+            self.fetched.entry(key).or_default().clear();
             fetcher.lock().disconnected(now.mono);
         }
     }
@@ -350,13 +381,20 @@ impl Broker {
 
     // ---- As a follower ----
 
-    fn apply_fetched(&mut self, now: Moment) {
+    fn may_copy(&self) -> bool {
+        matches!(self.stage, Stage::Serving | Stage::Leaving)
+    }
+
+    fn apply_fetched(&mut self, now: Moment, out: &mut Outbox) {
         let keys: Vec<FetcherKey> = self.fetched.keys().copied().collect();
         for key in keys {
             let Some(fetcher) = self.fetchers.get(key).cloned() else {
                 continue;
             };
             loop {
+                if self.streams {
+                    self.confirm(key, now, out);
+                }
                 if self.is_pool_busy && self.writing.contains_key(&key) {
                     break;
                 }
@@ -374,10 +412,13 @@ impl Broker {
                         .remove(&key)
                         .expect("the partition was found above");
                     fetcher.lock().performed(performed, now.mono);
+                    continue;
                 }
                 let next = self.fetched.get_mut(&key).and_then(VecDeque::pop_front);
-                let Some(response) = next else { break };
-                let work = fetcher.lock().answered(response, now.mono);
+                let answered = next.map(|response| fetcher.lock().answered(response, now.mono));
+                let Some(work) = answered.or_else(|| self.streamed_work(key, now)) else {
+                    break;
+                };
                 self.writing.insert(key, work);
             }
         }

@@ -13,6 +13,7 @@ use crate::stepwise::messages::{Request, Response};
 use klamm_base::ids::BrokerId;
 use klamm_controller::testing::Origin;
 use klamm_protocol::peer::Purpose;
+use klamm_protocol::replication::ToFollower;
 
 impl Cluster {
     pub(super) fn arrival(&mut self, from: BrokerId, to: BrokerId, after: Time) -> Time {
@@ -21,7 +22,8 @@ impl Cluster {
             0 => self.random.below(50 * MS),
             _ => 50 + self.random.below(MS),
         };
-        (self.now + delay).max(held).max(after + 1)
+        let distance = u64::from(self.plan.has_slow_links && from != to) * 20 * MS;
+        (self.now + distance + delay).max(held).max(after + 1)
     }
 
     pub(super) fn send(
@@ -60,9 +62,10 @@ impl Cluster {
             self.node(from).isr_call = call;
         }
         self.note(|| format!("{from} → {to} {purpose:?} call {call}: {}", request.brief()));
-        self.connections[connection]
-            .unanswered
-            .push_back((call, now));
+        if !matches!(request, Request::Confirm(_)) {
+            let unanswered = &mut self.connections[connection].unanswered;
+            unanswered.push_back((call, now));
+        }
         if called.is_none() {
             // The connection is refused.
             self.close(connection);
@@ -91,12 +94,19 @@ impl Cluster {
             self.close(connection);
             return Ok(());
         }
-        self.connections[connection]
-            .responses
-            .push_back((call, None));
-        self.calls.insert(call, connection);
+        if purpose != Purpose::Stream {
+            let responses = &mut self.connections[connection].responses;
+            responses.push_back((call, None));
+            self.calls.insert(call, connection);
+        }
         let (from, to) = (caller.0, called.0);
         match request {
+            Request::Open(open) => self.with_broker(to, |broker, _, _| {
+                broker.open_stream(connection, from, open);
+            }),
+            Request::Confirm(messages) => self.with_broker(to, |broker, _, _| {
+                broker.confirmed(connection, messages);
+            }),
             Request::Fetch(request) => self.with_broker(to, |broker, now, out| {
                 broker.fetch(call, from, purpose, request, now, out);
             }),
@@ -160,6 +170,16 @@ impl Cluster {
         }
     }
 
+    /// Sends messages of a leader in a stream.
+    pub(super) fn stream(&mut self, connection: ConnectionId, messages: Vec<ToFollower>) {
+        let of = &self.connections[connection];
+        let at = self.arrival(of.called.0, of.caller.0, of.arrivals[1]);
+        self.connections[connection].arrivals[1] = at;
+        self.next_id += 1;
+        let response = Response::Stream(messages);
+        self.at(at, Event::Return(connection, self.next_id, response));
+    }
+
     pub(super) fn returned(
         &mut self,
         connection: ConnectionId,
@@ -172,11 +192,11 @@ impl Cluster {
         }
         let (caller, called, purpose) = (of.caller, of.called, of.purpose);
         let first = of.unanswered.pop_front();
-        assert_eq!(
-            first.map(|(call, _)| call),
-            Some(call),
-            "responses in order"
-        );
+        if purpose == Purpose::Stream {
+            of.unanswered.push_back((call, self.now));
+        } else {
+            assert_eq!(first.map(|it| it.0), Some(call), "responses in order");
+        }
         self.note(|| {
             format!(
                 "{} ← {} {purpose:?} call {call}: {}",

@@ -60,7 +60,7 @@ enum Event {
     Fault,
 }
 
-type ConnectionId = usize;
+pub type ConnectionId = usize;
 
 struct Connection {
     caller: (BrokerId, Uuid),
@@ -68,7 +68,8 @@ struct Connection {
     purpose: Purpose,
     /// The caller still uses it.
     is_open: bool,
-    /// Requests without a response at the caller, with the time of sending.
+    /// Requests without a response at the caller, with the time of sending. A stream has one entry,
+    /// with the time of its last message.
     unanswered: VecDeque<(CallId, Time)>,
     /// Requests at the called node in order, with their responses if they are ready.
     responses: VecDeque<(CallId, Option<Response>)>,

@@ -204,6 +204,12 @@ impl Cluster {
         for (call, response) in out.responses {
             self.respond(call, response);
         }
+        for (connection, messages) in out.streamed {
+            self.stream(connection, messages);
+        }
+        for connection in out.closed {
+            self.close(connection);
+        }
         self.run_controller(id);
         Ok(())
     }

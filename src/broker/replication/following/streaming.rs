@@ -1,0 +1,89 @@
+//! Copies from a replication stream (decision 0052).
+
+use std::future::{pending, poll_fn};
+use std::io;
+
+use super::task::Task;
+use klamm_network::connection::Duplex;
+use klamm_network::peer::Route;
+use klamm_protocol::replication::ToFollower;
+
+/// A frame has at least one batch, whose size the settings of its topic limit.
+const MAX_FRAME: usize = i32::MAX as usize;
+
+impl Task {
+    /// Returns when the task is over, or the connection has failed.
+    pub(super) async fn stream(&mut self) {
+        while !self.fetcher.lock().may_connect(self.broker.clock.mono()) {
+            self.wait(None, pending::<()>()).await;
+            if self.is_over {
+                return;
+            }
+        }
+        let connecting = self.broker.peers.stream(self.key.0);
+        match self.stop.run_until_cancelled(connecting).await {
+            None => self.is_over = true,
+            Some(Err(error)) => self.disconnected(&error),
+            Some(Ok((duplex, route))) => {
+                if let Err(error) = self.follow_stream(duplex, route).await {
+                    self.disconnected(&error);
+                }
+            }
+        }
+    }
+
+    async fn follow_stream(&mut self, mut duplex: Duplex, route: Route) -> io::Result<()> {
+        let open = self.fetcher.lock().open_stream(&self.options, self.key.1);
+        open.write(&mut duplex.outbox);
+        let timeout = self.timeout();
+        let mut expires = self.broker.clock.mono() + timeout;
+        while !self.is_over {
+            if route.is_outdated() {
+                // This is no failure of the leader, which may already answer at its new address.
+                self.fetcher.lock().disconnected(self.broker.clock.mono());
+                break;
+            }
+            self.apply_and_confirm(&mut duplex);
+            let exchange = poll_fn(|cx| {
+                let _ = duplex.poll_send(cx)?;
+                duplex.poll_receive(cx)
+            });
+            let received = self.wait(Some(expires), exchange).await.transpose()?;
+            let now = self.broker.clock.mono();
+            if received.is_some() {
+                expires = now + timeout;
+                self.connected();
+                let mut fetcher = self.fetcher.lock();
+                while let Some(frame) = duplex.next_frame(MAX_FRAME)? {
+                    let message = ToFollower::read(frame).map_err(io::Error::other)?;
+                    if message == ToFollower::Heartbeat {
+                        duplex.release_memory();
+                    }
+                    fetcher.received(message);
+                }
+            } else if expires <= now {
+                let reason = format!("the leader has sent nothing for {timeout:?}");
+                return Err(io::Error::new(io::ErrorKind::TimedOut, reason));
+            }
+        }
+        Ok(())
+    }
+
+    /// Does all work that needs no wait. Everything that is done shares one write to the leader.
+    fn apply_and_confirm(&self, duplex: &mut Duplex) {
+        let now = self.broker.clock.mono();
+        loop {
+            let mut fetcher = self.fetcher.lock();
+            let position = |id: &_, epoch| self.position(id, epoch);
+            for message in fetcher.next_messages(&self.options, now, position) {
+                message.write(&mut duplex.outbox);
+            }
+            let work = fetcher.take_work(now);
+            drop(fetcher);
+            if work.is_empty() {
+                return;
+            }
+            self.apply(work);
+        }
+    }
+}

@@ -1,0 +1,186 @@
+//! The leader's side of throttles: whether a follower gets records that the partition holds back, and
+//! what they are charged to.
+
+use std::sync::Arc;
+
+use klamm_base::ErrorCode;
+use klamm_base::ids::{BrokerId, Offset};
+use klamm_base::time::Mono;
+use klamm_protocol::record::batches::batches;
+
+use crate::fetch_session::FetchPartition;
+use crate::fetch_subscription::{Place, Subscription};
+use crate::isolation::Isolation;
+use crate::isr_tracker::FollowerIdentity;
+use crate::partition::{
+    Backlog, FollowerFetch, FollowerRead, Partition, PartitionRead, ReadRequest, Restriction,
+};
+use crate::throttle::{Limit, Lines, Marks, NO_TURN, Throttles, Turn};
+
+/// Most bytes of exempt records for a follower that waits for its turn, and so names no limit.
+const EXEMPT_BYTES: usize = 1 << 20;
+
+/// What to do with a backlog, and the most bytes of one read.
+pub(super) fn read_limit(wanted: &FetchPartition) -> (Backlog, usize) {
+    match wanted.max_bytes {
+        NO_TURN => (Backlog::Hold, EXEMPT_BYTES),
+        bytes => (Backlog::Check, bytes.max(0) as usize),
+    }
+}
+
+impl<'a> FollowerFetch<'a> {
+    /// A read of what a follower has named, which is no progress.
+    pub(super) fn of(
+        wanted: &FetchPartition,
+        from: FollowerIdentity,
+        subscription: &'a Arc<Subscription>,
+        place: Place,
+    ) -> Self {
+        let (backlog, max_bytes) = read_limit(wanted);
+        Self {
+            from,
+            is_progress: false,
+            request: ReadRequest {
+                offset: wanted.fetch_offset,
+                max_bytes,
+                at_least_one_batch: true,
+                current_leader_epoch: wanted.current_leader_epoch,
+                last_fetched_epoch: wanted.last_fetched_epoch,
+                isolation: Isolation::ReadUncommitted,
+            },
+            sent_to: None,
+            log_start: wanted.log_start_offset,
+            subscription,
+            place,
+            backlog,
+            has_readers: wanted.has_readers,
+        }
+    }
+}
+
+/// Reads a partition. Records that it holds back are read if the throttles permit. With `is_first`, their
+/// first batch ignores the limit.
+pub(super) fn read_throttled(
+    partition: &Arc<Partition>,
+    mut fetch: FollowerFetch<'_>,
+    lines: &mut Lines<Place>,
+    is_first: bool,
+    now: Mono,
+) -> Result<(FollowerRead, Option<Pass>), ErrorCode> {
+    let read = partition.read_for_follower(&fetch)?;
+    let Some(restriction) = read.restriction.filter(|it| it.is_held) else {
+        lines.leave(fetch.place);
+        return Ok((read, Some(Pass::Exempt)));
+    };
+    let has_turn = fetch.backlog != Backlog::Hold;
+    let has_room = fetch.request.max_bytes > 0 || fetch.request.at_least_one_batch;
+    let request = || Pass::request(lines, fetch.place, restriction, has_turn, now);
+    let Some(pass) = has_room.then(request).flatten() else {
+        return Ok((read, None));
+    };
+    (fetch.is_progress, fetch.backlog) = (false, Backlog::Read);
+    fetch.request.max_bytes = fetch.request.max_bytes.min(pass.bytes());
+    // A throttled read is often smaller than a batch. It must make progress even if busy
+    // partitions come first in every response.
+    fetch.request.at_least_one_batch |= is_first || matches!(pass, Pass::Turn(..));
+    let permitted = FollowerRead {
+        isr_change_is_due: read.isr_change_is_due,
+        ..partition.read_for_follower(&fetch)?
+    };
+    Ok((permitted, Some(pass)))
+}
+
+/// The permission for one read of records that a throttle may apply to.
+pub(super) enum Pass {
+    /// The leader's throttle pays.
+    Turn(Limit, Turn),
+    /// The credit of the follower pays, up to this size.
+    Credit(usize),
+    /// The leader has no limit. The follower may have one.
+    Unlimited,
+    /// The high watermark waits for the follower.
+    Exempt,
+}
+
+impl Pass {
+    /// `None` if the partition must wait. `follower_has_turn` is true also for a follower without a
+    /// throttle.
+    fn request(
+        lines: &mut Lines<Place>,
+        place: Place,
+        restriction: Restriction,
+        follower_has_turn: bool,
+        now: Mono,
+    ) -> Option<Self> {
+        let limit = lines.throttles().limit_of(restriction.marks);
+        match limit.filter(|_| follower_has_turn) {
+            Some(limit) => {
+                if let Some(turn) = lines.take_turn(limit, place, now) {
+                    return Some(Pass::Turn(limit, turn));
+                }
+            }
+            None => lines.leave(place),
+        }
+        if limit.is_none() && follower_has_turn {
+            return Some(Pass::Unlimited);
+        }
+        // Kafka's throttle covers all records.
+        let has_credit = restriction.credit > 0 && limit != Some(Limit::Listed);
+        has_credit.then_some(Pass::Credit(restriction.credit))
+    }
+
+    fn bytes(&self) -> usize {
+        match self {
+            Pass::Turn(_, turn) => turn.bytes(),
+            Pass::Credit(bytes) => *bytes,
+            Pass::Unlimited | Pass::Exempt => usize::MAX,
+        }
+    }
+}
+
+/// A read that is charged when its records are in memory. Its size is not known earlier.
+pub(super) struct Bill {
+    marks: Marks,
+    pass: Pass,
+}
+
+impl Bill {
+    pub(super) fn new(marks: Marks, pass: Pass) -> Self {
+        Self { marks, pass }
+    }
+
+    /// Whether a throttle of the leader or of the follower applies.
+    pub(super) fn is_limited(&self, follower_is_throttled: bool) -> bool {
+        match self.pass {
+            Pass::Turn(..) | Pass::Credit(_) => true,
+            Pass::Unlimited => follower_is_throttled,
+            Pass::Exempt => false,
+        }
+    }
+
+    /// `offset` is the one that `follower` has fetched.
+    pub(super) fn settle(
+        self,
+        read: &mut PartitionRead,
+        follower: BrokerId,
+        offset: Offset,
+        throttles: &Throttles,
+    ) {
+        // The follower discards an incomplete last batch, which would waste a part of the rate. A
+        // malformed batch is sent, so that the follower reports it.
+        let mut complete = batches(&read.records);
+        if complete.all(|batch| batch.is_ok()) && complete.position() > 0 {
+            read.len = complete.position();
+            read.records.truncate(read.len);
+        }
+        read.is_exempt = matches!(self.pass, Pass::Credit(_) | Pass::Exempt);
+        let limit = match self.pass {
+            Pass::Turn(limit, _) => Some(limit),
+            _ => None,
+        };
+        throttles.count(self.marks, limit, read.len);
+        if let Pass::Credit(_) = self.pass {
+            read.partition.spend_credit(follower, offset, read.len);
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! A stream between a leader and a follower with real logs, in simulated time. Both sides act only on the
+//! signals and deadlines that their tasks wait for.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::fetcher::{FetchOptions, SharedFetcher, Work, perform};
+use crate::sender::{Read, Senders, SharedSender};
+use crate::testing::{NOW, Replicas, flushed_position, follower};
+use crate::throttle::Throttles;
+use klamm_base::time::Mono;
+use klamm_protocol::peer::Purpose;
+use klamm_protocol::replication::{ToFollower, ToLeader};
+
+pub struct Link {
+    pub senders: Senders,
+    pub sender: SharedSender,
+    fetcher: Arc<SharedFetcher>,
+    options: FetchOptions,
+    /// In each direction.
+    pub delay: Duration,
+    to_leader: VecDeque<(Mono, ToLeader)>,
+    to_follower: VecDeque<(Mono, ToFollower)>,
+    /// The writes of this partition do not end.
+    pub hung: Option<i32>,
+    unfinished: Vec<Work>,
+    /// The follower has something new to tell.
+    pub has_news: bool,
+    /// Times that one of the two sides was woken.
+    pub wake_ups: usize,
+    /// Bytes of records that were sent, by partition.
+    pub sent: Vec<usize>,
+    /// The partition of each number.
+    started: Vec<i32>,
+}
+
+impl Link {
+    pub fn open(fetcher: Arc<SharedFetcher>, options: FetchOptions, sent: Arc<Throttles>) -> Self {
+        let open = fetcher.lock().open_stream(&options, Purpose::Fetch);
+        let senders = Senders::default();
+        Self {
+            sender: senders.open(2, &open, sent),
+            senders,
+            fetcher,
+            options,
+            delay: Duration::ZERO,
+            to_leader: VecDeque::new(),
+            to_follower: VecDeque::new(),
+            hung: None,
+            unfinished: Vec::new(),
+            has_news: true,
+            wake_ups: 0,
+            sent: vec![0; 100],
+            started: Vec::new(),
+        }
+    }
+
+    /// How often a partition was started.
+    pub fn starts(&self, partition: i32) -> usize {
+        self.started.iter().filter(|it| **it == partition).count()
+    }
+
+    pub fn lead(&mut self, leader: &Replicas, now: Mono) {
+        let mut sender = self.sender.lock();
+        let mut is_woken = sender.signal.take() || sender.next_deadline() <= now;
+        while let Some((_, message)) = self.to_leader.pop_front_if(|(at, _)| *at <= now) {
+            sender.receive(message);
+            is_woken = true;
+        }
+        self.wake_ups += usize::from(is_woken);
+        while std::mem::take(&mut is_woken) {
+            let mut round = sender
+                .read(&leader.manager, follower(2), true, now)
+                .unwrap();
+            is_woken = !round.cold.is_empty();
+            let loaded = round.cold.into_iter().map(Read::load).collect();
+            round.messages.extend(sender.loaded(loaded));
+            for message in round.messages {
+                if let ToFollower::Part(part) = &message {
+                    self.sent[self.started[part.number as usize] as usize] += part.content.bytes();
+                }
+                self.to_follower.push_back((now + self.delay, message));
+            }
+        }
+    }
+
+    pub fn follow(&mut self, replicas: &Replicas, now: Mono) {
+        let mut fetcher = self.fetcher.lock();
+        self.has_news |= fetcher.next_deadline().is_some_and(|at| at <= now);
+        while let Some((_, message)) = self.to_follower.pop_front_if(|(at, _)| *at <= now) {
+            fetcher.received(message);
+            self.has_news = true;
+        }
+        self.wake_ups += usize::from(self.has_news);
+        while std::mem::take(&mut self.has_news) {
+            let position =
+                |id: &(_, i32), epoch| flushed_position(&replicas.partition(id.1), epoch);
+            for message in fetcher.next_messages(&self.options, now, position) {
+                if let ToLeader::Start { partition, .. } = message {
+                    self.started.push(partition);
+                }
+                self.to_leader.push_back((now + self.delay, message));
+            }
+            self.unfinished.extend(fetcher.take_work(now));
+            let ends = |work: &mut Work| Some(work.partition.1) != self.hung;
+            let work: Vec<Work> = self.unfinished.extract_if(.., ends).collect();
+            self.has_news = !work.is_empty();
+            fetcher.performed(perform(&replicas.manager, work, NOW).0, now);
+        }
+    }
+}

@@ -1,0 +1,228 @@
+//! Streams over a link with a round trip of 20 ms.
+
+pub mod link;
+
+use self::link::Link;
+use super::*;
+use crate::fetcher::{FetchOptions, Fetchers};
+use crate::testing::{
+    BROKER_EPOCH, OWN, Replicas, append, append_value, follower, registration, replica_manager,
+};
+use klamm_base::config::topic::{Flush, TopicConfig};
+use klamm_base::ids::Offset;
+use klamm_protocol::peer::Purpose;
+
+const ROUND_TRIP_MS: u64 = 20;
+const WINDOW: usize = 100_000;
+const PART: usize = 10_000;
+const OPTIONS: FetchOptions = FetchOptions {
+    replica_id: 2,
+    replica_epoch: BROKER_EPOCH,
+    max_wait: Duration::from_millis(500),
+    min_bytes: 1,
+    max_bytes: WINDOW as i32,
+    partition_max_bytes: PART as i32,
+    max_pause: Duration::from_secs(1),
+};
+
+struct Pair {
+    leader: Replicas,
+    follower: Replicas,
+    link: Link,
+    now: Mono,
+}
+
+impl Pair {
+    /// The follower is in the ISR of the first partitions, and outside of that of the others.
+    fn new(in_sync: usize, joining: usize) -> Self {
+        let mut partitions = vec![registration(OWN, &[1, 2]); in_sync];
+        partitions.extend(vec![registration(OWN, &[1]); joining]);
+        let [leader, follower] = [OWN, 2].map(|id| {
+            let mut replicas = Replicas {
+                manager: replica_manager(id),
+                // The high watermark must not wait for the threads that flush.
+                config: TopicConfig {
+                    flush: Flush::Background,
+                    ..TopicConfig::default()
+                },
+                partitions: partitions.clone(),
+            };
+            replicas.apply();
+            replicas
+        });
+        let mut fetchers = Fetchers::default();
+        fetchers.follow(2, &follower.topic(), &follower.config);
+        let fetcher = fetchers.get((OWN, Purpose::Fetch)).unwrap().clone();
+        let mut link = Link::open(fetcher, OPTIONS, Arc::default());
+        link.delay = Duration::from_millis(ROUND_TRIP_MS / 2);
+        Self {
+            leader,
+            follower,
+            link,
+            now: Mono::ZERO,
+        }
+    }
+
+    fn run(&mut self, millis: u64) {
+        for _ in 0..millis {
+            self.link.lead(&self.leader, self.now);
+            self.now = self.now + Duration::from_millis(1);
+            self.link.follow(&self.follower, self.now);
+        }
+        self.link.lead(&self.leader, self.now);
+    }
+
+    fn fill(&self, number: i32, batches: usize) {
+        for _ in 0..batches {
+            append_value(&self.leader.partition(number), &[0; 1000]);
+        }
+    }
+}
+
+fn high_watermark(of: &Replicas, number: i32) -> Offset {
+    of.partition(number).start_and_high_watermark().unwrap().1
+}
+
+fn size(of: &Replicas, number: i32) -> u64 {
+    of.partition(number).with_log(|log| log.size()).unwrap()
+}
+
+#[test]
+fn every_record_is_committed_after_one_round_trip_and_not_before() {
+    let mut pair = Pair::new(1, 0);
+    pair.run(100);
+    for appended in 1..200 {
+        append(&pair.leader.partition(0));
+        pair.run(1);
+        let expected = (appended + 1 - ROUND_TRIP_MS as Offset).max(0);
+        assert_eq!(high_watermark(&pair.leader, 0), expected);
+    }
+    pair.run(2 * ROUND_TRIP_MS + 2);
+    assert_eq!(high_watermark(&pair.follower, 0), 199);
+    assert_eq!(pair.link.sent[0] as u64, size(&pair.leader, 0));
+}
+
+#[test]
+fn idle_stream_has_only_heartbeats() {
+    let mut pair = Pair::new(50, 0);
+    pair.run(1000);
+    pair.link.wake_ups = 0;
+    pair.run(5000);
+    assert_eq!(pair.link.wake_ups, 2 * 10);
+}
+
+#[test]
+fn silent_follower_gets_one_window_and_no_more() {
+    for (partitions, window) in [(1, 4 * PART), (20, WINDOW)] {
+        let mut pair = Pair::new(partitions, 0);
+        pair.run(100);
+        pair.link.delay = Duration::from_secs(60);
+        for _ in 0..30 {
+            (0..partitions).for_each(|number| pair.fill(number as i32, 5));
+            pair.run(1);
+        }
+        let sent: usize = pair.link.sent.iter().sum();
+        assert!((window..window + PART).contains(&sent), "{sent}");
+        assert_eq!(high_watermark(&pair.leader, 0), 0);
+    }
+}
+
+#[test]
+fn replicas_that_catch_up_take_turns_and_do_not_delay_those_in_sync() {
+    let mut pair = Pair::new(1, 20);
+    (1..=20).for_each(|number| pair.fill(number, 200));
+    pair.run(50);
+    for end in 1..=20 {
+        append(&pair.leader.partition(0));
+        pair.run(ROUND_TRIP_MS);
+        assert_eq!(high_watermark(&pair.leader, 0), end);
+    }
+    for number in 1..=20 {
+        let copied = size(&pair.follower, number);
+        assert!((80_000..130_000).contains(&copied), "{number}: {copied}");
+    }
+}
+
+#[test]
+fn partition_with_a_hung_disk_leaves_the_window_to_the_others() {
+    let mut pair = Pair::new(2, 0);
+    pair.run(100);
+    pair.link.hung = Some(0);
+    append_value(&pair.leader.partition(0), &[0; 2 * WINDOW]);
+    pair.run(1);
+    let end = append(&pair.leader.partition(1));
+    pair.run(600);
+    assert_eq!(high_watermark(&pair.leader, 0), 0);
+    assert_eq!(high_watermark(&pair.leader, 1), end);
+    let end = append(&pair.leader.partition(0));
+    (pair.link.hung, pair.link.has_news) = (None, true);
+    pair.run(2 * ROUND_TRIP_MS);
+    assert_eq!(high_watermark(&pair.leader, 0), end);
+}
+
+#[test]
+fn parts_that_arrive_during_a_write_follow_it_without_being_sent_again() {
+    let mut pair = Pair::new(1, 0);
+    pair.run(100);
+    pair.link.hung = Some(0);
+    for _ in 0..50 {
+        append(&pair.leader.partition(0));
+        pair.run(1);
+    }
+    (pair.link.hung, pair.link.has_news) = (None, true);
+    pair.run(ROUND_TRIP_MS);
+    assert_eq!(high_watermark(&pair.leader, 0), 50);
+    assert_eq!(pair.link.sent[0] as u64, size(&pair.leader, 0));
+}
+
+#[test]
+fn distant_follower_can_join_while_producers_write() {
+    let mut pair = Pair::new(0, 1);
+    pair.fill(0, 200);
+    let partition = pair.leader.partition(0);
+    let can_join = (0..500).any(|_| {
+        append(&partition);
+        pair.run(1);
+        partition.isr_change_is_due()
+    });
+    assert!(can_join);
+}
+
+#[test]
+fn deletion_of_records_on_their_way_does_not_empty_the_follower() {
+    // The follower gets 39 records in its first window, and has confirmed 9 at first.
+    for (deleted_before, starts) in [(20, 1), (100, 3)] {
+        let mut pair = Pair::new(0, 1);
+        pair.fill(0, 200);
+        pair.run(ROUND_TRIP_MS - 5);
+        let delete = |log: &mut klamm_storage::Log| {
+            log.maybe_increment_log_start_offset(deleted_before)
+                .unwrap()
+        };
+        pair.leader.partition(0).with_log(delete);
+        pair.run(1000);
+        let offsets = pair.follower.partition(0).start_and_high_watermark();
+        assert_eq!(offsets, Some((deleted_before, 200)));
+        assert_eq!(pair.link.starts(0), starts, "{deleted_before}");
+    }
+}
+
+#[test]
+fn replaced_stream_moves_no_high_watermark() {
+    let mut pair = Pair::new(1, 0);
+    pair.run(100);
+    append(&pair.leader.partition(0));
+    pair.run(ROUND_TRIP_MS - 1);
+    let open = Open {
+        broker_epoch: BROKER_EPOCH,
+        is_durable: false,
+        window: 1,
+        heartbeat_ms: 500,
+    };
+    let _newer = pair.link.senders.open(2, &open, Arc::default());
+    let mut replaced = pair.link.sender.lock();
+    assert!(replaced.signal.take());
+    let round = replaced.read(&pair.leader.manager, follower(2), true, pair.now);
+    assert!(round.is_none());
+    assert_eq!(pair.link.senders.size(), (1, 0));
+}

@@ -1,0 +1,120 @@
+//! Both ends of the replication streams of a simulated broker.
+
+use std::sync::Arc;
+
+use super::{Broker, Moment, Outbox};
+use crate::stepwise::cluster::ConnectionId;
+use crate::stepwise::messages::Request;
+use klamm_base::ids::BrokerId;
+use klamm_protocol::peer::Purpose;
+use klamm_protocol::replication::{Content, Open, ToFollower, ToLeader};
+use klamm_replica::fetcher::{FetcherKey, Work};
+use klamm_replica::isr_tracker::FollowerIdentity;
+use klamm_replica::sender::{Read, SharedSender};
+
+/// The stream of a follower at this leader.
+pub(super) struct Served {
+    follower: BrokerId,
+    broker_epoch: i64,
+    sender: SharedSender,
+    has_received: bool,
+    /// Loaded in a later step, as on the pool for blocking work.
+    cold: Vec<Read>,
+}
+
+impl Broker {
+    pub fn open_stream(&mut self, connection: ConnectionId, follower: BrokerId, open: Open) {
+        self.sessions.end(follower);
+        let served = Served {
+            follower,
+            broker_epoch: open.broker_epoch,
+            sender: self.senders.open(follower, &open, Arc::default()),
+            has_received: true,
+            cold: Vec::new(),
+        };
+        self.served.insert(connection, served);
+    }
+
+    pub fn confirmed(&mut self, connection: ConnectionId, messages: Vec<ToLeader>) {
+        if let Some(served) = self.served.get_mut(&connection) {
+            let mut sender = served.sender.lock();
+            messages.into_iter().for_each(|it| sender.receive(it));
+            served.has_received = true;
+        }
+    }
+
+    pub(super) fn serve_streams(&mut self, now: Moment, out: &mut Outbox) {
+        self.served.retain(|connection, served| {
+            let mut sender = served.sender.lock();
+            let is_woken = sender.signal.take()
+                | std::mem::take(&mut served.has_received)
+                | (sender.next_deadline() <= now.mono);
+            if !is_woken && served.cold.is_empty() {
+                return true;
+            }
+            let mut messages = sender.loaded(served.cold.drain(..).map(Read::load).collect());
+            let from = FollowerIdentity::of(&self.image, served.follower, served.broker_epoch);
+            let read = |from| sender.read(&self.replicas, from, true, now.mono);
+            let Some(round) = from.ok().and_then(read) else {
+                out.closed.push(*connection);
+                return false;
+            };
+            self.isr_changes.add(round.joinable);
+            served.cold = round.cold;
+            messages.extend(round.messages);
+            for message in &mut messages {
+                // The receiver gets a copy, as over a socket.
+                if let ToFollower::Part(part) = message
+                    && let Content::Records { records, .. } = &mut part.content
+                {
+                    *records = records.to_vec().into();
+                }
+            }
+            if !messages.is_empty() {
+                out.streamed.push((*connection, messages));
+            }
+            true
+        });
+    }
+
+    /// Changes from fetches to streams when the plan says so, as in an upgrade.
+    pub(super) fn follow_level(&mut self, now: Moment) {
+        if !self.streams && self.plan.streams_from <= now.mono {
+            self.streams = true;
+            self.fetched.values_mut().for_each(|it| it.clear());
+            for (_, fetcher) in self.fetchers.iter() {
+                fetcher.lock().disconnected(now.mono);
+            }
+        }
+    }
+
+    /// The topic has one class of durability, so each leader has one fetcher.
+    pub(super) fn fetcher_of(&self, leader: BrokerId) -> Option<FetcherKey> {
+        let mut keys = self.fetchers.iter().map(|(key, _)| key);
+        keys.find(|key| key.0 == leader)
+    }
+
+    /// Tells a leader what is new, over a new stream if necessary.
+    pub(super) fn confirm(&mut self, key: FetcherKey, now: Moment, out: &mut Outbox) {
+        let options = self.fetch_options();
+        let mut fetcher = self.fetchers.get(key).expect("it exists").lock();
+        let mut send = |request| out.requests.push((key.0, Purpose::Stream, request));
+        if !self.connected.contains(&key.0) {
+            if !self.may_copy() || !fetcher.may_connect(now.mono) {
+                return;
+            }
+            self.connected.insert(key.0);
+            send(Request::Open(fetcher.open_stream(&options, key.1)));
+        }
+        let position = |id: &(_, i32), epoch| self.partition(id.1)?.fetch_position(epoch);
+        let messages = fetcher.next_messages(&options, now.mono, position);
+        if !messages.is_empty() {
+            send(Request::Confirm(messages));
+        }
+    }
+
+    pub(super) fn streamed_work(&mut self, key: FetcherKey, now: Moment) -> Option<Vec<Work>> {
+        let work = self.fetchers.get(key)?.lock().take_work(now.mono);
+        Some(work).filter(|work| !work.is_empty())
+    }
+}
