@@ -81,8 +81,8 @@ pub enum Bug {
     SentCountsAsConfirmed,
     /// A follower confirms records before the flush that acknowledgements wait for.
     UnflushedConfirmation,
-    /// A follower appends a part that does not begin at the end of its log.
-    UncheckedPartOffset,
+    /// A leader skips the records that do not fit into a part, and the follower does not notice.
+    GapInStream,
 }
 
 #[cfg(debug_assertions)]

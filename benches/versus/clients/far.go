@@ -86,6 +86,8 @@ func transaction(l load) figures {
 
 func offsetCommit(l load) figures {
 	l.createTopic(1, 3, nil)
+	// All nodes know the topic when they have a record of it.
+	check(l.kafka().ProduceSync(ctx, &kgo.Record{Value: value}).FirstErr())
 	return l.oneByOne(l.committer(0))
 }
 

@@ -376,7 +376,7 @@ impl State {
             true => self.log.as_mut().ok_or(FollowError::Outdated)?,
             false => self.followed(epoch)?,
         };
-        if log.log_end_offset() == offset || has_bug(Bug::UncheckedPartOffset) {
+        if log.log_end_offset() == offset || has_bug(Bug::GapInStream) {
             Ok(log)
         } else {
             Err(FollowError::Outdated)

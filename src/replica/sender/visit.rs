@@ -10,6 +10,7 @@ use crate::manager::ReplicaManager;
 use crate::partition::{FollowerFetch, FollowerRead, PartitionRead};
 use crate::pass::{Bill, Pass, read_throttled};
 use klamm_base::ErrorCode;
+use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::Offset;
 use klamm_base::time::Mono;
 use klamm_protocol::record::batches::batches;
@@ -194,6 +195,9 @@ impl Sender {
                 // A malformed batch is sent, so that the follower reports it.
                 Err(_) => slot.awaits_confirmation = true,
             }
+        }
+        if has_bug(Bug::GapInStream) && read.len > 0 {
+            slot.sent_to = log_end;
         }
         let length = complete.position();
         slot.awaits_confirmation |= length == 0 && read.len > 0;

@@ -141,5 +141,5 @@ deliberate_bugs! {
     finds_late_isr_response LateIsrResponse 182,
     finds_unstored_epoch_counted_as_loss UnstoredEpochIsUnclean 518,
     finds_sent_records_counted_as_confirmed SentCountsAsConfirmed 2,
-    finds_unchecked_part_offset UncheckedPartOffset 0,
+    finds_gap_in_stream GapInStream 0,
 }
