@@ -101,8 +101,11 @@ struct Follower {
     in_sync: bool,
     log_start: Offset,
     log_end: Offset,
-    /// The leader's log end offset at the last fetch.
+    /// The leader's log end offset at the last fetch. It stays while the records before it are on their
+    /// way in a stream.
     leader_end: Offset,
+    /// The records that the follower lacked then.
+    lag: i64,
     /// A recent fetch reached the log end offset, or the one at the fetch before it. The high
     /// watermark waits for such a follower, or it could never join while producers write.
     keeps_up: bool,
@@ -223,7 +226,6 @@ impl IsrTracker {
         progress: Progress,
         leader: LeaderOffsets,
     ) -> Option<bool> {
-        let offset = progress.offset;
         let follower = self.followers.iter_mut().find(|f| f.id == from.id)?;
         if from.broker_epoch < follower.broker_epoch {
             return None;
@@ -231,19 +233,11 @@ impl IsrTracker {
         if from.broker_epoch != follower.broker_epoch {
             follower.forget_pace();
         }
-        // While producers write, a stream is always one round trip ahead of its confirmations.
-        if progress.sent_to >= follower.leader_end.min(leader.log_end) {
-            (follower.keeps_up, follower.fetches_behind) = (true, 0);
-        } else {
-            follower.fetches_behind = follower.fetches_behind.saturating_add(1);
-            follower.keeps_up &=
-                follower.fetches_behind <= GRACE_FETCHES && offset >= follower.log_end;
-        }
+        follower.follow_pace(progress, leader.log_end);
         follower.broker_epoch = from.broker_epoch;
         follower.is_eligible = from.is_eligible;
-        follower.log_end = offset;
+        follower.log_end = progress.offset;
         follower.log_start = progress.log_start;
-        follower.leader_end = leader.log_end;
         Some(self.change.is_none() && follower.may_join(leader))
     }
 
@@ -369,11 +363,30 @@ impl Follower {
             log_start: UNKNOWN_OFFSET,
             log_end: UNKNOWN_OFFSET,
             leader_end: Offset::MAX,
+            lag: 0,
             keeps_up: false,
             fetches_behind: 0,
             is_eligible: false,
             behind: None,
         }
+    }
+
+    /// Decides whether it keeps up. Call it before `log_end` changes.
+    fn follow_pace(&mut self, progress: Progress, leader_end: Offset) {
+        let (offset, sent_to) = (progress.offset, progress.sent_to);
+        if offset < self.leader_end && self.leader_end <= sent_to {
+            return;
+        }
+        let lag = leader_end - offset;
+        // A follower that is slower than the producers also reaches every offset in its window.
+        let falls_behind = sent_to > offset && lag > self.lag;
+        if (offset >= self.leader_end && !falls_behind) || lag <= 0 {
+            (self.keeps_up, self.fetches_behind) = (true, 0);
+        } else {
+            self.fetches_behind = self.fetches_behind.saturating_add(1);
+            self.keeps_up &= self.fetches_behind <= GRACE_FETCHES && offset >= self.log_end;
+        }
+        (self.leader_end, self.lag) = (leader_end, lag);
     }
 
     /// After an absence, the log end offset of its last fetch says nothing about its lag.
@@ -634,6 +647,26 @@ mod tests {
             (joins, tracker.high_watermark_bound(300)),
             (Some(true), 200)
         );
+    }
+
+    #[test]
+    fn high_watermark_waits_for_a_stream_only_after_its_backlog_has_arrived() {
+        // The leader's end after the backlog of 100 records has arrived, and the expected bound.
+        for (end, expected) in [(120, 100), (200, 100), (201, 201)] {
+            let mut tracker = tracker(&[1]);
+            let mut confirm = |offset, end| {
+                let sent_to = end;
+                let progress = Progress {
+                    sent_to,
+                    ..at(offset, 0)
+                };
+                tracker.fetched(follower(2), progress, leader(end, end));
+                tracker.high_watermark_bound(end)
+            };
+            assert_eq!(confirm(0, 100), 100);
+            assert_eq!(confirm(50, 110), 110, "all is sent, but half is on its way");
+            assert_eq!(confirm(100, end), expected);
+        }
     }
 
     #[test]

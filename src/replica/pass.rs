@@ -24,7 +24,7 @@ const EXEMPT_BYTES: usize = 1 << 20;
 pub(super) fn read_limit(wanted: &FetchPartition) -> (Backlog, usize) {
     match wanted.max_bytes {
         NO_TURN => (Backlog::Hold, EXEMPT_BYTES),
-        bytes => (Backlog::Check, bytes.max(0) as usize),
+        bytes => (Backlog::Check, bytes.max(1) as usize),
     }
 }
 

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{holds, klamm, login, prints_the_same, reads, unpack};
+use crate::cli::terminal::Terminal;
 use crate::support::cluster::Cluster;
 use crate::support::process::{BrokerProcess, Launch};
 
@@ -148,6 +149,32 @@ fn default_of_a_stopped_node_still_applies() {
     let dir = unpack("3a4fe06/cluster.tar.gz");
     let cluster = start(&dir, &[("2", &[]), ("3", &[])]);
     assert_eq!(value_of(&cluster.nodes[0], "default", "retention.ms"), "-1");
+}
+
+#[test]
+fn followers_fetch_until_the_last_node_is_upgraded_and_then_use_streams() {
+    let dir = unpack("3a4fe06/cluster.tar.gz");
+    let mut cluster = start(&dir, &[("2", &[]), ("3", &[])]);
+    let at = Terminal::of(cluster.bootstrap());
+    let commits = |numbers| {
+        at.ok_with(&lines(numbers, 0), "produce default --acks all");
+        at.ok_with("durable\n", "produce flushed --acks all");
+    };
+    commits(20..40);
+    let features = printed(&cluster.nodes[0], "cluster features");
+    let mut features = features.as_array().unwrap().iter();
+    assert!(features.any(|row| row["feature"] == "klamm.version" && row["finalized"] == 1));
+
+    let last = Launch::with(&["log.retention.ms=-1"]).on_own_port();
+    let last = last.data(dir.path().join("1"));
+    let last = last.joining(cluster.nodes[0].address()).start();
+    cluster.nodes.push(last);
+    wait_for_upgrade(&cluster);
+    commits(40..60);
+    cluster.wait_until_in_sync("flushed", 3);
+    cluster.wait_until_in_sync("default", 3);
+    cluster.assert_replicas_are_equal("default");
+    assert_eq!(records(&cluster.nodes[2], "default"), lines(0..60, 0));
 }
 
 #[test]

@@ -8,7 +8,7 @@ use tokio::time::Sleep;
 
 use klamm_base::time::{Clock, Mono};
 
-pub(super) struct Alarm {
+pub struct Alarm {
     clock: Clock,
     at: Option<Mono>,
     sleep: Pin<Box<Sleep>>,

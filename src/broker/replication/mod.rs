@@ -1,6 +1,6 @@
 //! Keeps the replicas on this node equal to those on others, and tells the controller about them.
 
-mod alarm;
+pub(crate) mod alarm;
 pub mod balancing;
 pub mod directories;
 pub mod following;
@@ -8,7 +8,6 @@ pub mod isr;
 mod own_writes;
 pub mod repair;
 pub mod reports;
-pub mod sending;
 
 use self::following::Following;
 use self::repair::Repair;

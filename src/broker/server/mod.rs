@@ -13,6 +13,7 @@ pub mod lobby;
 mod measured;
 mod passage;
 mod screening;
+mod sending;
 pub mod shared;
 mod stream;
 pub mod tls;

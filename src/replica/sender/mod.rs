@@ -39,6 +39,8 @@ use klamm_protocol::replication::{Number, Open, ToFollower, ToLeader};
 
 /// How long new offsets wait for records that they can travel with.
 const OFFSETS_WAIT: Duration = Duration::from_millis(10);
+/// Bytes of one read for replicas that catch up. New records of the others wait behind them.
+const BACKLOG_AT_ONCE: u64 = 512 << 10;
 
 pub type SharedSender = Arc<Mutex<Sender>>;
 /// The follower, and [`Open::is_durable`].
@@ -237,12 +239,20 @@ impl Sender {
         for number in self.subscription.take_records().into_iter().chain(released) {
             self.add_due(number);
         }
-        for lane in [IN_SYNC, JOINING] {
-            while self.has_room(lane)
-                && let Some(number) = self.next_due(lane, reading.now)
-            {
-                self.visit(number, Visit::Records, reading);
-            }
+        self.read_lane(IN_SYNC, self.window, reading);
+        let before = self.lanes[JOINING].unconfirmed_bytes;
+        self.read_lane(JOINING, self.window.min(before + BACKLOG_AT_ONCE), reading);
+        if self.has_room(JOINING) && !self.lanes[JOINING].due.is_empty() {
+            self.signal.raise();
+        }
+    }
+
+    /// Reads until the lane has `limit` unconfirmed bytes.
+    fn read_lane(&mut self, lane: usize, limit: u64, reading: &mut Reading<'_>) {
+        while self.lanes[lane].unconfirmed_bytes < limit
+            && let Some(number) = self.next_due(lane, reading.now)
+        {
+            self.visit(number, Visit::Records, reading);
         }
     }
 

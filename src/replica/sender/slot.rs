@@ -91,7 +91,7 @@ impl Slot {
 
     pub fn may_send(&self) -> bool {
         let (_, part_bytes) = read_limit(&self.wanted);
-        let window = (PARTS_IN_WINDOW * part_bytes as u64).max(1);
+        let window = PARTS_IN_WINDOW * part_bytes as u64;
         self.loading.is_none() && !self.awaits_confirmation && self.unconfirmed_bytes() < window
     }
 }

@@ -51,7 +51,8 @@ fn unread_responses_of_one_user_take_only_its_share_of_memory() {
     assert_eq!(status, 503);
     assert_eq!(admin.get(path).status, 200);
     let download = bob.post("/console/api/topics/t/read", r#"{"whole":true}"#);
-    assert!(download.body.contains("too many large responses"));
+    let is_refused = download.body.contains("too many large responses");
+    assert!(is_refused, "{:.300}", download.body);
     drop(unread);
     eventually("the freed share", || {
         (bob.get(path).status == 200).then_some(())

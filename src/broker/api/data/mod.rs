@@ -11,7 +11,6 @@ pub mod list_offsets;
 pub mod offset_for_leader_epoch;
 pub mod produce;
 mod produce_response;
-mod unknown_schemas;
 mod verification;
 
 use super::session::Session;

@@ -35,6 +35,10 @@ struct Pair {
 impl Pair {
     /// The follower is in the ISR of the first partitions, and outside of that of the others.
     fn new(in_sync: usize, joining: usize) -> Self {
+        Self::with(in_sync, joining, OPTIONS)
+    }
+
+    fn with(in_sync: usize, joining: usize, options: FetchOptions) -> Self {
         let mut partitions = vec![registration(OWN, &[1, 2]); in_sync];
         partitions.extend(vec![registration(OWN, &[1]); joining]);
         let [leader, follower] = [OWN, 2].map(|id| {
@@ -53,7 +57,7 @@ impl Pair {
         let mut fetchers = Fetchers::default();
         fetchers.follow(2, &follower.topic(), &follower.config);
         let fetcher = fetchers.get((OWN, Purpose::Fetch)).unwrap().clone();
-        let mut link = Link::open(fetcher, OPTIONS, Arc::default());
+        let mut link = Link::open(fetcher, options, Arc::default());
         link.delay = Duration::from_millis(ROUND_TRIP_MS / 2);
         Self {
             leader,
@@ -177,15 +181,46 @@ fn parts_that_arrive_during_a_write_follow_it_without_being_sent_again() {
 
 #[test]
 fn distant_follower_can_join_while_producers_write() {
-    let mut pair = Pair::new(0, 1);
-    pair.fill(0, 200);
-    let partition = pair.leader.partition(0);
-    let can_join = (0..500).any(|_| {
-        append(&partition);
-        pair.run(1);
-        partition.isr_change_is_due()
-    });
-    assert!(can_join);
+    for delay_ms in [10, 100] {
+        let mut pair = Pair::new(0, 1);
+        pair.link.delay = Duration::from_millis(delay_ms);
+        pair.fill(0, 50);
+        let partition = pair.leader.partition(0);
+        let can_join = (0..30 * delay_ms).any(|_| {
+            append(&partition);
+            pair.run(1);
+            partition.isr_change_is_due()
+        });
+        assert!(can_join, "{delay_ms} ms");
+    }
+}
+
+#[test]
+fn new_records_wait_behind_little_of_a_backlog() {
+    let options = FetchOptions {
+        max_bytes: 10 << 20,
+        ..OPTIONS
+    };
+    let mut pair = Pair::with(0, 40, options);
+    (0..40).for_each(|number| pair.fill(number, 30));
+    pair.run(1 + ROUND_TRIP_MS / 2);
+    let first: usize = pair.link.sent.iter().sum();
+    assert!((1..600_000).contains(&first), "{first}");
+    pair.run(3);
+    assert!(pair.link.sent.iter().sum::<usize>() > 1_200_000);
+}
+
+#[test]
+fn limits_of_zero_bytes_permit_one_batch_at_a_time() {
+    let options = FetchOptions {
+        max_bytes: 0,
+        partition_max_bytes: 0,
+        ..OPTIONS
+    };
+    let mut pair = Pair::with(1, 0, options);
+    pair.fill(0, 3);
+    pair.run(5 * ROUND_TRIP_MS);
+    assert_eq!(high_watermark(&pair.leader, 0), 3);
 }
 
 #[test]

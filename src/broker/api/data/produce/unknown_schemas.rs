@@ -6,8 +6,8 @@ use std::sync::Arc;
 use kafka_protocol::messages::ProduceResponse;
 use kafka_protocol::messages::produce_request::PartitionProduceData;
 
-use super::produce::{Batch, Failure, Produce};
-use super::verification::Place;
+use super::{Batch, Failure, Produce};
+use crate::api::data::verification::Place;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
 use klamm_replica::manager::HostedTopic;

@@ -14,8 +14,8 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::task::{JoinHandle, spawn_blocking, yield_now};
 
-use super::alarm::Alarm;
 use crate::api::session::Session;
+use crate::replication::alarm::Alarm;
 use klamm_base::ids::BrokerId;
 use klamm_base::time::Mono;
 use klamm_network::connection::Duplex;
@@ -84,7 +84,7 @@ impl Stream<'_> {
             let exchange = poll_fn(|cx| poll_exchange(duplex, session, !may_send, cx));
             tokio::select! {
                 biased;
-                Some(loaded) = self.loads.next() => {
+                Some(loaded) = self.loads.next(), if may_send => {
                     let messages = self.sender.lock().loaded(loaded?);
                     self.send(messages);
                 }

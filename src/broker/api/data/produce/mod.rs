@@ -20,6 +20,8 @@
 //!
 //! The order of appends is fixed before the connection's next request is handled.
 
+mod unknown_schemas;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,8 +29,8 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse, TopicName};
 
+use self::unknown_schemas::Postponed;
 use super::produce_response::{add_leader_hints, refuse, refuse_all};
-use super::unknown_schemas::{self, Postponed};
 use super::verification::{self, Place, Proofs};
 use crate::api::reply::Reply;
 use crate::api::session::Context;
@@ -116,7 +118,7 @@ fn write_all(
 }
 
 /// What the batches of a request have in common.
-pub(super) struct Produce {
+struct Produce {
     acks: Acks,
     timeout: Duration,
     /// Whether the request has a transactional id.
@@ -127,16 +129,16 @@ pub(super) struct Produce {
     waiting: Vec<(Place, Unacknowledged)>,
     failed: bool,
     /// See [`WORK_MAX_BYTES`].
-    pub work_bytes: usize,
+    work_bytes: usize,
 }
 
 /// The records of a request for one partition.
-pub(super) struct Batch<'a> {
-    pub place: Place,
+struct Batch<'a> {
+    place: Place,
     /// The topic as the request names it.
-    pub named: (TopicId, &'a TopicName),
-    pub topic: Option<&'a HostedTopic>,
-    pub data: &'a PartitionProduceData,
+    named: (TopicId, &'a TopicName),
+    topic: Option<&'a HostedTopic>,
+    data: &'a PartitionProduceData,
 }
 
 impl Batch<'_> {
@@ -149,7 +151,7 @@ impl Batch<'_> {
 type Appended = (PartitionAppend, u64);
 
 /// Why a batch was not appended.
-pub(super) enum Failure {
+enum Failure {
     Rejected(Refusal),
     /// The batch may be valid, if the schema registry of this node is behind.
     UnknownSchema(Refusal),
@@ -214,7 +216,7 @@ impl Produce {
     }
 
     /// Validates and appends a batch. Pass the result to [`Self::finish`].
-    pub(super) fn write(&mut self, cx: &Context, batch: &Batch<'_>) -> Result<Appended, Failure> {
+    fn write(&mut self, cx: &Context, batch: &Batch<'_>) -> Result<Appended, Failure> {
         let (topic, partition) = destination(cx, batch)?;
         let validated = self.validate(cx, topic, batch)?;
         let appended = self.append(partition, batch.place, &validated)?;
@@ -285,7 +287,7 @@ impl Produce {
     }
 
     /// Counts the final result of a batch, and returns its row of the response.
-    pub(super) fn finish(
+    fn finish(
         &mut self,
         cx: &Context,
         batch: &Batch<'_>,
@@ -326,11 +328,7 @@ impl Produce {
         row
     }
 
-    pub(super) fn respond(
-        self,
-        cx: &Context,
-        mut response: ProduceResponse,
-    ) -> Reply<ProduceResponse> {
+    fn respond(self, cx: &Context, mut response: ProduceResponse) -> Reply<ProduceResponse> {
         if self.acks == Acks::None && self.failed {
             return Reply::Close(
                 "a produce request with acks=0 failed; closing the connection is the only way to report it",
