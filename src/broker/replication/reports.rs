@@ -9,6 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::Broker;
 use klamm_base::metadata::MetadataImage;
+use klamm_base::time::Mono;
 use klamm_protocol::replicas::ReportReplicasRequest;
 
 /// Interval for looking at the disks, and for repeating a failed report.
@@ -16,6 +17,9 @@ const INTERVAL: Duration = Duration::from_millis(500);
 /// Longest wait for the controller.
 const PATIENCE: Duration = Duration::from_secs(3);
 const RETRY_AFTER: Duration = Duration::from_millis(20);
+/// A report without an answer may still arrive, even after a later one. Reports are repeated for this long,
+/// or the controller could take a disk for full for ever.
+const LATE_ARRIVAL: Duration = Duration::from_secs(120);
 
 /// Names the replicas that may have lost records, so that they are not elected. Returns when the
 /// controller has stored that, or `false` if the registration of this `epoch` has been replaced.
@@ -50,12 +54,14 @@ pub async fn prove(broker: &Broker, epoch: i64) -> bool {
 pub async fn run(broker: Arc<Broker>, epoch: i64, stop: CancellationToken) {
     // The last report that arrived, and the metadata at that time.
     let mut sent: Option<(ReportReplicasRequest, Arc<MetadataImage>)> = None;
+    let mut repeats_until = Mono::ZERO;
     loop {
         let image = Arc::clone(&broker.metadata.image());
         let is_needed = image.klamm_version() >= 1 && image.brokers().len() > 1;
         if is_needed {
             let report = broker.replicas.report(epoch);
             let is_due = match &sent {
+                _ if broker.clock.mono() < repeats_until => true,
                 None => !is_empty(&report),
                 // A new controller knows no report, and a full broker may have been elected.
                 Some((last, then)) => {
@@ -67,6 +73,8 @@ pub async fn run(broker: Arc<Broker>, epoch: i64, stop: CancellationToken) {
             let sending = stop.run_until_cancelled(send(&broker, report.clone()));
             if is_due && sending.await == Some(true) {
                 sent = Some((report, image.clone()));
+            } else if is_due && !report.full_directories.is_empty() {
+                repeats_until = broker.clock.mono() + LATE_ARRIVAL;
             }
         }
         tokio::select! {

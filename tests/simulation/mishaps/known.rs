@@ -11,7 +11,6 @@ pub fn plans() -> Vec<(Bug, Plan)> {
     use Workload::*;
     let leader = |topic| Aim(Target::Leader(topic));
     let plain = leader(Topic::Plain);
-    let away = |node| [Stop(node), Serve, Serve, Serve, Serve, Heal];
     let zeroed = |n| {
         [
             Kill(n),
@@ -31,7 +30,7 @@ pub fn plans() -> Vec<(Bug, Plan)> {
         ),
         (
             Bug::WrongTransactionIndex,
-            plan(3, Auto, &[Transactions], &[&away(0), &away(1), &away(2)]),
+            plan(3, Auto, &[Transactions, Bursts], &[&[Stop(0), Wait(4000)]]),
         ),
         (
             Bug::CompactionIgnoresAbsentReplica,
@@ -66,9 +65,11 @@ pub fn plans() -> Vec<(Bug, Plan)> {
                 OnAck,
                 &[],
                 &[
-                    &[plain, SlowDown(1), SlowDown(2), Wait(500)],
+                    &[plain],
+                    &[1, 2].map(|n| Step::Hang(n, Hang::RecordSyncs)),
+                    &[Wait(500)],
                     &ALL_OFF,
-                    &[Start(1), Start(2), Serve],
+                    &[Wipe(0)],
                 ],
             ),
         ),
@@ -161,7 +162,15 @@ pub fn plans() -> Vec<(Bug, Plan)> {
         ),
         (
             Bug::CopyReplacesNode,
-            plan(3, Auto, &[], &[&[Snapshot(1), StartCopy(1), Wait(3000)]]),
+            plan(
+                3,
+                Auto,
+                &[],
+                &[
+                    &[Aim(Target::Controller)],
+                    &[Snapshot(0), StartCopy(0), Wait(6000), Serve],
+                ],
+            ),
         ),
         (
             Bug::EmptyNodeFoundsCluster,

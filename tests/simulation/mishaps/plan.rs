@@ -110,6 +110,8 @@ pub enum Workload {
     FollowerReads,
     /// Each node has two log directories, and replicas move between them all the time.
     DiskMoves,
+    /// One of the transactional producers hardly pauses. Only fixed plans have it.
+    Bursts,
 }
 
 impl Workload {

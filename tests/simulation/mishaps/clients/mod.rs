@@ -107,13 +107,15 @@ impl Clients {
                 for version in transactions::VERSIONS {
                     let mut producer = TransactionalProducer::new(version, partitions.clone());
                     let round = async move |client: &mut Client| producer.round(client).await;
-                    self.add(format!("{name} {version}"), 300, round);
+                    let bursts = version == 2 && plan.has(Workload::Bursts);
+                    let pause_ms = if bursts { 5 } else { 300 };
+                    self.add(format!("{name} {version}"), pause_ms, round);
                 }
             }
             // This workload needs only the producer of the compacted topic.
             Workload::Compaction => {}
-            // The usual consumers do this.
-            Workload::FollowerReads => {}
+            // Other clients do this.
+            Workload::FollowerReads | Workload::Bursts => {}
             Workload::DiskMoves => self.add(name, 300, admin::move_between_disks),
             Workload::Deletions => {
                 let mut epoch = 0;
