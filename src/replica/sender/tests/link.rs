@@ -31,6 +31,8 @@ pub struct Link {
     pub wake_ups: usize,
     /// Bytes of records that were sent, by partition.
     pub sent: Vec<usize>,
+    /// The most bytes of records that were queued at once.
+    pub largest_round: usize,
     /// The partition of each number.
     started: Vec<i32>,
 }
@@ -52,6 +54,7 @@ impl Link {
             has_news: true,
             wake_ups: 0,
             sent: vec![0; 100],
+            largest_round: 0,
             started: Vec::new(),
         }
     }
@@ -76,12 +79,15 @@ impl Link {
             is_woken = !round.cold.is_empty();
             let loaded = round.cold.into_iter().map(Read::load).collect();
             round.messages.extend(sender.loaded(loaded));
+            let before: usize = self.sent.iter().sum();
             for message in round.messages {
                 if let ToFollower::Part(part) = &message {
                     self.sent[self.started[part.number as usize] as usize] += part.content.bytes();
                 }
                 self.to_follower.push_back((now + self.delay, message));
             }
+            let bytes = self.sent.iter().sum::<usize>() - before;
+            self.largest_round = self.largest_round.max(bytes);
         }
     }
 

@@ -203,11 +203,10 @@ fn new_records_wait_behind_little_of_a_backlog() {
     };
     let mut pair = Pair::with(0, 40, options);
     (0..40).for_each(|number| pair.fill(number, 30));
-    pair.run(1 + ROUND_TRIP_MS / 2);
-    let first: usize = pair.link.sent.iter().sum();
-    assert!((1..600_000).contains(&first), "{first}");
-    pair.run(3);
+    // No confirmation arrives in this time.
+    pair.run(ROUND_TRIP_MS);
     assert!(pair.link.sent.iter().sum::<usize>() > 1_200_000);
+    assert!(pair.link.largest_round < 600_000);
 }
 
 #[test]
