@@ -363,15 +363,9 @@ fn strongly_connected(edges: &[BTreeSet<usize>]) -> Vec<Vec<usize>> {
 fn commits(history: &History, report: &mut Report) {
     let mut certain: HashMap<(usize, Key), Offset> = HashMap::new();
     let mut possible: HashMap<(usize, Key), BTreeSet<Offset>> = HashMap::new();
-    // A consumer that was given up may still send its commit, even after those of its successor. Only
-    // transactions are fenced.
-    let mut unanswered: BTreeSet<(usize, Key, Offset)> = BTreeSet::new();
     for operation in history {
         for step in &operation.steps {
             match (step, operation.outcome) {
-                (Step::Commit { key, offset }, Outcome::Unknown) if !operation.transaction => {
-                    unanswered.insert((operation.process, *key, *offset));
-                }
                 (Step::Commit { key, offset }, Outcome::Ok) => {
                     certain.insert((operation.process, *key), *offset);
                     possible.remove(&(operation.process, *key));
@@ -385,10 +379,9 @@ fn commits(history: &History, report: &mut Report) {
                 (Step::Committed { key, offset }, Outcome::Ok) => {
                     let place = (operation.process, *key);
                     let maybe = offset.is_some_and(|offset| {
-                        unanswered.contains(&(operation.process, *key, offset))
-                            || possible
-                                .get(&place)
-                                .is_some_and(|some| some.contains(&offset))
+                        possible
+                            .get(&place)
+                            .is_some_and(|some| some.contains(&offset))
                     });
                     let expected = certain.get(&place).copied();
                     if *offset != expected && !maybe {
