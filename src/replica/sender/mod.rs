@@ -13,6 +13,7 @@
 //! The walk: [`Sender::receive`] → [`Sender::read`] → send, and wait for the signal, a message of the
 //! follower or [`Sender::next_deadline`] → again.
 
+mod pace;
 mod slot;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -24,6 +25,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use self::pace::Pace;
 use self::slot::Slot;
 pub use self::visit::Read;
 use self::visit::{Reading, Visit};
@@ -89,6 +91,8 @@ pub struct Sender {
     confirmed: Vec<Number>,
     /// By [`Slot::lane`].
     lanes: [Lane; 2],
+    /// Limits the lane of the replicas that catch up.
+    pace: Pace,
     /// Throttled partitions that wait for a turn.
     lines: Lines<Number>,
     /// Partitions whose offsets the follower does not know yet, or whose metadata this broker may lack.
@@ -130,6 +134,7 @@ impl Sender {
             slots: HashMap::default(),
             confirmed: Vec::new(),
             lanes: Default::default(),
+            pace: Pace::new(),
             lines: Lines::new(throttles),
             moved: Vec::new(),
             offsets_at: None,
@@ -186,6 +191,9 @@ impl Sender {
             round: Round::default(),
         };
         while let Some(number) = self.confirmed.pop() {
+            if let Some(slot) = self.slots.get(&number) {
+                self.pace.confirmed(number, slot.done_bytes, now);
+            }
             self.visit(number, Visit::Progress, &mut reading);
         }
         if may_send {
@@ -193,6 +201,8 @@ impl Sender {
             self.read_records(&mut reading);
             self.set_deadlines(&mut reading.round, now);
         }
+        self.pace
+            .start_timing(self.lanes[JOINING].unconfirmed_bytes, now);
         debug_assert!(self.slots.len() > 100 || self.counts_are_right());
         Some(reading.round)
     }
@@ -241,7 +251,8 @@ impl Sender {
         }
         self.read_lane(IN_SYNC, self.window, reading);
         let before = self.lanes[JOINING].unconfirmed_bytes;
-        self.read_lane(JOINING, self.window.min(before + BACKLOG_AT_ONCE), reading);
+        let limit = self.window_of(JOINING).min(before + BACKLOG_AT_ONCE);
+        self.read_lane(JOINING, limit, reading);
         if self.has_room(JOINING) && !self.lanes[JOINING].due.is_empty() {
             self.signal.raise();
         }
@@ -286,8 +297,15 @@ impl Sender {
         }
     }
 
+    fn window_of(&self, lane: usize) -> u64 {
+        match lane {
+            JOINING => self.window.min(self.pace.window()),
+            _ => self.window,
+        }
+    }
+
     fn has_room(&self, lane: usize) -> bool {
-        self.lanes[lane].unconfirmed_bytes < self.window
+        self.lanes[lane].unconfirmed_bytes < self.window_of(lane)
     }
 
     fn add_due(&mut self, number: Number) {
@@ -312,6 +330,7 @@ impl Sender {
         if let Some(slot) = self.slots.remove(&number) {
             self.lanes[slot.lane()].unconfirmed_bytes -= slot.unconfirmed_bytes();
             self.lines.leave(number);
+            self.pace.ended(number);
         }
     }
 

@@ -20,7 +20,7 @@ pub(super) struct Slot {
     /// The next part begins here.
     pub sent_to: Offset,
     pub sent_bytes: u64,
-    done_bytes: u64,
+    pub done_bytes: u64,
     /// The most bytes of a read that waits for the disk.
     pub loading: Option<usize>,
     /// Nothing more is sent until the follower has handled everything, because the next part needs a new

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use super::{Round, Sender, recount};
+use super::pace::PartEnd;
+use super::{JOINING, Round, Sender, recount};
 use crate::fetch::{PartitionFetch, failed, find, may_lack_metadata};
 use crate::isolation::Isolation;
 use crate::isr_tracker::FollowerIdentity;
@@ -97,7 +98,11 @@ impl Sender {
         fetch.is_progress = slot.has_progress;
         fetch.sent_to = Some(slot.sent_to);
         let (read, pass) = if visit == Visit::Records {
-            fetch.request.max_bytes = fetch.request.max_bytes.min(self.window as usize);
+            let mut limit = self.window;
+            if slot.lane() == JOINING {
+                limit = limit.min(self.pace.part_limit(self.lanes[JOINING].unconfirmed_bytes));
+            }
+            fetch.request.max_bytes = fetch.request.max_bytes.min(limit as usize);
             read_throttled(&partition, fetch, &mut self.lines, true, reading.now)?
         } else {
             fetch.request.max_bytes = 0;
@@ -211,6 +216,10 @@ impl Sender {
         }
         slot.known = Some((read.log_start_offset, read.high_watermark));
         recount(&mut self.lanes, slot, |it| it.sent_bytes += read.len as u64);
+        if read.len > 0 && slot.lane() == JOINING {
+            let sent_bytes = slot.sent_bytes;
+            self.pace.sent(PartEnd { number, sent_bytes });
+        }
         if read.len > 0 && slot.sent_to < log_end {
             self.add_due(number);
         }

@@ -20,6 +20,10 @@ pub struct Link {
     options: FetchOptions,
     /// In each direction.
     pub delay: Duration,
+    /// Bytes of records that reach the follower in a second.
+    pub capacity: u64,
+    /// The records that were sent so far occupy the link until then.
+    busy_until: Mono,
     to_leader: VecDeque<(Mono, ToLeader)>,
     to_follower: VecDeque<(Mono, ToFollower)>,
     /// The writes of this partition do not end.
@@ -47,6 +51,8 @@ impl Link {
             fetcher,
             options,
             delay: Duration::ZERO,
+            capacity: u64::MAX,
+            busy_until: Mono::ZERO,
             to_leader: VecDeque::new(),
             to_follower: VecDeque::new(),
             hung: None,
@@ -81,10 +87,15 @@ impl Link {
             round.messages.extend(sender.loaded(loaded));
             let before: usize = self.sent.iter().sum();
             for message in round.messages {
+                self.busy_until = self.busy_until.max(now);
                 if let ToFollower::Part(part) = &message {
-                    self.sent[self.started[part.number as usize] as usize] += part.content.bytes();
+                    let bytes = part.content.bytes();
+                    self.sent[self.started[part.number as usize] as usize] += bytes;
+                    let micros = bytes as u64 * 1_000_000 / self.capacity;
+                    self.busy_until = self.busy_until + Duration::from_micros(micros);
                 }
-                self.to_follower.push_back((now + self.delay, message));
+                let arrival = self.busy_until + self.delay;
+                self.to_follower.push_back((arrival, message));
             }
             let bytes = self.sent.iter().sum::<usize>() - before;
             self.largest_round = self.largest_round.max(bytes);

@@ -203,10 +203,56 @@ fn new_records_wait_behind_little_of_a_backlog() {
     };
     let mut pair = Pair::with(0, 40, options);
     (0..40).for_each(|number| pair.fill(number, 30));
-    // No confirmation arrives in this time.
-    pair.run(ROUND_TRIP_MS);
+    pair.run(3 * ROUND_TRIP_MS);
     assert!(pair.link.sent.iter().sum::<usize>() > 1_200_000);
     assert!(pair.link.largest_round < 600_000);
+}
+
+/// The default windows, one partition in sync, and backlogs of 48 MB together.
+fn pair_with_backlogs(joining: usize) -> Pair {
+    let options = FetchOptions {
+        max_bytes: 10 << 20,
+        partition_max_bytes: 1 << 20,
+        ..OPTIONS
+    };
+    let pair = Pair::with(1, joining, options);
+    for batch in 0..1600 {
+        let number = 1 + batch % joining as i32;
+        append_value(&pair.leader.partition(number), &[0; 30_000]);
+    }
+    pair
+}
+
+#[test]
+fn backlog_uses_a_narrow_link_fully_and_delays_other_partitions_little() {
+    for joining in [1, 8] {
+        let mut pair = pair_with_backlogs(joining);
+        pair.link.capacity = 4_000_000;
+        for _ in 0..10 {
+            let end = append(&pair.leader.partition(0));
+            pair.run(450);
+            assert_eq!(high_watermark(&pair.leader, 0), end, "{joining}");
+        }
+        let copied: u64 = (1..=joining as i32)
+            .map(|it| size(&pair.follower, it))
+            .sum();
+        assert!(copied > 16_000_000, "{joining}: {copied}");
+    }
+}
+
+#[test]
+fn backlog_gets_its_whole_window_on_a_wide_link_that_has_become_long() {
+    let mut pair = pair_with_backlogs(1);
+    pair.run(2 * ROUND_TRIP_MS);
+    pair.link.delay = Duration::from_millis(100);
+    // At first, the longer round trip looks like a queue.
+    pair.run(1000);
+    let copies_whole_window = (0..15).any(|_| {
+        let before = size(&pair.follower, 1);
+        pair.run(200);
+        size(&pair.follower, 1) - before > 4_000_000
+    });
+    assert!(copies_whole_window);
 }
 
 #[test]
