@@ -13,6 +13,9 @@ use rdkafka::topic_partition_list::{Offset as Place, TopicPartitionList};
 use super::super::history::{Key, Offset, Outcome, Step, Value};
 use super::{PARTITIONS, PATIENCE, Run, TOPIC};
 
+/// Added to the number of a process that was given up. It is above the numbers of all others.
+const SUCCESSOR: usize = 1000;
+
 /// A consumer that is closed on another thread. librdkafka can block there forever after a network failure.
 pub struct Detached(Option<BaseConsumer>);
 
@@ -188,7 +191,7 @@ fn poll_and_record(
 }
 
 /// Reads and commits until the run stops.
-pub fn read(run: &Run, process: usize) {
+pub fn read(run: &Run, mut process: usize) {
     let mut random = run.random(process);
     let mut consumer = Arc::new(start_over(run, process));
     let mut read: HashMap<Key, Offset> = HashMap::new();
@@ -206,6 +209,8 @@ pub fn read(run: &Run, process: usize) {
             }
             2..8 if !read.is_empty() => {
                 if !commit(run, process, &consumer, &read) {
+                    // The old consumer may still send its commit, so the new one gets another group.
+                    process += SUCCESSOR;
                     consumer = Arc::new(start_over(run, process));
                     read.clear();
                 }
