@@ -91,7 +91,7 @@ pub struct Sender {
     confirmed: Vec<Number>,
     /// By [`Slot::lane`].
     lanes: [Lane; 2],
-    /// Limits the lane of the replicas that catch up.
+    /// Limits the parts of replicas that catch up.
     pace: Pace,
     /// Throttled partitions that wait for a turn.
     lines: Lines<Number>,
@@ -251,7 +251,7 @@ impl Sender {
         }
         self.read_lane(IN_SYNC, self.window, reading);
         let before = self.lanes[JOINING].unconfirmed_bytes;
-        let limit = self.window_of(JOINING).min(before + BACKLOG_AT_ONCE);
+        let limit = self.window.min(before + BACKLOG_AT_ONCE);
         self.read_lane(JOINING, limit, reading);
         if self.has_room(JOINING) && !self.lanes[JOINING].due.is_empty() {
             self.signal.raise();
@@ -271,7 +271,8 @@ impl Sender {
     fn next_due(&mut self, lane: usize, now: Mono) -> Option<Number> {
         if lane == JOINING {
             for (_, number) in self.lines.all_due(now) {
-                match self.slots.get_mut(&number).filter(|slot| slot.may_send()) {
+                let may_send = self.part_limit(number) > 0;
+                match self.slots.get_mut(&number).filter(|_| may_send) {
                     Some(slot) => {
                         slot.is_due = true;
                         return Some(number);
@@ -297,15 +298,17 @@ impl Sender {
         }
     }
 
-    fn window_of(&self, lane: usize) -> u64 {
-        match lane {
-            JOINING => self.window.min(self.pace.window()),
-            _ => self.window,
-        }
+    /// The most bytes of the next part of a partition. With 0, it waits for a confirmation or its disk.
+    fn part_limit(&self, number: Number) -> u64 {
+        let Some(slot) = self.slots.get(&number).filter(|slot| slot.may_send()) else {
+            return 0;
+        };
+        let backlogs = self.lanes[JOINING].unconfirmed_bytes;
+        self.window.min(self.pace.part_limit(slot, backlogs))
     }
 
     fn has_room(&self, lane: usize) -> bool {
-        self.lanes[lane].unconfirmed_bytes < self.window_of(lane)
+        self.lanes[lane].unconfirmed_bytes < self.window
     }
 
     fn add_due(&mut self, number: Number) {

@@ -1,8 +1,13 @@
 //! How much of a backlog may be on its way. On a full link, more bytes only lengthen the queue that new
 //! records of other partitions wait in. So the window follows the time until a confirmation.
+//!
+//! A slow follower or a longer route looks like a queue, too. So each partition may always have one part on its
+//! way, as with Fetch, and the window only limits further ones.
 
 use std::time::Duration;
 
+use super::JOINING;
+use super::slot::Slot;
 use klamm_base::time::Mono;
 use klamm_protocol::replication::Number;
 
@@ -27,6 +32,7 @@ pub(super) struct PartEnd {
     pub number: Number,
     /// The bytes that were sent of this number, with the part.
     pub sent_bytes: u64,
+    pub part_bytes: u64,
 }
 
 struct Timed {
@@ -46,16 +52,15 @@ impl Pace {
         }
     }
 
-    pub fn window(&self) -> u64 {
-        self.window
-    }
-
-    /// The most bytes of the next part. One part that travels alone has its full size, so a backlog is never
-    /// slower than with Fetch.
-    pub fn part_limit(&self, unconfirmed: u64) -> u64 {
-        match unconfirmed {
-            0 => u64::MAX,
-            _ => self.window.saturating_sub(unconfirmed).max(SMALLEST_PART),
+    /// The most bytes of the next part of a partition, which may be 0. `unconfirmed` is of all backlogs.
+    pub fn part_limit(&self, slot: &Slot, unconfirmed: u64) -> u64 {
+        // Small parts on their way must not keep a full one back.
+        if slot.lane() != JOINING || slot.unconfirmed_bytes() <= slot.part_bytes() / 2 {
+            return u64::MAX;
+        }
+        match self.window.saturating_sub(unconfirmed) {
+            0 => 0,
+            room => room.max(SMALLEST_PART),
         }
     }
 
@@ -80,11 +85,10 @@ impl Pace {
             return;
         };
         let delay = (now - timed.sent_at).max(Duration::from_micros(1));
-        // With the smallest window, a longer delay has another cause, such as a new route.
-        self.shortest = match self.window {
-            SMALLEST_WINDOW => delay,
-            _ => delay.min(self.shortest),
-        };
+        // The delay of a part that travelled alone replaces older ones, because the route may have changed.
+        if timed.queued <= timed.end.part_bytes || delay < self.shortest {
+            self.shortest = delay;
+        }
         let allowed = self.shortest + ADDED_DELAY;
         let fitting = (timed.queued as f64 * allowed.div_duration_f64(delay)) as u64;
         // A short delay of few bytes does not show that the window is too large.

@@ -89,9 +89,13 @@ impl Slot {
         self.sent_bytes - self.done_bytes + self.loading.unwrap_or(0) as u64
     }
 
+    /// The size of a full part.
+    pub fn part_bytes(&self) -> u64 {
+        read_limit(&self.wanted).1 as u64
+    }
+
     pub fn may_send(&self) -> bool {
-        let (_, part_bytes) = read_limit(&self.wanted);
-        let window = PARTS_IN_WINDOW * part_bytes as u64;
+        let window = PARTS_IN_WINDOW * self.part_bytes();
         self.loading.is_none() && !self.awaits_confirmation && self.unconfirmed_bytes() < window
     }
 }

@@ -52,20 +52,24 @@ impl Read {
 
 impl Sender {
     pub(super) fn visit(&mut self, number: Number, visit: Visit, reading: &mut Reading<'_>) {
+        let limit = match visit {
+            Visit::Records => self.part_limit(number) as usize,
+            Visit::Progress | Visit::Offsets => 0,
+        };
         let Some(slot) = self.slots.get_mut(&number) else {
             return;
         };
         let is_needed = match visit {
             Visit::Progress => slot.has_progress,
             Visit::Offsets => std::mem::take(&mut slot.has_moved),
-            Visit::Records => std::mem::take(&mut slot.is_due) && slot.may_send(),
+            Visit::Records => std::mem::take(&mut slot.is_due) && limit > 0,
         };
         if !is_needed {
             return;
         }
         // Parts must leave in order.
         let is_loading = slot.loading.is_some();
-        match self.read_slot(number, visit, reading) {
+        match self.read_slot(number, limit, reading) {
             _ if is_loading => {}
             Ok((read, pass)) => self.handle(number, visit, read, pass, reading),
             Err(code) if may_lack_metadata(code) && visit != Visit::Offsets => {
@@ -86,10 +90,11 @@ impl Sender {
         }
     }
 
+    /// With a `limit` of 0, it reads no records.
     fn read_slot(
         &mut self,
         number: Number,
-        visit: Visit,
+        limit: usize,
         reading: &mut Reading<'_>,
     ) -> Result<(FollowerRead, Option<Pass>), ErrorCode> {
         let slot = self.slots.get_mut(&number).expect("it is being visited");
@@ -97,12 +102,8 @@ impl Sender {
         let mut fetch = FollowerFetch::of(&slot.wanted, reading.from, &self.subscription, number);
         fetch.is_progress = slot.has_progress;
         fetch.sent_to = Some(slot.sent_to);
-        let (read, pass) = if visit == Visit::Records {
-            let mut limit = self.window;
-            if slot.lane() == JOINING {
-                limit = limit.min(self.pace.part_limit(self.lanes[JOINING].unconfirmed_bytes));
-            }
-            fetch.request.max_bytes = fetch.request.max_bytes.min(limit as usize);
+        let (read, pass) = if limit > 0 {
+            fetch.request.max_bytes = fetch.request.max_bytes.min(limit);
             read_throttled(&partition, fetch, &mut self.lines, true, reading.now)?
         } else {
             fetch.request.max_bytes = 0;
@@ -217,8 +218,11 @@ impl Sender {
         slot.known = Some((read.log_start_offset, read.high_watermark));
         recount(&mut self.lanes, slot, |it| it.sent_bytes += read.len as u64);
         if read.len > 0 && slot.lane() == JOINING {
-            let sent_bytes = slot.sent_bytes;
-            self.pace.sent(PartEnd { number, sent_bytes });
+            self.pace.sent(PartEnd {
+                number,
+                sent_bytes: slot.sent_bytes,
+                part_bytes: read.len as u64,
+            });
         }
         if read.len > 0 && slot.sent_to < log_end {
             self.add_due(number);

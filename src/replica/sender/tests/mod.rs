@@ -225,18 +225,32 @@ fn pair_with_backlogs(joining: usize) -> Pair {
 
 #[test]
 fn backlog_uses_a_narrow_link_fully_and_delays_other_partitions_little() {
-    for joining in [1, 8] {
-        let mut pair = pair_with_backlogs(joining);
-        pair.link.capacity = 4_000_000;
-        for _ in 0..10 {
-            let end = append(&pair.leader.partition(0));
-            pair.run(450);
-            assert_eq!(high_watermark(&pair.leader, 0), end, "{joining}");
+    let mut pair = pair_with_backlogs(1);
+    pair.link.capacity = 4_000_000;
+    for _ in 0..10 {
+        let end = append(&pair.leader.partition(0));
+        pair.run(450);
+        assert_eq!(high_watermark(&pair.leader, 0), end);
+    }
+    assert!(size(&pair.follower, 1) > 16_000_000);
+}
+
+#[test]
+fn each_backlog_gets_a_part_in_every_round_trip_however_long_that_becomes() {
+    let mut pair = pair_with_backlogs(4);
+    pair.run(ROUND_TRIP_MS + 5);
+    for delay_ms in [100, 200, 300, 400] {
+        pair.link.delay = Duration::from_millis(delay_ms);
+        let before = pair.link.sent.clone();
+        pair.run(2 * delay_ms + 5);
+        for number in 1..=4 {
+            let sent = pair.link.sent[number] - before[number];
+            let left = size(&pair.leader, number as i32) as usize - before[number];
+            assert!(
+                sent >= left.min(1_000_000),
+                "{delay_ms} ms, {number}: {sent}"
+            );
         }
-        let copied: u64 = (1..=joining as i32)
-            .map(|it| size(&pair.follower, it))
-            .sum();
-        assert!(copied > 16_000_000, "{joining}: {copied}");
     }
 }
 
