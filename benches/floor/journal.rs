@@ -2,18 +2,24 @@
 //!
 //! The file is written once at the start, so a round changes no metadata. A sync by the worker itself
 //! is slower: the worker reads no requests meanwhile.
+//!
+//! The file has two halves. One is used again only after a sync of the partition files, which runs while
+//! the other one fills.
 
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex};
+use std::thread::JoinHandle;
 
 use bytes::Bytes;
 use memmap2::MmapMut;
 use tokio::sync::watch;
 
+/// That of klamm's journal.
 const SIZE: usize = 64 << 20;
+const HALF: usize = SIZE / 2;
 const BLOCK: usize = 4 << 10;
 
 pub struct Journal {
@@ -86,19 +92,26 @@ impl Journal {
     }
 
     fn write_rounds(&self, file: &File, buffer: &mut [u8]) -> io::Result<std::convert::Infallible> {
-        let mut position = 0;
+        let (mut half, mut used) = (0, 0);
+        let mut syncing: Option<JoinHandle<rustix::io::Result<()>>> = None;
         loop {
             let Round { number, frames } = self.take_round();
-            let mut free = &mut *buffer;
+            let mut free = &mut buffer[..HALF];
             for frame in frames {
                 io::Write::write_all(&mut free, &frame)?;
             }
-            let len = (SIZE - free.len()).next_multiple_of(BLOCK);
-            if position + len > SIZE {
-                position = 0;
+            let len = (HALF - free.len()).next_multiple_of(BLOCK);
+            if used + len > HALF {
+                if let Some(previous) = syncing.take() {
+                    previous.join().expect("no panics")?;
+                }
+                // One call for all files is the cheapest way.
+                let any_file = file.try_clone()?;
+                syncing = Some(std::thread::spawn(|| rustix::fs::syncfs(any_file)));
+                (half, used) = (1 - half, 0);
             }
-            file.write_all_at(&buffer[..len], position as u64)?;
-            position += len;
+            file.write_all_at(&buffer[..len], (half * HALF + used) as u64)?;
+            used += len;
             self.written.send_replace(number + 1);
         }
     }

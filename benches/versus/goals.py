@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from .results import Rounds, Spread, number, ratio, values
-from .rows import PERF_TESTS, ROWS
+from .rows import PERF_TESTS, PERF_TESTS_FROM_MEMORY, ROWS
 
 
 @dataclass(frozen=True)
@@ -28,7 +28,9 @@ class Goal:
 GOALS = (
     *(Goal(row.id, "records_per_second", "kafka", 1.1) for row in PERF_TESTS),
     *(Goal(row.id, "p99_ms", "kafka", 1) for row in PERF_TESTS),
+    *(Goal(row.id, "records_per_second", "kafka", 1.1) for row in PERF_TESTS_FROM_MEMORY),
     Goal("durable-small", "requests_per_second", "floor", 0.8),
+    Goal("durable-16k", "mib_per_second", "floor", 0.9),
     Goal("synced-clients", "records_per_second", "redis", 1.1),
     Goal("synced-clients", "p99_ms", "redis", 1),
     Goal("small", "requests_per_second", "floor", 0.85),

@@ -5,7 +5,7 @@ import re
 import signal
 import subprocess
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import cache, partial
@@ -15,13 +15,15 @@ from .brokers import Broker, fetch_kafka, wait_for
 from .clusters import Cluster
 from .measure import Run, in_turn, output
 from .results import Figures, Rounds, number
-from .rows import KAFKA, ROUND_TRIP_MS, Column, Row, Tool
+from .rows import KAFKA, ROUND_TRIP_MS, Column, Figure, Row, Tool
 
 HERE = Path(__file__).resolve().parent
 Server = Broker | Cluster
-# Kafka is warm when two rounds in a row are not this much faster than all earlier ones.
+# A JVM is warm when two rounds in a row are not this much faster than all earlier ones.
 STILL_FASTER = 1.05
 MOST_WARM_UPS = 12
+# What the JVM of the tools has run.
+WARM_LOADS: set[tuple[Tool, str]] = set()
 
 
 @contextmanager
@@ -38,11 +40,11 @@ def running(servers: Mapping[str, Server]) -> Iterator[Mapping[str, Server]]:
 
 
 @contextmanager
-def topic(run: Run, server: Server, partitions: str, replicas: str) -> Iterator[str]:
+def topic(run: Run, server: Server, partitions: str, replicas: str, *options: str) -> Iterator[str]:
     name, where = f"perf-{time.time_ns()}", ["--bootstrap-server", server.address]
     shape = ["--partitions", partitions, "--replication-factor", replicas]
     shape += ["--config", "min.insync.replicas=2"] if int(replicas) > 1 else []
-    run.klamm("topic", "create", name, *shape, *where)
+    run.klamm("topic", "create", name, *shape, *options, *where)
     ask = [str(run.binary), "consume", name, "--exit-at-end", *where]
     wait_for(
         lambda: subprocess.run(ask, capture_output=True, check=False).returncode == 0,
@@ -52,20 +54,34 @@ def topic(run: Run, server: Server, partitions: str, replicas: str) -> Iterator[
     run.klamm("topic", "delete", name, "--yes", *where)
 
 
+@cache
+def warm_tools(work: Path) -> subprocess.Popen[str]:
+    """The JVM of all tools, with the heap of their script. It ends with this process."""
+    java = ["java", "-Xmx512m", "-cp", f"{fetch_kafka(HERE, work)}/*", str(HERE / "WarmTools.java")]
+    pipe = subprocess.PIPE
+    return subprocess.Popen(java, stdin=pipe, stdout=pipe, stderr=subprocess.STDOUT, text=True)
+
+
 def kafka_tool(
     run: Run, server: Server, name: str, records: str, *options: str
 ) -> tuple[str, Figures]:
-    """What the tool prints, and the processor time of the server. The heap is that of its script."""
-    java = ["java", "-Xmx512m", "-cp", f"{fetch_kafka(HERE, run.work)}/*"]
+    """What the tool prints, and the processor time of the server."""
+    java = warm_tools(run.work)
+    assert java.stdin and java.stdout
     common = ["--bootstrap-server", server.address, "--num-records", records]
     before = server.cpu_seconds()
-    printed = output([*java, f"org.apache.kafka.tools.{name}", *common, *options])
+    print(f"org.apache.kafka.tools.{name}", *common, *options, file=java.stdin, flush=True)
+    printed = ""
+    while (line := java.stdout.readline()) != "done\n":
+        if not line:
+            raise SystemExit(f"{name} failed on {server.name}:\n{printed}")
+        printed += line
     return printed, {"cpu_us_per_record": (server.cpu_seconds() - before) * 1e6 / int(records)}
 
 
-def producer_perf_test(run: Run, load: str, server: Server) -> Figures:
+def producer_perf_test(run: Run, load: str, column: Column, server: Server) -> Figures:
     partitions, replicas, size, records = load.split()
-    with topic(run, server, partitions, replicas) as name:
+    with topic(run, server, partitions, replicas, *column.options.split()) as name:
         options = ["--topic", name, "--record-size", size, "--throughput", "-1"]
         printed, cpu = kafka_tool(run, server, "ProducerPerformance", records, *options)
     rate, p99 = re.findall(r"([\d.]+) records/sec.* (\d+) ms 99th", printed)[-1]
@@ -114,7 +130,7 @@ def go_clients(run: Run, load: str, server: Server) -> Figures:
 def once(run: Run, row: Row, column: Column, server: Server) -> Figures:
     match row.tool:
         case Tool.PRODUCER:
-            return producer_perf_test(run, row.load, server)
+            return producer_perf_test(run, row.load, column, server)
         case Tool.CONSUMER:
             return consumer_perf_test(run, row.load, server)
         case Tool.GO:
@@ -136,16 +152,20 @@ def round_trips(row: Row, figures: Figures) -> Figures:
     return converted
 
 
-def warm_up(run: Run, row: Row, kafka: Server) -> None:
-    """Repeats a load while Kafka's JVMs still make it faster."""
-    column = next(column for column in row.columns if column.name == KAFKA.name)
+def repeat_until_warm(what: str, load: Callable[[], Figures], figure: Figure) -> None:
+    """Repeats a load while a JVM still makes it faster."""
     rates = [0.0, 0.0]
     for _ in range(MOST_WARM_UPS):
-        longer = replace(run, seconds=4 * run.seconds)
-        rates.append(once(longer, row, column, kafka)[row.figures[0].key])
-        print(f"  warming up Kafka: {number(rates[-1])} {row.figures[0].unit}", flush=True)
+        rates.append(load()[figure.key])
+        print(f"  warming up {what}: {number(rates[-1])} {figure.unit}", flush=True)
         if max(rates[-2:]) < STILL_FASTER * max(rates[:-2]):
             return
+
+
+def warm_up(run: Run, row: Row, kafka: Server) -> None:
+    column = next(column for column in row.columns if column.name == KAFKA.name)
+    longer = replace(run, seconds=4 * run.seconds)
+    repeat_until_warm("Kafka", partial(once, longer, row, column, kafka), row.figures[0])
 
 
 def measure(run: Run, row: Row, servers: Mapping[str, Server]) -> Rounds:
@@ -155,7 +175,10 @@ def measure(run: Run, row: Row, servers: Mapping[str, Server]) -> Rounds:
         for column in row.columns
         if column.server in servers
     }
-    if KAFKA.name in columns:
+    if row.tool in (Tool.PRODUCER, Tool.CONSUMER) and (row.tool, row.load) not in WARM_LOADS:
+        WARM_LOADS.add((row.tool, row.load))
+        repeat_until_warm(row.tool.value, next(iter(columns.values())), row.figures[0])
+    elif KAFKA.name in columns:
         # Each load has paths of its own for the JVM to compile.
         columns[KAFKA.name]()
     return in_turn(run.slow_rounds if row.is_slow else run.rounds, columns)

@@ -31,7 +31,7 @@ class Figure:
 
 @dataclass(frozen=True)
 class Column:
-    """A server under a load. `options` are added to the load."""
+    """A server under a load. `options` are added to the load, or to the topic of a tool of Kafka."""
 
     name: str
     server: str
@@ -83,12 +83,23 @@ PERF_TESTS = tuple(
         f"{partitions} 1 {size} {records}",
         (RECORDS, P99_MS, CPU_PER_RECORD),
     )
-    for name, size, records in (("100 B", 100, 2_000_000), ("1 KiB", 1024, 400_000))
+    for name, size, records in (("100 B", 100, 1_500_000), ("1 KiB", 1024, 250_000))
     for partitions in (1, 12)
+)
+PERF_TESTS_FROM_MEMORY = tuple(
+    replace(
+        row,
+        id=f"{row.id}-memory",
+        section=Section.MEMORY,
+        columns=(KAFKA, Column("klamm", "klamm", "--config flush=background")),
+        is_slow=True,
+    )
+    for row in PERF_TESTS
 )
 
 SINGLE = (
     *PERF_TESTS,
+    *PERF_TESTS_FROM_MEMORY,
     Row(
         "consumer-perf-test",
         "`kafka-consumer-perf-test`, 1 KiB, 12 partitions",
@@ -243,7 +254,7 @@ CLUSTER = (
         "`kafka-producer-perf-test`, 1 KiB, 12 partitions",
         Section.CLUSTER,
         Tool.PRODUCER,
-        "12 3 1024 400000",
+        "12 3 1024 200000",
         (RECORDS, P99_MS, CPU_PER_RECORD),
         is_slow=True,
     ),

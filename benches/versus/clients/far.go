@@ -2,6 +2,7 @@ package main
 
 import (
 	"net"
+	"strconv"
 	"strings"
 	"time"
 
@@ -73,10 +74,27 @@ func (l load) oneByOne(operation func()) figures {
 	return l.latencies([][]time.Duration{times})
 }
 
+// distantID is a transactional id whose coordinator does not lead the partition, as in most transactions.
+func (l load) distantID() string {
+	client := l.kafka()
+	check(client.ProduceSync(ctx, &kgo.Record{Value: value}).FirstErr())
+	admin := kadm.NewClient(client)
+	leader := get(admin.ListTopics(ctx, l.name))[l.name].Partitions[0].Leader
+	for n := range 200 {
+		id := l.name + "-" + strconv.Itoa(n)
+		found := admin.FindTxnCoordinators(ctx, id)[id]
+		if found.Err == nil && found.NodeID != leader {
+			return id
+		}
+		time.Sleep(pause)
+	}
+	panic("no transactional id has another coordinator than the leader")
+}
+
 // transaction: one record, from the beginning to the commit.
 func transaction(l load) figures {
 	l.createTopic(1, 3, nil)
-	client := l.kafka(kgo.TransactionalID(l.name), kgo.ProducerLinger(0))
+	client := l.kafka(kgo.TransactionalID(l.distantID()), kgo.ProducerLinger(0))
 	return l.oneByOne(func() {
 		check(client.BeginTransaction())
 		check(client.ProduceSync(ctx, &kgo.Record{Value: value}).FirstErr())
