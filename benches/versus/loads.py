@@ -13,7 +13,7 @@ from pathlib import Path
 
 from .brokers import Broker, fetch_kafka, wait_for
 from .clusters import Cluster
-from .measure import Run, in_turn, output
+from .measure import Run, in_turn
 from .results import Figures, Rounds, number
 from .rows import KAFKA, ROUND_TRIP_MS, Column, Figure, Row, Tool
 

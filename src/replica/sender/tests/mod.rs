@@ -243,9 +243,9 @@ fn each_backlog_gets_a_part_in_every_round_trip_however_long_that_becomes() {
         pair.link.delay = Duration::from_millis(delay_ms);
         let before = pair.link.sent.clone();
         pair.run(2 * delay_ms + 5);
-        for number in 1..=4 {
-            let sent = pair.link.sent[number] - before[number];
-            let left = size(&pair.leader, number as i32) as usize - before[number];
+        for (number, before) in before.iter().enumerate().take(5).skip(1) {
+            let sent = pair.link.sent[number] - before;
+            let left = size(&pair.leader, number as i32) as usize - before;
             assert!(
                 sent >= left.min(1_000_000),
                 "{delay_ms} ms, {number}: {sent}"
