@@ -159,7 +159,7 @@ class Klamm(Broker):
 
     def __init__(self, port, work, binary, arguments, label=None, settings=None):
         super().__init__("klamm", port, work, label)
-        self.binary, self.arguments, self.own_settings = binary, arguments, settings or {}
+        self.binary, self.arguments, self.own_settings = binary, arguments, dict(settings or {})
         self.config = self.log.with_suffix(".toml")
 
     def command(self):
