@@ -26,7 +26,8 @@ const STALLED_AFTER: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Default)]
 pub(super) struct Stream {
-    partitions: HashMap<Number, Streamed, foldhash::fast::RandomState>,
+    /// Boxed, because half of a table can be empty.
+    partitions: HashMap<Number, Box<Streamed>, foldhash::fast::RandomState>,
     next_number: Number,
     /// Numbers that the leader may still use.
     ended: Vec<Number>,
@@ -63,7 +64,7 @@ impl Stream {
         };
         let number = self.next_number;
         self.next_number = number.wrapping_add(1);
-        self.partitions.insert(number, streamed);
+        self.partitions.insert(number, Box::new(streamed));
         number
     }
 }

@@ -86,7 +86,8 @@ pub struct Sender {
     heartbeat: Duration,
     is_replaced: bool,
     subscription: Arc<Subscription>,
-    slots: HashMap<Number, Slot, foldhash::fast::RandomState>,
+    /// Boxed, because half of a table can be empty.
+    slots: HashMap<Number, Box<Slot>, foldhash::fast::RandomState>,
     /// Partitions with a confirmation that is not recorded yet.
     confirmed: Vec<Number>,
     /// By [`Slot::lane`].
@@ -154,7 +155,7 @@ impl Sender {
             } => {
                 self.remove(number);
                 let slot = Slot::new(topic_id, partition, leader_epoch, position);
-                self.slots.insert(number, slot);
+                self.slots.insert(number, Box::new(slot));
                 self.confirmed.push(number);
             }
             ToLeader::Confirm {
@@ -340,7 +341,8 @@ impl Sender {
     fn counts_are_right(&self) -> bool {
         [IN_SYNC, JOINING].into_iter().all(|lane| {
             let slots = self.slots.values().filter(|slot| slot.lane() == lane);
-            slots.map(Slot::unconfirmed_bytes).sum::<u64>() == self.lanes[lane].unconfirmed_bytes
+            slots.map(|slot| slot.unconfirmed_bytes()).sum::<u64>()
+                == self.lanes[lane].unconfirmed_bytes
         })
     }
 }
