@@ -199,11 +199,14 @@ fn distant_follower_can_join_while_producers_write() {
 fn new_records_wait_behind_little_of_a_backlog() {
     let options = FetchOptions {
         max_bytes: 10 << 20,
+        // Each backlog is one part, which needs no confirmation first.
+        partition_max_bytes: 40_000,
         ..OPTIONS
     };
     let mut pair = Pair::with(0, 40, options);
     (0..40).for_each(|number| pair.fill(number, 30));
-    pair.run(3 * ROUND_TRIP_MS);
+    // No confirmation arrives in this time.
+    pair.run(ROUND_TRIP_MS);
     assert!(pair.link.sent.iter().sum::<usize>() > 1_200_000);
     assert!(pair.link.largest_round < 600_000);
 }
