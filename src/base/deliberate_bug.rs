@@ -83,6 +83,18 @@ pub enum Bug {
     UnflushedConfirmation,
     /// A leader skips the records that do not fit into a part, and the follower does not notice.
     GapInStream,
+    /// A link continues without comparing its last batch with the source's.
+    UncomparedMirror,
+    /// Copied batches keep the leader epochs of the source.
+    SourceEpochKept,
+    /// The search for hanging transactions aborts those of a link's source.
+    MirrorTransactionAborted,
+    /// Every cluster counts its producer ids from 0.
+    SharedProducerIds,
+    /// A link commits the offsets of groups before their records have arrived.
+    OffsetsBeforeRecords,
+    /// A link replaces an offset that a client has committed.
+    ClientCommitReplaced,
 }
 
 #[cfg(debug_assertions)]

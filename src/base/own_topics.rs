@@ -5,6 +5,18 @@ use crate::coordinator_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION
 /// The default of `schema.registry.topic`, here and in Confluent's registry.
 pub const SCHEMAS: &str = "_schemas";
 
+/// The largest schema fits into a batch of this size, even if JSON doubles its size.
+pub const SCHEMAS_BATCH_BYTES: &str = "4194304";
+
+/// The keys of the registry's topic.
+pub const SCHEMAS_CONFIGS: [(&str, &str); 4] = [
+    ("cleanup.policy", "compact"),
+    ("max.message.bytes", SCHEMAS_BATCH_BYTES),
+    ("unclean.leader.election.enable", "false"),
+    // Records that use a lost schema cannot be decoded.
+    ("flush", "on-ack"),
+];
+
 /// What happens if a topic, or records in it, are deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Loss {

@@ -16,6 +16,7 @@ mod error;
 mod files;
 mod group;
 mod health;
+mod link;
 mod man;
 mod moves;
 mod outcome;
@@ -93,6 +94,8 @@ enum Command {
     Quota(quota::QuotaArgs),
     /// Show the cluster: brokers, quorum, features and disks
     Cluster(cluster::ClusterArgs),
+    /// Copy topics and groups from another cluster, with the same offsets
+    Link(link::LinkArgs),
     /// Check that the node in this container serves clients
     Health(health::HealthArgs),
     /// Show or verify the files of a data directory, without a broker
@@ -137,6 +140,7 @@ pub fn run(words: Vec<OsString>, source: Source) -> ExitCode {
         Command::User(args) => user::run(args),
         Command::Quota(args) => quota::run(args),
         Command::Cluster(args) => cluster::run(args),
+        Command::Link(args) => link::run(args),
         Command::Health(args) => health::run(args),
         Command::Dump(args) => dump::run(args),
         Command::Bench(args) => bench::run(args).map_err(error::CliError::from),

@@ -213,6 +213,14 @@ impl Client {
         }
     }
 
+    /// Closes the connections on which a request has timed out. A long-lived client would wait on them
+    /// again, although a new connection may work.
+    pub fn close_stalled(&self) {
+        let mut state = self.state.lock();
+        state.connections.retain(|_, it| !it.is_stalled());
+        state.to_nodes.retain(|_, it| !it.is_stalled());
+    }
+
     /// Forgets the controller, so that the next request looks it up again.
     pub fn forget_controller(&self) {
         self.state.lock().controller = None;

@@ -211,6 +211,35 @@ impl Client {
         }
     }
 
+    /// Returns all keys of each topic, without synonyms.
+    pub async fn describe_topics(
+        &self,
+        topics: &[&str],
+    ) -> Result<BTreeMap<String, Result<Vec<ConfigEntry>, ClientError>>, ClientError> {
+        let row = |name: &&str| {
+            let (resource_type, name) = ConfigResource::Topic((*name).to_owned()).wire();
+            DescribeConfigsResource::default()
+                .with_resource_type(resource_type)
+                .with_resource_name(StrBytes::from_string(name))
+                .with_configuration_keys(None)
+        };
+        let request =
+            DescribeConfigsRequest::default().with_resources(topics.iter().map(row).collect());
+        let response = self.send_any(&request).await?;
+        let entries = |result: DescribeConfigsResult| {
+            let name = result.resource_name.to_string();
+            let entries = match result.error_code.err() {
+                Some(code) => Err(ClientError::refused(
+                    format!("the configuration of topic {name}"),
+                    code,
+                )),
+                None => Ok(result.configs.into_iter().map(ConfigEntry::new).collect()),
+            };
+            (name, entries)
+        };
+        Ok(response.results.into_iter().map(entries).collect())
+    }
+
     /// Returns one key of each topic that the broker describes.
     pub async fn describe_key(
         &self,

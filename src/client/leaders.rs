@@ -39,12 +39,7 @@ impl Client {
         let (mut led, mut lost) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
         for (partition, question) in wanted {
             let topic = metadata.topics.get(&*partition.topic);
-            let found = topic.and_then(|topic| {
-                topic
-                    .partitions
-                    .iter()
-                    .find(|p| p.partition == partition.partition)
-            });
+            let found = topic.and_then(|topic| topic.partition(partition.partition));
             match (
                 topic.and_then(|topic| topic.error),
                 found.and_then(|p| p.leader),

@@ -25,6 +25,7 @@ pub mod events;
 pub mod group;
 pub mod input;
 mod leaders;
+pub mod link;
 pub mod load;
 pub mod log_dirs;
 pub mod log_moves;

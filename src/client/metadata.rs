@@ -93,6 +93,13 @@ impl ClusterMetadata {
 }
 
 impl Topic {
+    pub fn partition(&self, number: i32) -> Option<&Partition> {
+        let at = self
+            .partitions
+            .binary_search_by_key(&number, |it| it.partition);
+        at.ok().map(|at| &self.partitions[at])
+    }
+
     fn new(topic: MetadataResponseTopic) -> Self {
         let mut partitions: Vec<_> = topic.partitions.into_iter().map(Partition::new).collect();
         partitions.sort_by_key(|partition| partition.partition);

@@ -18,6 +18,7 @@ mod brokers;
 mod cluster;
 mod decision;
 mod events;
+mod links;
 mod partitions;
 pub mod quorum;
 mod random;
@@ -35,6 +36,7 @@ use std::time::Duration;
 
 pub use cluster::defaults::ClusterSettings;
 pub use decision::{Decision, MAX_RECORDS_PER_USER_OP};
+pub use links::{check_new_link, find_link};
 pub use runtime::{
     ControllerHandle, ControllerOptions, RunningController, StartedController, start,
 };

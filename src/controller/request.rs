@@ -26,6 +26,7 @@ use klamm_base::metadata::MetadataImage;
 use klamm_base::time::Mono;
 use klamm_protocol::agreement::PublishDefaultsRequest;
 use klamm_protocol::balance::BalanceRequest;
+use klamm_protocol::links::ChangeLinksRequest;
 use klamm_protocol::peer::Purpose;
 use klamm_protocol::replicas::ReportReplicasRequest;
 use klamm_protocol::schema_ids::KeepSchemaIdsRequest;
@@ -211,6 +212,7 @@ requests! {
     Change BalanceRequest |c, request, at, _| c.balance(at.draft, request);
     Question ListPartitionReassignmentsRequest |c, request, at, _| Ok(c.list_partition_reassignments(at.draft, request));
     Change CreateTopicsRequest |c, request, at, _| c.create_topics(at.draft, request);
+    Change ChangeLinksRequest |c, request, at, _| c.change_links(at.draft, request, at.wall_ms);
     Change DeleteTopicsRequest |c, request, at, call| c.delete_topics(at.draft, request, call.version);
     Change CreatePartitionsRequest |c, request, at, _| c.create_partitions(at.draft, request);
     Change AlterConfigsRequest |c, request, at, _| c.alter_configs(at.draft, request);

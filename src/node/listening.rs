@@ -21,6 +21,7 @@ use klamm_broker::server::limits::{Bounds, ConnectionLimits, RequestMemory, sock
 use klamm_broker::server::listener::{self, Bound, Listener};
 use klamm_broker::server::lobby::Lobby;
 use klamm_broker::server::shared::Shared;
+use klamm_link::Links;
 use klamm_network::security::tls::ServerTls;
 use klamm_storage::FileCache;
 
@@ -87,9 +88,9 @@ impl Sockets {
     }
 }
 
-/// The bound addresses.
-#[derive(Default)]
+/// The bound addresses, and the links, which need connections to other nodes.
 pub(super) struct Listening {
+    pub links: Arc<Links>,
     /// With the names of their listeners.
     pub listeners: Vec<(String, SocketAddr)>,
     /// Those that serve only one part of HTTP.
@@ -132,7 +133,11 @@ pub(super) fn serve(
         stop: stop.clone(),
     };
     let http = klamm_http::front::start(shared.clone());
-    let mut listening = Listening::default();
+    let mut listening = Listening {
+        links: Links::start(&shared),
+        listeners: Vec::new(),
+        parts: Vec::new(),
+    };
     for listener in bound {
         for address in listener.local_addrs().unwrap_or_default() {
             match listener.only() {

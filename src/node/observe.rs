@@ -26,6 +26,7 @@ use klamm_broker::Broker;
 use klamm_broker::server::connections::Connections;
 use klamm_broker::server::limits::RequestMemory;
 use klamm_http::monitoring::{App, Check, Probe, Readiness};
+use klamm_link::Links;
 use klamm_network::quota::QuotaKind;
 use klamm_replica::manager::OfflinePartitions;
 use klamm_replica::partition::Partition;
@@ -34,6 +35,7 @@ use klamm_storage::cleaner::CleanerStats;
 /// The components of a running node that are observed.
 pub(super) struct Observed {
     pub broker: Arc<Broker>,
+    pub links: Arc<Links>,
     pub memory: Arc<RequestMemory>,
     pub connections: Arc<Connections>,
     pub stop: CancellationToken,
@@ -142,6 +144,7 @@ impl Observed {
             }
         }
         out.groups(groups);
+        out.links(runtime.block_on(self.links.gauges()));
         let sessions = broker.shares.sessions.lock().count();
         out.share_groups(sessions, broker.shares.gauges());
         let reports = broker.client_metrics.lock().reports(now);

@@ -312,6 +312,7 @@ impl Start {
         let listening = early.unwrap_or_else(serve);
         let _ = self.observed.set(observe::Observed {
             broker: broker.clone(),
+            links: listening.links.clone(),
             memory,
             connections,
             stop: stop.clone(),

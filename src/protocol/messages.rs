@@ -13,6 +13,7 @@ use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
 use kafka_protocol::protocol::{Decodable, Encodable, Message, Request, VersionRange};
 
 use super::codec::{ApiMessage, ApiRequest, CodecError, refused};
+use super::links;
 use super::peer;
 use super::shape;
 use super::supplement::{DeleteGroupsResponse, DescribeLogDirsResponse};
@@ -23,6 +24,9 @@ pub fn decode_request<R: ApiRequest>(version: i16, mut body: Bytes) -> Result<R,
     // Messages between nodes have no shape. Their reader limits the memory that it reserves.
     if R::KEY < peer::FIRST_KEY {
         shape::check(R::KEY, version, &body)?;
+    }
+    if links::FROM_COMMANDS.contains(&R::KEY) && body.len() > links::MAX_REQUEST_BYTES {
+        return Err(refused("a request about links is too large"));
     }
     R::read(&mut body, version)
 }

@@ -15,6 +15,7 @@ const PURE_FOLDERS: &[&str] = &[
     "controller/brokers",
     "controller/cluster",
     "controller/events",
+    "controller/links",
     "controller/partitions",
     "controller/quorum/choice",
     "controller/runtime",

@@ -22,6 +22,8 @@ pub mod key;
 pub mod listener_keys;
 pub mod listener_security;
 pub mod listeners;
+pub mod mirror;
+pub mod copied_keys;
 pub mod load;
 #[cfg(test)]
 mod parity;

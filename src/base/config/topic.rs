@@ -5,6 +5,7 @@ use super::def::TOPIC;
 pub use super::def::topic::{
     CompressionName, CompressionType, Flush, SubjectStrategy, TimestampType, TopicConfig,
 };
+use super::mirror::{Mirror, MirrorState};
 use super::replicas::{MIN_INSYNC_REPLICAS, MinIsr};
 use super::settings::{Overrides, Settings};
 
@@ -19,6 +20,11 @@ impl TopicConfig {
             config.min_insync_replicas = MinIsr::Derived;
         }
         config
+    }
+
+    /// `None` unless a link still copies this topic. Only the link writes to it then.
+    pub fn active_mirror(&self) -> Option<&Mirror> {
+        (self.mirror.as_ref()).filter(|it| it.state != MirrorState::Promoted)
     }
 
     /// Maximum age of the active segment (`LogConfig.maxSegmentMs`). The active segment is not

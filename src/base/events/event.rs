@@ -28,6 +28,7 @@ pub enum Kind {
     Repaired,
     RepairFailed,
     UncleanElection,
+    RecordsSkipped,
 
     LeaderElected,
     LeaderLost,
@@ -52,6 +53,8 @@ pub enum Kind {
     OffsetsReset,
     OffsetsDeleted,
     GroupDeleted,
+    LinkChanged,
+    MirrorChanged,
 
     GroupRebalance,
     MemberRemoved,
@@ -77,14 +80,14 @@ impl Kind {
             ControllerElected | VotersChanged | FeatureChanged | NodeJoined | NodeStarted
             | NodeStopping | NodeFenced | NodeUnfenced | NodeRemoved | NodeDrained
             | NodeResumed | NodeLeaving | NodeStaying | DirectoryFailed | Repaired
-            | RepairFailed | UncleanElection => Part::Cluster,
+            | RepairFailed | UncleanElection | RecordsSkipped => Part::Cluster,
             LeaderElected | LeaderLost | IsrShrunk | IsrExpanded | MoveBegun | MoveEnded
             | MoveCancelled | DiskMoveBegun | DiskMoveEnded | DiskMoveCancelled | Unknown => {
                 Part::Partitions
             }
             TopicCreated | PartitionsAdded | TopicDeleted | ConfigChanged | UserChanged
             | UserDeleted | QuotaChanged | AclCreated | AclDeleted | OffsetsReset
-            | OffsetsDeleted | GroupDeleted => Part::Changes,
+            | OffsetsDeleted | GroupDeleted | LinkChanged | MirrorChanged => Part::Changes,
             GroupRebalance | MemberRemoved => Part::Groups,
         }
     }

@@ -23,6 +23,7 @@ pub struct MetadataDelta {
     /// Topics that a record has deleted. A snapshot may lack a topic for other reasons, too: after a
     /// recovery from older metadata.
     pub deleted_topics: BTreeSet<TopicId>,
+    /// The state of a mirror counts as a part of its topic's configuration.
     pub configs: BTreeSet<ConfigResource>,
     /// Brokers whose registration has changed, or that begin or cease to leave.
     pub brokers: BTreeSet<BrokerId>,
@@ -62,6 +63,11 @@ impl MetadataDelta {
                 })
                 .map(|(index, _)| index)
                 .collect();
+            if old.links().mirror(topic.id) != new.links().mirror(topic.id) {
+                delta
+                    .configs
+                    .insert(ConfigResource::topic(topic.name.clone()));
+            }
             if !changed.is_empty() || before.is_none() {
                 delta.topics.insert(
                     topic.id,

@@ -15,9 +15,11 @@ use super::broker::BrokerRegistration;
 use super::configs::{ConfigMap, ConfigResource, ConfigsImage, ResourceType};
 use super::defaults::{NodeDefaults, PublishedDefaults};
 use super::features::KLAMM_VERSION;
+use super::links::{LinksImage, MirrorTopic};
 use super::schema_ids::SchemaIds;
 use super::topics::{TopicImage, TopicsImage};
 use crate::config::def::balance::CORDONED_LOG_DIRS;
+use crate::config::mirror::Mirror;
 use crate::ids::{BrokerId, Offset, ProducerId, TimestampMs, TopicId};
 
 /// Facts that were decided at the first start of the cluster.
@@ -46,6 +48,8 @@ pub struct MetadataImage {
     pub(super) access: AccessImage,
     pub(super) balance: BalanceImage,
     pub(super) schema_ids: SchemaIds,
+    pub(super) links: LinksImage,
+    pub(super) shared_producer_ids: ProducerId,
     pub(super) next_producer_id: ProducerId,
     pub(super) next_broker_epoch: i64,
 }
@@ -67,6 +71,8 @@ impl Default for MetadataImage {
             access: AccessImage::default(),
             balance: BalanceImage::default(),
             schema_ids: SchemaIds::default(),
+            links: LinksImage::default(),
+            shared_producer_ids: 0,
             next_producer_id: 0,
             next_broker_epoch: 1,
         }
@@ -197,6 +203,43 @@ impl MetadataImage {
 
     pub fn schema_ids(&self) -> &SchemaIds {
         &self.schema_ids
+    }
+
+    pub fn links(&self) -> &LinksImage {
+        &self.links
+    }
+
+    /// The topics of a link, including promoted ones.
+    pub fn topics_of_link<'a>(
+        &'a self,
+        link: &'a str,
+    ) -> impl Iterator<Item = (&'a Arc<TopicImage>, &'a Arc<MirrorTopic>)> {
+        let own = self
+            .links
+            .mirrors()
+            .filter(move |(_, it)| *it.link == *link);
+        own.filter_map(|(id, mirror)| Some((self.topic_by_id(id)?, mirror)))
+    }
+
+    /// `None` unless a link still copies this topic.
+    pub fn active_mirror(&self, topic: &str) -> Option<&Arc<MirrorTopic>> {
+        let mirror = self.links.mirror(self.topics.id_of(topic)?);
+        mirror.filter(|it| !it.is_promoted())
+    }
+
+    /// `None` if the topic has never been a mirror.
+    pub fn mirror_role(&self, topic: &str) -> Option<Mirror> {
+        let mirror = self.links.mirror(self.topics.id_of(topic)?)?;
+        Some(Mirror {
+            link: mirror.link.clone(),
+            state: mirror.state,
+            lowest_producer_id: self.shared_producer_ids,
+        })
+    }
+
+    /// The cluster has assigned the producer ids below this one while it counted from 0, as others do.
+    pub fn shared_producer_ids(&self) -> ProducerId {
+        self.shared_producer_ids
     }
 
     /// The first producer id that has not been assigned.

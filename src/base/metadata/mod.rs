@@ -16,6 +16,7 @@ mod defaults;
 mod delta;
 pub mod features;
 mod image;
+pub mod links;
 mod log_end;
 mod partition;
 mod record;

@@ -15,6 +15,7 @@ use super::balance::BalanceRecord;
 use super::broker::BrokerRegistration;
 use super::configs::ConfigResource;
 use super::defaults::NodeDefaults;
+use super::links::{Link, MirrorTopic};
 use super::partition::{PartitionChange, PartitionRegistration};
 use crate::ids::{BrokerId, ProducerId, TimestampMs, TopicId};
 
@@ -79,6 +80,20 @@ pub enum MetadataRecord {
         broker_id: BrokerId,
         broker_epoch: i64,
         next: ProducerId,
+    },
+    /// Other clusters may have the producer ids below this one, too. Needs level 2 of `klamm.version`.
+    SharedProducerIds {
+        below: ProducerId,
+    },
+    /// `None` deletes the link. Needs level 2 of `klamm.version`.
+    Link {
+        name: Arc<str>,
+        link: Option<Arc<Link>>,
+    },
+    /// Needs level 2 of `klamm.version`.
+    MirrorTopic {
+        topic_id: TopicId,
+        mirror: Arc<MirrorTopic>,
     },
     /// The schema registry has given this id in a context. Needs level 2 of `klamm.version`.
     SchemaId {

@@ -103,6 +103,16 @@ impl MetadataImage {
             }
             MetadataRecord::AwaitedNodes { count } => self.awaited_nodes = *count,
             MetadataRecord::SchemaId { context, id } => self.schema_ids.raise(context, *id),
+            MetadataRecord::SharedProducerIds { below } => self.shared_producer_ids = *below,
+            MetadataRecord::Link { name, link } => self.links.set_link(name, link.as_ref()),
+            MetadataRecord::MirrorTopic { topic_id, mirror } => {
+                let topic = self.topics.by_id(*topic_id);
+                let topic = topic.ok_or(ReplayError::UnknownTopic(*topic_id))?;
+                delta
+                    .configs
+                    .insert(ConfigResource::topic(topic.name.clone()));
+                self.links.set_mirror(*topic_id, mirror);
+            }
             MetadataRecord::FeatureLevel { name, level } => {
                 let features = Arc::make_mut(&mut self.features);
                 match level {
@@ -163,6 +173,7 @@ impl MetadataImage {
             MetadataRecord::RemoveTopic { topic_id } => {
                 delta.deleted_topics.insert(*topic_id);
                 self.balance.forget_topic(*topic_id);
+                self.links.forget_topic(*topic_id);
                 let topic = self
                     .topics
                     .remove_topic(*topic_id)

@@ -101,6 +101,16 @@ pub fn records(image: &MetadataImage) -> impl Iterator<Item = MetadataRecord> {
         broker_epoch: -1,
         next: image.next_producer_id,
     });
+    let below = image.shared_producer_ids;
+    let shared_ids = (below > 0).then_some(MetadataRecord::SharedProducerIds { below });
+    let links = image.links.all().iter().map(|(name, link)| {
+        let (name, link) = (name.clone(), Some(link.clone()));
+        MetadataRecord::Link { name, link }
+    });
+    let mirrors = image.links.mirrors().map(|(topic_id, mirror)| {
+        let mirror = mirror.clone();
+        MetadataRecord::MirrorTopic { topic_id, mirror }
+    });
     let schema_ids = image.schema_ids.iter().map(|(context, id)| {
         let context = context.clone();
         MetadataRecord::SchemaId { context, id }
@@ -146,6 +156,9 @@ pub fn records(image: &MetadataImage) -> impl Iterator<Item = MetadataRecord> {
         .chain(topics)
         .chain(configs)
         .chain(producer_ids)
+        .chain(shared_ids)
+        .chain(links)
+        .chain(mirrors)
         .chain(schema_ids)
         .chain(acls)
         .chain(credentials)

@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use super::access::*;
 use super::balance::{BalanceRecord, BalanceState, MoveCause, PlannedMove};
+use super::links::{Link, Login, MirrorState, MirrorTopic, Patterns};
 use super::testing::*;
 use super::*;
 
@@ -283,6 +284,13 @@ pub fn any_record() -> impl Strategy<Value = MetadataRecord> {
         any::<u16>().prop_map(|count| MetadataRecord::AwaitedNodes { count }),
         (any_text(), any::<i32>())
             .prop_map(|(context, id)| MetadataRecord::SchemaId { context, id }),
+        any::<i64>().prop_map(|below| MetadataRecord::SharedProducerIds { below }),
+        (any_text(), prop::option::of(any_link()))
+            .prop_map(|(name, link)| MetadataRecord::Link { name, link }),
+        (any::<u128>(), any_mirror()).prop_map(|(id, mirror)| MetadataRecord::MirrorTopic {
+            topic_id: Uuid::from_u128(id),
+            mirror
+        }),
         (any_text(), any::<i16>())
             .prop_map(|(name, level)| MetadataRecord::FeatureLevel { name, level }),
         any_broker().prop_map(|b| MetadataRecord::RegisterBroker(Box::new(b))),
@@ -463,4 +471,47 @@ pub fn any_history() -> impl Strategy<Value = Vec<RecordBatch>> {
         }
         history
     })
+}
+
+fn any_link() -> impl Strategy<Value = Arc<Link>> {
+    let texts = || prop::collection::vec(".{0,8}", 0..3);
+    let patterns =
+        || (texts(), texts()).prop_map(|(included, excluded)| Patterns { included, excluded });
+    let login = prop::collection::btree_map(".{0,8}", ".{0,8}", 0..3);
+    let plain = any::<(String, i64, [bool; 3])>();
+    (texts(), login, patterns(), patterns(), plain).prop_map(
+        |(servers, login, topics, groups, (source_cluster_id, rate, flags))| {
+            Arc::new(Link {
+                servers,
+                source_cluster_id,
+                login: Login(login),
+                topics,
+                groups,
+                rate,
+                is_paused: flags[0],
+                forwards_writes: flags[1],
+                is_closing: flags[2],
+            })
+        },
+    )
+}
+
+fn any_mirror() -> impl Strategy<Value = Arc<MirrorTopic>> {
+    let state = prop_oneof![
+        Just(MirrorState::Mirroring),
+        any::<(i64, i64)>()
+            .prop_map(|(since_ms, quiet_ms)| MirrorState::Promoting { since_ms, quiet_ms }),
+        Just(MirrorState::Promoted),
+    ];
+    (any_text(), state, any::<(u128, i64, Vec<i64>)>()).prop_map(
+        |(link, state, (id, began_ms, ends))| {
+            Arc::new(MirrorTopic {
+                link,
+                source_id: Uuid::from_u128(id),
+                began_ms,
+                state,
+                ends,
+            })
+        },
+    )
 }

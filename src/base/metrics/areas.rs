@@ -2,8 +2,8 @@
 
 use super::def::{Area, Metric};
 use super::{
-    authentication, authorization, cleaner, clients, connections, controller, groups, http, log,
-    logging, partitions, process, quorum, quota, replication, requests, share, topics,
+    authentication, authorization, cleaner, clients, connections, controller, groups, http, links,
+    log, logging, partitions, process, quorum, quota, replication, requests, share, topics,
 };
 
 /// The areas of metrics.
@@ -23,6 +23,7 @@ pub static AREAS: &[&Area] = &[
     &quorum::AREA,
     &groups::AREA,
     &share::AREA,
+    &links::AREA,
     &clients::AREA,
     &logging::AREA,
     &process::AREA,

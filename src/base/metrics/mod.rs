@@ -21,6 +21,7 @@ mod encoding;
 mod exporter;
 pub mod groups;
 pub mod share;
+pub mod links;
 pub mod clients;
 mod histogram;
 pub mod log;

@@ -7,6 +7,7 @@ use klamm_protocol::agreement::{CompareNodesResponse, CompareTransactionsRespons
 use klamm_protocol::balance::BalanceResponse;
 use klamm_protocol::events::{CopyEventsResponse, DescribeEventsResponse};
 use klamm_protocol::front::{ActAsResponse, AppendAtResponse, ForwardHttpResponse};
+use klamm_protocol::links::{AlterLinksResponse, DescribeLinksResponse};
 use klamm_protocol::node_state::DescribeNodeResponse;
 use klamm_protocol::peer::*;
 use klamm_protocol::repair::ReadReplicaResponse;
@@ -118,6 +119,8 @@ first_errors! {
     DeleteShareGroupOffsetsResponse: own [responses];
     DescribeNodeResponse: own;
     BalanceResponse: own;
+    AlterLinksResponse: own;
+    DescribeLinksResponse: own;
     DescribeEventsResponse: own;
     CopyEventsResponse:;
     PeerHelloResponse: own;

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use kafka_protocol::protocol::StrBytes;
 use parking_lot::Mutex;
+use tokio::sync::mpsc;
 use uuid::Uuid;
 
 use super::isolated::SentAway;
@@ -14,6 +15,7 @@ use super::login::Login;
 use super::rejected_batches::RejectedBatches;
 use crate::Broker;
 use crate::cluster_view::endpoints::reached_at;
+use crate::front::Forward;
 use klamm_base::config::def::tls::TlsConfig;
 use klamm_base::events::Actor;
 use klamm_base::ids::BrokerId;
@@ -59,6 +61,8 @@ pub struct Session {
     /// Set when a batch is rejected for the first time.
     pub(super) rejected_batches: OnceLock<Box<Mutex<RejectedBatches>>>,
     pub(super) sent_away: SentAway,
+    /// Set with the first batch that is forwarded to the source of a link.
+    pub(super) forwarding: OnceLock<mpsc::Sender<Forward>>,
     /// A hash of the group for which the client has last committed without being a member.
     pub(super) committed_group: AtomicU64,
     /// Set with the first fetch of a consumer in another rack.
@@ -179,6 +183,7 @@ impl Session {
             share_connection: OnceLock::new(),
             rejected_batches: OnceLock::new(),
             sent_away: SentAway::default(),
+            forwarding: OnceLock::new(),
             committed_group: AtomicU64::new(0),
             redirects: OnceLock::new(),
             vouched: OnceLock::new(),

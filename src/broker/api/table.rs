@@ -18,6 +18,7 @@ pub(super) mod requests {
     pub use klamm_protocol::balance::BalanceRequest;
     pub use klamm_protocol::events::{CopyEventsRequest, DescribeEventsRequest};
     pub use klamm_protocol::front::{ActAsRequest, AppendAtRequest, ForwardHttpRequest};
+    pub use klamm_protocol::links::{AlterLinksRequest, DescribeLinksRequest};
     pub use klamm_protocol::node_state::DescribeNodeRequest;
     pub use klamm_protocol::peer::{
         ForwardRequest, JoinClusterRequest, JoinTokenRequest, PeerHelloRequest, PeerProofRequest,
@@ -168,6 +169,8 @@ macro_rules! each_api {
         DescribeEvents(DescribeEventsRequest) 0..=0 => cluster::describe_events [access: Commands] [needs Describe];
         CopyEvents(CopyEventsRequest) 0..=0 => peer::copy_events [access: Nodes];
         AlterVoter(AlterVoterRequest) 0..=0 => cluster::alter_voter [access: Commands] [needs Alter];
+        AlterLinks(AlterLinksRequest) 0..=0 => cluster::links::alter [access: Commands] [needs Alter];
+        DescribeLinks(DescribeLinksRequest) 0..=0 => cluster::links::describe [access: Commands] [needs Describe];
     } };
 }
 pub(super) use each_api;

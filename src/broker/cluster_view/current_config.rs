@@ -144,6 +144,7 @@ impl Effective {
     pub fn topic(&self, image: &MetadataImage, name: &str) -> TopicConfig {
         let own = overrides(image.configs_of(&ConfigResource::topic(name)));
         let mut config = TopicConfig::resolve(&self.settings.load(), &own);
+        config.mirror = image.mirror_role(name);
         let is_refused = own.contains_key(FLUSH) && config.flush == Flush::Background;
         if self.flushes_coordinators.load(Ordering::Relaxed)
             && coordinator_topics::content(name).is_some()

@@ -25,7 +25,7 @@ use crate::transactions::markers;
 use klamm_base::coordinator_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
 use klamm_base::ids::TopicId;
 use klamm_base::metadata::{
-    MetadataDelta, MetadataImage, ResourceType, TRANSACTION_VERSION, TopicImage,
+    ConfigResource, MetadataDelta, MetadataImage, ResourceType, TRANSACTION_VERSION, TopicImage,
 };
 use klamm_base::time::millis;
 use klamm_controller::quorum::MetadataChange;
@@ -203,6 +203,12 @@ pub fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
         broker.complete_agreement(new);
     }
     broker.metadata.show(new.clone());
+    let is_promoted = |it: &ConfigResource| {
+        old.active_mirror(&it.name).is_some() && new.active_mirror(&it.name).is_none()
+    };
+    if delta.configs.iter().any(is_promoted) {
+        broker.transactions.promoted.notify_one();
+    }
     broker
         .replication
         .isr_changes

@@ -1,6 +1,7 @@
 //! Aborts transactions that are open in a partition although no coordinator will end them
 //! (decision 0021). They remain when the partition has lost a marker, or the coordinator its latest
-//! records, and consumers at `read_committed` cannot read past them.
+//! records, and consumers at `read_committed` cannot read past them. A forced promotion leaves those of a
+//! link's source.
 //!
 //! Invariant: a transaction is aborted only with proof that it hangs. One proof is a later epoch that
 //! the coordinator has confirmed. The other is that every shard has denied the transaction after it was
@@ -14,11 +15,12 @@ use futures_util::future::join_all;
 use kafka_protocol::messages::DescribeQuorumRequest;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::protocol::StrBytes;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tracing::warn;
 
 use crate::Broker;
 use klamm_base::coordinator_topics::TRANSACTION_STATE;
+use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{NO_LEADER, Offset, ProducerId, TimestampMs, TopicPartition};
 use klamm_base::time::millis;
 use klamm_base::topic_name::CLUSTER_METADATA_TOPIC;
@@ -59,19 +61,27 @@ impl Open {
     }
 }
 
-/// Never returns. Asks only about transactions that had no record for a whole interval.
+/// Never returns. Asks only about transactions that had no record for a whole interval, or about all
+/// after a promotion.
 pub async fn abort_regularly(broker: &Arc<Broker>) {
     let mut before = HashSet::new();
     loop {
         let interval = millis(broker.config().transaction.abort_timed_out_interval_ms);
-        sleep(interval.max(INTERVAL_MIN)).await;
-        if broker.metadata.image().topic(TRANSACTION_STATE).is_none() {
+        let promoted = broker.transactions.promoted.notified();
+        let is_urgent = timeout(interval.max(INTERVAL_MIN), promoted).await.is_ok();
+        let image = broker.metadata.image().clone();
+        if image.topic(TRANSACTION_STATE).is_none() && image.links().mirrors().next().is_none() {
             continue;
         }
+        drop(image);
         let searcher = broker.clone();
         let open = tokio::task::spawn_blocking(move || searcher.open_transactions());
         let open = open.await.unwrap_or_default();
-        let quiet: Vec<Open> = open.intersection(&before).cloned().collect();
+        let quiet: Vec<Open> = open
+            .iter()
+            .filter(|it| is_urgent || before.contains(*it))
+            .cloned()
+            .collect();
         before = open;
         for some in quiet.chunks(AT_ONCE) {
             let hanging = broker.find_hanging(some).await.unwrap_or_default();
@@ -104,11 +114,13 @@ impl Broker {
         hosted.with_log(|log| Open::in_log(log, id))?
     }
 
-    /// The open transactions in the partitions that this broker leads.
+    /// The open transactions in the partitions that this broker leads. Those of a mirror are its source's.
     fn open_transactions(&self) -> HashSet<Open> {
         let mut open = HashSet::new();
         self.each_partition(|partition| {
-            if partition.led_since().is_ok() {
+            let is_mirror =
+                partition.mirror_offsets().is_some() && !has_bug(Bug::MirrorTransactionAborted);
+            if partition.led_since().is_ok() && !is_mirror {
                 partition.with_log(|log| {
                     let log = &*log;
                     let ongoing = log.producers().ongoing();
@@ -123,7 +135,10 @@ impl Broker {
     async fn find_hanging<'a>(self: &Arc<Self>, open: &'a [Open]) -> Option<Vec<&'a Open>> {
         self.learn_latest_metadata().await?;
         let image = self.metadata.image().clone();
-        let shards = &image.topic(TRANSACTION_STATE)?.partitions;
+        let Some(shards) = image.topic(TRANSACTION_STATE).map(|it| &it.partitions) else {
+            let was_mirror = |it: &&Open| image.mirror_role(&it.partition.topic).is_some();
+            return Some(open.iter().filter(was_mirror).collect());
+        };
         let leaders: BTreeSet<_> = shards.iter().map(|shard| shard.leader).collect();
         if leaders.contains(&NO_LEADER) {
             return None;
@@ -182,7 +197,7 @@ impl Broker {
         if !matches!(written, Ok(Err(_))) {
             warn!(
                 %partition, producer_id = producer.id, first_offset,
-                "aborted a transaction that no coordinator knows; the partition or the coordinator has lost records"
+                "aborted a transaction that no coordinator knows; the partition or the coordinator has lost records, or a link was promoted by force"
             );
         }
     }

@@ -11,6 +11,7 @@ pub mod remote;
 use std::sync::Arc;
 
 use futures_util::FutureExt;
+use tokio::sync::Notify;
 
 use self::remote::Inclusion;
 use super::Broker;
@@ -156,6 +157,8 @@ pub struct Transactions {
     producer_ids: producer_ids::ProducerIds,
     remote_coordinators: remote::RemoteCoordinators,
     remote_markers: markers::remote::RemoteMarkers,
+    /// Raised when a mirror topic was promoted: nobody ends its open transactions.
+    pub(crate) promoted: Notify,
 }
 
 impl Transactions {
@@ -165,6 +168,7 @@ impl Transactions {
             producer_ids: Default::default(),
             remote_coordinators: remote::remote_coordinators(),
             remote_markers: markers::remote::remote_markers(),
+            promoted: Notify::new(),
         }
     }
 }

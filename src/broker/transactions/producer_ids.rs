@@ -25,7 +25,7 @@ impl Broker {
     /// available.
     pub async fn next_producer_id(&self) -> Result<ProducerId, ErrorCode> {
         let mut rest = self.transactions.producer_ids.rest.lock().await;
-        if rest.is_empty() {
+        if rest.is_empty() || rest.start < self.metadata.image().shared_producer_ids() {
             // A producer would keep this id in the cluster that this node may be about to join.
             if !self.is_intended_cluster().await {
                 return Err(ErrorCode::CoordinatorNotAvailable);

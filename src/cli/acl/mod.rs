@@ -1,6 +1,7 @@
 //! `klamm acl`: who may do what.
 
 pub(super) mod confirm;
+mod copy;
 mod grant;
 mod list;
 mod remove;
@@ -45,6 +46,8 @@ enum AclCommand {
     List(list::List),
     /// Say whether a user may do something, and which rule decides
     Why(why::Why),
+    /// Copy the rules of another cluster
+    Copy(copy::Copy),
 }
 
 pub fn run(args: AclArgs) -> Result {
@@ -57,6 +60,7 @@ pub fn run(args: AclArgs) -> Result {
             AclCommand::Remove(command) => command.run(client, format).await,
             AclCommand::List(command) => command.run(client, format).await,
             AclCommand::Why(command) => command.run(client, format).await,
+            AclCommand::Copy(command) => command.run(client, format).await,
         }
     })
 }

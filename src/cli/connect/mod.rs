@@ -7,6 +7,7 @@ mod own_node;
 pub mod password;
 pub mod profile;
 mod registry;
+pub mod source;
 mod stores;
 
 use std::sync::Arc;

@@ -231,6 +231,7 @@ mod tests {
             commit_timestamp: 1000,
             expire_timestamp: -1,
             topic_id: Uuid::nil(),
+            is_copied: false,
         };
         let (key, value) = Record::OffsetCommit {
             key,

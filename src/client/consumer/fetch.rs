@@ -62,7 +62,7 @@ pub struct Fetched {
     pub high_watermark: Offset,
 }
 
-pub(super) async fn fetch(
+pub(crate) async fn fetch(
     client: &Client,
     broker: BrokerId,
     options: &ConsumerOptions,
@@ -178,7 +178,7 @@ fn records_from(
 }
 
 /// Decodes the records of one partition from `position` on. `None` if there is nothing new.
-pub(super) fn read(
+pub(crate) fn read(
     partition: &TopicPartition,
     position: Offset,
     data: PartitionData,

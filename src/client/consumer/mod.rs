@@ -6,7 +6,7 @@
 //! - a partition's position only moves forward past returned records, except by [`Consumer::seek`]
 //! - the response to a fetch from another position is dropped
 
-mod fetch;
+pub(crate) mod fetch;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;

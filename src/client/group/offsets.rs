@@ -20,13 +20,13 @@ use klamm_network::connection::ClientError;
 use klamm_protocol::events::RESET_TAG;
 
 /// The last version with topic names; later ones have only topic ids.
-const NAMES: i16 = 9;
+pub(crate) const NAMES: i16 = 9;
 /// The last version of OffsetCommit in which the client chooses the retention (KIP-211).
 const OWN_RETENTION: i16 = 4;
 /// A thousand years. Kafka adds the current time to it, which must not overflow.
 const FOREVER_MS: i64 = 1000 * 365 * 24 * 3_600_000;
 /// First version of OffsetFetch with a list of groups (KIP-709).
-const GROUPS: i16 = 8;
+pub(crate) const GROUPS: i16 = 8;
 
 /// A committed offset of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]

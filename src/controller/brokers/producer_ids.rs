@@ -1,6 +1,8 @@
 //! AllocateProducerIds: v0 (`ProducerIdControlManager`, KIP-730). Brokers get producer ids in
 //! blocks and assign the single ids to producers.
 
+use std::ops::Range;
+
 use kafka_protocol::messages::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse, ProducerId,
 };
@@ -9,12 +11,35 @@ use crate::Controller;
 use crate::decision::Decision;
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
+use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::metadata::{MetadataImage, MetadataRecord};
 
 /// Number of ids in a block (`ProducerIdsBlock.PRODUCER_ID_BLOCK_SIZE`).
 const BLOCK_SIZE: i32 = 1_000;
+/// A cluster continues to count at a random id in this range, so that its producers differ from those whose
+/// records a link copies. JavaScript has exact integers up to twice its end.
+const OWN_IDS: Range<i64> = 1 << 40..1 << 52;
+
+/// The record that moves the counter of producer ids into [`OWN_IDS`].
+pub(crate) fn first_own_producer_id(random: u64) -> Option<MetadataRecord> {
+    let next = OWN_IDS.start + (random % (OWN_IDS.end - OWN_IDS.start) as u64) as i64;
+    (!has_bug(Bug::SharedProducerIds)).then_some(MetadataRecord::ProducerIds {
+        broker_id: -1,
+        broker_epoch: -1,
+        next,
+    })
+}
 
 impl Controller {
+    /// Empty unless the cluster still counts from 0. Needs level 2 of `klamm.version`.
+    pub(crate) fn separate_producer_ids(&mut self, draft: &MetadataImage) -> Vec<MetadataRecord> {
+        let below = draft.next_producer_id();
+        let raise = first_own_producer_id(self.random.next_u64());
+        let raise = raise.filter(|_| below < OWN_IDS.start);
+        let shared = MetadataRecord::SharedProducerIds { below };
+        raise.map_or_else(Vec::new, |raise| vec![shared, raise])
+    }
+
     pub fn allocate_producer_ids(
         &mut self,
         draft: &MetadataImage,

@@ -21,10 +21,12 @@ use kafka_protocol::protocol::StrBytes;
 use crate::decision::{Decision, MAX_RECORDS_PER_USER_OP, code_and_text};
 use crate::partitions::elr::{clear_elrs, has_isr};
 use crate::topics::coordinator_topics;
+use crate::topics::mirrors::check_no_mirror;
 use crate::{Controller, MIN_INSYNC_REPLICAS, overrides};
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
 use klamm_base::config::alter::{self, Alteration, Change, Op};
+use klamm_base::config::copied_keys::is_copied;
 use klamm_base::config::{Overrides, Refused, Resource, Settings};
 use klamm_base::metadata::{
     ConfigResource, ELIGIBLE_LEADER_REPLICAS_VERSION, MetadataImage, MetadataRecord, ResourceType,
@@ -221,6 +223,9 @@ impl Controller {
         check_exists(draft, kind, name)?;
         if kind == ResourceType::Topic {
             coordinator_topics::check_changes(name, &changes, &self.config.http)?;
+            if changes.iter().any(|change| is_copied(&change.name)) {
+                check_no_mirror(draft, name)?;
+            }
         }
         let resource = ConfigResource::new(kind, name);
         records.extend(

@@ -87,7 +87,7 @@ impl Controller {
     }
 
     fn update_feature(
-        &self,
+        &mut self,
         draft: &MetadataImage,
         update: &FeatureUpdateKey,
         version: i16,

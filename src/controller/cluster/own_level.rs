@@ -22,7 +22,11 @@ pub(crate) fn higher_level(draft: &MetadataImage) -> Option<i16> {
 impl Controller {
     /// Converts the metadata, and sets the level. If only a part of the records is committed, the next
     /// controller writes the rest.
-    pub(crate) fn level_records(&self, draft: &MetadataImage, level: i16) -> Vec<MetadataRecord> {
+    pub(crate) fn level_records(
+        &mut self,
+        draft: &MetadataImage,
+        level: i16,
+    ) -> Vec<MetadataRecord> {
         let mut records = Vec::new();
         if draft.klamm_version() < 1 {
             records.extend(forget_last_leaders(draft));
@@ -33,6 +37,7 @@ impl Controller {
             // Before the level, or it would count as the choice of a user.
             switch.splice(..0, forget_first_min_isr(draft));
             records.extend(self.keep_min_isrs(draft, &switch));
+            records.extend(self.separate_producer_ids(draft));
         }
         records.extend(switch);
         records

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use super::links;
 use klamm_base::events::{Event, Kind};
 use klamm_base::metadata::access::QuotaEntity;
 use klamm_base::metadata::{ConfigResource, MetadataImage, MetadataRecord, ResourceType};
@@ -54,6 +55,16 @@ impl Changes {
                 if let Some(topic) = before.topic_by_id(*topic_id) {
                     let message = "The topic was deleted.".into();
                     self.note_topic(Kind::TopicDeleted, message, &topic.name);
+                }
+            }
+            MetadataRecord::Link { name, link } => {
+                let message = links::link_message(name, link.as_deref(), before);
+                self.note(Event::new(Kind::LinkChanged, message));
+            }
+            MetadataRecord::MirrorTopic { topic_id, mirror } => {
+                if let Some(topic) = before.topic_by_id(*topic_id) {
+                    let message = links::mirror_message(mirror, before.links().mirror(*topic_id));
+                    self.note_topic(Kind::MirrorChanged, message, &topic.name);
                 }
             }
             MetadataRecord::Config {

@@ -2,6 +2,7 @@
 //! happens. The decision adds why, with [`Controller::because`](crate::Controller::because). Pure.
 
 mod changes;
+mod links;
 mod nodes;
 mod partitions;
 mod plans;

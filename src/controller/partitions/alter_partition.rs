@@ -9,7 +9,8 @@
 //! So its request may complete the reassignment, even without a change of the ISR.
 //!
 //! From level 1 of `klamm.version` on, a partition with the tagged field [`DELETED_BEFORE`] reports a
-//! deletion of records instead, and its ISR is ignored.
+//! deletion of records instead, and its ISR is ignored. With [`SOURCE_START`], the source of a mirror has
+//! deleted them.
 
 use std::sync::Arc;
 
@@ -27,6 +28,7 @@ use klamm_base::ids::BrokerId;
 use klamm_base::metadata::{
     MetadataImage, MetadataRecord, PartitionChange, PartitionRegistration, Replicas,
 };
+use klamm_protocol::links::SOURCE_START;
 use klamm_protocol::repair::{DELETED_BEFORE, tagged_offset};
 
 /// Values of `LeaderRecoveryState` in requests and responses.
@@ -113,7 +115,14 @@ fn alter(
         .topic
         .partition(data.partition_index)
         .ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    if let Some(offset) = tagged_offset(&data.unknown_tagged_fields, DELETED_BEFORE) {
+    let source_start = tagged_offset(&data.unknown_tagged_fields, SOURCE_START);
+    if let Some(offset) =
+        source_start.or(tagged_offset(&data.unknown_tagged_fields, DELETED_BEFORE))
+    {
+        // After a promotion, the offset could be above records of clients.
+        if source_start.is_some() && scope.draft.active_mirror(&scope.topic.name).is_none() {
+            return Err(ErrorCode::PolicyViolation);
+        }
         if sender != partition.leader || data.leader_epoch != partition.leader_epoch {
             return Err(ErrorCode::FencedLeaderEpoch);
         }
@@ -124,6 +133,8 @@ fn alter(
             topic_id: scope.topic.id,
             partition: data.partition_index,
             deleted_before: Some(offset),
+            // The log of a mirror begins again at this offset, so its followers need a new epoch.
+            leader: source_start.map(|_| sender),
             ..PartitionChange::default()
         };
         let merged = partition.merge(&change);

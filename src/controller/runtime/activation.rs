@@ -1,6 +1,8 @@
 //! The first records of a new active controller (`ActivationRecordsGenerator`): its claim, and at
 //! the first start of a cluster also the cluster id and features.
 
+use crate::brokers::producer_ids::first_own_producer_id;
+use crate::random::Random;
 use klamm_base::ids::{BrokerId, TimestampMs};
 use klamm_base::metadata::balance::{BalanceRecord, BalanceState};
 use klamm_base::metadata::features::SUPPORTED;
@@ -43,6 +45,9 @@ pub(crate) fn activation_batch(
         records.push(MetadataRecord::Balance(BalanceRecord::State(
             balance.into(),
         )));
+        // Several clusters may be given the same id.
+        let mut random = Random::new(cluster_id.as_u128() ^ wall_ms as u128);
+        records.extend(first_own_producer_id(random.next_u64()));
         records.extend_from_slice(first_records);
     }
     RecordBatch {

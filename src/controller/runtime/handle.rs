@@ -36,6 +36,7 @@ use klamm_base::metrics::controller::ControllerMetrics;
 use klamm_network::peer::Peers;
 use klamm_protocol::agreement::{PublishDefaultsRequest, PublishDefaultsResponse};
 use klamm_protocol::balance::{BalanceRequest, BalanceResponse};
+use klamm_protocol::links::{ChangeLinksRequest, ChangeLinksResponse};
 use klamm_protocol::replicas::{ReportReplicasRequest, ReportReplicasResponse};
 use klamm_protocol::schema_ids::{KeepSchemaIdsRequest, KeepSchemaIdsResponse};
 use klamm_protocol::voters::{AlterVoterRequest, AlterVoterResponse};
@@ -198,6 +199,16 @@ impl ControllerHandle {
     }
 
     pub async fn balance(&self, request: BalanceRequest) -> Result<BalanceResponse, ApiError> {
+        self.ask(request).await
+    }
+
+    pub async fn change_links(
+        &self,
+        request: ChangeLinksRequest,
+    ) -> Result<ChangeLinksResponse, ApiError> {
+        if let Some(why) = self.shared.peers.recall().objection() {
+            return Err(ApiError::new(ErrorCode::PolicyViolation, why));
+        }
         self.ask(request).await
     }
 

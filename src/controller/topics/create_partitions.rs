@@ -8,6 +8,7 @@ use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse
 
 use super::coordinator_topics;
 use super::create_topics::{duplicate_names, no_active_broker, registration};
+use super::mirrors::check_no_mirror;
 use super::replica_placement;
 use crate::Controller;
 use crate::decision::{Decision, MAX_RECORDS_PER_USER_OP, code_and_text};
@@ -31,8 +32,8 @@ impl Controller {
             if duplicates.contains(&*topic.name.0) {
                 continue;
             }
-            let outcome = self
-                .grow(draft, topic, MAX_RECORDS_PER_USER_OP - records.len())
+            let outcome = check_no_mirror(draft, &topic.name)
+                .and_then(|()| self.grow(draft, topic, MAX_RECORDS_PER_USER_OP - records.len()))
                 .map(|new| records.extend(new));
             if outcome
                 .as_ref()
@@ -64,7 +65,7 @@ impl Controller {
     }
 
     /// Returns the records of the new partitions; at most `max_records`.
-    fn grow(
+    pub(crate) fn grow(
         &mut self,
         draft: &MetadataImage,
         asked: &CreatePartitionsTopic,

@@ -62,7 +62,7 @@ impl Controller {
                 continue;
             }
             let outcome = check_name(draft, &mut unified, name)
-                .and_then(|()| self.create_topic(draft, topic, &mut records, &mut described));
+                .and_then(|()| self.create_topic(draft, topic, &mut records, Some(&mut described)));
             results.push(outcome.unwrap_or_else(|error| refused(name, &error)));
             if records.len() > MAX_RECORDS_PER_USER_OP {
                 return Err(ApiError::too_many_records());
@@ -95,12 +95,13 @@ impl Controller {
         }
     }
 
-    fn create_topic(
+    /// Without `described`, the result has no configurations.
+    pub(crate) fn create_topic(
         &mut self,
         draft: &MetadataImage,
         topic: &CreatableTopic,
         records: &mut Vec<MetadataRecord>,
-        described: &mut Described,
+        described: Option<&mut Described>,
     ) -> Result<CreatableTopicResult, ApiError> {
         let asked: Vec<(&str, Option<&str>)> = topic
             .configs
@@ -138,16 +139,19 @@ impl Controller {
                 registration,
             });
         }
-        let configs = described.entry((configs, replicas));
-        let configs =
-            configs.or_insert_with_key(|(configs, _)| self.describe_topic(configs, replicas));
+        let configs = described.map(|described| {
+            let known = described.entry((configs, replicas));
+            let known =
+                known.or_insert_with_key(|(configs, _)| self.describe_topic(configs, replicas));
+            known.clone()
+        });
         Ok(CreatableTopicResult::default()
             .with_name(topic.name.clone())
             .with_topic_id(topic_id)
             .with_error_message(None)
             .with_num_partitions(num_partitions)
             .with_replication_factor(replication_factor)
-            .with_configs(Some(configs.clone())))
+            .with_configs(configs))
     }
 
     fn describe_topic(&self, configs: &Overrides, replicas: usize) -> Vec<CreatableTopicConfigs> {
@@ -295,7 +299,7 @@ pub(crate) fn no_active_broker(partition: i32) -> ApiError {
     ApiError::new(ErrorCode::InvalidReplicaAssignment, message)
 }
 
-fn check_name<'a>(
+pub(crate) fn check_name<'a>(
     draft: &MetadataImage,
     unified: &mut HashMap<Arc<str>, &'a str>,
     name: &'a str,

@@ -6,3 +6,4 @@ pub(crate) mod create_partitions;
 pub(crate) mod create_topics;
 pub(crate) mod delete_topics;
 pub(crate) mod replica_placement;
+pub(crate) mod mirrors;

@@ -236,6 +236,7 @@ mod tests {
             commit_timestamp: 0,
             expire_timestamp: -1,
             topic_id: Uuid::nil(),
+            is_copied: false,
         })
     }
 

@@ -101,6 +101,8 @@ pub enum Sender {
     New,
     /// It has committed for this group before, as a consumer does.
     Repeating,
+    /// A link of this cluster, which copies the offsets of its source.
+    Link,
 }
 
 #[derive(Clone, Debug)]

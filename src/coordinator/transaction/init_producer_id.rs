@@ -72,6 +72,9 @@ fn initialize(
     if !expected.is_none_or(|expected| may_be_holder(&current, expected)) {
         return Err(ErrorCode::ProducerFenced.into());
     }
+    let is_used_up = current.is_epoch_exhausted()
+        && expected.is_none_or(|it| it.epoch == current.producer_epoch);
+    let is_too_low = expected.is_none() && current.producer_id < request.lowest_id;
     match current.state {
         Ongoing => {
             let next_id = next_producer_id(&current, transaction_version, fresh)?;
@@ -81,9 +84,7 @@ fn initialize(
                 now,
             )))
         }
-        _ if current.is_epoch_exhausted()
-            && expected.is_none_or(|it| it.epoch == current.producer_epoch) =>
-        {
+        _ if is_used_up || is_too_low => {
             let fresh = fresh.ok_or(Refused::NeedsProducerId)?;
             Ok(Step::Holds(current.rotate_producer_id(
                 fresh,

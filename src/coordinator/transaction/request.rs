@@ -21,6 +21,8 @@ use klamm_base::time::Mono;
 /// A producer takes a transactional id (InitProducerId).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InitProducerId {
+    /// A new producer gets another id if the present one is lower, because mirror topics would reject it.
+    pub lowest_id: ProducerId,
     pub id: StrBytes,
     /// Already validated.
     pub timeout_ms: i32,

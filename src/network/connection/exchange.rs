@@ -9,8 +9,8 @@
 //! - a frame is written completely, or the connection is broken
 //! - memory for a frame grows with the received bytes, not with the announced length
 //!
-//! The counts inside a response are not checked before decoding, so a malicious broker could make a
-//! client reserve too much memory. This is accepted: users choose the brokers they connect to.
+//! Without `checks_responses`, a faulty broker can make a client reserve too much memory. That ends a
+//! command, but must not end a node.
 
 use std::collections::VecDeque;
 use std::marker::PhantomData;
@@ -38,7 +38,7 @@ use super::versions::{ServerVersions, ours};
 use crate::security::tls;
 use klamm_base::ErrorCode;
 use klamm_protocol::frame::{self, Front, LENGTH_PREFIX};
-use klamm_protocol::{ApiMessage, ApiRequest};
+use klamm_protocol::{ApiMessage, ApiRequest, shape};
 
 /// Maximum number of requests that wait to be written.
 const QUEUE: usize = 64;
@@ -60,6 +60,7 @@ pub struct Connection {
     tls_binding: Option<[u8; 32]>,
     client_id: StrBytes,
     request_timeout: Duration,
+    checks_responses: bool,
     versions: ServerVersions,
     outgoing: mpsc::Sender<Outgoing>,
     shared: Arc<Shared>,
@@ -90,7 +91,7 @@ impl<R: ApiRequest> Started<R> {
     pub async fn response(&mut self) -> Result<R::Response, ClientError> {
         let answered = (&mut self.answered).await;
         let frame = answered.unwrap_or_else(|_| Err(self.connection.broken(R::name())))?;
-        decode::<R>(&self.connection.address, frame, self.version)
+        self.connection.decode::<R>(frame, self.version)
     }
 }
 
@@ -322,7 +323,7 @@ impl Connection {
         held: Duration,
     ) -> Result<R::Response, ClientError> {
         let frame = self.exchange(request, version, held).await?;
-        decode::<R>(&self.address, frame, version)
+        self.decode::<R>(frame, version)
     }
 
     /// Sends a request that has no response, and waits until the bytes are passed to the system.
@@ -439,6 +440,31 @@ impl Connection {
         Ok(frame.into())
     }
 
+    /// Decodes a response frame with its header.
+    fn decode<R: ApiRequest>(
+        &self,
+        mut frame: Bytes,
+        version: i16,
+    ) -> Result<R::Response, ClientError> {
+        let malformed = |reason: String| ClientError::Malformed {
+            address: self.address.clone(),
+            api: R::name(),
+            version,
+            reason,
+        };
+        let header_version = R::Response::header_version(version);
+        // Kafka defines no tagged field for the header, and each would take memory.
+        let has_tags = header_version > 0 && frame.get(CORRELATION_LEN) != Some(&0);
+        if self.checks_responses && has_tags {
+            return Err(malformed("its header has unknown fields".into()));
+        }
+        ResponseHeader::decode(&mut frame, header_version).map_err(|e| malformed(e.to_string()))?;
+        if self.checks_responses {
+            shape::check_response(R::KEY, version, &frame).map_err(|e| malformed(e.to_string()))?;
+        }
+        R::Response::read(&mut frame, version).map_err(|e| malformed(e.to_string()))
+    }
+
     /// Requests the API versions in the newest version. A broker that does not support it returns
     /// an error in the format of version 0, with its supported versions (KIP-511).
     async fn negotiate(&self) -> Result<ServerVersions, ClientError> {
@@ -450,7 +476,7 @@ impl Connection {
             .await?;
         let unsupported = ErrorCode::UnsupportedVersion.code().to_be_bytes();
         let response = if frame[CORRELATION_LEN..].starts_with(&unsupported) {
-            let refusal = decode::<ApiVersionsRequest>(&self.address, frame, 0)?;
+            let refusal = self.decode::<ApiVersionsRequest>(frame, 0)?;
             let known = refusal
                 .api_keys
                 .iter()
@@ -463,7 +489,7 @@ impl Connection {
             };
             self.send_version(&request, version).await?
         } else {
-            decode::<ApiVersionsRequest>(&self.address, frame, API_VERSIONS)?
+            self.decode::<ApiVersionsRequest>(frame, API_VERSIONS)?
         };
         self.accepted(response)
     }
@@ -511,6 +537,7 @@ impl Parts<'_> {
             tls_binding: self.tls_binding,
             client_id: StrBytes::from_string(options.client_id.clone()),
             request_timeout: options.request_timeout,
+            checks_responses: options.checks_responses,
             versions: ServerVersions::default(),
             outgoing,
             shared,
@@ -532,26 +559,6 @@ fn io(address: &Address, operation: &'static str, error: std::io::Error) -> Clie
         operation,
         source: Arc::new(error),
     }
-}
-
-/// Decodes a response frame with its header.
-fn decode<R: ApiRequest>(
-    address: &Address,
-    mut frame: Bytes,
-    version: i16,
-) -> Result<R::Response, ClientError> {
-    let malformed = |reason: String| {
-        let (address, api) = (address.clone(), R::name());
-        ClientError::Malformed {
-            address,
-            api,
-            version,
-            reason,
-        }
-    };
-    ResponseHeader::decode(&mut frame, R::Response::header_version(version))
-        .map_err(|e| malformed(e.to_string()))?;
-    R::Response::read(&mut frame, version).map_err(|e| malformed(e.to_string()))
 }
 
 /// The task that writes requests. Ends when the connection is dropped or the socket fails.

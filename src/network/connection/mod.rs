@@ -8,6 +8,7 @@ mod duplex;
 mod error;
 pub mod error_explanation;
 mod exchange;
+mod login;
 mod options;
 pub mod versions;
 
@@ -16,4 +17,5 @@ pub use credentials::Credentials;
 pub use duplex::Duplex;
 pub use error::{ClientError, kafka_name};
 pub use exchange::{Connection, Started};
+pub use login::login_of;
 pub use options::ClientOptions;

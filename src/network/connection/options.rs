@@ -24,6 +24,8 @@ pub struct ClientOptions {
     /// Size up to which a response gets all its memory at once, so that it is not copied while it
     /// grows. The memory of larger ones grows with the received bytes.
     pub reserved_bytes: usize,
+    /// Checks the counts in each response before it is decoded. Only the APIs that links use work then.
+    pub checks_responses: bool,
 }
 
 impl Default for ClientOptions {
@@ -37,6 +39,7 @@ impl Default for ClientOptions {
             operation_timeout: Duration::from_secs(60),
             max_response_bytes: 256 << 20,
             reserved_bytes: 64 << 10,
+            checks_responses: false,
         }
     }
 }

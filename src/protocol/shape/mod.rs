@@ -16,7 +16,9 @@
 //! one struct per element about 100 MiB. Bytes after the last field are ignored, like in Kafka
 //! (`AbstractRequest.parseRequest`).
 
+mod layout;
 mod requests;
+mod responses;
 #[cfg(test)]
 mod tests;
 mod walk;
@@ -28,6 +30,9 @@ use kafka_protocol::protocol::VersionRange;
 /// 4, because the decoder stores each in a tree node of half a KiB. Kafka has no such limit. Its
 /// clients stay far below it: they request at most the partitions of one broker at a time.
 pub const MAX_ELEMENTS: usize = 1 << 18;
+
+/// The same for a response. The metadata of 250,000 partitions with three replicas fits.
+const MAX_RESPONSE_ELEMENTS: usize = 1 << 21;
 
 /// A name is sent once for an array, but compared, hashed or stored with each element: a topic with
 /// each partition, a group with each offset. This limits the product, counting only the bytes of a name
@@ -75,7 +80,7 @@ pub enum ShapeError {
     TaggedSize { at: usize, tag: u32 },
     #[error("tagged field {tag} before byte {at} does not belong to this version")]
     TaggedVersion { at: usize, tag: u32 },
-    #[error("more than {MAX_ELEMENTS} elements before byte {at}")]
+    #[error("too many elements before byte {at}")]
     TooManyElements { at: usize },
     #[error(
         "names of more than {USUAL_NAME_BYTES} bytes, counted for each element that they apply to, exceed {MAX_REPEATED_BYTES} bytes before byte {at}"
@@ -99,11 +104,19 @@ pub fn check(api_key: i16, version: i16, body: &[u8]) -> Result<Walked, ShapeErr
     let request = requests::get(api_key)
         .filter(|request| request.min <= version && version <= request.max)
         .ok_or(ShapeError::Unsupported { api_key, version })?;
-    walk::walk(request, version, body)
+    walk::walk(request, version, body, MAX_ELEMENTS)
 }
 
-/// The body of an API's requests, in all versions.
-struct Request {
+/// The same for the response of a broker that is not trusted. Only the APIs that links use are known.
+pub fn check_response(api_key: i16, version: i16, body: &[u8]) -> Result<Walked, ShapeError> {
+    let mut known = responses::RESPONSES.iter();
+    let response = known.find(|it| it.key == api_key && (it.min..=it.max).contains(&version));
+    let response = response.ok_or(ShapeError::Unsupported { api_key, version })?;
+    walk::walk(response, version, body, MAX_RESPONSE_ELEMENTS)
+}
+
+/// The body of an API's requests or responses, in all versions.
+struct Body {
     key: i16,
     min: i16,
     max: i16,

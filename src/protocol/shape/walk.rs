@@ -2,28 +2,32 @@
 //!
 //! Invariant: `rest` has the bytes after the last checked field. It never grows.
 
-use super::{
-    Field, Kind, MAX_ELEMENTS, MAX_REPEATED_BYTES, Request, ShapeError, USUAL_NAME_BYTES, Walked,
-};
+use super::{Body, Field, Kind, MAX_REPEATED_BYTES, ShapeError, USUAL_NAME_BYTES, Walked};
 
-/// The weight of an unknown tagged field in [`MAX_ELEMENTS`].
+/// The weight of an unknown tagged field in [`super::MAX_ELEMENTS`].
 const TAGGED_FIELD_WEIGHT: usize = 4;
 /// Maximum length of a string in bytes (`MessageDataGenerator`: "string field had invalid length").
 const MAX_STRING: usize = i16::MAX as usize;
 
-pub(super) fn walk(request: &Request, version: i16, body: &[u8]) -> Result<Walked, ShapeError> {
-    let flexible = version >= request.flexible;
+pub(super) fn walk(
+    layout: &Body,
+    version: i16,
+    body: &[u8],
+    max_elements: usize,
+) -> Result<Walked, ShapeError> {
+    let flexible = version >= layout.flexible;
     let mut walk = Walk {
         len: body.len(),
         rest: body,
         version,
         flexible,
         elements: 0,
+        max_elements,
         tagged_fields: 0,
         long_names: 0,
         repeated: 0,
     };
-    walk.fields(request.fields)?;
+    walk.fields(layout.fields)?;
     Ok(Walked {
         len: walk.at(),
         elements: walk.elements,
@@ -38,6 +42,7 @@ struct Walk<'a> {
     version: i16,
     flexible: bool,
     elements: usize,
+    max_elements: usize,
     tagged_fields: usize,
     /// The bytes beyond [`USUAL_NAME_BYTES`] in the strings of the enclosing structs.
     long_names: usize,
@@ -147,7 +152,7 @@ impl<'a> Walk<'a> {
     fn spend(&mut self, elements: usize, tagged_fields: usize) -> Result<(), ShapeError> {
         self.elements += elements;
         self.tagged_fields += tagged_fields;
-        if self.elements + TAGGED_FIELD_WEIGHT * self.tagged_fields > MAX_ELEMENTS {
+        if self.elements + TAGGED_FIELD_WEIGHT * self.tagged_fields > self.max_elements {
             return Err(ShapeError::TooManyElements { at: self.at() });
         }
         self.repeated += elements * self.long_names;

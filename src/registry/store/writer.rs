@@ -16,7 +16,7 @@ use crate::model::record::Record;
 use klamm_base::ErrorCode;
 use klamm_base::coordinator_topics::CONSUMER_OFFSETS;
 use klamm_base::ids::{BrokerId, NO_LEADER_EPOCH};
-use klamm_base::own_topics::SCHEMAS;
+use klamm_base::own_topics::{SCHEMAS, SCHEMAS_BATCH_BYTES, SCHEMAS_CONFIGS};
 use klamm_client::topics::NewTopic;
 use klamm_client::{Client, retry};
 use klamm_network::connection::ClientError;
@@ -32,8 +32,6 @@ const FOREIGN_GROUP: &str = "schema-registry";
 /// Listing the groups is too expensive for every write.
 const FOREIGN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const GROUPS_PATIENCE: Duration = Duration::from_secs(2);
-/// The largest schema fits, even if JSON doubles its size.
-const BATCH_BYTES: &str = "4194304";
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// A node has one, so that its own writes do not compete.
@@ -67,6 +65,12 @@ impl Writer {
             return Err(errors::storage(
                 "The schema registry is read-only until every node of the cluster is upgraded.",
             ));
+        }
+        if let Some(mirror) = broker.metadata.image().active_mirror(&reader.name) {
+            return Err(errors::not_permitted(format!(
+                "The schemas are a mirror of link {0}, so this registry is read-only. Send changes to the registry of the source, or run `klamm link promote {0}`.",
+                mirror.link
+            )));
         }
         self.check_alone(reader).await?;
         if view.topic.is_none() {
@@ -249,7 +253,7 @@ fn check_topic(reader: &Reader) -> Result<(), Error> {
     let config = broker.effective.topic(&image, name);
     if config.cleanup_delete || !config.cleanup_compact {
         return Err(errors::storage(format!(
-            "The topic {name} must only be compacted, or it would lose schemas. Run `klamm topic alter {name} --config cleanup.policy=compact --config flush=on-ack --config max.message.bytes={BATCH_BYTES}`."
+            "The topic {name} must only be compacted, or it would lose schemas. Run `klamm topic alter {name} --config cleanup.policy=compact --config flush=on-ack --config max.message.bytes={SCHEMAS_BATCH_BYTES}`."
         )));
     }
     Ok(())
@@ -264,17 +268,10 @@ async fn create_topic(client: &Client, reader: &Reader) -> Result<(), Error> {
         .filter(|it| it.is_active())
         .count();
     let wanted = broker.config().group.offsets_topic_replication_factor;
-    let configs = [
-        ("cleanup.policy", "compact"),
-        ("max.message.bytes", BATCH_BYTES),
-        ("unclean.leader.election.enable", "false"),
-        // Records that use a lost schema cannot be decoded.
-        ("flush", "on-ack"),
-    ];
     let topic = NewTopic {
         partitions: Some(1),
         replication_factor: Some(wanted.min(active as i16).max(1)),
-        configs: configs
+        configs: SCHEMAS_CONFIGS
             .map(|(key, value)| (key.into(), value.into()))
             .into(),
         ..NewTopic::named(name)

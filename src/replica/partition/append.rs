@@ -4,8 +4,10 @@ use bytes::Bytes;
 use tracing::warn;
 
 use super::Partition;
+use super::mirror::check_writable;
 use super::state::{Acks, raise};
 use klamm_base::ErrorCode;
+use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{LeaderEpoch, Offset, TimestampMs};
 use klamm_protocol::record::validate::{Refusal, Validated};
 use klamm_storage::AppendError;
@@ -72,6 +74,9 @@ impl Partition {
     ) -> Result<PartitionAppend, Refusal> {
         let mut state = self.state.lock();
         let leadership = state.role.leadership().map_err(Refusal::of)?;
+        if let Some(log) = &state.log {
+            check_writable(log, batch.header())?;
+        }
         if acks == Acks::All && leadership.is_under_min_isr(state.min_insync_replicas()) {
             return Err(Refusal::of(ErrorCode::NotEnoughReplicas));
         }
@@ -139,6 +144,9 @@ impl Partition {
             return Err(ErrorCode::NotEnoughReplicas);
         }
         let log = state.log.as_mut().ok_or(ErrorCode::NotLeaderOrFollower)?;
+        if log.config().active_mirror().is_some() && !has_bug(Bug::MirrorTransactionAborted) {
+            return Err(ErrorCode::PolicyViolation);
+        }
         if batch.len() > log.config().max_message_bytes.max(0) as usize {
             return Err(ErrorCode::MessageTooLarge);
         }

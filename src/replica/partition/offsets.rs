@@ -130,6 +130,9 @@ impl Partition {
         let leadership = state.role.leadership()?;
         let (leader_epoch, has_others) = (leadership.leader_epoch, leadership.followers.is_some());
         let log = state.log.as_mut().ok_or(ErrorCode::NotLeaderOrFollower)?;
+        if log.config().active_mirror().is_some() {
+            return Err(ErrorCode::PolicyViolation);
+        }
         // Kafka also allows this with an empty cleanup policy. Only compaction needs the old
         // records.
         if log.config().cleanup_compact && !log.config().cleanup_delete {

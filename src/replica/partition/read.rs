@@ -145,7 +145,14 @@ impl Partition {
         request: &ReadRequest,
     ) -> Result<PartitionRead, ErrorCode> {
         let log = state.log.as_ref().ok_or(ErrorCode::NotLeaderOrFollower)?;
-        let diverging = divergence(log, request)?;
+        // A consumer that comes from the source can be ahead of a mirror. Its fetch waits.
+        let is_ahead =
+            request.offset > log.log_end_offset() && log.config().active_mirror().is_some();
+        let diverging = if is_ahead {
+            None
+        } else {
+            divergence(log, request)?
+        };
         let read = self.start_read(log, diverging);
         let bound = match request.isolation {
             Isolation::ReadUncommitted => read.high_watermark,

@@ -1,5 +1,5 @@
-//! Appends of batches fetched from a leader. They keep their offsets and epochs and must follow the
-//! log end offset.
+//! Appends of batches fetched from a leader, or from the source of a link. They keep their offsets and
+//! must follow the log end offset.
 
 use std::io::IoSlice;
 
@@ -11,8 +11,20 @@ use super::append::LogAppendInfo;
 use crate::error::AppendError;
 use crate::producer_state::{AppendOrigin, ProducerUpdates};
 use crate::transaction_marker::marker_of;
+use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::*;
 use klamm_protocol::record::batches::{Batch, batches};
+
+/// A mirrored batch is written in two parts, and one system call takes 1024.
+const MIRRORED_BATCHES_PER_WRITE: usize = 512;
+
+/// Which leader epoch copied batches get.
+#[derive(Clone, Copy)]
+enum Epoch {
+    /// Their own, if it is not newer than this one.
+    KeptUpTo(LeaderEpoch),
+    Replaced(LeaderEpoch),
+}
 
 impl Log {
     /// Appends complete batches fetched from the leader of `leader_epoch`, whose offsets must
@@ -25,13 +37,40 @@ impl Log {
         leader_epoch: LeaderEpoch,
         now: TimestampMs,
     ) -> Result<Option<LogAppendInfo>, AppendError> {
+        self.append_copied(fetched, Epoch::KeptUpTo(leader_epoch), now)
+    }
+
+    /// The same for batches from another cluster. They get this `leader_epoch`, because elections and
+    /// truncations here depend on it. The checksum does not cover it.
+    pub fn append_as_mirror(
+        &mut self,
+        fetched: &Bytes,
+        leader_epoch: LeaderEpoch,
+        now: TimestampMs,
+    ) -> Result<(), AppendError> {
+        let epoch = if has_bug(Bug::SourceEpochKept) {
+            Epoch::KeptUpTo(LeaderEpoch::MAX)
+        } else {
+            Epoch::Replaced(leader_epoch)
+        };
+        self.append_copied(fetched, epoch, now).map(drop)
+    }
+
+    fn append_copied(
+        &mut self,
+        fetched: &Bytes,
+        epoch: Epoch,
+        now: TimestampMs,
+    ) -> Result<Option<LogAppendInfo>, AppendError> {
         self.check_open()?;
         let mut all = SmallVec::<[Batch; 4]>::new();
         let mut last = self.log_end_offset() - 1;
         for batch in batches(fetched) {
-            let batch = batch?;
-            if batch.header.leader_epoch > leader_epoch {
-                break;
+            let mut batch = batch?;
+            match epoch {
+                Epoch::KeptUpTo(newest) if batch.header.leader_epoch > newest => break,
+                Epoch::KeptUpTo(_) => {}
+                Epoch::Replaced(own) => batch.header.leader_epoch = own,
             }
             batch.verify_checksum()?;
             let (next, log_end_offset) = (batch.header.base_offset, self.log_end_offset());
@@ -67,7 +106,7 @@ impl Log {
         self.epochs.truncate_from_end(self.log_end_offset());
         let (mut rest, mut bytes) = (all.as_slice(), &fetched[..]);
         while !rest.is_empty() {
-            let (count, size) = self.append_run(rest, bytes, now)?;
+            let (count, size) = self.append_run(rest, bytes, epoch, now)?;
             (rest, bytes) = (&rest[count..], &bytes[size..]);
         }
         Ok(Some(appended))
@@ -79,6 +118,7 @@ impl Log {
         &mut self,
         all: &[Batch<'_>],
         bytes: &[u8],
+        epoch: Epoch,
         now: TimestampMs,
     ) -> Result<(usize, usize), AppendError> {
         let mut updates = ProducerUpdates::new(AppendOrigin::Replication);
@@ -86,7 +126,13 @@ impl Log {
         self.make_room(&first.header, first.bytes().len(), now)?;
         let segment_bytes = self.config.segment_bytes.max(0) as u64;
         let (mut count, mut size) = (0, 0);
-        for batch in all {
+        let is_stamped = matches!(epoch, Epoch::Replaced(_));
+        let most = if is_stamped {
+            MIRRORED_BATCHES_PER_WRITE
+        } else {
+            all.len()
+        };
+        for batch in all.iter().take(most) {
             let grown = self.active().size() + (size + batch.bytes().len()) as u64;
             if count > 0
                 && (grown > segment_bytes
@@ -104,7 +150,15 @@ impl Log {
         }
         let run = &all[..count];
         self.reserve_transactions(&updates)?;
-        let written = [IoSlice::new(&bytes[..size])];
+        let stamped = run.iter().take_while(|_| is_stamped);
+        let headers: Vec<_> = stamped.map(|batch| batch.header.encode()).collect();
+        let mut written = SmallVec::<[IoSlice<'_>; 2]>::new();
+        for (header, batch) in headers.iter().zip(run) {
+            written.extend([IoSlice::new(header), IoSlice::new(batch.body())]);
+        }
+        if !is_stamped {
+            written.push(IoSlice::new(&bytes[..size]));
+        }
         let mut position = self.write(&written)?;
         for batch in run {
             self.active()

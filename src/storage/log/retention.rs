@@ -3,7 +3,7 @@
 //!
 //! Invariants:
 //! - the log start offset never passes the high watermark;
-//! - a follower deletes only what its leader has deleted;
+//! - a follower deletes only what its leader has deleted, and a mirror what its source has deleted;
 //! - segments are deleted from the start of the log only;
 //! - an empty segment replaces the last one when it is deleted; an empty last segment is never
 //!   deleted.
@@ -46,6 +46,7 @@ impl Log {
         if !is_below_start
             && !(self.config.cleanup_delete
                 && !self.is_follower
+                && self.config.active_mirror().is_none()
                 && (self.is_too_large_with(&oldest) || self.is_too_old(&oldest, now)?))
         {
             return Ok(false);

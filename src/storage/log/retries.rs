@@ -14,7 +14,7 @@ const SEARCHED_BYTES: usize = 16 << 20;
 
 impl Log {
     /// The earlier batch that `retry` repeats, if any.
-    pub(super) fn find_original(&self, retry: &BatchHeader) -> Option<BatchMetadata> {
+    pub fn find_original(&self, retry: &BatchHeader) -> Option<BatchMetadata> {
         self.producers
             .find_duplicate(retry)
             .or_else(|| self.find_forgotten(retry))

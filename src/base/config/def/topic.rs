@@ -2,6 +2,7 @@
 
 use super::keys;
 use crate::config::key::{Allowed, Synonym};
+use crate::config::mirror::Mirror;
 use crate::config::replicas::MinIsr;
 use crate::config::throttled_replicas::ThrottledReplicas;
 use crate::config::value::words;
@@ -259,6 +260,9 @@ keys! {
             { one_of(SubjectStrategy::WORDS) }
     }
     combined |values| {
+        /// No key: it comes from the metadata. Also set after a promotion.
+        mirror: Option<Mirror> = None,
+
         /// `min.insync.replicas`. [`TopicConfig::resolve`] finds out whether it is derived.
         min_insync_replicas: MinIsr = MinIsr::Set(values.get("min.insync.replicas")),
 

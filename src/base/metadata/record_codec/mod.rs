@@ -7,6 +7,7 @@
 mod access;
 mod balance;
 mod broker;
+mod links;
 mod partition;
 
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use std::sync::Arc;
 use self::access::*;
 use self::balance::{read_balance, write_balance};
 use self::broker::{read_broker, read_defaults, write_broker, write_defaults};
+use self::links::{read_link, read_mirror, write_link, write_mirror};
 use self::partition::{
     read_partition, read_partition_change, write_partition, write_partition_change,
 };
@@ -44,6 +46,9 @@ mod kind {
     pub const BALANCE: u64 = 20;
     pub const AWAITED_NODES: u64 = 21;
     pub const SCHEMA_ID: u64 = 22;
+    pub const SHARED_PRODUCER_IDS: u64 = 23;
+    pub const LINK: u64 = 24;
+    pub const MIRROR_TOPIC: u64 = 25;
 }
 
 /// All types are still at their first version.
@@ -82,6 +87,20 @@ impl MetadataRecord {
             Self::SchemaId { context, id } => framed(kind::SCHEMA_ID, &|w| {
                 w.str(context);
                 w.i64(i64::from(*id));
+                w.tagged(&[]);
+            }),
+            Self::SharedProducerIds { below } => framed(kind::SHARED_PRODUCER_IDS, &|w| {
+                w.i64(*below);
+                w.tagged(&[]);
+            }),
+            Self::Link { name, link } => framed(kind::LINK, &|w| {
+                w.str(name);
+                w.option(link.as_deref(), write_link);
+                w.tagged(&[]);
+            }),
+            Self::MirrorTopic { topic_id, mirror } => framed(kind::MIRROR_TOPIC, &|w| {
+                w.uuid(*topic_id);
+                write_mirror(w, mirror);
                 w.tagged(&[]);
             }),
             Self::FeatureLevel { name, level } => framed(kind::FEATURE_LEVEL, &|w| {
@@ -211,7 +230,7 @@ impl MetadataRecord {
         let version = input.uvarint()?;
         let len = input.len(1)?;
         let r = &mut Reader::new(input.bytes(len)?);
-        if !(kind::CLAIM_CONTROLLER..=kind::SCHEMA_ID).contains(&kind) {
+        if !(kind::CLAIM_CONTROLLER..=kind::MIRROR_TOPIC).contains(&kind) {
             return Err(DecodeError::UnknownType(kind));
         }
         if version != VERSION {
@@ -232,6 +251,15 @@ impl MetadataRecord {
             kind::SCHEMA_ID => Self::SchemaId {
                 context: r.text()?,
                 id: r.i32()?,
+            },
+            kind::SHARED_PRODUCER_IDS => Self::SharedProducerIds { below: r.i64()? },
+            kind::LINK => Self::Link {
+                name: r.text()?,
+                link: r.option(read_link)?.map(Arc::new),
+            },
+            kind::MIRROR_TOPIC => Self::MirrorTopic {
+                topic_id: r.uuid()?,
+                mirror: Arc::new(read_mirror(r)?),
             },
             kind::FEATURE_LEVEL => Self::FeatureLevel {
                 name: r.text()?,

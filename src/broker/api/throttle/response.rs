@@ -6,6 +6,7 @@ use klamm_protocol::agreement::{CompareNodesResponse, CompareTransactionsRespons
 use klamm_protocol::balance::BalanceResponse;
 use klamm_protocol::events::{CopyEventsResponse, DescribeEventsResponse};
 use klamm_protocol::front::{ActAsResponse, AppendAtResponse, ForwardHttpResponse};
+use klamm_protocol::links::{AlterLinksResponse, DescribeLinksResponse};
 use klamm_protocol::node_state::DescribeNodeResponse;
 use klamm_protocol::peer::*;
 use klamm_protocol::repair::ReadReplicaResponse;
@@ -113,6 +114,8 @@ throttle_times! {
         DescribeQuorumResponse
         DescribeNodeResponse
         BalanceResponse
+        AlterLinksResponse
+        DescribeLinksResponse
         DescribeEventsResponse
         CopyEventsResponse
         PeerHelloResponse

@@ -62,12 +62,20 @@ pub fn handle(cx: &Context, request: InitProducerIdRequest) -> Reply<InitProduce
     if !broker.transactions.coordinator.is_valid_timeout(timeout_ms) {
         return Reply::Now(respond(Err(ErrorCode::InvalidTransactionTimeout)));
     }
+    let image = broker.metadata.image();
+    let has_mirrors = image.links().mirrors().next().is_some();
+    let lowest_id = if has_mirrors {
+        image.shared_producer_ids()
+    } else {
+        0
+    };
     let ask = move |fresh| {
         broker.init_transactional(InitProducerId {
             id: id.clone(),
             timeout_ms,
             expected,
             fresh,
+            lowest_id,
         })
     };
     let held = cx.broker().with_producer_id(ask);

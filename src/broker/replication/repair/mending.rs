@@ -237,7 +237,9 @@ fn attempt(
         Err(_) if !damage.is_certain && (is_final || !damage.is_gap) => {
             partition.with_log(Log::accept_gaps);
             // A gap that other replicas have, too, comes from an earlier compaction.
-            if damage.is_gap && !damage.may_be_compacted && others.is_empty() {
+            // A link copies such gaps.
+            let was_mirror = partition.with_log(|log| log.config().mirror.is_some()) == Some(true);
+            if damage.is_gap && !damage.may_be_compacted && others.is_empty() && !was_mirror {
                 let (offset, now) = (damage.place.offset(), broker.clock.wall_ms());
                 broker.replicas.note_loss(partition.name(), offset, now);
             }

@@ -300,6 +300,12 @@ impl Broker {
                 })
             });
         }
+        let hosted = self.replicas.topic(topic);
+        let mirror = hosted.filter(|it| it.config().active_mirror().is_some());
+        let mirror = mirror.and_then(|it| it.partition(*number));
+        if mirror.is_some_and(|it| it.needs_no_marker(end.producer.id)) {
+            return Box::pin(std::future::ready(Ok(())));
+        }
         match self.append_marker(partition, end) {
             Ok(appended) => Box::pin(async move {
                 crash_point("transaction-marker-appended");

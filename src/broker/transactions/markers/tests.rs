@@ -56,6 +56,7 @@ impl<'a> Client<'a> {
     ) -> Self {
         let id = StrBytes::from_static_str(id);
         let request = InitProducerId {
+            lowest_id: 0,
             id: id.clone(),
             timeout_ms: 60_000,
             expected: None,

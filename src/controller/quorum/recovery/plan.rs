@@ -228,6 +228,12 @@ impl<'a> Survivors<'a> {
         match &mut record {
             MetadataRecord::ClusterInit { cluster_id, .. } => *cluster_id = new_id.into(),
             MetadataRecord::AwaitedNodes { .. } => return None,
+            // The former cluster may still run, and forward writes to the same source.
+            MetadataRecord::Link {
+                link: Some(link), ..
+            } if self.is_new_cluster => {
+                std::sync::Arc::make_mut(link).is_paused = true;
+            }
             MetadataRecord::RegisterBroker(broker) => {
                 if self.is_new_cluster && !self.remains(broker.id) {
                     return None;

@@ -3,10 +3,11 @@
 //! ```text
 //! key    i16 type 0 | 1 · group string · topic string · partition i32
 //! value  i16 version · offset i64 · [3+] leader_epoch i32 · metadata string · commit_timestamp i64
-//!        · [1] expire_timestamp i64 · [4+] tagged { 0: topic_id uuid }
+//!        · [1] expire_timestamp i64 · [4+] tagged { 0: topic_id uuid, 100: empty }
 //! ```
 //! Version 4 is flexible: compact lengths, tagged fields. Like Kafka, klamm writes type 1 and
-//! version 4, or version 1 if the commit has its own expiry. It reads all versions.
+//! version 4, or version 1 if the commit has its own expiry. It reads all versions. Tag 100 is klamm's own:
+//! a link has copied the offset.
 
 use bytes::{BufMut, Bytes};
 use kafka_protocol::protocol::StrBytes;
@@ -15,6 +16,8 @@ use uuid::Uuid;
 use crate::shard::Undecodable;
 use crate::wire::{Reader, put_compact_string, put_string, read_value};
 use klamm_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, NO_TIMESTAMP, Offset, TimestampMs};
+
+const COPIED_TAG: u8 = 100;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OffsetCommitKey {
@@ -36,6 +39,8 @@ pub struct OffsetCommitValue {
     pub expire_timestamp: TimestampMs,
     /// Zero: unknown.
     pub topic_id: Uuid,
+    /// A link has committed it, and may replace it.
+    pub is_copied: bool,
 }
 
 impl OffsetCommitKey {
@@ -73,12 +78,14 @@ impl OffsetCommitValue {
         out.put_i32(self.leader_epoch);
         put_compact_string(&mut out, &self.metadata);
         out.put_i64(self.commit_timestamp);
-        if self.topic_id.is_nil() {
-            out.put_u8(0);
-        } else {
-            // One tagged field: tag 0, 16 bytes.
-            out.put_slice(&[1, 0, 16]);
+        out.put_u8(u8::from(!self.topic_id.is_nil()) + u8::from(self.is_copied));
+        if !self.topic_id.is_nil() {
+            // Tag 0, 16 bytes.
+            out.put_slice(&[0, 16]);
             out.put_slice(self.topic_id.as_bytes());
+        }
+        if self.is_copied {
+            out.put_slice(&[COPIED_TAG, 0]);
         }
         out.into()
     }
@@ -105,12 +112,13 @@ impl OffsetCommitValue {
         } else {
             NO_TIMESTAMP
         };
-        let mut topic_id = Uuid::nil();
+        let (mut topic_id, mut is_copied) = (Uuid::nil(), false);
         if version >= 4 {
             value.tagged_fields(|tag, bytes| {
                 if tag == 0 {
                     topic_id = Uuid::from_bytes(bytes.try_into().ok()?);
                 }
+                is_copied |= tag == u32::from(COPIED_TAG);
                 Some(())
             })?;
         }
@@ -121,6 +129,7 @@ impl OffsetCommitValue {
             commit_timestamp,
             expire_timestamp,
             topic_id,
+            is_copied,
         })
     }
 }

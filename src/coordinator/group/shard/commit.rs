@@ -17,6 +17,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::GroupShard;
+use super::fetch::same_topic;
 use super::group::Group;
 use crate::group::classic::{ClassicGroup, State};
 use crate::group::record::offset::{OffsetCommitKey, OffsetCommitValue};
@@ -24,6 +25,7 @@ use crate::group::record::{Record, STRING_MAX, fits, owned};
 use crate::group::streams::tasks::Role;
 use crate::shard::{At, Effects, Producer, RequestId, Write};
 use klamm_base::ErrorCode;
+use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{NO_TIMESTAMP, TopicId};
 use klamm_storage::producer_state::VerificationGuard;
 
@@ -121,6 +123,7 @@ struct Commit<'a> {
     leader_epoch: i32,
     metadata: Option<&'a StrBytes>,
     expire_timestamp: i64,
+    is_copied: bool,
 }
 
 impl Commit<'_> {
@@ -150,6 +153,7 @@ impl Commit<'_> {
             commit_timestamp: at.wall_ms,
             expire_timestamp: self.expire_timestamp,
             topic_id: self.topic_id,
+            is_copied: self.is_copied,
         };
         Ok(Record::OffsetCommit {
             key,
@@ -199,6 +203,7 @@ impl GroupShard {
         id: RequestId,
         version: i16,
         request: &OffsetCommitRequest,
+        is_copied: bool,
     ) -> Effects<Self> {
         let group_id = &request.group_id.0;
         let committer = Committer {
@@ -238,12 +243,20 @@ impl GroupShard {
                     leader_epoch: partition.committed_leader_epoch,
                     metadata: partition.committed_metadata.as_ref(),
                     expire_timestamp,
+                    is_copied,
                 };
-                let record = commit.to_record(
-                    at,
-                    group_id,
-                    self.config.group.offset_metadata_max_bytes as usize,
-                );
+                let record = if !is_copied {
+                    commit.to_record(
+                        at,
+                        group_id,
+                        self.config.group.offset_metadata_max_bytes as usize,
+                    )
+                } else if self.has_own_offset(group_id, &commit) {
+                    Err(ErrorCode::PolicyViolation)
+                } else {
+                    // The source has accepted this metadata.
+                    commit.to_record(at, group_id, STRING_MAX)
+                };
                 let error = record.map(|record| records.push(record)).err();
                 OffsetCommitResponsePartition::default()
                     .with_partition_index(partition.partition_index)
@@ -267,6 +280,21 @@ impl GroupShard {
             write: Write::Records(records),
             replies: vec![(id, response.into())],
         }
+    }
+
+    /// Whether a client has committed for the partition. A link must not replace that.
+    fn has_own_offset(&self, group: &StrBytes, commit: &Commit<'_>) -> bool {
+        let stored = self
+            .offsets
+            .committed()
+            .get(group, commit.topic, commit.partition);
+        // The offsets of a deleted topic may not be removed yet.
+        let stored = stored.filter(|it| same_topic(it.value.topic_id, commit.topic_id));
+        let is_pending = self
+            .offsets
+            .is_pending(group, commit.topic, commit.partition);
+        (is_pending || stored.is_some_and(|it| !it.value.is_copied))
+            && !has_bug(Bug::ClientCommitReplaced)
     }
 
     /// A commit renews the member's session.
@@ -324,6 +352,7 @@ impl GroupShard {
                     leader_epoch: partition.committed_leader_epoch,
                     metadata: partition.committed_metadata.as_ref(),
                     expire_timestamp: NO_TIMESTAMP,
+                    is_copied: false,
                 };
                 let record = commit.to_record(
                     at,

@@ -136,6 +136,6 @@ fn validate(group: Option<&Group>, request: &OffsetFetchRequestGroup) -> Result<
 }
 
 /// If both ids are known and differ, the topic was deleted and created again.
-fn same_topic(committed: Uuid, asked: Uuid) -> bool {
+pub(super) fn same_topic(committed: Uuid, asked: Uuid) -> bool {
     committed.is_nil() || asked.is_nil() || committed == asked
 }

@@ -40,7 +40,7 @@ use super::record::consumer::{ConsumerRecord, Fact};
 use super::record::share::Share;
 use super::record::streams::Streams;
 use super::record::{Record, owned};
-use super::request::{GroupRequest, GroupResponse};
+use super::request::{GroupRequest, GroupResponse, Sender};
 use super::share::group::ShareGroup;
 use super::streams::group::StreamsGroup;
 use super::timer::Timer;
@@ -342,15 +342,16 @@ impl Shard for GroupShard {
             GroupRequest::Heartbeat(request) => self.heartbeat(at, id, &request),
             GroupRequest::Leave(request) => self.leave(at, id, &request),
             GroupRequest::OffsetCommit { request, version } => {
-                self.commit_offsets(at, id, version, &request)
+                self.commit_offsets(at, id, version, &request, false)
             }
             GroupRequest::OutsideCommit {
                 request,
                 version,
                 outsider,
             } => {
-                let effects = self.commit_offsets(at, id, version, &request);
-                if let Write::Records(records) = &effects.write {
+                let is_copied = outsider.sender == Sender::Link;
+                let effects = self.commit_offsets(at, id, version, &request, is_copied);
+                if !is_copied && let Write::Records(records) = &effects.write {
                     self.report_reset(records, *outsider);
                 }
                 effects

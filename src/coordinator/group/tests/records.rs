@@ -365,6 +365,7 @@ fn any_record() -> impl Strategy<Value = Record> {
                 commit_timestamp,
                 expire_timestamp,
                 topic_id,
+                is_copied: false,
             }
         },
     );

@@ -6,6 +6,7 @@ const PARTITION: &[(&str, i32)] = &[("t", 0)];
 
 fn init_if_compared(world: &mut World) -> Result<Producer, Refused> {
     world.ask(TransactionRequest::InitIfCompared(InitProducerId {
+        lowest_id: 0,
         id: text("a"),
         timeout_ms: TIMEOUT_MS,
         expected: None,

@@ -210,6 +210,7 @@ impl World {
     /// InitProducerId as the broker sends it: with a new producer id if one is needed.
     fn init(&mut self, id: &str, expected: Option<Producer>) -> Result<Producer, ErrorCode> {
         let request = |fresh| InitProducerId {
+            lowest_id: 0,
             id: text(id),
             timeout_ms: TIMEOUT_MS,
             expected,

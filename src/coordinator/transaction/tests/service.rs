@@ -33,6 +33,7 @@ async fn loaded(coordinator: &TransactionCoordinator) {
 
 async fn init(coordinator: &TransactionCoordinator, id: &str) -> Result<Producer, Refused> {
     let request = InitProducerId {
+        lowest_id: 0,
         id: text(id),
         timeout_ms: TIMEOUT_MS,
         expected: None,

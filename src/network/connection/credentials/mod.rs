@@ -25,6 +25,12 @@ use klamm_base::ErrorCode;
 /// The version of SaslHandshake after which the messages of the mechanism are in SaslAuthenticate.
 const HANDSHAKE: i16 = 1;
 
+// The names of the texts. Links store them.
+const MECHANISM: &str = "sasl.mechanism";
+const USER: &str = "sasl.user";
+const TOKEN_ID: &str = "sasl.token.id";
+const SECRET: &str = "sasl.secret";
+
 /// The identity of a client, for all its connections.
 #[derive(Clone)]
 pub struct Credentials {
@@ -82,6 +88,33 @@ impl Credentials {
             Proof::Password(account) if !account.is_token => Some(&account.user),
             _ => None,
         }
+    }
+
+    /// With the secret, for [`Self::from_texts`].
+    pub(super) fn texts(&self) -> Vec<(String, String)> {
+        let mut texts = match &*self.proof {
+            Proof::Password(account) => {
+                let name = if account.is_token { TOKEN_ID } else { USER };
+                vec![(name, &*account.user), (SECRET, &*account.password)]
+            }
+            Proof::Token(token) => vec![(SECRET, &**token)],
+        };
+        texts.extend(self.named.map(|mechanism| (MECHANISM, mechanism.name())));
+        let owned = |(key, text): (&str, &str)| (key.to_owned(), text.to_owned());
+        texts.into_iter().map(owned).collect()
+    }
+
+    pub(super) fn from_texts<'a>(
+        text: impl Fn(&str) -> Option<&'a str>,
+    ) -> Result<Option<Self>, String> {
+        let Some(secret) = text(SECRET) else {
+            return Ok(None);
+        };
+        let mechanism = text(MECHANISM).map(str::parse).transpose()?;
+        Ok(Some(match text(TOKEN_ID) {
+            Some(id) => Self::delegation_token(id, secret, mechanism),
+            None => Self::password(text(USER).unwrap_or_default(), secret, mechanism),
+        }))
     }
 
     /// Authenticates a new connection. `false` if another mechanism may succeed: the broker closes

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use rustls::ClientConfig;
-use rustls::pki_types::ServerName;
+use rustls::pki_types::{CertificateDer, ServerName};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -13,12 +13,23 @@ use tokio_rustls::client::TlsStream;
 use super::identity::Identity;
 use super::trust::Trusted;
 use super::verifiers::{Check, OfServer};
-use super::{provider, reason, store, versions};
+use super::{pem, provider, reason, store, versions};
 use klamm_base::config::def::tls::TlsConfig;
+
+// The names of the texts. Links store them.
+const PROTOCOLS: &str = "ssl.enabled.protocols";
+const AUTHORITIES: &str = "ssl.truststore.certificates";
+const KEY: &str = "ssl.keystore.key";
+const CHAIN: &str = "ssl.keystore.certificate.chain";
+const CHECKS_NAMES: &str = "ssl.checks.names";
 
 /// The TLS of all connections of a client. Cheap to clone.
 #[derive(Clone)]
-pub struct TlsClient(Arc<ClientConfig>);
+pub struct TlsClient {
+    config: Arc<ClientConfig>,
+    /// What [`Self::from_texts`] needs, including the private key.
+    texts: Arc<[(&'static str, String)]>,
+}
 
 impl fmt::Debug for TlsClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -36,7 +47,36 @@ impl TlsClient {
             false => Check::Authority(trusted),
         };
         let own = store::identity(config, &provider())?;
-        Self::with(config, check, own.as_ref())
+        let mut texts = vec![
+            (PROTOCOLS, config.ssl_enabled_protocols.join(",")),
+            (CHECKS_NAMES, checks_names.to_string()),
+        ];
+        texts.extend(store::trusted(config)?.map(|all| (AUTHORITIES, certificates_pem(&all))));
+        if let Some(own) = &own {
+            texts.push((KEY, own.key_pem.to_string()));
+            texts.push((CHAIN, certificates_pem(own.chain())));
+        }
+        Ok(Self {
+            texts: texts.into(),
+            ..Self::with(config, check, own.as_ref())?
+        })
+    }
+
+    pub(crate) fn texts(&self) -> impl Iterator<Item = (String, String)> {
+        let texts = self.texts.iter();
+        texts.map(|(key, text)| ((*key).to_owned(), text.clone()))
+    }
+
+    /// Reads no file, except for the authorities of the system. `None` without TLS.
+    pub(crate) fn from_texts<'a>(
+        text: impl Fn(&str) -> Option<&'a str>,
+    ) -> Result<Option<Self>, String> {
+        let Some(checks_names) = text(CHECKS_NAMES) else {
+            return Ok(None);
+        };
+        let is_known = |key| [PROTOCOLS, AUTHORITIES, KEY, CHAIN].contains(&key);
+        let config = TlsConfig::of_client(|key| text(key).filter(|_| is_known(key)))?;
+        Self::new(&config, checks_names != "false").map(Some)
     }
 
     /// For connections to other nodes, whatever their certificates are. Both sides must then prove
@@ -60,7 +100,10 @@ impl TlsClient {
         };
         // Without it, `binding` would not identify a connection with TLS 1.2.
         client.require_ems = needs_binding;
-        Ok(Self(Arc::new(client)))
+        Ok(Self {
+            config: Arc::new(client),
+            texts: Arc::default(),
+        })
     }
 
     /// Makes the handshake. An error is a reason for the user.
@@ -71,7 +114,7 @@ impl TlsClient {
     ) -> Result<TlsStream<TcpStream>, String> {
         let name = ServerName::try_from(host.to_owned())
             .map_err(|_| format!("{host:?} cannot be the name in a certificate"))?;
-        let connecting = TlsConnector::from(self.0.clone()).connect(name, socket);
+        let connecting = TlsConnector::from(self.config.clone()).connect(name, socket);
         connecting.await.map_err(|error| match error.kind() {
             io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => {
                 "it closed the connection during the TLS handshake; does this port use TLS?".into()
@@ -79,4 +122,11 @@ impl TlsClient {
             _ => reason::of_io(&error).unwrap_or_else(|| error.to_string()),
         })
     }
+}
+
+fn certificates_pem(certificates: &[CertificateDer<'_>]) -> String {
+    let texts = certificates
+        .iter()
+        .map(|der| pem::encode("CERTIFICATE", der));
+    texts.collect()
 }

@@ -8,10 +8,13 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
 use super::certificate::{self, Role, USABLE_KEYS, comparable};
+use super::pem;
 
 #[derive(Clone)]
 pub(super) struct Identity {
     certified: Arc<CertifiedKey>,
+    /// The private key, not encrypted.
+    pub key_pem: Arc<str>,
     /// Of the key's own certificate, in seconds since 1970.
     validity: RangeInclusive<i64>,
     /// The time in which its intermediate authorities are valid, too.
@@ -47,6 +50,12 @@ impl Identity {
             Some(Err(why)) => format!("the certificate {why}"),
             _ => otherwise,
         };
+        let label = match key {
+            PrivateKeyDer::Pkcs1(_) => "RSA PRIVATE KEY",
+            PrivateKeyDer::Sec1(_) => "EC PRIVATE KEY",
+            _ => "PRIVATE KEY",
+        };
+        let key_pem = pem::encode(label, key.secret_der()).into();
         let key = provider.key_provider.load_private_key(key).map_err(|_| {
             explained(format!(
                 "the private key is damaged or of an unsupported type; {USABLE_KEYS}"
@@ -92,10 +101,15 @@ impl Identity {
         let chain = order.iter().map(|at| certificates[*at].clone()).collect();
         Ok(Self {
             certified: Arc::new(CertifiedKey::new(chain, key)),
+            key_pem,
             validity,
             path_validity: from..=until,
             expires_s,
         })
+    }
+
+    pub(super) fn chain(&self) -> &[CertificateDer<'static>] {
+        &self.certified.cert
     }
 
     pub(super) fn resolver(&self) -> Arc<SingleCertAndKey> {

@@ -54,6 +54,11 @@ pub fn sections(text: &str) -> Result<Vec<Section<'_>>, String> {
     Ok(found)
 }
 
+pub fn encode(label: &str, der: &[u8]) -> String {
+    let (cipher, der) = (None, der.to_vec());
+    Section { label, cipher, der }.text()
+}
+
 impl Section<'_> {
     /// The section in the strict form that other libraries read.
     pub fn text(&self) -> String {

@@ -15,11 +15,12 @@
 //!    request waits for this.
 //! 2. Validate each batch, without a lock. One with a schema that this node does not know is tried again
 //!    ([`unknown_schemas`]). The connection's next request waits for this, too.
-//! 3. Append it under the lock of the partition.
+//! 3. Append it under the lock of the partition, or send it to the source of a link ([`forwarding`]).
 //! 4. Respond: immediately (acks=1), never (acks=0), or after all appends are committed (acks=all).
 //!
 //! The order of appends is fixed before the connection's next request is handled.
 
+mod forwarding;
 mod unknown_schemas;
 
 use std::sync::Arc;
@@ -29,6 +30,7 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse, TopicName};
 
+use self::forwarding::Forwarding;
 use self::unknown_schemas::Postponed;
 use super::produce_response::{add_leader_hints, refuse, refuse_all};
 use super::verification::{self, Place, Proofs};
@@ -103,6 +105,7 @@ fn write_all(
         proofs,
         now: cx.broker().record_time(),
         waiting: Vec::new(),
+        forwarded: Vec::new(),
         failed: false,
         work_bytes: 0,
     };
@@ -127,6 +130,7 @@ struct Produce {
     now: TimestampMs,
     /// Appends that must be acknowledged before the response.
     waiting: Vec<(Place, Unacknowledged)>,
+    forwarded: Vec<Forwarding>,
     failed: bool,
     /// See [`WORK_MAX_BYTES`].
     work_bytes: usize,
@@ -147,7 +151,7 @@ impl Batch<'_> {
     }
 }
 
-/// An append, with its number of records.
+/// An append, with its number of records. Forwarded records count when the link has copied them.
 type Appended = (PartitionAppend, u64);
 
 /// Why a batch was not appended.
@@ -219,6 +223,11 @@ impl Produce {
     fn write(&mut self, cx: &Context, batch: &Batch<'_>) -> Result<Appended, Failure> {
         let (topic, partition) = destination(cx, batch)?;
         let validated = self.validate(cx, topic, batch)?;
+        if let Some(mirror) = topic.config().active_mirror()
+            && let Some(forwarded) = self.forward(cx, mirror, &partition, batch)
+        {
+            return Ok((forwarded?, 0));
+        }
         let appended = self.append(partition, batch.place, &validated)?;
         Ok((appended, validated.header().record_count.max(0) as u64))
     }
@@ -299,7 +308,9 @@ impl Produce {
         let metrics = batch.topic.map_or_else(unknown, HostedTopic::metrics);
         let refusal = match result {
             Ok((appended, records)) => {
-                metrics.produced(records, bytes);
+                if records > 0 {
+                    metrics.produced(records, bytes);
+                }
                 return PartitionProduceResponse::default()
                     .with_index(index)
                     .with_base_offset(appended.first_offset)
@@ -329,6 +340,9 @@ impl Produce {
     }
 
     fn respond(self, cx: &Context, mut response: ProduceResponse) -> Reply<ProduceResponse> {
+        if !self.forwarded.is_empty() {
+            return forwarding::respond(cx, self, response);
+        }
         if self.acks == Acks::None && self.failed {
             return Reply::Close(
                 "a produce request with acks=0 failed; closing the connection is the only way to report it",

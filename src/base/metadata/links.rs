@@ -1,0 +1,119 @@
+//! Links to other clusters, and the topics that they copy (decision 0053). Their records need level 2 of
+//! `klamm.version`.
+//!
+//! Invariant: a topic that is not promoted belongs to an existing link.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use super::sorted_map::SortedMap;
+pub use crate::config::mirror::MirrorState;
+use crate::ids::{Offset, TimestampMs, TopicId};
+
+/// How a link logs in at its source: passwords, keys and certificates. Never printed.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Login(pub BTreeMap<String, String>);
+
+impl fmt::Debug for Login {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("[hidden]")
+    }
+}
+
+/// Names that match a pattern of `included`, and none of `excluded`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Patterns {
+    pub included: Vec<String>,
+    pub excluded: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Link {
+    /// Brokers of the source, as `HOST:PORT`.
+    pub servers: Vec<String>,
+    pub source_cluster_id: String,
+    pub login: Login,
+    pub topics: Patterns,
+    pub groups: Patterns,
+    /// Bytes per second for all nodes together; 0 without a limit.
+    pub rate: i64,
+    pub is_paused: bool,
+    pub forwards_writes: bool,
+    /// A promotion of all topics has begun. After it, the link creates no more topics.
+    pub is_closing: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MirrorTopic {
+    /// Empty after the link is deleted.
+    pub link: Arc<str>,
+    /// Nil if the source has no topic ids.
+    pub source_id: TopicId,
+    /// When the first record may have been copied; 0 for an adopted topic.
+    pub began_ms: TimestampMs,
+    pub state: MirrorState,
+    /// End offsets at the source, by partition: at the beginning, or else at the promotion. Empty after a
+    /// forced promotion.
+    pub ends: Vec<Offset>,
+}
+
+impl MirrorTopic {
+    pub fn is_promoted(&self) -> bool {
+        self.state == MirrorState::Promoted
+    }
+
+    pub fn end_of(&self, partition: i32) -> Option<Offset> {
+        self.ends.get(usize::try_from(partition).ok()?).copied()
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LinksImage {
+    links: Arc<BTreeMap<Arc<str>, Arc<Link>>>,
+    mirrors: SortedMap<TopicId, Arc<MirrorTopic>>,
+}
+
+impl LinksImage {
+    pub fn all(&self) -> &BTreeMap<Arc<str>, Arc<Link>> {
+        &self.links
+    }
+
+    pub fn get(&self, name: &str) -> Option<&Arc<Link>> {
+        self.links.get(name)
+    }
+
+    /// Also for a promoted topic.
+    pub fn mirror(&self, topic: TopicId) -> Option<&Arc<MirrorTopic>> {
+        self.mirrors.get(&topic)
+    }
+
+    /// The topics of all links, including promoted ones.
+    pub fn mirrors(&self) -> impl Iterator<Item = (TopicId, &Arc<MirrorTopic>)> {
+        self.mirrors.iter().map(|(id, mirror)| (*id, mirror))
+    }
+
+    pub(super) fn set_link(&mut self, name: &Arc<str>, link: Option<&Arc<Link>>) {
+        let links = Arc::make_mut(&mut self.links);
+        if let Some(link) = link {
+            links.insert(name.clone(), link.clone());
+            return;
+        }
+        links.remove(name);
+        let own = self.mirrors().filter(|(_, mirror)| mirror.link == *name);
+        let own: Vec<TopicId> = own.map(|(id, _)| id).collect();
+        for id in own {
+            let mirror = Arc::make_mut(self.mirrors.get_mut(&id).expect("it was just listed"));
+            debug_assert!(mirror.is_promoted(), "a mirror needs its link");
+            (mirror.link, mirror.ends) = ("".into(), Vec::new());
+        }
+    }
+
+    pub(super) fn set_mirror(&mut self, topic: TopicId, mirror: &Arc<MirrorTopic>) {
+        self.mirrors.insert(topic, mirror.clone());
+    }
+
+    pub(super) fn forget_topic(&mut self, topic: TopicId) {
+        self.mirrors.remove(&topic);
+    }
+}

@@ -1,0 +1,89 @@
+//! The bodies of the records Link and MirrorTopic.
+
+use crate::metadata::links::{Link, Login, MirrorState, MirrorTopic, Patterns};
+use crate::metadata::wire::{DecodeError, Reader, Writer};
+
+const MIRRORING: u64 = 0;
+const PROMOTING: u64 = 1;
+const PROMOTED: u64 = 2;
+
+pub fn write_link(w: &mut Writer<'_>, link: &Link) {
+    write_texts(w, &link.servers);
+    w.str(&link.source_cluster_id);
+    w.uvarint(link.login.0.len() as u64);
+    for (key, value) in &link.login.0 {
+        w.str(key);
+        w.str(value);
+    }
+    for patterns in [&link.topics, &link.groups] {
+        write_texts(w, &patterns.included);
+        write_texts(w, &patterns.excluded);
+    }
+    w.i64(link.rate);
+    w.bool(link.is_paused);
+    w.bool(link.forwards_writes);
+    w.bool(link.is_closing);
+}
+
+pub fn read_link(r: &mut Reader<'_>) -> Result<Link, DecodeError> {
+    Ok(Link {
+        servers: r.list(1, read_text)?,
+        source_cluster_id: read_text(r)?,
+        login: Login(r.list(2, |r| Ok((read_text(r)?, read_text(r)?)))?),
+        topics: read_patterns(r)?,
+        groups: read_patterns(r)?,
+        rate: r.i64()?,
+        is_paused: r.bool()?,
+        forwards_writes: r.bool()?,
+        is_closing: r.bool()?,
+    })
+}
+
+pub fn write_mirror(w: &mut Writer<'_>, mirror: &MirrorTopic) {
+    w.str(&mirror.link);
+    w.uuid(mirror.source_id);
+    w.i64(mirror.began_ms);
+    match mirror.state {
+        MirrorState::Mirroring => w.uvarint(MIRRORING),
+        MirrorState::Promoting { since_ms, quiet_ms } => {
+            w.uvarint(PROMOTING);
+            w.i64(since_ms);
+            w.i64(quiet_ms);
+        }
+        MirrorState::Promoted => w.uvarint(PROMOTED),
+    }
+    w.list(&mirror.ends, |w, end| w.i64(*end));
+}
+
+pub fn read_mirror(r: &mut Reader<'_>) -> Result<MirrorTopic, DecodeError> {
+    Ok(MirrorTopic {
+        link: r.text()?,
+        source_id: r.uuid()?,
+        began_ms: r.i64()?,
+        state: match r.uvarint()? {
+            MIRRORING => MirrorState::Mirroring,
+            PROMOTING => MirrorState::Promoting {
+                since_ms: r.i64()?,
+                quiet_ms: r.i64()?,
+            },
+            PROMOTED => MirrorState::Promoted,
+            _ => return Err(DecodeError::OutOfRange),
+        },
+        ends: r.list(1, Reader::i64)?,
+    })
+}
+
+fn write_texts(w: &mut Writer<'_>, texts: &[String]) {
+    w.list(texts, |w, text| w.str(text));
+}
+
+fn read_text(r: &mut Reader<'_>) -> Result<String, DecodeError> {
+    r.str().map(str::to_owned)
+}
+
+fn read_patterns(r: &mut Reader<'_>) -> Result<Patterns, DecodeError> {
+    Ok(Patterns {
+        included: r.list(1, read_text)?,
+        excluded: r.list(1, read_text)?,
+    })
+}

@@ -1,0 +1,127 @@
+//! `klamm acl copy`.
+
+use std::collections::BTreeSet;
+
+use clap::Args;
+use serde::Serialize;
+
+use super::confirm::{Change, confirm};
+use super::explained;
+use super::wire::{self, Row};
+use crate::choice::confirm_deletion;
+use crate::connect::source::{SourceOptions, at_source};
+use crate::error::Result;
+use crate::outcome::{Outcome, conclude};
+use crate::output::{Format, note};
+use klamm_base::metadata::access::AclResourceType::{Group, Topic, TransactionalId};
+use klamm_base::metadata::access::{Acl, AclOperation, AclPermission};
+use klamm_client::Client;
+use klamm_network::connection::ClientError;
+
+const RULES_PER_REQUEST: usize = 1000;
+
+#[derive(Args)]
+#[command(
+    after_help = "Adds the rules of the source that this cluster lacks, including those about the cluster itself. Later changes at the source need another run. The user at the source needs the right to describe its cluster.
+
+Examples:
+  klamm acl copy --from old.example:9092 --client-config old.properties --dry-run
+  klamm acl copy --from old.example:9092 --client-config old.properties --exact"
+)]
+pub struct Copy {
+    #[command(flatten)]
+    source: SourceOptions,
+    /// Also remove the rules about topics, groups and transactional ids that the source lacks
+    #[arg(long)]
+    exact: bool,
+    /// Show the changes; change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask before rules are removed, or before a change that locks the administrators out
+    #[arg(long, short)]
+    yes: bool,
+}
+
+#[derive(Serialize)]
+struct Changed {
+    /// `add` or `remove`.
+    change: &'static str,
+    #[serde(flatten)]
+    rule: Row,
+}
+
+impl Copy {
+    pub async fn run(self, client: &Client, format: Format) -> Result {
+        let source = self.source.read()?.client(client)?;
+        let ours: BTreeSet<Acl> = wire::all(client)
+            .await
+            .map_err(explained)?
+            .into_iter()
+            .collect();
+        let theirs: BTreeSet<Acl> = wire::all(&source)
+            .await
+            .map_err(at_source)?
+            .into_iter()
+            .collect();
+        let added: Vec<Acl> = theirs.difference(&ours).cloned().collect();
+        let is_removed =
+            |acl: &&Acl| self.exact && matches!(acl.resource.kind, Topic | Group | TransactionalId);
+        let removed: Vec<Acl> = ours
+            .difference(&theirs)
+            .filter(is_removed)
+            .cloned()
+            .collect();
+        for acl in added.iter().filter(|it| stops_all_producers(it)) {
+            note(format!(
+                "warning: this rule stops the producers in this cluster, too: {acl}"
+            ));
+        }
+        if added.is_empty() && removed.is_empty() {
+            note("This cluster has all rules of the source.");
+        }
+        if !self.dry_run && !self.yes {
+            let names: Vec<String> = removed.iter().map(ToString::to_string).collect();
+            confirm_deletion("rule", &names, false).await?;
+            let change = Change {
+                added_rules: &added,
+                removed_rules: &removed,
+                ..Change::default()
+            };
+            confirm(client, change).await?;
+        }
+        // Rules that deny come first, so that no user has more rights in between than before or after.
+        let (denying, allowing): (Vec<Acl>, Vec<Acl>) = added
+            .into_iter()
+            .partition(|it| it.permission == AclPermission::Deny);
+        let mut outcomes = Vec::new();
+        for (change, acls) in [("add", denying), ("add", allowing), ("remove", removed)] {
+            for some in acls.chunks(RULES_PER_REQUEST) {
+                let results: Vec<Result<(), ClientError>> = match change {
+                    _ if self.dry_run => vec![Ok(()); some.len()],
+                    "add" => client.create_acls(some).await?,
+                    _ => client.delete_acls(some).await?,
+                };
+                outcomes.extend(some.iter().zip(results).map(|(acl, result)| Outcome {
+                    name: acl.to_string(),
+                    result: result.map(|()| Changed {
+                        change,
+                        rule: Row::from(acl),
+                    }),
+                }));
+            }
+        }
+        conclude(format, "rules", outcomes, |name, done| {
+            match (done.change, self.dry_run) {
+                (change, true) => format!("Would {change} the rule: {name}."),
+                ("add", false) => format!("Added the rule: {name}."),
+                (_, false) => format!("Removed the rule: {name}."),
+            }
+        })
+    }
+}
+
+/// `klamm link promote` suggests such a rule for the source.
+fn stops_all_producers(acl: &Acl) -> bool {
+    let is_for_all = *acl.principal == *"User:*" && *acl.host == *"*";
+    is_for_all && acl.permission == AclPermission::Deny && acl.operation == AclOperation::Write
+}

@@ -1,0 +1,338 @@
+//! `klamm link promote`.
+
+use std::time::Duration;
+
+use clap::Args;
+use serde::Serialize;
+use tokio::time::{Instant, sleep};
+
+use super::requests::{POLL, alter, describe, request, shortened, span, with_notes};
+use crate::error::{CliError, Result};
+use crate::output::{Format, lines, note};
+use crate::{runtime, when};
+use klamm_client::Client;
+use klamm_client::link::status::LinkStatus;
+use klamm_client::words::plural;
+use klamm_protocol::links::{
+    self, Action, AlterLinksRequest, DescribedLink, DescribedMirror, Note,
+};
+
+/// How long a node may not know a promotion that another one has confirmed.
+const PROPAGATION: Duration = Duration::from_secs(2);
+/// Most topics in the suggested rule.
+const NAMED_TOPICS: usize = 5;
+
+#[derive(Args)]
+#[command(
+    after_help = "Move the consumers first. Then run this command, and restart the producers with the address of this cluster: they wait until the promotion is complete. It completes when the source has had no new record for --quiet-for and the mirrors have all records, so nothing is lost or repeated. Otherwise the topics stay mirrors.
+
+Promote the topics of one application together, including the internal topics of Kafka Streams and Connect.
+
+--force is for a lost source. It lists what is missing, and aborts the source's open transactions. A transaction may then be committed in one partition and aborted in another.
+
+Examples:
+  klamm link promote old
+  klamm link promote old --topics 'orders.*' --quiet-for 1s
+  klamm link promote old --force --dry-run"
+)]
+pub struct Promote {
+    /// Name of the link
+    #[arg(value_name = "NAME")]
+    name: String,
+    /// Only these topics, as regular expressions [default: all, and the link takes no new topics]
+    #[arg(long, value_name = "PATTERN", num_args = 1..)]
+    topics: Vec<String>,
+    /// How long the source must have had no new record
+    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = when::seconds)]
+    quiet_for: Duration,
+    /// How much longer to wait before the topics return to mirroring
+    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = when::seconds)]
+    max_wait: Duration,
+    /// Do not ask the source; records that are not copied yet are lost
+    #[arg(long, conflicts_with_all = ["quiet_for", "max_wait"])]
+    force: bool,
+    /// Show what would be promoted; change nothing
+    #[arg(long)]
+    dry_run: bool,
+}
+
+#[derive(Serialize)]
+struct Promoted {
+    link: String,
+    dry_run: bool,
+    forced: bool,
+    topics: Vec<String>,
+    /// With `forced`: every partition, as it was just before.
+    partitions: Vec<Loss>,
+    offsets_age_seconds: Option<f64>,
+}
+
+#[derive(Serialize)]
+struct Loss {
+    topic: String,
+    partition: i32,
+    /// `None` if its leader has not answered.
+    end: Option<i64>,
+    /// The last one that the link has seen.
+    source_end: Option<i64>,
+    lag_seconds: Option<f64>,
+    aborted_transactions: Vec<Aborted>,
+}
+
+#[derive(Serialize)]
+struct Aborted {
+    producer_id: i64,
+    first_offset: i64,
+}
+
+impl Promote {
+    pub async fn run(self, client: &Client, format: Format) -> Result {
+        let before =
+            runtime::unless_interrupted(describe(client, &self.name, &self.topics)).await?;
+        let mirrors: Vec<&DescribedMirror> = before
+            .topics
+            .iter()
+            .filter(|it| !it.is_promoted())
+            .collect();
+        if !self.force {
+            self.check(&mirrors)?;
+        }
+        let action = if self.force {
+            Action::ForcePromotion
+        } else {
+            Action::BeginPromotion
+        };
+        let begun = alter(client, &self.request(action)).await?;
+        let mut topics: Vec<String> = begun.topics.into_iter().map(|it| it.name).collect();
+        topics.sort();
+        if !self.force && !self.dry_run && !topics.is_empty() {
+            note(format!(
+                "Waiting until the source has had no new record for {}. Producers can move now.",
+                span(self.quiet_for.as_secs_f64())
+            ));
+            self.complete(client, &topics).await?;
+        }
+        let promoted = Promoted {
+            link: self.name.clone(),
+            dry_run: self.dry_run,
+            forced: self.force,
+            topics,
+            partitions: mirrors
+                .iter()
+                .filter(|_| self.force)
+                .flat_map(|it| losses(it))
+                .collect(),
+            offsets_age_seconds: LinkStatus::of(&before).offsets_age_seconds,
+        };
+        format.print(&promoted, || lines(&promoted.lines()))
+    }
+
+    fn request(&self, action: Action) -> AlterLinksRequest {
+        AlterLinksRequest {
+            is_dry_run: self.dry_run,
+            topics: Some(self.topics.clone()).filter(|it| !it.is_empty()),
+            quiet_ms: self.quiet_for.as_millis() as i64,
+            ..request(action, &self.name)
+        }
+    }
+
+    /// Producers that have moved would wait in vain.
+    fn check(&self, mirrors: &[&DescribedMirror]) -> Result {
+        let stopped = mirrors.iter().flat_map(|topic| {
+            let stopped = topic.partitions.iter().filter(|it| it.is_stopped);
+            stopped.map(|it| {
+                format!(
+                    "Partition {}-{}: {}.",
+                    topic.name,
+                    it.partition,
+                    it.problem.as_deref().unwrap_or_default()
+                )
+            })
+        });
+        let items: Vec<String> = shortened(stopped.collect());
+        if items.is_empty() {
+            return Ok(());
+        }
+        Err(CliError::Several {
+            message: "partitions are stopped, so nothing was promoted".into(),
+            items,
+            tip: Some("delete their topics here to copy them again, or keep them as they are with --force --topics TOPIC".into()),
+        })
+    }
+
+    /// Waits for the promotion, and cancels it after a timeout, an interrupt or an error.
+    async fn complete(&self, client: &Client, topics: &[String]) -> Result {
+        let mut notes = Vec::new();
+        let failure = match runtime::unless_interrupted(self.wait(client, topics, &mut notes)).await {
+            Ok(true) => return Ok(()),
+            Ok(false) => with_notes(
+                "the promotion was not completed, so the topics are mirrors again".into(),
+                &notes,
+                Some("stop or move the producers of the source, and try again; if the source is lost, use --force".into()),
+            ),
+            Err(error) => error,
+        };
+        match alter(client, &self.request(Action::CancelPromotion)).await {
+            // It was completed at the last moment.
+            Ok(_) if is_complete(&describe(client, &self.name, &self.topics).await?, topics) => {
+                Ok(())
+            }
+            Ok(_) => Err(failure),
+            Err(error) => Err(CliError::failed_with_tip(
+                format!(
+                    "the promotion could not be cancelled, and completes when the source is quiet: {error}"
+                ),
+                format!("`klamm link status {}` shows its state", self.name),
+            )),
+        }
+    }
+
+    /// Returns whether the promotion is complete. `notes` gets the last reasons why it is not.
+    async fn wait(
+        &self,
+        client: &Client,
+        topics: &[String],
+        notes: &mut Vec<Note>,
+    ) -> Result<bool> {
+        let began = Instant::now();
+        while began.elapsed() < self.quiet_for + self.max_wait {
+            sleep(POLL).await;
+            let link = describe(client, &self.name, &self.topics).await?;
+            if is_complete(&link, topics) {
+                return Ok(true);
+            }
+            if began.elapsed() > PROPAGATION && link.topics.iter().all(|it| it.state != "promoting")
+            {
+                *notes = vec![Note::new(
+                    links::note::WARNING,
+                    "Another command has cancelled it.",
+                )];
+                break;
+            }
+            let waits: Vec<Note> = link
+                .notes
+                .into_iter()
+                .filter(|it| it.kind == links::note::PROMOTION_WAITS)
+                .collect();
+            if !waits.is_empty() {
+                *notes = waits;
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// A topic that matches and has appeared during a partial promotion is not a part of it.
+fn is_complete(link: &DescribedLink, topics: &[String]) -> bool {
+    let mut awaited = link
+        .topics
+        .iter()
+        .filter(|it| topics.binary_search(&it.name).is_ok());
+    awaited.all(DescribedMirror::is_promoted)
+}
+
+fn losses(topic: &DescribedMirror) -> impl Iterator<Item = Loss> {
+    (0..topic.partition_count).map(|number| {
+        let at = topic
+            .partitions
+            .binary_search_by_key(&number, |it| it.partition);
+        let progress = at.ok().map(|at| &topic.partitions[at]);
+        let open = progress.iter().flat_map(|it| &it.open_transactions);
+        Loss {
+            topic: topic.name.clone(),
+            partition: number,
+            end: progress.map(|it| it.end),
+            source_end: progress.map(|it| it.source_end).filter(|end| *end >= 0),
+            lag_seconds: progress.map(|it| it.lag_ms as f64 / 1000.0),
+            aborted_transactions: open
+                .map(|it| Aborted {
+                    producer_id: it.producer_id,
+                    first_offset: it.first_offset,
+                })
+                .collect(),
+        }
+    })
+}
+
+impl Promoted {
+    fn lines(&self) -> Vec<String> {
+        if self.topics.is_empty() {
+            return vec![format!("Link {} has no such mirrors left.", self.link)];
+        }
+        let verb = if self.dry_run {
+            "Would promote"
+        } else {
+            "Promoted"
+        };
+        let how = if self.forced { " by force" } else { "" };
+        let mut lines = vec![format!(
+            "{verb} {} of link {}{how}.",
+            plural(self.topics.len() as i64, "topic"),
+            self.link
+        )];
+        if self.forced {
+            lines.extend(self.losses());
+        } else if !self.dry_run {
+            let topics = if self.topics.len() > NAMED_TOPICS {
+                vec!["TOPIC".to_owned()]
+            } else {
+                self.topics.clone()
+            };
+            lines.push("Records that still reach the source would be missing here. This rule at the source prevents that:".into());
+            lines.push(format!(
+                "  kafka-acls.sh --bootstrap-server SOURCE --add --deny-principal 'User:*' --operation Write --topic {}",
+                topics.join(" --topic ")
+            ));
+            lines.push(format!(
+                "`klamm link status {}` reports such records until you delete the link.",
+                self.link
+            ));
+        }
+        lines
+    }
+
+    fn losses(&self) -> Vec<String> {
+        let missing = self.partitions.iter().filter_map(|it| {
+            let name = format!("{}-{}", it.topic, it.partition);
+            match (it.end, it.source_end) {
+                (Some(end), Some(source_end)) if source_end > end => Some(format!(
+                    "Partition {name} lacks the offsets {end} to {}.",
+                    source_end - 1
+                )),
+                (Some(_), Some(_)) => None,
+                (Some(end), None) => Some(format!(
+                    "Partition {name} lacks the offsets from {end} on, if the source has any."
+                )),
+                (None, _) => Some(format!(
+                    "Partition {name} has no leader that answers, so its state is unknown."
+                )),
+            }
+        });
+        let aborted = self.partitions.iter().flat_map(|loss| {
+            loss.aborted_transactions.iter().map(|it| {
+                format!(
+                    "In {}-{}, the transaction of producer {} from offset {} on is aborted.",
+                    loss.topic, loss.partition, it.producer_id, it.first_offset
+                )
+            })
+        });
+        let mut lines = shortened(missing.collect());
+        let oldest = self
+            .partitions
+            .iter()
+            .filter_map(|it| it.lag_seconds)
+            .fold(0.0, f64::max);
+        lines.push(format!(
+            "Records that the source got in the last {} may be missing.",
+            span(oldest.max(1.0))
+        ));
+        lines.extend(shortened(aborted.collect()));
+        lines.extend(self.offsets_age_seconds.map(|age| {
+            format!(
+                "Groups repeat what they have read in the last {}.",
+                span(age)
+            )
+        }));
+        lines
+    }
+}

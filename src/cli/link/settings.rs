@@ -1,0 +1,291 @@
+//! `klamm link create`, `alter` and `delete`.
+
+use clap::Args;
+use serde::Serialize;
+use tokio::time::{Instant, sleep};
+
+use super::requests::{POLL, alter, describe, request};
+use crate::connect::source::SourceOptions;
+use crate::error::{CliError, Result};
+use crate::output::{Format, note};
+use klamm_base::units;
+use klamm_client::Client;
+use klamm_client::link::status::NoteStatus;
+use klamm_client::words::{plural, size};
+use klamm_protocol::links::{self, Action, AlterLinksRequest, AlterLinksResponse};
+
+/// The options of `create` and `alter`.
+#[derive(Args)]
+struct Settings {
+    /// Name of the link
+    #[arg(value_name = "NAME")]
+    name: String,
+    #[command(flatten)]
+    source: SourceOptions,
+    /// Topics to leave out, as regular expressions
+    #[arg(long, value_name = "PATTERN", num_args = 1..)]
+    exclude_topics: Option<Vec<String>>,
+    /// Groups whose offsets follow, as regular expressions [default: all]
+    #[arg(long, value_name = "PATTERN", num_args = 1..)]
+    groups: Option<Vec<String>>,
+    /// Groups to leave out, as regular expressions
+    #[arg(long, value_name = "PATTERN", num_args = 1..)]
+    exclude_groups: Option<Vec<String>>,
+    /// Bytes per second that all nodes together fetch; 0 is no limit [default: 0]
+    #[arg(long, value_name = "SIZE", value_parser = units::size)]
+    rate: Option<u64>,
+    /// Send the records of producers to the source, so that they can move before the promotion
+    #[arg(long)]
+    forward_writes: bool,
+    /// Check everything; change nothing
+    #[arg(long)]
+    dry_run: bool,
+}
+
+#[derive(Args)]
+#[command(
+    after_help = "A node first checks the addresses of all brokers of the source, the rights there, the names and the free space. The user at the source needs READ and DESCRIBE_CONFIGS on the topics, and DESCRIBE on the groups. The cluster stores its login and never shows it.
+
+A pattern must match a whole name. Topics whose names begin with __ are never copied. Later topics that match are copied, too.
+
+Examples:
+  klamm link create old --from old.example:9092 --topics '.*'
+  klamm link create old --client-config old.properties --topics 'orders.*' _schemas --rate 50MiB
+  klamm link create back --from second.example:9092 --topics '.*' --adopt"
+)]
+pub struct Create {
+    #[command(flatten)]
+    settings: Settings,
+    /// Topics to copy, as regular expressions; '.*' is all
+    #[arg(long, value_name = "PATTERN", num_args = 1.., required = true)]
+    topics: Vec<String>,
+    /// Turn existing topics into mirrors if the source has their records, and delete the offsets of their
+    /// groups here
+    #[arg(long)]
+    adopt: bool,
+}
+
+#[derive(Args)]
+#[command(
+    after_help = "Each option replaces its setting; an empty pattern matches nothing. A topic that no longer matches stays a mirror until you promote or delete it. A new address needs --client-config again.
+
+Examples:
+  klamm link alter old --pause
+  klamm link alter old --rate 0 --resume
+  klamm link alter old --client-config new-password.properties"
+)]
+pub struct Alter {
+    #[command(flatten)]
+    settings: Settings,
+    /// Topics to copy, as regular expressions
+    #[arg(long, value_name = "PATTERN", num_args = 1..)]
+    topics: Option<Vec<String>>,
+    /// Reject the records of producers again
+    #[arg(long, conflicts_with = "forward_writes")]
+    no_forward_writes: bool,
+    /// Stop copying; the mirrors stay readable
+    #[arg(long)]
+    pause: bool,
+    /// Continue after a pause
+    #[arg(long, conflicts_with = "pause")]
+    resume: bool,
+}
+
+#[derive(Args)]
+#[command(after_help = "Examples:
+  klamm link delete old")]
+pub struct Delete {
+    /// Name of the link
+    #[arg(value_name = "NAME")]
+    name: String,
+    /// Check that it can be deleted; change nothing
+    #[arg(long)]
+    dry_run: bool,
+}
+
+#[derive(Serialize)]
+struct Changed {
+    link: String,
+    dry_run: bool,
+    /// Those that the link begins to copy.
+    topics: Vec<NewTopic>,
+    notes: Vec<NoteStatus>,
+}
+
+#[derive(Serialize)]
+struct NewTopic {
+    name: String,
+    partitions: i32,
+    bytes: Option<i64>,
+    adopted: bool,
+}
+
+impl Settings {
+    fn request(self, action: Action) -> Result<AlterLinksRequest> {
+        let source = self.source.read()?;
+        if action == Action::Create {
+            source.check_address()?;
+        }
+        let servers: Vec<String> = source.servers.iter().map(ToString::to_string).collect();
+        Ok(AlterLinksRequest {
+            is_dry_run: self.dry_run,
+            servers: Some(servers).filter(|it| !it.is_empty()),
+            login: source.login(),
+            excluded_topics: self.exclude_topics.map(without_empty),
+            groups: self.groups.map(without_empty),
+            excluded_groups: self.exclude_groups.map(without_empty),
+            rate: self
+                .rate
+                .map(|rate| i64::try_from(rate).unwrap_or(i64::MAX)),
+            forwards_writes: self.forward_writes.then_some(true),
+            ..request(action, &self.name)
+        })
+    }
+}
+
+fn without_empty(mut patterns: Vec<String>) -> Vec<String> {
+    patterns.retain(|it| !it.is_empty());
+    patterns
+}
+
+impl Create {
+    pub async fn run(self, client: &Client, format: Format) -> Result {
+        let request = AlterLinksRequest {
+            topics: Some(without_empty(self.topics)),
+            adopts: self.adopt,
+            ..self.settings.request(Action::Create)?
+        };
+        change(client, format, &request, ["Created", "Would create"]).await
+    }
+}
+
+impl Alter {
+    pub async fn run(self, client: &Client, format: Format) -> Result {
+        let mut request = self.settings.request(Action::Alter)?;
+        request.topics = self.topics.map(without_empty);
+        request.is_paused = (self.pause || self.resume).then_some(self.pause);
+        request.forwards_writes = request
+            .forwards_writes
+            .or(self.no_forward_writes.then_some(false));
+        let unchanged = AlterLinksRequest {
+            is_dry_run: request.is_dry_run,
+            ..super::requests::request(Action::Alter, &request.link)
+        };
+        if request == unchanged {
+            return Err(CliError::Usage(
+                "name a change, such as --pause or --topics".into(),
+            ));
+        }
+        change(client, format, &request, ["Changed", "Would change"]).await
+    }
+}
+
+impl Delete {
+    pub async fn run(self, client: &Client, format: Format) -> Result {
+        let request = AlterLinksRequest {
+            is_dry_run: self.dry_run,
+            ..request(Action::Delete, &self.name)
+        };
+        change(client, format, &request, ["Deleted", "Would delete"]).await
+    }
+}
+
+/// `verbs` are for a change and for a dry run.
+async fn change(
+    client: &Client,
+    format: Format,
+    request: &AlterLinksRequest,
+    verbs: [&str; 2],
+) -> Result {
+    let mut response = alter(client, request).await?;
+    let link = &request.link;
+    if !request.is_dry_run {
+        let problems = await_topics(client, link, &response).await?;
+        response.notes.extend(problems);
+    }
+    for warning in &response.notes {
+        note(format!("warning: {}", warning.text));
+    }
+    let topics = response.topics.iter().map(|topic| NewTopic {
+        name: topic.name.clone(),
+        partitions: topic.partitions,
+        bytes: Some(topic.bytes).filter(|bytes| *bytes >= 0),
+        adopted: topic.is_adopted,
+    });
+    let changed = Changed {
+        link: link.clone(),
+        dry_run: request.is_dry_run,
+        topics: topics.collect(),
+        notes: response.notes.iter().map(NoteStatus::of).collect(),
+    };
+    format.print(&changed, || {
+        let mut text = format!("{} link {link}.\n", verbs[usize::from(changed.dry_run)]);
+        if !changed.topics.is_empty() {
+            text += &format!("{}\n", changed.summary());
+        }
+        text
+    })
+}
+
+impl Changed {
+    fn summary(&self) -> String {
+        let partitions: i64 = self.topics.iter().map(|it| i64::from(it.partitions)).sum();
+        let bytes: Option<i64> = self.topics.iter().map(|it| it.bytes).sum();
+        let adopted = self.topics.iter().filter(|it| it.adopted).count();
+        let mut text = format!(
+            "It {} {} with {}{}",
+            if self.dry_run { "would copy" } else { "copies" },
+            plural(self.topics.len() as i64, "new topic"),
+            plural(partitions, "partition"),
+            bytes.map_or(String::new(), |bytes| format!(" and {}", size(bytes))),
+        );
+        if adopted > 0 {
+            text += &format!(", of which it adopts {}", plural(adopted as i64, "topic"));
+        }
+        if self.dry_run {
+            return text + ".";
+        }
+        text + &format!(". `klamm link status {}` shows the progress.", self.link)
+    }
+}
+
+/// Waits until the new mirrors exist, so that a client cannot create topics with their names. Returns what
+/// the link has found about them.
+async fn await_topics(
+    client: &Client,
+    link: &str,
+    response: &AlterLinksResponse,
+) -> Result<Vec<links::Note>> {
+    let deadline = Instant::now() + client.options().operation_timeout;
+    while !response.topics.is_empty() {
+        let described = describe(client, link, &[]).await?;
+        let exists = |name: &String| {
+            described
+                .topics
+                .binary_search_by(|it| it.name.cmp(name))
+                .is_ok()
+        };
+        let has_failed = described
+            .notes
+            .iter()
+            .any(|it| it.kind == links::note::TOPIC_NOT_COPIED);
+        if has_failed
+            || described.link.is_paused
+            || Instant::now() >= deadline
+            || response.topics.iter().all(|it| exists(&it.name))
+        {
+            let kinds = [
+                links::note::TOPIC_NOT_COPIED,
+                links::note::UNSUPPORTED_KEYS,
+                links::note::SOURCE_UNREACHABLE,
+            ];
+            return Ok(described
+                .notes
+                .into_iter()
+                .filter(|it| kinds.contains(&&*it.kind))
+                .collect());
+        }
+        sleep(POLL).await;
+    }
+    Ok(Vec::new())
+}

@@ -1,0 +1,294 @@
+//! Reads the offsets of many groups at once, and commits the copies.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
+use kafka_protocol::error::ParseResponseErrorCode;
+use kafka_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use kafka_protocol::messages::{
+    DescribeGroupsRequest, ListGroupsRequest, OffsetCommitRequest, OffsetCommitResponse,
+    OffsetFetchRequest,
+};
+use kafka_protocol::protocol::StrBytes;
+
+use crate::Client;
+use crate::cluster::Topics;
+use crate::coordinator::Coordinated;
+use crate::group::group_id;
+use crate::group::offsets::{GROUPS, NAMES, coordinator_moved};
+use klamm_base::ErrorCode;
+use klamm_base::ids::{BrokerId, NO_LEADER_EPOCH, Offset, TopicId};
+use klamm_network::connection::{ClientError, Connection};
+use klamm_protocol::links::COPY_TAG;
+
+/// First version of OffsetFetch with `require_stable` (KIP-447).
+const STABLE: i16 = 7;
+/// First version of OffsetCommit with topic ids.
+const TOPIC_IDS: i16 = 10;
+const GROUPS_PER_REQUEST: usize = 500;
+
+/// The texts share the memory of their response.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct GroupOffsets {
+    pub has_members: bool,
+    /// Its offsets are the start offsets of a share group.
+    pub is_share: bool,
+    /// Some offsets are missing, because an open transaction commits them.
+    pub is_unstable: bool,
+    /// Offset and metadata by topic and partition.
+    pub offsets: BTreeMap<(StrBytes, i32), (Offset, StrBytes)>,
+}
+
+#[derive(Default)]
+pub struct AllOffsets {
+    pub groups: BTreeMap<StrBytes, GroupOffsets>,
+    /// Why groups may be missing.
+    pub error: Option<ClientError>,
+}
+
+/// An offset for a partition of this cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CopiedOffset {
+    pub topic_id: TopicId,
+    pub partition: i32,
+    pub offset: Offset,
+    pub metadata: StrBytes,
+}
+
+impl Client {
+    /// Each broker lists the groups that it coordinates, and is then asked for their offsets.
+    pub async fn offsets_of_groups(
+        &self,
+        is_wanted: &(dyn Fn(&str) -> bool + Sync),
+    ) -> Result<AllOffsets, ClientError> {
+        let brokers = self.metadata(Topics::None, false).await?.brokers;
+        let asked = brokers
+            .keys()
+            .map(|id| self.offsets_at_broker(*id, is_wanted));
+        let mut all = AllOffsets::default();
+        for answer in join_all(asked).await {
+            match answer {
+                Ok(some) => {
+                    all.groups.extend(some.groups);
+                    all.error = all.error.or(some.error);
+                }
+                Err(error) => all.error = Some(error),
+            }
+        }
+        Ok(all)
+    }
+
+    async fn offsets_at_broker(
+        &self,
+        id: BrokerId,
+        is_wanted: &(dyn Fn(&str) -> bool + Sync),
+    ) -> Result<AllOffsets, ClientError> {
+        let connection = self.broker(id).await?;
+        let listed = connection.send(&ListGroupsRequest::default()).await?;
+        if let Some(code) = listed.error_code.err() {
+            return Err(ClientError::refused(format!("groups of broker {id}"), code));
+        }
+        let mut all = AllOffsets::default();
+        let (mut shares, mut others, mut stateless) = (Vec::new(), Vec::new(), Vec::new());
+        for listed in listed
+            .groups
+            .into_iter()
+            .filter(|it| is_wanted(&it.group_id))
+        {
+            let group = GroupOffsets {
+                has_members: has_members(&listed.group_state),
+                is_share: listed.group_type.eq_ignore_ascii_case("share"),
+                ..GroupOffsets::default()
+            };
+            let name = listed.group_id.0;
+            if listed.group_state.is_empty() {
+                stateless.push(name.clone());
+            }
+            let kind = if group.is_share {
+                &mut shares
+            } else {
+                &mut others
+            };
+            kind.push(name.clone());
+            all.groups.insert(name, group);
+        }
+        for some in stateless.chunks(GROUPS_PER_REQUEST) {
+            read_states(&connection, some, &mut all).await?;
+        }
+        let version = connection.version_at_most::<OffsetFetchRequest>(NAMES)?;
+        let at_once = if version >= GROUPS {
+            GROUPS_PER_REQUEST
+        } else {
+            1
+        };
+        for some in others.chunks(at_once) {
+            read_offsets(&connection, version, some, &mut all).await?;
+        }
+        for name in shares {
+            match self.share_offsets(&name).await {
+                Ok(read) => {
+                    let starts = read.starts.into_iter().map(|(at, start)| {
+                        let topic = StrBytes::from(at.topic.to_string());
+                        ((topic, at.partition), (start.offset, StrBytes::new()))
+                    });
+                    all.groups.entry(name).or_default().offsets = starts.collect();
+                }
+                Err(error) => all.fail(&name, error),
+            }
+        }
+        Ok(all)
+    }
+
+    /// Commits for a link of this node's cluster. Returns the first error of a partition.
+    pub async fn commit_copied(
+        &self,
+        group: &str,
+        offsets: &[CopiedOffset],
+    ) -> Result<Option<ErrorCode>, ClientError> {
+        let topics = offsets
+            .chunk_by(|a, b| a.topic_id == b.topic_id)
+            .map(|same| {
+                let rows = same.iter().map(|copied| {
+                    OffsetCommitRequestPartition::default()
+                        .with_partition_index(copied.partition)
+                        .with_committed_offset(copied.offset)
+                        // With a higher epoch than the partition's, Java's consumer would get no records.
+                        .with_committed_leader_epoch(NO_LEADER_EPOCH)
+                        .with_committed_metadata(Some(copied.metadata.clone()))
+                });
+                OffsetCommitRequestTopic::default()
+                    .with_topic_id(same[0].topic_id)
+                    .with_partitions(rows.collect())
+            });
+        let request = OffsetCommitRequest::default()
+            .with_group_id(group_id(group))
+            .with_generation_id_or_member_epoch(-1)
+            .with_topics(topics.collect())
+            .with_unknown_tagged_field(COPY_TAG, Default::default());
+        let first_error = |response: &OffsetCommitResponse| {
+            let mut rows = response.topics.iter().flat_map(|it| &it.partitions);
+            rows.find_map(|it| it.error_code.err())
+        };
+        let check = |response: &OffsetCommitResponse| match first_error(response) {
+            Some(code) if coordinator_moved(code) => Err(ClientError::refused(
+                format!("commit of group {group}"),
+                code,
+            )),
+            _ => Ok(()),
+        };
+        let asked = self.ask_coordinator(
+            Coordinated::Group(group),
+            TOPIC_IDS,
+            |_| request.clone(),
+            check,
+        );
+        Ok(first_error(&asked.await?))
+    }
+}
+
+impl AllOffsets {
+    fn fail(&mut self, group: &StrBytes, error: ClientError) {
+        self.groups.remove(group);
+        // The group was deleted a moment ago.
+        if error.code() != Some(ErrorCode::GroupIdNotFound) {
+            self.error = Some(error);
+        }
+    }
+
+    fn check(&mut self, group: &StrBytes, code: i16) {
+        if let Some(code) = code.err() {
+            self.fail(
+                group,
+                ClientError::refused(format!("offsets of group {group}"), code),
+            );
+        }
+    }
+
+    fn add(
+        &mut self,
+        group: &StrBytes,
+        at: (StrBytes, i32),
+        offset: (Offset, StrBytes),
+        code: i16,
+    ) {
+        let Some(known) = self.groups.get_mut(group) else {
+            return;
+        };
+        match code.err() {
+            None if offset.0 >= 0 => drop(known.offsets.insert(at, offset)),
+            Some(ErrorCode::UnstableOffsetCommit) => known.is_unstable = true,
+            _ => {}
+        }
+    }
+}
+
+fn has_members(state: &str) -> bool {
+    !["Empty", "Dead"]
+        .iter()
+        .any(|it| it.eq_ignore_ascii_case(state))
+}
+
+/// Before Kafka 2.6, the list of groups has no states.
+async fn read_states(
+    connection: &Connection,
+    groups: &[StrBytes],
+    all: &mut AllOffsets,
+) -> Result<(), ClientError> {
+    let names = groups.iter().cloned().map(Into::into);
+    let request = DescribeGroupsRequest::default().with_groups(names.collect());
+    for described in connection.send(&request).await?.groups {
+        if let Some(group) = all.groups.get_mut(&described.group_id.0) {
+            group.has_members = has_members(&described.group_state);
+        }
+    }
+    Ok(())
+}
+
+async fn read_offsets(
+    connection: &Connection,
+    version: i16,
+    groups: &[StrBytes],
+    all: &mut AllOffsets,
+) -> Result<(), ClientError> {
+    let request = OffsetFetchRequest::default().with_require_stable(version >= STABLE);
+    if version < GROUPS {
+        let group = &groups[0];
+        let request = request
+            .with_group_id(group.clone().into())
+            .with_topics(None);
+        let response = connection.send_version(&request, version).await?;
+        all.check(group, response.error_code);
+        for topic in response.topics {
+            for row in topic.partitions {
+                let offset = (row.committed_offset, row.metadata.unwrap_or_default());
+                all.add(
+                    group,
+                    (topic.name.0.clone(), row.partition_index),
+                    offset,
+                    row.error_code,
+                );
+            }
+        }
+        return Ok(());
+    }
+    let asked = groups.iter().map(|group| {
+        OffsetFetchRequestGroup::default()
+            .with_group_id(group.clone().into())
+            .with_topics(None)
+    });
+    let request = request.with_groups(asked.collect());
+    for group in connection.send_version(&request, version).await?.groups {
+        all.check(&group.group_id.0, group.error_code);
+        for topic in group.topics {
+            for row in topic.partitions {
+                let offset = (row.committed_offset, row.metadata.unwrap_or_default());
+                let at = (topic.name.0.clone(), row.partition_index);
+                all.add(&group.group_id.0, at, offset, row.error_code);
+            }
+        }
+    }
+    Ok(())
+}

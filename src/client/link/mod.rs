@@ -1,0 +1,65 @@
+//! Links: the requests of their commands, and what commands and nodes read from both clusters.
+
+pub mod batches;
+pub mod groups;
+pub mod source;
+pub mod status;
+pub mod verify;
+
+use kafka_protocol::error::ParseResponseErrorCode;
+
+use crate::Client;
+use klamm_base::ErrorCode;
+use klamm_base::metadata::features::KLAMM_VERSION;
+use klamm_network::connection::ClientError;
+use klamm_protocol::ApiRequest;
+use klamm_protocol::links::{
+    AlterLinksRequest, AlterLinksResponse, DescribeLinksRequest, DescribeLinksResponse,
+};
+use klamm_protocol::peer::VERSION;
+
+const SUBJECT: &str = "the links of the cluster";
+
+impl Client {
+    /// One attempt, because the source may be slow. The response may have an error.
+    pub async fn alter_links(
+        &self,
+        request: &AlterLinksRequest,
+    ) -> Result<AlterLinksResponse, ClientError> {
+        self.send_about_links(request).await
+    }
+
+    pub async fn describe_links(
+        &self,
+        request: &DescribeLinksRequest,
+    ) -> Result<DescribeLinksResponse, ClientError> {
+        self.retrying(async || {
+            let response = self.send_about_links(request).await?;
+            match response.error_code.err() {
+                None => Ok(response),
+                Some(code) => {
+                    let message = Some(&*response.error_message).filter(|it| !it.is_empty());
+                    Err(ClientError::refused_with(SUBJECT, code, message))
+                }
+            }
+        })
+        .await
+    }
+
+    async fn send_about_links<R: ApiRequest>(
+        &self,
+        request: &R,
+    ) -> Result<R::Response, ClientError> {
+        let connection = self.any().await?;
+        let levels = connection.versions().supported_features.get(KLAMM_VERSION);
+        if levels.is_none_or(|it| it.max < 2) {
+            let why = "the broker is Kafka, or an older klamm; --bootstrap-server must name the cluster that gets the copy";
+            return Err(ClientError::refused_with(
+                SUBJECT,
+                ErrorCode::UnsupportedVersion,
+                Some(why),
+            ));
+        }
+        connection.send_version(request, VERSION).await
+    }
+}

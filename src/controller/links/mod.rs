@@ -1,0 +1,174 @@
+//! Links and the states of their topics (decision 0053). The controller never talks to a source: the node
+//! that sends a request has done that.
+
+mod follow;
+mod promotion;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use crate::Controller;
+use crate::decision::{Decision, MAX_RECORDS_PER_USER_OP};
+use klamm_base::ids::TimestampMs;
+use klamm_base::metadata::links::{Link, MirrorState, MirrorTopic};
+use klamm_base::metadata::{MetadataImage, MetadataRecord};
+use klamm_base::{ApiError, ErrorCode};
+use klamm_protocol::links::{Action, ChangeLinksRequest, ChangeLinksResponse, MirrorChange};
+
+/// Each link has connections and tasks on every node.
+const MAX_LINKS: usize = 32;
+const MAX_NAME_BYTES: usize = 64;
+
+type Records = Result<Vec<MetadataRecord>, ApiError>;
+
+impl Controller {
+    /// # Errors
+    /// UNSUPPORTED_VERSION before level 2 of `klamm.version`, RESOURCE_NOT_FOUND for an unknown link, and
+    /// INVALID_REQUEST. Nothing changes then.
+    pub fn change_links(
+        &mut self,
+        draft: &MetadataImage,
+        request: &ChangeLinksRequest,
+        now: TimestampMs,
+    ) -> Result<Decision<ChangeLinksResponse>, ApiError> {
+        let action = Action::from_code(request.action).ok_or(ErrorCode::InvalidRequest)?;
+        let mut response = ChangeLinksResponse::default();
+        let mut records = match action {
+            Action::Create => self.create_link(draft, request)?,
+            Action::Alter => alter(draft, request)?,
+            Action::Delete => delete(draft, &request.name)?,
+            Action::Follow => self.follow_source(draft, request, now, &mut response.notes)?,
+            Action::BeginPromotion => promotion::begin(draft, request, now)?,
+            Action::CancelPromotion => promotion::cancel(draft, request)?,
+            Action::CompletePromotion => promotion::complete(draft, request)?,
+            Action::ForcePromotion => promotion::force(draft, request)?,
+        };
+        let what = "topics and partitions in one change";
+        ApiError::check_limit(records.len(), 2 * MAX_RECORDS_PER_USER_OP, what)?;
+        if request.is_dry_run {
+            records.clear();
+        }
+        Ok(Decision::atomic(records, response))
+    }
+
+    fn create_link(&mut self, draft: &MetadataImage, request: &ChangeLinksRequest) -> Records {
+        check_new_link(draft, &request.name)?;
+        let link = request.link.clone().ok_or(ErrorCode::InvalidRequest)?;
+        let mut records = self.separate_producer_ids(draft);
+        records.push(link_record(&request.name, link));
+        for topic in &request.topics {
+            records.push(adopt(draft, &request.name, topic)?);
+        }
+        Ok(records)
+    }
+}
+
+/// # Errors
+/// Why no link with this name can be created.
+pub fn check_new_link(image: &MetadataImage, name: &str) -> Result<(), ApiError> {
+    if image.klamm_version() < 2 {
+        let message = "Links work when all nodes of the cluster are upgraded.";
+        return Err(ApiError::new(ErrorCode::UnsupportedVersion, message));
+    }
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    let begins_plainly = name.starts_with(|first: char| first.is_ascii_alphanumeric());
+    if !begins_plainly || name.len() > MAX_NAME_BYTES || !name.bytes().all(is_plain) {
+        return Err(invalid(format!(
+            "The name of a link has up to {MAX_NAME_BYTES} letters, digits, dots, hyphens and underscores, and begins with a letter or digit."
+        )));
+    }
+    if image.links().get(name).is_some() {
+        return Err(invalid(format!(
+            "Link {name} already exists. `klamm link alter {name}` changes it."
+        )));
+    }
+    if image.links().all().len() >= MAX_LINKS {
+        return Err(invalid(format!("A cluster can have {MAX_LINKS} links.")));
+    }
+    Ok(())
+}
+
+/// # Errors
+/// RESOURCE_NOT_FOUND.
+pub fn find_link<'a>(image: &'a MetadataImage, name: &str) -> Result<&'a Arc<Link>, ApiError> {
+    image.links().get(name).ok_or_else(|| {
+        let message = format!("There is no link {name}. `klamm link list` shows the links.");
+        ApiError::new(ErrorCode::ResourceNotFound, message)
+    })
+}
+
+/// The link, unless it was replaced by one to another cluster while the sender asked the source.
+fn same_link<'a>(
+    draft: &'a MetadataImage,
+    request: &ChangeLinksRequest,
+) -> Result<&'a Arc<Link>, ApiError> {
+    let link = find_link(draft, &request.name)?;
+    if link.source_cluster_id != request.source_cluster_id {
+        return Err(invalid(format!(
+            "Link {} has another source now.",
+            request.name
+        )));
+    }
+    Ok(link)
+}
+
+fn alter(draft: &MetadataImage, request: &ChangeLinksRequest) -> Records {
+    let before = same_link(draft, request)?;
+    let mut link = request.link.clone().ok_or(ErrorCode::InvalidRequest)?;
+    link.source_cluster_id.clone_from(&before.source_cluster_id);
+    link.is_closing = before.is_closing && link.topics == before.topics;
+    Ok(vec![link_record(&request.name, link)])
+}
+
+fn delete(draft: &MetadataImage, name: &str) -> Records {
+    find_link(draft, name)?;
+    let topics = draft.topics_of_link(name);
+    let mirrors = topics.filter(|(_, mirror)| !mirror.is_promoted()).count();
+    if mirrors > 0 {
+        return Err(invalid(format!(
+            "Link {name} still has mirror topics ({mirrors}). To keep their records, run `klamm link promote {name}`. To give them up, run `klamm link alter {name} --pause`, and delete the topics."
+        )));
+    }
+    let (name, link) = (name.into(), None);
+    Ok(vec![MetadataRecord::Link { name, link }])
+}
+
+/// The leaders compare the last batches again, so a record that was written after the sender's check stops
+/// its partition.
+fn adopt(
+    draft: &MetadataImage,
+    link: &str,
+    asked: &MirrorChange,
+) -> Result<MetadataRecord, ApiError> {
+    let topic = draft.topic_by_id(asked.topic_id);
+    if topic.is_none_or(|it| draft.active_mirror(&it.name).is_some()) {
+        return Err(changed_meanwhile(&asked.name));
+    }
+    let mirror = MirrorTopic {
+        link: link.into(),
+        source_id: asked.source_id,
+        began_ms: 0,
+        state: MirrorState::Mirroring,
+        ends: asked.ends.clone(),
+    };
+    Ok(MetadataRecord::MirrorTopic {
+        topic_id: asked.topic_id,
+        mirror: Arc::new(mirror),
+    })
+}
+
+fn link_record(name: &str, link: Link) -> MetadataRecord {
+    MetadataRecord::Link {
+        name: name.into(),
+        link: Some(Arc::new(link)),
+    }
+}
+
+fn changed_meanwhile(topic: &str) -> ApiError {
+    invalid(format!("Topic {topic} has changed meanwhile. Try again."))
+}
+
+fn invalid(message: String) -> ApiError {
+    ApiError::new(ErrorCode::InvalidRequest, message)
+}

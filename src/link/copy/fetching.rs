@@ -1,0 +1,386 @@
+//! Fetches from the brokers of the source, and appends the records.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use kafka_protocol::error::ParseResponseErrorCode;
+use kafka_protocol::messages::fetch_response::PartitionData;
+use kafka_protocol::messages::{FetchRequest, FetchResponse};
+
+use super::cursor::{Answer, Circumstances, Step};
+use super::session::{Member, Session};
+use super::trouble::Stop;
+use super::{Copier, Key};
+use crate::Links;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{BrokerId, TimestampMs};
+use klamm_base::time::Mono;
+use klamm_network::connection::{Address, ClientError, Connection, kafka_name};
+use klamm_replica::partition::MirrorError;
+
+/// The first version with leader epochs (Kafka 2.1). Without them, a deposed leader could answer.
+pub(crate) const OLDEST_FETCH: i16 = 9;
+/// Later versions add only what followers need.
+const NEWEST_FETCH: i16 = 16;
+const LONGEST_POLL: Duration = Duration::from_millis(500);
+/// How often a partition that waits for its followers is looked at.
+const HELD_POLL: Duration = Duration::from_millis(5);
+/// Records in tiered storage take time.
+const SLOWEST_FETCH: Duration = Duration::from_secs(50);
+/// After a fetch has taken this long, the partitions may have another leader.
+const SUSPICIOUS_FETCH: Duration = Duration::from_secs(2);
+
+/// A broker of the source that leads partitions of this node.
+pub(super) struct SourceBroker {
+    /// Tells it from an earlier one with the same id.
+    key: Key,
+    address: Address,
+    connection: Option<Arc<Connection>>,
+    session: Session<Key>,
+    /// Partitions that wait for their followers.
+    held: HashMap<Key, Member<Key>>,
+    /// When the request that is under way was sent, or was last found slow.
+    busy_since: Option<Mono>,
+    /// When the last response arrived.
+    pub(super) heard_ms: Option<TimestampMs>,
+    links: Arc<Links>,
+}
+
+impl Drop for SourceBroker {
+    fn drop(&mut self) {
+        self.links.fetched_brokers.fetch_sub(1, Relaxed);
+    }
+}
+
+impl SourceBroker {
+    fn keys(&self) -> Vec<Key> {
+        self.session
+            .keys()
+            .chain(self.held.keys().copied())
+            .collect()
+    }
+}
+
+impl Copier {
+    /// Keeps a partition that is in this session already.
+    pub(super) fn join_session(
+        &mut self,
+        id: BrokerId,
+        address: &Address,
+        mut member: Member<Key>,
+    ) {
+        if self
+            .brokers
+            .get(&id)
+            .is_some_and(|known| known.address != *address)
+        {
+            let moved = self.brokers[&id]
+                .keys()
+                .into_iter()
+                .filter(|key| *key != member.key);
+            for key in moved.collect::<Vec<Key>>() {
+                self.wait(key, "its leader at the source has a new address");
+            }
+            self.leave_session(member.key);
+            self.brokers.remove(&id);
+        }
+        if self.led[&member.key].source == Some(id) {
+            return;
+        }
+        self.leave_session(member.key);
+        let key = self.new_key();
+        let led = self
+            .led
+            .get_mut(&member.key)
+            .expect("the caller has found it");
+        let log = led
+            .log
+            .as_ref()
+            .expect("a partition is routed after its log was read");
+        (member.offset, led.source) = (log.cursor.fetch_offset(), Some(id));
+        let broker = self.brokers.entry(id).or_insert_with(|| {
+            self.links.fetched_brokers.fetch_add(1, Relaxed);
+            SourceBroker {
+                key,
+                address: address.clone(),
+                connection: None,
+                session: Session::new(),
+                held: HashMap::new(),
+                busy_since: None,
+                heard_ms: None,
+                links: self.links.clone(),
+            }
+        });
+        broker.session.add(led.name.clone(), member);
+    }
+
+    /// The partition's next fetch compares its last batch.
+    pub(super) fn leave_session(&mut self, key: Key) {
+        let Some(led) = self.led.get_mut(&key) else {
+            return;
+        };
+        let Some(broker) = led.source.take().and_then(|id| self.brokers.get_mut(&id)) else {
+            return;
+        };
+        let was_fetched =
+            broker.held.remove(&key).is_none() && broker.session.remove(&led.name).is_some();
+        if let Some(log) = &mut led.log {
+            if let Some(heard) = broker.heard_ms.filter(|_| was_fetched) {
+                log.cursor.heard(heard);
+            }
+            log.cursor.doubt();
+        }
+    }
+
+    /// Closes unused connections, and looks for new leaders where a broker does not answer.
+    pub(super) fn check_brokers(&mut self, now: Mono) {
+        self.brokers
+            .retain(|_, it| !it.session.is_empty() || !it.held.is_empty());
+        if self.lookups.is_finding_leaders() {
+            return;
+        }
+        for broker in self.brokers.values_mut() {
+            if broker
+                .busy_since
+                .is_some_and(|since| now.since(since) > SUSPICIOUS_FETCH)
+            {
+                broker.busy_since = Some(now);
+                self.lookups.check_leaders(broker.keys());
+            }
+        }
+    }
+
+    /// Returns when it must be called again.
+    pub(super) fn start_fetches(&mut self, now: Mono) -> Mono {
+        let mut wake_at = Mono::MAX;
+        let idle = self
+            .brokers
+            .iter()
+            .filter(|(_, it)| it.busy_since.is_none());
+        for id in idle.map(|(id, _)| *id).collect::<Vec<BrokerId>>() {
+            self.release_held(id);
+            let broker = &self.brokers[&id];
+            if broker.session.is_empty() {
+                wake_at = wake_at.min(if broker.held.is_empty() {
+                    Mono::MAX
+                } else {
+                    now + HELD_POLL
+                });
+            } else if self.pace.next_fetch > now {
+                wake_at = wake_at.min(self.pace.next_fetch);
+            } else {
+                self.fetch(id, now);
+            }
+        }
+        wake_at
+    }
+
+    fn release_held(&mut self, id: BrokerId) {
+        let broker = self.brokers.get_mut(&id).expect("the caller has found it");
+        broker.held.retain(|key, member| {
+            let led = self
+                .led
+                .get_mut(key)
+                .expect("a dropped partition leaves its session");
+            let log = led.log.as_mut().expect("it has appended");
+            let is_open = log
+                .partition
+                .mirror_offsets()
+                .is_none_or(|it| log.window.is_open(&it));
+            if is_open {
+                broker.session.add(led.name.clone(), *member);
+            }
+            !is_open
+        });
+    }
+
+    fn fetch(&mut self, id: BrokerId, now: Mono) {
+        let broker = self.brokers.get_mut(&id).expect("the caller has found it");
+        broker.busy_since = Some(now);
+        let key = broker.key;
+        let Some(connection) = broker.connection.clone() else {
+            let (address, running) = (broker.address.clone(), self.running.clone());
+            let opening =
+                async move { Connection::open(&address, running.client().options()).await };
+            return self.request(opening, move |copier, opened| {
+                if let Some((broker, opened)) = copier.finish(id, key, opened) {
+                    broker.connection = Some(Arc::new(opened));
+                }
+            });
+        };
+        let newest = connection.version_at_most::<FetchRequest>(NEWEST_FETCH);
+        let (request, version) = broker
+            .session
+            .request(newest.unwrap_or(0).max(OLDEST_FETCH));
+        let poll = if broker.held.is_empty() {
+            LONGEST_POLL
+        } else {
+            HELD_POLL
+        };
+        let bytes = self
+            .pace
+            .fetch_bytes(self.links.fetched_brokers.load(Relaxed));
+        let request = request
+            .with_min_bytes(1)
+            .with_max_bytes(bytes as i32)
+            .with_max_wait_ms(poll.as_millis() as i32);
+        let fetching = async move {
+            connection
+                .send_waiting(&request, version, SLOWEST_FETCH)
+                .await
+        };
+        self.request(fetching, move |copier, fetched| {
+            if let Some((_, response)) = copier.finish(id, key, fetched) {
+                copier.take_response(id, response, now);
+            }
+        });
+    }
+
+    /// Ends a request to a broker. After an error, its partitions look for their leaders again.
+    fn finish<T>(
+        &mut self,
+        id: BrokerId,
+        key: Key,
+        result: Result<T, ClientError>,
+    ) -> Option<(&mut SourceBroker, T)> {
+        let broker = self.brokers.get(&id).filter(|it| it.key == key)?;
+        match result {
+            Ok(result) => {
+                let broker = self.brokers.get_mut(&id)?;
+                broker.busy_since = None;
+                Some((broker, result))
+            }
+            Err(error) => {
+                for key in broker.keys() {
+                    self.wait(key, &error);
+                }
+                self.brokers.remove(&id);
+                None
+            }
+        }
+    }
+
+    fn take_response(&mut self, id: BrokerId, response: FetchResponse, asked_at: Mono) {
+        let broker = self.brokers.get_mut(&id).expect("the caller has found it");
+        if let Some(code) = response.error_code.err() {
+            broker.session.restart();
+            for key in broker.keys() {
+                self.wait(key, format!("the source answers {}", kafka_name(code)));
+            }
+            return;
+        }
+        let now_ms = self.links.broker.record_time();
+        let (rows, heard_before) = (broker.session.rows(response), broker.heard_ms);
+        let bytes = rows
+            .iter()
+            .filter_map(|(_, row)| row.records.as_ref())
+            .map(|it| it.len());
+        self.pace.count(bytes.sum(), asked_at);
+        for (key, row) in rows {
+            let log = self.led.get_mut(&key).and_then(|led| led.log.as_mut());
+            if let Some((log, heard)) = log.zip(heard_before) {
+                log.cursor.heard(heard);
+            }
+            match row.error_code.err() {
+                None => self.take_row(id, key, row, now_ms),
+                Some(ErrorCode::OffsetOutOfRange) => {
+                    self.leave_session(key);
+                    self.lookups.list_offsets(key);
+                }
+                Some(code) => self.wait(key, format!("the source answers {}", kafka_name(code))),
+            }
+        }
+        if let Some(broker) = self.brokers.get_mut(&id) {
+            broker.heard_ms = Some(now_ms);
+        }
+    }
+
+    fn take_row(&mut self, id: BrokerId, key: Key, row: PartitionData, now_ms: TimestampMs) {
+        let led = self
+            .led
+            .get_mut(&key)
+            .expect("a dropped partition leaves its session");
+        let log = led
+            .log
+            .as_mut()
+            .expect("a partition is routed after its log was read");
+        let Some(topic) = self.links.broker.replicas.topic_by_id(led.topic_id) else {
+            return self.reload(key, MirrorError::Outdated);
+        };
+        let config = topic.config();
+        let circumstances = Circumstances {
+            tombstone_ms: config.cleanup_compact.then_some(config.delete_retention_ms),
+            began_ms: led.mirror.began_ms,
+            now_ms,
+            is_suspect: led.trouble.is_suspect(),
+        };
+        let answer = Answer {
+            records: row.records.unwrap_or_default(),
+            high_watermark: row.high_watermark,
+            log_start: row.log_start_offset,
+        };
+        let mut is_open = true;
+        match log.cursor.judge(&answer, circumstances) {
+            Err(stop) => return self.stop(key, stop),
+            Ok(Step::SkipTo(offset)) => {
+                self.leave_session(key);
+                return self.lookups.skip(key, offset);
+            }
+            Ok(Step::AskAgain) => {}
+            // A stop at the next batch still holds if the response had no room for it.
+            Ok(Step::Agree) if log.cursor.is_complete() || !led.trouble.has_stop_ahead() => {
+                led.trouble.clear()
+            }
+            Ok(Step::Agree) => {}
+            Ok(Step::Append(records, last)) => {
+                let offsets = match log.partition.append_as_mirror(
+                    log.led_since,
+                    log.cursor.end,
+                    &records,
+                    now_ms,
+                ) {
+                    Ok(offsets) => offsets,
+                    Err(error) => return self.append_failed(key, error),
+                };
+                topic.metrics().produced(
+                    (last.next_offset() - log.cursor.end) as u64,
+                    records.len() as u64,
+                );
+                self.copied_bytes += records.len() as i64;
+                led.trouble.clear();
+                log.cursor.appended(last);
+                log.window.count(records.len());
+                is_open = log.window.is_open(&offsets);
+            }
+        }
+        log.cursor.heard(now_ms);
+        log.follow_start();
+        let broker = self.brokers.get_mut(&id).expect("the caller has found it");
+        broker.session.move_to(&led.name, log.cursor.fetch_offset());
+        if !is_open {
+            broker
+                .held
+                .extend(broker.session.remove(&led.name).map(|member| (key, member)));
+        }
+    }
+
+    /// A part of the records may be in the log.
+    fn append_failed(&mut self, key: Key, error: MirrorError) {
+        let MirrorError::Invalid { offset, error } = error else {
+            return self.reload(
+                key,
+                format!("node {} cannot append: {error}", self.links.broker.id),
+            );
+        };
+        self.stop(
+            key,
+            Stop::Invalid {
+                offset,
+                reason: error.to_string(),
+            },
+        );
+        self.led.get_mut(&key).expect("the caller has found it").log = None;
+    }
+}

@@ -1,0 +1,235 @@
+//! Links copy topics and the offsets of groups from another cluster, at the same offsets (decision 0053).
+//!
+//! For each link, every node runs a task that [copies](copy) the partitions that it leads, and the
+//! controller's node runs one that [synchronizes](sync) topics, keys and groups, and completes promotions.
+//! Neither keeps a state that a successor would need.
+
+mod copy;
+mod describe;
+mod forward;
+mod requests;
+mod selection;
+mod source;
+mod sync;
+mod watch;
+
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::{mpsc, oneshot};
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use self::copy::CopyReport;
+use self::sync::SyncReport;
+use klamm_base::ErrorCode;
+use klamm_base::ids::TopicId;
+use klamm_base::metadata::MetadataImage;
+use klamm_base::metadata::links::Link;
+use klamm_broker::server::shared::Shared;
+use klamm_broker::{Broker, front};
+use klamm_client::Client;
+use klamm_client::cluster::Inside;
+use klamm_network::connection::ClientOptions;
+use klamm_protocol::links::{AlterLinksResponse, DescribeLinksResponse};
+
+/// For requests to the nodes of this cluster. A link tries again in its next round.
+const OWN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The links on this node.
+pub struct Links {
+    broker: Arc<Broker>,
+    /// A client of this cluster, with the rights of the node.
+    own: Client,
+    running: Mutex<BTreeMap<Arc<str>, Arc<Running>>>,
+    /// Brokers of all sources that this node fetches from. They share one limit on memory.
+    fetched_brokers: AtomicUsize,
+}
+
+/// A link with its tasks. A change of the link replaces it.
+struct Running {
+    name: Arc<str>,
+    link: Arc<Link>,
+    /// An error if this node cannot use the login.
+    source: Result<Client, String>,
+    reports: mpsc::Sender<oneshot::Sender<CopyReport>>,
+    stopped: Mutex<HashSet<(TopicId, i32)>>,
+    /// `None` unless this node is the controller.
+    synchronized: Mutex<Option<SyncReport>>,
+}
+
+impl Links {
+    /// Does no work until the cluster has a link.
+    pub fn start(shared: &Shared) -> Arc<Self> {
+        let links = Arc::new(Self {
+            broker: shared.broker.clone(),
+            own: own_client(shared.clone()),
+            running: Mutex::default(),
+            fetched_brokers: AtomicUsize::new(0),
+        });
+        let _ = shared.broker.front.links.set(links.entrances(shared));
+        spawn(
+            shared,
+            &shared.stop,
+            links.clone().supervise(shared.clone()),
+        );
+        spawn(shared, &shared.stop, links.clone().raise_concerns());
+        links
+    }
+
+    fn entrances(self: &Arc<Self>, shared: &Shared) -> front::Links {
+        let stopping = ErrorCode::NotController.code();
+        let [alter, describe, forward] = [(); 3].map(|()| Arc::downgrade(self));
+        let (tasks, stop) = (shared.connections.clone(), shared.stop.clone());
+        front::Links {
+            alter: Box::new(move |controller, request| {
+                let links = alter.upgrade();
+                Box::pin(async move {
+                    match links {
+                        Some(links) => links.alter(&controller, request).await,
+                        None => AlterLinksResponse {
+                            error_code: stopping,
+                            ..Default::default()
+                        },
+                    }
+                })
+            }),
+            describe: Box::new(move |request| {
+                let links = describe.upgrade();
+                Box::pin(async move {
+                    match links {
+                        Some(links) => links.describe(request).await,
+                        None => DescribeLinksResponse {
+                            error_code: stopping,
+                            ..Default::default()
+                        },
+                    }
+                })
+            }),
+            open_forwarding: Box::new(move || {
+                let (queue, queued) = mpsc::channel(forward::QUEUED_REQUESTS);
+                if let Some(links) = forward.upgrade() {
+                    tasks.spawn(
+                        stop.clone()
+                            .run_until_cancelled_owned(forward::run(links, queued)),
+                    );
+                }
+                queue
+            }),
+        }
+    }
+
+    /// Starts and stops the tasks of links as the metadata changes.
+    async fn supervise(self: Arc<Self>, shared: Shared) {
+        let mut tasks: BTreeMap<Arc<str>, DropGuard> = BTreeMap::new();
+        loop {
+            let has_changed = |image: &MetadataImage| {
+                let (running, wanted) = (self.running.lock(), image.links().all());
+                running.len() != wanted.len() || running.values().any(|it| !it.is_current(image))
+            };
+            let image = self.broker.metadata.wait_until(has_changed).await;
+            let mut running = self.running.lock();
+            running.retain(|_, it| it.is_current(&image));
+            tasks.retain(|name, _| running.contains_key(name));
+            for (name, link) in image.links().all() {
+                if !running.contains_key(name) {
+                    let stop = shared.stop.child_token();
+                    running.insert(name.clone(), self.run(&shared, &stop, name, link));
+                    tasks.insert(name.clone(), stop.drop_guard());
+                }
+            }
+        }
+    }
+
+    fn run(
+        self: &Arc<Self>,
+        shared: &Shared,
+        stop: &CancellationToken,
+        name: &Arc<str>,
+        link: &Arc<Link>,
+    ) -> Arc<Running> {
+        let (reports, asked) = mpsc::channel(16);
+        let running = Arc::new(Running {
+            name: name.clone(),
+            link: link.clone(),
+            source: source::client(name, link),
+            reports,
+            stopped: Mutex::default(),
+            synchronized: Mutex::default(),
+        });
+        if !link.is_paused && running.source.is_ok() {
+            spawn(
+                shared,
+                stop,
+                copy::run(self.clone(), running.clone(), asked),
+            );
+            spawn(shared, stop, sync::run(self.clone(), running.clone()));
+        }
+        running
+    }
+
+    fn running(&self, name: &str) -> Option<Arc<Running>> {
+        self.running.lock().get(name).cloned()
+    }
+}
+
+impl Running {
+    /// For the tasks of a link, which do not run without a client.
+    fn client(&self) -> &Client {
+        self.source
+            .as_ref()
+            .expect("tasks start only with a client")
+    }
+
+    /// A promotion needs no new tasks.
+    fn is_current(&self, image: &MetadataImage) -> bool {
+        image.links().get(&self.name).is_some_and(|link| {
+            let is_closing = self.link.is_closing;
+            Arc::ptr_eq(link, &self.link)
+                || *self.link
+                    == Link {
+                        is_closing,
+                        ..Link::clone(link)
+                    }
+        })
+    }
+}
+
+fn spawn(
+    shared: &Shared,
+    stop: &CancellationToken,
+    task: impl Future<Output = ()> + Send + 'static,
+) {
+    shared
+        .connections
+        .spawn(stop.clone().run_until_cancelled_owned(task));
+}
+
+fn own_client(shared: Shared) -> Client {
+    let inside = Inside {
+        own: shared.broker.id,
+        connect: Arc::new(move |to, options| {
+            let shared = shared.clone();
+            Box::pin(async move { shared.connect(to, None, &options).await })
+        }),
+    };
+    let options = ClientOptions {
+        client_id: "klamm-link".into(),
+        request_timeout: OWN_TIMEOUT,
+        operation_timeout: OWN_TIMEOUT,
+        ..ClientOptions::default()
+    };
+    Client::inside(inside, options)
+}
+
+/// Runs work that locks partitions. A partition stays locked while its disk hangs.
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    match tokio::task::spawn_blocking(work).await {
+        Ok(done) => done,
+        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+        // The runtime is ending.
+        Err(_) => std::future::pending().await,
+    }
+}

@@ -1,0 +1,162 @@
+//! AlterLinks: checks a change against the source, and sends it to the controller. The checks run on a node,
+//! because the nodes must reach the source, and the machine of the command need not.
+
+mod adopt;
+mod check;
+mod settings;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use self::check::Plan;
+use crate::Links;
+use crate::selection::Selection;
+use klamm_base::metadata::MetadataImage;
+use klamm_base::{ApiError, ErrorCode};
+use klamm_controller::{ControllerHandle, check_new_link, find_link};
+use klamm_protocol::links::{
+    Action, AffectedTopic, AlterLinksRequest, AlterLinksResponse, ChangeLinksRequest, MirrorChange,
+    Note,
+};
+
+const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Why nothing was changed.
+struct Rejection {
+    error: ApiError,
+    reasons: Vec<Note>,
+}
+
+impl From<ApiError> for Rejection {
+    fn from(error: ApiError) -> Self {
+        Self {
+            error,
+            reasons: Vec::new(),
+        }
+    }
+}
+
+impl From<String> for Rejection {
+    fn from(message: String) -> Self {
+        ApiError::new(ErrorCode::InvalidRequest, message).into()
+    }
+}
+
+impl Links {
+    pub(crate) async fn alter(
+        &self,
+        controller: &ControllerHandle,
+        request: AlterLinksRequest,
+    ) -> AlterLinksResponse {
+        self.try_alter(controller, &request)
+            .await
+            .unwrap_or_else(|Rejection { error, reasons }| AlterLinksResponse {
+                error_code: error.code.code(),
+                error_message: error.message.unwrap_or_default(),
+                notes: reasons,
+                topics: Vec::new(),
+            })
+    }
+
+    async fn try_alter(
+        &self,
+        controller: &ControllerHandle,
+        request: &AlterLinksRequest,
+    ) -> Result<AlterLinksResponse, Rejection> {
+        let image: Arc<MetadataImage> = self.broker.metadata.image().clone();
+        let action = Action::from_code(request.action)
+            .filter(|it| !matches!(it, Action::Follow | Action::CompletePromotion));
+        let action = action.ok_or(ApiError::from(ErrorCode::InvalidRequest))?;
+        let mut change = ChangeLinksRequest {
+            action: request.action,
+            name: request.link.clone(),
+            is_dry_run: request.is_dry_run,
+            quiet_ms: request.quiet_ms,
+            ..ChangeLinksRequest::default()
+        };
+        let before = if action == Action::Create {
+            check_new_link(&image, &request.link)?;
+            None
+        } else {
+            let link = find_link(&image, &request.link)?;
+            change.source_cluster_id.clone_from(&link.source_cluster_id);
+            Some(&**link)
+        };
+        let mut plan = Plan::default();
+        match action {
+            Action::Create | Action::Alter => {
+                let mut link = settings::altered(before, request)?;
+                if before.is_none_or(|before| settings::needs_check(before, &link)) {
+                    plan = self.check(&image, request, &mut link).await?;
+                }
+                change.topics = std::mem::take(&mut plan.adopted);
+                change.link = Some(link);
+            }
+            Action::Delete => {}
+            _ => {
+                change.is_whole = request.topics.is_none();
+                (change.topics, plan.topics) = promoted(&image, request)?;
+            }
+        }
+        let adopted: Vec<String> = change
+            .topics
+            .iter()
+            .filter(|_| action == Action::Create)
+            .map(|it| it.name.clone())
+            .collect();
+        let deciding = async {
+            controller.change_links(change).await?;
+            self.broker.catch_up().await;
+            Ok::<(), ApiError>(())
+        };
+        timeout(CONTROLLER_TIMEOUT, deciding)
+            .await
+            .map_err(|_| ApiError::from(ErrorCode::RequestTimedOut))??;
+        if !request.is_dry_run {
+            plan.notes.extend(self.delete_offsets(&adopted).await);
+        }
+        Ok(AlterLinksResponse {
+            notes: plan.notes,
+            topics: plan.topics,
+            ..AlterLinksResponse::default()
+        })
+    }
+}
+
+/// The topics of a step of a promotion.
+fn promoted(
+    image: &MetadataImage,
+    request: &AlterLinksRequest,
+) -> Result<(Vec<MirrorChange>, Vec<AffectedTopic>), Rejection> {
+    let selection = Selection::of_mirrors(request.topics.as_deref().unwrap_or_default())?;
+    let is_selected = selection.test();
+    let selected: Vec<_> = image
+        .topics_of_link(&request.link)
+        .filter(|(topic, _)| is_selected(&topic.name))
+        .collect();
+    if selected.is_empty() && request.topics.is_some() {
+        return Err(format!("No topic of link {} matches.", request.link).into());
+    }
+    let mirrors = selected
+        .into_iter()
+        .filter(|(_, mirror)| !mirror.is_promoted())
+        .map(|(topic, _)| {
+            let (name, partitions) = (topic.name.to_string(), topic.partitions.len() as i32);
+            let change = MirrorChange {
+                name: name.clone(),
+                topic_id: topic.id,
+                ..MirrorChange::default()
+            };
+            (
+                change,
+                AffectedTopic {
+                    name,
+                    partitions,
+                    ..AffectedTopic::default()
+                },
+            )
+        });
+    Ok(mirrors.unzip())
+}

@@ -1,0 +1,234 @@
+//! Copies the offsets of groups. A round reads them, then the source's end offsets, and commits when the
+//! mirrors have reached those. So after the loss of the source, an application may repeat input, but skips
+//! none whose output is lost.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+use super::differences::{Difference, Ends, committable, differences, first_behind};
+use super::topics::source_ends;
+use super::{RoundError, Synchronizer};
+use crate::source;
+use klamm_base::ErrorCode;
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::ids::{TopicId, TopicPartition};
+use klamm_base::time::Mono;
+use klamm_client::ClusterMetadata;
+use klamm_client::link::groups::CopiedOffset;
+use klamm_client::metadata::Topic;
+use klamm_network::connection::{ClientError, kafka_name};
+use klamm_protocol::links::{DescribedLink, DescribedMirror, Note, note};
+
+/// The pauses between the looks at the mirrors in one round.
+const PAUSES: [Duration; 3] = [
+    Duration::ZERO,
+    Duration::from_millis(50),
+    Duration::from_millis(150),
+];
+const COMMITS_AT_ONCE: usize = 100;
+
+/// Offsets of the source, and its ends just afterwards.
+pub(super) struct Snapshot {
+    read_at: Mono,
+    pub differences: Vec<Difference>,
+    pub ends: Ends,
+}
+
+impl Synchronizer {
+    pub(super) async fn follow_groups(&mut self) -> Result<(), RoundError> {
+        let (mut snapshot, incomplete) = self.read_offsets().await?;
+        if snapshot.differences.is_empty() {
+            self.pending = None;
+            self.set_notes(note::GROUP_MOVED, []);
+            return self.copied(&snapshot, incomplete);
+        }
+        let metadata = self.survey().await?;
+        snapshot.ends = self.read_ends(&metadata).await?;
+        let (mut described, mut behind) = (DescribedLink::default(), None);
+        for pause in PAUSES {
+            tokio::time::sleep(pause).await;
+            described = self.described().await;
+            behind = self.behind(&described, &snapshot);
+            if behind.is_none() {
+                self.pending = None;
+                self.commit(&snapshot, &described).await?;
+                return self.copied(&snapshot, incomplete);
+            }
+        }
+        // With a constant lag, the newest offsets are never ready.
+        let is_ready = self
+            .pending
+            .as_ref()
+            .is_some_and(|it| self.behind(&described, it).is_none());
+        if let Some(older) = self.pending.take_if(|_| is_ready) {
+            self.pending = Some(snapshot);
+            self.commit(&older, &described).await?;
+            return self.copied(&older, incomplete);
+        }
+        self.pending.get_or_insert(snapshot);
+        self.set_notes(note::OFFSETS_WAIT, behind);
+        Ok(())
+    }
+
+    /// Also returns why some groups may be missing.
+    pub(super) async fn read_offsets(&self) -> Result<(Snapshot, Option<ClientError>), RoundError> {
+        let (read_at, source) = (self.now(), self.running.client());
+        source.close_stalled();
+        let theirs = source.offsets_of_groups(&self.groups.test()).await?;
+        self.links.own.close_stalled();
+        let is_known = |name: &str| theirs.groups.contains_key(name.as_bytes());
+        let ours = self.links.own.offsets_of_groups(&is_known).await;
+        let ours = ours.map_err(|error| RoundError::Own(error.to_string()))?;
+        let mut differences = differences(
+            &self.image(),
+            &self.running.name,
+            &theirs.groups,
+            &ours.groups,
+        );
+        // Nothing protects the progress of a share group here but the comparison with it.
+        differences.retain(|it| {
+            !it.is_share || ours.error.is_none() || ours.groups.contains_key(&it.group)
+        });
+        self.report(|report| report.groups = theirs.groups.len());
+        Ok((
+            Snapshot {
+                read_at,
+                differences,
+                ends: Ends::new(),
+            },
+            theirs.error,
+        ))
+    }
+
+    /// Has no entry for a topic that is gone at the source, and an empty one for a promoted topic.
+    pub(super) async fn read_ends(&self, metadata: &ClusterMetadata) -> Result<Ends, RoundError> {
+        let image = self.image();
+        let (mut ends, mut ids, mut topics) = (Ends::new(), Vec::new(), Vec::<&Topic>::new());
+        for (topic, mirror) in image.topics_of_link(&self.running.name) {
+            if let Ok(original) = source::original(metadata, &topic.name, mirror) {
+                ends.insert(topic.id, Vec::new());
+                if !mirror.is_promoted() {
+                    ids.push(topic.id);
+                    topics.push(original);
+                }
+            }
+        }
+        let mut found = source_ends(self.running.client(), &topics).await?;
+        let found = topics
+            .iter()
+            .map(|topic| found.remove(&topic.name).unwrap_or_default());
+        ends.extend(ids.into_iter().zip(found));
+        Ok(ends)
+    }
+
+    fn behind(&self, described: &DescribedLink, snapshot: &Snapshot) -> Option<Note> {
+        let broker = &self.links.broker;
+        let behind = first_behind(
+            &broker.metadata.image(),
+            described,
+            &snapshot.ends,
+            broker.clock.wall_ms(),
+        );
+        let (topic, reason) = behind.filter(|_| !has_bug(Bug::OffsetsBeforeRecords))?;
+        Some(
+            Note::new(
+                note::OFFSETS_WAIT,
+                format!("The offsets of groups wait, because {reason}."),
+            )
+            .topic(topic),
+        )
+    }
+
+    fn copied(
+        &self,
+        snapshot: &Snapshot,
+        incomplete: Option<ClientError>,
+    ) -> Result<(), RoundError> {
+        incomplete.map_or(Ok(()), Err)?;
+        self.set_notes(note::OFFSETS_WAIT, []);
+        self.report(|report| report.offsets_read_at = snapshot.read_at);
+        Ok(())
+    }
+
+    /// Tries all groups, also after an error.
+    pub(super) async fn commit(
+        &self,
+        snapshot: &Snapshot,
+        described: &DescribedLink,
+    ) -> Result<(), RoundError> {
+        let mirrors: HashMap<TopicId, &DescribedMirror> = described
+            .topics
+            .iter()
+            .map(|it| (it.topic_id, it))
+            .collect();
+        let (mut moved, mut failure) = (Vec::new(), None);
+        for some in snapshot.differences.chunks(COMMITS_AT_ONCE) {
+            let commits = some.iter().map(|difference| {
+                self.commit_group(
+                    difference,
+                    committable(difference, &mirrors, &snapshot.ends),
+                    &mirrors,
+                )
+            });
+            for (difference, result) in some.iter().zip(join_all(commits).await) {
+                let group = &difference.group;
+                match result.or_else(|error| error.code().map(Some).ok_or(error)) {
+                    // It has got members a moment ago, or its topic was deleted.
+                    Ok(
+                        None
+                        | Some(
+                            ErrorCode::UnknownMemberId
+                            | ErrorCode::NonEmptyGroup
+                            | ErrorCode::UnknownTopicId,
+                        ),
+                    ) => {}
+                    Ok(Some(code)) if !code.is_retriable() => moved.push(moved_note(group, code)),
+                    Ok(Some(code)) => {
+                        failure = Some(format!("a commit has failed with {}", kafka_name(code)))
+                    }
+                    Err(error) => failure = Some(error.to_string()),
+                }
+            }
+        }
+        self.set_notes(note::GROUP_MOVED, moved);
+        failure.map_or(Ok(()), |why| Err(RoundError::Own(why)))
+    }
+
+    async fn commit_group(
+        &self,
+        difference: &Difference,
+        offsets: Vec<CopiedOffset>,
+        mirrors: &HashMap<TopicId, &DescribedMirror>,
+    ) -> Result<Option<ErrorCode>, ClientError> {
+        let own = &self.links.own;
+        if offsets.is_empty() {
+            return Ok(None);
+        }
+        if !difference.is_share {
+            return own.commit_copied(&difference.group, &offsets).await;
+        }
+        let starts = offsets.iter().map(|it| {
+            (
+                TopicPartition::new(&*mirrors[&it.topic_id].name, it.partition),
+                it.offset,
+            )
+        });
+        let results = own
+            .set_share_offsets(&difference.group, &starts.collect::<BTreeMap<_, _>>())
+            .await?;
+        Ok(results.into_values().find_map(Result::err))
+    }
+}
+
+fn moved_note(group: &str, code: ErrorCode) -> Note {
+    let why = match code {
+        ErrorCode::PolicyViolation => "a client has committed here".to_owned(),
+        other => format!("this cluster answers {}", kafka_name(other)),
+    };
+    let text = format!(
+        "Group {group} no longer follows the source, because {why}. If you delete the group here, it follows again."
+    );
+    Note::new(note::GROUP_MOVED, text).group(group)
+}

@@ -1,0 +1,319 @@
+//! Follows the topics of the source: new topics and partitions, their keys, and records that arrive after a
+//! promotion.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+
+use super::{RoundError, Synchronizer};
+use crate::source;
+use klamm_base::config::copied_keys::{SourceValue, copied_keys, is_copied};
+use klamm_base::ids::{Offset, TopicPartition};
+use klamm_base::metadata::links::MirrorState;
+use klamm_base::metadata::{MetadataImage, ResourceType};
+use klamm_client::cluster::Topics;
+use klamm_client::configs::{ConfigEntry, ConfigSource};
+use klamm_client::metadata::Topic;
+use klamm_client::offsets::{IsolationLevel, OffsetSpec};
+use klamm_client::words::{list, plural};
+use klamm_client::{Client, ClusterMetadata, credentials};
+use klamm_network::connection::ClientError;
+use klamm_protocol::links::{Action, MirrorChange, Note, Setting, note};
+
+/// For one request about keys. A round compares the keys of this many topics, so that its work is limited.
+const TOPICS_AT_ONCE: usize = 250;
+/// Partitions and keys in one change of the metadata.
+const RECORDS_AT_ONCE: usize = 4_000;
+const USERS_INTERVAL: Duration = Duration::from_secs(60);
+const NAMED_USERS: usize = 20;
+
+/// The high watermarks of these topics, by partition; `None` where the source does not tell.
+pub(crate) async fn source_ends(
+    source: &Client,
+    topics: &[&Topic],
+) -> Result<HashMap<String, Vec<Option<Offset>>>, ClientError> {
+    let partitions = |topic: &Topic| {
+        let name: std::sync::Arc<str> = topic.name.as_str().into();
+        (0..topic.partitions.len() as i32)
+            .map(move |number| TopicPartition::new(name.clone(), number))
+    };
+    let wanted: Vec<_> = topics
+        .iter()
+        .flat_map(|it| partitions(it))
+        .map(|it| (it, OffsetSpec::Latest))
+        .collect();
+    if wanted.is_empty() {
+        return Ok(HashMap::new());
+    }
+    let found = source
+        .list_offsets(wanted, IsolationLevel::ReadUncommitted)
+        .await?;
+    let end = |partition| Some(found.get(&partition)?.ok()?.offset).filter(|end| *end >= 0);
+    Ok(topics
+        .iter()
+        .map(|it| (it.name.clone(), partitions(it).map(end).collect()))
+        .collect())
+}
+
+impl Synchronizer {
+    pub(super) async fn follow_topics(&mut self) -> Result<(), RoundError> {
+        let metadata = self.survey().await?;
+        let image = self.image();
+        let mirrors = image
+            .topics_of_link(&self.running.name)
+            .filter(|(_, it)| !it.is_promoted());
+        let originals = mirrors
+            .filter_map(|(topic, mirror)| source::original(&metadata, &topic.name, mirror).ok());
+        let mut originals: Vec<&Topic> = originals.collect();
+        originals.sort_by(|a, b| {
+            (a.name <= self.configured_to, &a.name).cmp(&(b.name <= self.configured_to, &b.name))
+        });
+        originals.truncate(TOPICS_AT_ONCE);
+        self.copy_topics(&originals).await?;
+        self.configured_to = originals
+            .last()
+            .map(|it| it.name.clone())
+            .unwrap_or_default();
+        self.find_late_records(&metadata).await?;
+        self.find_missing_users().await;
+        Ok(())
+    }
+
+    /// Reads the source's topics, and creates the topics and partitions that are missing here.
+    pub(super) async fn survey(&mut self) -> Result<ClusterMetadata, RoundError> {
+        let metadata =
+            source::metadata(self.running.client(), &self.running.link, Topics::All).await?;
+        let (missing, mut notes) = self.missing(&self.image(), &metadata);
+        notes.extend(self.copy_topics(&missing).await?);
+        self.set_notes(note::TOPIC_NOT_COPIED, notes);
+        Ok(metadata)
+    }
+
+    /// The topics to create or extend, and notes about those that cannot be.
+    fn missing<'a>(
+        &self,
+        image: &MetadataImage,
+        metadata: &'a ClusterMetadata,
+    ) -> (Vec<&'a Topic>, Vec<Note>) {
+        let (link, is_selected) = (&self.running.name, self.topics.test());
+        let is_closed =
+            image.links().get(link).is_some_and(|it| it.is_closing) && !self.is_promoting(image);
+        let (mut missing, mut notes) = (Vec::new(), Vec::new());
+        for topic in metadata
+            .topics
+            .values()
+            .filter(|it| it.error.is_none() && !it.partitions.is_empty())
+        {
+            let (name, own) = (&topic.name, image.topic(&topic.name));
+            let mirror = own
+                .and_then(|it| image.links().mirror(it.id))
+                .filter(|it| it.link == *link);
+            match own.zip(mirror) {
+                Some((own, mirror)) => {
+                    let is_followed =
+                        !mirror.is_promoted() && source::original(metadata, name, mirror).is_ok();
+                    missing.extend(
+                        (is_followed && own.partitions.len() < topic.partitions.len())
+                            .then_some(topic),
+                    );
+                }
+                None if is_closed || !is_selected(name) => {}
+                None if own.is_none() => missing.push(topic),
+                None => {
+                    let text = format!(
+                        "Topic {name} is not copied, because this cluster has a topic of that name. Delete that one, or leave it out with `klamm link alter {link} --exclude-topics`."
+                    );
+                    notes.push(Note::new(note::TOPIC_NOT_COPIED, text).topic(name));
+                }
+            }
+        }
+        (missing, notes)
+    }
+
+    /// Gives these topics the partitions and keys of the source, and creates those that are missing. Returns
+    /// notes about the failures.
+    pub(super) async fn copy_topics(&mut self, topics: &[&Topic]) -> Result<Vec<Note>, RoundError> {
+        let (running, mut notes) = (self.running.clone(), Vec::new());
+        for some in topics.chunks(TOPICS_AT_ONCE) {
+            let names: Vec<&str> = some.iter().map(|it| &*it.name).collect();
+            let mut described = running.client().describe_topics(&names).await?;
+            let image = self.image();
+            let new: Vec<&Topic> = some
+                .iter()
+                .copied()
+                .filter(|it| image.topic(&it.name).is_none())
+                .collect();
+            let mut ends = source_ends(running.client(), &new).await?;
+            let (mut changes, mut records) = (Vec::new(), 0);
+            for topic in some {
+                let entries = match described.remove(&topic.name) {
+                    Some(Ok(entries)) => entries,
+                    Some(Err(error)) => {
+                        let text =
+                            format!("Topic {} cannot follow the source: {error}.", topic.name);
+                        notes.push(Note::new(note::TOPIC_NOT_COPIED, text).topic(&topic.name));
+                        continue;
+                    }
+                    None => continue,
+                };
+                let Some(mut change) = self.change_for(&image, topic, &entries) else {
+                    continue;
+                };
+                change.ends = ends
+                    .remove(&topic.name)
+                    .into_iter()
+                    .flatten()
+                    .map(|it| it.unwrap_or(0))
+                    .collect();
+                records += 2 + topic.partitions.len() + change.configs.as_ref().map_or(0, Vec::len);
+                changes.push(change);
+                if records >= RECORDS_AT_ONCE {
+                    notes.extend(
+                        self.change(Action::Follow, std::mem::take(&mut changes))
+                            .await?,
+                    );
+                    records = 0;
+                }
+            }
+            if !changes.is_empty() {
+                notes.extend(self.change(Action::Follow, changes).await?);
+            }
+        }
+        self.note_unsupported();
+        Ok(notes)
+    }
+
+    /// `None` if the mirror is like the source already.
+    fn change_for(
+        &mut self,
+        image: &MetadataImage,
+        topic: &Topic,
+        entries: &[ConfigEntry],
+    ) -> Option<MirrorChange> {
+        let values = entries.iter().filter_map(|entry| {
+            let is_own = entry.source == ConfigSource::Topic;
+            Some(SourceValue {
+                key: &entry.name,
+                value: entry.value.as_deref()?,
+                is_own,
+            })
+        });
+        let copied = copied_keys(&self.links.broker.effective.settings(), values);
+        if copied.unsupported.is_empty() {
+            self.unsupported.remove(&topic.name);
+        } else {
+            self.unsupported
+                .insert(topic.name.clone(), copied.unsupported);
+        }
+        let own = image.topic(&topic.name);
+        let current = image.configs().get(ResourceType::Topic, &topic.name).iter();
+        let current: BTreeMap<&str, &str> = current
+            .map(|(key, value)| (&**key, &**value))
+            .filter(|(key, _)| is_copied(key))
+            .collect();
+        let has_keys = current
+            .into_iter()
+            .eq(copied.values.iter().map(|(key, value)| (&**key, &**value)));
+        if has_keys && own.is_some_and(|it| it.partitions.len() >= topic.partitions.len()) {
+            return None;
+        }
+        Some(MirrorChange {
+            name: topic.name.clone(),
+            topic_id: own.map(|it| it.id).unwrap_or_default(),
+            source_id: topic.id,
+            partitions: topic.partitions.len() as i32,
+            configs: Some(
+                copied
+                    .values
+                    .into_iter()
+                    .map(|(key, value)| Setting { key, value })
+                    .collect(),
+            ),
+            ..MirrorChange::default()
+        })
+    }
+
+    fn note_unsupported(&mut self) {
+        let image = self.image();
+        self.unsupported
+            .retain(|topic, _| image.active_mirror(topic).is_some());
+        let notes = self.unsupported.iter().map(|(topic, settings)| {
+            let text = format!(
+                "Topic {topic} is copied without {}, which klamm does not support.",
+                list(settings)
+            );
+            Note::new(note::UNSUPPORTED_KEYS, text).topic(topic)
+        });
+        self.set_notes(note::UNSUPPORTED_KEYS, notes);
+    }
+
+    async fn find_late_records(&self, metadata: &ClusterMetadata) -> Result<(), RoundError> {
+        let image = self.image();
+        let promoted = image.topics_of_link(&self.running.name);
+        let promoted =
+            promoted.filter(|(_, it)| it.state == MirrorState::Promoted && !it.ends.is_empty());
+        let promoted = promoted.filter_map(|(topic, mirror)| {
+            Some((
+                source::original(metadata, &topic.name, mirror).ok()?,
+                mirror,
+            ))
+        });
+        let (topics, mirrors): (Vec<&Topic>, Vec<_>) = promoted.unzip();
+        let ends = source_ends(self.running.client(), &topics).await?;
+        let (mut all, mut notes) = (0i64, Vec::new());
+        for (topic, mirror) in topics.into_iter().zip(mirrors) {
+            let ends = (0..).zip(ends.get(&topic.name).into_iter().flatten());
+            let late = ends.filter_map(|(number, end)| {
+                Some(((*end)? - mirror.end_of(number).unwrap_or(0)).max(0))
+            });
+            let late = late.fold(0, i64::saturating_add);
+            if late > 0 {
+                all = all.saturating_add(late);
+                let text = format!(
+                    "The source got {} for topic {} after the promotion, which this cluster lacks. Move the producer that still writes there.",
+                    plural(late, "record"),
+                    topic.name
+                );
+                notes.push(Note::new(note::LATE_RECORDS, text).topic(&topic.name));
+            }
+        }
+        self.report(|report| report.late_records = all);
+        self.set_notes(note::LATE_RECORDS, notes);
+        Ok(())
+    }
+
+    /// The source may be too old to list its users, or the link may lack the right.
+    async fn find_missing_users(&mut self) {
+        let now = self.now();
+        let has_note = self.running.synchronized.lock().as_ref().is_some_and(|it| {
+            it.notes
+                .get(note::MISSING_USERS)
+                .is_some_and(|it| !it.is_empty())
+        });
+        if now < self.next_users && !has_note {
+            return;
+        }
+        self.next_users = now + USERS_INTERVAL;
+        let theirs = credentials::users(self.running.client(), None)
+            .await
+            .unwrap_or_default();
+        let image = self.image();
+        let ours: std::collections::HashSet<&str> = image
+            .access()
+            .credentials()
+            .map(|(user, ..)| &**user)
+            .collect();
+        let missing: Vec<&String> = theirs
+            .keys()
+            .filter(|user| !ours.contains(user.as_str()))
+            .collect();
+        let note = (!missing.is_empty()).then(|| {
+            let more = if missing.len() > NAMED_USERS { ", among others" } else { "" };
+            let text = format!(
+                "Passwords cannot be copied. Create these users of the source with `klamm user set-password`: {}{more}.",
+                list(missing.iter().take(NAMED_USERS))
+            );
+            Note::new(note::MISSING_USERS, text)
+        });
+        self.set_notes(note::MISSING_USERS, note);
+    }
+}
