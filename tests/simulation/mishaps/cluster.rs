@@ -16,7 +16,7 @@ use super::machine::{Machine, data_dirs};
 use super::network::Network;
 use super::operations::Operations;
 use super::patience::Patience;
-use super::plan::{Operation, Plan, Workload};
+use super::plan::{Operation, Plan, Side, Workload};
 use super::process::{Conditions, State};
 use super::wire::View;
 use klamm_base::ids::BrokerId;
@@ -57,11 +57,12 @@ pub struct Cluster {
 impl Cluster {
     pub fn new(
         plan: Plan,
+        side: Side,
         settings: Vec<String>,
         patience: Patience,
         recorder: &Rc<Recorder>,
     ) -> Self {
-        let network = Rc::new(Network::default());
+        let network = Rc::new(Network::of(side));
         if plan.has_slow_links {
             network.slow_down(SLOW_LINK);
         }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-use super::plan::Partition;
+use super::plan::{Partition, Plan, Topic};
 use klamm_base::ids::{BrokerId, Offset};
 
 /// Since the start of the run.
@@ -13,7 +13,7 @@ pub type Time = Duration;
 /// The position of a record in [`History::writes`]. Each record has it in a header.
 pub type RecordId = usize;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct History {
     pub writes: Vec<Write>,
     pub transactions: Vec<Transaction>,
@@ -32,6 +32,40 @@ pub struct History {
     /// When the clients had stopped and all transactions had ended.
     pub finished: Time,
     pub readings: Vec<Reading>,
+    /// The acknowledged records of the application, each with the offset of its input.
+    pub outputs: Vec<(Offset, RecordId)>,
+    /// Where the first batch of a new producer was rejected because of its id.
+    pub rejected_producers: Vec<Partition>,
+    /// Since when no node has the first [`Topic::Recreated`].
+    pub recreated: Option<Time>,
+    /// The mirrors of this cluster's partitions that were seen stopped: when first, and why.
+    pub stops: BTreeMap<Partition, (Time, String)>,
+}
+
+/// A link, up to its promotion or the end of the run. The history of its target continues the lists of
+/// records and transactions, so that their ids stay the same.
+#[derive(Clone, Debug)]
+pub struct LinkHistory {
+    pub source_plan: Plan,
+    pub source: History,
+    pub ending: Ending,
+    /// The promotion, or the last wait for the mirrors.
+    pub span: Span,
+    /// The mirrors are known to have had the records that the source had at this time.
+    pub caught_up: Time,
+    /// The topics whose promotion was forced.
+    pub forced: BTreeSet<Topic>,
+    /// The offsets of groups in the target, right after a forced promotion.
+    pub offsets: Vec<(Register, Offset)>,
+    /// The topics that the source could not adopt later, and why.
+    pub not_adopted: BTreeMap<Topic, String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ending {
+    Mirroring,
+    Promoted,
+    SourceLost,
 }
 
 /// From the first request for a change until its acknowledgement, if there was one.
@@ -86,6 +120,8 @@ pub enum Outcome {
     /// The producer has asked to commit, and got no acknowledgement.
     Unknown,
     Committed(Time),
+    /// It was copied from a cluster that may have lost its outcome.
+    Uncertain,
 }
 
 #[derive(Clone, Debug)]
@@ -105,6 +141,10 @@ pub enum Register {
     CommittedOffset,
     /// Of the producer with this version of the transaction protocol.
     TransactionalOffset(u8),
+    /// Of the application's input.
+    ProcessedOffset,
+    /// Of the group that has moved to the mirrors.
+    MovedOffset,
     LogStartOffset,
     Setting,
 }

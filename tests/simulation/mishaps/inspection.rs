@@ -2,8 +2,9 @@
 
 use std::net::SocketAddr;
 
+use super::clients::application::APPLICATION;
 use super::clients::client::{Client, EARLIEST, Isolation, LATEST};
-use super::clients::groups::{GROUP, ShareMember};
+use super::clients::groups::{GROUP, MOVING_GROUP, ShareMember};
 use super::clients::{admin, transactions};
 use super::history::{Reading, RecordId, Register};
 use super::patience::Patience;
@@ -17,12 +18,20 @@ const SMALL_FETCH: u64 = 500;
 /// For readers that do not depend on that index.
 const LARGER_FETCH: u64 = 3000;
 
-/// The clients must have stopped. Fails if the cluster does not answer.
-pub async fn inspect(
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Topics<'a> {
+    Ordinary,
+    /// They reject changes, and no client has used their cluster.
+    Mirrors {
+        stopped: &'a [Partition],
+    },
+}
+
+/// The clients must have stopped.
+pub async fn end_transactions(
     plan: &Plan,
     client: &mut Client,
     patience: &Patience,
-    nodes: &[(BrokerId, SocketAddr)],
 ) -> Result<(), String> {
     if plan.has(Workload::Transactions) {
         for id in transactions::VERSIONS.map(transactions::id_of) {
@@ -33,10 +42,24 @@ pub async fn inspect(
             patience.until("transactions end", end).await?;
         }
     }
+    Ok(())
+}
+
+/// The clients must have stopped. Fails if the cluster does not answer.
+pub async fn inspect(
+    plan: &Plan,
+    client: &mut Client,
+    patience: &Patience,
+    nodes: &[(BrokerId, SocketAddr)],
+    topics: Topics<'_>,
+) -> Result<(), String> {
+    if topics == Topics::Ordinary {
+        end_transactions(plan, client, patience).await?;
+    }
     client.recorder.history().finished = client.recorder.now();
     for &(id, address) in nodes {
         tracing::info!("reading from node {id}");
-        let answer = async || read_node(plan, client, id, address).await;
+        let answer = async || read_node(plan, client, id, address, topics).await;
         patience.until(format!("node {id} answers"), answer).await?;
     }
     if plan.has(Workload::ShareGroup) {
@@ -66,12 +89,15 @@ async fn read_node(
     client: &mut Client,
     node: BrokerId,
     address: SocketAddr,
+    topics: Topics<'_>,
 ) -> Attempt<()> {
     let topic = match plan.has(Workload::Compaction) {
         true => Topic::Compacted,
         false => Topic::Plain,
     };
-    admin::keep_tombstones(client, topic, address).await?;
+    if topics == Topics::Ordinary {
+        admin::keep_tombstones(client, topic, address).await?;
+    }
     let metadata = admin::lead(client, node, address).await?;
     client.wire.view.metadata.replace(metadata.clone());
     client.wire.forget_coordinators();
@@ -82,10 +108,22 @@ async fn read_node(
         let is_same = |it: &Reading| it.node == node && it.partition == partition;
         let is_read = client.recorder.history().readings.iter().any(is_same);
         if state.leader_id == node && !is_read {
-            let reading = read(client, node, partition).await;
+            let reading = read(client, node, partition, topics).await;
             let reading = reading.map_err(|it| Failure::Other(format!("{partition}: {it}")))?;
             client.recorder.history().readings.push(reading);
         }
+    }
+    let register = Register::MovedOffset;
+    let has_moved = (client.recorder.history().updates.iter()).any(|it| it.register == register);
+    if has_moved {
+        client.look_up_offset(MOVING_GROUP, register).await?;
+    }
+    if topics != Topics::Ordinary {
+        return Ok(());
+    }
+    if plan.has(Workload::Application) {
+        let register = Register::ProcessedOffset;
+        client.look_up_offset(APPLICATION, register).await?;
     }
     if plan.has(Workload::Settings) {
         admin::look_up_setting(client, address).await?;
@@ -104,7 +142,12 @@ async fn read_node(
     Ok(())
 }
 
-async fn read(client: &mut Client, node: BrokerId, partition: Partition) -> Attempt<Reading> {
+async fn read(
+    client: &mut Client,
+    node: BrokerId,
+    partition: Partition,
+    topics: Topics<'_>,
+) -> Attempt<Reading> {
     let (asked, isolation) = (client.recorder.now(), Isolation::Uncommitted);
     let start = client.list_offset(partition, isolation, EARLIEST).await?;
     let end = client.list_offset(partition, isolation, LATEST).await?;
@@ -113,7 +156,9 @@ async fn read(client: &mut Client, node: BrokerId, partition: Partition) -> Atte
     }
     let stable = client.list_offset(partition, Isolation::Committed, LATEST);
     let stable = stable.await?;
-    if stable < end {
+    // A mirror may have stopped inside a transaction.
+    let is_stopped = matches!(topics, Topics::Mirrors { stopped } if stopped.contains(&partition));
+    if stable < end && !is_stopped {
         return Err(Failure::Other(format!("a transaction hangs at {stable}")));
     }
     Ok(Reading {
@@ -122,7 +167,14 @@ async fn read(client: &mut Client, node: BrokerId, partition: Partition) -> Atte
         start,
         end,
         uncommitted: fetch_all(client, partition, isolation, start, end).await?,
-        committed: fetch_all(client, partition, Isolation::Committed, start, end).await?,
+        committed: fetch_all(
+            client,
+            partition,
+            Isolation::Committed,
+            start,
+            stable.clamp(start, end),
+        )
+        .await?,
     })
 }
 

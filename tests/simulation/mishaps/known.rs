@@ -1,12 +1,18 @@
 //! Fixed plans: one for each deliberate bug, and those that no seed produces.
 
 use super::plan::Step::*;
-use super::plan::{Flush, Hang, Operation, Plan, Step, Target, Topic, Workload};
+use super::plan::{
+    Flush, Hang, LinkStep, LinkTarget, Operation, Plan, Side, Step, Target, Topic, Workload,
+};
 use klamm_base::deliberate_bug::Bug;
 
 const ALL_OFF: [Step; 3] = [PowerOff(0), PowerOff(1), PowerOff(2)];
 
 pub fn plans() -> Vec<(Bug, Plan)> {
+    [plans_of_one_cluster(), plans_with_link()].concat()
+}
+
+fn plans_of_one_cluster() -> Vec<(Bug, Plan)> {
     use Flush::{Auto, Background, OnAck};
     use Workload::*;
     let leader = |topic| Aim(Target::Leader(topic));
@@ -242,6 +248,64 @@ pub fn plans() -> Vec<(Bug, Plan)> {
     ]
 }
 
+fn plans_with_link() -> Vec<(Bug, Plan)> {
+    use LinkStep::*;
+    use Workload::*;
+    let linked = |nodes, workloads: &[Workload], steps: &[&[Step]]| Plan {
+        link: Some(LinkTarget {
+            nodes,
+            flush: Flush::Auto,
+        }),
+        ..plan(1, Flush::Auto, workloads, steps)
+    };
+    vec![
+        (
+            Bug::UncomparedMirror,
+            linked(
+                1,
+                &[Application],
+                &[
+                    &[Snapshot(0), Serve, Serve, Link(CatchUp), Link(CutLink)],
+                    // The source must have passed the end of the mirrors when the link reaches it again.
+                    &[RollBack(0), Heal],
+                    &[Serve; 5],
+                ],
+            ),
+        ),
+        (
+            Bug::SourceEpochKept,
+            linked(3, &[], &[&[Kill(0), Heal, Kill(0), Heal, Link(CatchUp)]]),
+        ),
+        (
+            Bug::MirrorTransactionAborted,
+            linked(
+                1,
+                &[Transactions, Bursts],
+                &[&[Link(HoldFetches), Wait(300), Stop(0), Wait(2500)]],
+            ),
+        ),
+        (
+            Bug::SharedProducerIds,
+            linked(1, &[], &[&[Link(Promote), Link(Visit(Side::Target))]]),
+        ),
+        (
+            Bug::OffsetsBeforeRecords,
+            linked(
+                1,
+                &[Application],
+                &[
+                    &[Wait(1500), Link(HoldFetches), Wait(2500)],
+                    &[Link(ForcePromotion), Link(Visit(Side::Target))],
+                ],
+            ),
+        ),
+        (
+            Bug::ClientCommitReplaced,
+            linked(1, &[], &[&[Link(MoveGroup), Wait(1500)]]),
+        ),
+    ]
+}
+
 /// The steps are followed by [`Heal`].
 fn plan(nodes: usize, flush: Flush, workloads: &[Workload], steps: &[&[Step]]) -> Plan {
     Plan {
@@ -252,6 +316,7 @@ fn plan(nodes: usize, flush: Flush, workloads: &[Workload], steps: &[&[Step]]) -
         has_journal: true,
         first_was_alone: true,
         has_slow_links: false,
+        link: None,
         workloads: workloads.to_vec(),
         steps: [&steps.concat()[..], &[Heal]].concat(),
     }

@@ -11,7 +11,7 @@ use std::rc::Rc;
 use tokio::task::{JoinHandle, spawn_local};
 
 use super::network::{Network, Place, Presence};
-use super::plan::{Partition, Topic};
+use super::plan::{Partition, Side, Topic};
 use super::process::{Conditions, Process, Signal, State};
 use klamm_base::config::{Inputs, load};
 use klamm_base::disk::Disk;
@@ -154,7 +154,11 @@ impl Machine {
         self.disk.set_now(Clock::system().wall_ms());
         self.inject_failure();
         self.starts += 1;
-        let kind = if self.place < 0 { "copy" } else { "node" };
+        let kind = match self.network.side {
+            _ if self.place < 0 => "copy",
+            Side::Source => "node",
+            Side::Target => "target",
+        };
         let process = Process::start(
             format!("{kind} {}.{}", self.id(), self.starts),
             settings.expect("valid settings"),

@@ -2,11 +2,13 @@
 //!
 //! [`generator`] turns a seed into a [`plan`]. [`run`] takes its steps on a [`cluster`] of real nodes
 //! while [`clients`] work, [`inspection`] reads every replica, and the [`judge`] compares the
-//! [`history`] with docs/guarantees.md. A seed repeats the plan, but not the timing.
+//! [`history`] with docs/guarantees.md. A seed repeats the plan, but not the timing. Every fourth seed
+//! has a [`pair`] of clusters with a link, which the judge compares with docs/links.md.
 //!
 //! | Variable | Effect |
 //! |---|---|
 //! | `MISHAPS=0..2000` | these seeds, instead of as many as begin within 15 s |
+//! | `MISHAPS_LINKS=1` | only the seeds with a link among them |
 //! | `MISHAPS_ONLY=Wipe,PowerAll` | only these [mishaps](generator::Mishap) |
 //! | `MISHAPS_PLAN='{…}'` | this plan, as a failure prints it; with `MISHAPS` once for each seed |
 //! | `MISHAPS_BUG=DamageStays` | with this deliberate bug |
@@ -26,10 +28,12 @@ mod known;
 mod machine;
 mod network;
 mod operations;
+mod pair;
 mod patience;
 mod plan;
 mod process;
 mod run;
+mod site;
 mod trial;
 mod wire;
 
@@ -72,12 +76,14 @@ fn seeds() {
     let chosen = chosen_seeds().or(written.as_ref().map(|plan| plan.seed..plan.seed + 1));
     let allowed = variants("MISHAPS_ONLY").unwrap_or(Mishap::ALL.to_vec());
     let bug = variants("MISHAPS_BUG").map(|bugs| bugs[0]);
+    let only_links = std::env::var_os("MISHAPS_LINKS").is_some();
+    let is_wanted = |seed: &u64| !only_links || generator::link::is_linked(*seed);
     let begun = Instant::now();
     assert_plans_pass(bug, |n| {
-        let seed = match &chosen {
-            Some(seeds) => seeds.clone().nth(n)?,
-            None => (begun.elapsed() < DEFAULT_TIME).then_some(n as u64)?,
-        };
+        let seeds = chosen
+            .clone()
+            .or((begun.elapsed() < DEFAULT_TIME).then_some(0..u64::MAX));
+        let seed = seeds?.filter(is_wanted).nth(n)?;
         Some(match written.clone() {
             Some(plan) => Plan { seed, ..plan },
             None => generator::plan(seed, &allowed),
@@ -88,7 +94,11 @@ fn seeds() {
 #[test]
 #[ignore = "takes a minute, so only .ci/run runs it"]
 fn every_kind_of_mishap() {
-    let seeds = generator::covering_seeds();
+    let seeds = [
+        generator::covering_seeds(),
+        generator::link::covering_seeds(),
+    ]
+    .concat();
     println!("seeds with every kind of mishap: {seeds:?}");
     assert_plans_pass(None, |n| Some(generator::plan(*seeds.get(n)?, Mishap::ALL)));
 }

@@ -16,10 +16,13 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::{Instant, sleep_until};
 
+use super::plan::Side;
 use klamm_base::ids::BrokerId;
 
 /// Below the ports that Linux gives to outgoing connections.
 const FIRST_PORT: u16 = 26_000;
+const PORTS_OF_A_CLUSTER: u16 = 1_000;
+const FETCH_KEY: [u8; 2] = [0, 1];
 
 /// A machine in the network: the id of its node, or the negated id for a copy of that node.
 pub type Place = BrokerId;
@@ -33,6 +36,15 @@ pub enum Presence {
     Closed,
 }
 
+/// What reaches the nodes from the link of another cluster.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum LinkAccess {
+    #[default]
+    All,
+    NoFetches,
+    Nothing,
+}
+
 #[derive(Default)]
 struct Links {
     /// With the number of the process, which changes at each start.
@@ -43,16 +55,27 @@ struct Links {
     closed_ports: BTreeSet<Place>,
     /// Between nodes, in each direction.
     delay: Duration,
+    link_access: LinkAccess,
 }
 
+/// Each cluster has its own.
 #[derive(Default)]
 pub struct Network {
+    pub side: Side,
     links: watch::Sender<Links>,
     proxies: RefCell<BTreeMap<Place, JoinHandle<()>>>,
     addresses: RefCell<u16>,
 }
 
 impl Network {
+    pub fn of(side: Side) -> Self {
+        Self {
+            side,
+            addresses: RefCell::new(side as u16 * PORTS_OF_A_CLUSTER),
+            ..Self::default()
+        }
+    }
+
     /// Each process has a loopback address of its own. The address of a stopped node therefore stays
     /// free, however many runs there are.
     pub fn new_address(&self) -> SocketAddr {
@@ -109,6 +132,10 @@ impl Network {
         });
     }
 
+    pub fn set_link_access(&self, access: LinkAccess) {
+        self.links.send_modify(|links| links.link_access = access);
+    }
+
     pub fn mend(&self) {
         self.links.send_modify(|links| {
             links.cuts.clear();
@@ -121,12 +148,14 @@ impl Network {
 struct Route {
     caller: Option<(Place, u32)>,
     called: (Place, u32),
+    is_from_link: bool,
 }
 
 impl Route {
     fn presence(&self, links: &Links) -> Presence {
         let is_cut = |(caller, _)| links.cuts.contains(&(caller, self.called.0));
-        let is_closed = links.closed_ports.contains(&self.called.0);
+        let is_closed = links.closed_ports.contains(&self.called.0)
+            || (self.is_from_link && links.link_access == LinkAccess::Nothing);
         let mut worst = match is_closed || self.caller.is_some_and(is_cut) {
             true => Presence::Silent,
             false => Presence::Running,
@@ -164,6 +193,7 @@ async fn relay(
     let with_process = |place| Some((place, links.borrow().places.get(&place)?.0));
     let route = Route {
         caller: calling_node(&first).and_then(with_process),
+        is_from_link: client_id(&first).is_some_and(|id| id.starts_with("klamm-link-")),
         called: with_process(place).expect("it has a proxy"),
     };
     route.wait_until_open(&mut links).await?;
@@ -174,8 +204,8 @@ async fn relay(
     let ((requests, to_caller), (responses, to_called)) = (caller.split(), called.split());
     let (there, back) = (links.clone(), links.clone());
     tokio::select! {
-        ended = pump(requests, to_called, &route, there) => ended,
-        ended = pump(responses, to_caller, &route, back) => ended,
+        ended = pump(requests, to_called, &route, there, route.is_from_link) => ended,
+        ended = pump(responses, to_caller, &route, back, false) => ended,
         _ = links.wait_for(|links| route.presence(links) == Presence::Closed) => Ok(()),
     }
 }
@@ -185,6 +215,7 @@ async fn pump(
     mut to: WriteHalf<'_>,
     route: &Route,
     mut links: watch::Receiver<Links>,
+    has_link_requests: bool,
 ) -> io::Result<()> {
     let delay = route.caller.map(|_| links.borrow().delay);
     let (enter, mut on_the_way) = mpsc::channel(16);
@@ -201,6 +232,11 @@ async fn pump(
             if due > Instant::now() {
                 sleep_until(due).await;
             }
+            // A link sends one fetch at a time on its connection, so each begins a part.
+            if has_link_requests && bytes.get(4..6) == Some(&FETCH_KEY[..]) {
+                let passes = |links: &Links| links.link_access == LinkAccess::All;
+                let _ = links.wait_for(passes).await;
+            }
             route.wait_until_open(&mut links).await?;
             to.write_all(&bytes).await?;
         }
@@ -211,7 +247,10 @@ async fn pump(
 
 /// Nodes name themselves in the client id of their requests.
 fn calling_node(frame: &[u8]) -> Option<BrokerId> {
+    client_id(frame)?.strip_prefix("klamm-node-")?.parse().ok()
+}
+
+fn client_id(frame: &[u8]) -> Option<&str> {
     let length = u16::from_be_bytes(frame.get(12..14)?.try_into().ok()?);
-    let client_id = str::from_utf8(frame.get(14..14 + usize::from(length))?).ok()?;
-    client_id.strip_prefix("klamm-node-")?.parse().ok()
+    str::from_utf8(frame.get(14..14 + usize::from(length))?).ok()
 }

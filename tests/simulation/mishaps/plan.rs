@@ -18,12 +18,32 @@ pub struct Plan {
     /// Bytes between nodes are delayed, and the windows of replication are so small that they fill.
     #[serde(default)]
     pub has_slow_links: bool,
+    /// A second cluster, whose link copies this one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub link: Option<LinkTarget>,
     /// In addition to idempotent producers and a consumer, which always run.
     pub workloads: Vec<Workload>,
     pub steps: Vec<Step>,
 }
 
+/// It has a replica of each partition on every node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinkTarget {
+    pub nodes: usize,
+    pub flush: Flush,
+}
+
 impl Plan {
+    /// The plan of the second cluster.
+    pub fn of_target(&self) -> Option<Self> {
+        self.link.map(|LinkTarget { nodes, flush }| Self {
+            nodes,
+            replicas: nodes,
+            flush,
+            ..self.clone()
+        })
+    }
+
     pub fn min_in_sync(&self) -> usize {
         self.replicas.div_ceil(2)
     }
@@ -81,9 +101,13 @@ impl Plan {
             Workload::Compaction => Some(Topic::Compacted),
             Workload::Deletions => Some(Topic::Trimmed),
             Workload::ShareGroup => Some(Topic::Queue),
+            Workload::Application => Some(Topic::Output),
+            Workload::ForwardedWrites => Some(Topic::Forwarded),
             _ => None,
         };
+        let recreates = self.steps.contains(&Step::Link(LinkStep::RecreateTopic));
         let others = self.workloads.iter().filter_map(of_workload);
+        let others = others.chain(recreates.then_some(Topic::Recreated));
         std::iter::once(Topic::Plain).chain(others).collect()
     }
 }
@@ -112,6 +136,10 @@ pub enum Workload {
     DiskMoves,
     /// One of the transactional producers hardly pauses. Only fixed plans have it.
     Bursts,
+    /// Reads one topic, writes another, and then commits its offset. Only plans with a link have it.
+    Application,
+    /// A producer writes to the link's target from the start, and continues through a promotion.
+    ForwardedWrites,
 }
 
 impl Workload {
@@ -134,6 +162,9 @@ pub enum Topic {
     Compacted,
     Trimmed,
     Queue,
+    Output,
+    Forwarded,
+    Recreated,
     Offsets,
     TransactionState,
 }
@@ -146,6 +177,9 @@ impl Topic {
             Self::Compacted => "compacted",
             Self::Trimmed => "trimmed",
             Self::Queue => "queue",
+            Self::Output => "output",
+            Self::Forwarded => "forwarded",
+            Self::Recreated => "recreated",
             Self::Offsets => "__consumer_offsets",
             Self::TransactionState => "__transaction_state",
         }
@@ -288,4 +322,39 @@ pub enum Step {
     AwaitMoves,
     /// Begins a command about a node. `Heal` kills it, and completes or undoes it.
     Begin(Operation, Nth),
+    Link(LinkStep),
+}
+
+/// A cluster, by its role at the start of the run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Side {
+    #[default]
+    Source,
+    Target,
+}
+
+/// A step of a plan with a link. A plan has at most one promotion.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LinkStep {
+    /// Chooses the cluster of the following steps. They begin with the source.
+    Visit(Side),
+    /// Blocks the connections of the link. [`Step::Heal`] does not end this.
+    CutLink,
+    /// Blocks only its fetches, so that it still reads the offsets of groups.
+    HoldFetches,
+    MendLink,
+    /// Each mirror must get the records that the source has now, or stop.
+    CatchUp,
+    /// A group waits until it can move, and then commits in the cluster of the mirrors.
+    MoveGroup,
+    /// Deletes [`Topic::Recreated`] at the source, and creates it again.
+    RecreateTopic,
+    /// Stops the clients of the source, and begins the promotion.
+    BeginPromotion,
+    /// Completes a promotion, and starts new clients in the target. Forces it for stopped topics.
+    Promote,
+    /// The source is lost. Forces the promotion, and starts new clients in the target.
+    ForcePromotion,
+    /// After a promotion, the first cluster adopts its topics as mirrors of the second one.
+    Adopt,
 }

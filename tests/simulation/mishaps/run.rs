@@ -1,35 +1,21 @@
-//! Runs one plan: creates the cluster, starts the clients, takes the steps, and asks the judge.
+//! Runs one plan: creates its clusters, takes the steps, and asks the judge.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use tokio::time::sleep;
 use tracing::info;
 
-use super::clients::admin::Assignment;
 use super::clients::client::Recorder;
-use super::clients::{Clients, admin, records};
 use super::cluster::Cluster;
-use super::history::{Event, Loss, Time};
-use super::inspection::inspect;
+use super::inspection::Topics;
 use super::judge::judge;
-use super::machine::Machine;
+use super::judge::link::judge_links;
+use super::pair::Pair;
 use super::patience::Patience;
-use super::plan::{Nth, Partition, Plan, Step, Target};
-use super::wire::{Failure, partition_in};
-use klamm_base::disk::simulated::{Crash, SimulatedDisk};
-use klamm_base::ids::BrokerId;
-use klamm_base::random::Random;
+use super::plan::{Plan, Side, Step};
+use super::site::Site;
 
-const DAY_MS: i64 = 86_400_000;
-const SECTOR: usize = 512;
-/// The longest wait of [`Step::AwaitMoves`].
-const MOVES_TIMEOUT: Duration = Duration::from_millis(2500);
-/// Short, so that the next step comes right after the last move.
-const MOVES_INTERVAL: Duration = Duration::from_millis(10);
-
-/// Returns the violations. `limit` is the time that the cluster has for each expectation, and
+/// Returns the violations. `limit` is the time that a cluster has for each expectation, and
 /// `settings` apply to all nodes.
 pub async fn run(
     plan: Plan,
@@ -37,20 +23,65 @@ pub async fn run(
     limit: Duration,
     start: Instant,
 ) -> Vec<String> {
-    let recorder = Rc::new(Recorder::since(start));
-    let mut run = Run {
-        random: Random(plan.seed),
-        cluster: Cluster::new(plan, settings, Patience::start(limit), &recorder),
-        clients: None,
-        first: 0,
-        snapshots: BTreeMap::new(),
-        assignment: Assignment::new(),
+    let patience = Patience::start(limit);
+    let new_site = |plan, side| {
+        let (settings, recorder) = (settings.clone(), Rc::new(Recorder::since(start)));
+        Site::new(Cluster::new(
+            plan,
+            side,
+            settings,
+            patience.clone(),
+            &recorder,
+        ))
     };
-    let stuck = run.take_steps().await.err();
+    let mut site = new_site(plan.clone(), Side::Source);
+    let Some(target) = plan.of_target() else {
+        let stuck = run_alone(&mut site, &plan.steps).await.err();
+        log_end(&site, stuck.is_some()).await;
+        let history = site.cluster.operator.recorder.history();
+        let violations = judge(&site.cluster.plan, &history);
+        return stuck.into_iter().chain(violations).collect();
+    };
+    let mut pair = Pair::new(site, new_site(target, Side::Target));
+    let stuck = run_linked(&mut pair, &plan.steps).await.err();
     if stuck.is_some() {
-        info!("klamm cluster status:\n{}", run.cluster.status().await);
+        info!("klamm link status:\n{}", pair.status().await);
     }
-    let history = recorder.history();
+    log_end(&pair.home, stuck.is_some()).await;
+    let history = pair.home.cluster.operator.recorder.history();
+    let violations = judge_links(&pair.ended, &pair.home.cluster.plan, &history);
+    stuck.into_iter().chain(violations).collect()
+}
+
+async fn run_alone(site: &mut Site, steps: &[Step]) -> Result<(), String> {
+    site.create().await.map_err(|it| format!("start: {it}"))?;
+    take_steps(steps, async |step| site.take(step).await).await?;
+    site.inspect(Topics::Ordinary).await
+}
+
+async fn run_linked(pair: &mut Pair, steps: &[Step]) -> Result<(), String> {
+    pair.create().await.map_err(|it| format!("start: {it}"))?;
+    take_steps(steps, async |step| pair.take(step).await).await?;
+    pair.inspect().await
+}
+
+async fn take_steps(
+    steps: &[Step],
+    mut take: impl AsyncFnMut(Step) -> Result<(), String>,
+) -> Result<(), String> {
+    for (n, &step) in steps.iter().enumerate() {
+        info!("step {n}: {step:?}");
+        let taken = take(step).await;
+        taken.map_err(|violation| format!("step {n}, {step:?}: {violation}"))?;
+    }
+    Ok(())
+}
+
+async fn log_end(site: &Site, is_stuck: bool) {
+    if is_stuck {
+        info!("klamm cluster status:\n{}", site.cluster.status().await);
+    }
+    let history = site.cluster.operator.recorder.history();
     info!(
         records = history.writes.len(),
         transactions = history.transactions.len(),
@@ -60,364 +91,4 @@ pub async fn run(
         from_followers = history.read_from_followers,
         "the run has ended"
     );
-    let violations = judge(&run.cluster.plan, &history);
-    stuck.into_iter().chain(violations).collect()
-}
-
-struct Run {
-    cluster: Cluster,
-    clients: Option<Clients>,
-    random: Random,
-    /// The machine that the steps call 0.
-    first: usize,
-    snapshots: BTreeMap<usize, (Time, SimulatedDisk)>,
-    /// After the last `Heal` or `AwaitMoves`.
-    assignment: Assignment,
-}
-
-impl Run {
-    async fn take_steps(&mut self) -> Result<(), String> {
-        self.create().await.map_err(|it| format!("start: {it}"))?;
-        for (n, step) in self.cluster.plan.steps.clone().into_iter().enumerate() {
-            info!("step {n}: {step:?}, where 0 is node {}", self.first + 1);
-            let taken = self.take(step).await;
-            taken.map_err(|violation| format!("step {n}, {step:?}: {violation}"))?;
-        }
-        self.clients = None;
-        let nodes = self.cluster.nodes();
-        let Cluster {
-            plan,
-            operator,
-            patience,
-            ..
-        } = &mut self.cluster;
-        inspect(plan, operator, patience, &nodes).await
-    }
-
-    async fn create(&mut self) -> Result<(), String> {
-        self.cluster.start_all().await?;
-        let Cluster {
-            plan,
-            operator,
-            patience,
-            ..
-        } = &mut self.cluster;
-        let create = async || admin::create_topics(operator, plan).await;
-        patience.until("topics are created", create).await?;
-        operator.wire.refresh().await;
-        let (view, recorder) = (&operator.wire.view, &operator.recorder);
-        self.clients = Some(Clients::start(plan, view, recorder));
-        // The first requests create the topics of the coordinators.
-        self.serve().await?;
-        self.heal().await
-    }
-
-    fn now(&self) -> Time {
-        self.cluster.operator.recorder.now()
-    }
-
-    fn index(&self, nth: Nth) -> usize {
-        (self.first + nth) % self.cluster.machines.len()
-    }
-
-    fn id(&self, nth: Nth) -> BrokerId {
-        self.cluster.machines[self.index(nth)].id()
-    }
-
-    /// The ids of all nodes, beginning with this one.
-    fn ids_from(&self, nth: Nth) -> Vec<BrokerId> {
-        let all = nth..nth + self.cluster.machines.len();
-        all.map(|n| self.id(n)).collect()
-    }
-
-    fn machine(&mut self, nth: Nth) -> &mut Machine {
-        let n = self.index(nth);
-        &mut self.cluster.machines[n]
-    }
-
-    fn harm(&self, nth: Nth, loss: Loss) {
-        self.cluster.record(Event::Harm(self.id(nth), loss));
-    }
-
-    async fn take(&mut self, step: Step) -> Result<(), String> {
-        let mut random = Random(self.random.number());
-        match step {
-            Step::Aim(target) => self.first = self.find(target).await? as usize - 1,
-            Step::Wait(ms) => sleep(Duration::from_millis(ms)).await,
-            Step::Serve => self.serve().await?,
-            Step::Heal => self.heal().await?,
-            Step::WriteBack => {
-                self.cluster.record(Event::WrittenBack);
-                self.cluster.machines.iter().for_each(Machine::write_back);
-            }
-            Step::Start(n) if self.machine(n).is_lost => {}
-            Step::Start(n) => self.cluster.start(self.index(n)).await?,
-            Step::Stop(n) => self.cluster.stop(self.index(n)).await?,
-            Step::Kill(n) => self.machine(n).kill(),
-            Step::Pause(n) => self.machine(n).change(|it| it.is_paused = true),
-            Step::Resume(n) => self.machine(n).change(|it| it.is_paused = false),
-            Step::PowerOff(n) => {
-                self.machine(n).power_off(&mut random);
-                self.harm(n, Loss::Unflushed);
-            }
-            Step::Remount(n) => {
-                self.machine(n).remount(&mut random);
-                self.harm(n, Loss::Unflushed);
-            }
-            Step::Lose(n) => {
-                self.machine(n).power_off(&mut random);
-                self.machine(n).is_lost = true;
-                self.harm(n, Loss::Anything);
-            }
-            Step::FailWriteBack(n) => {
-                self.machine(n).disk.fail_write_back();
-                self.harm(n, Loss::Unflushed);
-            }
-            Step::Wipe(n) => {
-                self.machine(n).wipe();
-                self.harm(n, Loss::Anything);
-            }
-            Step::Fill(n, free) => {
-                let disk = &self.machine(n).disk;
-                disk.set_capacity(Some(disk.used() + free));
-            }
-            Step::Hang(n, hang) => self.machine(n).change(|it| it.hang = Some(hang)),
-            Step::SlowDown(n) => self.machine(n).change(|it| it.is_slow = true),
-            Step::FailLogDir(n, position) => self.machine(n).fail_log_dir(position),
-            Step::WipeLogDir(n) => {
-                self.machine(n).kill();
-                self.machine(n).wipe_log_dir();
-                self.harm(n, Loss::Anything);
-            }
-            Step::Lengthen(topic) => {
-                let Cluster {
-                    operator, patience, ..
-                } = &mut self.cluster;
-                let lengthen = async || {
-                    let result = records::lengthen(operator, Partition(topic, 0)).await;
-                    operator.refreshing(result).await
-                };
-                patience.until("the segment grows", lengthen).await?;
-            }
-            Step::ZeroSector(n, topic) => {
-                self.machine(n).damage(topic, random.number(), |bytes| {
-                    // Half of the time among the first records, which are those of the workloads.
-                    let sectors = bytes.len().div_ceil(SECTOR).max(1) as u64;
-                    let among = random.pick(&[sectors, sectors.min(6)]);
-                    let first = random.below(among) as usize * SECTOR;
-                    (bytes.iter_mut().skip(first).take(SECTOR)).for_each(|byte| *byte = 0);
-                });
-                self.harm(n, Loss::Unnoticed);
-            }
-            Step::Damage(n, topic) => {
-                self.machine(n).damage(topic, random.number(), |bytes| {
-                    if let Some(at) = random.number().checked_rem(bytes.len() as u64) {
-                        bytes[at as usize] ^= 0x55;
-                    }
-                });
-                self.harm(n, Loss::Unnoticed);
-            }
-            Step::Shorten(n, topic) => {
-                self.machine(n).kill();
-                let shorten = |bytes: &mut Vec<u8>| bytes.truncate(bytes.len() / 2);
-                self.machine(n).damage(topic, random.number(), shorten);
-                self.harm(n, Loss::Anything);
-            }
-            Step::DeleteDirectory(n, topic) => {
-                self.machine(n).kill();
-                self.machine(n).delete_directory(topic);
-                self.harm(n, Loss::Anything);
-            }
-            Step::Snapshot(n) => {
-                let (taken, disk) = (self.now(), self.machine(n).disk.copy());
-                let seed = random.number();
-                disk.crash(Crash::Power { seed });
-                self.snapshots.insert(self.index(n), (taken, disk));
-            }
-            Step::RollBack(n) => {
-                self.machine(n).kill();
-                self.machine(n).disk = self.restore(n);
-                self.machine(n).was_set_back = true;
-            }
-            Step::StartCopy(n) => {
-                let mut copy = Machine::new(-self.id(n), &self.cluster.network);
-                copy.disk = self.restore(n);
-                copy.start(&self.cluster.settings_of(&copy)).await;
-                self.cluster.copies.push(copy);
-            }
-            Step::SetClock(n, days) => {
-                let machine = self.machine(n);
-                machine.change(|it| it.clock_error_ms = days * DAY_MS);
-            }
-            Step::Misconfigure(n) => self.machine(n).settings = vec!["log.retention.ms=1".into()],
-            Step::Cut(from, to) => self.cluster.network.cut(self.id(from), self.id(to)),
-            Step::Isolate(n) => {
-                for (other, _) in self.cluster.nodes() {
-                    self.cluster.network.cut(self.id(n), other);
-                    self.cluster.network.cut(other, self.id(n));
-                }
-            }
-            Step::ClosePort(n) => self.cluster.network.close_port(self.id(n)),
-            Step::Lead(n) => {
-                let (id, address) = (self.id(n), self.machine(n).address);
-                let Cluster {
-                    operator, patience, ..
-                } = &mut self.cluster;
-                let lead = async || admin::lead(operator, id, address).await;
-                patience.until("the node leads", lead).await?;
-            }
-            Step::Reassign => {
-                let ids: Vec<BrokerId> = self.cluster.machines.iter().map(Machine::id).collect();
-                let shifted = |replicas: &[BrokerId]| {
-                    let other = ids.iter().find(|id| !replicas.contains(id));
-                    [&replicas[1..], &[*other.unwrap_or(&replicas[0])]].concat()
-                };
-                self.reassign(shifted).await;
-            }
-            Step::Crowd(n) => {
-                let ids = self.ids_from(n);
-                self.reassign(|replicas| ids[..replicas.len()].to_vec())
-                    .await;
-            }
-            Step::Relocate(n) => {
-                let ids = self.ids_from(n);
-                // The new replicas come first, so that the next such step replaces the other ones.
-                let relocated = |replicas: &[BrokerId]| {
-                    let others = ids.iter().filter(|id| !replicas.contains(id));
-                    others
-                        .chain(replicas)
-                        .take(replicas.len())
-                        .copied()
-                        .collect()
-                };
-                self.reassign(relocated).await;
-            }
-            Step::Join => self.cluster.join().await?,
-            Step::AwaitMoves => self.await_moves().await,
-            Step::Begin(operation, n) => {
-                let (id, options) = (self.id(n), self.cluster.options());
-                self.cluster.operations.begin(operation, id, &options);
-            }
-            Step::Replicate => self.replicate().await?,
-        }
-        Ok(())
-    }
-
-    /// A copy of the snapshot. It is a loss for the node, even if it only runs beside it: it may take
-    /// the place of a node that does not answer.
-    fn restore(&self, nth: Nth) -> SimulatedDisk {
-        let (taken, snapshot) = &self.snapshots[&self.index(nth)];
-        // The snapshot lacks the old records of a replica that has moved to the node since.
-        let loss = if self.cluster.plan.moves_replicas() {
-            Loss::Anything
-        } else {
-            Loss::Since(*taken)
-        };
-        self.harm(nth, loss);
-        snapshot.copy()
-    }
-
-    async fn serve(&mut self) -> Result<(), String> {
-        let (since, clients) = (self.now(), self.clients.as_ref().expect("they run"));
-        let served = async || clients.check_served_since(since);
-        let patience = &self.cluster.patience;
-        patience.until("all clients are served", served).await
-    }
-
-    async fn heal(&mut self) -> Result<(), String> {
-        self.cluster.heal().await?;
-        let whole = self.now();
-        self.serve().await?;
-        self.cluster.machines.iter().for_each(Machine::write_back);
-        let Cluster {
-            operator, patience, ..
-        } = &mut self.cluster;
-        let settled = (whole, Event::Settled);
-        operator.recorder.history().events.push(settled);
-        let read = async || operator.wire.metadata(operator.wire.view.any()).await;
-        let metadata = patience.until("a node answers", read).await?;
-        self.assignment = admin::assignment(&metadata);
-        operator.wire.view.metadata.replace(metadata);
-        Ok(())
-    }
-
-    async fn await_moves(&mut self) {
-        let Cluster {
-            plan,
-            operator,
-            patience,
-            ..
-        } = &mut self.cluster;
-        let deadline = patience.now() + MOVES_TIMEOUT;
-        while patience.now() < deadline {
-            if let Ok(metadata) = operator.wire.metadata(operator.wire.view.any()).await {
-                let assignment = admin::assignment(&metadata);
-                let has_changed = !assignment.is_empty() && assignment != self.assignment;
-                if has_changed && !admin::has_moves(&metadata, plan) {
-                    self.assignment = assignment;
-                    operator.wire.view.metadata.replace(metadata);
-                    return;
-                }
-            }
-            sleep(MOVES_INTERVAL).await;
-        }
-        info!("the moves have not ended, or there are none");
-    }
-
-    async fn find(&mut self, target: Target) -> Result<BrokerId, String> {
-        let Cluster {
-            plan,
-            operator,
-            patience,
-            ..
-        } = &mut self.cluster;
-        let find = async || match target {
-            Target::Node(id) => Ok(id),
-            Target::Controller => admin::controller(operator, plan).await,
-            Target::Leader(topic) => {
-                let metadata = operator.wire.metadata(operator.wire.view.any()).await?;
-                let partition = partition_in(&metadata, Partition(topic, 0));
-                let leader = partition.map(|it| it.leader_id.0).filter(|id| *id > 0);
-                leader.ok_or(Failure::Other("there is no leader".into()))
-            }
-        };
-        patience.until("the target exists", find).await
-    }
-
-    /// One attempt, because another mishap may prevent it.
-    async fn reassign(&mut self, change: impl Fn(&[BrokerId]) -> Vec<BrokerId>) {
-        let Cluster { plan, operator, .. } = &mut self.cluster;
-        let mut metadata = operator.wire.view.metadata.borrow().clone();
-        // A partition that is moving must not keep both its old and its new replicas.
-        for topic in &mut metadata.topics {
-            let count = plan.replicas_of(topic.is_internal);
-            for partition in &mut topic.partitions {
-                partition.replica_nodes.truncate(count);
-            }
-        }
-        if let Err(failure) = admin::reassign(operator, &metadata, change).await {
-            info!("no reassignment: {failure}");
-        }
-    }
-
-    async fn replicate(&mut self) -> Result<(), String> {
-        let nodes = self.cluster.nodes();
-        let Cluster {
-            plan,
-            operator,
-            patience,
-            ..
-        } = &mut self.cluster;
-        plan.replicas = nodes.len();
-        let on_all = |replicas: &[BrokerId]| -> Vec<BrokerId> {
-            let ids = nodes.iter().map(|(id, _)| *id);
-            let others = ids.filter(|id| !replicas.contains(id));
-            replicas.iter().copied().chain(others).collect()
-        };
-        let replicate = async || {
-            let metadata = operator.wire.metadata(operator.wire.view.any()).await?;
-            admin::reassign(operator, &metadata, on_all).await
-        };
-        patience.until("the reassignment starts", replicate).await
-    }
 }

@@ -110,7 +110,7 @@ struct Stamp(Instant);
 impl FormatTime for Stamp {
     fn format_time(&self, line: &mut Writer<'_>) -> fmt::Result {
         let name = process::current_name().unwrap_or_default();
-        write!(line, "{:7.3} {name:9}", self.0.elapsed().as_secs_f64())
+        write!(line, "{:7.3} {name:10}", self.0.elapsed().as_secs_f64())
     }
 }
 
@@ -122,7 +122,10 @@ fn child_runs_a_plan() {
     };
     let (plan, start) = (serde_json::from_str(&plan).unwrap(), Instant::now());
     let levels = std::env::var("MISHAPS_LOG").unwrap_or("info,openraft=off".into());
-    let levels: Targets = (levels + ",simulation::mishaps::run=info").parse().unwrap();
+    let levels: Targets = (levels
+        + ",simulation::mishaps::run=info,simulation::mishaps::site=info")
+        .parse()
+        .unwrap();
     let lines = tracing_subscriber::fmt::layer()
         .with_timer(Stamp(start))
         .with_ansi(false);

@@ -10,14 +10,15 @@ use kafka_protocol::messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic,
 };
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, CreateTopicsRequest,
-    DescribeClusterRequest, DescribeConfigsRequest, DescribeQuorumRequest, ElectLeadersRequest,
-    IncrementalAlterConfigsRequest, MetadataResponse, describe_quorum_request,
+    DeleteTopicsRequest, DescribeClusterRequest, DescribeConfigsRequest, DescribeQuorumRequest,
+    ElectLeadersRequest, IncrementalAlterConfigsRequest, MetadataResponse, describe_quorum_request,
     describe_quorum_response,
 };
 
@@ -26,7 +27,7 @@ use super::groups::SHARE_GROUP;
 use crate::mishaps::history::Register;
 use crate::mishaps::machine::data_dirs;
 use crate::mishaps::plan::{Flush, Plan, Topic};
-use crate::mishaps::wire::{Attempt, Failure, check, text};
+use crate::mishaps::wire::{Attempt, Failure, check, text, topic_in};
 use klamm_base::ErrorCode;
 use klamm_base::ids::BrokerId;
 use klamm_base::topic_name::CLUSTER_METADATA_TOPIC;
@@ -41,20 +42,26 @@ const GROUP: i8 = 32;
 const SETTING: &str = "max.message.bytes";
 pub const FIRST_SETTING: i64 = 1_048_588;
 
-/// Creates the topics of the plan that do not exist yet.
-pub async fn create_topics(client: &mut Client, plan: &Plan) -> Attempt<()> {
-    let flush = match plan.flush {
+fn flush_of(plan: &Plan) -> &'static str {
+    match plan.flush {
         Flush::Auto => "auto",
         Flush::OnAck => "on-ack",
         Flush::Background => "background",
-    };
+    }
+}
+
+/// Creates the topics of the plan that do not exist yet.
+pub async fn create_topics(client: &mut Client, plan: &Plan) -> Attempt<()> {
+    let flush = flush_of(plan);
+    // A mirror may stop if it is behind by more than this.
+    let tombstone_ms = if plan.link.is_some() { "2000" } else { "200" };
     let min_in_sync = plan.min_in_sync().to_string();
     let topic = |topic: Topic| {
         let own: &[_] = match topic {
             Topic::Compacted => &[
                 ("cleanup.policy", "compact"),
                 ("segment.ms", "300"),
-                ("delete.retention.ms", "200"),
+                ("delete.retention.ms", tombstone_ms),
                 ("min.cleanable.dirty.ratio", "0.01"),
             ],
             _ if plan.rolls_segments() => &[("segment.ms", "2000")],
@@ -86,6 +93,40 @@ pub async fn create_topics(client: &mut Client, plan: &Plan) -> Attempt<()> {
     }
     let (node, reset) = (client.wire.view.any(), "share.auto.offset.reset");
     configure(client, node, (GROUP, SHARE_GROUP), reset, "earliest").await
+}
+
+/// A link does not copy this key.
+pub async fn set_flush(client: &mut Client, plan: &Plan) -> Attempt<()> {
+    for topic in plan.topics() {
+        let (node, topic) = (client.wire.view.any(), (TOPIC, topic.name()));
+        configure(client, node, topic, "flush", flush_of(plan)).await?;
+    }
+    Ok(())
+}
+
+/// Succeeds when none of these nodes has the topic.
+pub async fn delete_topic(
+    client: &mut Client,
+    topic: Topic,
+    nodes: &[(BrokerId, SocketAddr)],
+) -> Attempt<()> {
+    for &(id, node) in nodes {
+        let metadata = client.wire.metadata(node).await?;
+        if let Some(found) = topic_in(&metadata, topic) {
+            // By its id, so that a late request cannot delete the next topic of that name.
+            let request = DeleteTopicsRequest::default()
+                .with_topics(vec![
+                    DeleteTopicState::default()
+                        .with_name(None)
+                        .with_topic_id(found.topic_id),
+                ])
+                .with_timeout_ms(TIMEOUT_MS);
+            let response = client.wire.send(node, 6, &request).await?;
+            check("DeleteTopics", response.responses[0].error_code)?;
+            return Err(Failure::Other(format!("node {id} still had the topic")));
+        }
+    }
+    Ok(())
 }
 
 async fn configure(

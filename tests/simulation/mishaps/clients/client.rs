@@ -270,7 +270,18 @@ impl Client {
     }
 
     /// Adds the committed offset of a group to the history.
-    pub async fn look_up_offset(&mut self, group: &'static str, register: Register) -> Attempt<()> {
+    pub async fn look_up_offset(
+        &mut self,
+        group: &'static str,
+        register: Register,
+    ) -> Attempt<Offset> {
+        let asked = self.recorder.now();
+        let offset = self.committed_offset(group).await?;
+        self.record_lookup(register, asked, offset);
+        Ok(offset)
+    }
+
+    pub async fn committed_offset(&mut self, group: &'static str) -> Attempt<Offset> {
         let topic = OffsetFetchRequestTopic::default()
             .with_name(topic_name(COMMITTED.0.name()))
             .with_partition_indexes(vec![COMMITTED.1]);
@@ -278,13 +289,12 @@ impl Client {
             .with_group_id(text(group).into())
             .with_topics(Some(vec![topic]))
             .with_require_stable(true);
-        let (asked, coordinator) = (self.recorder.now(), Coordinator::Group(group));
+        let coordinator = Coordinator::Group(group);
         let response = self.wire.ask_coordinator(coordinator, 7, &request).await?;
         check("OffsetFetch", response.error_code)?;
         let result = &response.topics[0].partitions[0];
         check("OffsetFetch", result.error_code)?;
-        self.record_lookup(register, asked, result.committed_offset);
-        Ok(())
+        Ok(result.committed_offset)
     }
 
     pub fn record_lookup(&self, register: Register, asked: Time, value: i64) {

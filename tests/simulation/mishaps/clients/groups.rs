@@ -14,12 +14,14 @@ use super::client::{COMMITTED, Client, batches, records_of};
 use crate::mishaps::history::Register;
 use crate::mishaps::plan::{Partition, Topic};
 use crate::mishaps::wire::{Attempt, Coordinator, Failure, check, text, topic_in};
+use klamm_base::ids::Offset;
 use klamm_client::cluster::topic_name;
 use klamm_protocol::fields::ByTopic;
 use klamm_protocol::share::{AcknowledgementBatch, PartitionAcknowledgements, ShareFetchRequest};
 
 pub const GROUP: &str = "readers";
 pub const SHARE_GROUP: &str = "workers";
+pub const MOVING_GROUP: &str = "movers";
 const ACCEPT: i8 = 1;
 
 #[derive(Default)]
@@ -50,17 +52,9 @@ impl GroupMember {
         check("ConsumerGroupHeartbeat", member.error_code)?;
 
         self.offset += 1;
-        let partition = OffsetCommitRequestPartition::default()
-            .with_partition_index(COMMITTED.1)
-            .with_committed_offset(self.offset);
-        let topic = OffsetCommitRequestTopic::default()
-            .with_name(topic_name(COMMITTED.0.name()))
-            .with_partitions(vec![partition]);
-        let commit = OffsetCommitRequest::default()
-            .with_group_id(heartbeat.group_id)
+        let commit = commit_request(GROUP, self.offset)
             .with_member_id(heartbeat.member_id)
-            .with_generation_id_or_member_epoch(member.member_epoch)
-            .with_topics(vec![topic]);
+            .with_generation_id_or_member_epoch(member.member_epoch);
         let update = client.begin_update(register, self.offset, None);
         let response = client.wire.ask_coordinator(coordinator, 9, &commit).await?;
         check("OffsetCommit", response.topics[0].partitions[0].error_code)?;
@@ -68,6 +62,29 @@ impl GroupMember {
         self.epoch = member.member_epoch;
         Ok(())
     }
+}
+
+fn commit_request(group: &str, offset: Offset) -> OffsetCommitRequest {
+    let partition = OffsetCommitRequestPartition::default()
+        .with_partition_index(COMMITTED.1)
+        .with_committed_offset(offset);
+    let topic = OffsetCommitRequestTopic::default()
+        .with_name(topic_name(COMMITTED.0.name()))
+        .with_partitions(vec![partition]);
+    OffsetCommitRequest::default()
+        .with_group_id(text(group).into())
+        .with_generation_id_or_member_epoch(-1)
+        .with_topics(vec![topic])
+}
+
+/// Commits for a group without members.
+pub async fn commit(client: &mut Client, group: &'static str, offset: Offset) -> Attempt<()> {
+    let (coordinator, request) = (Coordinator::Group(group), commit_request(group, offset));
+    let response = client
+        .wire
+        .ask_coordinator(coordinator, 9, &request)
+        .await?;
+    check("OffsetCommit", response.topics[0].partitions[0].error_code)
 }
 
 /// Accepts every record with its next fetch.

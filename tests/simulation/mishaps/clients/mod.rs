@@ -2,8 +2,10 @@
 //! They can be cancelled at any await.
 
 pub mod admin;
+pub mod application;
 pub mod client;
 pub mod groups;
+pub mod links;
 pub mod records;
 pub mod transactions;
 
@@ -15,6 +17,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use self::application::Application;
 use self::client::{Client, Near, Recorder};
 use self::groups::{GroupMember, ShareMember};
 use self::records::IdempotentProducer;
@@ -43,19 +46,41 @@ pub struct Clients {
 }
 
 impl Clients {
-    pub fn start(plan: &Plan, view: &Rc<View>, recorder: &Rc<Recorder>) -> Self {
-        let mut clients = Self {
+    fn new(plan: &Plan, view: &Rc<View>, recorder: &Rc<Recorder>) -> Self {
+        Self {
             view: view.clone(),
             recorder: recorder.clone(),
             seed: plan.seed,
             progress: Rc::default(),
             tasks: JoinSet::new(),
-        };
+        }
+    }
+
+    /// The producer of [`Workload::ForwardedWrites`], if the plan has it.
+    pub fn forward(plan: &Plan, mirrors: &Rc<View>, recorder: &Rc<Recorder>) -> Self {
+        let mut clients = Self::new(plan, mirrors, recorder);
+        if plan.has(Workload::ForwardedWrites) {
+            clients.add_producer(Partition(Topic::Forwarded, 0));
+        }
+        clients
+    }
+
+    /// Asks for the status of the link, so that the history also has stops that end again.
+    pub fn watch_link(plan: &Plan, mirrors: &Rc<View>, recorder: &Rc<Recorder>) -> Self {
+        let (mut clients, plan) = (Self::new(plan, mirrors, recorder), plan.clone());
+        let round = async move |client: &mut Client| links::describe(client, &plan).await.map(drop);
+        clients.add("status of the link".into(), 500, round);
+        clients
+    }
+
+    pub fn start(plan: &Plan, view: &Rc<View>, recorder: &Rc<Recorder>) -> Self {
+        let mut clients = Self::new(plan, view, recorder);
         for partition in plan.topics().into_iter().flat_map(Topic::partitions) {
-            if partition.0 != Topic::Ledger {
-                let mut producer = IdempotentProducer::new(partition);
-                let round = async move |client: &mut Client| producer.round(client).await;
-                clients.add(format!("producer of {partition}"), 150, round);
+            if !matches!(
+                partition.0,
+                Topic::Ledger | Topic::Output | Topic::Forwarded
+            ) {
+                clients.add_producer(partition);
             }
             if matches!(partition, Partition(Topic::Plain | Topic::Ledger, 0)) {
                 clients.add_consumer(plan, partition, false);
@@ -72,6 +97,12 @@ impl Clients {
             clients.add_workload(plan, *workload);
         }
         clients
+    }
+
+    fn add_producer(&mut self, partition: Partition) {
+        let mut producer = IdempotentProducer::new(partition);
+        let round = async move |client: &mut Client| producer.round(client).await;
+        self.add(format!("producer of {partition}"), 150, round);
     }
 
     /// One that `rereads` often goes back. It notices wrong answers about old records that a repair would
@@ -115,7 +146,13 @@ impl Clients {
             // This workload needs only the producer of the compacted topic.
             Workload::Compaction => {}
             // Other clients do this.
-            Workload::FollowerReads | Workload::Bursts => {}
+            Workload::FollowerReads | Workload::Bursts | Workload::ForwardedWrites => {}
+            Workload::Application => {
+                let mut application = Application::new();
+                let round = async move |client: &mut Client| application.round(client).await;
+                // Slower than its input, so that a mirror has input whose output is still to come.
+                self.add(name, 250, round);
+            }
             Workload::DiskMoves => self.add(name, 300, admin::move_between_disks),
             Workload::Deletions => {
                 let mut epoch = 0;

@@ -7,7 +7,7 @@ use kafka_protocol::messages::delete_records_request::{
 };
 
 use super::client::{Batch, Client, EARLIEST, Fetched, Isolation, LATEST};
-use crate::mishaps::history::{Fetch, Key, Register};
+use crate::mishaps::history::{Fetch, Key, RecordId, Register};
 use crate::mishaps::plan::{Partition, Topic};
 use crate::mishaps::wire::{Attempt, Failure, check, connect};
 use klamm_base::ErrorCode;
@@ -42,6 +42,12 @@ impl IdempotentProducer {
     }
 
     pub async fn round(&mut self, client: &mut Client) -> Attempt<()> {
+        self.write(client).await.map(drop)
+    }
+
+    /// Returns the first record of the acknowledged batch.
+    pub async fn write(&mut self, client: &mut Client) -> Attempt<RecordId> {
+        use ErrorCode::{InvalidProducerEpoch, InvalidProducerIdMapping, OutOfOrderSequenceNumber};
         let mut producer = match self.producer {
             Some(producer) => producer,
             None => {
@@ -60,7 +66,20 @@ impl IdempotentProducer {
             let keys = self.next_keys(1 + client.random.below(3) as usize);
             client.batch(self.partition, producer, None, &keys)
         });
-        let produced = client.produce(&batch, 11, None).await;
+        let (first, produced) = (batch.ids.start, client.produce(&batch, 11, None).await);
+        if let Err(Failure::Refused(_, code)) = &produced
+            && matches!(
+                code,
+                OutOfOrderSequenceNumber | InvalidProducerEpoch | InvalidProducerIdMapping
+            )
+            && producer.base_sequence == 0
+        {
+            client
+                .recorder
+                .history()
+                .rejected_producers
+                .push(self.partition);
+        }
         match &produced {
             Ok(_) => {
                 producer.base_sequence += batch.ids.len() as i32;
@@ -70,7 +89,7 @@ impl IdempotentProducer {
             Err(_) if gives_up => self.producer = None,
             Err(_) => self.pending = Some(batch),
         }
-        produced.map(drop)
+        produced.map(|_| first)
     }
 
     fn next_keys(&mut self, count: usize) -> Vec<Option<Key>> {

@@ -3,6 +3,7 @@
 //!
 //! Each record is judged on its own, so an excused loss does not hide another one.
 
+pub mod link;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -11,19 +12,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use self::table::Row;
-use super::history::{Event, Fetch, Update, Write};
+use super::history::{Event, Fetch, Transaction, Update, Write};
 use super::history::{History, Key, Lookup, Outcome, Reading, RecordId, Register, Span, Time};
 use super::plan::{Flush, Plan, Topic};
 use klamm_base::ids::Offset;
 
 /// Returns a message for each violated guarantee.
 pub fn judge(plan: &Plan, history: &History) -> Vec<String> {
-    let mut judge = Judge {
-        plan,
-        history,
-        commits: commits(history),
-        violations: Vec::new(),
-    };
+    let mut judge = Judge::new(plan, history);
     for reading in &history.readings {
         judge.order(reading);
         judge.presence(reading);
@@ -65,7 +61,16 @@ struct Judge<'a> {
     violations: Vec<String>,
 }
 
-impl Judge<'_> {
+impl<'a> Judge<'a> {
+    fn new(plan: &'a Plan, history: &'a History) -> Self {
+        Self {
+            plan,
+            history,
+            commits: commits(history),
+            violations: Vec::new(),
+        }
+    }
+
     fn report(&mut self, reading: &Reading, what: String) {
         let Reading {
             partition, node, ..
@@ -89,7 +94,12 @@ impl Judge<'_> {
             until: Some(confirmed),
         };
         let may_be_lost = Row::of_records(self.plan).may_lose(span, &self.history.events);
-        (!may_be_lost).then_some(offset)
+        (!may_be_lost && !self.may_be_in_deleted_topic(id)).then_some(offset)
+    }
+
+    fn may_be_in_deleted_topic(&self, id: RecordId) -> bool {
+        let write = &self.history.writes[id];
+        write.partition.0 == Topic::Recreated && Some(write.span.from) < self.history.recreated
     }
 
     /// Whether the transaction of a record is committed; `None` if its outcome may be lost.
@@ -97,12 +107,12 @@ impl Judge<'_> {
         let Some(n) = transaction else {
             return Some(true);
         };
-        let span = self.history.transactions[n].span;
+        let Transaction { span, outcome } = self.history.transactions[n];
         let rows = [Row::of_records(self.plan), Row::of_coordinators(self.plan)];
         let may_be_lost = rows
             .iter()
             .any(|row| row.may_lose(span, &self.history.events));
-        (!may_be_lost).then(|| self.commits[n].is_some())
+        (!may_be_lost && outcome != Outcome::Uncertain).then(|| self.commits[n].is_some())
     }
 
     /// Each record is in the log once, and those of an idempotent producer are in order.
@@ -333,8 +343,10 @@ impl Judge<'_> {
             self.violations.push(what);
         }
         // A request without a response may take effect after later ones, and replace their values.
-        let may_be_late = matches!(register, Register::CommittedOffset | Register::Setting)
-            && source.is_some_and(|update| update.span.until.is_none());
+        let may_be_late = matches!(
+            register,
+            Register::CommittedOffset | Register::ProcessedOffset | Register::Setting
+        ) && source.is_some_and(|update| update.span.until.is_none());
         let is_undone = |update: &&Update| {
             update.value > value && self.promised_since(update).is_some_and(|at| at <= asked)
         };

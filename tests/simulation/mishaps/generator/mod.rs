@@ -1,5 +1,7 @@
 //! Turns a seed into a plan: a cluster, workloads, and episodes of one or two mishaps.
 
+pub mod link;
+
 use serde::Deserialize;
 
 use super::plan::{Flush, Hang, Nth, Operation, Plan, Step, Target, Topic, Workload};
@@ -157,14 +159,18 @@ const OUTAGES: [Mishap; 3] = [KillAll, StopAll, PowerAll];
 
 /// The plan has only mishaps among `allowed`, and none if its cluster allows none of them.
 pub fn plan(seed: u64, allowed: &[Mishap]) -> Plan {
-    generate(seed, allowed).plan
+    match link::is_linked(seed) {
+        true => link::plan(seed, allowed),
+        false => generate(seed, allowed).plan,
+    }
 }
 
 /// Few seeds, in which every kind of mishap begins an episode. As the second one of an episode, a
 /// mishap may have no effect.
 pub fn covering_seeds() -> Vec<u64> {
     let leading = |seed| (seed, generate(seed, Mishap::ALL).leading);
-    let candidates: Vec<(u64, Vec<Mishap>)> = (0..1000).map(leading).collect();
+    let unlinked = (0..1000).filter(|seed| !link::is_linked(*seed));
+    let candidates: Vec<(u64, Vec<Mishap>)> = unlinked.map(leading).collect();
     let mut missing = Mishap::ALL.to_vec();
     let mut seeds = Vec::new();
     while let Some(next) = missing.first() {
@@ -206,11 +212,13 @@ fn generate(seed: u64, allowed: &[Mishap]) -> Generator {
             has_journal: !random.chance(4),
             first_was_alone: random.chance(2),
             has_slow_links: false,
+            link: None,
             workloads,
             steps: Vec::new(),
         },
         random,
         leading: Vec::new(),
+        has_clients: true,
     };
     let mut possible = allowed.to_vec();
     possible.retain(|mishap| mishap.fits(&generator.plan));
@@ -239,6 +247,8 @@ struct Generator {
     random: Random,
     /// The first mishap of each episode.
     leading: Vec<Mishap>,
+    /// Without them, a cluster may lack the topics of the coordinators.
+    has_clients: bool,
 }
 
 impl Generator {
@@ -510,10 +520,10 @@ impl Generator {
 
     fn topic(&mut self) -> Topic {
         let mut topics = self.plan.topics();
-        if self.plan.has(Workload::Transactions) {
+        if self.has_clients && self.plan.has(Workload::Transactions) {
             topics.push(Topic::TransactionState);
         }
-        if self.plan.has(Workload::Group) {
+        if self.has_clients && self.plan.has(Workload::Group) {
             topics.push(Topic::Offsets);
         }
         self.random.pick(&topics)

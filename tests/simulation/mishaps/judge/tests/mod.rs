@@ -1,5 +1,7 @@
 //! Tests the judge with fixed histories: each row of the table, and each kind of violation.
 
+mod link;
+
 use std::time::Duration;
 
 use super::judge;
@@ -31,6 +33,7 @@ fn plan(replicas: usize, flush: Flush) -> Plan {
         has_journal: true,
         first_was_alone: false,
         has_slow_links: false,
+        link: None,
         workloads: Vec::new(),
         steps: Vec::new(),
     }

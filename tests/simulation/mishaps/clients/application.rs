@@ -1,0 +1,54 @@
+//! An application that reads a batch, writes its output, and then commits the offset of its input.
+
+use super::client::{COMMITTED, Client, Isolation};
+use super::groups::commit;
+use super::records::IdempotentProducer;
+use crate::mishaps::history::Register;
+use crate::mishaps::plan::{Partition, Topic};
+use crate::mishaps::wire::{Attempt, Failure};
+use klamm_base::ErrorCode;
+use klamm_base::ids::Offset;
+
+/// Its group.
+pub const APPLICATION: &str = "application";
+
+pub struct Application {
+    /// `None` until it has read the committed offset.
+    position: Option<Offset>,
+    producer: IdempotentProducer,
+}
+
+impl Application {
+    pub fn new() -> Self {
+        Self {
+            position: None,
+            producer: IdempotentProducer::new(Partition(Topic::Output, 0)),
+        }
+    }
+
+    pub async fn round(&mut self, client: &mut Client) -> Attempt<()> {
+        let register = Register::ProcessedOffset;
+        let input = match self.position {
+            Some(position) => position,
+            None => client.look_up_offset(APPLICATION, register).await?.max(0),
+        };
+        self.position = Some(input);
+        let mut next = input;
+        match client
+            .fetch(COMMITTED, Isolation::Committed, &mut next, 1)
+            .await
+        {
+            Ok(_) if next > input => {}
+            // After a loss, it waits for new input, so that its offset never goes back.
+            Ok(_) | Err(Failure::Refused(_, ErrorCode::OffsetOutOfRange)) => return Ok(()),
+            Err(failure) => return Err(failure),
+        }
+        let output = self.producer.write(client).await?;
+        client.recorder.history().outputs.push((input, output));
+        self.position = Some(next);
+        let update = client.begin_update(register, next, None);
+        commit(client, APPLICATION, next).await?;
+        client.end_update(update);
+        Ok(())
+    }
+}
