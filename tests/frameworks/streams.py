@@ -54,9 +54,14 @@ class Shop:
             topics.create(f"{name}.{stem}", PARTITIONS, **config)
         # Write the whole table before the first order, so that every join sees the final table.
         topics.write(f"{name}.customers", self.rows)
-        self.enriched, self.sums = topics.Reader(f"{name}.enriched"), topics.Reader(f"{name}.sums")
         self.written = 0
-        self.instances = []
+        self.use(topics.BOOTSTRAP)
+
+    def use(self, bootstrap: str) -> None:
+        """Continues in this cluster, and reads all results there. No instance may be running."""
+        self.bootstrap, self.instances = bootstrap, []
+        self.enriched = topics.Reader(f"{self.name}.enriched", bootstrap)
+        self.sums = topics.Reader(f"{self.name}.sums", bootstrap)
 
     @staticmethod
     def _rows(chance: random.Random, when: int) -> list:
@@ -66,7 +71,7 @@ class Shop:
         return first + moved + [(f"c{n:03d}", None, when + 2) for n in range(200, 220)]
 
     def add_instance(self, letter: str, is_static: bool = False) -> Program:
-        words = (topics.BOOTSTRAP, self.name, self.guarantee, self.state(letter), self.protocol)
+        words = (self.bootstrap, self.name, self.guarantee, self.state(letter), self.protocol)
         words += (letter,) if is_static else ()
         name = f"{self.name}-{letter}"
         self.instances.append(Program(name, "klamm.frameworks.Orders", *words, jars=self.jars))
@@ -81,6 +86,7 @@ class Shop:
         topics.write(
             f"{self.name}.orders",
             [(key, f"{customer},{amount}", when) for key, customer, amount, when in some],
+            self.bootstrap,
         )
         self.written = upto
 
@@ -133,11 +139,13 @@ class Shop:
 
     def check(self) -> None:
         """Checks the final results. The instances must have stopped."""
-        names = topics.names()
+        names = topics.names(self.bootstrap)
         inner = sorted(name for name in names if name.startswith(f"{self.name}-"))
         kinds = Counter(name.rsplit("-", 1)[1] for name in inner)
         equal({"changelog": 2, "repartition": 2}, dict(kinds), "internal topics")
-        topics.settled(f"{self.name}.enriched", f"{self.name}.sums", *inner)
+        topics.settled(
+            f"{self.name}.enriched", f"{self.name}.sums", *inner, bootstrap=self.bootstrap
+        )
         joined, windows = self.expected()
         seen = Counter((record.key, record.value) for record in self.enriched.read())
         equal(set(), set(joined.items()) - set(seen), "orders lost")
