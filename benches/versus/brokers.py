@@ -251,8 +251,13 @@ def installed(program, package):
 def fetch_kafka(here, cache):
     """The folder with Kafka's jars, fetched by coordinates once."""
     lib = cache / f"kafka-and-tools-{KAFKA_VERSION}"
+    return fetch_jars(f"Kafka {KAFKA_VERSION}", here / "pom.xml", lib)
+
+
+def fetch_jars(what: str, pom: Path, lib: Path) -> Path:
+    """Fills the folder `lib` with the dependencies of `pom`, unless it has them."""
     if not (lib / "complete").exists():
-        print(f"fetching Kafka {KAFKA_VERSION}", flush=True)
+        print(f"fetching {what}", flush=True)
         shutil.rmtree(lib, ignore_errors=True)
         subprocess.run(
             [
@@ -260,7 +265,7 @@ def fetch_kafka(here, cache):
                 "-q",
                 "-B",
                 "-f",
-                str(here / "pom.xml"),
+                str(pom),
                 "dependency:copy-dependencies",
                 f"-DoutputDirectory={lib}",
             ],
