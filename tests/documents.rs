@@ -278,6 +278,11 @@ fn commands_of_coming_from_kafka_work() {
 }
 
 #[test]
+fn commands_of_links_work() {
+    read_through("docs/links.md");
+}
+
+#[test]
 fn commands_of_guarantees_work() {
     read_through("docs/guarantees.md");
 }

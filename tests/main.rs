@@ -17,6 +17,7 @@ mod every_api;
 mod http;
 mod inside_nodes;
 mod librdkafka;
+mod links;
 mod metrics;
 mod protocol;
 mod quotas;

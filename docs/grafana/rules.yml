@@ -162,3 +162,34 @@ groups:
         annotations:
           summary: "{{ $labels.consumergroup }} is {{ $value }} records behind on {{ $labels.topic }}, and the lag grows"
           description: Its members are down, stuck or too few. Replace the limit of 10,000 with one that fits your groups.
+
+      - alert: KlammLinkStopped
+        expr: klamm_link_stopped_partitions > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "link {{ $labels.link }} has stopped {{ $value }} partitions on {{ $labels.instance }}"
+          description: They keep their records, but get no new ones. klamm link status says why.
+
+      - alert: KlammLinkBehind
+        expr: max by (job, link) (klamm_link_lag_seconds or klamm_link_offsets_age_seconds) > 300
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "link {{ $labels.link }} is {{ $value | humanizeDuration }} behind its source"
+          description: The loss of the source would lose these records, or the offsets of groups. It also fires during a long first copy. Replace the limit of five minutes with yours.
+
+      - alert: KlammLinkPaused
+        expr: max by (job, link) (klamm_link_paused) > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "link {{ $labels.link }} is paused"
+          description: It copies nothing until klamm link alter --resume.
+
+      - alert: KlammLinkLateRecords
+        expr: klamm_link_late_records > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "the source of link {{ $labels.link }} got {{ $value }} records after the promotion"
+          description: A producer still writes to the source. This cluster lacks these records.

@@ -33,6 +33,11 @@ tests:
       - { series: 'klamm_request_duration_seconds_bucket{job="klamm",instance="a",request="Produce",le="+Inf"}', values: '0+100x120' }
       - { series: 'klamm_log_flush_duration_seconds_bucket{job="klamm",instance="a",logDirectory="/d",le="0.001024"}', values: '0+100x120' }
       - { series: 'klamm_log_flush_duration_seconds_bucket{job="klamm",instance="a",logDirectory="/d",le="+Inf"}', values: '0+100x120' }
+      - { series: 'klamm_link_stopped_partitions{job="klamm",instance="a",link="old"}', values: '0x120' }
+      - { series: 'klamm_link_lag_seconds{job="klamm",instance="a",link="old",topic="t"}', values: '0x120' }
+      - { series: 'klamm_link_offsets_age_seconds{job="klamm",instance="a",link="old"}', values: '1x120' }
+      - { series: 'klamm_link_paused{job="klamm",instance="a",link="old"}', values: '0x120' }
+      - { series: 'klamm_link_late_records{job="klamm",instance="a",link="old"}', values: '0x120' }
     promql_expr_test:
       - expr: count(ALERTS)
         eval_time: 2h
@@ -67,6 +72,11 @@ tests:
       - { series: 'klamm_log_flush_duration_seconds_bucket{job="klamm",instance="a",logDirectory="/d",le="1.048576"}', values: '0x120' }
       - { series: 'klamm_log_flush_duration_seconds_bucket{job="klamm",instance="a",logDirectory="/d",le="2.097152"}', values: '0+100x120' }
       - { series: 'klamm_log_flush_duration_seconds_bucket{job="klamm",instance="a",logDirectory="/d",le="+Inf"}', values: '0+100x120' }
+      - { series: 'klamm_link_stopped_partitions{job="klamm",instance="a",link="old"}', values: '1x120' }
+      - { series: 'klamm_link_lag_seconds{job="klamm",instance="a",link="old",topic="t"}', values: '0x120' }
+      - { series: 'klamm_link_offsets_age_seconds{job="klamm",instance="a",link="old"}', values: '900x120' }
+      - { series: 'klamm_link_paused{job="klamm",instance="a",link="old"}', values: '1x120' }
+      - { series: 'klamm_link_late_records{job="klamm",instance="a",link="old"}', values: '5x120' }
     promql_expr_test:
       - expr: sort_desc(count by (alertname) (ALERTS{alertstate="firing"}))
         eval_time: 2h
@@ -91,3 +101,7 @@ tests:
           - { labels: '{alertname="KlammErrorsLogged"}', value: 1 }
           - { labels: '{alertname="KlammMetadataBehind"}', value: 1 }
           - { labels: '{alertname="KlammGroupFallsBehind"}', value: 1 }
+          - { labels: '{alertname="KlammLinkStopped"}', value: 1 }
+          - { labels: '{alertname="KlammLinkBehind"}', value: 1 }
+          - { labels: '{alertname="KlammLinkPaused"}', value: 1 }
+          - { labels: '{alertname="KlammLinkLateRecords"}', value: 1 }

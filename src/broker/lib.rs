@@ -7,6 +7,7 @@ pub mod client_metrics;
 pub mod cluster_view;
 pub mod delivery;
 pub mod front;
+pub mod links;
 pub mod membership;
 pub mod replication;
 pub mod server;

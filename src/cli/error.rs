@@ -226,7 +226,7 @@ fn refusal_tip(code: ErrorCode) -> Option<&'static str> {
         }
         TopicDeletionDisabled => "set delete.topic.enable=true on the brokers",
         PolicyViolation => {
-            "'klamm config describe --topic TOPIC --all' shows the configuration of the topic"
+            "'klamm config describe --topic TOPIC --all' shows the configuration of the topic, and 'klamm link list' the links, whose mirrors are read-only"
         }
         _ => return None,
     })

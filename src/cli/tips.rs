@@ -258,6 +258,7 @@ fn on_cluster(command: &str) -> &'static str {
         "config alter" | "quota set" | "quota remove" => "alter-configs",
         "config describe" | "quota list" => "describe-configs",
         "acl list" | "acl why" | "user list" => "describe",
+        "link create" | "link alter" | "link promote" | "link delete" => "alter",
         _ if moves_or_votes(command) => "alter",
         _ if [
             "acl ",

@@ -30,8 +30,12 @@ pub async fn users(
     names: Option<&[String]>,
 ) -> Result<BTreeMap<String, Mechanisms>, ClientError> {
     let name = |name: &String| UserName::default().with_name(StrBytes::from_string(name.clone()));
-    let request = DescribeUserScramCredentialsRequest::default()
-        .with_users(names.map(|names| names.iter().map(name).collect()));
+    if names.is_some_and(<[String]>::is_empty) {
+        return Ok(BTreeMap::new());
+    }
+    // No names mean all users. For null, Kafka 4.4.0 sends no response to a client without the right.
+    let names = names.unwrap_or_default().iter().map(name);
+    let request = DescribeUserScramCredentialsRequest::default().with_users(Some(names.collect()));
     let response = client.retrying(|| client.send_any(&request)).await?;
     let failed = |subject: String, code: i16, message: Option<&str>| {
         let code = ErrorCode::try_from_code(code)?;
@@ -104,8 +108,31 @@ pub async fn delete(
     .await
 }
 
-/// Changes the credentials of one user.
+/// Changes the credentials of one user. Kafka takes only one change of a user in a request.
 async fn alter(
+    client: &Client,
+    request: AlterUserScramCredentialsRequest,
+) -> Result<(), ClientError> {
+    match alter_at_once(client, request.clone()).await {
+        Err(error) if error.code() == Some(ErrorCode::DuplicateResource) => {}
+        result => return result,
+    }
+    let one = AlterUserScramCredentialsRequest::default;
+    let upsertions = request
+        .upsertions
+        .into_iter()
+        .map(|it| one().with_upsertions(vec![it]));
+    let deletions = request
+        .deletions
+        .into_iter()
+        .map(|it| one().with_deletions(vec![it]));
+    for request in upsertions.chain(deletions) {
+        alter_at_once(client, request).await?;
+    }
+    Ok(())
+}
+
+async fn alter_at_once(
     client: &Client,
     request: AlterUserScramCredentialsRequest,
 ) -> Result<(), ClientError> {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::future::{join, join_all};
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::settings::plain;
 use crate::state::{Console, compute};
@@ -17,9 +17,11 @@ use klamm_broker::Broker;
 use klamm_client::Client;
 use klamm_client::bounds::{Bounds, known_bounds};
 use klamm_client::cluster::{Topics, topic_name};
+use klamm_client::link::status::MirrorStatus;
 use klamm_client::log_dirs::{Dir, dirs_of};
 use klamm_client::metadata::Topic;
 use klamm_client::topics::{self, OwnTopics};
+use klamm_protocol::links::DescribeLinksRequest;
 use klamm_web::{Error, Request, Response, response};
 
 /// Most topics in one request for sizes.
@@ -33,6 +35,8 @@ struct Row<'a> {
     replicas: usize,
     under_replicated: usize,
     leaderless: usize,
+    /// The link that copies it.
+    link: Option<&'a str>,
 }
 
 /// Whether the cluster itself keeps its state in the topic.
@@ -57,6 +61,7 @@ pub async fn list(_: Arc<Console>, request: Request) -> Result<Response, Error> 
                 replicas: all().next().map_or(0, |it| it.settled_replicas()),
                 under_replicated: all().filter(|it| it.is_under_replicated()).count(),
                 leaderless: all().filter(|it| !it.has_leader()).count(),
+                link: image.active_mirror(&topic.name).map(|it| &*it.link),
             }
         });
         response::json(&rows.collect::<Vec<_>>())
@@ -127,7 +132,33 @@ pub async fn describe(console: Arc<Console>, request: Request) -> Result<Respons
         "internal": is_own(console.node.broker(), name),
         "rights": rights.map(|it| it.name()).collect::<Vec<_>>(),
         "partitions": partitions.collect::<Vec<_>>(),
+        "mirror": mirror(&console, caller.client(), name).await,
     })))
+}
+
+/// `None` unless a link copies the topic. The lag needs the right to describe the cluster.
+async fn mirror(console: &Console, client: &Client, topic: &str) -> Option<Value> {
+    let (link, forwards_writes) = {
+        let image = console.node.broker().metadata.image();
+        let link = &image.active_mirror(topic)?.link;
+        (link.to_string(), image.links().get(link)?.forwards_writes)
+    };
+    let request = DescribeLinksRequest {
+        link: Some(link.clone()),
+        topics: vec![topic.replace('.', r"\.")],
+        ..DescribeLinksRequest::default()
+    };
+    let described = client.describe_links(&request).await.ok();
+    let status = described.and_then(|it| Some(MirrorStatus::of(it.links.first()?.topics.first()?)));
+    let status = status.as_ref();
+    let known = status.filter(|it| it.partitions.iter().any(|it| it.lag.is_some()));
+    Some(json!({
+        "link": link,
+        "forwards_writes": forwards_writes,
+        "lag": known.map(|it| it.lag),
+        "lag_seconds": known.map(|it| it.lag_seconds),
+        "stopped_partitions": status.map(|it| it.stopped_partitions),
+    }))
 }
 
 pub fn partitions_of(topic: &Topic) -> Vec<TopicPartition> {

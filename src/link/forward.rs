@@ -17,7 +17,7 @@ use crate::source::{self, SourceError};
 use crate::{Links, Running};
 use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId, TopicId};
-use klamm_broker::front::{Forward, ForwardedBatch, StoredAtSource};
+use klamm_broker::links::{Forward, ForwardedBatch, StoredAtSource};
 use klamm_client::Client;
 use klamm_client::cluster::{Topics, topic_name};
 use klamm_client::metadata::Topic;

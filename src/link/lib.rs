@@ -29,7 +29,7 @@ use klamm_base::ids::TopicId;
 use klamm_base::metadata::MetadataImage;
 use klamm_base::metadata::links::Link;
 use klamm_broker::server::shared::Shared;
-use klamm_broker::{Broker, front};
+use klamm_broker::{Broker, links};
 use klamm_client::Client;
 use klamm_client::cluster::Inside;
 use klamm_network::connection::ClientOptions;
@@ -52,6 +52,8 @@ pub struct Links {
 struct Running {
     name: Arc<str>,
     link: Arc<Link>,
+    /// `None` if this node cannot compile the patterns.
+    topics: Option<selection::Selection>,
     /// An error if this node cannot use the login.
     source: Result<Client, String>,
     reports: mpsc::Sender<oneshot::Sender<CopyReport>>,
@@ -79,11 +81,11 @@ impl Links {
         links
     }
 
-    fn entrances(self: &Arc<Self>, shared: &Shared) -> front::Links {
+    fn entrances(self: &Arc<Self>, shared: &Shared) -> links::Links {
         let stopping = ErrorCode::NotController.code();
-        let [alter, describe, forward] = [(); 3].map(|()| Arc::downgrade(self));
+        let [alter, describe, claimant, forward] = [(); 4].map(|()| Arc::downgrade(self));
         let (tasks, stop) = (shared.connections.clone(), shared.stop.clone());
-        front::Links {
+        links::Links {
             alter: Box::new(move |controller, request| {
                 let links = alter.upgrade();
                 Box::pin(async move {
@@ -108,6 +110,7 @@ impl Links {
                     }
                 })
             }),
+            claimant: Box::new(move |topic| claimant.upgrade()?.claimant(topic)),
             open_forwarding: Box::new(move || {
                 let (queue, queued) = mpsc::channel(forward::QUEUED_REQUESTS);
                 if let Some(links) = forward.upgrade() {
@@ -154,6 +157,7 @@ impl Links {
         let running = Arc::new(Running {
             name: name.clone(),
             link: link.clone(),
+            topics: selection::Selection::of_topics(&link.topics).ok(),
             source: source::client(name, link),
             reports,
             stopped: Mutex::default(),
@@ -168,6 +172,18 @@ impl Links {
             spawn(shared, stop, sync::run(self.clone(), running.clone()));
         }
         running
+    }
+
+    fn claimant(&self, topic: &str) -> Option<Arc<str>> {
+        let image: Arc<MetadataImage> = self.broker.metadata.image().clone();
+        let (name, _) = image.links().all().iter().find(|(name, link)| {
+            let selects =
+                |running: Arc<Running>| running.topics.as_ref().is_some_and(|it| it.test()(topic));
+            let has_ended =
+                link.is_closing && image.topics_of_link(name).all(|(_, it)| it.is_promoted());
+            !has_ended && self.running(name).is_some_and(selects)
+        })?;
+        Some(name.clone())
     }
 
     fn running(&self, name: &str) -> Option<Arc<Running>> {

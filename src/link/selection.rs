@@ -17,6 +17,12 @@ pub struct Selection {
 impl Selection {
     /// Leaves out names that begin with `__`: each cluster has its own internal topics.
     pub fn of_topics(patterns: &Patterns) -> Result<Self, String> {
+        let mut all = patterns.included.iter().chain(&patterns.excluded);
+        if let Some(list) = all.find(|it| it.contains(',') && !it.contains('{')) {
+            return Err(format!(
+                "{list:?} has a comma, and no name of a topic has. Separate patterns with spaces."
+            ));
+        }
         Self::new(patterns, Alphabet::Ascii, true)
     }
 
@@ -72,7 +78,7 @@ fn any_of(patterns: &[String], alphabet: Alphabet) -> Result<Option<Pattern>, St
             format!("{pattern:?} is no regular expression: {why}. All names match '.*', and those that begin with orders match 'orders.*'.")
         })?;
     }
-    let alternatives: Vec<String> = patterns.iter().map(|it| format!("(?:{it})")).collect();
+    let alternatives: Vec<String> = patterns.iter().map(|it| format!("(?s:{it})")).collect();
     let joined = (!patterns.is_empty()).then(|| Pattern::new(&alternatives.join("|"), alphabet));
     joined
         .transpose()
@@ -106,7 +112,8 @@ mod tests {
             names.map(topics.test()),
             [true, false, true, false, false, true, false]
         );
-        assert!(Selection::of_groups(&chosen).unwrap().test()("__group"));
+        assert!(Selection::of_groups(&chosen).unwrap().test()("__a\ngroup"));
+        assert!(Selection::of_topics(&patterns(&["a,b"], &[])).is_err());
         assert!(
             Selection::of_topics(&patterns(&["*"], &[]))
                 .err()

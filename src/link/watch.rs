@@ -14,7 +14,8 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const STOPPED: &str = "link-partition-stopped";
 const WAITING: &str = "link-partition-waits";
 /// The notes that need a person.
-const URGENT_NOTES: [&str; 3] = [
+const URGENT_NOTES: [&str; 4] = [
+    note::PROMOTION_WAITS,
     note::SOURCE_UNREACHABLE,
     note::TOPIC_NOT_COPIED,
     note::LATE_RECORDS,
@@ -120,6 +121,7 @@ impl Links {
             let own = own.map(|why| format!("Node {} cannot use link {link}: {why}.", self.broker.id));
             let noted = notes.iter().find(|it| it.kind == kind).map(|first| match kind {
                 note::TOPIC_NOT_COPIED => format!("Link {link} cannot copy some topics of its source."),
+                note::PROMOTION_WAITS => format!("The promotion of link {link} waits, and its topics accept no records. `klamm link promote {link} --cancel` ends that."),
                 note::LATE_RECORDS => format!("The source of link {link} has records that were written after the promotion."),
                 _ => first.text.clone(),
             });

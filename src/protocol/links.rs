@@ -35,6 +35,8 @@ pub enum Action {
     Follow = 6,
     /// Only for ChangeLinks.
     CompletePromotion = 7,
+    /// From the leader of stopped partitions. Only for ChangeLinks.
+    StoreStops = 8,
 }
 
 impl Action {
@@ -49,6 +51,7 @@ impl Action {
             ForcePromotion,
             Follow,
             CompletePromotion,
+            StoreStops,
         ];
         all.into_iter().find(|action| *action as i8 == code)
     }
@@ -197,6 +200,13 @@ fields! {
         verdict: Option<GroupVerdict>,
     }
 
+    /// See `StoredStop`.
+    PartitionStop {
+        partition: i32,
+        diverged_at: i64,
+        missed_tombstones: bool,
+    }
+
     MirrorChange {
         name: String,
         /// The id here; nil for a topic to create.
@@ -208,6 +218,7 @@ fields! {
         ends: Vec<i64>,
         /// For `CompletePromotion`: the attempt that was checked.
         since_ms: i64,
+        stops: Vec<PartitionStop>,
     }
 
     ChangeLinksRequest {

@@ -13,7 +13,7 @@ mod data_requests;
 mod dead_letters;
 mod group_requests;
 mod recorded;
-mod rights;
+pub mod rights;
 mod row;
 mod share_requests;
 mod topic_requests;

@@ -162,3 +162,21 @@ fn one_value_for_the_cluster_ends_a_difference_of_defaults() {
     follow(&cluster, 0, "Nodes have different defaults");
     cluster.wait_for_status("everything works, and would without any one");
 }
+
+#[test]
+fn second_site_takes_over() {
+    let (mut first, second) = (Cluster::start(1, &[]), Cluster::start(3, &[]));
+    first.runs(&format!("topic create {TOPIC}"));
+    first.write(TOPIC, 100);
+    second.runs(&format!(
+        "link create first --from {} --topics .*",
+        first.bootstrap()
+    ));
+    second.wait_for_records(TOPIC, 100);
+    first.nodes[0].kill();
+    let said = follow(&second, 0, "A site is lost");
+    assert!(said.contains("Promoted 1 topic"), "{said}");
+    second.write(TOPIC, 20);
+    second.wait_for_records(TOPIC, 120);
+    second.assert_replicas_are_equal(TOPIC);
+}

@@ -2,6 +2,7 @@
 
 import "./messages.js";
 import "./topics.js";
+import "./links.js";
 import "./groups.js";
 import "./schemas.js";
 import "./produce.js";

@@ -61,6 +61,57 @@ proptest! {
     }
 }
 
+/// The same for the responses that links check.
+struct WalkResponses {
+    seed: u64,
+    apis: usize,
+}
+
+impl Visit for WalkResponses {
+    fn visit<R>(&mut self)
+    where
+        R: ApiRequest + Debug + PartialEq,
+        R::Response: Debug + Default + PartialEq,
+    {
+        let is_unknown = |version| {
+            matches!(
+                shape::check_response(R::KEY, version, &[]),
+                Err(ShapeError::Unsupported { .. })
+            )
+        };
+        if versions::<R>().all(is_unknown) {
+            return;
+        }
+        self.apis += 1;
+        for version in versions::<R>() {
+            let response: R::Response = dream(self.seed ^ version as u64, version);
+            let body = encode(&response, version);
+            match shape::check_response(R::KEY, version, &body) {
+                // The decoder takes null names of topics in all versions, and Kafka only from 12 on.
+                Err(ShapeError::Null { .. })
+                    if R::KEY == ApiKey::Metadata as i16 && version < 12 => {}
+                walked => assert_eq!(
+                    walked.map(|it| it.len),
+                    Ok(body.len()),
+                    "key {} version {version}: {response:?}",
+                    R::KEY
+                ),
+            }
+        }
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 128, failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn every_response_of_a_source_is_walked_to_its_end(seed: u64) {
+        let mut walk = WalkResponses { seed, apis: 0 };
+        visit_every_request(&mut walk);
+        assert_eq!(walk.apis, 15);
+    }
+}
+
 /// The versions of a row are those at which the request decodes and the response encodes.
 struct Rows;
 

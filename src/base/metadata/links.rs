@@ -56,11 +56,35 @@ pub struct MirrorTopic {
     /// End offsets at the source, by partition: at the beginning, or else at the promotion. Empty after a
     /// forced promotion.
     pub ends: Vec<Offset>,
+    /// By partition.
+    pub stops: BTreeMap<i32, StoredStop>,
+}
+
+/// Why a partition has stopped, where its next leader may be unable to find that out again.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct StoredStop {
+    /// The log end when the source was found to lack copied records, or 0. A longer log has agreed since.
+    pub diverged_at: Offset,
+    pub missed_tombstones: bool,
+}
+
+impl StoredStop {
+    #[must_use]
+    pub fn and(self, other: Self) -> Self {
+        Self {
+            diverged_at: self.diverged_at.max(other.diverged_at),
+            missed_tombstones: self.missed_tombstones || other.missed_tombstones,
+        }
+    }
 }
 
 impl MirrorTopic {
     pub fn is_promoted(&self) -> bool {
         self.state == MirrorState::Promoted
+    }
+
+    pub fn stop_of(&self, partition: i32) -> StoredStop {
+        self.stops.get(&partition).copied().unwrap_or_default()
     }
 
     pub fn end_of(&self, partition: i32) -> Option<Offset> {

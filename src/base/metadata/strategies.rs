@@ -503,14 +503,22 @@ fn any_mirror() -> impl Strategy<Value = Arc<MirrorTopic>> {
             .prop_map(|(since_ms, quiet_ms)| MirrorState::Promoting { since_ms, quiet_ms }),
         Just(MirrorState::Promoted),
     ];
-    (any_text(), state, any::<(u128, i64, Vec<i64>)>()).prop_map(
-        |(link, state, (id, began_ms, ends))| {
+    let stop = any::<(i64, bool)>().prop_map(|(diverged_at, missed_tombstones)| {
+        super::links::StoredStop {
+            diverged_at,
+            missed_tombstones,
+        }
+    });
+    let stops = proptest::collection::btree_map(any::<i32>(), stop, 0..3);
+    (any_text(), state, any::<(u128, i64, Vec<i64>)>(), stops).prop_map(
+        |(link, state, (id, began_ms, ends), stops)| {
             Arc::new(MirrorTopic {
                 link,
                 source_id: Uuid::from_u128(id),
                 began_ms,
                 state,
                 ends,
+                stops,
             })
         },
     )

@@ -15,7 +15,7 @@ use super::login::Login;
 use super::rejected_batches::RejectedBatches;
 use crate::Broker;
 use crate::cluster_view::endpoints::reached_at;
-use crate::front::Forward;
+use crate::links::Forward;
 use klamm_base::config::def::tls::TlsConfig;
 use klamm_base::events::Actor;
 use klamm_base::ids::BrokerId;

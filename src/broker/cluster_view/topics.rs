@@ -42,12 +42,21 @@ impl Broker {
             let refused = |name| (name, ErrorCode::LeaderNotAvailable);
             return names.into_iter().map(refused).collect();
         }
+        let (claimed, names): (Vec<Arc<str>>, Vec<Arc<str>>) = names
+            .into_iter()
+            .partition(|name| self.claimant(name).is_some());
+        let claimed = claimed
+            .into_iter()
+            .map(|name| (name, ErrorCode::UnknownTopicOrPartition));
+        if names.is_empty() {
+            return claimed.collect();
+        }
         let topics = names.iter().map(|name| self.missing_topic(name)).collect();
         let request = CreateTopicsRequest::default()
             .with_topics(topics)
             .with_timeout_ms(TIMEOUT_MS);
         let is_forming = self.metadata.image().unregistered_nodes() > 0;
-        let failed = match controller.create_topics(request).await {
+        let failed: Vec<(Arc<str>, ErrorCode)> = match controller.create_topics(request).await {
             Ok(response) => {
                 let failed = response.topics.into_iter().filter_map(|topic| {
                     let code = match ErrorCode::try_from_code(topic.error_code)? {
@@ -69,7 +78,12 @@ impl Broker {
                 .collect(),
         };
         self.catch_up().await;
-        failed
+        claimed.chain(failed).collect()
+    }
+
+    /// See [`Links::claimant`](crate::links::Links::claimant).
+    pub fn claimant(&self, topic: &str) -> Option<Arc<str>> {
+        (self.front.links.get()?.claimant)(topic)
     }
 
     /// Waits until this broker has applied every decision that it has received an answer for.

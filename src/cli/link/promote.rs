@@ -6,9 +6,9 @@ use clap::Args;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use super::requests::{POLL, alter, describe, request, shortened, span, with_notes};
+use super::requests::{POLL, alter, describe, left_behind, request, shortened, span, with_notes};
 use crate::error::{CliError, Result};
-use crate::output::{Format, lines, note};
+use crate::output::{Format, lines, note, report};
 use crate::{runtime, when};
 use klamm_client::Client;
 use klamm_client::link::status::LinkStatus;
@@ -51,6 +51,9 @@ pub struct Promote {
     /// Do not ask the source; records that are not copied yet are lost
     #[arg(long, conflicts_with_all = ["quiet_for", "max_wait"])]
     force: bool,
+    /// End a promotion whose command was killed; its topics are mirrors again
+    #[arg(long, conflicts_with_all = ["quiet_for", "max_wait", "force", "dry_run"])]
+    cancel: bool,
     /// Show what would be promoted; change nothing
     #[arg(long)]
     dry_run: bool,
@@ -65,6 +68,12 @@ struct Promoted {
     /// With `forced`: every partition, as it was just before.
     partitions: Vec<Loss>,
     offsets_age_seconds: Option<f64>,
+}
+
+#[derive(Serialize)]
+struct Cancelled<'a> {
+    link: &'a str,
+    topics: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -94,8 +103,27 @@ impl Promote {
             .iter()
             .filter(|it| !it.is_promoted())
             .collect();
-        if !self.force {
+        if self.cancel {
+            return self.cancel(client, format, &mirrors).await;
+        }
+        let is_whole = self.topics.is_empty() && !mirrors.is_empty();
+        let missing = if is_whole {
+            left_behind(&before)
+        } else {
+            Vec::new()
+        };
+        if self.force {
+            missing
+                .iter()
+                .for_each(|it| note(format!("warning: {}", it.text)));
+        } else if missing.is_empty() {
             self.check(&mirrors)?;
+        } else {
+            return Err(with_notes(
+                "topics of the source are not copied, so nothing was promoted".into(),
+                &missing,
+                None,
+            ));
         }
         let action = if self.force {
             Action::ForcePromotion
@@ -110,7 +138,21 @@ impl Promote {
                 "Waiting until the source has had no new record for {}. Producers can move now.",
                 span(self.quiet_for.as_secs_f64())
             ));
-            self.complete(client, &topics).await?;
+            let after = self.complete(client, &topics).await?;
+            // The source may have got topics meanwhile.
+            let is_new = |name: &String| {
+                before
+                    .topics
+                    .binary_search_by(|it| it.name.cmp(name))
+                    .is_err()
+            };
+            let promoted = after
+                .topics
+                .into_iter()
+                .filter(DescribedMirror::is_promoted);
+            topics.extend(promoted.map(|it| it.name).filter(is_new));
+            topics.sort();
+            topics.dedup();
         }
         let promoted = Promoted {
             link: self.name.clone(),
@@ -125,6 +167,36 @@ impl Promote {
             offsets_age_seconds: LinkStatus::of(&before).offsets_age_seconds,
         };
         format.print(&promoted, || lines(&promoted.lines()))
+    }
+
+    async fn cancel(
+        &self,
+        client: &Client,
+        format: Format,
+        mirrors: &[&DescribedMirror],
+    ) -> Result {
+        alter(client, &self.request(Action::CancelPromotion)).await?;
+        let after = describe(client, &self.name, &self.topics).await?;
+        let was_promoting = |name: &String| {
+            mirrors
+                .binary_search_by(|it| it.name.cmp(name))
+                .is_ok_and(|at| mirrors[at].state == "promoting")
+        };
+        let topics = after
+            .topics
+            .into_iter()
+            .filter(|it| !it.is_promoted())
+            .map(|it| it.name);
+        let cancelled = Cancelled {
+            link: &self.name,
+            topics: topics.filter(was_promoting).collect(),
+        };
+        format.print(&cancelled, || {
+            format!(
+                "Cancelled the promotion of {}.\n",
+                plural(cancelled.topics.len() as i64, "topic")
+            )
+        })
     }
 
     fn request(&self, action: Action) -> AlterLinksRequest {
@@ -161,23 +233,30 @@ impl Promote {
     }
 
     /// Waits for the promotion, and cancels it after a timeout, an interrupt or an error.
-    async fn complete(&self, client: &Client, topics: &[String]) -> Result {
+    async fn complete(&self, client: &Client, topics: &[String]) -> Result<DescribedLink> {
         let mut notes = Vec::new();
-        let failure = match runtime::unless_interrupted(self.wait(client, topics, &mut notes)).await {
-            Ok(true) => return Ok(()),
-            Ok(false) => with_notes(
-                "the promotion was not completed, so the topics are mirrors again".into(),
-                &notes,
-                Some("stop or move the producers of the source, and try again; if the source is lost, use --force".into()),
-            ),
-            Err(error) => error,
+        let error = match runtime::unless_interrupted(self.wait(client, topics, &mut notes)).await {
+            Ok(Some(link)) => return Ok(link),
+            other => other.err(),
         };
         match alter(client, &self.request(Action::CancelPromotion)).await {
-            // It was completed at the last moment.
-            Ok(_) if is_complete(&describe(client, &self.name, &self.topics).await?, topics) => {
-                Ok(())
+            Ok(_) => {
+                let link = describe(client, &self.name, &self.topics).await?;
+                // It may have been completed at the last moment.
+                if is_complete(&link, topics) {
+                    return Ok(link);
+                }
+                let tip = "try again when the cause is gone, or with a longer --max-wait; --force is only for a lost source";
+                let failure = with_notes(
+                    "the promotion was not completed, so the topics are mirrors again".into(),
+                    &notes,
+                    Some(tip.into()),
+                );
+                if error.is_some() {
+                    report(&failure);
+                }
+                Err(error.unwrap_or(failure))
             }
-            Ok(_) => Err(failure),
             Err(error) => Err(CliError::failed_with_tip(
                 format!(
                     "the promotion could not be cancelled, and completes when the source is quiet: {error}"
@@ -187,19 +266,19 @@ impl Promote {
         }
     }
 
-    /// Returns whether the promotion is complete. `notes` gets the last reasons why it is not.
+    /// Returns the link if the promotion is complete. `notes` gets the last reasons why it is not.
     async fn wait(
         &self,
         client: &Client,
         topics: &[String],
         notes: &mut Vec<Note>,
-    ) -> Result<bool> {
+    ) -> Result<Option<DescribedLink>> {
         let began = Instant::now();
         while began.elapsed() < self.quiet_for + self.max_wait {
             sleep(POLL).await;
             let link = describe(client, &self.name, &self.topics).await?;
             if is_complete(&link, topics) {
-                return Ok(true);
+                return Ok(Some(link));
             }
             if began.elapsed() > PROPAGATION && link.topics.iter().all(|it| it.state != "promoting")
             {
@@ -218,7 +297,7 @@ impl Promote {
                 *notes = waits;
             }
         }
-        Ok(false)
+        Ok(None)
     }
 }
 
@@ -257,7 +336,7 @@ fn losses(topic: &DescribedMirror) -> impl Iterator<Item = Loss> {
 impl Promoted {
     fn lines(&self) -> Vec<String> {
         if self.topics.is_empty() {
-            return vec![format!("Link {} has no such mirrors left.", self.link)];
+            return vec![format!("Link {} has nothing left to promote.", self.link)];
         }
         let verb = if self.dry_run {
             "Would promote"
@@ -278,7 +357,7 @@ impl Promoted {
             } else {
                 self.topics.clone()
             };
-            lines.push("Records that still reach the source would be missing here. This rule at the source prevents that:".into());
+            lines.push("Records that still reach the source would be missing here. A source with ACLs rejects them with this rule, which you must remove to go back:".into());
             lines.push(format!(
                 "  kafka-acls.sh --bootstrap-server SOURCE --add --deny-principal 'User:*' --operation Write --topic {}",
                 topics.join(" --topic ")

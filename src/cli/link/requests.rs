@@ -8,7 +8,7 @@ use klamm_client::Client;
 use klamm_network::connection::ClientError;
 use klamm_protocol::links::{
     Action, AlterLinksRequest, AlterLinksResponse, DescribeLinksRequest, DescribeLinksResponse,
-    DescribedLink, Note,
+    DescribedLink, Note, note,
 };
 
 /// Between two looks at a link while a command waits.
@@ -57,7 +57,21 @@ pub async fn describe(client: &Client, link: &str, topics: &[String]) -> Result<
         ..DescribeLinksRequest::default()
     };
     let described = ask(client, &request).await?.links.pop();
-    described.ok_or_else(|| CliError::failed(format!("link {link} was deleted")))
+    let described =
+        described.ok_or_else(|| CliError::failed(format!("link {link} was deleted")))?;
+    if described.topics.is_empty() && !topics.is_empty() {
+        return Err(CliError::failed(format!("no topic of link {link} matches")));
+    }
+    Ok(described)
+}
+
+/// About the topics of the source that match the link, and have no mirror.
+pub fn left_behind(link: &DescribedLink) -> Vec<Note> {
+    let notes = link
+        .notes
+        .iter()
+        .filter(|it| it.kind == note::TOPIC_NOT_COPIED);
+    notes.cloned().collect()
 }
 
 pub fn with_notes(message: String, notes: &[Note], tip: Option<String>) -> CliError {

@@ -229,19 +229,33 @@ async fn change(
 
 impl Changed {
     fn summary(&self) -> String {
-        let partitions: i64 = self.topics.iter().map(|it| i64::from(it.partitions)).sum();
-        let bytes: Option<i64> = self.topics.iter().map(|it| it.bytes).sum();
-        let adopted = self.topics.iter().filter(|it| it.adopted).count();
-        let mut text = format!(
-            "It {} {} with {}{}",
-            if self.dry_run { "would copy" } else { "copies" },
-            plural(self.topics.len() as i64, "new topic"),
-            plural(partitions, "partition"),
-            bytes.map_or(String::new(), |bytes| format!(" and {}", size(bytes))),
-        );
-        if adopted > 0 {
-            text += &format!(", of which it adopts {}", plural(adopted as i64, "topic"));
+        let (adopted, new): (Vec<&NewTopic>, Vec<&NewTopic>) =
+            self.topics.iter().partition(|it| it.adopted);
+        let [copies, adopts] = if self.dry_run {
+            ["would copy", "would adopt"]
+        } else {
+            ["copies", "adopts"]
+        };
+        let mut parts = Vec::new();
+        if !new.is_empty() {
+            let bytes: Option<i64> = new.iter().map(|it| it.bytes).sum();
+            parts.push(format!(
+                "{copies} {} with {}{}",
+                plural(new.len() as i64, "new topic"),
+                plural(
+                    new.iter().map(|it| i64::from(it.partitions)).sum::<i64>(),
+                    "partition"
+                ),
+                bytes.map_or(String::new(), |bytes| format!(" and {}", size(bytes))),
+            ));
         }
+        if !adopted.is_empty() {
+            parts.push(format!(
+                "{adopts} {}",
+                plural(adopted.len() as i64, "topic")
+            ));
+        }
+        let text = format!("It {}", parts.join(", and "));
         if self.dry_run {
             return text + ".";
         }

@@ -160,9 +160,18 @@ fn summary(link: &LinkStatus) -> Vec<String> {
         lines.push("Its lag is unknown while it is paused.".into());
         return lines;
     }
-    if link.state != "promoted" {
+    if link.state == "promoting" {
         lines.push(format!(
-            "The lag is {}, and up to {}.",
+            "Producers wait for the promotion. `klamm link promote {} --cancel` ends it.",
+            link.name
+        ));
+    }
+    if link.state != "promoted" {
+        let mut partitions = link.topics.iter().flat_map(|it| &it.partitions);
+        let is_known = link.bytes_per_second.is_none() && partitions.all(|it| it.problem.is_none());
+        lines.push(format!(
+            "The lag is {}{}, and up to {}.",
+            if is_known { "" } else { "at least " },
             plural(link.lag, "record"),
             span(link.lag_seconds)
         ));

@@ -7,7 +7,7 @@ use futures_util::{StreamExt, stream};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use super::requests::{POLL, describe, shortened};
+use super::requests::{POLL, describe, left_behind, shortened};
 use crate::connect::source::{SourceOptions, at_source};
 use crate::error::{CliError, Result};
 use crate::output::{Format, Table};
@@ -94,7 +94,7 @@ impl Verify {
         }
         if link.topics.is_empty() {
             return Err(CliError::failed(format!(
-                "link {} has no such topics",
+                "link {} has no topics",
                 self.name
             )));
         }
@@ -105,6 +105,14 @@ impl Verify {
                 (mirror.name.clone(), verified.differences.is_empty());
             topics.push(verified);
         }
+        let missing = left_behind(&link)
+            .into_iter()
+            .filter(|_| self.topics.is_empty());
+        topics.extend(missing.map(|note| Verified {
+            topic: note.topic.unwrap_or_default(),
+            differences: vec![note.text],
+            ..Verified::default()
+        }));
         format.print(&topics, || {
             let mut table = Table::new(&["TOPIC", "RESULT", ">BATCHES", ">KEYS"]);
             for it in &topics {

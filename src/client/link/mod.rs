@@ -39,7 +39,12 @@ impl Client {
                 None => Ok(response),
                 Some(code) => {
                     let message = Some(&*response.error_message).filter(|it| !it.is_empty());
-                    Err(ClientError::refused_with(SUBJECT, code, message))
+                    let group = request
+                        .group
+                        .as_ref()
+                        .filter(|_| code == ErrorCode::GroupAuthorizationFailed);
+                    let subject = group.map_or(SUBJECT.into(), |group| format!("group {group}"));
+                    Err(ClientError::refused_with(subject, code, message))
                 }
             }
         })

@@ -84,6 +84,22 @@ mod tests {
     use crate::testing::World;
 
     #[test]
+    fn a_cluster_that_counted_from_zero_moves_to_its_own_ids_once() {
+        let (mut controller, mut image) = (World::new(&[1]).controller, MetadataImage::default());
+        let counted = MetadataRecord::ProducerIds {
+            broker_id: 1,
+            broker_epoch: 1,
+            next: 3000,
+        };
+        crate::testing::apply(&mut image, &[counted]);
+        let records = controller.level_records(&image, 2);
+        crate::testing::apply(&mut image, &records);
+        assert_eq!(image.shared_producer_ids(), 3000);
+        assert!(OWN_IDS.contains(&image.next_producer_id()));
+        assert_eq!(controller.separate_producer_ids(&image), []);
+    }
+
+    #[test]
     fn blocks_are_consecutive_and_require_the_current_broker_epoch() {
         let mut world = World::new(&[1]);
         for start in [0, 1000, 2000] {

@@ -48,6 +48,11 @@ pub fn link_message(name: &str, link: Option<&Link>, before: &MetadataImage) -> 
 pub fn mirror_message(mirror: &MirrorTopic, before: Option<&Arc<MirrorTopic>>) -> String {
     let link = &mirror.link;
     match mirror.state {
+        _ if before.is_some_and(|it| !it.is_promoted() && it.stops != mirror.stops) => {
+            format!(
+                "Link {link} has stopped partitions, because the source has lost or compacted records."
+            )
+        }
         MirrorState::Mirroring if before.is_some_and(|it| !it.is_promoted()) => {
             format!("The promotion was cancelled, and link {link} copies the topic again.")
         }

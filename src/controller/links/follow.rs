@@ -2,7 +2,7 @@
 //!
 //! Invariant: a topic and its MirrorTopic record are in one batch, so no client can write to it first.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -52,6 +52,7 @@ impl Controller {
                     began_ms: now,
                     state,
                     ends: asked.ends.clone(),
+                    stops: BTreeMap::new(),
                 };
                 check_name(draft, &mut names, &asked.name)
                     .and_then(|()| self.create_mirror(draft, asked, mirror))

@@ -6,12 +6,13 @@ mod promotion;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::Controller;
 use crate::decision::{Decision, MAX_RECORDS_PER_USER_OP};
 use klamm_base::ids::TimestampMs;
-use klamm_base::metadata::links::{Link, MirrorState, MirrorTopic};
+use klamm_base::metadata::links::{Link, MirrorState, MirrorTopic, StoredStop};
 use klamm_base::metadata::{MetadataImage, MetadataRecord};
 use klamm_base::{ApiError, ErrorCode};
 use klamm_protocol::links::{Action, ChangeLinksRequest, ChangeLinksResponse, MirrorChange};
@@ -39,6 +40,7 @@ impl Controller {
             Action::Alter => alter(draft, request)?,
             Action::Delete => delete(draft, &request.name)?,
             Action::Follow => self.follow_source(draft, request, now, &mut response.notes)?,
+            Action::StoreStops => store_stops(draft, request),
             Action::BeginPromotion => promotion::begin(draft, request, now)?,
             Action::CancelPromotion => promotion::cancel(draft, request)?,
             Action::CompletePromotion => promotion::complete(draft, request)?,
@@ -68,7 +70,7 @@ impl Controller {
 /// Why no link with this name can be created.
 pub fn check_new_link(image: &MetadataImage, name: &str) -> Result<(), ApiError> {
     if image.klamm_version() < 2 {
-        let message = "Links work when all nodes of the cluster are upgraded.";
+        let message = "Links work when all nodes of the cluster are upgraded and have run. `klamm cluster status` shows the nodes.";
         return Err(ApiError::new(ErrorCode::UnsupportedVersion, message));
     }
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
@@ -151,11 +153,34 @@ fn adopt(
         began_ms: 0,
         state: MirrorState::Mirroring,
         ends: asked.ends.clone(),
+        stops: BTreeMap::new(),
     };
     Ok(MetadataRecord::MirrorTopic {
         topic_id: asked.topic_id,
         mirror: Arc::new(mirror),
     })
+}
+
+fn store_stops(draft: &MetadataImage, request: &ChangeLinksRequest) -> Vec<MetadataRecord> {
+    let records = request.topics.iter().filter_map(|asked| {
+        let before = draft.links().mirror(asked.topic_id)?;
+        let mut mirror = MirrorTopic::clone(before);
+        for stop in &asked.stops {
+            let found = StoredStop {
+                diverged_at: stop.diverged_at,
+                missed_tombstones: stop.missed_tombstones,
+            };
+            mirror
+                .stops
+                .insert(stop.partition, found.and(mirror.stop_of(stop.partition)));
+        }
+        let is_own = *mirror.link == request.name && !mirror.is_promoted();
+        (is_own && mirror != **before).then(|| MetadataRecord::MirrorTopic {
+            topic_id: asked.topic_id,
+            mirror: Arc::new(mirror),
+        })
+    });
+    records.collect()
 }
 
 fn link_record(name: &str, link: Link) -> MetadataRecord {

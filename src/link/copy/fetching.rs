@@ -314,7 +314,9 @@ impl Copier {
             tombstone_ms: config.cleanup_compact.then_some(config.delete_retention_ms),
             began_ms: led.mirror.began_ms,
             now_ms,
-            is_suspect: led.trouble.is_suspect(),
+            is_suspect: led.trouble.is_suspect()
+                || (1..=led.earlier_stop.diverged_at).contains(&log.cursor.end),
+            missed_tombstones: led.earlier_stop.missed_tombstones,
         };
         let answer = Answer {
             records: row.records.unwrap_or_default(),
@@ -354,6 +356,9 @@ impl Copier {
                 log.window.count(records.len());
                 is_open = log.window.is_open(&offsets);
             }
+        }
+        if log.cursor.is_compared() && log.cursor.end >= led.earlier_stop.diverged_at {
+            led.earlier_stop.diverged_at = 0;
         }
         log.cursor.heard(now_ms);
         log.follow_start();

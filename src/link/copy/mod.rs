@@ -16,6 +16,7 @@ mod lookups;
 mod pace;
 mod report;
 mod session;
+mod stops;
 mod trouble;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -36,7 +37,7 @@ pub(crate) use self::report::CopyReport;
 use self::trouble::{Stop, Trouble};
 use crate::{Links, Running};
 use klamm_base::ids::{BrokerId, LeaderEpoch, Offset, TimestampMs, TopicId, TopicPartition};
-use klamm_base::metadata::links::MirrorTopic;
+use klamm_base::metadata::links::{MirrorTopic, StoredStop};
 use klamm_base::metadata::{MetadataImage, TopicImage};
 use klamm_base::time::Mono;
 use klamm_replica::partition::Partition;
@@ -59,6 +60,10 @@ struct Led {
     /// The broker of the source in whose session it is, or waits to be.
     source: Option<BrokerId>,
     trouble: Trouble,
+    /// What this leader and earlier ones have found. An equal batch ends a divergence.
+    earlier_stop: StoredStop,
+    /// When this node began to copy it.
+    since_ms: TimestampMs,
 }
 
 struct LedLog {
@@ -76,7 +81,6 @@ type Continuation = Box<dyn FnOnce(&mut Copier) + Send>;
 struct Copier {
     links: Arc<Links>,
     running: Arc<Running>,
-    began_ms: TimestampMs,
     next_key: u64,
     led: HashMap<Key, Led>,
     /// The metadata that `led` was made from.
@@ -90,6 +94,7 @@ struct Copier {
     /// The number of partitions in the last value of the forecast.
     measured: usize,
     copied_bytes: i64,
+    is_storing_stops: bool,
 }
 
 pub(crate) async fn run(
@@ -99,7 +104,6 @@ pub(crate) async fn run(
 ) {
     let broker = links.broker.clone();
     let mut copier = Copier {
-        began_ms: broker.record_time(),
         links,
         running,
         next_key: 0,
@@ -113,6 +117,7 @@ pub(crate) async fn run(
         forecast: Forecast::default(),
         measured: 0,
         copied_bytes: 0,
+        is_storing_stops: false,
     };
     let newer_than = |seen: Offset| {
         let broker = &broker;
@@ -206,6 +211,8 @@ impl Copier {
             log: None,
             source: None,
             trouble: Trouble::default(),
+            earlier_stop: mirror.stop_of(number),
+            since_ms: self.links.broker.record_time(),
         };
         self.led.insert(key, led);
         self.lookups.load(key);
@@ -256,6 +263,9 @@ impl Copier {
 
     fn stop(&mut self, key: Key, reason: Stop) {
         self.rest(key, |trouble, now| trouble.stop(reason, now));
+        if let Some(led) = self.led.get_mut(&key) {
+            led.earlier_stop.missed_tombstones |= led.trouble.has_missed_tombstones();
+        }
     }
 
     /// Pauses a partition whose log may have changed.

@@ -48,6 +48,9 @@ impl Copier {
             lag,
             std::mem::replace(&mut self.measured, measured) != measured,
         );
+        if !stopped.is_empty() {
+            self.store_stops(now);
+        }
         let (link, mut known) = (&self.running.name, self.running.stopped.lock());
         for (_, (partition, reason)) in stopped.iter().filter(|(id, _)| !known.contains(id)) {
             let reason = reason.as_deref().unwrap_or_default();
@@ -83,7 +86,7 @@ impl Copier {
         let heard = led.source.and_then(|id| self.brokers.get(&id)?.heard_ms);
         let heard = heard.filter(|_| cursor.is_some_and(|it| it.is_complete()));
         let current_to = heard.or_else(|| cursor?.current_to(now_ms));
-        let lag_ms = now_ms - current_to.unwrap_or(self.began_ms.max(led.mirror.began_ms));
+        let lag_ms = now_ms - current_to.unwrap_or(led.since_ms);
         PartitionProgress {
             partition: led.name.partition,
             source_end: cursor.and_then(|it| it.source_end).unwrap_or(-1),

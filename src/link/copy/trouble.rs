@@ -26,7 +26,7 @@ pub enum Stop {
     )]
     Shorter { source_end: Offset, end: Offset },
     #[error(
-        "the source has compacted offset {0}, and the mirror is behind by more than delete.retention.ms, so it may have missed deletions of keys; raise that key at the source if it is small"
+        "the source has compacted offset {0}, and the mirror is behind by more than delete.retention.ms, so it may have missed deletions of keys"
     )]
     MissedTombstones(Offset),
     #[error("the source sends unusable data at offset {offset}: {reason}")]
@@ -62,6 +62,10 @@ impl Trouble {
 
     pub fn clear(&mut self) {
         *self = Self::default();
+    }
+
+    pub fn has_missed_tombstones(&self) -> bool {
+        matches!(self.stop, Some((Stop::MissedTombstones(_), _)))
     }
 
     /// Whether the source may have other records than the mirror. Only an equal batch ends that.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 use futures_util::future::try_join_all;
 
 use crate::Links;
+use crate::selection::Selection;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::metadata::MetadataImage;
 use klamm_client::Client;
@@ -13,9 +14,12 @@ use klamm_client::link::batches::{Likeness, PartitionReader, likeness};
 use klamm_client::metadata::Topic;
 use klamm_client::offsets::IsolationLevel::{ReadCommitted, ReadUncommitted};
 use klamm_network::connection::ClientError;
-use klamm_protocol::links::{MirrorChange, Note, note};
+use klamm_protocol::links::{DescribeLinksRequest, MirrorChange, Note, note};
 
 const PARTITIONS_AT_ONCE: usize = 32;
+
+/// Partitions by group.
+pub(super) type Outdated = BTreeMap<String, Vec<TopicPartition>>;
 
 /// A partition in both clusters.
 struct Pair<'a> {
@@ -35,13 +39,16 @@ impl Links {
         image: &MetadataImage,
         originals: &[&Topic],
     ) -> Result<(Vec<MirrorChange>, Vec<Note>), ClientError> {
-        let (mut changes, mut notes) = (Vec::new(), Vec::new());
+        if originals.is_empty() {
+            return Ok((Vec::new(), Vec::new()));
+        }
+        let (mut changes, mut notes) = (Vec::new(), cycles(source, image, originals).await);
         for original in originals {
             let name = &original.name;
             let own = self.own.topic(name, false).await?;
             let obstacles = if own.partitions.len() > original.partitions.len() {
                 vec![format!(
-                    "Topic {name} has more partitions here than at the source."
+                    "Topic {name} has more partitions here than at the source. Add them there."
                 )]
             } else {
                 let is_compacted = self.broker.effective.topic(image, name).cleanup_compact;
@@ -104,48 +111,87 @@ impl Links {
         Ok(obstacles)
     }
 
-    /// Deletes the offsets of all groups in these topics. They are commits of clients, which a link would
-    /// never replace.
-    pub(super) async fn delete_offsets(&self, topics: &[String]) -> Vec<Note> {
-        if topics.is_empty() {
-            return Vec::new();
+    /// The offsets that the source's will replace. They are commits of clients, which a link would keep.
+    pub(super) async fn outdated_offsets(
+        &self,
+        source: &Client,
+        groups: &Selection,
+        adopted: &[&Topic],
+    ) -> Result<Outdated, ClientError> {
+        if adopted.is_empty() {
+            return Ok(Outdated::new());
         }
-        let topics: HashSet<&str> = topics.iter().map(String::as_str).collect();
-        let kept = |whose: &str, why: ClientError| {
-            let text = format!(
-                "The old offsets of {whose} were not deleted, so they do not follow the source: {why}. Use `klamm group delete`."
-            );
-            Note::new(note::WARNING, text)
-        };
-        let all = match self.own.offsets_of_groups(&|_| true).await {
-            Ok(all) => all,
-            Err(error) => return vec![kept("the groups", error)],
-        };
-        let mut notes = Vec::from_iter(all.error.map(|error| kept("some groups", error)));
-        for (name, group) in all.groups.iter().filter(|(_, it)| !it.is_share) {
-            let adopted = group
-                .offsets
-                .keys()
-                .filter(|(topic, _)| topics.contains(topic.as_str()));
-            let adopted: Vec<TopicPartition> = adopted
-                .map(|(topic, number)| TopicPartition::new(topic.as_str(), *number))
-                .collect();
-            if adopted.is_empty() {
-                continue;
-            }
-            let deleted: Result<BTreeMap<_, _>, _> = self.own.delete_offsets(name, &adopted).await;
+        let topics: HashSet<&str> = adopted.iter().map(|it| &*it.name).collect();
+        let is_selected = groups.test();
+        let (theirs, ours) = tokio::try_join!(
+            source.offsets_of_groups(&is_selected),
+            self.own.offsets_of_groups(&is_selected)
+        )?;
+        theirs.error.or(ours.error).map_or(Ok(()), Err)?;
+        let outdated = ours
+            .groups
+            .iter()
+            .filter(|(_, it)| !it.is_share)
+            .filter_map(|(name, group)| {
+                let newer = &theirs.groups.get(name)?.offsets;
+                let replaced = group
+                    .offsets
+                    .keys()
+                    .filter(|at| topics.contains(at.0.as_str()) && newer.contains_key(*at));
+                let replaced: Vec<TopicPartition> = replaced
+                    .map(|(topic, number)| TopicPartition::new(topic.as_str(), *number))
+                    .collect();
+                (!replaced.is_empty()).then(|| (name.to_string(), replaced))
+            });
+        Ok(outdated.collect())
+    }
+
+    pub(super) async fn delete_offsets(&self, outdated: &Outdated) -> Vec<Note> {
+        let mut notes = Vec::new();
+        for (group, partitions) in outdated {
+            let deleted: Result<BTreeMap<_, _>, _> =
+                self.own.delete_offsets(group, partitions).await;
             let failed = deleted.map(|rows| {
                 rows.into_iter()
                     .find_map(|(at, row)| Some(ClientError::refused(at.to_string(), row.err()?)))
             });
-            notes.extend(
-                failed
-                    .unwrap_or_else(Some)
-                    .map(|error| kept(&format!("group {name}"), error).group(name)),
-            );
+            notes.extend(failed.unwrap_or_else(Some).map(|why| {
+                let text = format!("The old offsets of group {group} were not deleted, so they do not follow the source: {why}. Use `klamm group delete`.");
+                Note::new(note::WARNING, text).group(group)
+            }));
         }
         notes
     }
+}
+
+/// Neither cluster would accept records for a topic that each copies from the other. Kafka has no links, and
+/// a klamm source may hide them.
+async fn cycles(source: &Client, image: &MetadataImage, originals: &[&Topic]) -> Vec<Note> {
+    let described = source
+        .describe_links(&DescribeLinksRequest::default())
+        .await;
+    let is_from_here = |id: &str| image.cluster().is_some_and(|own| *own.cluster_id == *id);
+    let names: HashSet<&str> = originals.iter().map(|it| &*it.name).collect();
+    let mut notes = Vec::new();
+    for link in described
+        .unwrap_or_default()
+        .links
+        .iter()
+        .filter(|it| is_from_here(&it.link.source_cluster_id))
+    {
+        for topic in link
+            .topics
+            .iter()
+            .filter(|it| !it.is_promoted() && names.contains(&*it.name))
+        {
+            let text = format!(
+                "At the source, topic {} is a mirror of this cluster. Run `klamm link promote {}` there first.",
+                topic.name, link.name
+            );
+            notes.push(Note::new(note::WARNING, text).topic(&topic.name));
+        }
+    }
+    notes
 }
 
 impl Pair<'_> {

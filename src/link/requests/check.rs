@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 use kafka_protocol::messages::FetchRequest;
 
 use super::Rejection;
+use super::adopt::Outdated;
 use crate::copy::OLDEST_FETCH;
 use crate::selection::Selection;
 use crate::{Links, source};
@@ -25,6 +26,7 @@ use klamm_protocol::links::{AffectedTopic, AlterLinksRequest, MirrorChange, Note
 pub(super) struct Plan {
     pub topics: Vec<AffectedTopic>,
     pub adopted: Vec<MirrorChange>,
+    pub outdated: Outdated,
     pub notes: Vec<Note>,
 }
 
@@ -37,8 +39,11 @@ impl Links {
         link: &mut Link,
     ) -> Result<Plan, Rejection> {
         let (name, node) = (&request.link, self.broker.id);
-        let unusable =
-            |why: &dyn std::fmt::Display| format!("Node {node} cannot use the source: {why}.");
+        let unusable = |why: &dyn std::fmt::Display| {
+            format!(
+                "Node {node} cannot use the source: {why}. Its login and TLS belong in --client-config."
+            )
+        };
         let source = source::client(name, link).map_err(|why| unusable(&why))?;
         let metadata = source
             .metadata(Topics::All, false)
@@ -110,6 +115,16 @@ impl Links {
                 reasons,
             ));
         }
+        plan.outdated = self
+            .outdated_offsets(&source, &Selection::of_groups(&link.groups)?, &taken)
+            .await
+            .map_err(|why| format!("Cannot read the offsets of groups: {why}."))?;
+        plan.notes.extend(plan.outdated.keys().map(|group| {
+            warning(format!(
+                "The source's offsets replace those of group {group} in the adopted topics."
+            ))
+            .group(group)
+        }));
         if selected.is_empty() {
             plan.notes.push(warning(
                 "No topic of the source matches yet, or the link may describe none.".into(),

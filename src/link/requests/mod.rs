@@ -66,8 +66,12 @@ impl Links {
         request: &AlterLinksRequest,
     ) -> Result<AlterLinksResponse, Rejection> {
         let image: Arc<MetadataImage> = self.broker.metadata.image().clone();
-        let action = Action::from_code(request.action)
-            .filter(|it| !matches!(it, Action::Follow | Action::CompletePromotion));
+        let action = Action::from_code(request.action).filter(|it| {
+            !matches!(
+                it,
+                Action::Follow | Action::CompletePromotion | Action::StoreStops
+            )
+        });
         let action = action.ok_or(ApiError::from(ErrorCode::InvalidRequest))?;
         let mut change = ChangeLinksRequest {
             action: request.action,
@@ -100,12 +104,6 @@ impl Links {
                 (change.topics, plan.topics) = promoted(&image, request)?;
             }
         }
-        let adopted: Vec<String> = change
-            .topics
-            .iter()
-            .filter(|_| action == Action::Create)
-            .map(|it| it.name.clone())
-            .collect();
         let deciding = async {
             controller.change_links(change).await?;
             self.broker.catch_up().await;
@@ -115,7 +113,7 @@ impl Links {
             .await
             .map_err(|_| ApiError::from(ErrorCode::RequestTimedOut))??;
         if !request.is_dry_run {
-            plan.notes.extend(self.delete_offsets(&adopted).await);
+            plan.notes.extend(self.delete_offsets(&plan.outdated).await);
         }
         Ok(AlterLinksResponse {
             notes: plan.notes,

@@ -186,6 +186,7 @@ mod tests {
             began_ms: 0,
             state,
             ends,
+            stops: Default::default(),
         });
         let mut image = MetadataImage::default();
         for record in [

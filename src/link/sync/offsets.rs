@@ -225,6 +225,7 @@ impl Synchronizer {
 fn moved_note(group: &str, code: ErrorCode) -> Note {
     let why = match code {
         ErrorCode::PolicyViolation => "a client has committed here".to_owned(),
+        ErrorCode::GroupIdNotFound => "it has another type here".to_owned(),
         other => format!("this cluster answers {}", kafka_name(other)),
     };
     let text = format!(

@@ -42,7 +42,17 @@ impl Synchronizer {
         }
         self.survey().await?;
         let described = self.described().await;
-        let obstacles = obstacles(&candidates, &described);
+        let mut obstacles = obstacles(&candidates, &described);
+        if described.link.is_closing {
+            let left_behind = described
+                .notes
+                .iter()
+                .filter(|it| it.kind == note::TOPIC_NOT_COPIED);
+            obstacles.extend(left_behind.map(|it| Note {
+                kind: note::PROMOTION_WAITS.into(),
+                ..it.clone()
+            }));
+        }
         let is_ready = obstacles.is_empty();
         self.set_notes(note::PROMOTION_WAITS, obstacles);
         if !is_ready {

@@ -116,12 +116,23 @@ impl Synchronizer {
                             .then_some(topic),
                     );
                 }
-                None if is_closed || !is_selected(name) => {}
-                None if own.is_none() => missing.push(topic),
+                None if !is_selected(name) => {}
+                None if own.is_none() && !is_closed => missing.push(topic),
                 None => {
-                    let text = format!(
-                        "Topic {name} is not copied, because this cluster has a topic of that name. Delete that one, or leave it out with `klamm link alter {link} --exclude-topics`."
-                    );
+                    let leave_out =
+                        format!("it out with `klamm link alter {link} --exclude-topics`");
+                    let text = match image.active_mirror(name) {
+                        _ if is_closed => format!(
+                            "Topic {name} of the source is not copied, because the link is promoted. Move its producers, and use `klamm topic copy`."
+                        ),
+                        Some(other) => format!(
+                            "Topic {name} is not copied, because it is a mirror of link {}. Leave {leave_out}.",
+                            other.link
+                        ),
+                        None => format!(
+                            "Topic {name} is not copied, because this cluster has a topic of that name. Save its records and delete it, or leave {leave_out}."
+                        ),
+                    };
                     notes.push(Note::new(note::TOPIC_NOT_COPIED, text).topic(name));
                 }
             }
@@ -259,6 +270,11 @@ impl Synchronizer {
         });
         let (topics, mirrors): (Vec<&Topic>, Vec<_>) = promoted.unzip();
         let ends = source_ends(self.running.client(), &topics).await?;
+        let forwarded = if self.running.link.forwards_writes {
+            " Forwarded writes that were under way count too, although their producers have sent them again."
+        } else {
+            ""
+        };
         let (mut all, mut notes) = (0i64, Vec::new());
         for (topic, mirror) in topics.into_iter().zip(mirrors) {
             let ends = (0..).zip(ends.get(&topic.name).into_iter().flatten());
@@ -269,7 +285,7 @@ impl Synchronizer {
             if late > 0 {
                 all = all.saturating_add(late);
                 let text = format!(
-                    "The source got {} for topic {} after the promotion, which this cluster lacks. Move the producer that still writes there.",
+                    "The source got {} for topic {} after the promotion, which this cluster lacks. Move the producer that still writes there.{forwarded}",
                     plural(late, "record"),
                     topic.name
                 );
@@ -309,7 +325,7 @@ impl Synchronizer {
         let note = (!missing.is_empty()).then(|| {
             let more = if missing.len() > NAMED_USERS { ", among others" } else { "" };
             let text = format!(
-                "Passwords cannot be copied. Create these users of the source with `klamm user set-password`: {}{more}.",
+                "Passwords cannot be copied. Create these users of the source with `klamm user create`: {}{more}.",
                 list(missing.iter().take(NAMED_USERS))
             );
             Note::new(note::MISSING_USERS, text)

@@ -8,7 +8,7 @@ use crate::selection::Selection;
 use crate::source;
 use klamm_client::cluster::Topics;
 use klamm_client::link::groups::GroupOffsets;
-use klamm_protocol::links::{DescribedLink, GroupVerdict, Note, note};
+use klamm_protocol::links::{DescribedLink, DescribedMirror, GroupVerdict, Note, note};
 
 impl Links {
     pub(crate) async fn judge_group(&self, link: &DescribedLink, group: &str) -> GroupVerdict {
@@ -63,6 +63,13 @@ impl Links {
     }
 }
 
+fn mirror_of<'a>(link: &'a DescribedLink, topic: &str) -> Option<&'a DescribedMirror> {
+    let at = link
+        .topics
+        .binary_search_by(|it| it.name.as_str().cmp(topic));
+    Some(&link.topics[at.ok()?])
+}
+
 fn judge(
     link: &DescribedLink,
     group: &str,
@@ -88,19 +95,9 @@ fn judge(
         ));
     }
     for (at @ (topic, number), source_offset) in &theirs.offsets {
-        let mirror = link
-            .topics
-            .binary_search_by(|it| it.name.as_str().cmp(topic))
-            .ok()
-            .map(|at| &link.topics[at]);
+        let mirror = mirror_of(link, topic);
         let stored = ours.offsets.get(at);
-        let is_copied = stored.is_some_and(|it| {
-            if theirs.is_share {
-                it.0 >= source_offset.0
-            } else {
-                it == source_offset
-            }
-        });
+        let is_copied = stored == Some(source_offset);
         match mirror.map(|mirror| progress_of(mirror, *number).filter(|it| it.is_stopped)) {
             None => lasting.push(
                 note(format!(
@@ -114,13 +111,40 @@ fn judge(
             Some(None) if is_copied => {}
             Some(None) => {
                 let here = stored.map_or("none".into(), |it| it.0.to_string());
+                let end = mirror.and_then(|it| match it.is_promoted() {
+                    true => it.ends.get(*number as usize).copied(),
+                    false => progress_of(it, *number)
+                        .map(|it| it.source_end)
+                        .filter(|end| *end >= 0),
+                });
+                let cause = if theirs.is_share && stored.is_some_and(|it| it.0 > source_offset.0) {
+                    " A share group follows only forwards. Delete it here, and it follows again."
+                } else if end.is_some_and(|end| end < source_offset.0) {
+                    " That is after the last record that the link has seen."
+                } else {
+                    ""
+                };
                 let text = format!(
-                    "Its offset in {topic}-{number} is {} at the source, and {here} here.",
+                    "Its offset in {topic}-{number} is {} at the source, and {here} here.{cause}",
                     source_offset.0
                 );
                 passing.push(note(text).topic(topic));
             }
         }
+    }
+    // The source may have deleted them to start again. They may also have expired, so the link keeps them.
+    let only_here = ours
+        .offsets
+        .keys()
+        .filter(|at| !theirs.offsets.contains_key(*at) && !theirs.is_unstable);
+    for (topic, number) in only_here.filter(|(topic, _)| mirror_of(link, topic).is_some()) {
+        let text = format!(
+            "It has an offset in {topic}-{number} here, and none at the source. `klamm group delete-offsets` removes it."
+        );
+        lasting.push(note(text).topic(topic));
+    }
+    if link.link.is_paused && !passing.is_empty() {
+        lasting.push(note("The link is paused.".into()));
     }
     lasting.dedup();
     if !lasting.is_empty() {

@@ -261,6 +261,11 @@ fn check_topic(reader: &Reader) -> Result<(), Error> {
 
 async fn create_topic(client: &Client, reader: &Reader) -> Result<(), Error> {
     let (broker, name) = (reader.node.broker(), &reader.name);
+    if let Some(link) = broker.claimant(name) {
+        return Err(errors::not_permitted(format!(
+            "Link {link} copies the topic {name} as soon as its source has it, so this registry is read-only. Send changes to the registry of the source, or leave the topic out with `klamm link alter {link} --exclude-topics`."
+        )));
+    }
     let active = broker
         .metadata
         .image()

@@ -32,7 +32,8 @@ fn unread_responses_of_one_user_take_only_its_share_of_memory() {
     let node = node_with_topic(&["message.max.bytes=16000000"]);
     let (admin, bob) = (user(&node, "admin"), user(&node, "bob"));
     allow(&node, "bob", Read, Topic, "t");
-    let records = json!({"records": [{"value": "x".repeat(15_000_000)}]});
+    // Escapes double the response, so a few fill the share before the node closes the first connection.
+    let records = json!({"records": [{"value": "\"".repeat(7_500_000)}]});
     let v2 = admin.with("content-type", JSON_RECORDS);
     assert_eq!(
         v2.post("/topics/t", records).ok()["offsets"][0]["offset"],
@@ -62,17 +63,22 @@ fn unread_responses_of_one_user_take_only_its_share_of_memory() {
 #[test]
 fn unread_receipts_keep_their_user_from_producing_more() {
     let node = node_with_topic(&[]);
-    allow(&node, "bob", Write, Topic, "t");
+    // Each record gets an error with this name. So a few responses fill the share, before the node closes
+    // the connection of the first one.
+    let long = "x".repeat(249);
+    create_topic(&user(&node, "admin"), &long);
+    for topic in ["t", &long] {
+        allow(&node, "bob", Write, Topic, topic);
+    }
     let as_user = |name| user(&node, name).with("content-type", JSON_RECORDS);
-    // Each record gets a long error.
     let (path, body) = (
-        "/topics/t/partitions/9",
+        format!("/topics/{long}/partitions/9"),
         json!({ "records": vec![json!({}); 100_000] }).to_string(),
     );
     let mut unread = Vec::new();
     let status = loop {
         assert!(unread.len() < 20, "all responses are kept");
-        let mut socket = begin(&as_user("bob"), "POST", path, &body);
+        let mut socket = begin(&as_user("bob"), "POST", &path, &body);
         match Answer::read_head(&mut socket).unwrap().status {
             200 => unread.push(socket),
             status => break status,

@@ -1,6 +1,6 @@
 //! The bodies of the records Link and MirrorTopic.
 
-use crate::metadata::links::{Link, Login, MirrorState, MirrorTopic, Patterns};
+use crate::metadata::links::{Link, Login, MirrorState, MirrorTopic, Patterns, StoredStop};
 use crate::metadata::wire::{DecodeError, Reader, Writer};
 
 const MIRRORING: u64 = 0;
@@ -53,6 +53,12 @@ pub fn write_mirror(w: &mut Writer<'_>, mirror: &MirrorTopic) {
         MirrorState::Promoted => w.uvarint(PROMOTED),
     }
     w.list(&mirror.ends, |w, end| w.i64(*end));
+    w.uvarint(mirror.stops.len() as u64);
+    for (partition, stop) in &mirror.stops {
+        w.i64(i64::from(*partition));
+        w.i64(stop.diverged_at);
+        w.bool(stop.missed_tombstones);
+    }
 }
 
 pub fn read_mirror(r: &mut Reader<'_>) -> Result<MirrorTopic, DecodeError> {
@@ -70,7 +76,17 @@ pub fn read_mirror(r: &mut Reader<'_>) -> Result<MirrorTopic, DecodeError> {
             _ => return Err(DecodeError::OutOfRange),
         },
         ends: r.list(1, Reader::i64)?,
+        stops: r.list(3, read_stop)?,
     })
+}
+
+fn read_stop(r: &mut Reader<'_>) -> Result<(i32, StoredStop), DecodeError> {
+    let partition = r.i32()?;
+    let stop = StoredStop {
+        diverged_at: r.i64()?,
+        missed_tombstones: r.bool()?,
+    };
+    Ok((partition, stop))
 }
 
 fn write_texts(w: &mut Writer<'_>, texts: &[String]) {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
-use crate::front::Links;
+use crate::links::Links;
 use klamm_base::ErrorCode;
 use klamm_base::metadata::access::AclOperation::Describe;
 use klamm_base::metadata::access::AclResourceType::{Group, Topic};

@@ -147,7 +147,7 @@ export function Settings({ topic, query, reload }) {
       <${FilterBox} label="Filter settings" />
       <span class="muted extra">Sizes and times take units: 10GiB, 7d.</span>
       <span class="gap" />
-      ${topic.rights.includes("DELETE") && !topic.internal && html`<${EmptyTopic} topic=${topic} reload=${reload} /><${Delete} topic=${topic} />`}
+      ${topic.rights.includes("DELETE") && !topic.internal && html`${!topic.mirror && html`<${EmptyTopic} topic=${topic} reload=${reload} />`}<${Delete} topic=${topic} />`}
     </div>
     <${Loaded} from=${loaded}>${list}<//>
     ${

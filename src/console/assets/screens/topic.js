@@ -1,7 +1,7 @@
 // A topic with its tabs.
 
 import { api, path } from "../lib/api.js";
-import { count, plural, size, sum } from "../lib/format.js";
+import { count, duration, plural, size, sum } from "../lib/format.js";
 import { useLoad } from "../lib/hooks.js";
 import { html } from "../lib/html.js";
 import { link } from "../lib/route.js";
@@ -31,8 +31,15 @@ const READING = ["READ", "DESCRIBE", "DESCRIBE_CONFIGS"];
 
 /** The screens offer only what the rights allow, so this takes away those that the console would not use. */
 function usable(topic) {
-  const isUsable = (right) => (readOnly() ? READING.includes(right) : !topic.internal || right !== "WRITE");
+  const takesWrites = !topic.internal && (!topic.mirror || topic.mirror.forwards_writes);
+  const isUsable = (right) => (readOnly() ? READING.includes(right) : takesWrites || right !== "WRITE");
   return { ...topic, rights: topic.rights.filter(isUsable) };
+}
+
+function mirrorFacts({ link, lag, lag_seconds, stopped_partitions }) {
+  const behind = lag == null ? "" : `, ${plural(lag, "message")} behind (${duration(lag_seconds * 1000)})`;
+  return html`<span>mirror of ${link}${behind}</span>
+    ${stopped_partitions > 0 && html`<${State} tone="bad">${plural(stopped_partitions, "partition")} stopped<//>`}`;
 }
 
 /** The messages of an offline partition exist, but cannot be counted. */
@@ -56,8 +63,9 @@ export function Topic({ name, tab = "", query }) {
   const tabs = [...TABS].map(([part, [title]]) => [address(part), title, part === tab]);
   if (tab === "produce") tabs.push([address(tab), "Produce", true]);
   const mayProduce = topic?.rights.includes("WRITE") && !topic.internal && tab !== "produce";
+  const shown = topic?.mirror ? html`<span>${facts(topic)}</span>${mirrorFacts(topic.mirror)}` : topic && facts(topic);
   const screen = tab === "produce" ? Produce : (TABS.get(tab)?.[1] ?? Messages);
-  return html`<${Page} title=${name} parent=${["#/topics", "Topics"]} facts=${topic && facts(topic)} tabs=${tabs}
+  return html`<${Page} title=${name} parent=${["#/topics", "Topics"]} facts=${shown} tabs=${tabs}
     actions=${mayProduce && html`<${Button} kind="primary" icon="send" href=${address("produce")}>Produce<//>`}>
     ${topic ? html`<${screen} topic=${topic} query=${query} reload=${loaded.reload} />` : html`<${Content}><${Loaded} from=${loaded} /><//>`}
   <//>`;

@@ -47,6 +47,7 @@ function List({ topics }) {
   const href = (it) => link(["topics", it.name]);
   const name = (it) => html`<a href=${href(it)}>${it.name}</a>
     ${it.internal && html`<${Badge}>internal<//>`}
+    ${it.link && html`<${Badge}>mirror of ${it.link}<//>`}
     ${it.leaderless > 0 && html`<${Badge} tone="bad">${count(it.leaderless)} of ${plural(it.partitions, "partition")} offline<//>`}
     ${it.under_replicated > 0 && html`<${Badge} tone="warn">${count(it.under_replicated)} under-replicated<//>`}`;
   const unknown = html`<span class="muted" title="Offline partitions cannot be measured. Their messages are not deleted.">unknown</span>`;

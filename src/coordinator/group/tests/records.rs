@@ -188,6 +188,7 @@ fn offset_commits_of_every_version_are_read() {
             value.extend([5, 2, 1, 2]);
         }
         let expected = OffsetCommitValue {
+            is_copied: false,
             offset: 42,
             leader_epoch: if version >= 3 { 7 } else { -1 },
             metadata: text("md"),

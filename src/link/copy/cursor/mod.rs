@@ -47,6 +47,8 @@ pub struct Circumstances {
     pub now_ms: TimestampMs,
     /// See [`super::trouble::Trouble::is_suspect`].
     pub is_suspect: bool,
+    /// It has stopped for that reason before. Keeping tombstones for longer does not bring them back.
+    pub missed_tombstones: bool,
 }
 
 #[derive(Debug, PartialEq)]
@@ -215,7 +217,7 @@ impl Cursor {
         high_watermark: Offset,
         at: Circumstances,
     ) -> Result<Step, Stop> {
-        let may_miss_tombstones = self.may_miss_tombstones(at);
+        let may_miss_tombstones = at.missed_tombstones || self.may_miss_tombstones(at);
         let (mut next, mut size, mut last) = (self.end, 0, None);
         for header in batches(&records)
             .map_while(Result::ok)

@@ -1,3 +1,5 @@
+//! What a mirror does with the answers of its source.
+
 use super::*;
 use klamm_protocol::record::builder::BatchBuilder;
 use klamm_protocol::record::compression::Codec;
@@ -8,6 +10,7 @@ const PLAIN: Circumstances = Circumstances {
     began_ms: 0,
     now_ms: 2 * DAY,
     is_suspect: false,
+    missed_tombstones: false,
 };
 const COMPACTED: Circumstances = Circumstances {
     tombstone_ms: Some(DAY),
@@ -134,6 +137,14 @@ fn a_gap_stops_only_a_mirror_that_may_have_missed_tombstones() {
         Err(Stop::MissedTombstones(12))
     );
     assert_eq!(mirror().judge(&gap, PLAIN), append(batch(20, "b")));
+    let stopped_before = Circumstances {
+        missed_tombstones: true,
+        ..PLAIN
+    };
+    assert_eq!(
+        mirror().judge(&gap, stopped_before),
+        Err(Stop::MissedTombstones(12))
+    );
     let recently_begun = Circumstances {
         began_ms: DAY,
         ..COMPACTED

@@ -16,10 +16,11 @@ use crate::api::data::produce_response::{add_leader_hints, refuse};
 use crate::api::data::verification::Place;
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
-use crate::front::{Forward, ForwardedBatch, StoredAtSource};
+use crate::links::{Forward, ForwardedBatch, StoredAtSource};
 use klamm_base::ErrorCode;
 use klamm_base::config::mirror::{Mirror, MirrorState};
-use klamm_base::ids::NO_TIMESTAMP;
+use klamm_base::ids::{NO_TIMESTAMP, TopicId};
+use klamm_base::metadata::MetadataImage;
 use klamm_protocol::record::batch::BatchHeader;
 use klamm_protocol::record::validate::Refusal;
 use klamm_replica::acknowledgement::{AcknowledgementWait, Unacknowledged};
@@ -111,7 +112,28 @@ pub(super) fn respond(
     let stored = queue(&session, &produce.forwarded, deadline);
     let (acks, has_failed) = (produce.acks, produce.failed);
     let completed = async move {
-        let failures = complete(&session, produce, stored, deadline, &mut response).await;
+        let places = produce.waiting.iter().map(|(place, _)| *place);
+        let places: Vec<Place> = places
+            .chain(produce.forwarded.iter().map(|it| it.place))
+            .collect();
+        let topics: Vec<TopicId> = produce
+            .forwarded
+            .iter()
+            .map(|it| it.batch.partition.topic_id())
+            .collect();
+        let is_promoted = |image: &MetadataImage| {
+            topics
+                .iter()
+                .any(|id| image.links().mirror(*id).is_none_or(|it| it.is_promoted()))
+        };
+        let failures = tokio::select! {
+            biased;
+            failures = complete(&session, produce, stored, deadline, &mut response) => failures,
+            // The source may be lost, and the producer can try again here.
+            _ = session.broker.metadata.wait_until(is_promoted) => {
+                places.into_iter().map(|place| (place, Refusal::of(ErrorCode::RequestTimedOut))).collect()
+            }
+        };
         let has_failed = has_failed || !failures.is_empty();
         for ((topic, partition), refusal) in failures {
             let row = &mut response.responses[topic].partition_responses[partition];

@@ -1,0 +1,110 @@
+//! A source that sends nonsense ends no node and changes no copy.
+
+use std::io::{self, Read, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use parking_lot::Mutex;
+
+use super::*;
+
+const FETCH: u8 = 1;
+
+/// Changes a response to the API with this key.
+type Fault = Box<dyn FnMut(u8, &mut Vec<u8>) + Send>;
+
+/// A source whose responses to links pass through a fault.
+fn faulty_site(fault: &Arc<Mutex<Fault>>) -> (Site, SocketAddr) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    let site = Site::start(&[&format!("advertised.listeners=PLAINTEXT://{address}")]);
+    let (real, fault) = (site.node.address(), fault.clone());
+    std::thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            let fault = fault.clone();
+            std::thread::spawn(move || relay(client, real, &fault));
+        }
+    });
+    (site, address)
+}
+
+fn relay(mut client: TcpStream, real: SocketAddr, fault: &Mutex<Fault>) -> io::Result<()> {
+    fn read(from: &mut TcpStream) -> io::Result<Vec<u8>> {
+        let mut length = [0; 4];
+        from.read_exact(&mut length)?;
+        let mut frame = vec![0; u32::from_be_bytes(length) as usize];
+        from.read_exact(&mut frame).map(|()| frame)
+    }
+
+    let framed = |frame: &[u8]| [&(frame.len() as u32).to_be_bytes(), frame].concat();
+    let mut broker = TcpStream::connect(real)?;
+    loop {
+        let request = read(&mut client)?;
+        broker.write_all(&framed(&request))?;
+        let mut response = read(&mut broker)?;
+        if request[10..].starts_with(b"klamm-link") {
+            fault.lock()(request[1], &mut response);
+        }
+        client.write_all(&framed(&response))?;
+    }
+}
+
+fn linked(fault: &Arc<Mutex<Fault>>) -> (Site, Site) {
+    let ((mut source, address), mut target) = (faulty_site(fault), Site::start(&[]));
+    source.client.create_topic("t", &[]);
+    source.client.produce("t", &[b"a"]);
+    target
+        .at
+        .ok(&format!("link create old --from {address} --topics .*"));
+    target.await_end("t", 1);
+    (source, target)
+}
+
+fn no_fault() -> Fault {
+    Box::new(|_, _| ())
+}
+
+#[test]
+fn counts_of_billions_are_rejected_before_they_are_decoded() {
+    let fault = Arc::new(Mutex::new(no_fault()));
+    let (mut source, mut target) = linked(&fault);
+    let bombs = Arc::new(AtomicUsize::new(0));
+    let counted = bombs.clone();
+    // The count of topics in Fetch, and that of brokers in Metadata.
+    *fault.lock() = Box::new(move |key, response| {
+        if let Some((_, at)) = [(FETCH, 15), (3, 9)].into_iter().find(|(it, _)| *it == key) {
+            response.splice(at..=at, [0xff, 0xff, 0xff, 0xff, 0x07]);
+            counted.fetch_add(1, Relaxed);
+        }
+    });
+    source.client.produce("t", &[b"b"]);
+    target.await_status("cannot read the response");
+    eventually("several responses", || {
+        (bombs.load(Relaxed) > 3).then_some(())
+    });
+    assert_eq!(target.values("t"), ["a"]);
+    *fault.lock() = no_fault();
+    target.await_end("t", 2);
+}
+
+#[test]
+fn a_damaged_batch_stops_the_partition_at_its_offset() {
+    let fault = Arc::new(Mutex::new(no_fault()));
+    let (mut source, mut target) = linked(&fault);
+    target.at.ok("link alter old --pause");
+    for value in ["b", "damaged", "c"] {
+        source.client.produce("t", &[value.as_bytes()]);
+    }
+    *fault.lock() = Box::new(|_, response| {
+        if let Some(at) = response.windows(7).position(|it| it == b"damaged") {
+            response[at] ^= 1;
+        }
+    });
+    target.at.ok("link alter old --resume");
+    target.await_status("t-0 is stopped: the source sends unusable data at offset 2");
+    target.await_end("t", 2);
+    assert_eq!(target.values("t"), ["a", "b"]);
+    *fault.lock() = no_fault();
+    target.await_end("t", 4);
+}

@@ -1,0 +1,76 @@
+//! The offsets of groups follow the source.
+
+use super::*;
+use crate::transactions::by_hand::{Speaks, Txn};
+
+#[test]
+fn offsets_follow_until_a_client_commits_here() {
+    let (mut source, mut target) = Site::pair("--exclude-groups local");
+    for offset in [2, 1] {
+        source.client.commit("g", "t", offset);
+        target.at.ok("link status old --group g");
+        assert_eq!(target.client.committed("g", "t"), Ok(offset));
+    }
+    assert_eq!(target.at.ok("consume t --group g --exit-at-end"), "b\n");
+    source.client.commit("g", "t", 0);
+    target.await_status("Group g no longer follows");
+    assert_eq!(target.client.committed("g", "t"), Ok(2));
+    target.at.ok("group delete g");
+    target.at.ok("link status old --group g");
+    assert_eq!(target.client.committed("g", "t"), Ok(0));
+
+    source.client.commit("local", "t", 1);
+    target.at.fails(
+        1,
+        "link status old --group local",
+        &["does not copy this group"],
+    );
+    target
+        .at
+        .fails(1, "link status old --group unknown", &["no such group"]);
+}
+
+#[test]
+fn offsets_wait_for_the_open_transactions_of_all_topics() {
+    let (mut source, mut target) = Site::pair("");
+    source.client.create_topic("output", &[]);
+    let mut txn = Txn::init(&mut source.client, "x", Speaks::V2);
+    txn.send(&mut source.client, "output", 0, "result").unwrap();
+    source.client.commit("g", "t", 2);
+    target.await_status("output-0 has a transaction that is open at the source");
+    assert_ne!(target.client.committed("g", "t"), Ok(2));
+    txn.end(&mut source.client, true);
+    target.at.ok("link status old --group g");
+    assert_eq!(target.client.committed("g", "t"), Ok(2));
+}
+
+#[test]
+fn a_group_can_move_after_the_promotion() {
+    let (mut source, mut target) = Site::pair("");
+    target.at.ok("link promote old --quiet-for 0");
+    target.client.produce("t", &[b"only here"]);
+    source.client.produce("t", &[b"late"]);
+    source.client.commit("g", "t", 3);
+    eventually("the offset", || {
+        (target.client.committed("g", "t") == Ok(2)).then_some(())
+    });
+    target.await_status("The source got 1 record for topic t after the promotion");
+}
+
+#[test]
+fn a_group_cannot_move_with_an_offset_that_the_source_has_deleted() {
+    let (mut source, target) = Site::pair("");
+    source.client.create_topic("other", &[]);
+    source.client.commit("g", "t", 1);
+    target.at.ok("link status old --group g");
+    source.at.ok("group delete g");
+    source.client.commit("g", "other", 0);
+    target.await_status("other");
+    target.at.fails(
+        1,
+        "link status old --group g",
+        &["t-0 here, and none at the source"],
+    );
+    target.at.ok("group delete-offsets g --topic t");
+    target.at.ok("link status old --group g");
+}

@@ -1,0 +1,166 @@
+//! Logins at the source, rights on both sides, and `klamm acl copy`.
+
+use klamm_protocol::links::DescribeLinksRequest;
+
+use super::*;
+use crate::authorization::rights;
+use crate::support::process::{BrokerProcess, Launch};
+
+const PASSWORD: &str = "never-show-this";
+
+/// A node with the users `admin`, `link` and `guest`, and a terminal with their files.
+fn secured() -> (BrokerProcess, Terminal) {
+    let settings = rights::secured(["guest".to_owned()]).map(|it| {
+        it.replace(
+            r#"user_guest="x""#,
+            &format!(r#"user_guest="x" user_link="{PASSWORD}""#),
+        )
+    });
+    let node = Launch::with(&[&settings.each_ref().map(|it| &**it)[..], &SMALL].concat()).start();
+    let at = Terminal::of(node.bootstrap());
+    for (user, password) in [("admin", "x"), ("guest", "x"), ("link", PASSWORD)] {
+        at.file(user, format!("security.protocol=SASL_PLAINTEXT\r\nsasl.mechanism=PLAIN\r\nsasl.username={user}\r\nsasl.password={password}\r\n"));
+    }
+    (node, at)
+}
+
+fn as_admin(at: &Terminal, line: &str) -> String {
+    at.ok(&format!("{line} --command-config admin"))
+}
+
+#[test]
+fn a_link_needs_rights_on_both_sides_and_never_shows_its_login() {
+    let ((source, there), (mut target, here)) = (secured(), secured());
+    as_admin(&there, "topic create t");
+    there.ok_with("a\n", "produce t --command-config admin");
+    as_admin(&there, "acl allow link describe t");
+    let create = format!(
+        "link create old --from {} --client-config link --topics .*",
+        source.bootstrap()
+    );
+    here.fails(
+        1,
+        &format!("{create} --command-config admin"),
+        &["lacks READ and DESCRIBE_CONFIGS on topic t"],
+    );
+    as_admin(&there, "acl allow link read,describe-configs t");
+    here.fails(
+        1,
+        &format!("{create} --command-config guest"),
+        &["CLUSTER_AUTHORIZATION_FAILED", "guest alter --cluster"],
+    );
+    as_admin(&here, &create);
+    as_admin(&here, "link verify old --client-config link");
+    here.fails(
+        1,
+        "link alter old --from 127.0.0.1:1 --command-config admin",
+        &["needs the login again"],
+    );
+    here.fails(
+        1,
+        "link alter old --forward-writes --command-config admin",
+        &["lacks WRITE"],
+    );
+
+    here.fails(
+        1,
+        "link list --command-config guest",
+        &["CLUSTER_AUTHORIZATION_FAILED"],
+    );
+    as_admin(&here, "acl allow guest describe --cluster");
+    assert_eq!(
+        here.json("link status old --command-config guest")["topics"],
+        serde_json::json!([])
+    );
+    here.fails(
+        1,
+        "link status old --group g --command-config guest",
+        &["GROUP_AUTHORIZATION_FAILED"],
+    );
+
+    let mut client = Client::connect(target.address());
+    rights::log_in(&mut client, "admin");
+    assert!(
+        client.call(0, &DescribeLinksRequest::default()).links[0]
+            .link
+            .login
+            .0
+            .is_empty()
+    );
+    let mut shown = [
+        "link status old --output json",
+        "cluster events --output json",
+    ]
+    .map(|it| as_admin(&here, it))
+    .concat();
+    shown += &target.said();
+    target.stop();
+    let files = std::fs::read_dir(target.data().join("metadata"))
+        .unwrap()
+        .map(|it| it.unwrap().path());
+    let dumps: String = files
+        .map(|path| here.run(&format!("dump {}", path.display())).stdout)
+        .collect();
+    assert!(dumps.contains("Link {"), "{dumps}");
+    shown += &dumps;
+    assert!(!shown.contains(PASSWORD));
+}
+
+#[test]
+fn a_link_keeps_the_certificates_of_a_source_with_tls() {
+    let there = Terminal::without_broker();
+    let source =
+        crate::cli::served::Served::start(&there, "--secure --data data --listen 127.0.0.1:0");
+    let login = there.dir().join("data/security/client.properties");
+    let options = format!(
+        "-b {} --command-config {}",
+        source.address(),
+        login.display()
+    );
+    there.ok(&format!("topic create t {options}"));
+    there.ok_with("a\n", &format!("produce t {options}"));
+    let mut target = Site::start(&[]);
+    target.at.ok(&format!(
+        "link create old --from {} --client-config {} --topics t",
+        source.address(),
+        login.display()
+    ));
+    target.await_end("t", 1);
+}
+
+#[test]
+fn acls_are_added_and_with_exact_also_removed() {
+    let ((source, there), (_target, here)) = (secured(), secured());
+    as_admin(&there, "acl allow guest read t --group g");
+    as_admin(&here, "acl allow guest write own");
+    as_admin(&here, "acl allow guest describe --cluster");
+    let copy = format!(
+        "acl copy --from {} --client-config admin",
+        source.bootstrap()
+    );
+    let rules = || {
+        here.json("acl list --command-config admin")
+            .as_array()
+            .unwrap()
+            .len()
+    };
+    let (before, theirs) = (
+        rules(),
+        there
+            .json("acl list --command-config admin")
+            .as_array()
+            .unwrap()
+            .len(),
+    );
+    assert!(as_admin(&here, &format!("{copy} --dry-run")).contains("Would add"));
+    assert_eq!(rules(), before);
+    as_admin(&here, &copy);
+    assert_eq!(rules(), before + theirs);
+    here.fails(
+        1,
+        &format!("{copy} --exact --command-config admin"),
+        &["--yes"],
+    );
+    as_admin(&here, &format!("{copy} --exact --yes"));
+    assert_eq!(rules(), theirs + 1, "the rule about the cluster stays");
+}

@@ -1,0 +1,82 @@
+//! A source that has lost or compacted records stops a mirror, also after a restart.
+
+use super::*;
+use crate::support::process::{BrokerProcess, Launch};
+
+fn process(settings: &[&str]) -> (BrokerProcess, Terminal) {
+    let node = Launch::with(&[&SMALL, settings].concat())
+        .on_own_port()
+        .start();
+    let at = Terminal::of(node.bootstrap());
+    (node, at)
+}
+
+fn await_words(at: &Terminal, command: &str, words: &str) {
+    eventually(words, || {
+        at.run(command).stdout.contains(words).then_some(())
+    });
+}
+
+#[test]
+fn a_restart_keeps_the_records_that_only_the_mirror_has() {
+    let ((mut source, there), (mut target, here)) = (process(&[]), process(&[]));
+    there.ok("topic create t");
+    there.ok_with("a\n", "produce t");
+    source.stop();
+    let backup = source.back_up();
+    source.start_again();
+    there.ok_with("lost\n", "produce t");
+    here.ok(&format!(
+        "link create old --from {} --topics t",
+        source.bootstrap()
+    ));
+    await_words(&here, "consume t --from-beginning --exit-at-end", "lost");
+
+    source.stop();
+    source.wipe();
+    std::fs::rename(backup.path(), source.data()).unwrap();
+    source.start_again();
+    there.ok_with("x\ny\nz\n", "produce t");
+    await_words(&here, "cluster events --topic t", "has stopped partitions");
+    target.stop();
+    Client::connect(source.address())
+        .delete_records("t", 4)
+        .unwrap();
+    target.start_again();
+    await_words(&here, "link status old", "t-0 is stopped");
+    assert_eq!(
+        here.ok("consume t --from-beginning --exit-at-end"),
+        "a\nlost\n"
+    );
+}
+
+#[test]
+fn keeping_tombstones_longer_does_not_continue_a_mirror_that_has_missed_them() {
+    let ((source, there), (mut target, here)) =
+        (process(&["log.cleaner.backoff.ms=50"]), process(&[]));
+    there.ok("topic create t --config cleanup.policy=compact --config delete.retention.ms=0 --config segment.ms=1 --config min.cleanable.dirty.ratio=0");
+    let produce = |line: &str| there.ok_with(line, "produce t --key-separator =");
+    produce("first=a\n");
+    here.ok(&format!(
+        "link create old --from {} --topics t",
+        source.bootstrap()
+    ));
+    await_words(&here, "consume t --from-beginning --exit-at-end", "a");
+    target.stop();
+    produce("second=removed\n");
+    eventually("the compaction", || {
+        produce("second=b\n");
+        (!there
+            .ok("consume t --from-beginning --exit-at-end")
+            .contains("removed"))
+        .then_some(())
+    });
+    target.start_again();
+    await_words(&here, "cluster events --topic t", "has stopped partitions");
+
+    there.ok("topic alter t --config delete.retention.ms=86400001");
+    await_words(&here, "config describe --topic t", "86400001");
+    target.stop();
+    target.start_again();
+    await_words(&here, "link status old", "may have missed deletions");
+}
