@@ -126,6 +126,9 @@ impl Rules<'_> {
             (target.readings)
                 .retain(|it| !matches!(it.partition.0, Topic::Trimmed | Topic::Compacted));
         }
+        // Nothing is known about the copies of such a partition either.
+        let is_known = |partition| source.readings.iter().any(|it| it.partition == partition);
+        target.readings.retain(|it| is_known(it.partition));
         target
     }
 
