@@ -10,6 +10,9 @@ SETTINGS = {
     "auto.create.topics.enable": "false",
     # Differs from klamm's default, so mirrors must get it as a topic key.
     "log.retention.hours": 1000,
+    # Kafka stores a deletion of records only with this checkpoint, by default once a minute.
+    "log.flush.start.offset.checkpoint.interval.ms": 1000,
+    "log.initial.task.delay.ms": 1000,
     # Kafka starts and recovers faster with few logs.
     "offsets.topic.num.partitions": 2,
     "share.coordinator.state.topic.num.partitions": 2,

@@ -4,6 +4,7 @@ import json
 import os
 import subprocess
 from contextlib import closing
+from pathlib import Path
 from typing import Any
 
 import topics
@@ -12,6 +13,7 @@ from suite import equal
 
 SOURCE, TARGET = topics.BOOTSTRAP, os.environ["TARGET_BOOTSTRAP"]
 SOURCE_CONTROL, TARGET_CONTROL = "BROKER_CONTROL", "TARGET_CONTROL"
+SOURCE_DATA = Path(os.environ["SOURCE_DATA"])
 # All that the commands have printed.
 printed: list[str] = []
 
@@ -60,6 +62,11 @@ def write_batch(topic: str, numbers: range, stem: str = "v") -> None:
     """Writes one batch to the source, in which each number is a key."""
     lines = "".join(f"{number}:{stem}{number}\n" for number in numbers)
     klamm("produce", topic, "-K", ":", "--linger-ms", 10_000, at=SOURCE, given=lines)
+
+
+def segment(topic: str, partition: int = 0) -> Path:
+    """The log file at the source that begins at offset 0."""
+    return SOURCE_DATA / f"{topic}-{partition}" / f"{0:020}.log"
 
 
 def records(topic: str, at: str) -> list[topics.Record]:

@@ -7,6 +7,7 @@ from suite import QUICK, control, equal
 from .commands import (
     SOURCE,
     SOURCE_CONTROL,
+    SOURCE_DATA,
     TARGET,
     TARGET_CONTROL,
     Link,
@@ -16,12 +17,19 @@ from .commands import (
     klamm,
     records,
     rejection,
+    segment,
     write_batch,
 )
 from .writer import Writer
 
 ROUNDS = 10 if QUICK else 100
 DELETED = 100
+
+
+def is_deletion_stored(topic: str, partition: int) -> bool:
+    """Until then, a killed Kafka comes back with the deleted records, and the mirror lacks them."""
+    starts = (SOURCE_DATA / "log-start-offset-checkpoint").read_text().splitlines()
+    return f"{topic} {partition} {DELETED}" in starts or not segment(topic, partition).exists()
 
 
 def both_sides_killed() -> None:
@@ -46,6 +54,10 @@ def both_sides_killed() -> None:
             control("start", TARGET_CONTROL)
             link.reaches_the_end(table, plain)
 
+            eventually(
+                "the source has stored its first offsets",
+                lambda: is_deletion_stored(table, 0) and is_deletion_stored(table, 1),
+            )
             control("kill9", SOURCE_CONTROL)
             control("kill9", TARGET_CONTROL)
             control("start", TARGET_CONTROL)

@@ -1,7 +1,6 @@
 """The table "Problems" of docs/links.md: what a mirror does when the source loses or deletes records."""
 
 import os
-from pathlib import Path
 
 import topics
 from patience import eventually
@@ -18,13 +17,9 @@ from .commands import (
     klamm,
     records,
     rejection,
+    segment,
     write_batch,
 )
-
-
-def segment(topic: str) -> Path:
-    """The first log file of a topic at the source."""
-    return Path(os.environ["SOURCE_DATA"]) / f"{topic}-0" / f"{0:020}.log"
 
 
 def delete_before(topic: str, offset: int) -> None:

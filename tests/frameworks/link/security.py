@@ -24,6 +24,7 @@ from workers import properties
 
 from .commands import (
     SOURCE,
+    SOURCE_DATA,
     TARGET,
     TARGET_CONTROL,
     Link,
@@ -192,7 +193,7 @@ def missing_rights() -> None:
         link.verify(topic)
         is_never_shown("secret-of-bob", link.name)
     # Kafka fails on some requests that it must deny, and then never responds.
-    logged = (Path(os.environ["SOURCE_DATA"]).parent / "broker.log").read_text().splitlines()
+    logged = (SOURCE_DATA.parent / "broker.log").read_text().splitlines()
     failures = [it for it in logged if "Unexpected error handling" in it and "klamm-link" in it]
     equal([], failures, "requests of links that Kafka could not handle")
 
