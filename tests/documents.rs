@@ -322,6 +322,7 @@ fn other_documents_have_no_untested_commands() {
         "docs/events.md",
         "docs/from-kafka.md",
         "docs/guarantees.md",
+        "docs/links.md",
         "docs/quotas.md",
         "docs/running.md",
         "docs/security.md",

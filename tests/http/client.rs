@@ -72,10 +72,10 @@ impl Http {
         path: &str,
         body: impl ToString,
     ) -> std::io::Result<Answer> {
+        // First, because the node closes a connection that stays silent before its login.
+        let request = self.request(method, path, body);
         let mut socket = self.connect()?;
-        socket
-            .get_mut()
-            .write_all(self.request(method, path, body).as_bytes())?;
+        socket.get_mut().write_all(request.as_bytes())?;
         Answer::read(&mut socket)
     }
 

@@ -52,7 +52,7 @@ pub struct Promote {
     #[arg(long, conflicts_with_all = ["quiet_for", "max_wait"])]
     force: bool,
     /// End a promotion whose command was killed; its topics are mirrors again
-    #[arg(long, conflicts_with_all = ["quiet_for", "max_wait", "force", "dry_run"])]
+    #[arg(long, conflicts_with_all = ["topics", "quiet_for", "max_wait", "force", "dry_run"])]
     cancel: bool,
     /// Show what would be promoted; change nothing
     #[arg(long)]
@@ -234,7 +234,8 @@ impl Promote {
 
     /// Waits for the promotion, and cancels it after a timeout, an interrupt or an error.
     async fn complete(&self, client: &Client, topics: &[String]) -> Result<DescribedLink> {
-        let mut notes = Vec::new();
+        let no_cause = "The source was not quiet for long enough, or has not answered.";
+        let mut notes = vec![Note::new(links::note::WARNING, no_cause)];
         let error = match runtime::unless_interrupted(self.wait(client, topics, &mut notes)).await {
             Ok(Some(link)) => return Ok(link),
             other => other.err(),

@@ -1,9 +1,10 @@
 //! The steps of a promotion. Each changes all its topics in one batch, or none.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use super::{Records, changed_meanwhile, invalid, link_record, same_link};
-use klamm_base::ids::TimestampMs;
+use klamm_base::ids::{TimestampMs, TopicId};
 use klamm_base::metadata::links::{Link, MirrorState, MirrorTopic};
 use klamm_base::metadata::{MetadataImage, MetadataRecord};
 use klamm_protocol::links::{ChangeLinksRequest, MirrorChange};
@@ -19,6 +20,11 @@ pub(super) fn begin(
             "Link {name} is paused, so it cannot copy the last records. Run `klamm link alter {name} --resume` first."
         )));
     }
+    if overlaps_another(draft, request) {
+        return Err(invalid(format!(
+            "Link {name} is promoting other topics. Wait for that, or run `klamm link promote {name} --cancel`."
+        )));
+    }
     let state = MirrorState::Promoting {
         since_ms: now,
         quiet_ms: request.quiet_ms,
@@ -31,7 +37,25 @@ pub(super) fn begin(
     })
 }
 
+/// All promoting topics of a link are completed or cancelled together, so a request may only repeat them.
+fn overlaps_another(draft: &MetadataImage, request: &ChangeLinksRequest) -> bool {
+    let asked: HashSet<TopicId> = request.topics.iter().map(|it| it.topic_id).collect();
+    let mirrors = || {
+        draft
+            .topics_of_link(&request.name)
+            .filter(|(_, it)| !it.is_promoted())
+    };
+    let is_promoting = |it: &MirrorTopic| it.state != MirrorState::Mirroring;
+    mirrors().any(|(_, it)| is_promoting(it))
+        && mirrors()
+            .any(|(topic, it)| is_promoting(it) != (request.is_whole || asked.contains(&topic.id)))
+}
+
 pub(super) fn cancel(draft: &MetadataImage, request: &ChangeLinksRequest) -> Records {
+    let request = &ChangeLinksRequest {
+        is_whole: true,
+        ..request.clone()
+    };
     let state = MirrorState::Mirroring;
     let records = change_all(draft, request, false, |mirror, _| {
         let is_promoting = matches!(mirror.state, MirrorState::Promoting { .. });

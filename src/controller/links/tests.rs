@@ -153,3 +153,25 @@ fn links_and_the_topics_of_deleted_links_survive_a_snapshot() {
         (Some("promoted"), 0)
     );
 }
+
+#[test]
+fn a_link_has_one_promotion_at_a_time() {
+    let mut world = world_with_mirror();
+    follow(&mut world, "u");
+    follow(&mut world, "v");
+    let mut ask = |action, names: &[&str]| {
+        let ids = names.iter().map(|it| world.image.topic(it).unwrap().id);
+        let topics = ids
+            .map(|topic_id| MirrorChange {
+                topic_id,
+                ..Default::default()
+            })
+            .collect();
+        change(&mut world, &request(action, topics), 1).is_ok()
+    };
+    let begun =
+        [&["t", "u"][..], &["v"], &["t"], &["t", "u"]].map(|it| ask(Action::BeginPromotion, it));
+    assert_eq!(begun, [true, false, false, true]);
+    assert!(ask(Action::CancelPromotion, &["t"]));
+    assert_eq!(state(&world, "u"), Some("mirroring"));
+}

@@ -160,7 +160,7 @@ impl Links {
             .filter_map(|it| Some(((it.broker, it.total_bytes), it.usable_bytes?)))
             .collect();
         let replicas = self.broker.config().log.default_replication_factor.max(1);
-        Some(disks.values().sum::<i64>() / i64::from(replicas))
+        Some(disks.into_values().fold(0, i64::saturating_add) / i64::from(replicas))
     }
 }
 

@@ -38,6 +38,7 @@ use super::versions::{ServerVersions, ours};
 use crate::security::tls;
 use klamm_base::ErrorCode;
 use klamm_protocol::frame::{self, Front, LENGTH_PREFIX};
+use klamm_protocol::links::DescribeLinksRequest;
 use klamm_protocol::{ApiMessage, ApiRequest, shape};
 
 /// Maximum number of requests that wait to be written.
@@ -48,6 +49,8 @@ const READ_CHUNK: usize = 64 << 10;
 const CORRELATION_AT: usize = LENGTH_PREFIX + 4;
 /// Size of the correlation id at the start of every response.
 const CORRELATION_LEN: usize = 4;
+/// For a response without a checked shape. klamm's own decoder takes memory in proportion to its size.
+const MAX_OWN_RESPONSE: usize = 4 << 20;
 /// The version of the first ApiVersions request. An older broker responds with the versions it
 /// supports.
 const API_VERSIONS: i16 = 4;
@@ -459,7 +462,8 @@ impl Connection {
             return Err(malformed("its header has unknown fields".into()));
         }
         ResponseHeader::decode(&mut frame, header_version).map_err(|e| malformed(e.to_string()))?;
-        if self.checks_responses {
+        let is_harmless = R::KEY == DescribeLinksRequest::KEY && frame.len() <= MAX_OWN_RESPONSE;
+        if self.checks_responses && !is_harmless {
             shape::check_response(R::KEY, version, &frame).map_err(|e| malformed(e.to_string()))?;
         }
         R::Response::read(&mut frame, version).map_err(|e| malformed(e.to_string()))

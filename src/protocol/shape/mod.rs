@@ -109,16 +109,6 @@ pub fn check(api_key: i16, version: i16, body: &[u8]) -> Result<Walked, ShapeErr
 
 /// The same for the response of a broker that is not trusted. Only the APIs that links use are known.
 pub fn check_response(api_key: i16, version: i16, body: &[u8]) -> Result<Walked, ShapeError> {
-    // klamm's own decoder reserves no memory for what a count announces.
-    if api_key == <crate::links::DescribeLinksRequest as crate::ApiRequest>::KEY
-        && body.len() <= MAX_RESPONSE_ELEMENTS
-    {
-        return Ok(Walked {
-            len: body.len(),
-            elements: body.len(),
-            tagged_fields: 0,
-        });
-    }
     let mut known = responses::RESPONSES.iter();
     let response = known.find(|it| it.key == api_key && (it.min..=it.max).contains(&version));
     let response = response.ok_or(ShapeError::Unsupported { api_key, version })?;

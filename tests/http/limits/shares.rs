@@ -33,7 +33,10 @@ fn unread_responses_of_one_user_take_only_its_share_of_memory() {
     let (admin, bob) = (user(&node, "admin"), user(&node, "bob"));
     allow(&node, "bob", Read, Topic, "t");
     // Escapes double the response, so a few fill the share before the node closes the first connection.
-    let records = json!({"records": [{"value": "\"".repeat(7_500_000)}]});
+    let records = format!(
+        r#"{{"records": [{{"value": "{}"}}]}}"#,
+        r#"\""#.repeat(7_500_000)
+    );
     let v2 = admin.with("content-type", JSON_RECORDS);
     assert_eq!(
         v2.post("/topics/t", records).ok()["offsets"][0]["offset"],

@@ -21,8 +21,6 @@ use super::wire::{Attempt, Failure};
 use klamm_base::ids::Offset;
 use klamm_protocol::links::{Action, AlterLinksRequest, PartitionProgress};
 
-const DISK_BYTES: u64 = 1 << 40;
-
 pub struct Pair {
     /// The cluster that stores new records first.
     pub home: Site,
@@ -138,10 +136,6 @@ impl Pair {
     }
 
     fn prepare_creation(&self) -> AlterLinksRequest {
-        // A new link adds up the free space, so the disks need a size. `Heal` removes it again.
-        for machine in &self.other.cluster.machines {
-            machine.disk.set_capacity(Some(DISK_BYTES));
-        }
         let nodes = self.home.cluster.nodes();
         AlterLinksRequest {
             servers: Some(nodes.iter().map(|(_, it)| it.to_string()).collect()),
