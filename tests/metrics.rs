@@ -305,7 +305,20 @@ fn exported_metrics_are_the_documented_ones() {
     use_broker(&node);
     use_share_group(&node);
     subscribe_and_push(&node);
-    let exported: BTreeSet<String> = Scrape::of(&node).families.into_keys().collect();
+    let source = TestNode::start(&[]);
+    source.connect().create_topic("mirrored", &[]);
+    let create = format!(
+        "link create old --from {} --topics mirrored",
+        source.address()
+    );
+    crate::cli::terminal::Terminal::at(&node).ok(&create);
+    let exported: BTreeSet<String> =
+        crate::support::share::eventually("the lag of the link", || {
+            let families = Scrape::of(&node).families;
+            families
+                .contains_key("klamm_link_lag_records")
+                .then(|| families.into_keys().collect())
+        });
     let documented = documented();
     let missing: Vec<_> = documented
         .difference(&exported)

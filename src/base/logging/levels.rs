@@ -37,6 +37,7 @@ const PARTS: &[&str] = &[
     "broker",
     "api",
     "server",
+    "link",
     "schema",
     "web",
     "registry",

@@ -102,7 +102,8 @@ mod tests {
     #[test]
     fn blocks_are_consecutive_and_require_the_current_broker_epoch() {
         let mut world = World::new(&[1]);
-        for start in [0, 1000, 2000] {
+        let first = world.image.next_producer_id();
+        for start in [first, first + 1000, first + 2000] {
             let request = AllocateProducerIdsRequest::default()
                 .with_broker_id(1.into())
                 .with_broker_epoch(world.epoch_of(1));

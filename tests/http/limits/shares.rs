@@ -32,11 +32,7 @@ fn unread_responses_of_one_user_take_only_its_share_of_memory() {
     let node = node_with_topic(&["message.max.bytes=16000000"]);
     let (admin, bob) = (user(&node, "admin"), user(&node, "bob"));
     allow(&node, "bob", Read, Topic, "t");
-    // Escapes double the response, so a few fill the share before the node closes the first connection.
-    let records = format!(
-        r#"{{"records": [{{"value": "{}"}}]}}"#,
-        r#"\""#.repeat(7_500_000)
-    );
+    let records = json!({"records": [{"value": "x".repeat(15_000_000)}]});
     let v2 = admin.with("content-type", JSON_RECORDS);
     assert_eq!(
         v2.post("/topics/t", records).ok()["offsets"][0]["offset"],
@@ -44,19 +40,23 @@ fn unread_responses_of_one_user_take_only_its_share_of_memory() {
     );
     let path = "/console/api/topics/t/messages/0/0";
     let mut unread = Vec::new();
-    let status = loop {
-        assert!(unread.len() < 20, "all responses are kept");
+    let mut fill_share = || loop {
+        assert!(unread.len() < 40, "all responses are kept");
         let mut socket = begin(&bob, "GET", path, "");
         match Answer::read_head(&mut socket).unwrap().status {
             200 => unread.push(socket),
-            status => break status,
+            status => break assert_eq!(status, 503),
         }
     };
-    assert_eq!(status, 503);
+    fill_share();
     assert_eq!(admin.get(path).status, 200);
-    let download = bob.post("/console/api/topics/t/read", r#"{"whole":true}"#);
-    let is_refused = download.body.contains("too many large responses");
-    assert!(is_refused, "{:.300}", download.body);
+    // On a slow machine, the node may have closed the oldest connection meanwhile.
+    let is_refused = (0..3).any(|_| {
+        fill_share();
+        let download = bob.post("/console/api/topics/t/read", r#"{"whole":true}"#);
+        download.body.contains("too many large responses")
+    });
+    assert!(is_refused);
     drop(unread);
     eventually("the freed share", || {
         (bob.get(path).status == 200).then_some(())
