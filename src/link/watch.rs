@@ -21,6 +21,8 @@ const URGENT_NOTES: [&str; 4] = [
     note::LATE_RECORDS,
 ];
 
+type Filter<'a> = dyn Fn(&(TopicId, i32), &PartitionProgress) -> bool + 'a;
+
 impl Links {
     pub async fn gauges(&self) -> Vec<LinkGauges> {
         let described = self.describe_here(None).await.into_iter().map(|link| {
@@ -84,12 +86,7 @@ impl Links {
         let check = format!(
             "Check the source, the network and the link's rights. `klamm link status {link}` shows more."
         );
-        let kinds: [(
-            &'static str,
-            &dyn Fn(&(TopicId, i32), &PartitionProgress) -> bool,
-            &str,
-            String,
-        ); 2] = [
+        let kinds: [(&'static str, &Filter<'_>, &str, String); 2] = [
             (STOPPED, &is_stopped, "has stopped", repair),
             (WAITING, &waits, "cannot copy", check),
         ];
