@@ -1,5 +1,6 @@
 """The measures that are compared with MirrorMaker 2: the first copy, and the delay of new records."""
 
+import itertools
 import json
 import statistics
 import subprocess
@@ -107,15 +108,26 @@ def delay(bench: Bench) -> Iterator[Row]:
         command = bench.load("delay", bench.source, topic, consumed_at.address, *times)
         return json.loads(output(command))
 
+    numbers = itertools.count()
+
+    def with_mirror_maker() -> dict[str, float]:
+        topic = bench.create(f"delay-{next(numbers)}")
+        with bench.target() as target, bench.mirror_maker.copying(topic, target, FOR_DELAY):
+            return measure(topic, target)
+
+    def with_link() -> dict[str, float]:
+        topic = bench.create(f"delay-{next(numbers)}")
+        with bench.target() as target:
+            bench.link(target, topic)
+            return measure(topic, target)
+
     # No copier can be faster than this. It also warms up the source.
     direct = measure(bench.create("delay-direct"), bench.source)
-    topic = bench.create("delay-mirror")
-    with bench.target() as target, bench.mirror_maker.copying(topic, target, FOR_DELAY):
-        mirror = measure(topic, target)
-    topic = bench.create("delay-link")
-    with bench.target() as target:
-        bench.link(target, topic)
-        link = measure(topic, target)
+    rounds = in_turn(bench.sizes.rounds, {"link": with_link, "mirror": with_mirror_maker})
+    link, mirror = (
+        {key: statistics.median(it[key] for it in rounds[name]) for key in ("p50", "p99")}
+        for name in ("link", "mirror")
+    )
     for key in ("p50", "p99"):
         row = Row(
             f"delay at 1,000 records/s, {key} ({direct[key]:.2f} ms to a consumer of the source)",

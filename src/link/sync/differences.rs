@@ -36,7 +36,7 @@ pub fn differences(
 ) -> Vec<Difference> {
     let differing = theirs.iter().filter_map(|(name, group)| {
         let own = ours.get(name);
-        if own.is_some_and(|it| it.has_members) {
+        if own.is_some_and(|it| it.has_members || it.offsets == group.offsets) {
             return None;
         }
         let offsets = group.offsets.iter().filter_map(|(at, (offset, metadata))| {

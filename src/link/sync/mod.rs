@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-use self::offsets::Snapshot;
+use self::offsets::{Settled, Snapshot};
 use self::promotion::Quiet;
 pub(crate) use self::topics::source_ends;
 use crate::selection::Selection;
@@ -95,6 +95,7 @@ struct Synchronizer {
     next_users: Mono,
     /// The oldest offsets whose records have not arrived yet.
     pending: Option<Snapshot>,
+    settled: Option<Settled>,
     quiet: Option<Quiet>,
 }
 
@@ -121,6 +122,7 @@ pub(crate) async fn run(links: Arc<Links>, running: Arc<Running>) {
                 unsupported: BTreeMap::new(),
                 next_users: Mono::ZERO,
                 pending: None,
+                settled: None,
                 quiet: None,
             };
             let deposed = async {

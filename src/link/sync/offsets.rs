@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use kafka_protocol::protocol::StrBytes;
 
 use super::differences::{Difference, Ends, committable, differences, first_behind};
 use super::topics::source_ends;
@@ -16,7 +17,7 @@ use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{TopicId, TopicPartition};
 use klamm_base::time::Mono;
 use klamm_client::ClusterMetadata;
-use klamm_client::link::groups::CopiedOffset;
+use klamm_client::link::groups::{AllOffsets, CopiedOffset, GroupOffsets};
 use klamm_client::metadata::Topic;
 use klamm_network::connection::{ClientError, kafka_name};
 use klamm_protocol::links::{DescribedLink, DescribedMirror, Note, note};
@@ -28,6 +29,15 @@ const PAUSES: [Duration; 3] = [
     Duration::from_millis(150),
 ];
 const COMMITS_AT_ONCE: usize = 100;
+/// While the source's offsets stay the same, those here are read this seldom. A group may be deleted here.
+const SETTLED: Duration = Duration::from_secs(3);
+
+/// Offsets of the source that needed no commit here.
+pub(super) struct Settled {
+    groups: BTreeMap<StrBytes, GroupOffsets>,
+    metadata_offset: i64,
+    until: Mono,
+}
 
 /// Offsets of the source, and its ends just afterwards.
 pub(super) struct Snapshot {
@@ -38,8 +48,27 @@ pub(super) struct Snapshot {
 
 impl Synchronizer {
     pub(super) async fn follow_groups(&mut self) -> Result<(), RoundError> {
-        let (mut snapshot, incomplete) = self.read_offsets().await?;
+        let (read_at, theirs) = self.read_source().await?;
+        let metadata_offset = self.image().offset();
+        self.settled.take_if(|it| {
+            theirs.error.is_some()
+                || it.until <= read_at
+                || it.metadata_offset != metadata_offset
+                || it.groups != theirs.groups
+        });
+        if self.settled.is_some() {
+            self.set_notes(note::OFFSETS_WAIT, []);
+            self.report(|report| report.offsets_read_at = read_at);
+            return Ok(());
+        }
+        let mut snapshot = self.compare(read_at, &theirs).await?;
+        let incomplete = theirs.error;
         if snapshot.differences.is_empty() {
+            self.settled = Some(Settled {
+                groups: theirs.groups,
+                metadata_offset,
+                until: read_at + SETTLED,
+            });
             self.pending = None;
             self.set_notes(note::GROUP_MOVED, []);
             return self.copied(&snapshot, incomplete);
@@ -72,11 +101,19 @@ impl Synchronizer {
         Ok(())
     }
 
-    /// Also returns why some groups may be missing.
-    pub(super) async fn read_offsets(&self) -> Result<(Snapshot, Option<ClientError>), RoundError> {
+    /// Returns when it has begun.
+    pub(super) async fn read_source(&self) -> Result<(Mono, AllOffsets), RoundError> {
         let (read_at, source) = (self.now(), self.running.client());
         source.close_stalled();
         let theirs = source.offsets_of_groups(&self.groups.test()).await?;
+        Ok((read_at, theirs))
+    }
+
+    pub(super) async fn compare(
+        &self,
+        read_at: Mono,
+        theirs: &AllOffsets,
+    ) -> Result<Snapshot, RoundError> {
         self.links.own.close_stalled();
         let is_known = |name: &str| theirs.groups.contains_key(name.as_bytes());
         let ours = self.links.own.offsets_of_groups(&is_known).await;
@@ -92,14 +129,11 @@ impl Synchronizer {
             !it.is_share || ours.error.is_none() || ours.groups.contains_key(&it.group)
         });
         self.report(|report| report.groups = theirs.groups.len());
-        Ok((
-            Snapshot {
-                read_at,
-                differences,
-                ends: Ends::new(),
-            },
-            theirs.error,
-        ))
+        Ok(Snapshot {
+            read_at,
+            differences,
+            ends: Ends::new(),
+        })
     }
 
     /// Has no entry for a topic that is gone at the source, and an empty one for a promoted topic.

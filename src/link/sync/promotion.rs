@@ -72,8 +72,9 @@ impl Synchronizer {
             );
             return Ok(());
         }
-        let (mut snapshot, incomplete) = self.read_offsets().await?;
-        incomplete.map_or(Ok(()), Err)?;
+        let (read_at, mut theirs) = self.read_source().await?;
+        theirs.error.take().map_or(Ok(()), Err)?;
+        let mut snapshot = self.compare(read_at, &theirs).await?;
         snapshot.ends = candidates.keys().map(|id| (*id, Vec::new())).collect();
         self.pending = None;
         self.commit(&snapshot, &described).await?;
