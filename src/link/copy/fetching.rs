@@ -45,6 +45,8 @@ pub(super) struct SourceBroker {
     busy_since: Option<Mono>,
     /// When the last response arrived.
     pub(super) heard_ms: Option<TimestampMs>,
+    /// When its request was sent. A response can be delayed, so it proves nothing about a later time.
+    asked_ms: Option<TimestampMs>,
     links: Arc<Links>,
 }
 
@@ -110,6 +112,7 @@ impl Copier {
                 held: HashMap::new(),
                 busy_since: None,
                 heard_ms: None,
+                asked_ms: None,
                 links: self.links.clone(),
             }
         });
@@ -127,7 +130,7 @@ impl Copier {
         let was_fetched =
             broker.held.remove(&key).is_none() && broker.session.remove(&led.name).is_some();
         if let Some(log) = &mut led.log {
-            if let Some(heard) = broker.heard_ms.filter(|_| was_fetched) {
+            if let Some(heard) = broker.asked_ms.filter(|_| was_fetched) {
                 log.cursor.heard(heard);
             }
             log.cursor.doubt();
@@ -231,9 +234,10 @@ impl Copier {
                 .send_waiting(&request, version, SLOWEST_FETCH)
                 .await
         };
+        let asked_ms = self.links.broker.record_time();
         self.request(fetching, move |copier, fetched| {
             if let Some((_, response)) = copier.finish(id, key, fetched) {
-                copier.take_response(id, response, now);
+                copier.take_response(id, response, now, asked_ms);
             }
         });
     }
@@ -262,7 +266,13 @@ impl Copier {
         }
     }
 
-    fn take_response(&mut self, id: BrokerId, response: FetchResponse, asked_at: Mono) {
+    fn take_response(
+        &mut self,
+        id: BrokerId,
+        response: FetchResponse,
+        asked_at: Mono,
+        asked_ms: TimestampMs,
+    ) {
         let broker = self.brokers.get_mut(&id).expect("the caller has found it");
         if let Some(code) = response.error_code.err() {
             broker.session.restart();
@@ -272,7 +282,7 @@ impl Copier {
             return;
         }
         let now_ms = self.links.broker.record_time();
-        let (rows, heard_before) = (broker.session.rows(response), broker.heard_ms);
+        let (rows, heard_before) = (broker.session.rows(response), broker.asked_ms);
         let bytes = rows
             .iter()
             .filter_map(|(_, row)| row.records.as_ref())
@@ -284,7 +294,7 @@ impl Copier {
                 log.cursor.heard(heard);
             }
             match row.error_code.err() {
-                None => self.take_row(id, key, row, now_ms),
+                None => self.take_row(id, key, row, asked_ms, now_ms),
                 Some(ErrorCode::OffsetOutOfRange) => {
                     self.leave_session(key);
                     self.lookups.list_offsets(key);
@@ -293,11 +303,18 @@ impl Copier {
             }
         }
         if let Some(broker) = self.brokers.get_mut(&id) {
-            broker.heard_ms = Some(now_ms);
+            (broker.asked_ms, broker.heard_ms) = (Some(asked_ms), Some(now_ms));
         }
     }
 
-    fn take_row(&mut self, id: BrokerId, key: Key, row: PartitionData, now_ms: TimestampMs) {
+    fn take_row(
+        &mut self,
+        id: BrokerId,
+        key: Key,
+        row: PartitionData,
+        asked_ms: TimestampMs,
+        now_ms: TimestampMs,
+    ) {
         let led = self
             .led
             .get_mut(&key)
@@ -360,7 +377,7 @@ impl Copier {
         if log.cursor.is_compared() && log.cursor.end >= led.earlier_stop.diverged_at {
             led.earlier_stop.diverged_at = 0;
         }
-        log.cursor.heard(now_ms);
+        log.cursor.heard(asked_ms);
         log.follow_start();
         let broker = self.brokers.get_mut(&id).expect("the caller has found it");
         broker.session.move_to(&led.name, log.cursor.fetch_offset());

@@ -379,3 +379,24 @@ pub fn stops_without_commits() -> Vec<Plan> {
     ];
     vec![plan(3, Flush::Auto, &[Workload::Settings], &[&steps])]
 }
+
+/// An empty response of the source arrives after the tombstones that followed it are gone.
+pub fn delayed_fetches() -> Vec<Plan> {
+    use LinkStep::*;
+    let steps = [
+        Link(CatchUp),
+        Link(CutLink),
+        Wait(6000),
+        Link(MendLink),
+        Link(CatchUp),
+        Heal,
+    ];
+    let link = Some(LinkTarget {
+        nodes: 1,
+        flush: Flush::Auto,
+    });
+    vec![Plan {
+        link,
+        ..plan(1, Flush::Auto, &[Workload::Compaction], &[&steps])
+    }]
+}

@@ -182,3 +182,8 @@ fn clients_are_served_while_only_the_syncs_of_records_hang() {
 fn controller_stops_although_the_disk_of_its_last_voter_hangs() {
     assert_all_pass(&known::stops_without_commits());
 }
+
+#[test]
+fn a_delayed_response_does_not_hide_missed_tombstones_from_a_mirror() {
+    assert_all_pass(&known::delayed_fetches());
+}
