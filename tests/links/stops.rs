@@ -36,6 +36,11 @@ fn a_restart_keeps_the_records_that_only_the_mirror_has() {
     source.wipe();
     std::fs::rename(backup.path(), source.data()).unwrap();
     source.start_again();
+    await_words(
+        &here,
+        "link status old",
+        "is stopped: the source ends at offset 1",
+    );
     there.ok_with("x\ny\nz\n", "produce t");
     await_words(&here, "cluster events --topic t", "has stopped partitions");
     target.stop();

@@ -23,6 +23,9 @@ pub struct Cursor {
     /// The last batch of the mirror, unless it is deleted.
     last: Option<BatchHeader>,
     is_compared: bool,
+    /// The source's high watermark is below the last batch. A fetch at the log end shows whether its log is
+    /// shorter, too.
+    is_probing: bool,
     /// The source's log start, from a fetch or from ListOffsets.
     source_start: Offset,
     /// The source's high watermark.
@@ -69,6 +72,7 @@ impl Cursor {
             end,
             last,
             is_compared: false,
+            is_probing: false,
             source_start: 0,
             source_end: None,
             complete_at: None,
@@ -81,6 +85,7 @@ impl Cursor {
 
     fn needed(&self) -> Offset {
         self.to_compare()
+            .filter(|_| !self.is_probing)
             .map_or(self.end, |last| last.last_offset())
     }
 
@@ -152,7 +157,7 @@ impl Cursor {
                 format!("its log is from {log_start} to {high_watermark}"),
             ));
         }
-        self.source_end = Some(high_watermark);
+        (self.source_end, self.is_probing) = (Some(high_watermark), false);
         if log_start >= 0 {
             self.source_start = log_start;
         }
@@ -163,7 +168,10 @@ impl Cursor {
         if let Some(last) = self.to_compare() {
             match self.compare(&last, &records, at)? {
                 Some(known_bytes) => records = records.slice(known_bytes..),
-                None => return Ok(Step::AskAgain),
+                None => {
+                    self.is_probing = high_watermark < self.end;
+                    return Ok(Step::AskAgain);
+                }
             }
         } else if at.is_suspect && high_watermark < self.end {
             return Ok(Step::AskAgain);

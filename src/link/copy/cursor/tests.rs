@@ -55,7 +55,10 @@ fn copying_continues_after_an_equal_last_batch_and_compares_again_after_an_error
     let mut cursor = mirror();
     assert_eq!(cursor.fetch_offset(), 11);
     assert_eq!(cursor.judge(&answer(4, &[], 10), PLAIN), Ok(Step::AskAgain));
-    assert_eq!(cursor.deletable(), 0);
+    assert_eq!(cursor.fetch_offset(), 12, "its log may be shorter, too");
+    let next = answer(4, &[batch(12, "b")], 14);
+    assert_eq!(cursor.judge(&next, PLAIN), Ok(Step::AskAgain));
+    assert_eq!((cursor.fetch_offset(), cursor.deletable()), (11, 0));
     let both = answer(
         4,
         &[batch(10, "a"), batch(12, "b"), batch(14, "c").slice(..30)],
