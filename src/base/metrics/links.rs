@@ -14,7 +14,7 @@ metrics! {
     /// How much older the oldest partition is than its source. It also grows while the source does not
     /// answer.
     pub LAG_SECONDS = gauge "klamm_link_lag_seconds" ["link", "topic"];
-    /// Partitions that are not copied until somebody acts. `klamm link status` says why.
+    /// Partitions that need an operator before copying continues. `klamm link status` says why.
     pub STOPPED = gauge "klamm_link_stopped_partitions" ["link"];
     /// Bytes of copied records. It begins again at 0 when the link is changed.
     pub COPIED = counter "klamm_link_copied_bytes" ["link"];

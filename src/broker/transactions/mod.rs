@@ -157,7 +157,7 @@ pub struct Transactions {
     producer_ids: producer_ids::ProducerIds,
     remote_coordinators: remote::RemoteCoordinators,
     remote_markers: markers::remote::RemoteMarkers,
-    /// Raised when a mirror topic was promoted: nobody ends its open transactions.
+    /// Raised when a mirror topic was promoted: no coordinator ends its open transactions.
     pub(crate) promoted: Notify,
 }
 
