@@ -72,7 +72,9 @@ impl<'a> Queued<'a> {
     pub fn awaited(&self, image: &MetadataImage) -> impl Iterator<Item = BrokerId> {
         let planned = self.planned;
         let is_waiting = self.stage() == Stage::Waiting;
-        let is_patient = is_waiting && planned.cause.is_balancing();
+        // The removal of a node relies on the earlier moves that take its replicas.
+        let is_required = planned.dropped().any(|id| image.balance().is_leaving(id));
+        let is_patient = is_waiting && planned.cause.is_balancing() && !is_required;
         // A partition that gets fewer replicas waits for all that remain (`partition_change.rs`).
         let shrinks = !is_waiting && planned.replicas.len() < planned.before.len();
         let is_unfit = move |id: &BrokerId| {

@@ -227,6 +227,19 @@ fn a_node_that_is_down_holds_up_only_its_own_moves() {
 }
 
 #[test]
+fn a_balancing_move_away_from_a_lost_node_starts_when_the_node_is_leaving() {
+    let mut world = world(&[1, 2, 3], &[&[2, 1]]);
+    world.plan(Action::Rebalance, 0, &[&[2, 3]]).unwrap();
+    world.beat(1, true, false);
+    assert_eq!(world.look(), [0; 0]);
+    assert_eq!(describe(&world.image, &[]).awaited, [1]);
+
+    world.mark(Action::Leave, &[1]).unwrap();
+    world.finish();
+    assert_eq!(world.of(0).replicas[..], [2, 3]);
+}
+
+#[test]
 fn cancellation_restores_the_replicas_and_ends_the_rate() {
     let mut world = world(&[1, 2, 3], &[&[1, 2], &[1, 2], &[1, 2]]);
     world
