@@ -4,10 +4,13 @@ use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::{Duration, Instant};
 
+use klamm_base::ErrorCode;
 use parking_lot::Mutex;
 
 use super::*;
+use crate::support::everyday::{batch, produce_request};
 
 const FETCH: u8 = 1;
 
@@ -107,4 +110,30 @@ fn a_damaged_batch_stops_the_partition_at_its_offset() {
     assert_eq!(target.values("t"), ["a", "b"]);
     *fault.lock() = no_fault();
     target.await_end("t", 4);
+}
+
+#[test]
+fn a_forced_promotion_ends_the_wait_of_a_forwarded_write() {
+    let fault = Arc::new(Mutex::new(no_fault()));
+    let (mut source, mut target) = linked(&fault);
+    target.at.ok("link alter old --forward-writes");
+    *fault.lock() = Box::new(|key, response| {
+        if key == FETCH {
+            response.clear();
+        }
+    });
+    let mut producer = target.node.connect();
+    let request = produce_request("t", 0, -1, batch(&[b"forwarded"]));
+    let timeout = Duration::from_millis(request.timeout_ms as u64);
+    let waiting = std::thread::spawn(move || {
+        eventually("a link that forwards", || {
+            let began = Instant::now();
+            let code = producer.call(9, &request).responses[0].partition_responses[0].error_code;
+            (code == ErrorCode::RequestTimedOut.code()).then(|| began.elapsed())
+        })
+    });
+    source.await_end("t", 2);
+    target.at.ok("link promote old --force");
+    assert!(waiting.join().unwrap() < timeout);
+    assert_eq!(target.client.produce("t", &[b"again"]), 1);
 }

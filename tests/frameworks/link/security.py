@@ -234,10 +234,24 @@ def acl_copy() -> None:
     eventually("the other rule is removed", lambda: rules(TARGET) == theirs)
 
 
+def user_at_kafka() -> None:
+    """Kafka takes only one change of a user in a request."""
+
+    def mechanisms() -> int:
+        users = topics.admin(SOURCE).describe_user_scram_credentials().result()
+        return len(users["frank"].scram_credential_infos) if "frank" in users else 0
+
+    klamm("user", "create", "frank", at=SOURCE)
+    eventually("the user has both mechanisms", lambda: mechanisms() == 2)
+    klamm("user", "delete", "frank", "--yes", at=SOURCE)
+    eventually("the user is gone", lambda: mechanisms() == 0)
+
+
 TESTED = ("certificate", "plain-tls", "scram-sha-256-tls", "oauthbearer-tls")
 PROMISES = {f"login-{name}": partial(login_works, name) for name in TESTED}
 PROMISES |= {
     "changed-password": changed_password,
     "missing-rights": missing_rights,
     "acl-copy": acl_copy,
+    "user-at-kafka": user_at_kafka,
 }
