@@ -306,8 +306,7 @@ impl DiskFile for RealFile {
 
     fn reserve(&self, offset: u64, len: u64) -> io::Result<()> {
         match rustix::fs::fallocate(&self.0, rustix::fs::FallocateFlags::KEEP_SIZE, offset, len) {
-            // Some file systems, such as tmpfs, do not support this. Writes allocate the space
-            // there.
+            // Some file systems do not support this. Writes allocate the space there.
             Err(rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::NOSYS) => Ok(()),
             other => Ok(other?),
         }
