@@ -16,6 +16,11 @@ pub fn content(name: &str) -> Option<&'static str> {
     }
 }
 
+/// A restored cluster has none of the transactions, because their partitions end at different times.
+pub fn is_never_uploaded(name: &str) -> bool {
+    name == TRANSACTION_STATE
+}
+
 /// Protects topics whose `cleanup.policy` was changed before such changes were refused. Returns
 /// whether that was necessary.
 pub fn protect(name: &str, config: &mut TopicConfig) -> bool {

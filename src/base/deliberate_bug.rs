@@ -95,6 +95,18 @@ pub enum Bug {
     OffsetsBeforeRecords,
     /// A link replaces an offset that a client has committed.
     ClientCommitReplaced,
+    /// Records of a tiered topic leave the disks before their upload is committed.
+    DeletionBeforeCommit,
+    /// An upload goes beyond the last stable offset.
+    UploadAboveStable,
+    /// The index of an upload lacks aborted transactions.
+    MissingAbortedTransaction,
+    /// A replica that skips the uploaded records does not get their producers.
+    FollowerWithoutProducers,
+    /// A share group skips the records that are only in the bucket.
+    ShareSkipsUploads,
+    /// A leader deletes objects as garbage although the metadata has gone back.
+    GarbageOfLaterUploads,
 }
 
 #[cfg(debug_assertions)]

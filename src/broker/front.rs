@@ -1,11 +1,12 @@
-//! What the broker needs of the HTTP interfaces and of links. They are above it, and attach themselves when
-//! the node starts.
+//! What the broker needs of the HTTP interfaces, of links and of the bucket. They are above it, and attach
+//! themselves when the node starts.
 
 use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
 
 use crate::api::session::Session;
+use crate::bucket::Bucket;
 use crate::links::Links;
 use klamm_base::config::TopicConfig;
 use klamm_protocol::front::{ForwardHttpRequest, ForwardHttpResponse};
@@ -34,4 +35,5 @@ pub struct Front {
     pub forwarded: OnceLock<AnswerForwarded>,
     pub schemas: OnceLock<Schemas>,
     pub links: OnceLock<Links>,
+    pub bucket: OnceLock<Bucket>,
 }

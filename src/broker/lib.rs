@@ -3,6 +3,7 @@
 
 pub mod access;
 pub mod api;
+pub mod bucket;
 pub mod client_metrics;
 pub mod cluster_view;
 pub mod delivery;
@@ -99,6 +100,14 @@ impl Broker {
     /// The record of what this node has done and seen.
     pub fn events(&self) -> &Events {
         self.peers.events()
+    }
+
+    /// The epoch of this broker's registration, as far as it knows; −1 without one.
+    pub fn registered_epoch(&self) -> i64 {
+        self.metadata
+            .image()
+            .broker(self.id)
+            .map_or(-1, |own| own.epoch)
     }
 
     /// A random number, for ids that must be unique and not predictable.

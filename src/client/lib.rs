@@ -14,6 +14,7 @@ pub mod aborted;
 pub mod acls;
 pub mod balance;
 pub mod bounds;
+pub mod bucket;
 mod client_metrics;
 pub mod cluster;
 pub mod configs;

@@ -121,6 +121,7 @@ pub async fn describe(console: Arc<Console>, request: Request) -> Result<Respons
                 "bytes": contents.bytes.get(&name),
             })
         });
+    let may_see_sizes = caller.session.may_on_cluster(AclOperation::Describe);
     let rights = AclOperation::ALL.iter();
     let rights = rights.filter(|it| {
         caller
@@ -133,7 +134,20 @@ pub async fn describe(console: Arc<Console>, request: Request) -> Result<Respons
         "rights": rights.map(|it| it.name()).collect::<Vec<_>>(),
         "partitions": partitions.collect::<Vec<_>>(),
         "mirror": mirror(&console, caller.client(), name).await,
+        "uploaded_bytes": uploaded_bytes(console.node.broker(), name).filter(|_| may_see_sizes),
     })))
+}
+
+/// `None` if the topic has no uploads.
+fn uploaded_bytes(broker: &Broker, topic: &str) -> Option<i64> {
+    let image = broker.metadata.image();
+    let manifests = image
+        .topic(topic)?
+        .iter()
+        .filter_map(|(_, it)| it.uploads()?.manifest.as_ref());
+    manifests
+        .map(|manifest| manifest.bytes)
+        .reduce(|sum, bytes| sum + bytes)
 }
 
 /// `None` unless a link copies the topic. The lag needs the right to describe the cluster.

@@ -239,6 +239,7 @@ impl Controller {
                 self.look_for_raise(draft, now);
             }
             MetadataRecord::Balance(_) => self.watch_moves(draft, now),
+            MetadataRecord::BucketClaim(_) => self.load_settings(draft),
             MetadataRecord::Config { resource, key, .. } => {
                 if resource.kind == ResourceType::Broker {
                     self.load_settings(draft);

@@ -15,6 +15,7 @@ use kafka_protocol::messages::{
 
 use super::Controller;
 use super::brokers::registration::Origin;
+use super::cluster::bucket::change_bucket;
 use super::cluster::describe_quorum::describe_quorum;
 use super::cluster::schema_ids::keep_schema_ids;
 use super::decision::Decision;
@@ -26,6 +27,7 @@ use klamm_base::metadata::MetadataImage;
 use klamm_base::time::Mono;
 use klamm_protocol::agreement::PublishDefaultsRequest;
 use klamm_protocol::balance::BalanceRequest;
+use klamm_protocol::bucket::ChangeBucketRequest;
 use klamm_protocol::links::ChangeLinksRequest;
 use klamm_protocol::peer::Purpose;
 use klamm_protocol::replicas::ReportReplicasRequest;
@@ -207,6 +209,7 @@ requests! {
     Broker AllocateProducerIdsRequest |c, request, at, _| Ok(c.allocate_producer_ids(at.draft, request));
     Broker PublishDefaultsRequest |c, request, at, _| c.publish_defaults(at.draft, request);
     Broker KeepSchemaIdsRequest |_, request, at, _| keep_schema_ids(at.draft, request);
+    Broker ChangeBucketRequest |_, request, at, _| change_bucket(at.draft, request);
     Question DescribeQuorumRequest |_, request, at, _| Ok(Decision::reply(describe_quorum(request, at.draft, &(at.quorum)(), at.wall_ms)));
     Change AlterPartitionReassignmentsRequest |c, request, at, _| Ok(c.alter_partition_reassignments(at.draft, request));
     Change BalanceRequest |c, request, at, _| c.balance(at.draft, request);

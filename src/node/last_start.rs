@@ -9,11 +9,9 @@ use std::path::{Path, PathBuf};
 use tracing::warn;
 
 use super::{METADATA_DIR, StartError};
-use klamm_base::config::protection::Protection;
+use klamm_base::config::protection::{FILE_NAME, Protection};
 use klamm_base::config::{BrokerConfig, Settings};
 use klamm_base::disk::Disk;
-
-const FILE_NAME: &str = "protection";
 
 fn path(first_dir: &Path) -> PathBuf {
     first_dir.join(METADATA_DIR).join(FILE_NAME)

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use klamm_base::disk::{Disk, RealDisk};
 use klamm_base::time::Clock;
 use klamm_storage::boot_id_of_machine;
+use klamm_tier::store::Store;
 
 #[derive(Clone)]
 pub struct Machine {
@@ -12,6 +13,8 @@ pub struct Machine {
     pub clock: Clock,
     /// Changes when the machine restarts.
     pub boot_id: String,
+    /// Replaces the store of `remote.log.storage.url`.
+    pub store: Option<Arc<dyn Store>>,
 }
 
 impl Machine {
@@ -20,6 +23,7 @@ impl Machine {
             disk: Arc::new(RealDisk),
             clock: Clock::system(),
             boot_id: boot_id_of_machine(),
+            store: None,
         }
     }
 }

@@ -31,11 +31,13 @@ use klamm_network::quota::QuotaKind;
 use klamm_replica::manager::OfflinePartitions;
 use klamm_replica::partition::Partition;
 use klamm_storage::cleaner::CleanerStats;
+use klamm_tier::Tier;
 
 /// The components of a running node that are observed.
 pub(super) struct Observed {
     pub broker: Arc<Broker>,
     pub links: Arc<Links>,
+    pub tier: Arc<Tier>,
     pub memory: Arc<RequestMemory>,
     pub connections: Arc<Connections>,
     pub stop: CancellationToken,
@@ -139,12 +141,15 @@ impl Observed {
                 let partition = topic
                     .as_ref()
                     .and_then(|topic| topic.partition(committed.partition));
-                committed.readable = partition
-                    .and_then(|p| p.with_log(|log| (log.log_start_offset(), log.high_watermark())));
+                let readable = partition.and_then(|partition| partition.readable());
+                committed.readable = readable.map(|offsets| (offsets.start, offsets.end));
             }
         }
         out.groups(groups);
         out.links(runtime.block_on(self.links.gauges()));
+        if let Some(gauges) = self.tier.gauges() {
+            out.bucket(&gauges);
+        }
         let sessions = broker.shares.sessions.lock().count();
         out.share_groups(sessions, broker.shares.gauges());
         let reports = broker.client_metrics.lock().reports(now);

@@ -38,6 +38,7 @@ use klamm_network::connection::Address;
 use klamm_network::peer::recall::Begun;
 use klamm_network::peer::{Directory, Peers};
 use klamm_replica::manager::ReplicaManager;
+use klamm_tier::Tier;
 
 /// Write a metadata snapshot after this many bytes of log, or after this time (Kafka's defaults).
 const SNAPSHOT_BYTES: u64 = 20 << 20;
@@ -265,6 +266,7 @@ impl Start {
         let memory = RequestMemory::new(request_memory(config.network.queued_max_request_bytes));
         let connections = Arc::new(Connections::default());
         let (tasks, stop) = (&self.tasks, &self.stop);
+        let tier = Tier::start(&broker, self.launch.machine.store.clone(), tasks, stop);
         let mut serve = || {
             let bound = std::mem::take(&mut bound);
             serve(bound, &broker, &config, &memory, &connections, tasks, stop)
@@ -313,6 +315,7 @@ impl Start {
         let _ = self.observed.set(observe::Observed {
             broker: broker.clone(),
             links: listening.links.clone(),
+            tier,
             memory,
             connections,
             stop: stop.clone(),

@@ -18,6 +18,7 @@ pub mod agreement;
 pub mod balance;
 pub mod dead_letter;
 pub mod events;
+pub mod bucket;
 pub mod links;
 pub mod schema_ids;
 pub mod share;

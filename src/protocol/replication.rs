@@ -123,8 +123,11 @@ pub enum Content {
         end_offset: Offset,
     },
     OutOfRange {
+        /// Where the follower begins its copy.
         log_start: Offset,
         high_watermark: Offset,
+        /// The producers of the uploaded records before it. Empty without such records.
+        producers: Bytes,
     },
     /// With an error code.
     Failed(i16),
@@ -314,9 +317,11 @@ impl Content {
             Self::OutOfRange {
                 log_start,
                 high_watermark,
+                producers,
             } => {
                 out.put_i64(*log_start);
                 out.put_i64(*high_watermark);
+                out.put_slice(producers);
             }
             Self::Failed(code) => out.put_i16(*code),
         }
@@ -344,6 +349,7 @@ impl Content {
             OUT_OF_RANGE => Ok(Self::OutOfRange {
                 log_start: frame.try_get_i64()?,
                 high_watermark: frame.try_get_i64()?,
+                producers: frame,
             }),
             FAILED => Ok(Self::Failed(frame.try_get_i16()?)),
             kind => Err(InvalidMessage::Kind(kind)),
@@ -428,6 +434,7 @@ mod tests {
             Content::OutOfRange {
                 log_start: 4,
                 high_watermark: 6,
+                producers: Bytes::new(),
             },
             Content::Failed(-1),
         ];

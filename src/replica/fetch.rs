@@ -16,9 +16,10 @@ use super::fetch_session::{FetchPartition, FetchPlan};
 use super::isolation::Isolation;
 use super::manager::ReplicaManager;
 use super::partition::{Partition, PartitionRead, ReadRequest};
+use super::uploaded::Downloaded;
 use super::waiters::{Signal, Ticket};
 use klamm_base::ErrorCode;
-use klamm_base::ids::Offset;
+use klamm_base::ids::{NO_LEADER_EPOCH, Offset};
 
 /// Limits of the whole fetch.
 #[derive(Clone, Copy, Debug)]
@@ -36,6 +37,8 @@ pub enum PartitionFetch {
     OutOfRange {
         log_start_offset: Offset,
         high_watermark: Offset,
+        /// See [`klamm_storage::Log::released_producers`].
+        producers: Vec<u8>,
     },
 }
 
@@ -97,12 +100,13 @@ impl PartitionFetch {
 }
 
 /// Reads all partitions of the plan within the limits. Never waits for the disk. Without a `route`,
-/// only a leader serves.
+/// only a leader serves. `signal` is raised when records from the bucket have arrived.
 pub fn read(
     replicas: &ReplicaManager,
     plan: &FetchPlan,
     route: Option<&Route>,
     limits: FetchLimits,
+    signal: Option<&Arc<Signal>>,
 ) -> Vec<PartitionFetch> {
     let mut left = limits.max_bytes;
     let mut first = true;
@@ -123,6 +127,7 @@ pub fn read(
             Some(route) => partition.read_nearby(&request, route),
             None => partition.read(&request),
         };
+        let read = read.and_then(|read| add_uploaded(replicas, read, request, signal));
         let fetched = read.map_or_else(PartitionFetch::Failed, |read| {
             PartitionFetch::Read(Box::new(read))
         });
@@ -131,6 +136,33 @@ pub fn read(
         fetched
     };
     plan.partitions.iter().map(read).collect()
+}
+
+/// Adds records that are only in the bucket, if they have been downloaded.
+fn add_uploaded(
+    replicas: &ReplicaManager,
+    mut read: PartitionRead,
+    mut request: ReadRequest,
+    signal: Option<&Arc<Signal>>,
+) -> Result<PartitionRead, ErrorCode> {
+    while let Some(wanted) = read.uploaded.take() {
+        match replicas.read_uploaded(&wanted, signal)? {
+            Downloaded::NotYet => {}
+            Downloaded::NoneBefore(next) => {
+                assert!(next > request.offset, "a gap has offsets");
+                (request.offset, request.last_fetched_epoch) = (next, NO_LEADER_EPOCH);
+                read = read.partition.read(&request)?;
+            }
+            Downloaded::Records { records, aborted } => {
+                (read.len, read.records) = (records.len(), records);
+                read.is_in_older_segment = true;
+                if request.isolation == Isolation::ReadCommitted {
+                    read.aborted = aborted;
+                }
+            }
+        }
+    }
+    Ok(read)
 }
 
 /// Whether the fetch can respond now with these results.
@@ -153,12 +185,12 @@ pub async fn wait(
     let signal = Arc::new(Signal::default());
     loop {
         let watch = Watch::new(replicas, plan, limits, &signal);
-        let fetched = read(replicas, plan, route, limits);
+        let fetched = read(replicas, plan, route, limits, Some(&signal));
         if is_enough(&fetched, limits) {
             return fetched;
         }
         if timeout_at(deadline, signal.raised()).await.is_err() {
-            return read(replicas, plan, route, limits);
+            return read(replicas, plan, route, limits, None);
         }
         drop(watch);
     }
@@ -182,21 +214,25 @@ pub async fn load(fetched: Vec<PartitionFetch>, isolation: Isolation) -> Vec<Par
     }
 }
 
-/// Reads whole batches of one partition from `offset` on, from the disk if necessary.
+/// Reads whole batches of one partition from `offset` on, from the disk if necessary. Like [`read`], it
+/// does not wait for the bucket.
 pub async fn read_one(
+    replicas: &ReplicaManager,
     partition: &Arc<Partition>,
     offset: Offset,
     max_bytes: usize,
     isolation: Isolation,
+    signal: Option<&Arc<Signal>>,
 ) -> Result<PartitionRead, ErrorCode> {
-    let read = partition.read(&ReadRequest {
+    let request = ReadRequest {
         offset,
         max_bytes,
         at_least_one_batch: true,
         current_leader_epoch: -1,
         last_fetched_epoch: -1,
         isolation,
-    })?;
+    };
+    let read = add_uploaded(replicas, partition.read(&request)?, request, signal)?;
     if read.plan.is_none() {
         return Ok(read);
     }
@@ -240,19 +276,16 @@ pub(super) fn failed(
     wanted: &FetchPartition,
     code: ErrorCode,
 ) -> PartitionFetch {
-    let offsets = match code {
-        ErrorCode::OffsetOutOfRange => find(replicas, wanted)
-            .ok()
-            .and_then(|partition| partition.start_and_high_watermark()),
-        _ => None,
-    };
-    match offsets {
-        None => PartitionFetch::Failed(code),
-        Some((log_start_offset, high_watermark)) => PartitionFetch::OutOfRange {
-            log_start_offset,
-            high_watermark,
-        },
-    }
+    let is_out_of_range = code == ErrorCode::OffsetOutOfRange;
+    let partition = find(replicas, wanted).ok().filter(|_| is_out_of_range);
+    let restart = partition.and_then(|partition| {
+        partition.with_log(|log| PartitionFetch::OutOfRange {
+            log_start_offset: log.copy_start(),
+            high_watermark: log.high_watermark(),
+            producers: log.released_producers(log.copy_start()),
+        })
+    });
+    restart.unwrap_or(PartitionFetch::Failed(code))
 }
 
 /// Whether a follower may know newer metadata. Usually this broker gets it within moments.

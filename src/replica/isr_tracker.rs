@@ -265,6 +265,11 @@ impl IsrTracker {
         alive.fold(own, |lowest, follower| lowest.min(follower.log_start))
     }
 
+    pub fn highest_log_start(&self) -> Offset {
+        let starts = self.followers.iter().map(|follower| follower.log_start);
+        starts.max().unwrap_or(0)
+    }
+
     /// Updates what depends on time and on the state of other brokers. Call it regularly: lag is as
     /// exact as the interval.
     pub fn review(

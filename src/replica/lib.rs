@@ -18,4 +18,5 @@ pub mod sender;
 #[cfg(debug_assertions)]
 pub mod testing;
 pub mod throttle;
+pub mod uploaded;
 pub mod waiters;

@@ -15,7 +15,7 @@
 //!     append_as_leader(&Validated, epoch, origin, guard, now)?    append_built(&Bytes, epoch, origin, guard, now)?
 //!     append_as_follower(&Bytes, leader_epoch, now)?              → LogAppendInfo { first_offset, last_offset, duplicate, … }
 //!     read(offset, max_bytes, min_one_message, bound)? → ReadPlan     { plan.is_resident() or plan.load()?; plan.finish()? → FetchDataInfo }
-//!     search_timestamps()? → TimestampSearch   earliest_offset()   latest_offset(end)
+//!     search_timestamps()? → TimestampSearch   position_of(o)   latest_offset(end)
 //!     log_start_offset()  log_end_offset()  high_watermark()  last_stable_offset()  durable_end()  size()
 //!     set_high_watermark(o)  maybe_increment_high_watermark(o)  maybe_increment_log_start_offset(o)?
 //!     assign_epoch(epoch, start)    last_offset_for_leader_epoch(epoch)   producers()   start_verification(…)
@@ -65,7 +65,7 @@ mod segment;
 mod set_aside;
 mod shared;
 pub mod transaction_ledger;
-mod transaction_marker;
+pub mod transaction_marker;
 pub mod time_index;
 mod unsynced;
 pub mod verify;
@@ -77,6 +77,7 @@ pub use free_space::NoRoom;
 pub use loader::LastStop;
 pub use log::{
     FetchDataInfo, Log, LogAppendInfo, LogSettings, ReadPlan, TimestampAndOffset, TimestampSearch,
+    first_in_batch, is_too_large,
 };
 pub use log_manager::{
     FailedMove, FutureLog, LogManager, LogManagerConfig, OpenError, Opened, OpenedLog, PreviousRun,

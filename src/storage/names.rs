@@ -24,6 +24,8 @@ pub const SET_ASIDE: &str = "set-aside";
 pub const DAMAGED: &str = "damaged";
 /// The file with [`Log::purged_to`] as a decimal number. Used only by klamm; Kafka ignores it.
 pub const PURGED_OFFSET: &str = "purged-offset";
+/// The file with the producers of records that are only in the bucket: an offset, then a producer snapshot.
+pub const RELEASED_PRODUCERS: &str = "released-producers";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileKind {

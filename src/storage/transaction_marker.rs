@@ -9,10 +9,7 @@ use klamm_protocol::record::records::records;
 
 /// The transaction marker in a producer's control batch. `None` for data, other control records,
 /// and batches emptied by compaction.
-pub(crate) fn marker_of(
-    header: &BatchHeader,
-    body: &[u8],
-) -> Result<Option<TimedMarker>, AppendError> {
+pub fn marker_of(header: &BatchHeader, body: &[u8]) -> Result<Option<TimedMarker>, AppendError> {
     if !header.is_control() || header.compression_id() != Codec::None.id() {
         return Ok(None);
     }

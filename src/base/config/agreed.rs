@@ -6,6 +6,7 @@
 use std::cmp::Ordering;
 
 use super::def::balance::{AUTO_BALANCE, CORDONED_LOG_DIRS};
+use super::def::bucket::ENABLE_BY_DEFAULT;
 use super::def::{BROKER, TOPIC};
 use super::key::{Key, Synonym};
 use super::protection;
@@ -14,7 +15,7 @@ use crate::deliberate_bug::{Bug, has_bug};
 use crate::ids::BrokerId;
 
 /// Broker keys that must have one value, although no topic key has them as its default.
-const BROKER_KEYS: [&str; 8] = [
+const BROKER_KEYS: [&str; 9] = [
     "cluster.voters",
     "cluster.voter.timeout.ms",
     "num.partitions",
@@ -23,6 +24,7 @@ const BROKER_KEYS: [&str; 8] = [
     "offsets.retention.minutes",
     "transactional.id.expiration.ms",
     "producer.id.expiration.ms",
+    "remote.log.delete.delay.ms",
 ];
 
 /// The values of one node.
@@ -104,6 +106,9 @@ impl Family {
         match self.name() {
             "log.retention.ms"
             | "log.retention.bytes"
+            | "log.local.retention.ms"
+            | "log.local.retention.bytes"
+            | "remote.log.delete.delay.ms"
             | "log.cleaner.delete.retention.ms"
             | "log.cleaner.min.compaction.lag.ms"
             | "log.cleaner.max.compaction.lag.ms"
@@ -114,6 +119,7 @@ impl Family {
             "log.flush.interval.messages" | "log.flush.interval.ms" => Rule::Smallest,
             "log.flush.policy" => Rule::FirstOf(&["on-ack", "auto", "background"]),
             "unclean.leader.election.enable" => Rule::FirstOf(&["false", "true"]),
+            ENABLE_BY_DEFAULT => Rule::FirstOf(&["true", "false"]),
             AUTO_BALANCE => Rule::FirstOf(&["false", "true", ""]),
             "log.cleanup.policy" => Rule::Common,
             _ => Rule::LargestSet,

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use super::def::BROKER;
 use super::def::authorizer::AuthorizerConfig;
 use super::def::balance::BalanceConfig;
+use super::def::bucket::BucketConfig;
 use super::def::cleaner::CleanerConfig;
 use super::def::cluster::ClusterConfig;
 use super::def::group::GroupCoordinatorConfig;
@@ -41,6 +42,7 @@ pub struct BrokerConfig {
     pub log: LogDefaults,
     pub log_upkeep: LogUpkeepConfig,
     pub cleaner: CleanerConfig,
+    pub bucket: BucketConfig,
     pub replication: ReplicationConfig,
     pub balance: BalanceConfig,
     pub group: GroupCoordinatorConfig,
@@ -82,6 +84,7 @@ impl BrokerConfig {
             log: LogDefaults::read(text),
             log_upkeep: LogUpkeepConfig::read(text),
             cleaner: CleanerConfig::read(text),
+            bucket: BucketConfig::read(text),
             replication: ReplicationConfig::read(text),
             balance: BalanceConfig::read(text),
             group: GroupCoordinatorConfig::read(text),

@@ -402,7 +402,7 @@ mod tests {
                 "max.message.bytes",
                 "1048588 5: message.max.bytes=1048588@5",
             ),
-            (Resource::Topic, &[], "remote.storage.enable", "false 5: "),
+            (Resource::Topic, &[], "remote.log.copy.disable", "false 5: "),
         ] {
             assert_eq!(
                 told(resource, &s, set, name),

@@ -7,6 +7,7 @@ pub mod agreed;
 pub mod alter;
 pub mod balance;
 pub mod broker;
+pub mod bucket_url;
 pub mod check;
 pub mod client_metrics;
 pub mod def;
@@ -41,6 +42,7 @@ pub mod throttled_replicas;
 pub mod topic;
 mod units;
 pub mod unsupported;
+pub mod uploads;
 mod value;
 
 pub use broker::BrokerConfig;

@@ -68,6 +68,8 @@ pub struct Settings {
     pub(super) derived: Layer,
     /// Keys that the startup configuration of some node does not set.
     pub(super) not_set_by_all: BTreeSet<&'static str>,
+    /// Whether the cluster has claimed a bucket. Until then, no topic is uploaded.
+    pub(super) has_bucket: bool,
     /// Whether klamm has composed `listeners` from an address.
     has_implied_listeners: bool,
 }

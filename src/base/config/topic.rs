@@ -19,6 +19,7 @@ impl TopicConfig {
         if settings.derives_min_isr() && !overrides.contains_key(MIN_INSYNC_REPLICAS) {
             config.min_insync_replicas = MinIsr::Derived;
         }
+        config.has_remote_storage &= settings.has_bucket;
         config
     }
 

@@ -2,6 +2,8 @@
 //! key: in the file, in a request, or in an imported `server.properties`. Declared keys are never
 //! in this list.
 
+use super::def::{BROKER, TOPIC};
+
 /// The table in which `klamm config import` lists restrictions that klamm cannot apply. A file with
 /// an entry in it does not start.
 pub const NOT_IMPORTED: &str = "not-imported";
@@ -11,7 +13,7 @@ const PROVIDERS: &str =
 const NO_LOGIN: &str = "nodes prove that they know the cluster secret, without SASL";
 const NO_TOKENS: &str = "only clients request tokens";
 const PLUGIN: &str = "klamm loads no Java classes";
-const TIERED: &str = "klamm has no tiered storage";
+const TIERED: &str = "klamm has tiered storage built in, and needs only remote.log.storage.url";
 const ASSIGNED_AT_ONCE: &str = "klamm assigns partitions as soon as a group changes";
 const NO_LINGER: &str = "klamm writes pending records together and does not wait for more";
 const QUORUM: &str = "the quorum has only the keys controller.quorum.fetch.timeout.ms, controller.quorum.election.timeout.ms and controller.quorum.request.timeout.ms";
@@ -66,7 +68,7 @@ pub(super) const ABSENT: &[(&str, &str)] = &[
     ("delete.records.purgatory.purge.interval.requests", PURGATORY),
     ("early.start.listeners", ONE_LISTENER),
     ("fetch.purgatory.purge.interval.requests", PURGATORY),
-    ("follower.fetch.last.tiered.offset.enable", TIERED),
+    ("follower.fetch.last.tiered.offset.enable", "a new replica never copies records that may leave the disks"),
     ("group.consumer.assignment.interval.ms", ASSIGNED_AT_ONCE),
     ("group.consumer.assignor.offload.enable", ASSIGNED_AT_ONCE),
     ("group.consumer.assignors", "klamm has the assignors uniform, the default, and range"),
@@ -100,11 +102,10 @@ pub(super) const ABSENT: &[(&str, &str)] = &[
     ("log.cleaner.io.buffer.load.factor", CHOICE),
     ("log.cleaner.io.buffer.size", BUFFER),
     ("log.dir.failure.timeout.ms", CHOICE),
-    ("log.local.retention.", TIERED),
     ("log.message.downconversion.enable", DROPPED),
     ("log.message.format.version", DROPPED),
     ("log.message.timestamp.difference.max.ms", "use log.message.timestamp.before.max.ms and log.message.timestamp.after.max.ms"),
-    ("log.remote.copy.lag.", TIERED),
+    ("log.remote.copy.lag.", "klamm uploads a segment as soon as it is closed"),
     ("max.request.partition.size.limit", CHOICE),
     ("message.downconversion.enable", DROPPED),
     ("message.format.version", DROPPED),
@@ -125,9 +126,9 @@ pub(super) const ABSENT: &[(&str, &str)] = &[
     ("principal.builder.class", PLUGIN),
     ("producer.purgatory.purge.interval.requests", PURGATORY),
     ("queued.max.requests", "klamm limits requests by their size: queued.max.request.bytes"),
-    ("remote.fetch.max.wait.ms", TIERED),
-    ("remote.list.offsets.request.timeout.ms", TIERED),
-    ("remote.log.index.", TIERED),
+    ("remote.fetch.max.wait.ms", "a download continues after its fetch has been answered"),
+    ("remote.list.offsets.request.timeout.ms", "a search in the bucket has the timeout of its request, or 30 seconds"),
+    ("remote.log.index.", "remote.log.cache.bytes limits all memory for reads from the bucket"),
     ("remote.log.manager.", TIERED),
     ("remote.log.metadata.", TIERED),
     ("remote.log.reader.", TIERED),
@@ -136,6 +137,7 @@ pub(super) const ABSENT: &[(&str, &str)] = &[
     ("replication.quota.", THROTTLE),
     ("request.timeout.ms", NODE_TIMEOUT),
     ("reserved.broker.max.id", ZOOKEEPER),
+    ("rlmm.config.", TIERED),
     ("sasl.client.callback.handler.class", PLUGIN),
     ("sasl.kerberos.", "klamm does not support GSSAPI (Kerberos)"),
     ("sasl.login.", "only clients log in; nodes prove that they know the cluster secret"),
@@ -186,14 +188,14 @@ pub fn why_absent(name: &str) -> Option<&'static str> {
     ABSENT
         .iter()
         .find(|(pattern, _)| fits(pattern))
-        .filter(|_| super::def::TOPIC.find(name).is_none())
+        .filter(|_| TOPIC.find(name).is_none() && BROKER.find(name).is_none())
         .map(|(_, why)| *why)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::def::{BROKER, GROUP, TOPIC};
+    use crate::config::def::GROUP;
 
     #[test]
     fn no_declared_key_is_called_absent() {

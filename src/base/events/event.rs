@@ -29,6 +29,8 @@ pub enum Kind {
     RepairFailed,
     UncleanElection,
     RecordsSkipped,
+    BucketClaimed,
+    UploadsCutBack,
 
     LeaderElected,
     LeaderLost,
@@ -80,7 +82,9 @@ impl Kind {
             ControllerElected | VotersChanged | FeatureChanged | NodeJoined | NodeStarted
             | NodeStopping | NodeFenced | NodeUnfenced | NodeRemoved | NodeDrained
             | NodeResumed | NodeLeaving | NodeStaying | DirectoryFailed | Repaired
-            | RepairFailed | UncleanElection | RecordsSkipped => Part::Cluster,
+            | RepairFailed | UncleanElection | RecordsSkipped | BucketClaimed | UploadsCutBack => {
+                Part::Cluster
+            }
             LeaderElected | LeaderLost | IsrShrunk | IsrExpanded | MoveBegun | MoveEnded
             | MoveCancelled | DiskMoveBegun | DiskMoveEnded | DiskMoveCancelled | Unknown => {
                 Part::Partitions

@@ -41,7 +41,7 @@ impl MetadataDelta {
     pub fn between(old: &MetadataImage, new: &MetadataImage) -> Self {
         let mut delta = Self {
             features: old.features != new.features,
-            defaults: old.defaults != new.defaults,
+            defaults: old.defaults != new.defaults || old.bucket.claim() != new.bucket.claim(),
             access: old.access != new.access,
             producer_ids: old.next_producer_id() != new.next_producer_id(),
             controller: old.claim_epoch() != new.claim_epoch(),

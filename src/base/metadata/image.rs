@@ -18,6 +18,7 @@ use super::features::KLAMM_VERSION;
 use super::links::{LinksImage, MirrorTopic};
 use super::schema_ids::SchemaIds;
 use super::topics::{TopicImage, TopicsImage};
+use super::uploads::{BucketImage, Claim};
 use crate::config::def::balance::CORDONED_LOG_DIRS;
 use crate::config::mirror::Mirror;
 use crate::ids::{BrokerId, Offset, ProducerId, TimestampMs, TopicId};
@@ -49,6 +50,7 @@ pub struct MetadataImage {
     pub(super) balance: BalanceImage,
     pub(super) schema_ids: SchemaIds,
     pub(super) links: LinksImage,
+    pub(super) bucket: BucketImage,
     pub(super) shared_producer_ids: ProducerId,
     pub(super) next_producer_id: ProducerId,
     pub(super) next_broker_epoch: i64,
@@ -72,6 +74,7 @@ impl Default for MetadataImage {
             balance: BalanceImage::default(),
             schema_ids: SchemaIds::default(),
             links: LinksImage::default(),
+            bucket: BucketImage::default(),
             shared_producer_ids: 0,
             next_producer_id: 0,
             next_broker_epoch: 1,
@@ -235,6 +238,18 @@ impl MetadataImage {
             state: mirror.state,
             lowest_producer_id: self.shared_producer_ids,
         })
+    }
+
+    pub fn bucket(&self) -> &BucketImage {
+        &self.bucket
+    }
+
+    /// `None` also if the claim is that of the cluster from whose backup this one was made.
+    pub fn own_claim(&self) -> Option<&Arc<Claim>> {
+        let cluster = self.cluster.as_ref()?;
+        self.bucket
+            .claim()
+            .filter(|claim| claim.cluster_id == cluster.cluster_id)
     }
 
     /// The cluster has assigned the producer ids below this one while it counted from 0, as others do.

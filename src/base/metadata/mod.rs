@@ -30,6 +30,7 @@ mod strategies;
 #[cfg(debug_assertions)]
 pub mod testing;
 mod topics;
+pub mod uploads;
 pub mod uuid64;
 mod wire;
 

@@ -8,9 +8,12 @@
 //! - every change raises the partition epoch by one; a change with a leader (even the same one)
 //!   also raises the leader epoch by one
 
+use std::sync::Arc;
+
 use smallvec::SmallVec;
 use uuid::Uuid;
 
+use super::uploads::Uploads;
 use crate::ids::{BrokerId, LeaderEpoch, NO_LEADER, Offset, TopicId};
 
 /// Broker ids. Up to four need no heap allocation; few partitions have more replicas.
@@ -36,9 +39,9 @@ pub struct PartitionRegistration {
     /// Set by an unclean election until the leader reports that it has recovered (KIP-704).
     pub recovering: bool,
     /// DeleteRecords has deleted the records before this offset. Every leader starts its log there or
-    /// later. Not maintained for partitions with one replica.
+    /// later. Not maintained for partitions with one replica and no uploads.
     pub deleted_before: Offset,
-    /// Lists that are empty for most partitions, boxed to save memory.
+    /// Fields that are empty for most partitions, boxed to save memory.
     rare: Option<Box<Rare>>,
 }
 
@@ -48,6 +51,7 @@ struct Rare {
     last_known_elr: Replicas,
     adding: Replicas,
     removing: Replicas,
+    uploads: Option<Arc<Uploads>>,
 }
 
 /// Kafka's definition, for commands, metrics and the console. `replication_factor` leaves out the
@@ -135,16 +139,27 @@ impl PartitionRegistration {
         adding: Replicas,
         removing: Replicas,
     ) {
-        let empty =
-            elr.is_empty() && last_known_elr.is_empty() && adding.is_empty() && removing.is_empty();
-        self.rare = (!empty).then(|| {
-            Box::new(Rare {
-                elr,
-                last_known_elr,
-                adding,
-                removing,
-            })
+        self.keep(Rare {
+            elr,
+            last_known_elr,
+            adding,
+            removing,
+            uploads: self.uploads().cloned(),
         });
+    }
+
+    /// `None` before the first commit of an upload.
+    pub fn uploads(&self) -> Option<&Arc<Uploads>> {
+        self.rare.as_ref()?.uploads.as_ref()
+    }
+
+    pub fn set_uploads(&mut self, uploads: Option<Arc<Uploads>>) {
+        let rare = self.rare.take().map(|rare| *rare).unwrap_or_default();
+        self.keep(Rare { uploads, ..rare });
+    }
+
+    fn keep(&mut self, rare: Rare) {
+        self.rare = (rare != Rare::default()).then(|| Box::new(rare));
     }
 
     /// Returns the state after `change`. Only this method computes epochs.
@@ -166,12 +181,13 @@ impl PartitionRegistration {
             deleted_before: change.deleted_before.unwrap_or(self.deleted_before),
             rare: None,
         };
-        merged.set_rare(
-            pick(&change.elr, self.elr()),
-            pick(&change.last_known_elr, self.last_known_elr()),
-            pick(&change.adding, self.adding()),
-            pick(&change.removing, self.removing()),
-        );
+        merged.keep(Rare {
+            elr: pick(&change.elr, self.elr()),
+            last_known_elr: pick(&change.last_known_elr, self.last_known_elr()),
+            adding: pick(&change.adding, self.adding()),
+            removing: pick(&change.removing, self.removing()),
+            uploads: change.uploads.as_ref().or(self.uploads()).cloned(),
+        });
         merged
     }
 
@@ -189,7 +205,7 @@ impl PartitionRegistration {
         if self.elr().iter().any(|b| self.isr.contains(b)) {
             return Some("a replica is in both ISR and ELR");
         }
-        None
+        self.uploads()?.broken_invariant()
     }
 }
 
@@ -209,6 +225,7 @@ pub struct PartitionChange {
     pub last_known_elr: Option<Replicas>,
     pub recovering: Option<bool>,
     pub deleted_before: Option<Offset>,
+    pub uploads: Option<Arc<Uploads>>,
 }
 
 impl PartitionChange {
@@ -226,6 +243,7 @@ impl PartitionChange {
             last_known_elr,
             recovering,
             deleted_before,
+            uploads,
         } = self;
         isr.is_none()
             && leader.is_none()
@@ -237,6 +255,7 @@ impl PartitionChange {
             && last_known_elr.is_none()
             && recovering.is_none()
             && deleted_before.is_none()
+            && uploads.is_none()
     }
 }
 

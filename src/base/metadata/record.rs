@@ -17,6 +17,7 @@ use super::configs::ConfigResource;
 use super::defaults::NodeDefaults;
 use super::links::{Link, MirrorTopic};
 use super::partition::{PartitionChange, PartitionRegistration};
+use super::uploads::Claim;
 use crate::ids::{BrokerId, ProducerId, TimestampMs, TopicId};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,6 +95,14 @@ pub enum MetadataRecord {
     MirrorTopic {
         topic_id: TopicId,
         mirror: Arc<MirrorTopic>,
+    },
+    /// Needs level 2 of `klamm.version`.
+    BucketClaim(Arc<Claim>),
+    /// A deleted topic may have objects in the bucket; `None` if it has none any more. Needs level 2 of
+    /// `klamm.version`.
+    DeletedUploads {
+        topic_id: TopicId,
+        deleted_ms: Option<TimestampMs>,
     },
     /// The schema registry has given this id in a context. Needs level 2 of `klamm.version`.
     SchemaId {

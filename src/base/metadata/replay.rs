@@ -113,6 +113,14 @@ impl MetadataImage {
                     .insert(ConfigResource::topic(topic.name.clone()));
                 self.links.set_mirror(*topic_id, mirror);
             }
+            MetadataRecord::BucketClaim(claim) => {
+                self.bucket.set_claim(claim);
+                delta.defaults = true;
+            }
+            MetadataRecord::DeletedUploads {
+                topic_id,
+                deleted_ms,
+            } => self.bucket.set_deleted(*topic_id, *deleted_ms),
             MetadataRecord::FeatureLevel { name, level } => {
                 let features = Arc::make_mut(&mut self.features);
                 match level {
@@ -178,6 +186,8 @@ impl MetadataImage {
                     .topics
                     .remove_topic(*topic_id)
                     .ok_or(ReplayError::UnknownTopic(*topic_id))?;
+                let has_uploads = topic.iter().any(|(_, it)| it.uploads().is_some());
+                self.bucket.note_deletion(*topic_id, has_uploads);
                 delta
                     .topics
                     .entry(*topic_id)

@@ -111,6 +111,18 @@ pub fn records(image: &MetadataImage) -> impl Iterator<Item = MetadataRecord> {
         let mirror = mirror.clone();
         MetadataRecord::MirrorTopic { topic_id, mirror }
     });
+    let claim = image
+        .bucket
+        .claim()
+        .cloned()
+        .map(MetadataRecord::BucketClaim);
+    let deleted = image.bucket.deleted_topics().map(|(topic_id, time)| {
+        let deleted_ms = Some(time);
+        MetadataRecord::DeletedUploads {
+            topic_id,
+            deleted_ms,
+        }
+    });
     let schema_ids = image.schema_ids.iter().map(|(context, id)| {
         let context = context.clone();
         MetadataRecord::SchemaId { context, id }
@@ -159,6 +171,8 @@ pub fn records(image: &MetadataImage) -> impl Iterator<Item = MetadataRecord> {
         .chain(shared_ids)
         .chain(links)
         .chain(mirrors)
+        .chain(claim)
+        .chain(deleted)
         .chain(schema_ids)
         .chain(acls)
         .chain(credentials)

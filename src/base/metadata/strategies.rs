@@ -10,6 +10,7 @@ use super::access::*;
 use super::balance::{BalanceRecord, BalanceState, MoveCause, PlannedMove};
 use super::links::{Link, Login, MirrorState, MirrorTopic, Patterns};
 use super::testing::*;
+use super::uploads::{Claim, Hold, ManifestSummary, OldestEntry, UploadName, Uploads};
 use super::*;
 
 fn any_text() -> impl Strategy<Value = Arc<str>> {
@@ -38,9 +39,43 @@ fn any_partition() -> impl Strategy<Value = PartitionRegistration> {
             let mut p = PartitionRegistration::new(replicas, directories, isr);
             (p.leader, p.leader_epoch, p.partition_epoch, p.recovering) = numbers;
             p.set_rare(elr, last, adding, removing);
+            p.set_uploads(p.recovering.then(|| uploads_of(p.leader)));
             p
         },
     )
+}
+
+/// Every field has another value.
+fn uploads_of(seed: i32) -> Arc<Uploads> {
+    let number = |n| i64::from(seed) + n;
+    let manifest = ManifestSummary {
+        name: UploadName {
+            sequence: number(1),
+            leader_epoch: seed,
+            random: number(2) as u64,
+        },
+        start: number(3),
+        end: number(4),
+        end_epoch: seed / 2,
+        is_compacted: seed % 3 == 0,
+        entries: number(5),
+        bytes: number(6),
+        complete_ms: number(7),
+        oldest: OldestEntry {
+            end: number(8),
+            bytes: number(9),
+            retained_since: number(10),
+        },
+    };
+    Arc::new(Uploads {
+        sequence: number(11),
+        released_to: number(12),
+        hold: Hold {
+            below_sequence: number(13),
+            until_ms: number(14),
+        },
+        manifest: (seed % 5 != 0).then_some(manifest),
+    })
 }
 
 fn any_change() -> impl Strategy<Value = PartitionChange> {
@@ -68,6 +103,7 @@ fn any_change() -> impl Strategy<Value = PartitionChange> {
                 last_known_elr: lists.pop().flatten(),
                 recovering,
                 deleted_before: leader.map(i64::from),
+                uploads: leader.map(uploads_of),
             },
         )
 }
@@ -282,6 +318,15 @@ pub fn any_record() -> impl Strategy<Value = MetadataRecord> {
             }
         }),
         any::<u16>().prop_map(|count| MetadataRecord::AwaitedNodes { count }),
+        (any_text(), any_uuid()).prop_map(|(cluster_id, token)| {
+            MetadataRecord::BucketClaim(Arc::new(Claim { cluster_id, token }))
+        }),
+        (any_uuid(), any::<Option<i64>>()).prop_map(|(topic_id, deleted_ms)| {
+            MetadataRecord::DeletedUploads {
+                topic_id,
+                deleted_ms,
+            }
+        }),
         (any_text(), any::<i32>())
             .prop_map(|(context, id)| MetadataRecord::SchemaId { context, id }),
         any::<i64>().prop_map(|below| MetadataRecord::SharedProducerIds { below }),

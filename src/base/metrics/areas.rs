@@ -2,8 +2,8 @@
 
 use super::def::{Area, Metric};
 use super::{
-    authentication, authorization, cleaner, clients, connections, controller, groups, http, links,
-    log, logging, partitions, process, quorum, quota, replication, requests, share, topics,
+    authentication, authorization, bucket, cleaner, clients, connections, controller, groups, http,
+    links, log, logging, partitions, process, quorum, quota, replication, requests, share, topics,
 };
 
 /// The areas of metrics.
@@ -24,6 +24,7 @@ pub static AREAS: &[&Area] = &[
     &groups::AREA,
     &share::AREA,
     &links::AREA,
+    &bucket::AREA,
     &clients::AREA,
     &logging::AREA,
     &process::AREA,

@@ -11,6 +11,7 @@
 mod areas;
 pub mod authentication;
 pub mod authorization;
+pub mod bucket;
 pub mod cleaner;
 pub mod connections;
 pub mod controller;

@@ -5,6 +5,7 @@ use kafka_protocol::messages::*;
 
 use klamm_protocol::agreement::{CompareNodesResponse, CompareTransactionsResponse};
 use klamm_protocol::balance::BalanceResponse;
+use klamm_protocol::bucket::{DescribeBucketResponse, TakeBucketResponse};
 use klamm_protocol::events::{CopyEventsResponse, DescribeEventsResponse};
 use klamm_protocol::front::{ActAsResponse, AppendAtResponse, ForwardHttpResponse};
 use klamm_protocol::links::{AlterLinksResponse, DescribeLinksResponse};
@@ -121,6 +122,8 @@ first_errors! {
     BalanceResponse: own;
     AlterLinksResponse: own;
     DescribeLinksResponse: own;
+    DescribeBucketResponse: own;
+    TakeBucketResponse: own;
     DescribeEventsResponse: own;
     CopyEventsResponse:;
     PeerHelloResponse: own;

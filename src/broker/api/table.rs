@@ -16,6 +16,7 @@ pub(super) mod requests {
 
     pub use klamm_protocol::agreement::{CompareNodesRequest, CompareTransactionsRequest};
     pub use klamm_protocol::balance::BalanceRequest;
+    pub use klamm_protocol::bucket::{DescribeBucketRequest, TakeBucketRequest};
     pub use klamm_protocol::events::{CopyEventsRequest, DescribeEventsRequest};
     pub use klamm_protocol::front::{ActAsRequest, AppendAtRequest, ForwardHttpRequest};
     pub use klamm_protocol::links::{AlterLinksRequest, DescribeLinksRequest};
@@ -171,6 +172,8 @@ macro_rules! each_api {
         AlterVoter(AlterVoterRequest) 0..=0 => cluster::alter_voter [access: Commands] [needs Alter];
         AlterLinks(AlterLinksRequest) 0..=0 => cluster::links::alter [access: Commands] [needs Alter];
         DescribeLinks(DescribeLinksRequest) 0..=0 => cluster::links::describe [access: Commands] [needs Describe];
+        DescribeBucket(DescribeBucketRequest) 0..=0 => cluster::bucket::describe [access: Commands] [needs Describe];
+        TakeBucket(TakeBucketRequest) 0..=0 => cluster::bucket::take [access: Commands] [needs Alter];
     } };
 }
 pub(super) use each_api;

@@ -145,6 +145,7 @@ impl Effective {
         let own = overrides(image.configs_of(&ConfigResource::topic(name)));
         let mut config = TopicConfig::resolve(&self.settings.load(), &own);
         config.mirror = image.mirror_role(name);
+        config.has_remote_storage &= !coordinator_topics::is_never_uploaded(name);
         let is_refused = own.contains_key(FLUSH) && config.flush == Flush::Background;
         if self.flushes_coordinators.load(Ordering::Relaxed)
             && coordinator_topics::content(name).is_some()

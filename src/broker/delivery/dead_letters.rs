@@ -28,6 +28,7 @@ use klamm_protocol::record::validate::validate;
 use klamm_replica::fetch::read_one;
 use klamm_replica::isolation::Isolation;
 use klamm_replica::partition::Acks;
+use klamm_replica::waiters::Signal;
 
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 const TIMEOUT_MS: i32 = 10_000;
@@ -84,7 +85,7 @@ async fn send_some(
     rights.check_transfer(&source_topic, &config)?;
     let (partitions, topic) = prepare_topic(broker, name, &rights).await?;
     let first = waiting[0].offsets.start;
-    let (records, start) = read(source, first)
+    let (records, start) = read(broker, source, first)
         .await
         .map_err(|error| format!("cannot read offset {first}: {error}"))?;
     let template = Template {
@@ -166,10 +167,34 @@ async fn prepare_topic(
 }
 
 /// The batches from an offset on. If that offset was deleted, no batches and the log start offset.
-async fn read(source: &SharePartition, first: Offset) -> Result<(Bytes, Offset), ErrorCode> {
-    match read_one(&source.log, first, READ_BYTES, Isolation::ReadUncommitted).await {
+async fn read(
+    broker: &Broker,
+    source: &SharePartition,
+    first: Offset,
+) -> Result<(Bytes, Offset), ErrorCode> {
+    let (signal, isolation) = (Arc::new(Signal::default()), Isolation::ReadUncommitted);
+    let attempt = || {
+        read_one(
+            &broker.replicas,
+            &source.log,
+            first,
+            READ_BYTES,
+            isolation,
+            Some(&signal),
+        )
+    };
+    let mut read = attempt().await;
+    // Records in the bucket take several downloads.
+    while read.as_ref().is_ok_and(|read| read.records.is_empty())
+        && tokio::time::timeout(RETRY_AFTER, signal.raised())
+            .await
+            .is_ok()
+    {
+        read = attempt().await;
+    }
+    match read {
         Err(ErrorCode::OffsetOutOfRange) => {
-            let start = source.log.with_log(|log| log.log_start_offset());
+            let start = source.log.readable().map(|readable| readable.start);
             let start = start.filter(|start| first < *start);
             Ok((Bytes::new(), start.ok_or(ErrorCode::OffsetOutOfRange)?))
         }

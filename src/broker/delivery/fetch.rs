@@ -12,8 +12,8 @@ use super::partition::{Delivery, SharePartition};
 use super::sessions::Turn;
 use crate::Broker;
 use klamm_base::ErrorCode;
+use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{Offset, TopicId};
-use klamm_base::time::Clock;
 use klamm_protocol::record::batches::batches;
 use klamm_replica::fetch::read_one;
 use klamm_replica::isolation::Isolation;
@@ -61,7 +61,7 @@ impl ShareFetch {
             }
             let result = match may_be_replaced {
                 true => Err(ErrorCode::NotLeaderOrFollower),
-                false => self.take(partition, &broker.clock).await,
+                false => self.take(partition, broker).await,
             };
             fetched.extend(
                 result
@@ -79,26 +79,24 @@ impl ShareFetch {
     async fn take(
         &mut self,
         partition: &SharePartition,
-        clock: &Clock,
+        broker: &Broker,
     ) -> Result<Option<Delivery>, ErrorCode> {
         let mut tried = None;
         // The offset moves if all records were skipped, or another member was faster.
         while let Some((offset, bytes)) = partition.next_read()?
             && tried.replace(offset) != Some(offset)
         {
-            let mut read = match read_one(
-                &partition.log,
-                offset,
-                bytes.min(self.max_bytes),
-                self.isolation,
-            )
-            .await
+            let (log, bytes) = (&partition.log, bytes.min(self.max_bytes));
+            let signal = Some(&self.turn.signal);
+            let mut read =
+                read_one(&broker.replicas, log, offset, bytes, self.isolation, signal).await;
+            if has_bug(Bug::ShareSkipsUploads) && log.readable().is_some_and(|it| offset < it.start)
             {
+                read = Err(ErrorCode::OffsetOutOfRange);
+            }
+            let mut read = match read {
                 Err(ErrorCode::OffsetOutOfRange) => {
-                    let start = partition
-                        .log
-                        .with_log(|log| log.log_start_offset())
-                        .unwrap_or(0);
+                    let start = log.readable().map_or(0, |readable| readable.start);
                     partition.change(|deliveries| deliveries.skip(0..start));
                     continue;
                 }
@@ -111,7 +109,7 @@ impl ShareFetch {
             }
             let delivery = match *self.turn.is_over.lock() {
                 true => break,
-                false => partition.acquire(offset, &read, &mut self.demand, clock.mono()),
+                false => partition.acquire(offset, &read, &mut self.demand, broker.clock.mono()),
             };
             if let Some(delivery) = delivery {
                 self.max_bytes = self.max_bytes.saturating_sub(delivery.records.len());

@@ -274,9 +274,7 @@ impl SharePartition {
 
     pub(super) fn gauges(&self) -> Option<SharePartitionGauges> {
         self.log.led_since().ok()?;
-        let (start, end) = self
-            .log
-            .with_log(|log| (log.log_start_offset(), log.high_watermark()))?;
+        let Range { start, end } = self.log.readable()?;
         let inner = self.inner.lock();
         let deliveries = inner.deliveries.as_ref()?;
         Some(SharePartitionGauges {

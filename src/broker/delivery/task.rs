@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::timeout_at;
+use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
 use super::dead_letters;
@@ -13,6 +13,7 @@ use super::deliveries::Deliveries;
 use super::partition::{SharePartition, Work};
 use super::rewind::rewind;
 use crate::Broker;
+use crate::bucket::{SEARCH_TIMEOUT, Search};
 use klamm_base::ErrorCode;
 use klamm_base::config::ShareGroupConfig;
 use klamm_base::config::def::share::OffsetReset;
@@ -21,6 +22,7 @@ use klamm_coordinator::share_state::shard::NO_START;
 use klamm_protocol::share_state::{PartitionState, READ, WRITE};
 use klamm_replica::isolation::Isolation;
 use klamm_replica::partition::{ListOffset, OffsetQuestion, Partition};
+use klamm_replica::uploaded::UploadedRange;
 
 /// A partition without requests leaves the memory after this time.
 const IDLE: Duration = Duration::from_secs(60);
@@ -103,7 +105,16 @@ async fn load(
                 broker.record_time(),
             );
             let found = tokio::task::spawn_blocking(move || first_offset(&log, reset, now)).await;
-            found.ok().flatten().ok_or(ErrorCode::NotLeaderOrFollower)?
+            let (local, in_bucket) = found.ok().flatten().ok_or(ErrorCode::NotLeaderOrFollower)?;
+            match in_bucket {
+                Some((range, search)) => {
+                    let found = broker
+                        .search_uploads(range, search, Instant::now() + SEARCH_TIMEOUT)
+                        .await?;
+                    found.map_or(local, |found| found.offset)
+                }
+                None => local,
+            }
         }
         start => start,
     };
@@ -120,8 +131,12 @@ async fn load(
     })
 }
 
-/// Where a group begins. May block on the disk.
-fn first_offset(log: &Partition, reset: OffsetReset, now: TimestampMs) -> Option<Offset> {
+/// Where a group begins, unless the search in the bucket finds an earlier record. May block on the disk.
+fn first_offset(
+    log: &Partition,
+    reset: OffsetReset,
+    now: TimestampMs,
+) -> Option<(Offset, Option<(UploadedRange, Search)>)> {
     let find = |question| {
         log.list_offset(&ListOffset {
             question,
@@ -132,14 +147,20 @@ fn first_offset(log: &Partition, reset: OffsetReset, now: TimestampMs) -> Option
     };
     // Before the search, so that no record falls between the two.
     let latest = find(OffsetQuestion::Latest)?;
-    let found = match reset {
-        OffsetReset::Latest => None,
-        OffsetReset::Earliest => find(OffsetQuestion::Earliest)?,
-        OffsetReset::ByDuration(age) => find(OffsetQuestion::AtOrAfter(
-            (now - age.as_millis() as i64).max(0),
-        ))?,
+    let (found, in_bucket) = match reset {
+        OffsetReset::Latest => (None, None),
+        OffsetReset::Earliest => (find(OffsetQuestion::Earliest)?, None),
+        OffsetReset::ByDuration(age) => {
+            let target = (now - age.as_millis() as i64).max(0);
+            let found = find(OffsetQuestion::AtOrAfter(target))?;
+            (
+                found,
+                log.only_uploaded()
+                    .map(|range| (range, Search::AtOrAfter(target))),
+            )
+        }
     };
-    Some(found.or(latest)?.offset)
+    Some((found.or(latest)?.offset, in_bucket))
 }
 
 async fn store_changes(

@@ -3,6 +3,7 @@
 pub(crate) mod alarm;
 pub mod balancing;
 pub mod directories;
+pub mod deletions;
 pub mod following;
 pub mod isr;
 mod own_writes;

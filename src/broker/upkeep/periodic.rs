@@ -7,9 +7,14 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
+use tokio::runtime::Handle;
+use tokio::time::{Instant, timeout_at};
+
 use super::cleaning::CleanerThreads;
 use super::moving::MoverThread;
+use crate::replication::deletions::{self, Deletions};
 use crate::{Broker, cluster_view::publisher};
+use klamm_base::ids::TimestampMs;
 use klamm_base::time::{ExpiryClock, Mono};
 use klamm_storage::{Log, cleaner};
 
@@ -17,6 +22,8 @@ use klamm_storage::{Log, cleaner};
 const STEP: Duration = Duration::from_secs(1);
 /// Retention interval while a directory has no room for clients.
 const RETENTION_INTERVAL_WITHOUT_ROOM_MS: i64 = 2000;
+/// Longest wait for the controller in a round of retention.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval for removing expired producers (`producer.id.expiration.check.interval.ms`).
 const PRODUCER_EXPIRATION_INTERVAL: Duration = Duration::from_secs(600);
 
@@ -84,7 +91,7 @@ pub fn run(broker: &Arc<Broker>, stop: &Receiver<()>) {
 }
 
 /// Compacted logs are handled by the cleaner, which knows which one it is working on.
-fn delete_old_segments(broker: &Broker) {
+fn delete_old_segments(broker: &Arc<Broker>) {
     if !broker.knows_defaults() {
         return;
     }
@@ -92,7 +99,33 @@ fn delete_old_segments(broker: &Broker) {
     let now = broker.deletion_time().unwrap_or(0);
     let cleaner_runs = broker.config().cleaner.enable;
     let is_ours = |log: &Log| !(log.config().cleanup_compact && cleaner_runs);
-    broker.each_partition(|partition| cleaner::delete_old_segments(partition, now, is_ours));
+    let delete =
+        || broker.each_partition(|partition| cleaner::delete_old_segments(partition, now, is_ours));
+    delete();
+    if commit_expiry(broker, now) {
+        delete();
+    }
+}
+
+/// Retention of uploaded logs goes through the metadata. Returns whether it had anything to commit.
+fn commit_expiry(broker: &Arc<Broker>, now: TimestampMs) -> bool {
+    let mut expired = Deletions::new();
+    if broker.metadata.image().bucket().claim().is_some() {
+        broker.each_partition(|partition| {
+            let id = (partition.topic_id(), partition.name().partition);
+            expired.extend(partition.expired_before(now).map(|it| (id, it)));
+        });
+    }
+    if expired.is_empty() {
+        return false;
+    }
+    let (broker, runtime) = (broker.clone(), Handle::current());
+    let committing = async move {
+        let deadline = Instant::now() + COMMIT_TIMEOUT;
+        deletions::record(&broker, expired, deadline).await;
+        let _ = timeout_at(deadline, broker.catch_up()).await;
+    };
+    runtime.block_on(runtime.spawn(committing)).is_ok()
 }
 
 /// A periodic task.

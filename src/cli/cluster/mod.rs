@@ -2,6 +2,7 @@
 
 mod api_versions;
 mod brokers;
+mod bucket;
 mod connections;
 mod drain;
 mod elect;
@@ -58,6 +59,8 @@ enum ClusterCommand {
     Remove(remove::Remove),
     /// Elect the preferred leaders, or leaders for partitions that have none
     Elect(elect::Elect),
+    /// Show the state of the backup and of tiered topics, or take the bucket over
+    Bucket(bucket::Bucket),
     /// Continue from stopped nodes after the majority is lost, or turn a backup into a cluster
     Recover(recover::Recover),
     /// Show a summary of the cluster
@@ -93,6 +96,7 @@ pub fn run(args: ClusterArgs) -> Result {
             ClusterCommand::Resume(command) => command.run(client, format).await,
             ClusterCommand::Remove(command) => command.run(client, format).await,
             ClusterCommand::Elect(command) => command.run(client, format).await,
+            ClusterCommand::Bucket(command) => command.run(client, format).await,
             ClusterCommand::Recover(command) => command.run(format).await,
             ClusterCommand::Info(command) => command.run(client, format).await,
             ClusterCommand::Brokers(command) => command.run(client, format).await,

@@ -243,6 +243,7 @@ fn is_secret(key: &str, value: &str) -> bool {
         "config.providers.",
         "listener.name.",
         "remote.log.",
+        "rlmm.config.",
     ];
     let is_of_plugin = is_of_plugin.iter().any(|prefix| key.starts_with(prefix));
     let is_public = match find(&key) {

@@ -7,7 +7,10 @@ use klamm_base::ids::Offset;
 use klamm_storage::checkpoint::{meta_properties, offsets, partition_metadata};
 use klamm_storage::journal;
 use klamm_storage::leader_epochs;
-use klamm_storage::names::{CLUSTER_METADATA_TOPIC, DAMAGED, FileKind, PURGED_OFFSET, SegmentFile};
+use klamm_storage::names::{
+    CLUSTER_METADATA_TOPIC, DAMAGED, FileKind, PURGED_OFFSET, RELEASED_PRODUCERS, SegmentFile,
+};
+use klamm_tier::format::names::{Kind as ObjectKind, Object};
 
 /// Name of the directory of klamm's metadata within the first data directory.
 pub const METADATA_DIR: &str = "metadata";
@@ -98,11 +101,18 @@ pub fn of(path: &Path) -> Option<Kind> {
         leader_epochs::FILE_NAME => Kind::LeaderEpochs,
         partition_metadata::FILE_NAME => Kind::PartitionMetadata,
         meta_properties::FILE_NAME => Kind::MetaProperties,
-        DAMAGED | PURGED_OFFSET => Kind::Mark,
+        DAMAGED | PURGED_OFFSET | RELEASED_PRODUCERS => Kind::Mark,
         "events.jsonl" => Kind::Events,
         journal::FILE_NAME => Kind::Journal,
         _ if offsets::ALL.contains(&name) => Kind::OffsetCheckpoint,
         "voter" | "committed" if is_metadata => Kind::QuorumState,
+        // A part of an upload in a bucket.
+        _ if Object::parse(name).is_some_and(|it| matches!(it.kind, ObjectKind::Part(_))) => {
+            Kind::Log {
+                base_offset: 0,
+                records: Records::Plain,
+            }
+        }
         // A snapshot of Kafka's metadata: `<end offset>-<epoch>.checkpoint`.
         _ if name.ends_with(".checkpoint") => Kind::Log {
             base_offset: 0,

@@ -6,13 +6,14 @@ use clap::Args;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use super::requests::{POLL, alter, describe, left_behind, request, shortened, span, with_notes};
+use super::requests::{POLL, alter, describe, left_behind, request, shortened, with_notes};
 use crate::error::{CliError, Result};
 use crate::output::{Format, lines, note, report};
 use crate::{runtime, when};
 use klamm_client::Client;
 use klamm_client::link::status::LinkStatus;
 use klamm_client::words::plural;
+use klamm_client::words::span;
 use klamm_protocol::links::{
     self, Action, AlterLinksRequest, DescribedLink, DescribedMirror, Note,
 };

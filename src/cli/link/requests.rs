@@ -91,14 +91,3 @@ pub fn shortened(mut lines: Vec<String>) -> Vec<String> {
     }
     lines
 }
-
-/// A time for people: `0.4 s`, `12 s`, `3 min`, `2.5 h`.
-pub fn span(seconds: f64) -> String {
-    match seconds {
-        0.0 => "0 s".into(),
-        ..10.0 => format!("{seconds:.1} s"),
-        ..120.0 => format!("{seconds:.0} s"),
-        ..7200.0 => format!("{:.0} min", seconds / 60.0),
-        _ => format!("{:.1} h", seconds / 3600.0),
-    }
-}

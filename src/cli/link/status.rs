@@ -6,12 +6,13 @@ use clap::Args;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use super::requests::{POLL, ask, describe, shortened, span, with_notes};
+use super::requests::{POLL, ask, describe, shortened, with_notes};
 use crate::error::{CliError, Result};
 use crate::output::{Format, Table, lines, or_dash};
 use klamm_base::visible::escaped;
 use klamm_client::Client;
 use klamm_client::link::status::{LinkStatus, MirrorStatus, NoteStatus};
+use klamm_client::words::span;
 use klamm_client::words::{plural, size};
 use klamm_protocol::links::DescribeLinksRequest;
 

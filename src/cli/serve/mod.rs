@@ -4,7 +4,7 @@ mod configuration;
 mod first_users;
 mod greeting;
 mod join;
-mod private;
+pub(crate) mod private;
 mod secure;
 mod signals;
 

@@ -19,7 +19,7 @@ use klamm_storage::names::{LogDirName, SET_ASIDE};
 const OTHERS: u32 = 0o007;
 
 /// Applies to all files that this process creates from now on, and to those of earlier starts.
-pub(super) fn keep_from_others(dirs: &[String]) {
+pub(crate) fn keep_from_others(dirs: &[String]) {
     let before = umask(Mode::RWXG | Mode::RWXO);
     umask(before | Mode::RWXO);
     for dir in dirs {

@@ -10,6 +10,7 @@ use kafka_protocol::messages::describe_quorum_response::{PartitionData, ReplicaS
 use tokio::time::timeout;
 
 use super::throttles::{self, Side, Throttle};
+use crate::bucket::Backup;
 use crate::cluster::Topics;
 use crate::configs::{ConfigEntry, ConfigSource};
 use crate::log_dirs::{Dir, dirs_of};
@@ -49,6 +50,8 @@ pub struct Facts {
     pub move_rate: Option<MoveRate>,
     /// For each partition that moves to other nodes, those that copy it. The old replicas stay meanwhile.
     pub arriving: BTreeMap<TopicPartition, Vec<BrokerId>>,
+    /// `None` without a bucket, or without an answer.
+    pub backup: Option<Backup>,
 }
 
 /// The limit for replicas that reassignments add.
@@ -142,6 +145,7 @@ impl Facts {
         let of_side = |side| timeout(PATIENCE, throttles::collect(client, &metadata, side));
         let (sending, receiving) = join(of_side(Side::Leader), of_side(Side::Follower)).await;
         let throttles = sending.into_iter().chain(receiving).flatten().collect();
+        let backup = timeout(PATIENCE, client.backup(false)).await;
         // Last, because brokers answer in order: without a controller, the answer takes long.
         let described = timeout(PATIENCE, client.describe_quorum()).await;
         let described = match described {
@@ -198,6 +202,7 @@ impl Facts {
             throttles,
             move_rate,
             arriving: arriving(&metadata),
+            backup: backup.ok().and_then(Result::ok).flatten(),
             partitions: partitions(&metadata, &min_isr),
         })
     }

@@ -9,6 +9,7 @@ use super::facts::{Facts, Node, Replicated};
 use super::throttles::{Side, Throttle};
 use super::tolerance::{Tolerance, named, some_of, stops_without};
 use super::warnings::{self, Warning};
+use crate::bucket::Backup;
 use crate::configs::ConfigSource;
 use crate::words::{list, plural, size};
 use klamm_base::config::replicas::SAFE_REPLICAS;
@@ -39,6 +40,8 @@ pub struct Status {
     pub warnings: Vec<Warning>,
     /// What has happened and is over, such as unclean elections.
     pub events: Vec<Problem>,
+    /// Null if the cluster has no bucket.
+    pub backup: Option<Backup>,
     /// What to do next; null if there is nothing.
     pub next_step: Option<String>,
 }
@@ -126,6 +129,7 @@ pub fn judge(facts: &Facts) -> Status {
         tolerance,
         problems,
         events: found_by_nodes(facts, true),
+        backup: facts.backup.clone(),
     }
 }
 

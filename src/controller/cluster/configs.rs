@@ -27,7 +27,7 @@ use klamm_base::ApiError;
 use klamm_base::ErrorCode;
 use klamm_base::config::alter::{self, Alteration, Change, Op};
 use klamm_base::config::copied_keys::is_copied;
-use klamm_base::config::{Overrides, Refused, Resource, Settings};
+use klamm_base::config::{Overrides, Refused, Resource, Settings, TopicConfig, uploads};
 use klamm_base::metadata::{
     ConfigResource, ELIGIBLE_LEADER_REPLICAS_VERSION, MetadataImage, MetadataRecord, ResourceType,
 };
@@ -226,6 +226,7 @@ impl Controller {
             if changes.iter().any(|change| is_copied(&change.name)) {
                 check_no_mirror(draft, name)?;
             }
+            self.check_uploads(draft, name, &changes)?;
         }
         let resource = ConfigResource::new(kind, name);
         records.extend(
@@ -238,6 +239,37 @@ impl Controller {
                 }),
         );
         Ok(())
+    }
+
+    fn check_uploads(
+        &self,
+        draft: &MetadataImage,
+        name: &str,
+        changes: &[Change],
+    ) -> Result<(), ApiError> {
+        let Some(topic) = draft
+            .topic(name)
+            .filter(|_| draft.bucket().claim().is_some())
+        else {
+            return Ok(());
+        };
+        let mut own = overrides(draft.configs().get(ResourceType::Topic, name));
+        let before = TopicConfig::resolve(&self.settings, &own);
+        for Change { name, value } in changes {
+            match value {
+                Some(value) => own.insert(name.clone(), value.clone()),
+                None => own.remove(name),
+            };
+        }
+        let after = TopicConfig::resolve(&self.settings, &own);
+        let has_released = topic.iter().any(|(_, partition)| {
+            let uploads = partition.uploads();
+            uploads.is_some_and(|uploads| uploads.has_released(partition.deleted_before))
+        });
+        match uploads::refusal(&before, &after, has_released) {
+            Some(message) => Err(ApiError::new(ErrorCode::InvalidConfig, message)),
+            None => Ok(()),
+        }
     }
 
     fn resource(&self, kind: ResourceType, name: &str) -> Result<Resource, ApiError> {

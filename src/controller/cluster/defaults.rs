@@ -50,6 +50,9 @@ impl ClusterSettings {
             }
             settings = settings.with_min_isr(&nodes);
         }
+        if image.bucket().claim().is_some() {
+            settings = settings.with_bucket(&nodes);
+        }
         let balance = image.balance().state();
         Self {
             settings: settings.with_balance(balance.is_automatic_by_default, balance.rate),

@@ -61,6 +61,18 @@ impl Changes {
                 let message = links::link_message(name, link.as_deref(), before);
                 self.note(Event::new(Kind::LinkChanged, message));
             }
+            MetadataRecord::BucketClaim(_) => {
+                let message = match before.bucket().claim() {
+                    None => {
+                        "The cluster became the owner of its bucket, and uploads its topics.".into()
+                    }
+                    Some(earlier) => format!(
+                        "The cluster took the bucket over. Its last known owner was the cluster {}.",
+                        earlier.cluster_id
+                    ),
+                };
+                self.note(Event::new(Kind::BucketClaimed, message));
+            }
             MetadataRecord::MirrorTopic { topic_id, mirror } => {
                 if let Some(topic) = before.topic_by_id(*topic_id) {
                     let message = links::mirror_message(mirror, before.links().mirror(*topic_id));

@@ -36,6 +36,7 @@ use klamm_base::metrics::controller::ControllerMetrics;
 use klamm_network::peer::Peers;
 use klamm_protocol::agreement::{PublishDefaultsRequest, PublishDefaultsResponse};
 use klamm_protocol::balance::{BalanceRequest, BalanceResponse};
+use klamm_protocol::bucket::{ChangeBucketRequest, ChangeBucketResponse};
 use klamm_protocol::links::{ChangeLinksRequest, ChangeLinksResponse};
 use klamm_protocol::replicas::{ReportReplicasRequest, ReportReplicasResponse};
 use klamm_protocol::schema_ids::{KeepSchemaIdsRequest, KeepSchemaIdsResponse};
@@ -345,6 +346,13 @@ impl ControllerHandle {
         &self,
         request: KeepSchemaIdsRequest,
     ) -> Result<KeepSchemaIdsResponse, ApiError> {
+        self.ask(request).await
+    }
+
+    pub async fn change_bucket(
+        &self,
+        request: ChangeBucketRequest,
+    ) -> Result<ChangeBucketResponse, ApiError> {
         self.ask(request).await
     }
 

@@ -104,9 +104,10 @@ impl Fetcher {
             Content::OutOfRange {
                 log_start,
                 high_watermark,
+                producers,
             } => {
                 followed.high_watermark = high_watermark;
-                Some(Step::RestartAt(log_start))
+                Some(Step::RestartAt(log_start, producers))
             }
             Content::Failed(code) => {
                 let code = ErrorCode::try_from_code(code).unwrap_or(ErrorCode::UnknownServerError);
@@ -239,6 +240,7 @@ fn content_of(data: PartitionData) -> Content {
         Some(ErrorCode::OffsetOutOfRange) if data.log_start_offset >= 0 => Content::OutOfRange {
             log_start: data.log_start_offset,
             high_watermark: data.high_watermark,
+            producers: Default::default(),
         },
         Some(_) => Content::Failed(data.error_code),
     }

@@ -26,6 +26,8 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use bytes::Bytes;
+
 pub use self::fetchers::{FetcherKey, Fetchers, SharedFetcher};
 pub use self::obstacles::Hindered;
 pub use self::perform::{Performed, Unflushed, perform};
@@ -83,7 +85,7 @@ impl Work {
         };
         let first = match &self.step {
             Step::Append(fetched) => of_append(fetched),
-            Step::Truncate(_) | Step::RestartAt(_) => 1 << 20,
+            Step::Truncate(_) | Step::RestartAt(..) => 1 << 20,
         };
         let later = self.later.iter().map(|(_, fetched)| of_append(fetched));
         first + later.sum::<usize>()
@@ -95,8 +97,8 @@ pub enum Step {
     Append(FetchedRecords),
     /// The logs diverge: the largest common epoch and its end at the leader.
     Truncate(EpochEnd),
-    /// The leader no longer has the offset. Its log starts here.
-    RestartAt(Offset),
+    /// The leader no longer has the offset. The copy starts here, with the producers of uploaded records.
+    RestartAt(Offset, Bytes),
 }
 
 /// What keeps a follower from copying a partition.

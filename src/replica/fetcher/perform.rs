@@ -109,8 +109,8 @@ fn apply(
         Step::Truncate(diverging) => partition
             .truncate_as_follower(epoch, offset, *diverging, now)
             .map(|()| None),
-        Step::RestartAt(log_start) => partition
-            .restart_as_follower_at(epoch, offset, *log_start, now)
+        Step::RestartAt(log_start, producers) => partition
+            .restart_as_follower_at(epoch, offset, *log_start, producers, now)
             .map(|()| None),
     }
 }

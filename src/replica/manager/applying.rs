@@ -172,7 +172,7 @@ impl Applying<'_> {
                 return self.applied.stopped.extend(moved);
             }
         };
-        match partition.apply(manager.broker_id, registration, &self.config) {
+        match partition.apply(manager.broker_id, registration, &self.config, self.now) {
             RoleChange::Elected => {
                 manager.note_election(&partition, registration, self.now);
                 self.applied

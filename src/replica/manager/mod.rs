@@ -18,7 +18,7 @@ mod losses;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
 use tracing::warn;
@@ -27,6 +27,8 @@ pub use self::applying::Applied;
 pub use self::hosted_topic::HostedTopic;
 pub use self::losses::PossibleLoss;
 use super::partition::Partition;
+use super::uploaded::{Downloaded, ReadUploaded, UploadedRead};
+use super::waiters::Signal;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId, Offset, TopicId, TopicPartition};
 use klamm_base::metrics::Metrics;
@@ -47,6 +49,8 @@ pub type OfflinePartitions = HashSet<(TopicId, i32)>;
 pub struct ReplicaManager {
     broker_id: BrokerId,
     pub logs: LogManager,
+    /// The function must not keep the broker alive.
+    pub bucket: OnceLock<Box<ReadUploaded>>,
     pub(super) metrics: Arc<Metrics>,
     hosted: RwLock<Hosted>,
     /// Logs found at the start that do not belong to a topic of the metadata yet.
@@ -75,6 +79,7 @@ impl ReplicaManager {
         Self {
             broker_id,
             logs,
+            bucket: OnceLock::new(),
             metrics,
             hosted: RwLock::default(),
             found: Mutex::new(found),
@@ -91,6 +96,15 @@ impl ReplicaManager {
 
     pub fn topic_by_id(&self, id: TopicId) -> Option<Arc<HostedTopic>> {
         self.hosted.read().by_id.get(&id).cloned()
+    }
+
+    /// See [`ReadUploaded`].
+    pub fn read_uploaded(
+        &self,
+        wanted: &UploadedRead,
+        signal: Option<&Arc<Signal>>,
+    ) -> Result<Downloaded, ErrorCode> {
+        self.bucket.get().ok_or(ErrorCode::KafkaStorageError)?(wanted, signal)
     }
 
     /// Partitions that cannot be served here, because their logs are unavailable.

@@ -226,15 +226,22 @@ impl Partition {
     }
 
     /// Empties the log and starts it at the leader's log start offset, because the leader no longer
-    /// has the requested offset.
+    /// has the requested offset, or need not copy it. `producers` are those of earlier records in the bucket.
     pub fn restart_as_follower_at(
         &self,
         leader_epoch: LeaderEpoch,
         offset: Offset,
         leader_log_start: Offset,
+        producers: &[u8],
         now: TimestampMs,
     ) -> Result<(), FollowError> {
         let mut state = self.state.lock();
+        let log = state.followed(leader_epoch)?;
+        if !producers.is_empty()
+            && (offset != BEFORE_START || leader_log_start < log.log_start_offset())
+        {
+            log.store_released_producers(leader_log_start, producers);
+        }
         if offset == BEFORE_START {
             return state.compare_log_start(leader_epoch, leader_log_start, now);
         }

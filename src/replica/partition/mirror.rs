@@ -57,7 +57,7 @@ impl Partition {
         let log = state
             .log
             .as_ref()
-            .filter(|_| offsets.log_start < offsets.log_end);
+            .filter(|log| log.log_start_offset() < offsets.log_end);
         let Some(log) = log else {
             return Ok((offsets, None));
         };
@@ -97,7 +97,7 @@ impl Partition {
     }
 
     /// Deletes the committed records below the source's log start. Returns whether all of them are
-    /// deleted.
+    /// deleted, or left to the next round of retention.
     pub fn follow_source_start(&self, led_since: LeaderEpoch, source_start: Offset) -> bool {
         let mut state = self.state.lock();
         let offsets = state.mirror_offsets();
@@ -105,7 +105,12 @@ impl Partition {
         let (Some(offsets), Some(log)) = (offsets, state.log.as_mut()) else {
             return false;
         };
-        let raised = log.maybe_increment_log_start_offset(source_start.min(offsets.high_watermark));
+        let start = source_start.min(offsets.high_watermark);
+        if log.deletes_in_metadata() {
+            state.source_start = start;
+            return start == source_start;
+        }
+        let raised = log.maybe_increment_log_start_offset(start);
         let signals = state.advance();
         raise(state, signals);
         raised.is_ok() && source_start <= offsets.high_watermark
@@ -142,7 +147,7 @@ impl State {
         log.config().active_mirror()?;
         Some(MirrorOffsets {
             led_since: leadership.led_since,
-            log_start: log.log_start_offset(),
+            log_start: log.partition_start(),
             stable_end: log.last_stable_offset(),
             high_watermark: log.high_watermark(),
             log_end: log.log_end_offset(),

@@ -19,6 +19,7 @@ mod report;
 mod role;
 mod state;
 mod upkeep;
+mod uploads;
 mod watch;
 
 use std::sync::atomic::AtomicI64;
@@ -39,6 +40,7 @@ pub use self::state::Acks;
 use self::state::{State, raise};
 use self::upkeep::NO_SUSPICION;
 pub use self::upkeep::PurgeQuestion;
+pub use self::uploads::UploadState;
 pub use self::watch::{Awaited, OffsetWatch};
 use crate::waiters::Signals;
 use klamm_base::config::topic::TopicConfig;
@@ -136,6 +138,7 @@ impl Partition {
     ) -> Option<PartitionGauges<'_>> {
         let state = self.state.lock();
         let log = state.log.as_ref().map(|log| log.shared());
+        let start = state.log.as_ref().map_or(0, Log::partition_start);
         if log.is_none() && !matches!(state.role, Role::Offline) {
             return None;
         }
@@ -157,7 +160,7 @@ impl Partition {
             log: log.map(|log| LogGauges {
                 size: log.size(),
                 segments: log.segment_count(),
-                start_offset: log.log_start_offset(),
+                start_offset: start,
                 end_offset: log.log_end_offset(),
             }),
             // On a follower, only its own fetches wait for the disk.
@@ -175,6 +178,7 @@ impl Partition {
         broker_id: BrokerId,
         registration: &PartitionRegistration,
         config: &Arc<TopicConfig>,
+        now: TimestampMs,
     ) -> RoleChange {
         let mut guard = self.state.lock();
         let state = &mut *guard;
@@ -186,6 +190,9 @@ impl Partition {
         let leader_epoch = registration.leader_epoch;
         let flush_on_ack = durability::flushes_on_ack(broker_id, registration, config);
         log.set_config(config.clone());
+        let start = log.partition_start();
+        log.set_uploads(registration.uploads(), registration.deleted_before);
+        let has_new_start = log.partition_start() != start || registration.deleted_before > start;
         log.set_replicated(registration.replicas.len() > 1);
         log.set_flush_on_ack(flush_on_ack);
         log.set_follower(registration.leader != broker_id);
@@ -199,7 +206,10 @@ impl Partition {
             followers.wake(&mut signals);
         }
         let is_elected = registration.leader == broker_id;
-        let leads = is_elected && (led || incomplete::may_lead(log, broker_id, registration));
+        let leads = is_elected
+            && (led
+                || (incomplete::may_lead(log, broker_id, registration)
+                    && uploads::continue_after_uploads(log, registration, now)));
         let mut is_same_lead = false;
         state.role = if leads {
             offsets::apply_deletion(log, registration.deleted_before);
@@ -245,6 +255,9 @@ impl Partition {
         // Acknowledgements no longer wait for the disk if the ISR has grown.
         let acknowledged = state.reached(Acks::Leader);
         state.durable.reached(acknowledged, &mut signals);
+        if has_new_start {
+            signals.append(&mut state.deletions);
+        }
         if !is_same_lead {
             state.wake_all(&mut signals);
         }

@@ -29,12 +29,16 @@ pub enum OffsetQuestion {
     /// The end of the records that the client may read.
     Latest,
     Earliest,
+    /// The first record on the disk (KIP-405).
+    EarliestLocal,
+    /// The last uploaded record (KIP-1005).
+    LastUploaded,
+    /// The first record after the uploaded ones (KIP-1023).
+    NextUpload,
     /// The record with the latest timestamp (KIP-734).
     MaxTimestamp,
     /// The first record at or after this timestamp.
     AtOrAfter(TimestampMs),
-    /// Positions that exist only with tiered storage.
-    Nowhere,
 }
 
 /// Records that the leader has deleted, and what must happen before that is acknowledged.
@@ -43,8 +47,8 @@ pub struct Deletion {
     pub log_start: Offset,
     /// Must sync the log start offset ([`klamm_storage::LogManager::sync_log_start_offsets`]).
     pub directory: Arc<LogDirectory>,
-    /// The leader epoch and the offset to record in the metadata; `None` without other replicas.
-    pub for_others: Option<(LeaderEpoch, Offset)>,
+    /// The leader epoch and the offset to record in the metadata; `None` without other replicas and uploads.
+    pub for_metadata: Option<(LeaderEpoch, Offset)>,
 }
 
 /// Deletes the records whose deletion an earlier leader has acknowledged. This replica may have been
@@ -68,7 +72,7 @@ pub(super) fn apply_deletion(log: &mut Log, deleted_before: Offset) {
 
 impl Partition {
     /// Handles ListOffsets for this partition. `None` if there is no such record. A search by time
-    /// may block on the disk.
+    /// may block on the disk, and covers only the local records.
     ///
     /// After an election, the high watermark may be lower than the one that the previous leader has
     /// shown. Until it reaches the start of this lead, offsets at the end are not available, so that
@@ -83,14 +87,24 @@ impl Partition {
             Isolation::ReadCommitted => log.last_stable_offset(),
         };
         let lags = log.high_watermark() < epoch_start;
+        let uploaded = log.uploads().and_then(|it| it.manifest.as_ref());
+        let uploaded = uploaded.filter(|manifest| manifest.end > 0);
+        let at = |offset: Offset| log.position_of(offset);
         match asked.question {
             OffsetQuestion::Latest if lags => Err(ErrorCode::OffsetNotAvailable),
             OffsetQuestion::Latest => Ok(Some(Found {
                 leader_epoch,
                 ..log.latest_offset(bound)
             })),
-            OffsetQuestion::Earliest => Ok(Some(log.earliest_offset())),
-            OffsetQuestion::Nowhere => Ok(None),
+            OffsetQuestion::Earliest => Ok(Some(at(log.partition_start()))),
+            OffsetQuestion::EarliestLocal => Ok(Some(at(log.log_start_offset()))),
+            OffsetQuestion::LastUploaded => Ok(uploaded.map(|manifest| Found {
+                leader_epoch: manifest.end_epoch,
+                ..at(manifest.end - 1)
+            })),
+            OffsetQuestion::NextUpload => {
+                Ok(uploaded.map(|manifest| at(manifest.end.max(log.partition_start()))))
+            }
             OffsetQuestion::AtOrAfter(_) | OffsetQuestion::MaxTimestamp => {
                 let search = log.search_timestamps();
                 drop(state);
@@ -146,12 +160,18 @@ impl Partition {
         if offset < 0 {
             return Err(ErrorCode::OffsetOutOfRange);
         }
-        log.maybe_increment_log_start_offset(offset)
-            .map_err(|e| e.code())?;
+        let is_in_metadata = log.deletes_in_metadata();
+        if offset > log.high_watermark() {
+            return Err(ErrorCode::OffsetOutOfRange);
+        }
+        if !is_in_metadata {
+            log.maybe_increment_log_start_offset(offset)
+                .map_err(|e| e.code())?;
+        }
         let deleted = Deletion {
-            log_start: log.log_start_offset(),
+            log_start: log.partition_start().max(offset),
             directory: log.directory().clone(),
-            for_others: has_others.then_some((leader_epoch, offset)),
+            for_metadata: (has_others || is_in_metadata).then_some((leader_epoch, offset)),
         };
         // Followers delete the same records.
         let signals = state.advance();

@@ -9,6 +9,7 @@ use tracing::warn;
 use super::Partition;
 use super::state::State;
 use crate::isolation::Isolation;
+use crate::uploaded::UploadedRead;
 use crate::waiters::{Signal, Ticket};
 use klamm_base::ErrorCode;
 use klamm_base::deliberate_bug::{Bug, has_bug};
@@ -53,6 +54,8 @@ pub struct PartitionRead {
     pub records: Bytes,
     /// Records that are not in memory. Load them where blocking is allowed.
     pub plan: Option<ReadPlan>,
+    /// The records are in the bucket. [`crate::fetch`] gets them.
+    pub(crate) uploaded: Option<Box<UploadedRead>>,
     /// Bytes of records; an upper bound while they are not in memory.
     pub len: usize,
     /// More records follow in a later segment. One read covers a single segment.
@@ -145,6 +148,18 @@ impl Partition {
         request: &ReadRequest,
     ) -> Result<PartitionRead, ErrorCode> {
         let log = state.log.as_ref().ok_or(ErrorCode::NotLeaderOrFollower)?;
+        if let Some(range) = self.uploaded_from(log, request.offset) {
+            let mut read = self.start_read(log, None);
+            let has_room = request.max_bytes > 0 || request.at_least_one_batch;
+            read.uploaded = has_room.then(|| {
+                Box::new(UploadedRead {
+                    range,
+                    max_bytes: request.max_bytes,
+                    at_least_one_batch: request.at_least_one_batch,
+                })
+            });
+            return Ok(read);
+        }
         // A consumer that comes from the source can be ahead of a mirror. Its fetch waits.
         let is_ahead =
             request.offset > log.log_end_offset() && log.config().active_mirror().is_some();
@@ -179,7 +194,7 @@ impl Partition {
             partition: self.clone(),
             high_watermark: log.high_watermark(),
             last_stable_offset: log.last_stable_offset(),
-            log_start_offset: log.log_start_offset(),
+            log_start_offset: log.partition_start(),
             diverging,
             purged_to: None,
             is_exempt: false,
@@ -188,6 +203,7 @@ impl Partition {
             aborted: Vec::new(),
             records: Bytes::new(),
             plan: None,
+            uploaded: None,
             len: 0,
             is_in_older_segment: false,
             is_full: false,

@@ -23,6 +23,7 @@ use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{BrokerId, LeaderEpoch, Offset};
 use klamm_base::time::Mono;
 use klamm_storage::Log;
+use klamm_storage::leader_epochs::EpochEnd;
 
 /// A follower's fetch of one partition.
 pub struct FollowerFetch<'a> {
@@ -115,11 +116,17 @@ impl Partition {
                 return Err(ErrorCode::OffsetNotAvailable);
             }
             is_progress = is_progress && divergence(log, request) == Ok(None);
+        } else if progress.offset == fetch.log_start
+            && progress.offset < log.copy_start()
+            && !followers.tracker.awaits(from.id, offsets.high_watermark)
+        {
+            // An empty replica skips the records that may leave the disks.
+            return Err(ErrorCode::OffsetOutOfRange);
         } else if let Some(end) = divergence(log, request)? {
             if has_bug(Bug::DivergingProgress) {
                 followers.tracker.fetched(*from, progress, offsets);
             }
-            let read = self.start_read(log, Some(end));
+            let read = self.start_follower_read(log, Some(end));
             return Ok(FollowerRead {
                 read,
                 is_at_end: false,
@@ -161,7 +168,7 @@ impl Partition {
                 has_readers: fetch.has_readers,
             });
         }
-        let mut read = self.start_read(log, None);
+        let mut read = self.start_follower_read(log, None);
         read.purged_to = purged_to.filter(|_| !is_held);
         let bound = if is_held { request.offset } else { log_end };
         let plan = plan(log, request, bound, &read);
@@ -184,9 +191,15 @@ impl Partition {
         }
     }
 
-    /// The log start offset and the high watermark; `None` without a log.
-    pub fn start_and_high_watermark(&self) -> Option<(Offset, Offset)> {
-        self.with_log(|log| (log.log_start_offset(), log.high_watermark()))
+    /// Followers follow the start of the local records.
+    fn start_follower_read(
+        self: &Arc<Self>,
+        log: &Log,
+        diverging: Option<EpochEnd>,
+    ) -> PartitionRead {
+        let mut read = self.start_read(log, diverging);
+        read.log_start_offset = log.log_start_offset();
+        read
     }
 
     /// Whether a change of the ISR is due without another fetch; see [`Self::request_isr`].
@@ -250,12 +263,12 @@ impl Partition {
         }
     }
 
-    /// The lowest log start offset of this replica and of the followers that count.
+    /// The lowest of the start for clients and the log start offsets of the followers that count.
     pub fn low_watermark(&self, counts: impl Fn(BrokerId) -> bool) -> Result<Offset, ErrorCode> {
         let state = self.state.lock();
         let leadership = state.role.leadership()?;
         let log = state.log.as_ref().ok_or(ErrorCode::NotLeaderOrFollower)?;
-        let own = log.log_start_offset();
+        let own = log.partition_start();
         Ok(match &leadership.followers {
             None => own,
             Some(followers) => followers.tracker.low_watermark(own, counts),

@@ -63,6 +63,8 @@ pub(super) struct State {
     pub(super) partition_epoch: i32,
     /// The highest high watermark that the leader of this epoch has reported.
     pub(super) leader_high_watermark: Offset,
+    /// The source of this mirror has deleted the records below it, and the metadata may not say so yet.
+    pub(super) source_start: Offset,
 }
 
 impl State {
@@ -74,6 +76,7 @@ impl State {
             is_joining: false,
             partition_epoch: -1,
             leader_high_watermark: 0,
+            source_start: 0,
             log,
             role,
             others: Replicas::new(),

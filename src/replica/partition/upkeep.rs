@@ -45,7 +45,8 @@ impl Partition {
     /// Whether damage that is reported now will probably be repaired within moments.
     pub fn expects_repair(&self) -> bool {
         let state = self.state.lock();
-        !state.others.is_empty() && !state.repair_has_failed
+        let is_uploaded = state.log.as_ref().is_some_and(|log| log.uploaded_to() > 0);
+        (is_uploaded || !state.others.is_empty()) && !state.repair_has_failed
     }
 
     pub fn set_repair_has_failed(&self, has_failed: bool) {

@@ -162,9 +162,11 @@ impl Sender {
             PartitionFetch::OutOfRange {
                 log_start_offset,
                 high_watermark,
+                producers,
             } => Content::OutOfRange {
                 log_start: log_start_offset,
                 high_watermark,
+                producers: producers.into(),
             },
             PartitionFetch::Read(found) => match found.diverging {
                 Some(end) => Content::Diverging {

@@ -57,7 +57,7 @@ impl Log {
                 first_offset: batch.first_offset(),
                 last_offset: batch.last_offset,
                 log_append_time: batch.timestamp,
-                log_start_offset: self.log_start_offset(),
+                log_start_offset: self.partition_start(),
                 duplicate: true,
             });
         }
@@ -143,7 +143,7 @@ impl Log {
             } else {
                 NO_TIMESTAMP
             },
-            log_start_offset: self.log_start_offset(),
+            log_start_offset: self.partition_start(),
             duplicate: false,
         };
         self.note_epoch(&header);

@@ -97,7 +97,7 @@ impl Log {
             recovery_point: self.recovery_point(),
             truncations: self.shared.truncations(),
             roll_jitter: self.roll_jitter(self.active()),
-            purge_limit: self.purge_limit(),
+            purge_limit: self.purge_limit().min(self.bucket_purge_limit()),
             holds_overdue_tombstones: self.holds_overdue_tombstones(),
         }
     }
@@ -118,7 +118,8 @@ impl Log {
 
     /// Whether only the limit keeps tombstones or markers, so that another compaction would not help.
     pub fn holds_overdue_tombstones(&self) -> bool {
-        let first = self.purge_limit().max(self.log_start_offset());
+        let limit = self.purge_limit().min(self.bucket_purge_limit());
+        let first = limit.max(self.log_start_offset());
         self.rewrites.held_from.is_some_and(|held| held >= first)
     }
 

@@ -4,6 +4,7 @@
 //! A search reads the index and records. Like a read it is a plan: created under the log's lock,
 //! finished outside where blocking is allowed.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::Log;
@@ -50,15 +51,9 @@ pub struct TimestampSearch {
 }
 
 impl Log {
-    /// `EARLIEST_TIMESTAMP` (−2) and `EARLIEST_LOCAL_TIMESTAMP` (−4). They are the same: klamm has
-    /// no tiered storage.
-    pub fn earliest_offset(&self) -> TimestampAndOffset {
-        let offset = self.log_start_offset();
-        let epoch = self
-            .epochs
-            .earliest()
-            .filter(|entry| entry.start_offset <= offset);
-        let leader_epoch = epoch.map_or(NO_LEADER_EPOCH, |entry| entry.epoch);
+    /// An offset with its leader epoch, as ListOffsets returns the earliest ones.
+    pub fn position_of(&self, offset: Offset) -> TimestampAndOffset {
+        let leader_epoch = self.epoch_for_offset(offset).unwrap_or(NO_LEADER_EPOCH);
         TimestampAndOffset {
             timestamp: NO_TIMESTAMP,
             offset,
@@ -189,12 +184,8 @@ impl TimestampSearch {
         let mut walk = batches(window);
         for batch in &mut walk {
             let batch = batch.map_err(|_| LookupError::Corrupt { position })?;
-            if batch.header.max_timestamp >= target
-                && batch.header.last_offset() >= self.log_start
-                && let Some(found) = self
-                    .first_of_batch(&batch, target)
-                    .ok_or(LookupError::Corrupt { position })?
-            {
+            let found = first_in_batch(&batch, target, self.log_start..self.log_end);
+            if let Some(found) = found.ok_or(LookupError::Corrupt { position })? {
                 return Ok(Searched::Found(found));
             }
         }
@@ -231,37 +222,39 @@ impl TimestampSearch {
         }
         loaded(position + needed)
     }
+}
 
-    /// The first matching record of a batch. The outer `None` means that the records cannot be
-    /// read.
-    fn first_of_batch(
-        &self,
-        batch: &Batch<'_>,
-        target: TimestampMs,
-    ) -> Option<Option<TimestampAndOffset>> {
-        let header = &batch.header;
-        let find = |body: &[u8]| {
-            for record in records(header, body) {
-                let record = record.ok()?;
-                let in_log = record.offset >= self.log_start && record.offset < self.log_end;
-                if record.timestamp >= target && in_log {
-                    let leader_epoch = header.leader_epoch.max(NO_LEADER_EPOCH);
-                    return Some(Some(TimestampAndOffset {
-                        timestamp: record.timestamp,
-                        offset: record.offset,
-                        leader_epoch,
-                    }));
-                }
+/// The first record of a batch that is within `offsets` and has the timestamp `target` or a later one. The
+/// outer `None` means that the records cannot be read.
+pub fn first_in_batch(
+    batch: &Batch<'_>,
+    target: TimestampMs,
+    offsets: Range<Offset>,
+) -> Option<Option<TimestampAndOffset>> {
+    let header = &batch.header;
+    if header.max_timestamp < target || header.last_offset() < offsets.start {
+        return Some(None);
+    }
+    let find = |body: &[u8]| {
+        for record in records(header, body) {
+            let record = record.ok()?;
+            if record.timestamp >= target && offsets.contains(&record.offset) {
+                let leader_epoch = header.leader_epoch.max(NO_LEADER_EPOCH);
+                return Some(Some(TimestampAndOffset {
+                    timestamp: record.timestamp,
+                    offset: record.offset,
+                    leader_epoch,
+                }));
             }
-            Some(None)
-        };
-        match Codec::from_id(header.compression_id())? {
-            Codec::None => find(batch.body()),
-            codec => compression::with_buffer(|buffer| {
-                compression::decompress(codec, batch.body(), buffer, DECOMPRESSED_MAX).ok()?;
-                find(buffer)
-            }),
         }
+        Some(None)
+    };
+    match Codec::from_id(header.compression_id())? {
+        Codec::None => find(batch.body()),
+        codec => compression::with_buffer(|buffer| {
+            compression::decompress(codec, batch.body(), buffer, DECOMPRESSED_MAX).ok()?;
+            find(buffer)
+        }),
     }
 }
 

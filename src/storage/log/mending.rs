@@ -34,7 +34,7 @@ impl Doubts {
 
 impl Log {
     /// Lets reads and compaction skip the offsets that are missing now. Until then they stop at an
-    /// unexplained gap in a replicated log, so that the records can be copied from another replica.
+    /// unexplained gap, if the records can be copied from another replica or from the bucket.
     pub fn accept_gaps(&mut self) {
         self.doubts.accepted_to = self.log_end_offset();
         self.set_shortened(false);
@@ -73,9 +73,13 @@ impl Log {
             true => 0,
             false => self.doubts.compacted_to.max(self.doubts.accepted_to),
         };
-        match self.is_replicated {
-            true => known.max(self.log_start_offset()),
-            false => Offset::MAX,
+        // A restored log has the gaps of a compaction that it does not know of.
+        let has_backup =
+            self.uploaded_to() > 0 && (!self.config.cleanup_compact || self.is_shortened());
+        if self.is_replicated || has_backup {
+            known.max(self.log_start_offset())
+        } else {
+            Offset::MAX
         }
     }
 

@@ -28,6 +28,7 @@ mod replicate;
 mod retention;
 mod retries;
 mod truncate;
+mod uploaded;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -46,9 +47,10 @@ use klamm_base::ids::{Offset, TimestampMs, TopicId, TopicPartition};
 pub use append::LogAppendInfo;
 pub(super) use compaction::CleanerView;
 pub(super) use completeness::{Condition, store_damage};
-pub use list_offsets::{TimestampAndOffset, TimestampSearch};
+pub use list_offsets::{TimestampAndOffset, TimestampSearch, first_in_batch};
 pub(super) use moving::MoveView;
 pub use read::{FetchDataInfo, ReadPlan};
+pub use retention::is_too_large;
 
 /// Broker settings shared by all logs.
 #[derive(Debug)]
@@ -98,6 +100,7 @@ pub struct Log {
     /// Bytes appended since the last producer snapshot.
     since_snapshot: u64,
     rewrites: compaction::Rewrites,
+    uploaded: uploaded::Uploaded,
 }
 
 /// The parts of a log after recovery.
@@ -158,6 +161,7 @@ impl Log {
             is_start_in_doubt: false,
             since_snapshot: 0,
             rewrites: Default::default(),
+            uploaded: Default::default(),
             config: config.clone(),
         };
         log.set_config(config);

@@ -35,6 +35,7 @@ impl Log {
         replayed.map_err(|error| self.error(error))?;
         let high_watermark = self.high_watermark();
         self.producers.on_high_watermark_updated(high_watermark);
+        self.recall_released_producers();
         Ok(())
     }
 
@@ -70,6 +71,7 @@ impl Log {
         self.producers.adopt(producers);
         let high_watermark = self.high_watermark();
         self.producers.on_high_watermark_updated(high_watermark);
+        self.recall_released_producers();
         Ok(())
     }
 }

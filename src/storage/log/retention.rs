@@ -3,7 +3,8 @@
 //!
 //! Invariants:
 //! - the log start offset never passes the high watermark;
-//! - a follower deletes only what its leader has deleted, and a mirror what its source has deleted;
+//! - a follower deletes only what its leader has deleted, and a mirror what its source has deleted, unless
+//!   the records stay readable in the bucket;
 //! - segments are deleted from the start of the log only;
 //! - an empty segment replaces the last one when it is deleted; an empty last segment is never
 //!   deleted.
@@ -43,12 +44,11 @@ impl Log {
         // Unlike Kafka, this includes the last segment: records deleted by DeleteRecords must not
         // stay on disk just because no producer writes any more.
         let is_below_start = end <= self.log_start_offset();
-        if !is_below_start
-            && !(self.config.cleanup_delete
-                && !self.is_follower
-                && self.config.active_mirror().is_none()
-                && (self.is_too_large_with(&oldest) || self.is_too_old(&oldest, now)?))
-        {
+        let is_expired = || {
+            let decides = self.applies_retention() && !self.deletes_in_metadata();
+            Ok::<_, LogError>(decides && self.has_expired(&oldest, self.size(), now)?)
+        };
+        if !(is_below_start || is_expired()? || self.may_leave_disk(&oldest, end, now)?) {
             return Ok(false);
         }
         if next.is_none() {
@@ -77,6 +77,7 @@ impl Log {
         if offset <= self.log_start_offset() {
             return Ok(false);
         }
+        self.keep_released_producers(offset);
         self.shared.log_start.store(offset, Ordering::Release);
         self.epochs.truncate_from_start(offset);
         self.write_epochs()?;
@@ -96,25 +97,84 @@ impl Log {
         stored.map_err(|error| self.error(error))
     }
 
-    /// Whether the log is still at least `retention.bytes` large without this segment.
-    fn is_too_large_with(&self, segment: &Segment) -> bool {
-        let (limit, size) = (self.config.retention_bytes, self.size());
-        limit >= 0
-            && size
-                .checked_sub(limit as u64)
-                .is_some_and(|over| over >= segment.size())
+    /// The end of the segments that have expired, if the leader must [commit](Self::deletes_in_metadata)
+    /// their deletion. Earlier records in the bucket must expire first.
+    pub fn expired_before(&self, now: TimestampMs) -> Result<Option<Offset>, LogError> {
+        let start = self.log_start_offset();
+        if !self.deletes_in_metadata()
+            || !self.applies_retention()
+            || self.partition_start() < start
+        {
+            return Ok(None);
+        }
+        let later = self.segments.iter().skip(1).map(|next| next.base_offset());
+        let ends = later.chain([self.log_end_offset()]);
+        let (mut size, mut expired) = (self.size(), start);
+        for (segment, end) in self.segments.iter().zip(ends) {
+            if end > self.high_watermark()
+                || (end > start && !self.has_expired(segment, size, now)?)
+            {
+                break;
+            }
+            (size, expired) = (size - segment.size(), end);
+        }
+        Ok((expired > start).then_some(expired))
     }
 
-    fn is_too_old(&self, segment: &Segment, now: TimestampMs) -> Result<bool, LogError> {
-        let limit = self.config.retention_ms;
-        if limit < 0 {
+    /// Whether this log decides when its records have expired.
+    pub fn applies_retention(&self) -> bool {
+        self.config.cleanup_delete && !self.is_follower && self.config.active_mirror().is_none()
+    }
+
+    /// `size` is that of the log from this segment on.
+    fn has_expired(
+        &self,
+        segment: &Segment,
+        size: u64,
+        now: TimestampMs,
+    ) -> Result<bool, LogError> {
+        let (bytes, ms) = (self.config.retention_bytes, self.config.retention_ms);
+        Ok(is_too_large(size, segment.size(), bytes)
+            || (ms >= 0 && now.saturating_sub(self.newest_time(segment)?) > ms))
+    }
+
+    /// Whether the first segment, which ends at `end`, is needed only in the bucket.
+    fn may_leave_disk(
+        &self,
+        segment: &Segment,
+        end: Offset,
+        now: TimestampMs,
+    ) -> Result<bool, LogError> {
+        // The link of a mirror compares the last batch with its source.
+        let has_last_batch = end == self.log_end_offset() && self.config.active_mirror().is_some();
+        if !self.config.is_tiered() || end > self.released_to() || has_last_batch {
             return Ok(false);
         }
-        let newest = match segment.largest_timestamp() {
-            // An unreadable segment is deleted by its file's last write time.
-            Err(error) if is_failed_read(&error) => segment.modified(),
-            newest => newest.map_err(|error| self.error(error))?,
-        };
-        Ok(now.saturating_sub(newest) > limit)
+        let (bytes, ms) = (
+            self.config.local_retention_bytes,
+            self.config.local_retention_ms,
+        );
+        // A timestamp in the future must not keep the segment on the disk (KAFKA-20609).
+        let newest = || Ok::<_, LogError>(self.newest_time(segment)?.min(segment.modified()));
+        Ok(self.directory().room.is_low()
+            || (!self.is_follower
+                && (is_too_large(self.size(), segment.size(), bytes)
+                    || (ms >= 0 && now.saturating_sub(newest()?) > ms))))
     }
+
+    fn newest_time(&self, segment: &Segment) -> Result<TimestampMs, LogError> {
+        match segment.largest_timestamp() {
+            // An unreadable segment is deleted by its file's last write time.
+            Err(error) if is_failed_read(&error) => Ok(segment.modified()),
+            newest => newest.map_err(|error| self.error(error)),
+        }
+    }
+}
+
+/// Whether `size` is still at least `limit` without its `oldest` bytes. A negative limit is none.
+pub fn is_too_large(size: u64, oldest: u64, limit: i64) -> bool {
+    let over = u64::try_from(limit)
+        .ok()
+        .and_then(|limit| size.checked_sub(limit));
+    over.is_some_and(|over| over >= oldest)
 }

@@ -214,6 +214,7 @@ impl Log {
             synced.map_err(|error| self.error(error))?;
         }
         self.write_epochs()?;
+        self.recall_released_producers();
         self.assert_offsets();
         Ok(())
     }

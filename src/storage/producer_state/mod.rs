@@ -15,6 +15,7 @@ mod append;
 mod entry;
 pub mod last_record;
 mod origin;
+mod released;
 mod reload;
 mod snapshot;
 mod transactions;

@@ -49,7 +49,7 @@ impl Segment {
     }
 
     /// When the segment was last written.
-    pub(crate) fn modified(&self) -> TimestampMs {
+    pub fn modified(&self) -> TimestampMs {
         self.index.lock().modified
     }
 

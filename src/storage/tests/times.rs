@@ -100,7 +100,7 @@ fn earliest_and_latest_offsets_have_an_epoch_but_no_timestamp() {
     let bench = Bench::small_segments(600);
     let mut log = bench.create();
     assert_eq!(
-        log.earliest_offset(),
+        log.position_of(log.log_start_offset()),
         TimestampAndOffset {
             timestamp: -1,
             offset: 0,
@@ -110,7 +110,7 @@ fn earliest_and_latest_offsets_have_an_epoch_but_no_timestamp() {
     append_at(&mut log, &[("a", NOW)], 2).unwrap();
     append_at(&mut log, &[("b", NOW)], 5).unwrap();
     assert_eq!(
-        log.earliest_offset(),
+        log.position_of(log.log_start_offset()),
         TimestampAndOffset {
             timestamp: -1,
             offset: 0,

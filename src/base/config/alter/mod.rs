@@ -17,7 +17,7 @@ use super::placeholder;
 use super::resource::{Refused, Resource};
 use super::settings::{Overrides, Settings};
 use super::topic::TopicConfig;
-use super::unsupported;
+use super::{unsupported, uploads};
 
 /// `AlterConfigOp.OpType`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -284,10 +284,13 @@ fn judge(
         };
     }
     match resource {
-        Resource::Topic => match TopicConfig::resolve(settings, &result).conflict() {
-            Some(message) => Err(Refused::config(message)),
-            None => Ok(()),
-        },
+        Resource::Topic => {
+            let conflict = TopicConfig::resolve(settings, &result).conflict();
+            match conflict.or_else(|| uploads::conflict(settings, current, &result)) {
+                Some(message) => Err(Refused::config(message)),
+                None => Ok(()),
+            }
+        }
         Resource::Group => match group::conflict(settings, &result) {
             Some(message) => Err(Refused::config(message)),
             None => Ok(()),

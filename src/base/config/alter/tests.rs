@@ -164,7 +164,7 @@ fn topics_are_altered_as_by_kafka() {
             "remote.storage.enable",
             Op::Set,
             Some("true"),
-            "40: Invalid value true for configuration remote.storage.enable: klamm has no tiered storage",
+            "40: Tiered Storage functionality is disabled in the broker. Start the nodes with remote.log.storage.url.",
         ),
     ] {
         assert_eq!(outcome(Resource::Topic, current, name, op, value), expected);

@@ -17,6 +17,7 @@ use crate::nearest::nearest;
 
 pub mod authorizer;
 pub mod balance;
+pub mod bucket;
 pub mod cleaner;
 pub mod client_metrics;
 pub mod cluster;
@@ -69,6 +70,7 @@ pub static BROKER: Scope = Scope {
         &log::LogDefaults::AREA,
         &log::LogUpkeepConfig::AREA,
         &cleaner::CleanerConfig::AREA,
+        &bucket::BucketConfig::AREA,
         &replication::ReplicationConfig::AREA,
         &balance::BalanceConfig::AREA,
         &group::GroupCoordinatorConfig::AREA,
@@ -272,7 +274,7 @@ mod tests {
             ("log.retention.ms", Some("retention.ms")),
             ("log.retention.hours", Some("retention.ms")),
             ("log.segment.bytes", Some("segment.bytes")),
-            ("local.retention.m", None),
+            ("remote.copy.lag.m", None),
         ] {
             assert_eq!(TOPIC.nearest(typed), meant, "{typed}");
         }

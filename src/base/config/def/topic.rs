@@ -76,7 +76,7 @@ const fn same(name: &'static str) -> Synonym {
 
 const MINUTE_MS: i64 = 60_000;
 const HOUR_MS: i64 = 3_600_000;
-const NO_TIERS: &str = "klamm has no tiered storage";
+const NO_LAG: &str = "klamm uploads a segment as soon as it is closed";
 pub(super) const ONE_LZ4_LEVEL: &str =
     "klamm's lz4 encoder has one level, so only the default, 9, can be set";
 
@@ -140,13 +140,14 @@ keys! {
         "leader.replication.throttled.replicas" = "" => leader_throttled_replicas: ThrottledReplicas
             { form(ThrottledReplicas::FORM, ThrottledReplicas::check) }
 
-        /// Local size limit with tiered storage. Always −2, which means `retention.bytes`: klamm
-        /// has no tiered storage.
-        "local.retention.bytes" = "-2": i64 { bytes, only("-2", NO_TIERS) }
+        /// Size of a partition above which [uploaded](backup.md) records are deleted from the disks; −2 is
+        /// `retention.bytes`.
+        "local.retention.bytes" = "-2" => local_retention_bytes: i64
+            { bytes, at_least(-2), synonyms(&[same("log.local.retention.bytes")]) }
 
-        /// Local retention time with tiered storage. Always −2, which means `retention.ms`: klamm
-        /// has no tiered storage.
-        "local.retention.ms" = "-2": i64 { millis, only("-2", NO_TIERS) }
+        /// Time after which uploaded records are deleted from the disks; −2 is `retention.ms`.
+        "local.retention.ms" = "-2" => local_retention_ms: i64
+            { millis, at_least(-2), synonyms(&[same("log.local.retention.ms")]) }
 
         /// Longest time that a record can stay uncompacted, whether or not records follow it.
         "max.compaction.lag.ms" = "9223372036854775807" => max_compaction_lag_ms: i64
@@ -188,22 +189,21 @@ keys! {
         /// Allocate the disk space of a whole segment when klamm creates it.
         "preallocate" = "false" => preallocate: bool { synonyms(&[same("log.preallocate")]) }
 
-        /// Bytes of newer records after which a segment is copied to tiered storage. Always −1: klamm
-        /// has no tiered storage.
-        "remote.copy.lag.bytes" = "-1": i64 { bytes, only("-1", NO_TIERS) }
+        /// Bytes of newer records that the upload of a closed segment waits for. Always −1: none.
+        "remote.copy.lag.bytes" = "-1": i64 { bytes, only("-1", NO_LAG) }
 
-        /// Age at which a segment is copied to tiered storage. Always 0: klamm has no tiered storage.
-        "remote.copy.lag.ms" = "0": i64 { millis, only("0", NO_TIERS) }
+        /// Time that the upload of a closed segment waits. Always 0.
+        "remote.copy.lag.ms" = "0": i64 { millis, only("0", NO_LAG) }
 
-        /// Stop copying to tiered storage. Always false: klamm has no tiered storage.
-        "remote.log.copy.disable" = "false": bool { only("false", NO_TIERS) }
+        /// Upload no further records. The uploaded ones stay readable until they expire.
+        "remote.log.copy.disable" = "false" => is_copy_disabled: bool
 
-        /// Delete records in tiered storage when it is disabled. Always false: klamm has no tiered
-        /// storage.
-        "remote.log.delete.on.disable" = "false": bool { only("false", NO_TIERS) }
+        /// Delete the uploaded records if `remote.storage.enable` is false. Those that are only in the
+        /// bucket are lost.
+        "remote.log.delete.on.disable" = "false" => deletes_on_disable: bool
 
-        /// Use tiered storage. Always false: klamm has none.
-        "remote.storage.enable" = "false": bool { only("false", NO_TIERS) }
+        /// Upload the records to the bucket. Once the cluster has a bucket, the default is true.
+        "remote.storage.enable" = "false" => has_remote_storage: bool { synonyms(&[same("log.remote.storage.enable")]) }
 
         /// Size of a partition above which klamm deletes its oldest segments; −1 is no limit.
         "retention.bytes" = "-1" => retention_bytes: i64 { bytes, synonyms(&[same("log.retention.bytes")]) }

@@ -20,6 +20,8 @@ use super::settings::Settings;
 
 /// The name of the protection among the values that a node publishes.
 pub const PUBLISHED_AS: &str = "protection";
+/// The file in which a secured node keeps its protection, in the directory of its metadata.
+pub const FILE_NAME: &str = "protection";
 /// The key that accepts every loss.
 pub const DOWNGRADE: &str = "security.downgrade.enable";
 

@@ -21,6 +21,7 @@ use self::partition::{
 };
 use super::configs::{ConfigResource, ResourceType};
 use super::record::MetadataRecord;
+use super::uploads::Claim;
 use super::wire::{DecodeError, Reader, Writer};
 
 mod kind {
@@ -49,6 +50,8 @@ mod kind {
     pub const SHARED_PRODUCER_IDS: u64 = 23;
     pub const LINK: u64 = 24;
     pub const MIRROR_TOPIC: u64 = 25;
+    pub const BUCKET_CLAIM: u64 = 26;
+    pub const DELETED_UPLOADS: u64 = 27;
 }
 
 /// All types are still at their first version.
@@ -101,6 +104,19 @@ impl MetadataRecord {
             Self::MirrorTopic { topic_id, mirror } => framed(kind::MIRROR_TOPIC, &|w| {
                 w.uuid(*topic_id);
                 write_mirror(w, mirror);
+                w.tagged(&[]);
+            }),
+            Self::BucketClaim(claim) => framed(kind::BUCKET_CLAIM, &|w| {
+                w.str(&claim.cluster_id);
+                w.uuid(claim.token);
+                w.tagged(&[]);
+            }),
+            Self::DeletedUploads {
+                topic_id,
+                deleted_ms,
+            } => framed(kind::DELETED_UPLOADS, &|w| {
+                w.uuid(*topic_id);
+                w.option(*deleted_ms, Writer::i64);
                 w.tagged(&[]);
             }),
             Self::FeatureLevel { name, level } => framed(kind::FEATURE_LEVEL, &|w| {
@@ -230,7 +246,7 @@ impl MetadataRecord {
         let version = input.uvarint()?;
         let len = input.len(1)?;
         let r = &mut Reader::new(input.bytes(len)?);
-        if !(kind::CLAIM_CONTROLLER..=kind::MIRROR_TOPIC).contains(&kind) {
+        if !(kind::CLAIM_CONTROLLER..=kind::DELETED_UPLOADS).contains(&kind) {
             return Err(DecodeError::UnknownType(kind));
         }
         if version != VERSION {
@@ -260,6 +276,14 @@ impl MetadataRecord {
             kind::MIRROR_TOPIC => Self::MirrorTopic {
                 topic_id: r.uuid()?,
                 mirror: Arc::new(read_mirror(r)?),
+            },
+            kind::BUCKET_CLAIM => Self::BucketClaim(Arc::new(Claim {
+                cluster_id: r.text()?,
+                token: r.uuid()?,
+            })),
+            kind::DELETED_UPLOADS => Self::DeletedUploads {
+                topic_id: r.uuid()?,
+                deleted_ms: r.option(Reader::i64)?,
             },
             kind::FEATURE_LEVEL => Self::FeatureLevel {
                 name: r.text()?,

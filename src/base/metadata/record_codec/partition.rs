@@ -1,7 +1,10 @@
 //! The bodies of Partition and PartitionChange records. Rarely set fields are tagged, and so are
 //! all fields of a change.
 
+use std::sync::Arc;
+
 use crate::metadata::partition::{Directories, PartitionChange, PartitionRegistration, Replicas};
+use crate::metadata::uploads::Uploads;
 use crate::metadata::wire::{DecodeError, Reader, Writer};
 
 fn write_replicas(w: &mut Writer<'_>, replicas: &[i32]) {
@@ -23,6 +26,7 @@ mod tag {
     pub const REPLICAS: u64 = 7;
     pub const DIRECTORIES: u64 = 8;
     pub const DELETED_BEFORE: u64 = 9;
+    pub const UPLOADS: u64 = 10;
 }
 
 pub fn write_partition(w: &mut Writer<'_>, p: &PartitionRegistration) {
@@ -49,6 +53,9 @@ pub fn write_partition(w: &mut Writer<'_>, p: &PartitionRegistration) {
         (tag::DELETED_BEFORE, p.deleted_before != 0, &|w| {
             w.i64(p.deleted_before)
         }),
+        (tag::UPLOADS, p.uploads().is_some(), &|w| {
+            p.uploads().iter().for_each(|uploads| uploads.write(w))
+        }),
     ]);
 }
 
@@ -71,6 +78,7 @@ pub fn read_partition(r: &mut Reader<'_>) -> Result<PartitionRegistration, Decod
             tag::ADDING => adding = read_replicas(field)?,
             tag::REMOVING => removing = read_replicas(field)?,
             tag::DELETED_BEFORE => p.deleted_before = field.i64()?,
+            tag::UPLOADS => p.set_uploads(Some(Arc::new(Uploads::read(field)?))),
             _ => {}
         }
         Ok(())
@@ -112,6 +120,9 @@ pub fn write_partition_change(w: &mut Writer<'_>, c: &PartitionChange) {
         (tag::DELETED_BEFORE, c.deleted_before.is_some(), &|w| {
             w.i64(c.deleted_before.unwrap_or(0))
         }),
+        (tag::UPLOADS, c.uploads.is_some(), &|w| {
+            c.uploads.iter().for_each(|uploads| uploads.write(w))
+        }),
     ]);
 }
 
@@ -132,6 +143,7 @@ pub fn read_partition_change(r: &mut Reader<'_>) -> Result<PartitionChange, Deco
             tag::LEADER => c.leader = Some(field.i32()?),
             tag::REPLICAS => c.replicas = Some(read_replicas(field)?),
             tag::DELETED_BEFORE => c.deleted_before = Some(field.i64()?),
+            tag::UPLOADS => c.uploads = Some(Arc::new(Uploads::read(field)?)),
             tag::DIRECTORIES => c.directories = Some(field.list(16, Reader::uuid)?),
             _ => {}
         }

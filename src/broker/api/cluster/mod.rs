@@ -10,6 +10,7 @@ pub mod describe_log_dirs;
 pub mod describe_node;
 pub mod describe_quorum;
 pub mod links;
+pub mod bucket;
 pub mod metadata;
 pub mod get_telemetry_subscriptions;
 pub mod push_telemetry;

@@ -8,21 +8,17 @@
 //! running replicas, so one with a full disk would prevent the deletion that makes room.
 //!
 //! Invariant: the response is sent after the new log start offset is durable here and, if there are
-//! other replicas, in the metadata. So no later leader brings the records back, even one that is away
+//! other replicas or uploads, in the metadata. So no later leader brings the records back, even one that is away
 //! now. Kafka writes the offset with each replica's next checkpoint, up to a minute later.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_protocol::messages::alter_partition_request::{PartitionData, TopicData};
 use kafka_protocol::messages::delete_records_request::DeleteRecordsTopic;
 use kafka_protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
-use kafka_protocol::messages::{
-    AlterPartitionRequest, DeleteRecordsRequest, DeleteRecordsResponse,
-};
+use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
@@ -30,12 +26,12 @@ use crate::Broker;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
 use crate::cluster_view::topics::is_internal;
+use crate::replication::deletions::{self, Deletions};
 use klamm_base::ErrorCode;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{LeaderEpoch, Offset};
 use klamm_base::metadata::access::AclOperation::Delete;
 use klamm_base::metadata::access::AclResourceType::Topic;
-use klamm_protocol::repair::{DELETED_BEFORE, tag_offset};
 use klamm_replica::partition::Partition;
 use klamm_replica::waiters::Signal;
 use klamm_storage::{LogDirectory, LogManager};
@@ -51,7 +47,7 @@ struct Unfinished {
     partition: Arc<Partition>,
     directory: Arc<LogDirectory>,
     /// The leader epoch and the offset for the metadata.
-    for_others: Option<(LeaderEpoch, Offset)>,
+    for_metadata: Option<(LeaderEpoch, Offset)>,
 }
 
 pub fn handle(cx: &Context, request: DeleteRecordsRequest) -> Reply<DeleteRecordsResponse> {
@@ -97,13 +93,13 @@ pub fn handle(cx: &Context, request: DeleteRecordsRequest) -> Reply<DeleteRecord
     })
 }
 
-/// Records the deletions of replicated partitions in the metadata, with one request. Where that
+/// Records the deletions of replicated or uploaded partitions in the metadata, with one request. Where that
 /// fails, the client has to ask again.
 async fn record(broker: &Broker, mut deleted: Vec<&mut Deleted>, deadline: Instant) {
     deleted.retain(|(_, unfinished)| {
         unfinished
             .as_ref()
-            .is_some_and(|it| it.for_others.is_some())
+            .is_some_and(|it| it.for_metadata.is_some())
     });
     let image = Arc::clone(&broker.metadata.image());
     if deleted.is_empty() || image.klamm_version() < 1 || has_bug(Bug::UnsyncedLogStart) {
@@ -111,36 +107,14 @@ async fn record(broker: &Broker, mut deleted: Vec<&mut Deleted>, deadline: Insta
     }
     let key = |it: &Unfinished| (it.partition.topic_id(), it.partition.name().partition);
     // A partition may be named twice, but can have only one change.
-    let mut highest = HashMap::new();
+    let mut highest = Deletions::new();
     for unfinished in deleted.iter().filter_map(|(_, it)| it.as_ref()) {
-        let known = highest.entry(key(unfinished)).or_insert(None);
-        *known = unfinished.for_others.max(*known);
-    }
-    let topics = highest.into_iter().filter_map(|((topic, number), change)| {
-        let (leader_epoch, offset) = change?;
-        let partition = PartitionData::default()
-            .with_partition_index(number)
-            .with_leader_epoch(leader_epoch)
-            .with_unknown_tagged_fields(tag_offset(DELETED_BEFORE, offset));
-        let topic = TopicData::default().with_topic_id(topic);
-        Some(topic.with_partitions(vec![partition]))
-    });
-    let request = AlterPartitionRequest::default()
-        .with_broker_id(broker.id.into())
-        .with_broker_epoch(image.broker(broker.id).map_or(-1, |own| own.epoch))
-        .with_topics(topics.collect());
-    let response = timeout_at(deadline, broker.controller.alter_partition(request)).await;
-    let topics = response
-        .ok()
-        .and_then(Result::ok)
-        .unwrap_or_default()
-        .topics;
-    let mut codes = HashMap::new();
-    for topic in topics {
-        for result in topic.partitions {
-            codes.insert((topic.topic_id, result.partition_index), result.error_code);
+        if let Some(change) = unfinished.for_metadata {
+            let known = highest.entry(key(unfinished)).or_insert(change);
+            *known = change.max(*known);
         }
     }
+    let codes = deletions::record(broker, highest, deadline).await;
     for (result, unfinished) in deleted {
         let code = match unfinished.as_ref().and_then(|it| codes.get(&key(it))) {
             Some(0) => continue,
@@ -211,7 +185,7 @@ fn delete_topic(cx: &Context, topic: &DeleteRecordsTopic) -> Vec<Deleted> {
                 Some(Unfinished {
                     partition,
                     directory: deletion.directory,
-                    for_others: deletion.for_others,
+                    for_metadata: deletion.for_metadata,
                 }),
             ),
             Err(code) => (refused(result, code), None),

@@ -91,7 +91,7 @@ pub fn handle(cx: &Context, request: FetchRequest) -> Reply<FetchResponse> {
         route,
         quota,
     };
-    let fetched = fetch::read(&broker.replicas, &fetch.plan, fetch.route(), limits);
+    let fetched = fetch::read(&broker.replicas, &fetch.plan, fetch.route(), limits, None);
     let enough = max_wait.is_zero() || fetch::is_enough(&fetched, limits);
     if enough && fetch::is_resident(&fetched) {
         return Reply::Now(fetch.respond(fetched, limits.isolation));

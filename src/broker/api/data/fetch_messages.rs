@@ -126,6 +126,7 @@ fn partition_data(
         PartitionFetch::OutOfRange {
             log_start_offset,
             high_watermark,
+            ..
         } => {
             return data
                 .with_error_code(ErrorCode::OffsetOutOfRange.code())

@@ -11,27 +11,30 @@
 //! - v10: timeout (KIP-1075)
 //! - v11: earliest pending upload (KIP-1023)
 //!
-//! klamm has no tiered storage: the earliest local offset is the earliest offset, and no offset is
-//! tiered or pending. If no offset matches, the response has offset −1 and timestamp −1 without an
-//! error.
+//! If no offset matches, the response has offset −1 and timestamp −1 without an error.
 
 use std::collections::HashSet;
 
+use futures_util::{StreamExt, stream};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
 use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
+use tokio::time::Instant;
 
 use crate::api::reply::Reply;
 use crate::api::session::Context;
+use crate::bucket::{SEARCH_TIMEOUT, Search};
 use klamm_base::ErrorCode;
 use klamm_base::ids::TimestampMs;
 use klamm_base::metadata::access::AclOperation::Describe;
 use klamm_base::metadata::access::AclResourceType::Topic;
+use klamm_base::time::millis;
 use klamm_replica::isolation::Isolation;
 use klamm_replica::manager::ReplicaManager;
 use klamm_replica::partition::{Found, ListOffset, OffsetQuestion};
+use klamm_replica::uploaded::UploadedRange;
 
 const LATEST: TimestampMs = -1;
 const EARLIEST: TimestampMs = -2;
@@ -39,6 +42,8 @@ const MAX_TIMESTAMP: TimestampMs = -3;
 const EARLIEST_LOCAL: TimestampMs = -4;
 const LATEST_TIERED: TimestampMs = -5;
 const EARLIEST_PENDING_UPLOAD: TimestampMs = -6;
+
+const PARALLEL_SEARCHES: usize = 32;
 
 pub fn handle(cx: &Context, mut request: ListOffsetsRequest) -> Reply<ListOffsetsResponse> {
     let version = cx.version();
@@ -59,25 +64,78 @@ pub fn handle(cx: &Context, mut request: ListOffsetsRequest) -> Reply<ListOffset
         .iter()
         .flat_map(|t| &t.partitions)
         .any(searches);
+    let timeout = match request.timeout_ms {
+        ms @ 1.. => millis(ms),
+        _ => SEARCH_TIMEOUT,
+    };
     let answer = move |replicas: &ReplicaManager| {
         let topics = request
             .topics
             .iter()
             .map(|topic| answer_topic(replicas, topic, version, isolation, &duplicates));
         let denied = denied.iter().map(|topic| deny(topic, version));
-        ListOffsetsResponse::default().with_topics(topics.chain(denied).collect())
+        let response = ListOffsetsResponse::default().with_topics(topics.chain(denied).collect());
+        let further = blocks.then(|| searches_in_bucket(replicas, &request, &response));
+        (response, further.unwrap_or_default())
     };
     if !blocks {
-        return Reply::Now(answer(&cx.broker().replicas));
+        return Reply::Now(answer(&cx.broker().replicas).0);
     }
     // A search by timestamp may read records from the disk.
     let broker = cx.broker().clone();
+    let deadline = Instant::now() + timeout;
     Reply::later(async move {
-        match tokio::task::spawn_blocking(move || answer(&broker.replicas)).await {
-            Ok(response) => response,
-            Err(e) => std::panic::resume_unwind(e.into_panic()),
+        let own = broker.clone();
+        let (mut response, further) =
+            match tokio::task::spawn_blocking(move || answer(&own.replicas)).await {
+                Ok(answered) => answered,
+                Err(e) => std::panic::resume_unwind(e.into_panic()),
+            };
+        let searches = stream::iter(further).map(|InBucket { at, range, search }| {
+            let broker = broker.clone();
+            async move { (at, broker.search_uploads(range, search, deadline).await) }
+        });
+        let mut results = searches.buffer_unordered(PARALLEL_SEARCHES);
+        while let Some(((topic, partition), found)) = results.next().await {
+            let answer = &mut response.topics[topic].partitions[partition];
+            if found != Ok(None) {
+                *answer = respond(answer.partition_index, found, version);
+            }
         }
+        response
     })
+}
+
+/// The rest of a search by time.
+struct InBucket {
+    /// The indexes of the topic and the partition in the response.
+    at: (usize, usize),
+    range: UploadedRange,
+    search: Search,
+}
+
+/// `local` has the answers from the local records.
+fn searches_in_bucket(
+    replicas: &ReplicaManager,
+    request: &ListOffsetsRequest,
+    local: &ListOffsetsResponse,
+) -> Vec<InBucket> {
+    let mut searches = Vec::new();
+    for (t, (topic, answers)) in request.topics.iter().zip(&local.topics).enumerate() {
+        for (p, (asked, answer)) in topic.partitions.iter().zip(&answers.partitions).enumerate() {
+            let search = match asked.timestamp {
+                _ if answer.error_code != 0 => continue,
+                MAX_TIMESTAMP => Search::Largest(answer.timestamp.max(0)),
+                target @ 0.. => Search::AtOrAfter(target),
+                _ => continue,
+            };
+            let partition = replicas.partition(&topic.name, asked.partition_index);
+            let range = partition.and_then(|partition| partition.only_uploaded());
+            let at = (t, p);
+            searches.extend(range.map(|range| InBucket { at, range, search }));
+        }
+    }
+    searches
 }
 
 /// Partitions that are listed twice get an error, because the client could not assign the results
@@ -138,9 +196,11 @@ fn deny(topic: &ListOffsetsTopic, version: i16) -> ListOffsetsTopicResponse {
 fn question(timestamp: TimestampMs, version: i16) -> Option<OffsetQuestion> {
     match (timestamp, version) {
         (LATEST, _) => Some(OffsetQuestion::Latest),
-        (EARLIEST, _) | (EARLIEST_LOCAL, 8..) => Some(OffsetQuestion::Earliest),
+        (EARLIEST, _) => Some(OffsetQuestion::Earliest),
+        (EARLIEST_LOCAL, 8..) => Some(OffsetQuestion::EarliestLocal),
         (MAX_TIMESTAMP, 7..) => Some(OffsetQuestion::MaxTimestamp),
-        (LATEST_TIERED, 9..) | (EARLIEST_PENDING_UPLOAD, 11..) => Some(OffsetQuestion::Nowhere),
+        (LATEST_TIERED, 9..) => Some(OffsetQuestion::LastUploaded),
+        (EARLIEST_PENDING_UPLOAD, 11..) => Some(OffsetQuestion::NextUpload),
         (0.., _) => Some(OffsetQuestion::AtOrAfter(timestamp)),
         _ => None,
     }

@@ -4,6 +4,7 @@ use kafka_protocol::messages::*;
 
 use klamm_protocol::agreement::{CompareNodesResponse, CompareTransactionsResponse};
 use klamm_protocol::balance::BalanceResponse;
+use klamm_protocol::bucket::{DescribeBucketResponse, TakeBucketResponse};
 use klamm_protocol::events::{CopyEventsResponse, DescribeEventsResponse};
 use klamm_protocol::front::{ActAsResponse, AppendAtResponse, ForwardHttpResponse};
 use klamm_protocol::links::{AlterLinksResponse, DescribeLinksResponse};
@@ -116,6 +117,8 @@ throttle_times! {
         BalanceResponse
         AlterLinksResponse
         DescribeLinksResponse
+        DescribeBucketResponse
+        TakeBucketResponse
         DescribeEventsResponse
         CopyEventsResponse
         PeerHelloResponse

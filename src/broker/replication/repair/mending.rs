@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
 
 use super::audits::Audits;
+use super::bucket::BucketSource;
 use super::rebuilding::{Rebuilds, copy_again};
 use super::replicas::{ask, blocking, id_of, offset_in};
 use crate::Broker;
@@ -178,7 +179,7 @@ fn has_gap_at(partition: &Partition, offset: Offset) -> bool {
 fn report(broker: &Broker, partition: &Partition, damage: &Damage, kind: Kind) {
     let (id, name, offset) = (broker.id, partition.name(), damage.place.offset());
     let outcome = match kind {
-        Kind::Repaired => "replaced them with those of another replica",
+        Kind::Repaired => "replaced them with an intact copy",
         _ => "cannot repair them yet",
     };
     let message = format!(
@@ -207,7 +208,10 @@ fn attempt(
         .iter()
         .map(|node| source(broker, *node, &partition, stop, &answers));
     let sources: Vec<_> = sources.collect();
-    let sources: Vec<Source<'_>> = sources.iter().map(|it| it as Source<'_>).collect();
+    let bucket = BucketSource::new(broker, &partition, stop);
+    let from_bucket = |offset| bucket.copy(offset);
+    let mut sources: Vec<Source<'_>> = sources.iter().map(|it| it as Source<'_>).collect();
+    sources.push(&from_bucket);
     let (is_stopped, now) = (|| stop.is_cancelled(), broker.record_time());
     let mended = mend(
         &broker.cleaner,
@@ -218,7 +222,8 @@ fn attempt(
         now,
     );
     // Consumers must not wait for ever for records that the other replicas lack, too.
-    let is_final = others.is_empty() || !answers.borrow().is_empty() || damage.may_be_compacted;
+    let have_answered = (others.is_empty() || !answers.borrow().is_empty()) && !bucket.has_failed();
+    let is_final = have_answered || damage.may_be_compacted;
     // The node has no damage there, although its answer was of no use.
     let is_intact = |node| {
         let code = answers.borrow().get(&node).copied();
@@ -226,7 +231,7 @@ fn attempt(
     };
     match mended {
         Ok(()) => {
-            info!(partition = %partition.name(), path = %damage.path.display(), offset = damage.place.offset(), "repaired damaged records from another replica");
+            info!(partition = %partition.name(), path = %damage.path.display(), offset = damage.place.offset(), "repaired damaged records from another replica or the bucket");
             report(broker, &partition, damage, Kind::Repaired);
             partition.set_repair_has_failed(false);
             broker.replication.repair.audits.add(&partition);
@@ -256,7 +261,13 @@ fn attempt(
                 partition.with_log(Log::accept_gaps);
             }
             partition.set_repair_has_failed(true);
-            let concern = concern(broker.id, &partition, damage, !others.is_empty(), &error);
+            let mut concern = concern(broker.id, &partition, damage, !others.is_empty(), &error);
+            if bucket.has_failed() {
+                concern.advice = format!(
+                    "The repair continues by itself when the bucket can be read; `klamm cluster bucket` shows its state. Otherwise: {}",
+                    concern.advice
+                );
+            }
             if damaged.concern.replace(concern).is_none() {
                 error!(partition = %partition.name(), %error, "cannot repair damaged records; retrying");
                 report(broker, &partition, damage, Kind::RepairFailed);

@@ -12,6 +12,7 @@
 //! Invariant: no log is changed after [`run`] has returned.
 
 mod audits;
+mod bucket;
 mod followers;
 mod mending;
 mod rebuilding;

@@ -2,6 +2,8 @@
 //! [`klamm_controller::quorum::recovery`] decides; this file checks that no other node runs, and
 //! asks the user.
 
+mod bucket_report;
+mod from_bucket;
 mod text;
 
 use std::collections::BTreeSet;
@@ -17,6 +19,7 @@ use serde::Serialize;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use self::from_bucket::FromBucket;
 use crate::choice::is_confirmed;
 use crate::error::{CliError, Result};
 use crate::output::{Format, note, print};
@@ -29,36 +32,45 @@ use klamm_network::peer::handshake::{greet, open};
 /// Longest time for a machine to accept a connection, and for a node to say who it is.
 const PATIENCE: Duration = Duration::from_secs(3);
 
+/// The options that choose a recovery from data directories.
+const FROM_DIRECTORIES: [&str; 2] = ["from_this_node", "new_cluster"];
+
 #[derive(Args)]
 #[command(
-    group(ArgGroup::new("kind").required(true).args(["from_this_node", "new_cluster"])),
+    group(ArgGroup::new("kind").required(true).args(FROM_DIRECTORIES).arg("from_bucket")),
     after_help = "Works on the data directories of stopped nodes. Shows what they have and what would be lost, and asks before it changes anything. If it is interrupted, repeat it.
 
 After the loss of most voters: stop all remaining nodes, compare them with --dry-run, and recover from the one with the newest metadata. Start it, then the others that remain, and then empty nodes with --join in place of the lost ones.
 
-For a backup: restore the data directories of one node or of several, and give each with --data. The new cluster has another id and secret, and does not know the addresses of the original one.
+For a backup in a bucket: --from-bucket writes the data directory of one node into an empty directory, and only reads the bucket. It needs no confirmation, so a rehearsal is safe while the original cluster runs.
+
+For a backup of directories: restore the data directories of one node or of several, and give each with --data. The new cluster has another id and secret, and does not know the addresses of the original one.
 
 Examples:
   klamm cluster recover --from-this-node --data /var/lib/klamm --dry-run
   klamm cluster recover --from-this-node --data /var/lib/klamm --lost 2,3,5
-  klamm cluster recover --new-cluster --data restored/1 --data restored/2 --data restored/3"
+  klamm cluster recover --new-cluster --data restored/1 --data restored/2 --data restored/3
+  klamm cluster recover --from-bucket s3://bucket/klamm --data klamm-data
+  klamm cluster recover --from-bucket s3://bucket/klamm --data restored --at '2h ago' --topics orders"
 )]
 pub struct Recover {
     /// Continue the cluster after most of its voters are lost for good
     #[arg(long)]
     from_this_node: bool,
-    /// Turn a backup into a cluster of its own
+    /// Turn a backup of data directories into a cluster of its own
     #[arg(long)]
     new_cluster: bool,
+    #[command(flatten)]
+    bucket: FromBucket,
     /// Data directory of a stopped node, or its `log.dirs` with commas; repeat it for further nodes
-    #[arg(long, value_name = "DIR", required = true)]
+    #[arg(long, value_name = "DIR", required_unless_present_all = ["from_bucket", "dry_run"])]
     data: Vec<String>,
     /// Nodes that will not return [default on one of three voters: the other two]
     #[arg(
         long,
         value_name = "IDS",
         value_delimiter = ',',
-        conflicts_with = "new_cluster"
+        conflicts_with_all = ["new_cluster", "from_bucket"]
     )]
     lost: Option<Vec<BrokerId>>,
     /// Show what would be kept and lost; change nothing
@@ -91,6 +103,12 @@ enum Found {
 
 impl Recover {
     pub async fn run(self, format: Format) -> Result {
+        if let Some(url) = self.bucket.url.clone() {
+            return self
+                .bucket
+                .run(&url, &self.data, self.dry_run, format)
+                .await;
+        }
         let split = |dirs: &String| dirs.split(',').map(|dir| dir.trim().into()).collect();
         let nodes: Vec<Vec<PathBuf>> = self.data.iter().map(split).collect();
         nodes

@@ -50,6 +50,9 @@ pub fn of(status: &Status, shows_all: bool) -> String {
         let more = plural((status.nodes.len() - nodes.len()) as i64, "more node");
         text.push_str(&format!("and {more}; --all shows everything\n"));
     }
+    if let Some(backup) = &status.backup {
+        text.push_str(&format!("\nBackup: {}\n", backup.summary));
+    }
     text.push_str(&findings("Problems", &status.problems, limits));
     text.push_str(&warnings(&status.warnings, limits));
     text.push_str(&findings("Events", &status.events, limits));

@@ -1,7 +1,7 @@
 // The state of the cluster, in the words of `klamm cluster status`.
 
 import { api, session } from "../lib/api.js";
-import { count, sentence, size, sum } from "../lib/format.js";
+import { count, duration, sentence, size, sum } from "../lib/format.js";
 import { useLoad } from "../lib/hooks.js";
 import { html } from "../lib/html.js";
 import { readOnly } from "../lib/session.js";
@@ -82,6 +82,12 @@ function Disks({ disks }) {
   );
 }
 
+function backupFigure({ is_owner, age_seconds, interval_seconds }) {
+  const tone = !is_owner ? "bad" : age_seconds > 2 * interval_seconds && "warn";
+  if (age_seconds === 0) return ["Backup", is_owner ? "complete" : "stopped", tone];
+  return ["Backup", duration(age_seconds * 1000), tone, "oldest record without one"];
+}
+
 /** The large numbers are all about the topics of users. Those of internal topics are below them. */
 function figures({ status, sizes, counts, internal }) {
   const up = status.nodes.filter((it) => TONES[it.state] !== "bad").length;
@@ -99,6 +105,7 @@ function figures({ status, sizes, counts, internal }) {
     counted("Under-replicated", "under_replicated", "warn"),
     counted("Without a leader", "leaderless", "bad"),
     ["On disk", size(sum(Object.values(sizes))), false, isPartial && "on running nodes"],
+    ...(status.backup ? [backupFigure(status.backup)] : []),
   ];
 }
 

@@ -43,7 +43,7 @@ function mirrorFacts({ link, lag, lag_seconds, stopped_partitions }) {
 }
 
 /** The messages of an offline partition exist, but cannot be counted. */
-function facts({ partitions }) {
+function facts({ partitions, uploaded_bytes }) {
   const online = partitions.filter((it) => it.end != null);
   const offline = partitions.length - online.length;
   const messages = plural(sum(online.map((it) => it.end - it.start)), "message");
@@ -53,7 +53,9 @@ function facts({ partitions }) {
       ${online.length > 0 && html`<span>${messages} in the ${online.length > 1 ? "others" : "other"}</span>`}`;
   }
   const hasSizes = partitions.every((it) => it.bytes != null);
-  return [messages, all, ...(hasSizes ? [size(sum(partitions.map((it) => it.bytes)))] : [])].join(" · ");
+  const local = size(sum(partitions.map((it) => it.bytes)));
+  const sizes = uploaded_bytes == null ? [local] : [`${local} on disk`, `${size(uploaded_bytes)} uploaded`];
+  return [messages, all, ...(hasSizes ? sizes : [])].join(" · ");
 }
 
 export function Topic({ name, tab = "", query }) {

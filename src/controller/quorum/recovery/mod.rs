@@ -10,6 +10,7 @@
 //!   repeated
 
 mod error;
+pub mod founding;
 mod node;
 mod plan;
 mod replicas;

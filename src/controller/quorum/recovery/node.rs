@@ -19,7 +19,7 @@ use klamm_base::ids::TopicPartition;
 use klamm_base::metadata::{MetadataDelta, MetadataImage};
 use klamm_storage::checkpoint::meta_properties::{self, MetaProperties};
 
-const METADATA_DIR: &str = "metadata";
+pub const METADATA_DIR: &str = "metadata";
 const LOCK: &str = ".lock";
 
 pub struct StoppedNode {

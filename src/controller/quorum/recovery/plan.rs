@@ -214,14 +214,7 @@ impl<'a> Survivors<'a> {
             broker_epoch: -1,
             next: before.next_producer_id() + SKIPPED_PRODUCER_IDS,
         };
-        let mut records = converted.chain(features).chain([producer_ids]);
-        let mut loader = SnapshotLoader::new(SnapshotHeader::of(before));
-        let mut chunk = Vec::new();
-        while snapshot::encode_some(&mut records, CHUNK_BYTES, &mut chunk) > 0 {
-            loader.load(&chunk)?;
-            chunk.clear();
-        }
-        Ok(loader.finish())
+        rebuilt(before, converted.chain(features).chain([producer_ids]))
     }
 
     fn convert(&self, mut record: MetadataRecord, new_id: &str) -> Option<MetadataRecord> {
@@ -391,6 +384,20 @@ impl<'a> Survivors<'a> {
             outcome,
         }
     }
+}
+
+/// An image with these records, at the offset of `before`.
+pub fn rebuilt(
+    before: &MetadataImage,
+    mut records: impl Iterator<Item = MetadataRecord>,
+) -> Result<MetadataImage, LoadError> {
+    let mut loader = SnapshotLoader::new(SnapshotHeader::of(before));
+    let mut chunk = Vec::new();
+    while snapshot::encode_some(&mut records, CHUNK_BYTES, &mut chunk) > 0 {
+        loader.load(&chunk)?;
+        chunk.clear();
+    }
+    Ok(loader.finish())
 }
 
 fn report_node(node: &StoppedNode, image: &MetadataImage) -> NodeReport {

@@ -232,7 +232,7 @@ fn each_part_of_an_answer_has_its_step() {
             end_offset: 8
         })
     ));
-    assert!(matches!(work[2].step, Step::RestartAt(9)));
+    assert!(matches!(work[2].step, Step::RestartAt(9, _)));
 }
 
 #[test]

@@ -19,7 +19,7 @@ use crate::directory::{LogDirectory, LogHome};
 use crate::file_error::FileError;
 use crate::leader_epochs::{self, EpochEntry, LeaderEpochCache};
 use crate::log::MoveView;
-use crate::names::{DAMAGED, FileKind, FileState, PURGED_OFFSET};
+use crate::names::{DAMAGED, FileKind, FileState, PURGED_OFFSET, RELEASED_PRODUCERS};
 use crate::producer_state::snapshot_file_name;
 use crate::segment::{Segment, Stamp, Twin};
 use klamm_base::disk::{Disk, OpenMode};
@@ -127,7 +127,7 @@ impl Mirror {
             }
         }
         self.store_epochs(view)?;
-        for name in [PURGED_OFFSET, DAMAGED] {
+        for name in [PURGED_OFFSET, RELEASED_PRODUCERS, DAMAGED] {
             self.copy_small_file(view, name)?;
         }
         if self.has_new_names {

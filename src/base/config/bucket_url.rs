@@ -1,0 +1,137 @@
+//! The value of `remote.log.storage.url`. Pure.
+
+use std::fmt;
+use std::path::PathBuf;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum BucketUrl {
+    /// `prefix` has no slash at either end, and may be empty.
+    S3 {
+        bucket: String,
+        prefix: String,
+    },
+    Directory(PathBuf),
+}
+
+const NO_CREDENTIALS: &str = "it must have no user, password or options; use rsm.config.access.key.id and rsm.config.secret.access.key";
+
+impl BucketUrl {
+    pub(super) const FORM: &str = "s3://BUCKET/PREFIX or file:///PATH";
+
+    pub(super) fn check(text: &str) -> Result<(), String> {
+        Self::parse(text).map(drop)
+    }
+
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let expected = || format!("expected {}", Self::FORM);
+        let (scheme, rest) = text.split_once("://").ok_or_else(expected)?;
+        match &*scheme.to_ascii_lowercase() {
+            "s3" => Self::of_s3(rest),
+            "file" if rest.starts_with('/') => {
+                Ok(Self::Directory(PathBuf::from(rest).components().collect()))
+            }
+            "file" => Err("the path must be absolute, as in file:///mnt/backup/klamm".into()),
+            "http" | "https" => Err(format!(
+                "{}; the address of the store belongs into rsm.config.endpoint",
+                expected()
+            )),
+            _ => Err(expected()),
+        }
+    }
+
+    fn of_s3(rest: &str) -> Result<Self, String> {
+        if rest.contains(['@', '?']) {
+            return Err(NO_CREDENTIALS.into());
+        }
+        let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
+        let is_name = |name: &str| {
+            let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.=".contains(c);
+            !matches!(name, "" | "." | "..") && name.chars().all(is_plain)
+        };
+        if !is_name(bucket) {
+            return Err("s3:// must be followed by the name of a bucket; the address of the store belongs into rsm.config.endpoint".into());
+        }
+        let prefix = prefix.trim_end_matches('/');
+        if !prefix.is_empty() && !prefix.split('/').all(is_name) {
+            return Err(
+                "the parts of the prefix may contain only ASCII letters, digits and - _ . =".into(),
+            );
+        }
+        Ok(Self::S3 {
+            bucket: bucket.into(),
+            prefix: prefix.into(),
+        })
+    }
+}
+
+impl fmt::Display for BucketUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::S3 { bucket, prefix } if prefix.is_empty() => write!(f, "s3://{bucket}"),
+            Self::S3 { bucket, prefix } => write!(f, "s3://{bucket}/{prefix}"),
+            Self::Directory(path) => write!(f, "file://{}", path.display()),
+        }
+    }
+}
+
+pub fn check_endpoint(text: &str) -> Result<(), String> {
+    let rest = text.strip_prefix("https://");
+    let rest = rest.or_else(|| text.strip_prefix("http://"));
+    let rest = rest.ok_or("it must begin with http:// or https://")?;
+    if rest.contains(['@', '?']) {
+        return Err(NO_CREDENTIALS.into());
+    }
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.:/[]".contains(c);
+    let authority = rest.split('/').next().unwrap_or_default();
+    let port = authority.rsplit_once(':').map(|(_, port)| port);
+    let has_valid_port = port.is_none_or(|port| port.ends_with(']') || port.parse::<u16>().is_ok());
+    if authority.is_empty() || !rest.chars().all(is_plain) || !has_valid_port {
+        return Err("expected a host name or address, and possibly a port".into());
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn spellings_of_one_url_are_equal() {
+        for (text, plain) in [
+            ("s3://b", "s3://b"),
+            ("S3://b/", "s3://b"),
+            ("s3://b/p/q/", "s3://b/p/q"),
+            ("file:///mnt//a b/", "file:///mnt/a b"),
+        ] {
+            assert_eq!(BucketUrl::parse(text).unwrap().to_string(), plain);
+        }
+    }
+
+    #[test]
+    fn wrong_urls_name_their_cause() {
+        for (text, cause) in [
+            ("bucket/klamm", "expected s3://"),
+            ("gs://bucket", "expected s3://"),
+            ("https://s3.example.com/b", "rsm.config.endpoint"),
+            ("s3://host:9000/b", "rsm.config.endpoint"),
+            ("s3://key:secret@b", "no user"),
+            ("s3://b/../c", "prefix"),
+            ("file://backup", "absolute"),
+        ] {
+            assert!(
+                BucketUrl::parse(text).unwrap_err().contains(cause),
+                "{text}"
+            );
+        }
+        for wrong in [
+            "host:9000",
+            "http://",
+            "http://h:port",
+            "http://a b",
+            "http://k:s@h",
+        ] {
+            assert!(check_endpoint(wrong).is_err(), "{wrong}");
+        }
+        assert_eq!(check_endpoint("http://[::1]:9000/"), Ok(()));
+    }
+}

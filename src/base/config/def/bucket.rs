@@ -1,0 +1,71 @@
+//! The bucket that has the backup of a cluster and the older records of tiered topics.
+
+use super::keys;
+use crate::config::bucket_url::{BucketUrl, check_endpoint};
+use crate::config::value::Password;
+
+pub const URL: &str = "remote.log.storage.url";
+pub const ENABLE_BY_DEFAULT: &str = "log.remote.storage.enable";
+
+keys! {
+    /// [The bucket](backup.md) that has the backup of the cluster and the older records of tiered topics.
+    pub struct BucketConfig "Backup and tiered storage" {
+        /// Where all nodes upload records and metadata: `s3://BUCKET/PREFIX`, or `file:///PATH` for a
+        /// directory that they share.
+        "remote.log.storage.url" = null => url: Option<String>
+            { form(BucketUrl::FORM, BucketUrl::check), example("s3://bucket/klamm") }
+
+        /// Upload the topics that do not set `remote.storage.enable`. Once the cluster has a bucket, the
+        /// default is true.
+        "log.remote.storage.enable" = "false" => uploads_by_default: bool { cluster_wide }
+
+        /// Time after which uploaded records are deleted from the disks; −2 is `log.retention.ms`.
+        "log.local.retention.ms" = "-2": i64 { millis, at_least(-2), cluster_wide }
+
+        /// Size of a partition above which uploaded records are deleted from the disks; −2 is
+        /// `log.retention.bytes`.
+        "log.local.retention.bytes" = "-2": i64 { bytes, at_least(-2), cluster_wide }
+
+        /// Longest wait of a record for its upload. A restore loses at most the records of this time.
+        "remote.copy.interval.ms" = "3600000" => copy_interval_ms: i64 { millis, at_least(100), cluster_wide }
+
+        /// Time that the bucket keeps a deleted topic, and earlier metadata.
+        "remote.log.delete.delay.ms" = "86400000" => delete_delay_ms: i64 { millis, at_least(0), cluster_wide }
+
+        /// Memory of a node for all reads from the bucket.
+        "remote.log.cache.bytes" = "268435456" => cache_bytes: i64 { bytes, at_least(4_194_304), cluster_wide }
+
+        /// Bytes per second that a node uploads at most.
+        "remote.log.manager.copy.max.bytes.per.second" = "9223372036854775807" => copy_rate: i64
+            { bytes, at_least(1), cluster_wide }
+
+        /// Bytes per second that a node downloads for consumers at most.
+        "remote.log.manager.fetch.max.bytes.per.second" = "9223372036854775807" => fetch_rate: i64
+            { bytes, at_least(1), cluster_wide }
+
+        /// The address of a store other than Amazon's S3. By default, the variable `AWS_ENDPOINT_URL`.
+        "rsm.config.endpoint" = null => endpoint: Option<String>
+            { form("http://HOST:PORT or https://HOST", check_endpoint), example("https://s3.example.com") }
+
+        /// The region of the bucket. By default, the variable `AWS_REGION`, or else `us-east-1`.
+        "rsm.config.region" = null => region: Option<String> { example("eu-central-1") }
+
+        /// The access key for the bucket. By default, the variable `AWS_ACCESS_KEY_ID`, or else the role of
+        /// the pod, container or machine.
+        "rsm.config.access.key.id" = null => access_key: Option<Password> { example("AKIAEXAMPLE") }
+
+        /// The secret of the access key. By default, the variable `AWS_SECRET_ACCESS_KEY`.
+        "rsm.config.secret.access.key" = null => secret_key: Option<Password> { example("the-secret-of-the-key") }
+
+        /// Put the name of the bucket into the host name, and not into the path. An endpoint must then
+        /// contain it.
+        "rsm.config.virtual.hosted.style.request" = "false" => is_virtual_hosted: bool
+
+        /// How the store encrypts new objects. By default, the bucket's setting applies.
+        "rsm.config.server.side.encryption" = null => encryption: Option<String>
+            { one_of(&["AES256", "aws:kms", "aws:kms:dsse"]), example("aws:kms") }
+
+        /// The key for `aws:kms` and `aws:kms:dsse`.
+        "rsm.config.sse.kms.key.id" = null => kms_key: Option<String> { example("alias/klamm") }
+    }
+}

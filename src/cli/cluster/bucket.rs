@@ -1,0 +1,137 @@
+//! `klamm cluster bucket`: the state of the backup, and the change of the bucket's owner.
+
+use std::io::{self, IsTerminal};
+use std::time::Duration;
+
+use clap::Args;
+use tokio::time::{Instant, sleep};
+
+use crate::choice::is_confirmed;
+use crate::error::{CliError, Result};
+use crate::output::{Format, Table, note};
+use klamm_base::visible::escaped;
+use klamm_client::Client;
+use klamm_client::bucket::Backup;
+use klamm_client::words::{list, size, span};
+
+/// Time for the nodes to see a new owner.
+const SETTLING: Duration = Duration::from_secs(5);
+
+#[derive(Args)]
+#[command(
+    after_help = "Sizes are those of one replica. AGE is that of the oldest record without a backup. The exit code is 1 if a node uploads nothing.
+
+Only one cluster owns a bucket, and only the owner writes and deletes objects. A cluster that was restored from the bucket reads it until --take-over. Take a bucket over only if its owner is stopped for good: both clusters would otherwise delete objects that the other one needs.
+
+Examples:
+  klamm cluster bucket
+  klamm cluster bucket --take-over"
+)]
+pub struct Bucket {
+    /// Make this cluster the owner of its bucket
+    #[arg(long)]
+    take_over: bool,
+    /// Take the bucket over without asking
+    #[arg(long, short, requires = "take_over")]
+    yes: bool,
+}
+
+impl Bucket {
+    pub async fn run(self, client: &Client, format: Format) -> Result {
+        let mut backup = describe(client).await?;
+        if self.take_over && !backup.is_owner {
+            if !self.yes {
+                confirm(&backup).await?;
+            }
+            client.take_bucket().await?;
+            let deadline = Instant::now() + SETTLING;
+            while backup.nodes.iter().any(|node| node.problem.is_some())
+                && Instant::now() < deadline
+            {
+                sleep(SETTLING / 50).await;
+                backup = describe(client).await?;
+            }
+        }
+        format.print(&backup, || text(&backup))?;
+        let problems = backup.nodes.iter().filter_map(|node| {
+            Some(format!(
+                "Node {} uploads nothing: {}.",
+                node.id,
+                node.problem.as_ref()?
+            ))
+        });
+        let items: Vec<String> = problems.collect();
+        if items.is_empty() {
+            return Ok(());
+        }
+        Err(CliError::Several {
+            message: "new records may have no backup".into(),
+            items,
+            tip: Some("'klamm cluster status' says what to do".into()),
+        })
+    }
+}
+
+async fn describe(client: &Client) -> Result<Backup> {
+    client.backup(true).await?.ok_or_else(|| {
+        CliError::failed_with_tip(
+            "the cluster has no bucket",
+            "start its nodes with --set remote.log.storage.url=s3://BUCKET/PREFIX; docs/backup.md has more",
+        )
+    })
+}
+
+async fn confirm(backup: &Backup) -> Result {
+    let owner = match &backup.owners[..] {
+        [] => {
+            "The bucket has no owner. Records that were only in the former bucket will be missing."
+                .into()
+        }
+        owners => format!(
+            "The bucket belongs to the cluster {}. That cluster must be stopped for good: this one will delete objects that it needs.",
+            list(owners)
+        ),
+    };
+    note(owner);
+    if !io::stdin().is_terminal() {
+        return Err(CliError::failed_with_tip(
+            "nothing was changed",
+            "pass --yes to take the bucket over without asking",
+        ));
+    }
+    if is_confirmed("Take the bucket over?").await {
+        Ok(())
+    } else {
+        Err(CliError::failed("nothing was changed"))
+    }
+}
+
+fn text(backup: &Backup) -> String {
+    let url = escaped(backup.url.as_deref().unwrap_or("-"));
+    let owner = if backup.is_owner {
+        "this cluster".into()
+    } else {
+        list(&backup.owners)
+    };
+    let interval = span(backup.interval_seconds);
+    let head = format!(
+        "Bucket: {url}\nOwner: {owner}\nRecords are uploaded within {interval}. {}\n",
+        backup.summary
+    );
+    let topics = backup.topics.as_deref().unwrap_or_default();
+    if topics.is_empty() {
+        return head;
+    }
+    let mut table = Table::new(&["TOPIC", "MODE", ">LOCAL", ">UPLOADED", ">WAITING", ">AGE"]);
+    for topic in topics {
+        table.row([
+            topic.name.clone(),
+            topic.mode.to_owned(),
+            size(topic.local_bytes),
+            size(topic.uploaded_bytes),
+            size(topic.waiting_bytes),
+            span(topic.age_seconds),
+        ]);
+    }
+    format!("{head}\n{}", table.render())
+}

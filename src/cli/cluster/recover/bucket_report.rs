@@ -1,0 +1,226 @@
+//! What a restore from a bucket finds and does. The fields are those of the command's JSON.
+
+use std::path::Path;
+
+use serde::Serialize;
+
+use crate::output::Table;
+use klamm_base::config::bucket_url::BucketUrl;
+use klamm_base::coordinator_topics::is_never_uploaded;
+use klamm_base::ids::{Offset, TimestampMs};
+use klamm_client::times::shown;
+use klamm_client::words::{list, plural, size};
+use klamm_tier::restore::{Plan, PlannedPartition, Restored};
+
+#[derive(Serialize)]
+pub struct Report {
+    /// False for a dry run.
+    pub recovered: bool,
+    pub url: String,
+    pub original_cluster_id: String,
+    /// Of the restored cluster.
+    pub cluster_id: Option<String>,
+    /// When the metadata was uploaded.
+    pub snapshot_time: TimestampMs,
+    /// All records that were acknowledged before this time are restored. Null if that is unknown.
+    pub complete_to: Option<TimestampMs>,
+    pub is_secured: bool,
+    pub users: usize,
+    pub acls: usize,
+    /// They are paused, and have no login.
+    pub links: Vec<String>,
+    pub lowered_offsets: usize,
+    pub damaged_snapshots: Vec<String>,
+    pub missing_objects: Vec<MissingObject>,
+    /// Objects of compacted topics whose records were left out.
+    pub skipped_objects: Vec<String>,
+    pub topics: Vec<TopicReport>,
+}
+
+#[derive(Serialize)]
+pub struct MissingObject {
+    pub partition: String,
+    pub object: String,
+}
+
+#[derive(Serialize)]
+pub struct TopicReport {
+    pub name: String,
+    pub bytes: u64,
+    /// Its records are downloaded. Those of other topics stay in the bucket.
+    pub is_compacted: bool,
+    pub has_backup: bool,
+    pub partitions: Vec<PartitionReport>,
+}
+
+#[derive(Serialize)]
+pub struct PartitionReport {
+    pub partition: i32,
+    pub start_offset: Offset,
+    pub end_offset: Offset,
+}
+
+impl Report {
+    pub fn of(plan: &Plan, url: &BucketUrl) -> Self {
+        let image = &plan.snapshot.image;
+        let topics = plan
+            .partitions
+            .chunk_by(|a, b| a.name.topic == b.name.topic);
+        let missing = plan.partitions.iter().flat_map(|partition| {
+            partition.missing.iter().map(|object| MissingObject {
+                partition: partition.name.to_string(),
+                object: object.clone(),
+            })
+        });
+        let mut users: Vec<_> = image
+            .access()
+            .credentials()
+            .map(|(user, ..)| user)
+            .collect();
+        users.dedup();
+        Self {
+            recovered: false,
+            url: url.to_string(),
+            original_cluster_id: image
+                .cluster()
+                .map(|it| it.cluster_id.to_string())
+                .unwrap_or_default(),
+            cluster_id: None,
+            snapshot_time: plan.snapshot_name.time,
+            complete_to: Some(plan.complete_ms()).filter(|time| *time > 0),
+            is_secured: plan.snapshot.protection.is_secured(),
+            users: users.len(),
+            acls: image.access().acls().count(),
+            links: image
+                .links()
+                .all()
+                .keys()
+                .map(|name| name.to_string())
+                .collect(),
+            lowered_offsets: 0,
+            damaged_snapshots: plan.damaged_snapshots.clone(),
+            missing_objects: missing.collect(),
+            skipped_objects: Vec::new(),
+            topics: topics
+                .filter(|it| !is_never_uploaded(&it[0].name.topic))
+                .map(topic)
+                .collect(),
+        }
+    }
+
+    pub fn add(&mut self, restored: Restored) {
+        (self.recovered, self.cluster_id) = (true, Some(restored.cluster_id));
+        (self.lowered_offsets, self.skipped_objects) = (restored.lowered_offsets, restored.skipped);
+    }
+
+    pub fn findings(&self) -> String {
+        let mut table = Table::new(&["TOPIC", ">PARTITIONS", ">OFFSETS", ">SIZE", "RECORDS"]);
+        for topic in &self.topics {
+            let offsets: Offset = topic
+                .partitions
+                .iter()
+                .map(|it| it.end_offset - it.start_offset)
+                .sum();
+            let records = match (topic.has_backup, topic.is_compacted) {
+                (false, _) => "none were uploaded",
+                (true, true) => "are downloaded",
+                (true, false) => "stay in the bucket",
+            };
+            table.row([
+                topic.name.clone(),
+                topic.partitions.len().to_string(),
+                offsets.to_string(),
+                size(topic.bytes as i64),
+                records.to_owned(),
+            ]);
+        }
+        let mut text = format!(
+            "The cluster {} at {}: {}, {}, {}.\n",
+            self.original_cluster_id,
+            shown(self.snapshot_time),
+            plural(self.topics.len() as i64, "topic"),
+            plural(self.users as i64, "user"),
+            plural(self.acls as i64, "ACL"),
+        );
+        if !self.damaged_snapshots.is_empty() {
+            text += &format!(
+                "Newer metadata is damaged: {}.\n",
+                list(&self.damaged_snapshots)
+            );
+        }
+        if !self.topics.is_empty() {
+            text += &format!("\n{}\n", table.render());
+        }
+        text + &match self.complete_to {
+            Some(_) if !self.missing_objects.is_empty() => "The backup is incomplete, because objects are missing.\n".into(),
+            Some(time) => format!(
+                "The backup is complete up to {}. Partitions end at different times after that, so later transactions may be incomplete.\n",
+                shown(time)
+            ),
+            None => "It is unknown up to which time the backup is complete: some partitions were still waiting for their first upload.\n".into(),
+        }
+    }
+
+    pub fn next_steps(&self, dir: &Path) -> String {
+        let mut text = format!(
+            "Restored as the cluster {}.\n",
+            self.cluster_id.as_deref().unwrap_or_default()
+        );
+        if self.lowered_offsets > 0 {
+            let offsets = plural(self.lowered_offsets as i64, "committed offset");
+            text += &format!("Lowered {offsets} to the end of the restored records.\n");
+        }
+        if !self.skipped_objects.is_empty() {
+            text += &format!(
+                "The records of these objects are lost: {}.\n",
+                list(&self.skipped_objects)
+            );
+        }
+        text += &format!(
+            "\n1. Start the node, with the keys rsm.config.* of this command:\n     klamm serve --data {} --set remote.log.storage.url={}\n",
+            dir.display(),
+            self.url
+        );
+        if self.is_secured {
+            text += "   The cluster was secured, so the node needs the same security keys. If it used --secure, add\n   \
+                     --secure --secret-file FILE. With the former secret, clients keep their ca.pem.\n";
+        }
+        text += "2. Add further nodes with --join, and run `klamm cluster rebalance` to raise the replicas.\n\
+                 3. If the original cluster is stopped for good, run `klamm cluster bucket --take-over`. Until then, this\n   \
+                 cluster only reads the bucket, and its new records have no backup.\n";
+        if let Some(time) = self.complete_to {
+            text += &format!(
+                "A group whose output may be lost can process its input again: `klamm group reset-offsets GROUP --all-topics --to-datetime '{}'`.\n",
+                shown(time)
+            );
+        }
+        if !self.links.is_empty() {
+            text += &format!(
+                "These links are paused, and need their logins again: {}.\n",
+                list(&self.links)
+            );
+        }
+        text
+    }
+}
+
+fn topic(partitions: &[PlannedPartition]) -> TopicReport {
+    let manifests = || {
+        partitions
+            .iter()
+            .flat_map(|it| &it.manifest)
+            .map(|(_, manifest)| manifest)
+    };
+    let reports = partitions.iter().map(|it| PartitionReport {
+        partition: it.name.partition,
+        start_offset: it.start,
+        end_offset: it.end,
+    });
+    TopicReport {
+        name: partitions[0].name.topic.to_string(),
+        bytes: manifests().map(|it| it.bytes()).sum(),
+        is_compacted: manifests().any(|it| it.is_compacted),
+        has_backup: manifests().next().is_some(),
+        partitions: reports.collect(),
+    }
+}

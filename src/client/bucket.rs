@@ -1,0 +1,152 @@
+//! The bucket of a cluster: the state of its backup, as commands and the console show it.
+
+use kafka_protocol::error::ParseResponseErrorCode;
+use serde::Serialize;
+
+use crate::Client;
+use crate::words::{plural, span};
+use klamm_base::ErrorCode;
+use klamm_base::ids::BrokerId;
+use klamm_base::metadata::features::KLAMM_VERSION;
+use klamm_network::connection::ClientError;
+use klamm_protocol::bucket::{DescribeBucketRequest, DescribeBucketResponse, TakeBucketRequest};
+use klamm_protocol::peer::VERSION;
+
+const SUBJECT: &str = "the bucket of the cluster";
+
+#[derive(Clone, Debug, Serialize)]
+pub struct Backup {
+    /// The state in one sentence.
+    pub summary: String,
+    /// Null if no node that answers has a URL.
+    pub url: Option<String>,
+    /// The ids of the clusters that have claimed the bucket.
+    pub owners: Vec<String>,
+    /// Whether a node has seen this cluster as the only owner.
+    pub is_owner: bool,
+    /// The age of the oldest record without a backup; 0 if there is none.
+    pub age_seconds: f64,
+    /// `remote.copy.interval.ms`.
+    pub interval_seconds: f64,
+    pub topics_without_backup: i32,
+    pub nodes: Vec<BackupNode>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub topics: Option<Vec<BackupTopic>>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct BackupNode {
+    pub id: BrokerId,
+    pub url: Option<String>,
+    /// Why it uploads nothing.
+    pub problem: Option<String>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct BackupTopic {
+    pub name: String,
+    /// `backup`, `tiered`, or `off` if no new records are uploaded.
+    pub mode: &'static str,
+    /// Of one replica.
+    pub local_bytes: i64,
+    pub uploaded_bytes: i64,
+    pub waiting_bytes: i64,
+    pub age_seconds: f64,
+}
+
+impl Backup {
+    fn of(described: DescribeBucketResponse, has_topics: bool) -> Self {
+        let seconds = |ms: i64| ms as f64 / 1000.0;
+        let topics = described.topics.iter().map(|topic| BackupTopic {
+            name: topic.name.clone(),
+            mode: match (topic.is_uploaded, topic.is_tiered) {
+                (false, _) => "off",
+                (true, false) => "backup",
+                (true, true) => "tiered",
+            },
+            local_bytes: topic.local_bytes,
+            uploaded_bytes: topic.uploaded_bytes,
+            waiting_bytes: topic.waiting_bytes,
+            age_seconds: seconds(topic.age_ms),
+        });
+        let nodes = described.nodes.iter().map(|node| BackupNode {
+            id: node.node_id,
+            url: node.url.clone(),
+            problem: node.problem.clone(),
+        });
+        let working_first = described
+            .nodes
+            .iter()
+            .filter(|it| it.url.is_some())
+            .min_by_key(|it| it.problem.is_some());
+        Self {
+            summary: summary(&described),
+            url: working_first.and_then(|node| node.url.clone()),
+            is_owner: described.is_owner,
+            age_seconds: seconds(described.age_ms),
+            interval_seconds: seconds(described.interval_ms),
+            topics_without_backup: described.topics_without_backup,
+            nodes: nodes.collect(),
+            topics: has_topics.then(|| topics.collect()),
+            owners: described.owners,
+        }
+    }
+}
+
+fn summary(described: &DescribeBucketResponse) -> String {
+    let age = span(described.age_ms as f64 / 1000.0);
+    let mut text = match (described.is_owner, described.age_ms) {
+        (false, 0) => "The cluster uploads nothing".to_owned(),
+        (false, _) => {
+            format!("The cluster uploads nothing; the oldest record without a backup is {age} old")
+        }
+        (true, 0) if described.complete_ms > 0 => "No record waits for its backup".to_owned(),
+        (true, 0) => "No record of the partitions that answer waits for its backup".to_owned(),
+        (true, _) => format!("The oldest record without a backup is {age} old"),
+    };
+    if described.is_owner && described.topics_without_backup > 0 {
+        text += &format!(
+            "; uploads are off for {}",
+            plural(described.topics_without_backup, "topic")
+        );
+    }
+    text + "."
+}
+
+impl Client {
+    /// `None` if the cluster has no bucket, or is Kafka or an older klamm.
+    pub async fn backup(&self, has_topics: bool) -> Result<Option<Backup>, ClientError> {
+        let request = DescribeBucketRequest {
+            is_local: false,
+            has_topics,
+        };
+        self.retrying(async || {
+            let connection = self.any().await?;
+            let levels = connection.versions().supported_features.get(KLAMM_VERSION);
+            if levels.is_none_or(|it| it.max < 2) {
+                return Ok(None);
+            }
+            let response = connection.send_version(&request, VERSION).await?;
+            match response.error_code.err() {
+                None => Ok(response
+                    .has_bucket
+                    .then(|| Backup::of(response, has_topics))),
+                Some(code) => Err(ClientError::refused_with(SUBJECT, code, None)),
+            }
+        })
+        .await
+    }
+
+    /// Makes the cluster the only owner of the bucket of the node that gets the request. Call
+    /// [`Self::backup`] first: other brokers do not know the request.
+    pub async fn take_bucket(&self) -> Result<(), ClientError> {
+        let response = self
+            .any()
+            .await?
+            .send_version(&TakeBucketRequest {}, VERSION)
+            .await?;
+        let message = Some(&*response.error_message).filter(|it| !it.is_empty());
+        let refused = |code: ErrorCode| Err(ClientError::refused_with(SUBJECT, code, message));
+        response.error_code.err().map_or(Ok(()), refused)
+    }
+}

@@ -1,0 +1,73 @@
+//! ChangeBucket: commits uploads, and records the claim of the bucket and what has become of deleted topics.
+//!
+//! A commit is a compare-and-set on the leader epoch and the sequence, so a repeated or late one changes
+//! nothing.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use crate::Controller;
+use crate::decision::Decision;
+use klamm_base::ids::{BrokerId, TopicId};
+use klamm_base::metadata::uploads::Claim;
+use klamm_base::metadata::{MetadataImage, MetadataRecord, PartitionChange};
+use klamm_base::{ApiError, ErrorCode};
+use klamm_protocol::bucket::{ChangeBucketRequest, ChangeBucketResponse, UploadCommit};
+
+/// # Errors
+/// STALE_BROKER_EPOCH; UNSUPPORTED_VERSION before level 2 of `klamm.version`.
+pub(crate) fn change_bucket(
+    draft: &MetadataImage,
+    request: &ChangeBucketRequest,
+) -> Result<Decision<ChangeBucketResponse>, ApiError> {
+    Controller::check_broker_epoch(draft, request.broker_id, request.broker_epoch)?;
+    let cluster = draft.cluster().filter(|_| draft.klamm_version() >= 2);
+    let cluster = cluster.ok_or(ErrorCode::UnsupportedVersion)?;
+    let mut records = Vec::new();
+    let may_claim = request.replaces_claim || draft.bucket().claim().is_none();
+    if let Some(token) = request.claim.filter(|_| may_claim) {
+        let cluster_id = cluster.cluster_id.clone();
+        records.push(MetadataRecord::BucketClaim(Arc::new(Claim {
+            cluster_id,
+            token,
+        })));
+    }
+    if draft.own_claim().is_some() {
+        let mut seen = HashSet::new();
+        let commits = request.commits.iter();
+        let commits = commits.filter(|commit| seen.insert((commit.topic_id, commit.partition)));
+        records.extend(commits.filter_map(|commit| accept(draft, request.broker_id, commit)));
+    }
+    let deleted = |topic_id: &TopicId, deleted_ms| MetadataRecord::DeletedUploads {
+        topic_id: *topic_id,
+        deleted_ms,
+    };
+    let undated = request.deleted.iter();
+    let undated = undated.filter(|id| draft.bucket().deleted_at(**id) == Some(0));
+    records.extend(undated.map(|id| deleted(id, Some(request.deleted_ms))));
+    records.extend(request.emptied.iter().map(|id| deleted(id, None)));
+    Ok(Decision::divisible(records, ChangeBucketResponse {}))
+}
+
+fn accept(
+    draft: &MetadataImage,
+    sender: BrokerId,
+    commit: &UploadCommit,
+) -> Option<MetadataRecord> {
+    let partition = draft
+        .topic_by_id(commit.topic_id)?
+        .partition(commit.partition)?;
+    let sequence = partition.uploads().map_or(0, |uploads| uploads.sequence);
+    let is_current = (sender, commit.leader_epoch) == (partition.leader, partition.leader_epoch)
+        && commit.previous_sequence == sequence;
+    let is_valid =
+        commit.uploads.sequence > sequence && commit.uploads.broken_invariant().is_none();
+    let change = PartitionChange {
+        topic_id: commit.topic_id,
+        partition: commit.partition,
+        uploads: Some(Arc::new(commit.uploads.clone())),
+        deleted_before: Some(commit.deleted_before).filter(|it| *it > partition.deleted_before),
+        ..PartitionChange::default()
+    };
+    (is_current && is_valid).then(|| MetadataRecord::PartitionChange(Box::new(change)))
+}

@@ -1,0 +1,117 @@
+//! The messages about the bucket. klamm's commands send DescribeBucket and TakeBucket to any node. Nodes
+//! send ChangeBucket to the controller. ApiVersions lists none of them, and changes need level 2 of
+//! `klamm.version`.
+
+use bytes::Bytes;
+use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
+use serde_json::Value;
+use uuid::Uuid;
+
+use super::codec::{CodecError, refused};
+use super::fields::{Field, api, fields};
+use klamm_base::metadata::uploads::Uploads;
+use klamm_base::metadata::{WireReader, WireWriter};
+
+fields! {
+    /// Replaces the uploads of a partition, if its leader epoch and their sequence are still these.
+    UploadCommit {
+        topic_id: Uuid,
+        partition: i32,
+        leader_epoch: i32,
+        previous_sequence: i64,
+        /// A lower offset than the present one is ignored.
+        deleted_before: i64,
+        uploads: Uploads,
+    }
+
+    ChangeBucketRequest {
+        broker_id: i32,
+        broker_epoch: i64,
+        commits: Vec<UploadCommit>,
+        /// The token of the owner object that the node has written.
+        claim: Option<Uuid>,
+        /// Otherwise, an existing claim stays.
+        replaces_claim: bool,
+        /// Deleted topics that get `deleted_ms` as their time.
+        deleted: Vec<Uuid>,
+        deleted_ms: i64,
+        /// Deleted topics that have no objects any more.
+        emptied: Vec<Uuid>,
+    }
+
+    /// The metadata shows what has been accepted.
+    ChangeBucketResponse {}
+
+    DescribeBucketRequest {
+        /// Only the partitions that the receiving node leads.
+        is_local: bool,
+        has_topics: bool,
+    }
+
+    UploadedTopic {
+        name: String,
+        is_uploaded: bool,
+        is_tiered: bool,
+        /// Of the leaders.
+        local_bytes: i64,
+        uploaded_bytes: i64,
+        waiting_bytes: i64,
+        /// Of the oldest record that is not uploaded; 0 if there is none.
+        age_ms: i64,
+    }
+
+    NodeAtBucket {
+        node_id: i32,
+        url: Option<String>,
+        /// Why the node uploads nothing, as part of a sentence.
+        problem: Option<String>,
+    }
+
+    DescribeBucketResponse {
+        error_code: i16,
+        /// False if neither the cluster nor the receiving node knows of a bucket.
+        has_bucket: bool,
+        /// The ids of the clusters that the bucket names as its owner.
+        owners: Vec<String>,
+        is_owner: bool,
+        interval_ms: i64,
+        /// The highest one of all topics.
+        age_ms: i64,
+        /// The time before which all acknowledged records are uploaded; 0 if that is unknown.
+        complete_ms: i64,
+        /// The partitions that have been looked at.
+        partitions: i32,
+        /// Topics of users that are not uploaded.
+        topics_without_backup: i32,
+        nodes: Vec<NodeAtBucket>,
+        topics: Vec<UploadedTopic>,
+    }
+
+    TakeBucketRequest {}
+
+    TakeBucketResponse {
+        error_code: i16,
+        error_message: String,
+    }
+}
+
+impl Field for Uploads {
+    fn get<B: ByteBuf>(buf: &mut B, version: i16) -> Result<Self, CodecError> {
+        let bytes = Bytes::get(buf, version)?;
+        Uploads::read(&mut WireReader::new(&bytes)).map_err(|_| refused("uploads are malformed"))
+    }
+
+    fn put<B: ByteBufMut>(&self, buf: &mut B, version: i16) {
+        let mut bytes = Vec::new();
+        self.write(&mut WireWriter::new(&mut bytes));
+        Bytes::from(bytes).put(buf, version);
+    }
+
+    fn json(&self) -> Value {
+        format!("{self:?}").into()
+    }
+}
+
+api!(10_023, 0..=0, ChangeBucketRequest => ChangeBucketResponse);
+api!(10_024, 0..=0, DescribeBucketRequest => DescribeBucketResponse);
+api!(10_025, 0..=0, TakeBucketRequest => TakeBucketResponse);

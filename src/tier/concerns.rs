@@ -1,0 +1,191 @@
+//! The concerns of this node about the bucket, for the status.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use crate::Tier;
+use crate::format::names::{Folder, Kind};
+use crate::troubles::{BadObject, Failing};
+use crate::upload::Led;
+use klamm_base::concerns::Concern;
+use klamm_base::time::Mono;
+
+const INTERVAL: Duration = Duration::from_millis(500);
+/// A store may fail for some seconds without a reason to look at it.
+const FAILING_FOR: Duration = Duration::from_secs(10);
+/// A download is repeated only while somebody reads.
+const RECENT: Duration = Duration::from_secs(120);
+/// A backup is late after twice its interval and this time.
+const LATE_MARGIN_MS: i64 = 60_000;
+
+const UNUSABLE: &str = "bucket-unusable";
+const FAILING: &str = "bucket-requests-fail";
+const LATE: &str = "backup-late";
+const BAD_OBJECT: &str = "bucket-object-lost";
+
+impl Tier {
+    /// Never returns.
+    pub(crate) async fn raise_concerns(self: Arc<Self>) {
+        loop {
+            sleep(INTERVAL).await;
+            self.shrink_cache();
+            self.forget_past_troubles();
+            let unusable = self.unusable();
+            let only = |concern: Option<Concern>| concern.map(|concern| (String::new(), concern));
+            let concerns = self.broker.concerns();
+            concerns.replace(FAILING, only(self.failing().filter(|_| unusable.is_none())));
+            concerns.replace(LATE, only(self.late().filter(|_| unusable.is_none())));
+            concerns.replace(UNUSABLE, only(unusable));
+            concerns.replace(BAD_OBJECT, self.bad_objects());
+        }
+    }
+
+    fn forget_past_troubles(&self) {
+        let folders = self.troubles.lock().folders();
+        for folder in folders {
+            let state = self
+                .uploader
+                .led
+                .lock()
+                .get(&folder)
+                .map(|led| led.state.clone());
+            let manifest = state
+                .as_ref()
+                .and_then(|it| it.uploads.as_ref()?.manifest.as_ref());
+            self.troubles.lock().forget(folder, |bad| {
+                let (Some(state), Some(manifest)) = (&state, manifest) else {
+                    return true;
+                };
+                let is_replaced =
+                    bad.object.kind == Kind::Manifest && bad.object.upload != manifest.name;
+                is_replaced || bad.offsets.end <= manifest.start.max(state.deleted_before)
+            });
+        }
+    }
+
+    fn unusable(&self) -> Option<Concern> {
+        let obstacle = self.ownership.lock().obstacle()?;
+        let needs_it = |led: &Led| led.state.config.is_uploaded() || led.state.has_released;
+        let is_needed = self.url.is_some() || self.uploader.led.lock().values().any(needs_it);
+        let at = self
+            .url
+            .as_ref()
+            .map(|url| format!(" to {url}"))
+            .unwrap_or_default();
+        is_needed.then(|| Concern {
+            problem: format!(
+                "Node {} uploads nothing{at}: {}.",
+                self.broker.id, obstacle.problem
+            ),
+            advice: obstacle.advice,
+        })
+    }
+
+    fn failing(&self) -> Option<Concern> {
+        let now = self.broker.clock.mono();
+        let lasts = |failing: &&Failing| now.since(failing.since) >= FAILING_FOR;
+        let upload = self.uploader.led.lock().values().find_map(|led| {
+            let failing = led.failing.as_ref().filter(lasts)?;
+            Some((
+                format!("upload {}", led.partition.name()),
+                failing.why.clone(),
+            ))
+        });
+        let troubles = self.troubles.lock();
+        let is_recent = |failing: &&Failing, now: Mono| now.since(failing.last) < RECENT;
+        let others = [
+            (
+                "read from the bucket",
+                troubles.downloads.as_ref().filter(|it| is_recent(it, now)),
+            ),
+            (
+                "upload the metadata, or delete the objects of deleted topics",
+                troubles.cluster.as_ref(),
+            ),
+            ("delete objects", troubles.deletions.as_ref()),
+        ];
+        let mut others = others.into_iter();
+        let other = others.find_map(|(what, failing)| {
+            Some((what.to_owned(), failing.filter(lasts)?.why.clone()))
+        });
+        let (what, why) = upload.or(other)?;
+        Some(Concern {
+            problem: format!("Node {} cannot {what}: {why}.", self.broker.id),
+            advice: "The node keeps trying. Meanwhile, new records may have no backup, and tiered topics fill the disks. `klamm cluster bucket` shows what waits.".into(),
+        })
+    }
+
+    fn late(&self) -> Option<Concern> {
+        let (now, led) = (self.moment(), self.uploader.led.lock());
+        let limit = self
+            .broker
+            .config()
+            .bucket
+            .copy_interval_ms
+            .saturating_mul(2)
+            .saturating_add(LATE_MARGIN_MS);
+        let oldest = led
+            .values()
+            .max_by_key(|led| led.age_ms(now))
+            .filter(|led| led.age_ms(now) > limit)?;
+        let state = &oldest.state;
+        let advice = if state.high_watermark < state.log_end
+            && state.waiting_bytes > 0
+            && state.stable_end == state.high_watermark
+        {
+            "Only records that all in-sync replicas have are uploaded. Check the partition's replicas, and the speed of uploads with `klamm cluster bucket`."
+        } else if state.stable_end < state.high_watermark {
+            "Records after an open transaction are not uploaded; `klamm transaction find-hanging` finds one that hangs. Otherwise, check the speed of uploads with `klamm cluster bucket`."
+        } else {
+            "The first upload of existing records takes a while. If `klamm cluster bucket` shows no progress, check the network and remote.log.manager.copy.max.bytes.per.second."
+        };
+        Some(Concern {
+            problem: format!(
+                "On node {}, records of {} have had no backup for {} minutes.",
+                self.broker.id,
+                oldest.partition.name(),
+                oldest.age_ms(now) / 60_000
+            ),
+            advice: advice.into(),
+        })
+    }
+
+    /// One concern for each partition.
+    fn bad_objects(&self) -> Vec<(String, Concern)> {
+        let troubles = self.troubles.lock();
+        let concerns = troubles.folders().into_iter().filter_map(|folder| {
+            let all = troubles.of(folder);
+            let first = all.iter().min_by_key(|bad| bad.offsets.start)?;
+            Some((
+                first.partition.to_string(),
+                self.bad_object(folder, first, all.len()),
+            ))
+        });
+        concerns.collect()
+    }
+
+    fn bad_object(&self, folder: Folder, bad: &BadObject, count: usize) -> Concern {
+        let (name, offsets) = (&bad.partition, &bad.offsets);
+        let state = if bad.is_missing { "missing" } else { "damaged" };
+        let further = if count > 1 {
+            " Later records are affected, too."
+        } else {
+            ""
+        };
+        Concern {
+            problem: format!(
+                "Node {} cannot read {name} from offset {} to {} in the bucket: {} is {state}.{further}",
+                self.broker.id,
+                offsets.start,
+                offsets.end,
+                folder.path(bad.object)
+            ),
+            advice: format!(
+                "Bring the object back, for example from an earlier version, and remove rules that let objects of the bucket expire. Consumers wait at these records. To give up these and all earlier ones, run `klamm topic delete-records {}:{} --offset {}`.",
+                name.topic, name.partition, offsets.end
+            ),
+        }
+    }
+}

@@ -1,0 +1,208 @@
+//! The list of the uploads of a partition.
+//!
+//! Invariants: each entry begins where the previous one ends, the first one contains `start`, and the last
+//! one ends at `end`. Without entries, `start` is `end`.
+
+use bytes::Bytes;
+
+use super::names::{Kind, Object};
+use super::{FormatError, frame, read_u32, unframe};
+use klamm_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset, TimestampMs};
+use klamm_base::metadata::uploads::{ManifestSummary, OldestEntry, UploadName};
+use klamm_base::metadata::{DecodeError, WireReader, WireWriter};
+
+const MAGIC: &[u8; 4] = b"KLMF";
+/// The most parts of an entry. A damaged manifest must not cause endless work.
+pub const MAX_PARTS: u32 = 1024;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Manifest {
+    pub start: Offset,
+    pub end: Offset,
+    /// The leader epoch and the checksum of the batch before `end`; −1 and 0 if they are unknown.
+    pub end_epoch: LeaderEpoch,
+    pub end_checksum: u32,
+    pub is_compacted: bool,
+    pub complete_ms: TimestampMs,
+    pub entries: Vec<Entry>,
+}
+
+/// One upload. Its parts may also have batches at or after `end`, which do not count.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Entry {
+    pub name: UploadName,
+    pub start: Offset,
+    pub end: Offset,
+    /// 0 if the log had no records with these offsets.
+    pub parts: u32,
+    pub bytes: u64,
+    /// The memory that its index takes.
+    pub index_bytes: u32,
+    pub max_timestamp: TimestampMs,
+    pub uploaded_ms: TimestampMs,
+}
+
+impl Entry {
+    /// The time from which retention counts.
+    pub fn retained_since(&self) -> TimestampMs {
+        if self.max_timestamp >= 0 {
+            self.max_timestamp
+        } else {
+            self.uploaded_ms
+        }
+    }
+
+    pub fn objects(&self) -> impl Iterator<Item = Object> + use<> {
+        let name = self.name;
+        let kinds = (0..self.parts).map(Kind::Part).chain([Kind::Index]);
+        kinds.map(move |kind| Object::new(name, kind))
+    }
+
+    pub(super) fn write(&self, w: &mut WireWriter<'_>) {
+        self.name.write(w);
+        w.i64(self.start);
+        w.i64(self.end);
+        w.uvarint(self.parts.into());
+        w.uvarint(self.bytes);
+        w.uvarint(self.index_bytes.into());
+        w.i64(self.max_timestamp);
+        w.i64(self.uploaded_ms);
+    }
+
+    pub(super) fn read(r: &mut WireReader<'_>) -> Result<Self, DecodeError> {
+        let entry = Self {
+            name: UploadName::read(r)?,
+            start: r.i64()?,
+            end: r.i64()?,
+            parts: read_u32(r)?,
+            bytes: r.uvarint()?,
+            index_bytes: read_u32(r)?,
+            max_timestamp: r.i64()?,
+            uploaded_ms: r.i64()?,
+        };
+        let is_valid = (0..entry.end).contains(&entry.start)
+            && entry.parts <= MAX_PARTS
+            && entry.bytes < 1 << 40;
+        is_valid.then_some(entry).ok_or(DecodeError::OutOfRange)
+    }
+}
+
+impl Manifest {
+    pub fn empty_at(offset: Offset) -> Self {
+        Self {
+            start: offset,
+            end: offset,
+            end_epoch: NO_LEADER_EPOCH,
+            end_checksum: 0,
+            is_compacted: false,
+            complete_ms: 0,
+            entries: Vec::new(),
+        }
+    }
+
+    /// The index of the entry that contains `offset`.
+    pub fn entry_of(&self, offset: Offset) -> Option<usize> {
+        let at = self.entries.partition_point(|entry| entry.end <= offset);
+        self.entries
+            .get(at)
+            .is_some_and(|entry| entry.start <= offset)
+            .then_some(at)
+    }
+
+    pub fn bytes(&self) -> u64 {
+        self.entries.iter().map(|entry| entry.bytes).sum()
+    }
+
+    pub fn push(&mut self, entry: Entry) {
+        assert_eq!(entry.start, self.end, "an upload begins at the end");
+        (self.end, self.end_epoch, self.end_checksum) = (entry.end, NO_LEADER_EPOCH, 0);
+        self.entries.push(entry);
+    }
+
+    /// Removes the records before `offset`, which may be above the end.
+    pub fn remove_before(&mut self, offset: Offset) {
+        if offset > self.end {
+            (self.end, self.end_epoch, self.end_checksum) = (offset, NO_LEADER_EPOCH, 0);
+        }
+        self.start = self.start.max(offset);
+        self.entries.retain(|entry| entry.end > offset);
+    }
+
+    /// Removes the records from `offset` on, which may be below the start.
+    pub fn remove_from(&mut self, offset: Offset) {
+        if offset >= self.end {
+            return;
+        }
+        let start = self.start;
+        self.entries.retain(|entry| entry.start.max(start) < offset);
+        if let Some(last) = self.entries.last_mut() {
+            last.end = offset;
+        }
+        self.start = start.min(offset);
+        (self.end, self.end_epoch, self.end_checksum) = (offset, NO_LEADER_EPOCH, 0);
+        self.complete_ms = 0;
+    }
+
+    pub fn summary(&self, name: UploadName) -> ManifestSummary {
+        let oldest = self.entries.first().map(|entry| OldestEntry {
+            end: entry.end,
+            bytes: entry.bytes as i64,
+            retained_since: entry.retained_since(),
+        });
+        ManifestSummary {
+            name,
+            start: self.start,
+            end: self.end,
+            end_epoch: self.end_epoch,
+            is_compacted: self.is_compacted,
+            entries: self.entries.len() as i64,
+            bytes: self.bytes() as i64,
+            complete_ms: self.complete_ms,
+            oldest: oldest.unwrap_or_default(),
+        }
+    }
+
+    fn is_valid(&self) -> bool {
+        let mut pairs = self.entries.windows(2);
+        let has_its_ends = match self.entries.first().zip(self.entries.last()) {
+            Some((first, last)) => {
+                (first.start..first.end).contains(&self.start) && last.end == self.end
+            }
+            None => self.start == self.end && self.start >= 0,
+        };
+        has_its_ends && pairs.all(|pair| pair[0].end == pair[1].start)
+    }
+
+    pub fn encode(&self) -> Bytes {
+        assert!(
+            self.is_valid(),
+            "a manifest has no holes or overlaps: {self:?}"
+        );
+        frame(MAGIC, |w| {
+            w.i64(self.start);
+            w.i64(self.end);
+            w.i64(self.end_epoch.into());
+            w.uvarint(self.end_checksum.into());
+            w.bool(self.is_compacted);
+            w.i64(self.complete_ms);
+            w.list(&self.entries, |w, entry| entry.write(w));
+        })
+    }
+
+    pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
+        let r = &mut unframe(MAGIC, bytes)?;
+        let manifest = Self {
+            start: r.i64()?,
+            end: r.i64()?,
+            end_epoch: r.i32()?,
+            end_checksum: read_u32(r)?,
+            is_compacted: r.bool()?,
+            complete_ms: r.i64()?,
+            entries: r.list(17, Entry::read)?,
+        };
+        manifest
+            .is_valid()
+            .then_some(manifest)
+            .ok_or(FormatError::Damaged)
+    }
+}

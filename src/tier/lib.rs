@@ -1,0 +1,197 @@
+//! The backup and tiered storage (decision 0054).
+//!
+//! Leaders [upload](upload) their records to a bucket, and [read](read) those that have left the disks. The
+//! controller's node adds [snapshots of the metadata](cluster), so that the cluster can be
+//! [restored](restore). The bucket has the objects, and the metadata says which of them count.
+//!
+//! Invariant: no write, replication, election or start waits for anything in this crate.
+
+mod cluster;
+mod concerns;
+mod describe;
+mod fetch;
+pub mod format;
+mod listing;
+mod owner;
+mod pace;
+mod read;
+pub mod restore;
+pub mod store;
+mod troubles;
+mod upload;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use self::owner::Ownership;
+use self::read::Reads;
+use self::store::{Objects, Store, StoreError};
+use self::troubles::Troubles;
+use self::upload::Uploader;
+use klamm_base::config::bucket_url::BucketUrl;
+use klamm_base::config::def::bucket::URL;
+use klamm_base::metadata::MetadataImage;
+use klamm_base::metrics::bucket::StoreMetrics;
+use klamm_base::{ApiError, ErrorCode};
+use klamm_broker::{Broker, bucket};
+use klamm_controller::ControllerHandle;
+use klamm_protocol::bucket::{ChangeBucketRequest, DescribeBucketResponse};
+
+const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The bucket on this node.
+pub struct Tier {
+    broker: Arc<Broker>,
+    url: Option<String>,
+    /// An error if this node has no URL, or cannot use its keys.
+    objects: Result<Objects, StoreError>,
+    metrics: Arc<StoreMetrics>,
+    ownership: Mutex<Ownership>,
+    troubles: Mutex<Troubles>,
+    uploader: Uploader,
+    reads: Reads,
+    runtime: tokio::runtime::Handle,
+    stop: CancellationToken,
+}
+
+impl Tier {
+    /// Does no work unless this node has a URL, or its cluster a bucket. `store` replaces that of the URL.
+    pub fn start(
+        broker: &Arc<Broker>,
+        store: Option<Arc<dyn Store>>,
+        tasks: &TaskTracker,
+        stop: &CancellationToken,
+    ) -> Arc<Self> {
+        let (config, metrics) = (
+            broker.config().bucket.clone(),
+            Arc::<StoreMetrics>::default(),
+        );
+        let url = config
+            .url
+            .as_deref()
+            .and_then(|url| BucketUrl::parse(url).ok());
+        let store = match (&url, store) {
+            (None, _) => Err(format!("it has no {URL}")),
+            (Some(_), Some(store)) => Ok(store),
+            (Some(url), None) => store::open(url, &config),
+        };
+        let objects = store.map(|store| Objects::new(store, metrics.clone()));
+        let tier = Arc::new(Self {
+            broker: broker.clone(),
+            url: url.map(|url| url.to_string()),
+            objects: objects.map_err(StoreError::Failed),
+            metrics,
+            ownership: Mutex::default(),
+            troubles: Mutex::default(),
+            uploader: Uploader::default(),
+            reads: Reads::default(),
+            runtime: tokio::runtime::Handle::current(),
+            stop: stop.clone(),
+        });
+        tier.attach();
+        tasks.spawn(stop.clone().run_until_cancelled_owned(tier.clone().run()));
+        tier
+    }
+
+    fn attach(self: &Arc<Self>) {
+        const STOPPING: ErrorCode = ErrorCode::NotLeaderOrFollower;
+        let [read, search, describe, take] = [(); 4].map(|()| Arc::downgrade(self));
+        let _ = self
+            .broker
+            .replicas
+            .bucket
+            .set(Box::new(move |wanted, signal| {
+                read.upgrade().ok_or(STOPPING)?.read(wanted, signal)
+            }));
+        let _ = self.broker.front.bucket.set(bucket::Bucket {
+            search: Box::new(move |range, wanted| {
+                let tier = search.upgrade();
+                Box::pin(async move { tier.ok_or(STOPPING)?.search(range, wanted).await })
+            }),
+            describe: Box::new(move |request| {
+                let tier = describe.upgrade();
+                Box::pin(async move {
+                    match tier {
+                        Some(tier) => tier.describe(request).await,
+                        None => DescribeBucketResponse {
+                            error_code: ErrorCode::NotController.code(),
+                            ..DescribeBucketResponse::default()
+                        },
+                    }
+                })
+            }),
+            take_over: Box::new(move |controller| {
+                let tier = take.upgrade();
+                Box::pin(async move {
+                    tier.ok_or(ErrorCode::NotController)?
+                        .take_over(&controller)
+                        .await
+                })
+            }),
+        });
+    }
+
+    async fn run(self: Arc<Self>) {
+        let is_due = |image: &MetadataImage| {
+            image.broker(self.broker.id).is_some() && self.has_bucket(image)
+        };
+        self.broker.metadata.wait_until(is_due).await;
+        tokio::join!(
+            self.clone().watch_owner(),
+            self.clone().upload(),
+            self.clone().commit_uploads(),
+            self.clone().keep_cluster(),
+            self.clone().raise_concerns(),
+        );
+    }
+
+    fn has_bucket(&self, image: &MetadataImage) -> bool {
+        self.url.is_some() || image.bucket().claim().is_some()
+    }
+
+    fn objects(&self) -> Result<&Objects, StoreError> {
+        self.objects.as_ref().map_err(StoreError::clone)
+    }
+
+    /// `remote.copy.interval.ms`.
+    fn interval(&self) -> Duration {
+        Duration::from_millis(self.broker.config().bucket.copy_interval_ms as u64)
+    }
+
+    fn is_controller(&self) -> bool {
+        self.broker.controller.is_active()
+            && self.broker.metadata.image().controller_id() == self.broker.id
+    }
+
+    /// After success, this node has applied all metadata up to the controller's decision.
+    async fn change(
+        &self,
+        controller: &ControllerHandle,
+        mut request: ChangeBucketRequest,
+    ) -> Result<(), ApiError> {
+        (request.broker_id, request.broker_epoch) =
+            (self.broker.id, self.broker.registered_epoch());
+        let changing = async {
+            controller.change_bucket(request).await?;
+            self.broker.catch_up().await;
+            Ok(())
+        };
+        let changed = timeout(CONTROLLER_TIMEOUT, changing).await;
+        changed.unwrap_or_else(|_| Err(ErrorCode::RequestTimedOut.into()))
+    }
+}
+
+/// Runs work that takes long, or that locks partitions. A partition stays locked while its disk hangs.
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    match tokio::task::spawn_blocking(work).await {
+        Ok(done) => done,
+        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+        // The runtime is ending.
+        Err(_) => std::future::pending().await,
+    }
+}

@@ -1,0 +1,258 @@
+//! Who owns the bucket.
+//!
+//! Invariant: a node writes and deletes objects only if it has lately seen its cluster's claim as the only
+//! owner. That stops a node with a wrong URL, and a cluster that was made from a backup.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::timeout;
+use tracing::{error, info};
+use uuid::Uuid;
+
+use crate::Tier;
+use crate::format::names::{OWNERS, owner_path, parse_owner};
+use crate::store::{Objects, StoreError};
+use klamm_base::concerns::Concern;
+use klamm_base::config::def::bucket::{ENABLE_BY_DEFAULT, URL};
+use klamm_base::metadata::uploads::Claim;
+use klamm_base::metadata::{MetadataImage, uuid64};
+use klamm_base::time::Mono;
+use klamm_base::{ApiError, ErrorCode};
+use klamm_controller::ControllerHandle;
+use klamm_protocol::bucket::ChangeBucketRequest;
+
+/// The intervals of checks, unless `remote.copy.interval.ms` is shorter.
+const CHECK_AS_OWNER: Duration = Duration::from_secs(30);
+const CHECK_OTHERWISE: Duration = Duration::from_secs(3);
+const VALID_FOR: Duration = Duration::from_secs(120);
+/// Deleting a large topic takes many requests, and the owner is checked before each.
+const NAMES_PER_DELETE: usize = 1000;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Standing {
+    /// The first check has not ended, or the controller has yet to claim the bucket.
+    #[default]
+    Waiting,
+    Owner,
+    /// The cluster has claimed a bucket, and this one has no owner.
+    Unmarked,
+    /// Another cluster or another claim owns it.
+    Foreign,
+    /// The node has no URL.
+    Unset,
+    Failed(String),
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Ownership {
+    pub standing: Standing,
+    pub owners: Vec<Claim>,
+    /// When the last check that found this cluster began.
+    confirmed: Option<Mono>,
+    /// Raised whenever another cluster may have changed the bucket.
+    pub generation: u64,
+}
+
+impl Ownership {
+    /// Why the node uploads nothing. The problem is part of a sentence.
+    pub fn obstacle(&self) -> Option<Concern> {
+        const TAKE_OVER: &str = "`klamm cluster bucket --take-over`";
+        let (problem, advice) = match &self.standing {
+            Standing::Waiting | Standing::Owner => return None,
+            Standing::Unset => (
+                format!("the cluster has a bucket, but this node has no {URL}"),
+                format!("Restart it with the URL of the other nodes. To do without a backup, run `klamm config alter --broker-defaults --add-config {ENABLE_BY_DEFAULT}=false`."),
+            ),
+            Standing::Unmarked => (
+                "this is not the bucket that the cluster has used, or it has been emptied".into(),
+                format!("Correct {URL}, or mount its file system. To begin a new backup at this URL, run {TAKE_OVER}."),
+            ),
+            Standing::Foreign => {
+                let ids: Vec<&str> = self.owners.iter().map(|it| &*it.cluster_id).collect();
+                (
+                    format!("the bucket was claimed by the cluster {}", ids.join(" and by ")),
+                    format!("Give each cluster a prefix of its own in {URL}. If this cluster replaces that one, and that one is stopped for good, run {TAKE_OVER}."),
+                )
+            }
+            Standing::Failed(why) => (
+                why.clone(),
+                "The node keeps trying, and reads its keys only when it starts. Meanwhile, new records have no backup, and tiered topics fill the disks.".into(),
+            ),
+        };
+        Some(Concern { problem, advice })
+    }
+}
+
+fn judge(image: &MetadataImage, owners: &[Claim]) -> Standing {
+    let is_own = |claim: &Claim| {
+        image
+            .cluster()
+            .is_some_and(|it| it.cluster_id == claim.cluster_id)
+    };
+    match (image.bucket().claim(), owners) {
+        (None, []) => Standing::Waiting,
+        (None, [only]) if is_own(only) => Standing::Waiting,
+        (Some(_), []) => Standing::Unmarked,
+        (Some(claim), [only]) if **claim == *only && is_own(only) => Standing::Owner,
+        _ => Standing::Foreign,
+    }
+}
+
+async fn owners_of(objects: &Objects) -> Result<Vec<Claim>, StoreError> {
+    let listed = objects.list_few(OWNERS).await?;
+    Ok(listed
+        .iter()
+        .filter_map(|it| parse_owner(&it.name))
+        .collect())
+}
+
+impl Tier {
+    pub(crate) fn is_owner(&self) -> bool {
+        let confirmed = self.ownership.lock().confirmed;
+        confirmed.is_some_and(|at| self.broker.clock.mono().since(at) < VALID_FOR)
+    }
+
+    fn objects_of_owner(&self) -> Result<&Objects, StoreError> {
+        let not_owner = || {
+            StoreError::Failed(
+                "this node has not seen its cluster as the owner of the bucket".into(),
+            )
+        };
+        self.objects()
+            .ok()
+            .filter(|_| self.is_owner())
+            .ok_or_else(not_owner)
+    }
+
+    pub(crate) async fn put(&self, name: String, bytes: Bytes) -> Result<(), StoreError> {
+        self.objects_of_owner()?.put(name, bytes).await
+    }
+
+    pub(crate) async fn delete(&self, names: &[String]) -> Result<(), StoreError> {
+        for some in names.chunks(NAMES_PER_DELETE) {
+            self.objects_of_owner()?.delete(some.to_vec()).await?;
+        }
+        Ok(())
+    }
+
+    /// Never returns.
+    pub(crate) async fn watch_owner(self: Arc<Self>) {
+        loop {
+            let claim = self.broker.metadata.image().bucket().claim().cloned();
+            self.check_owner().await;
+            let longest = match self.ownership.lock().standing {
+                Standing::Owner => CHECK_AS_OWNER,
+                Standing::Waiting => CHECK_OTHERWISE / 10,
+                _ => CHECK_OTHERWISE,
+            };
+            let changed = self
+                .broker
+                .metadata
+                .wait_until(|image| image.bucket().claim() != claim.as_ref());
+            let _ = timeout(longest.min(self.interval()), changed).await;
+        }
+    }
+
+    async fn check_owner(&self) {
+        let began = self.broker.clock.mono();
+        let checked = async {
+            let objects = self.objects()?;
+            let mut owners = owners_of(objects).await?;
+            let image = Arc::clone(&self.broker.metadata.image());
+            let may_claim = self.is_controller()
+                && image.klamm_version() >= 2
+                && self.broker.peers.recall().objection().is_none();
+            if may_claim && judge(&image, &owners) == Standing::Waiting {
+                let token = owners
+                    .first()
+                    .map_or_else(uuid64::random, |owner| owner.token);
+                if owners.is_empty() {
+                    objects
+                        .put(owner_path(&self.claim_with(token)), Bytes::new())
+                        .await?;
+                }
+                // The next check tries again.
+                let _ = self
+                    .record_claim(&self.broker.controller, token, false)
+                    .await;
+                owners = owners_of(objects).await?;
+            }
+            Ok::<_, StoreError>(owners)
+        };
+        let checked = checked.await;
+        let mut ownership = self.ownership.lock();
+        let standing = match checked {
+            Ok(owners) => {
+                let standing = judge(&self.broker.metadata.image(), &owners);
+                ownership.confirmed = (standing == Standing::Owner).then_some(began);
+                ownership.generation += u64::from(ownership.owners != owners);
+                ownership.owners = owners;
+                standing
+            }
+            Err(_) if self.url.is_none() => Standing::Unset,
+            Err(error) => Standing::Failed(error.to_string()),
+        };
+        if std::mem::replace(&mut ownership.standing, standing) == ownership.standing {
+            return;
+        }
+        let url = self.url.as_deref().unwrap_or_default();
+        match ownership.obstacle() {
+            Some(obstacle) => error!(
+                url,
+                "this node uploads nothing: {}. {}", obstacle.problem, obstacle.advice
+            ),
+            None if ownership.standing == Standing::Owner => info!(url, "uploading to the bucket"),
+            None => {}
+        }
+    }
+
+    /// Makes this cluster the only owner. While there are two, neither cluster changes anything.
+    pub(crate) async fn take_over(&self, controller: &ControllerHandle) -> Result<(), ApiError> {
+        let failed =
+            |error: StoreError| ApiError::new(ErrorCode::KafkaStorageError, error.to_string());
+        if self.broker.metadata.image().klamm_version() < 2 {
+            return Err(ApiError::new(
+                ErrorCode::UnsupportedVersion,
+                "some nodes have an older version of klamm",
+            ));
+        }
+        let objects = self.objects().map_err(failed)?;
+        let owners = owners_of(objects).await.map_err(failed)?;
+        if judge(&self.broker.metadata.image(), &owners) == Standing::Owner {
+            return Ok(());
+        }
+        let token = uuid64::random();
+        objects
+            .put(owner_path(&self.claim_with(token)), Bytes::new())
+            .await
+            .map_err(failed)?;
+        if !owners.is_empty() {
+            objects
+                .delete(owners.iter().map(owner_path).collect())
+                .await
+                .map_err(failed)?;
+        }
+        self.record_claim(controller, token, true).await
+    }
+
+    fn claim_with(&self, token: Uuid) -> Claim {
+        let cluster_id = self.broker.replicas.logs.cluster_id().into();
+        Claim { cluster_id, token }
+    }
+
+    async fn record_claim(
+        &self,
+        controller: &ControllerHandle,
+        token: Uuid,
+        replaces_claim: bool,
+    ) -> Result<(), ApiError> {
+        let request = ChangeBucketRequest {
+            claim: Some(token),
+            replaces_claim,
+            ..ChangeBucketRequest::default()
+        };
+        self.change(controller, request).await
+    }
+}

@@ -1,0 +1,182 @@
+//! Loads one item of the cache, and verifies it. A download outlives the fetch that has started it.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use tracing::{error, warn};
+
+use super::cache::{Charge, Content, Item, Key, raise};
+use crate::fetch::FetchError;
+use crate::format::index::{Index, count_intact};
+use crate::format::manifest::Manifest;
+use crate::format::names::{Folder, Kind, Object};
+use crate::listing::Listing;
+use crate::troubles::{BadObject, Failing};
+use crate::{Tier, blocking};
+use klamm_base::ids::{Offset, TopicPartition};
+use klamm_base::metadata::uploads::UploadName;
+
+pub struct Download {
+    pub key: Key,
+    pub partition: TopicPartition,
+    /// The records that cannot be read if it fails.
+    pub offsets: Range<Offset>,
+    /// For a span: its index, and the chunk after it.
+    pub span: Option<(Arc<Index>, usize)>,
+}
+
+impl Download {
+    fn object(&self) -> Object {
+        let kind = match (self.key.item, &self.span) {
+            (Item::Span(first), Some((index, _))) => Kind::Part(index.chunks[first].part),
+            (Item::Manifest, _) => Kind::Manifest,
+            _ => Kind::Index,
+        };
+        Object::new(self.key.upload, kind)
+    }
+}
+
+impl Tier {
+    pub(super) fn start_download(self: &Arc<Self>, download: Download, charge: Charge) {
+        let tier = self.clone();
+        let loading = async move {
+            let loaded = tier.load(&download).await;
+            let now = tier.broker.clock.mono();
+            let (content, chunks_end) = match loaded {
+                Ok((content, chunks_end)) => {
+                    tier.note_success(&download, chunks_end);
+                    (Some(content), chunks_end)
+                }
+                Err(error) => {
+                    tier.note_failure(&download, error);
+                    // Only the first chunk is known to be bad.
+                    let first = if let Item::Span(first) = download.key.item {
+                        first
+                    } else {
+                        0
+                    };
+                    (None, first + 1)
+                }
+            };
+            let waiting =
+                tier.reads
+                    .cache
+                    .lock()
+                    .finish(download.key, content, chunks_end, charge, now);
+            raise(waiting);
+        };
+        self.runtime
+            .spawn(self.stop.clone().run_until_cancelled_owned(loading));
+    }
+
+    /// For a span, also returns the end of its intact chunks.
+    async fn load(&self, download: &Download) -> Result<(Content, usize), FetchError> {
+        let (
+            objects,
+            Key {
+                folder,
+                upload,
+                item,
+            },
+        ) = (self.objects()?, download.key);
+        let (first, index, end) = match (item, download.span.clone()) {
+            (Item::Span(first), Some((index, end))) => (first, index, end),
+            (Item::Manifest, _) => {
+                return Ok((
+                    Content::Manifest(self.load_manifest(folder, upload).await?.into()),
+                    0,
+                ));
+            }
+            _ => {
+                return Ok((
+                    Content::Index(objects.index(folder, upload).await?.into()),
+                    0,
+                ));
+            }
+        };
+        let positions =
+            index.chunks[first].positions().start..index.chunks[end - 1].positions().end;
+        let rate = || self.broker.config().bucket.fetch_rate;
+        self.reads
+            .pace
+            .admit((positions.end - positions.start) as usize, rate)
+            .await;
+        let mut bytes = objects
+            .get(folder.path(download.object()), Some(positions.clone()))
+            .await?;
+        let verifying = move || {
+            let intact =
+                &index.chunks[first..first + count_intact(&index.chunks[first..end], &bytes)];
+            let last = intact.last().ok_or(FetchError::Damaged)?;
+            bytes.truncate((last.positions().end - positions.start) as usize);
+            Ok((Content::Records(bytes), first + intact.len()))
+        };
+        blocking(verifying).await
+    }
+
+    /// The owner deletes a manifest when it has written the next one. A cluster that was restored beside it
+    /// then reads that one.
+    async fn load_manifest(
+        &self,
+        folder: Folder,
+        name: UploadName,
+    ) -> Result<Manifest, FetchError> {
+        let objects = self.objects()?;
+        let loaded = objects.manifest(folder, name).await;
+        if loaded != Err(FetchError::Missing) || self.broker.metadata.image().own_claim().is_some()
+        {
+            return loaded;
+        }
+        let listing = Listing::of(&objects.list(folder.to_string()).await?);
+        let newest = listing
+            .names(Kind::Manifest)
+            .next()
+            .filter(|it| it.sequence > name.sequence);
+        objects
+            .manifest(folder, newest.ok_or(FetchError::Missing)?)
+            .await
+    }
+
+    fn note_success(&self, download: &Download, chunks_end: usize) {
+        let end = download
+            .span
+            .as_ref()
+            .map_or(Offset::MAX, |(index, _)| index.chunks[chunks_end - 1].end);
+        let (object, offsets) = (download.object(), download.offsets.start..end);
+        let mut troubles = self.troubles.lock();
+        troubles.downloads = None;
+        troubles.forget(download.key.folder, |bad| {
+            bad.was_read
+                && bad.object == object
+                && (bad.is_missing || offsets.contains(&bad.offsets.start))
+        });
+    }
+
+    fn note_failure(&self, download: &Download, error: FetchError) {
+        let (partition, object) = (
+            &download.partition,
+            download.key.folder.path(download.object()),
+        );
+        let mut troubles = self.troubles.lock();
+        if let FetchError::Failed(why) = &error {
+            if Failing::note(
+                &mut troubles.downloads,
+                why.clone(),
+                self.broker.clock.mono(),
+            ) {
+                warn!(%partition, object, %error, "cannot read from the bucket; consumers retry");
+            }
+            return;
+        }
+        let bad = BadObject {
+            partition: partition.clone(),
+            object: download.object(),
+            offsets: download.offsets.clone(),
+            is_missing: error == FetchError::Missing,
+            was_read: true,
+        };
+        if troubles.add(download.key.folder, bad) {
+            error!(%partition, object, offsets = ?download.offsets, "cannot use an object in the bucket: {error}");
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! A directory as a store.
+//!
+//! Invariant: without its folder `owner`, it accepts nothing but an owner. So a file system that is no longer
+//! mounted gets no records, and does not look as if objects were missing.
+
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
+use std::ops::Range;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::{Answer, Listed, Store, StoreError, Threads};
+use crate::format::names::{OWNERS, UNFINISHED};
+
+/// Other users of the machine must not read records and credentials. The group may, as the umask allows.
+const DIRECTORY_MODE: u32 = 0o770;
+const FILE_MODE: u32 = 0o660;
+
+pub(super) struct Directory {
+    root: Arc<Path>,
+    threads: Threads,
+}
+
+impl Directory {
+    pub fn new(root: &Path, threads: Threads) -> Self {
+        Self {
+            root: root.into(),
+            threads,
+        }
+    }
+}
+
+impl Store for Directory {
+    fn put(&self, name: String, bytes: Bytes) -> Answer<()> {
+        let root = self.root.clone();
+        self.threads.run_blocking(move || {
+            check_mounted(&root, &name)?;
+            let path = root.join(name);
+            write(&path, &bytes).map_err(failed("write", &path))
+        })
+    }
+
+    fn get(&self, name: String, range: Option<Range<u64>>) -> Answer<Bytes> {
+        let root = self.root.clone();
+        self.threads.run_blocking(move || {
+            let path = root.join(&name);
+            match read(&path, range) {
+                Err(error) if error.kind() == ErrorKind::NotFound => {
+                    check_mounted(&root, &name).and(Err(StoreError::Missing))
+                }
+                read => read.map_err(failed("read", &path)),
+            }
+        })
+    }
+
+    fn list(&self, folder: String) -> Answer<Vec<Listed>> {
+        let root = self.root.clone();
+        self.threads.run_blocking(move || {
+            let (path, mut listed) = (root.join(&folder), Vec::new());
+            list(&path, "", &mut listed).map_err(failed("list", &path))?;
+            check_mounted(&root, &folder).map(|()| listed)
+        })
+    }
+
+    fn delete(&self, names: Vec<String>) -> Answer<()> {
+        let root = self.root.clone();
+        self.threads.run_blocking(move || {
+            for name in names {
+                let path = root.join(&name);
+                match fs::remove_file(&path) {
+                    Err(error) if error.kind() != ErrorKind::NotFound => {
+                        return Err(failed("delete", &path)(error));
+                    }
+                    _ => remove_empty_folders(&root, &name),
+                }
+            }
+            Ok(())
+        })
+    }
+}
+
+fn check_mounted(root: &Path, name: &str) -> Result<(), StoreError> {
+    let needed = if name.split('/').next() == Some(OWNERS) {
+        root.parent().unwrap_or(root).to_owned()
+    } else {
+        root.join(OWNERS)
+    };
+    match fs::metadata(&needed) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Err(StoreError::Failed(format!(
+            "{} does not exist; check the path, and that its file system is mounted",
+            needed.display()
+        ))),
+        found => found.map(drop).map_err(failed("read", &needed)),
+    }
+}
+
+fn failed(verb: &str, path: &Path) -> impl FnOnce(io::Error) -> StoreError {
+    move |error| StoreError::Failed(format!("cannot {verb} {}: {error}", path.display()))
+}
+
+fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let folder = path.parent().ok_or(ErrorKind::InvalidInput)?;
+    create_folder(folder)?;
+    let mut unfinished = path.as_os_str().to_owned();
+    unfinished.push(UNFINISHED);
+    let unfinished = PathBuf::from(unfinished);
+    // An earlier attempt that has timed out may still be writing.
+    let mut file = OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(FILE_MODE)
+        .open(&unfinished)?;
+    let written = file
+        .write_all(bytes)
+        .and_then(|()| file.sync_data())
+        .and_then(|()| fs::rename(&unfinished, path));
+    if written.is_err() {
+        let _ = fs::remove_file(&unfinished);
+    }
+    written.and_then(|()| File::open(folder)?.sync_all())
+}
+
+fn create_folder(path: &Path) -> io::Result<()> {
+    let Some(parent) = path.parent().filter(|_| !path.is_dir()) else {
+        return Ok(());
+    };
+    create_folder(parent)?;
+    match DirBuilder::new().mode(DIRECTORY_MODE).create(path) {
+        Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
+        _ => File::open(parent)?.sync_all(),
+    }
+}
+
+fn read(path: &Path, range: Option<Range<u64>>) -> io::Result<Bytes> {
+    let mut file = File::open(path)?;
+    let size = file.metadata()?.len();
+    let range = range.unwrap_or(0..size);
+    let len = range.end.min(size).saturating_sub(range.start);
+    let mut bytes = Vec::new();
+    bytes.try_reserve_exact(len as usize)?;
+    file.seek(SeekFrom::Start(range.start))?;
+    file.take(len).read_to_end(&mut bytes)?;
+    Ok(bytes.into())
+}
+
+fn list(path: &Path, prefix: &str, listed: &mut Vec<Listed>) -> io::Result<()> {
+    let is_gone = |error: &io::Error| error.kind() == ErrorKind::NotFound;
+    let entries = match fs::read_dir(path) {
+        Err(error) if is_gone(&error) => return Ok(()),
+        entries => entries?,
+    };
+    for entry in entries {
+        let entry = entry?;
+        let name = format!("{prefix}{}", entry.file_name().to_string_lossy());
+        match entry.metadata() {
+            Err(error) if is_gone(&error) => {}
+            Ok(found) if found.is_dir() => list(&entry.path(), &format!("{name}/"), listed)?,
+            found => listed.push(Listed {
+                name,
+                bytes: found?.len(),
+            }),
+        }
+    }
+    Ok(())
+}
+
+fn remove_empty_folders(root: &Path, name: &str) {
+    let folders = Path::new(name).ancestors().skip(1);
+    for folder in folders.filter(|it| !matches!(it.to_str(), Some("" | OWNERS))) {
+        if fs::remove_dir(root.join(folder)).is_err() {
+            return;
+        }
+    }
+}

@@ -1,0 +1,179 @@
+//! Decides what a leader has to upload, release or remove. Pure.
+
+use crate::format::manifest::Manifest;
+use klamm_base::ids::{Offset, TimestampMs};
+use klamm_base::metadata::uploads::ManifestSummary;
+use klamm_replica::partition::UploadState;
+use klamm_storage::is_too_large;
+
+/// The most records in one entry.
+pub const UPLOAD_BYTES: u64 = 1 << 30;
+/// A closed segment waits until this many bytes for each entry have come together. Every upload writes the
+/// whole manifest, so tiny segments would take quadratic work.
+const BYTES_PER_ENTRY: u64 = 800;
+/// What the requests for an entry cost in a restore, as bytes.
+const ENTRY_WEIGHT: u64 = 256 << 10;
+/// The least that is worth an upload to make room.
+const ROOM_BYTES: u64 = 1 << 20;
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Circumstances {
+    /// The oldest record has waited long enough.
+    pub is_overdue: bool,
+    pub wants_room: bool,
+    /// `None` while nothing may expire. 0 while only sizes count.
+    pub expiry_time: Option<TimestampMs>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Due {
+    /// Upload the records after the end.
+    pub appends: bool,
+    /// Upload the whole log, in place of all entries.
+    pub replaces: bool,
+    /// The manifest or the released offset changes without an upload.
+    pub revises: bool,
+    /// Nothing may be decided without a listing.
+    pub lists: bool,
+}
+
+impl Due {
+    pub fn any(self) -> bool {
+        self != Self::default()
+    }
+}
+
+pub fn summary(state: &UploadState) -> Option<&ManifestSummary> {
+    state.uploads.as_ref()?.manifest.as_ref()
+}
+
+/// Whether the uploads are only a backup of a compacted log.
+pub fn is_compacted(state: &UploadState) -> bool {
+    state.config.cleanup_compact && !state.has_released
+}
+
+/// The offset below which a manifest need not have records.
+pub fn start_of(state: &UploadState, is_compacted: bool) -> Offset {
+    // Without retention, a later start of a compacted log is a loss, and the bucket may have the only copy.
+    if is_compacted && state.config.cleanup_delete {
+        state.local_start.max(state.deleted_before)
+    } else {
+        state.deleted_before
+    }
+}
+
+/// Whether the bucket may have records that a compacted log has lost.
+pub fn may_have_lost(state: &UploadState, manifest: &ManifestSummary) -> bool {
+    state.differs
+        || state.purged_to > manifest.end
+        || state.is_damaged
+        || state.local_start > manifest.start.max(start_of(state, true))
+}
+
+/// The offset up to which replicas may delete records, if the manifest ends at `end`.
+pub fn released_to(state: &UploadState, end: Offset) -> Offset {
+    let before = state.uploads.as_ref().map_or(0, |it| it.released_to);
+    let wanted = if state.config.is_tiered() {
+        end
+    } else if state.has_released {
+        state.local_start
+    } else {
+        0
+    };
+    wanted.max(before).min(end)
+}
+
+pub fn due(state: &UploadState, at: Circumstances) -> Due {
+    let (config, manifest) = (&state.config, summary(state));
+    if config.drops_uploads() {
+        let lists = manifest.is_some();
+        return Due {
+            lists,
+            ..Due::default()
+        };
+    }
+    let from = manifest.map_or(0, |it| it.end).max(state.local_start);
+    let entries = manifest.map_or(0, |it| it.entries as u64);
+    let is_closed = (from + 1..=state.stable_end).contains(&state.closed_to);
+    let is_worth = at.is_overdue
+        || (is_closed && state.waiting_bytes >= entries * BYTES_PER_ENTRY)
+        || state.waiting_bytes >= UPLOAD_BYTES
+        || (at.wants_room && config.is_tiered() && state.waiting_bytes >= ROOM_BYTES);
+    let mut due = Due {
+        appends: config.is_uploaded() && state.stable_end > from && is_worth,
+        ..Due::default()
+    };
+    let Some(manifest) = manifest else {
+        due.replaces = due.appends && is_compacted(state);
+        return due;
+    };
+    let is_served =
+        !manifest.is_compacted && manifest.start.max(state.deleted_before) < manifest.end;
+    let released = state.uploads.as_ref().map_or(0, |it| it.released_to);
+    if config.is_uploaded() && needs_replacement(state, manifest) {
+        due.replaces = can_replace(state, manifest);
+        due.appends = false;
+        return due;
+    }
+    let releases = is_served && released_to(state, manifest.end) > released;
+    due.lists = releases || (is_served && state.local_start > manifest.end);
+    due.revises = (config.is_uploaded() && manifest.is_compacted != is_compacted(state))
+        || (manifest.entries > 0 && start_of(state, manifest.is_compacted) >= manifest.oldest.end)
+        || (is_served
+            && manifest.start.max(state.deleted_before) < state.local_start
+            && has_expired(
+                state,
+                at,
+                manifest.bytes as u64,
+                manifest.oldest.bytes as u64,
+                manifest.oldest.retained_since,
+            ));
+    due
+}
+
+/// The high watermark of a new leader may be behind, and the backup must not go back with it.
+pub fn can_replace(state: &UploadState, manifest: &ManifestSummary) -> bool {
+    let needed = manifest.end.max(state.purged_to).min(state.log_end);
+    state.stable_end >= needed.max(state.local_start)
+}
+
+fn needs_replacement(state: &UploadState, manifest: &ManifestSummary) -> bool {
+    if !is_compacted(state) {
+        // Its entries may have records that retention has deleted.
+        return manifest.is_compacted;
+    }
+    let weight = manifest.bytes as u64 + manifest.entries as u64 * ENTRY_WEIGHT;
+    state.differs
+        || state.purged_to > manifest.end
+        || state.local_start > manifest.end.max(start_of(state, true))
+        || weight > 2 * state.local_bytes + 8 * ENTRY_WEIGHT
+}
+
+/// Each offset counts once for the size: in the bucket, or else on the disk (KAFKA-20732).
+fn has_expired(
+    state: &UploadState,
+    at: Circumstances,
+    uploaded: u64,
+    oldest: u64,
+    retained_since: TimestampMs,
+) -> bool {
+    let Some(now) = at.expiry_time.filter(|_| state.applies_retention) else {
+        return false;
+    };
+    let (ms, bytes) = (state.config.retention_ms, state.config.retention_bytes);
+    (ms >= 0 && now.saturating_sub(retained_since) > ms)
+        || is_too_large(uploaded + state.waiting_bytes, oldest, bytes)
+}
+
+/// The end of the entries that have expired. Those that begin on the disk expire with their segments.
+pub fn expired_before(state: &UploadState, at: Circumstances, manifest: &Manifest) -> Offset {
+    let (mut uploaded, mut expired) = (manifest.bytes(), 0);
+    for entry in manifest.entries.iter().filter(|_| !manifest.is_compacted) {
+        let is_local = entry.start.max(manifest.start) >= state.local_start;
+        if is_local || !has_expired(state, at, uploaded, entry.bytes, entry.retained_since()) {
+            break;
+        }
+        (uploaded, expired) = (uploaded - entry.bytes, entry.end);
+    }
+    expired
+}

@@ -1,0 +1,229 @@
+//! Writes the records of a log to the bucket, several parts at a time.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+use super::cutter::{Cut, Cutter, PART_BYTES};
+use super::due;
+use super::job::{Draft, Job, JobError};
+use crate::blocking;
+use crate::format::manifest::Manifest;
+use crate::format::names::{Kind, Object};
+use crate::store::StoreError;
+use klamm_base::ErrorCode;
+use klamm_base::ids::Offset;
+use klamm_replica::partition::{Partition, UploadState};
+
+/// The unit in which the memory for parts is counted.
+pub const MEMORY_UNIT: usize = 1 << 20;
+const FLUSH_POLL: Duration = Duration::from_millis(10);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(60);
+/// How often an upload of a compacted log is extended to segments that were closed meanwhile.
+const MAX_EXTENSIONS: usize = 8;
+
+/// A part keeps its memory until the store has let go of it, also after a timeout.
+struct Part(
+    Vec<u8>,
+    #[expect(dead_code, reason = "only its drop matters")] OwnedSemaphorePermit,
+);
+
+impl AsRef<[u8]> for Part {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+/// Keeps compaction from removing tombstones that an upload of the whole log has yet to read.
+struct Position(Arc<Partition>);
+
+impl Position {
+    async fn set(&self, offset: Offset) {
+        let partition = self.0.clone();
+        blocking(move || partition.with_log(|log| log.set_upload_position(Some(offset)))).await;
+    }
+
+    async fn clear(self) {
+        blocking(move || self.0.with_log(|log| log.set_upload_position(None))).await;
+    }
+}
+
+impl Job {
+    /// Adds the records after the end to the manifest of the draft, or replaces it.
+    pub async fn upload(&self, state: &UploadState, draft: &mut Draft) -> Result<(), JobError> {
+        self.flush(state).await?;
+        let earlier = draft.manifest.take().filter(|_| !draft.due.replaces);
+        let mut manifest = earlier.unwrap_or_else(|| Manifest::empty_at(state.local_start));
+        if manifest.end < state.local_start {
+            // The review has closed a gap after records that are not deleted.
+            manifest.remove_before(state.local_start);
+        }
+        let cuts = if due::is_compacted(state) {
+            let position = Position(self.partition.clone());
+            position.set(manifest.end).await;
+            let cuts = self.upload_compacted(state, draft, manifest.end).await;
+            position.clear().await;
+            cuts?
+        } else if draft.due.replaces {
+            self.upload_all(state, draft, manifest.end..state.stable_end)
+                .await?
+        } else {
+            vec![
+                self.upload_entry(state, draft, manifest.end..state.stable_end)
+                    .await?,
+            ]
+        };
+        for cut in cuts {
+            manifest.push(cut.index.entry);
+            (manifest.end_epoch, manifest.end_checksum) = (cut.end_epoch, cut.end_checksum);
+        }
+        let mut coverage = self.coverage.clone();
+        coverage.cover(manifest.end);
+        manifest.complete_ms = coverage.complete_ms(self.tier.moment());
+        draft.manifest = Some(manifest);
+        if let Some(replaced) =
+            due::summary(state).filter(|it| draft.due.replaces && due::may_have_lost(state, it))
+        {
+            self.hold(draft);
+            self.report_held(
+                "The log differs from its backup, and is uploaded again".into(),
+                replaced.name,
+            );
+        }
+        Ok(())
+    }
+
+    /// Otherwise, a power failure could leave a log that is shorter than its uploads, or that lacks the markers
+    /// of their transactions.
+    async fn flush(&self, state: &UploadState) -> Result<(), JobError> {
+        let (deadline, mut durable_end) = (Instant::now() + FLUSH_TIMEOUT, state.durable_end);
+        if durable_end < state.high_watermark {
+            let partition = self.partition.clone();
+            blocking(move || partition.with_log(|log| log.request_flush())).await;
+        }
+        while durable_end < state.high_watermark {
+            if Instant::now() > deadline {
+                return Err(ErrorCode::KafkaStorageError.into());
+            }
+            sleep(FLUSH_POLL).await;
+            durable_end = self.state().await?.durable_end;
+        }
+        Ok(())
+    }
+
+    /// Compaction may remove a record for the sake of a later one, while the log is read. That one is in a
+    /// closed segment, so the upload continues until it has all of those.
+    async fn upload_compacted(
+        &self,
+        state: &UploadState,
+        draft: &Draft,
+        start: Offset,
+    ) -> Result<Vec<Cut>, JobError> {
+        let (mut cuts, mut offsets) = (Vec::new(), start..state.stable_end);
+        for _ in 0..MAX_EXTENSIONS {
+            cuts.extend(self.upload_all(state, draft, offsets.clone()).await?);
+            let now = self.state().await?;
+            // A compaction that had begun before did not know the position.
+            if now.purged_to > state.purged_to.max(start) {
+                return Err(JobError::Changed);
+            }
+            if now.closed_to.min(now.stable_end) <= offsets.end {
+                break;
+            }
+            self.flush(&now).await?;
+            offsets = offsets.end..now.stable_end;
+        }
+        Ok(cuts)
+    }
+
+    pub async fn upload_all(
+        &self,
+        state: &UploadState,
+        draft: &Draft,
+        mut offsets: Range<Offset>,
+    ) -> Result<Vec<Cut>, JobError> {
+        let mut cuts = Vec::new();
+        while !offsets.is_empty() {
+            let mut cut = self.upload_entry(state, draft, offsets.clone()).await?;
+            offsets.start = cut.index.entry.end;
+            (cut.index.chunks, cut.index.aborted) = Default::default();
+            cuts.push(cut);
+        }
+        Ok(cuts)
+    }
+
+    /// Uploads the first records of `offsets`, as many as one entry can have.
+    async fn upload_entry(
+        &self,
+        state: &UploadState,
+        draft: &Draft,
+        offsets: Range<Offset>,
+    ) -> Result<Cut, JobError> {
+        let name = self.new_name(state, draft);
+        let mut cutter = Cutter::new(
+            self.partition.clone(),
+            self.led_since,
+            name,
+            offsets.start,
+            offsets.end,
+        );
+        let mut puts = JoinSet::new();
+        // Most uploads are small, and many of them share the memory.
+        let is_small = state.waiting_bytes < MEMORY_UNIT as u64 / 2
+            && offsets.start >= due::summary(state).map_or(0, |it| it.end);
+        let mut capacity = if is_small { MEMORY_UNIT } else { PART_BYTES };
+        while !cutter.is_complete() {
+            let memory = self
+                .tier
+                .uploader
+                .memory
+                .clone()
+                .acquire_many_owned((capacity / MEMORY_UNIT) as u32);
+            let memory = memory.await.expect("it is never closed");
+            while let Some(put) = puts.try_join_next() {
+                check(put)?;
+            }
+            let part;
+            (cutter, part) = blocking(move || {
+                let part = cutter.next_part(capacity);
+                (cutter, part)
+            })
+            .await;
+            capacity = PART_BYTES;
+            let Some((number, bytes)) = part? else {
+                continue;
+            };
+            self.tier
+                .uploader
+                .pace
+                .admit(bytes.len(), || self.tier.broker.config().bucket.copy_rate)
+                .await;
+            let (tier, path) = (
+                self.tier.clone(),
+                self.folder.path(Object::new(name, Kind::Part(number))),
+            );
+            puts.spawn(async move { tier.put(path, Bytes::from_owner(Part(bytes, memory))).await });
+        }
+        let now = self.tier.broker.record_time();
+        let cut = blocking(move || cutter.finish(now)).await?;
+        while let Some(put) = puts.join_next().await {
+            check(put)?;
+        }
+        self.tier
+            .put(
+                self.folder.path(Object::new(name, Kind::Index)),
+                cut.index.encode(),
+            )
+            .await?;
+        Ok(cut)
+    }
+}
+
+fn check(put: Result<Result<(), StoreError>, tokio::task::JoinError>) -> Result<(), JobError> {
+    Ok(put.map_err(|_| JobError::Changed)??)
+}
