@@ -5,6 +5,7 @@ mod support;
 
 mod authorization;
 mod bad_input;
+mod bucket;
 mod build_script;
 mod checker;
 mod cli;

@@ -91,3 +91,49 @@ pub fn garbage(
     garbage.sort_by_key(|object| object.kind != Kind::Manifest);
     garbage
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::format::tests::{manifest, name};
+    use klamm_base::metadata::uploads::Hold;
+
+    #[test]
+    fn garbage_is_not_named_not_later_and_not_held() {
+        let mut named = manifest(&[0, 10, 20, 30]);
+        named.remove_before(20);
+        let mut committed = Uploads {
+            sequence: 4,
+            manifest: Some(named.summary(name(4))),
+            ..Uploads::default()
+        };
+        let found = |committed: &Uploads, now| -> Vec<(i64, Kind)> {
+            let objects = (1..=5).flat_map(|it| {
+                [Kind::Index, Kind::Manifest].map(|kind| Object::new(name(it), kind))
+            });
+            let found = garbage(objects, committed, Some(&named), now);
+            found
+                .iter()
+                .map(|it| (it.upload.sequence, it.kind))
+                .collect()
+        };
+        let (index, manifest) = (Kind::Index, Kind::Manifest);
+        let all = [
+            (1, manifest),
+            (2, manifest),
+            (3, manifest),
+            (1, index),
+            (2, index),
+            (4, index),
+        ];
+        assert_eq!(found(&committed, None), all);
+        committed.hold = Hold {
+            below_sequence: 4,
+            until_ms: 100,
+        };
+        for now in [None, Some(99)] {
+            assert_eq!(found(&committed, now), [(4, index)]);
+        }
+        assert_eq!(found(&committed, Some(100)), all);
+    }
+}

@@ -30,3 +30,22 @@ impl Pace {
         (!is_admitted).then(|| Duration::from_secs_f64((debt / rate).min(1.0)))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_transfer_waits_for_the_previous_one_and_a_pause_saves_nothing_up() {
+        let (pace, start) = (Pace::default(), Instant::now());
+        let wait = |ms: u64| pace.try_admit(500, 1000.0, start + Duration::from_millis(ms));
+        assert_eq!(
+            [wait(0), wait(250)],
+            [None, Some(Duration::from_millis(250))]
+        );
+        assert_eq!(
+            [wait(9000), wait(9000)],
+            [None, Some(Duration::from_millis(500))]
+        );
+    }
+}

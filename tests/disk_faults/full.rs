@@ -7,6 +7,7 @@ use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::{CreateTopicsRequest, FindCoordinatorRequest};
 use klamm_base::ErrorCode;
 
+use crate::bucket::{Directory, QUICK, assert_reads};
 use crate::disk_faults::{STORAGE, SmallDisk, assert_records, write};
 use crate::support::Client;
 use crate::support::everyday::{error, text, topic_name};
@@ -211,4 +212,23 @@ fn full_metadata_disk_rejects_new_topics_until_it_has_space() {
     fs::remove_file(ballast).unwrap();
     assert_eq!(create(&mut client, "after"), None);
     broker.stop();
+}
+
+#[test]
+fn full_disk_gives_up_uploaded_segments_of_a_tiered_topic() {
+    let (Some(disk), directory) = (SmallDisk::mount(24 << 20), Directory::new()) else {
+        return;
+    };
+    // The records of these tests are years old.
+    let own = ["log.local.retention.bytes=1000000000", &directory.setting()];
+    let settings = [&QUICK[..], &own].concat();
+    let broker = Launch::with(&settings).data(disk.data()).start();
+    let mut client = Client::connect(broker.address());
+    client.create_topic(
+        "t",
+        &[("retention.ms", "-1"), ("segment.ms", "9999999999999")],
+    );
+    // Twice the disk.
+    (0..1500).for_each(|n| write_when_possible(&mut client, "t", n));
+    assert_reads(&mut client, "t", 0..1500);
 }

@@ -133,7 +133,7 @@ mod tests {
     use super::*;
     use crate::config::testing::{overrides, started};
 
-    fn claimed(started_with: &[(&str, &str)]) -> Settings {
+    fn claimed(started_with: &[(&'static str, &str)]) -> Settings {
         let settings = started(started_with);
         let shared = settings.shared_values();
         let node = NodeValues {

@@ -115,7 +115,7 @@ fn text(backup: &Backup) -> String {
     };
     let interval = span(backup.interval_seconds);
     let head = format!(
-        "Bucket: {url}\nOwner: {owner}\nRecords are uploaded within {interval}. {}\n",
+        "Bucket: {url}\nOwner: {owner}\nLongest wait for an upload: {interval}\n{}\n",
         backup.summary
     );
     let topics = backup.topics.as_deref().unwrap_or_default();

@@ -71,3 +71,67 @@ fn accept(
     };
     (is_current && is_valid).then(|| MetadataRecord::PartitionChange(Box::new(change)))
 }
+
+#[cfg(test)]
+mod tests {
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::testing::World;
+    use klamm_base::metadata::uploads::Uploads;
+
+    /// Returns the number of records.
+    fn send(world: &mut World, broker_id: BrokerId, request: ChangeBucketRequest) -> usize {
+        let broker_epoch = world.epoch_of(broker_id);
+        let request = ChangeBucketRequest {
+            broker_id,
+            broker_epoch,
+            ..request
+        };
+        let decision = change_bucket(&world.image, &request).unwrap();
+        let count = decision.records.len();
+        world.take(decision);
+        count
+    }
+
+    #[test]
+    fn only_the_owners_current_leader_commits_and_only_once() {
+        let mut world = World::new(&[1, 2]);
+        let topic_id = world.create_on("t", &[&[1, 2]]);
+        let commit = |leader_epoch, previous_sequence, sequence| {
+            let uploads = Uploads {
+                sequence,
+                ..Uploads::default()
+            };
+            let commit = UploadCommit {
+                topic_id,
+                partition: 0,
+                leader_epoch,
+                previous_sequence,
+                deleted_before: 0,
+                uploads,
+            };
+            ChangeBucketRequest {
+                commits: vec![commit; 2],
+                ..ChangeBucketRequest::default()
+            }
+        };
+        assert_eq!(send(&mut world, 1, commit(0, 0, 1)), 0);
+        let claim = |token| ChangeBucketRequest {
+            claim: Some(Uuid::from_u128(token)),
+            ..ChangeBucketRequest::default()
+        };
+        assert_eq!(
+            [1, 2].map(|token| send(&mut world, 1, claim(token))),
+            [1, 0]
+        );
+        assert_eq!(send(&mut world, 2, commit(0, 0, 1)), 0);
+        for wrong in [commit(1, 0, 1), commit(0, 1, 2), commit(0, 0, 0)] {
+            assert_eq!(send(&mut world, 1, wrong), 0);
+        }
+        assert_eq!(
+            [(); 2].map(|()| send(&mut world, 1, commit(0, 0, 1))),
+            [1, 0]
+        );
+    }
+}

@@ -163,7 +163,8 @@ fn errors_are_returned_once_per_named_partition() {
                 _,
                 PartitionFetch::OutOfRange {
                     log_start_offset: 0,
-                    high_watermark: 0
+                    high_watermark: 0,
+                    ..
                 }
             )
         ]

@@ -358,7 +358,7 @@ fn follower_that_the_high_watermark_waits_for_is_not_throttled() {
             let partition = pair.leader.partition(1);
             let end = append(&partition);
             pair.run(3);
-            assert_eq!(partition.start_and_high_watermark(), Some((0, end)));
+            assert_eq!(partition.readable(), Some(0..end));
         }
     }
 }

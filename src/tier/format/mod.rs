@@ -6,6 +6,8 @@ pub mod index;
 pub mod manifest;
 pub mod names;
 pub mod snapshot;
+#[cfg(test)]
+pub(crate) mod tests;
 
 use bytes::Bytes;
 

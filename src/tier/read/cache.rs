@@ -382,3 +382,82 @@ fn first_chunk(key: Key) -> Option<usize> {
 fn grace_of(key: Key) -> Duration {
     first_chunk(key).map_or(Duration::ZERO, |_| GRACE)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SPAN: usize = 1000;
+    const LIMIT: usize = 4 * (SPAN + OVERHEAD);
+
+    fn key(chunk: usize) -> Key {
+        Key {
+            folder: Folder {
+                topic_id: uuid::Uuid::nil(),
+                partition: 0,
+            },
+            upload: UploadName::default(),
+            item: Item::Span(chunk),
+        }
+    }
+
+    /// Returns whether there was room.
+    fn load(
+        cache: &mut Cache,
+        chunk: usize,
+        pool: Pool,
+        signal: Option<&Arc<Signal>>,
+        now: Mono,
+    ) -> bool {
+        let wish = Wish {
+            key: key(chunk),
+            pool,
+            bytes: SPAN,
+            chunks_end: chunk + 1,
+            depth: 0,
+        };
+        let charge = cache.admit(&wish, LIMIT, signal, now);
+        assert!(cache.used() <= LIMIT);
+        let records = Some(Content::Records(vec![0; SPAN].into()));
+        charge
+            .map(|charge| cache.finish(wish.key, records, chunk + 1, charge, now))
+            .is_some()
+    }
+
+    #[test]
+    fn reading_ahead_leaves_half_and_unread_records_stay_for_a_while() {
+        let (mut cache, now) = (Cache::default(), Mono::ZERO);
+        assert_eq!(
+            [0, 1, 2].map(|it| load(&mut cache, it, Pool::Ahead, None, now)),
+            [true, true, false]
+        );
+        assert_eq!(
+            [2, 3, 4].map(|it| load(&mut cache, it, Pool::Needed, None, now)),
+            [true, true, false]
+        );
+        cache.release(key(2), now);
+        assert!(load(&mut cache, 4, Pool::Needed, None, now));
+        assert!(load(&mut cache, 5, Pool::Needed, None, now + GRACE));
+        assert!(matches!(
+            cache.get(key(0), None, now + GRACE),
+            Lookup::Absent
+        ));
+        cache.shrink(LIMIT, now + 2 * GRACE + UNUSED_FOR);
+        assert_eq!(cache.used(), 0);
+    }
+
+    #[test]
+    fn unsent_responses_count_and_their_end_wakes_those_who_wait() {
+        let (mut cache, later, signal) =
+            (Cache::default(), Mono::ZERO + UNUSED_FOR, Arc::default());
+        let mut responses = Vec::new();
+        for chunk in 0..4 {
+            assert!(load(&mut cache, chunk, Pool::Needed, None, Mono::ZERO));
+            responses.push(cache.get(key(chunk), None, Mono::ZERO));
+        }
+        assert!(!load(&mut cache, 4, Pool::Needed, Some(&signal), later));
+        assert!(!signal.take());
+        responses.pop();
+        assert!(signal.take() && load(&mut cache, 4, Pool::Needed, None, later));
+    }
+}

@@ -355,12 +355,22 @@ async fn choose_manifest(
         .take(MAX_ATTEMPTS)
         .collect::<Vec<_>>()
     {
-        match if_intact(objects.manifest(folder, name).await)? {
-            Some(manifest) => {
-                chosen.manifest = Some((name, manifest));
-                break;
-            }
-            None => chosen.missing.push(Object::new(name, Kind::Manifest)),
+        // A request that has failed for its leader may have left a second manifest with the same sequence.
+        let is_rival = |(first, _): &(UploadName, Manifest)| {
+            first.sequence > known.sequence
+                && (first.sequence, first.leader_epoch) == (name.sequence, name.leader_epoch)
+        };
+        if !chosen.manifest.as_ref().is_none_or(is_rival) {
+            break;
+        }
+        let worth = |it: &Manifest| (it.entries.iter().all(|entry| listing.has(entry)), it.end);
+        match (
+            if_intact(objects.manifest(folder, name).await)?,
+            &chosen.manifest,
+        ) {
+            (Some(manifest), Some((_, first))) if worth(first) >= worth(&manifest) => {}
+            (Some(manifest), _) => chosen.manifest = Some((name, manifest)),
+            (None, _) => chosen.missing.push(Object::new(name, Kind::Manifest)),
         }
     }
     // If a compacted log has lost records since that time, its earlier backup is held.

@@ -1,1 +1,218 @@
+//! The decisions of a leader, without a log or a store.
 
+use std::sync::Arc;
+
+use super::coverage::{Coverage, Moment};
+use super::due::{Circumstances, Due, due, expired_before, released_to};
+use super::history::{adopt, rebuild};
+use super::outcomes::Outcomes;
+use crate::format::manifest::Manifest;
+use crate::format::tests::{manifest, name};
+use klamm_base::config::TopicConfig;
+use klamm_base::metadata::uploads::Uploads;
+use klamm_protocol::record::batches::batches;
+use klamm_protocol::record::builder::{BatchBuilder, Producer};
+use klamm_protocol::record::compression::Codec;
+use klamm_protocol::record::control::{EndTransactionMarker, TransactionResult};
+use klamm_replica::partition::UploadState;
+use klamm_storage::transaction_index::AbortedTxn;
+
+const OVERDUE: Circumstances = Circumstances {
+    is_overdue: true,
+    wants_room: false,
+    expiry_time: None,
+};
+
+/// A log from 0 to 100.
+fn state(uploaded: Option<&Manifest>, change: impl FnOnce(&mut TopicConfig)) -> UploadState {
+    let mut config = TopicConfig {
+        has_remote_storage: true,
+        ..TopicConfig::default()
+    };
+    change(&mut config);
+    let uploads = uploaded.map(|manifest| Uploads {
+        sequence: 9,
+        manifest: Some(manifest.summary(name(9))),
+        ..Uploads::default()
+    });
+    UploadState {
+        config: Arc::new(config),
+        uploads: uploads.map(Arc::new),
+        stable_end: 100,
+        high_watermark: 100,
+        log_end: 100,
+        local_bytes: 100,
+        waiting_bytes: 100 - uploaded.map_or(0, |it| it.end as u64),
+        applies_retention: true,
+        ..UploadState::default()
+    }
+}
+
+#[test]
+fn records_wait_for_their_interval_or_a_closed_and_stable_segment() {
+    let (mut state, early) = (state(None, |_| {}), Circumstances::default());
+    assert!(due(&state, OVERDUE).appends && !due(&state, early).any());
+    state.closed_to = 60;
+    assert!(due(&state, early).appends);
+    state.stable_end = 59;
+    assert!(!due(&state, early).any());
+    state.stable_end = 0;
+    assert!(!due(&state, OVERDUE).any());
+}
+
+#[test]
+fn only_a_tiered_topic_releases_records_and_only_after_a_listing() {
+    let uploaded = manifest(&[0, 50, 100]);
+    let backup = state(Some(&uploaded), |_| {});
+    assert_eq!(
+        (due(&backup, OVERDUE), released_to(&backup, 100)),
+        (Due::default(), 0)
+    );
+    let tiered = state(Some(&uploaded), |it| it.local_retention_ms = 1);
+    assert!(due(&tiered, OVERDUE).lists);
+    assert_eq!(released_to(&tiered, 100), 100);
+}
+
+#[test]
+fn a_compacted_log_that_may_have_missed_tombstones_is_uploaded_again() {
+    let uploaded = Manifest {
+        is_compacted: true,
+        ..manifest(&[0, 50])
+    };
+    let mut state = state(Some(&uploaded), |it| it.cleanup_compact = true);
+    assert!(due(&state, OVERDUE).appends && !due(&state, OVERDUE).replaces);
+    state.purged_to = 51;
+    assert!(!due(&state, OVERDUE).appends && due(&state, OVERDUE).replaces);
+    state.stable_end = 40;
+    assert!(!due(&state, OVERDUE).any(), "the backup would go back");
+}
+
+#[test]
+fn retention_counts_each_offset_once_and_needs_a_trusted_time() {
+    let uploaded = manifest(&[0, 20, 40, 60, 80]);
+    let expired = |bytes: i64, ms: i64, expiry_time| {
+        let mut state = state(Some(&uploaded), |it| {
+            (it.retention_bytes, it.retention_ms) = (bytes, ms)
+        });
+        (state.local_start, state.local_bytes) = (60, 40);
+        expired_before(
+            &state,
+            Circumstances {
+                expiry_time,
+                ..OVERDUE
+            },
+            &uploaded,
+        )
+    };
+    assert_eq!(
+        [100, 81, 80, 60, 0].map(|bytes| expired(bytes, -1, Some(0))),
+        [0, 0, 20, 40, 60]
+    );
+    assert_eq!(
+        [None, Some(30), Some(31), Some(999)].map(|now| expired(-1, 10, now)),
+        [0, 0, 20, 60]
+    );
+}
+
+#[test]
+fn the_age_is_that_of_the_oldest_record_without_a_backup() {
+    let at = |ms: i64| Moment {
+        mono_ms: ms,
+        wall_ms: 1_000_000 + ms,
+    };
+    let mut state = state(Some(&manifest(&[0, 100])), |_| {});
+    let mut coverage = Coverage::new(&state, at(0));
+    coverage.observe(&state, at(0), 1);
+    assert_eq!(coverage.age_ms(at(5)), 0);
+    for time in (10..=10_000).step_by(10) {
+        state.log_end += 1;
+        coverage.observe(&state, at(time), 1);
+    }
+    assert_eq!(coverage.age_ms(at(10_000)), 10_000);
+    // The record at offset 600 came after 5,000 ms. Marks have been thinned, so the age may be too high.
+    coverage.cover(600);
+    assert!(coverage.complete_ms(at(10_000)) <= at(5000).wall_ms);
+    coverage.cover(1100);
+    assert!(coverage.age_ms(at(10_000)) < 100);
+}
+
+#[test]
+fn later_uploads_count_as_far_as_the_log_has_not_reused_their_offsets() {
+    let newest = manifest(&[0, 10, 20, 30]);
+    let end =
+        |is_in_log, committed, local| adopt(&newest, is_in_log, committed, local).map(|it| it.end);
+    assert_eq!(end(true, 10, 0), Some(30));
+    assert_eq!(
+        [end(false, 10, 0), end(false, 10, 25)],
+        [Some(10), Some(25)]
+    );
+    assert_eq!([end(false, 0, 0), end(true, 40, 0)], [None, None]);
+}
+
+#[test]
+fn a_lost_manifest_is_made_only_of_its_own_entries() {
+    let lost = manifest(&[0, 10, 20, 30]);
+    let summary = lost.summary(name(9));
+    assert_eq!(rebuild(&summary, &lost.entries), Some(lost.clone()));
+    assert_eq!(rebuild(&summary, &lost.entries[1..]), None);
+    let mut other = lost.entries.clone();
+    other[1].bytes += 1;
+    assert_eq!(rebuild(&summary, &other), None);
+}
+
+#[test]
+fn aborted_transactions_are_found_also_if_their_markers_come_later() {
+    let data = |id: i64| {
+        let mut builder = BatchBuilder::new(Codec::None);
+        builder.producer = Producer {
+            id,
+            epoch: 0,
+            base_sequence: 0,
+        };
+        builder.transactional = true;
+        builder.push_plain(0, None, None);
+        builder.build()
+    };
+    let marker = |id, result| {
+        EndTransactionMarker {
+            result,
+            coordinator_epoch: 0,
+        }
+        .batch(0, id, 0)
+    };
+    let (abort, commit) = (TransactionResult::Abort, TransactionResult::Commit);
+    let upload = [
+        data(1),
+        marker(1, commit),
+        data(1),
+        data(2),
+        data(3),
+        data(4),
+    ];
+    let later = [
+        marker(1, abort),
+        marker(2, commit),
+        data(2),
+        marker(2, abort),
+    ];
+    let mut outcomes = Outcomes::default();
+    for (offset, bytes) in (0i64..).zip(upload.iter().chain(&later)) {
+        let placed = [&offset.to_be_bytes(), &bytes[8..]].concat();
+        let batch = batches(&placed).next().unwrap().unwrap();
+        if offset < 6 {
+            outcomes.add(&batch);
+        } else {
+            outcomes.add_later(&batch);
+        }
+    }
+    let txn = |producer_id, first_offset, last_offset| AbortedTxn {
+        producer_id,
+        first_offset,
+        last_offset,
+        last_stable_offset: 0,
+    };
+    assert_eq!(
+        outcomes.finish(&[txn(3, 4, 90), txn(4, 50, 91)]),
+        [txn(1, 2, 6), txn(3, 4, 90)]
+    );
+}

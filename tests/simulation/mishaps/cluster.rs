@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use tracing::info;
 
+use super::bucket::Bucket;
 use super::clients::admin;
 use super::clients::client::{Client, Recorder};
 use super::commands::klamm;
@@ -39,6 +40,13 @@ const SMALL_WINDOWS: [&str; 2] = [
     "replica.fetch.max.bytes=512",
     "replica.fetch.response.max.bytes=4096",
 ];
+const UPLOADS: [&str; 5] = [
+    "remote.log.storage.url=s3://in-memory",
+    "remote.copy.interval.ms=300",
+    "remote.log.delete.delay.ms=1000",
+    "log.segment.delete.delay.ms=300",
+    "log.retention.check.interval.ms=300",
+];
 
 pub struct Cluster {
     pub plan: Plan,
@@ -47,11 +55,13 @@ pub struct Cluster {
     pub machines: Vec<Machine>,
     /// Machines that run on a copy of another one's disk.
     pub copies: Vec<Machine>,
+    /// Nodes use it only if the plan says so.
+    pub bucket: Bucket,
     pub operator: Client,
     pub operations: Operations,
     pub patience: Patience,
     /// For all nodes.
-    settings: Vec<String>,
+    pub settings: Vec<String>,
 }
 
 impl Cluster {
@@ -70,6 +80,7 @@ impl Cluster {
         Self {
             machines: machines.collect(),
             copies: Vec::new(),
+            bucket: Bucket::default(),
             network,
             operator: Client::new(&Rc::new(View::default()), recorder, plan.seed),
             operations: Operations::default(),
@@ -116,6 +127,9 @@ impl Cluster {
         if self.plan.has_slow_links {
             settings.extend(SMALL_WINDOWS.map(String::from));
         }
+        if self.plan.has_bucket() {
+            settings.extend(UPLOADS.map(String::from));
+        }
         settings.extend_from_slice(&self.settings);
         if self.plan.nodes > 1 && !was_alone {
             let addresses = self.machines.iter().map(|it| it.address.to_string());
@@ -144,7 +158,7 @@ impl Cluster {
             false => Ok(()),
         };
         self.patience.until("a killed node ends", ended).await?;
-        machine.start(&settings).await;
+        machine.start(&settings, &self.bucket).await;
         let addresses = self.machines.iter().map(|it| it.address).collect();
         self.operator.wire.view.set_bootstrap(addresses);
         Ok(())
@@ -194,6 +208,7 @@ impl Cluster {
     /// Ends all mishaps, and waits until all nodes report that all replicas are in sync.
     pub async fn heal(&mut self) -> Result<(), String> {
         self.network.mend();
+        self.bucket.mend();
         self.operations.interrupt();
         for mut copy in std::mem::take(&mut self.copies) {
             copy.kill();
@@ -213,7 +228,8 @@ impl Cluster {
         }
         for n in 0..self.machines.len() {
             // A failed directory stays offline until the next start.
-            if self.machines[n].repair_log_dir() {
+            let was_misdirected = std::mem::take(&mut self.machines[n].is_misdirected);
+            if self.machines[n].repair_log_dir() || was_misdirected {
                 self.stop(n).await?;
             }
         }

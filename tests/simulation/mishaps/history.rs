@@ -40,6 +40,33 @@ pub struct History {
     pub recreated: Option<Time>,
     /// The mirrors of this cluster's partitions that were seen stopped: when first, and why.
     pub stops: BTreeMap<Partition, (Time, String)>,
+    /// In the order of their times.
+    pub uploads: Vec<Upload>,
+    pub rehearsals: Vec<Rehearsal>,
+    /// The records in any object at the end of the run, if the bucket was read.
+    pub in_bucket: Option<BTreeSet<RecordId>>,
+}
+
+impl History {
+    pub fn events_before(&self, end: Time) -> &[(Time, Event)] {
+        &self.events[..self.events.partition_point(|(time, _)| *time < end)]
+    }
+}
+
+/// A leader has said that the records below `end` are uploaded.
+#[derive(Clone, Debug)]
+pub struct Upload {
+    pub partition: Partition,
+    pub end: Offset,
+    pub asked: Time,
+    pub answered: Time,
+}
+
+/// What a cluster had that was restored beside the original.
+#[derive(Clone, Debug)]
+pub struct Rehearsal {
+    pub begun: Time,
+    pub readings: Vec<Reading>,
 }
 
 /// A link, up to its promotion or the end of the run. The history of its target continues the lists of
@@ -173,6 +200,8 @@ pub enum Event {
     /// All machines have written back their page caches. Earlier records are no longer among "the last
     /// seconds".
     WrittenBack,
+    /// All machines were lost, and the cluster came back from its backup.
+    Restored,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use super::clients::application::APPLICATION;
 use super::clients::client::{Client, EARLIEST, Isolation, LATEST};
-use super::clients::groups::{GROUP, MOVING_GROUP, ShareMember};
+use super::clients::groups::{GROUP, LATE_SHARE_GROUP, MOVING_GROUP, SHARE_GROUP, ShareMember};
 use super::clients::{admin, transactions};
 use super::history::{Reading, RecordId, Register};
 use super::patience::Patience;
@@ -17,6 +17,7 @@ use klamm_base::ids::{BrokerId, Offset};
 const SMALL_FETCH: u64 = 500;
 /// For readers that do not depend on that index.
 const LARGER_FETCH: u64 = 3000;
+const DOWNLOAD_MS: i32 = 500;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Topics<'a> {
@@ -63,24 +64,35 @@ pub async fn inspect(
         patience.until(format!("node {id} answers"), answer).await?;
     }
     if plan.has(Workload::ShareGroup) {
-        let mut member = ShareMember::default();
-        let drain = async || {
-            let fetched = member.round(client).await;
-            client.refreshing(fetched).await?;
-            let history = client.recorder.history();
-            let queues = history.readings.iter();
-            let queues = queues.filter(|reading| reading.partition.0 == Topic::Queue);
-            let mut records = queues.flat_map(|reading| &reading.committed);
-            match records.find(|(_, id)| !history.delivered.contains(id)) {
-                Some((offset, _)) => Err(Failure::Other(format!("not the one at {offset}"))),
-                None => Ok(()),
-            }
-        };
-        patience
-            .until("the share group gets all records", drain)
-            .await?;
+        drain(SHARE_GROUP, client, patience).await?;
+        if plan.has(Workload::Tiering) {
+            client.recorder.history().delivered.clear();
+            drain(LATE_SHARE_GROUP, client, patience).await?;
+        }
     }
     Ok(())
+}
+
+async fn drain(
+    group: &'static str,
+    client: &mut Client,
+    patience: &Patience,
+) -> Result<(), String> {
+    let mut member = ShareMember::of(group);
+    let drain = async || {
+        let fetched = member.round(client).await;
+        client.refreshing(fetched).await?;
+        let history = client.recorder.history();
+        let queues = history.readings.iter();
+        let queues = queues.filter(|reading| reading.partition.0 == Topic::Queue);
+        let mut records = queues.flat_map(|reading| &reading.committed);
+        match records.find(|(_, id)| !history.delivered.contains(id)) {
+            Some((offset, _)) => Err(Failure::Other(format!("not the one at {offset}"))),
+            None => Ok(()),
+        }
+    };
+    let expected = format!("the share group {group} gets all records");
+    patience.until(expected, drain).await
 }
 
 /// Continues with the partitions that an earlier attempt has not read.
@@ -142,7 +154,7 @@ async fn read_node(
     Ok(())
 }
 
-async fn read(
+pub async fn read(
     client: &mut Client,
     node: BrokerId,
     partition: Partition,
@@ -192,6 +204,7 @@ async fn fetch_all(
     // A long log would need thousands of fetches.
     let largest = largest * (1 + (end - position) as u64 / 500);
     let mut records = Vec::new();
+    client.max_wait_ms = DOWNLOAD_MS;
     while position < end {
         let (before, max_bytes) = (position, 1 + client.random.below(largest) as i32);
         let fetching = client.fetch(partition, isolation, &mut position, max_bytes);

@@ -2,14 +2,19 @@
 
 use super::plan::Step::*;
 use super::plan::{
-    Flush, Hang, LinkStep, LinkTarget, Operation, Plan, Side, Step, Target, Topic, Workload,
+    Flush, Hang, LinkStep, LinkTarget, Operation, Outage, Plan, Side, Step, Target, Topic, Workload,
 };
 use klamm_base::deliberate_bug::Bug;
 
 const ALL_OFF: [Step; 3] = [PowerOff(0), PowerOff(1), PowerOff(2)];
 
 pub fn plans() -> Vec<(Bug, Plan)> {
-    [plans_of_one_cluster(), plans_with_link()].concat()
+    [
+        plans_of_one_cluster(),
+        plans_with_link(),
+        plans_with_bucket(),
+    ]
+    .concat()
 }
 
 fn plans_of_one_cluster() -> Vec<(Bug, Plan)> {
@@ -307,6 +312,43 @@ fn plans_with_link() -> Vec<(Bug, Plan)> {
 }
 
 /// The steps are followed by [`Heal`].
+fn plans_with_bucket() -> Vec<(Bug, Plan)> {
+    use Workload::*;
+    let alone = |workloads: &[Workload], steps: &[Step]| plan(1, Flush::Auto, workloads, &[steps]);
+    let transactions = alone(&[Tiering, Transactions, Bursts], &[Wait(2000)]);
+    vec![
+        (
+            Bug::DeletionBeforeCommit,
+            alone(
+                &[Tiering],
+                &[Wait(1000), DisturbStore(0, Outage::Down), Wait(2000)],
+            ),
+        ),
+        (Bug::UploadAboveStable, transactions.clone()),
+        (Bug::MissingAbortedTransaction, transactions),
+        (
+            Bug::FollowerWithoutProducers,
+            plan(
+                3,
+                Flush::Auto,
+                &[Tiering],
+                &[&[Wait(1500), Stop(1), Wipe(1), Heal, Lead(1), Serve]],
+            ),
+        ),
+        (
+            Bug::ShareSkipsUploads,
+            alone(&[Tiering, ShareGroup], &[Wait(1500)]),
+        ),
+        (
+            Bug::GarbageOfLaterUploads,
+            alone(
+                &[Tiering],
+                &[Wait(1000), Snapshot(0), Wait(2000), RollBack(0)],
+            ),
+        ),
+    ]
+}
+
 fn plan(nodes: usize, flush: Flush, workloads: &[Workload], steps: &[&[Step]]) -> Plan {
     Plan {
         seed: 0,

@@ -10,8 +10,9 @@ use std::rc::Rc;
 
 use tokio::task::{JoinHandle, spawn_local};
 
+use super::bucket::Bucket;
 use super::network::{Network, Place, Presence};
-use super::plan::{Partition, Side, Topic};
+use super::plan::{Outage, Partition, Side, Topic};
 use super::process::{Conditions, Process, Signal, State};
 use klamm_base::config::{Inputs, load};
 use klamm_base::disk::Disk;
@@ -72,6 +73,8 @@ pub struct Machine {
     pub was_set_back: bool,
     /// Its node has no `node.id`, and must get its old one by its address.
     pub was_wiped: bool,
+    /// Its node starts with the URL of an empty bucket.
+    pub is_misdirected: bool,
     /// The position of the log directory in which all changes fail.
     failed_log_dir: Option<usize>,
     boots: u64,
@@ -95,6 +98,7 @@ impl Machine {
             joins: place != 1,
             was_set_back: false,
             was_wiped: false,
+            is_misdirected: false,
             failed_log_dir: None,
             boots: 0,
             starts: 0,
@@ -129,7 +133,7 @@ impl Machine {
         state.is_some_and(|state| !matches!(state, State::Ended(_)))
     }
 
-    pub async fn start(&mut self, others: &[String]) {
+    pub async fn start(&mut self, others: &[String], bucket: &Bucket) {
         assert!(self.process.is_none() && !self.is_ending());
         // A new port, because the previous runtime may not have closed its sockets yet.
         let listener = self.network.new_address();
@@ -159,10 +163,12 @@ impl Machine {
             Side::Source => "node",
             Side::Target => "target",
         };
+        let wrong = Bucket::default().read_only("a node with a wrong URL");
         let process = Process::start(
             format!("{kind} {}.{}", self.id(), self.starts),
             settings.expect("valid settings"),
             &self.disk,
+            if self.is_misdirected { &wrong } else { bucket },
             format!("boot-{}-{}", self.address.port(), self.boots),
             self.conditions,
         );
@@ -218,7 +224,10 @@ impl Machine {
         std::mem::replace(&mut self.disk, copy).set_capacity(None);
         self.conditions.is_paused = false;
         process.send(Signal::Kill);
-        process.set(Conditions::default());
+        process.set(Conditions {
+            outage: Some(Outage::Down),
+            ..Conditions::default()
+        });
         self.killed = Some(process);
     }
 

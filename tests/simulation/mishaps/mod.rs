@@ -3,12 +3,14 @@
 //! [`generator`] turns a seed into a [`plan`]. [`run`] takes its steps on a [`cluster`] of real nodes
 //! while [`clients`] work, [`inspection`] reads every replica, and the [`judge`] compares the
 //! [`history`] with docs/guarantees.md. A seed repeats the plan, but not the timing. Every fourth seed
-//! has a [`pair`] of clusters with a link, which the judge compares with docs/links.md.
+//! has a [`pair`] of clusters with a link, which the judge compares with docs/links.md. Another fourth has a
+//! [`bucket`], with the promises of docs/backup.md.
 //!
 //! | Variable | Effect |
 //! |---|---|
 //! | `MISHAPS=0..2000` | these seeds, instead of as many as begin within 15 s |
 //! | `MISHAPS_LINKS=1` | only the seeds with a link among them |
+//! | `MISHAPS_BUCKETS=1` | only those with a bucket |
 //! | `MISHAPS_ONLY=Wipe,PowerAll` | only these [mishaps](generator::Mishap) |
 //! | `MISHAPS_PLAN='{…}'` | this plan, as a failure prints it; with `MISHAPS` once for each seed |
 //! | `MISHAPS_BUG=DamageStays` | with this deliberate bug |
@@ -17,6 +19,8 @@
 //! | `MISHAPS_SET='key=value …'` | more settings for all nodes |
 //! | `MISHAPS_LOG=debug,openraft=off` | these log levels, and a log file for passed runs, too |
 
+mod backup;
+mod bucket;
 mod clients;
 mod cluster;
 mod commands;
@@ -77,7 +81,11 @@ fn seeds() {
     let allowed = variants("MISHAPS_ONLY").unwrap_or(Mishap::ALL.to_vec());
     let bug = variants("MISHAPS_BUG").map(|bugs| bugs[0]);
     let only_links = std::env::var_os("MISHAPS_LINKS").is_some();
-    let is_wanted = |seed: &u64| !only_links || generator::link::is_linked(*seed);
+    let only_buckets = std::env::var_os("MISHAPS_BUCKETS").is_some();
+    let is_wanted = |seed: &u64| {
+        (!only_links || generator::link::is_linked(*seed))
+            && (!only_buckets || generator::has_bucket(*seed))
+    };
     let begun = Instant::now();
     assert_plans_pass(bug, |n| {
         let seeds = chosen

@@ -215,7 +215,7 @@ impl Pair {
     }
 
     fn check_forwarder(&self, since: Time) -> Result<(), String> {
-        (self.forwarder.iter()).try_for_each(|it| it.check_served_since(since))
+        (self.forwarder.iter()).try_for_each(|it| it.check_served_since(since, |_| true))
     }
 
     async fn move_group(&mut self) -> Result<(), String> {

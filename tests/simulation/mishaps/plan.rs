@@ -94,6 +94,10 @@ impl Plan {
         self.workloads.contains(&workload)
     }
 
+    pub fn has_bucket(&self) -> bool {
+        self.has(Workload::Backup) || self.has(Workload::Tiering)
+    }
+
     /// The topics that the clients write to.
     pub fn topics(&self) -> Vec<Topic> {
         let of_workload = |workload: &Workload| match workload {
@@ -140,6 +144,10 @@ pub enum Workload {
     Application,
     /// A producer writes to the link's target from the start, and continues through a promotion.
     ForwardedWrites,
+    /// All topics are uploaded several times a second.
+    Backup,
+    /// The same, and uploaded records soon leave the disks, unless they are compacted.
+    Tiering,
 }
 
 impl Workload {
@@ -223,6 +231,26 @@ pub enum Hang {
     RecordSyncs,
     /// No change returns, as on a frozen file system.
     Changes,
+}
+
+/// How the store treats the requests of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Outage {
+    Down,
+    Slow,
+    Hung,
+    /// Some changes take effect, but fail for the node.
+    Unanswered,
+    /// Some changes fail for the node, and take effect at the next [`Step::Heal`].
+    Late,
+}
+
+/// What happens to an object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Harm {
+    Missing,
+    Flipped,
+    Short,
 }
 
 /// A command of the operator.
@@ -323,6 +351,17 @@ pub enum Step {
     /// Begins a command about a node. `Heal` kills it, and completes or undoes it.
     Begin(Operation, Nth),
     Link(LinkStep),
+    DisturbStore(Nth, Outage),
+    /// Like [`Step::Serve`], for the clients that read no tiered topic.
+    ServeWithoutStore,
+    /// Some objects of the first partition. `Heal` brings them back.
+    HarmObjects(Topic, Harm),
+    /// From its next start until `Heal`, the node has the URL of an empty bucket.
+    Misdirect(Nth),
+    /// Starts the backup as a new cluster beside this one, and reads it.
+    Rehearse,
+    /// All machines are lost, and new ones get the cluster from its backup.
+    Restore,
 }
 
 /// A cluster, by its role at the start of the run.

@@ -1,7 +1,7 @@
 //! Simulates the process of a node: a real [`Node`] with its own runtime and threads.
 //!
 //! Threads cannot be stopped from outside. A paused node's threads wait at their next use of the
-//! clock or the disk. A killed node has already lost its links and its disk ([`super::machine`]), so
+//! clock or the disk. A killed node has already lost its links, its disk and its store ([`super::machine`]), so
 //! it ends in the ordinary way without any effect.
 
 use std::cell::RefCell;
@@ -14,7 +14,8 @@ use futures_util::FutureExt;
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::{oneshot, watch};
 
-use super::plan::Hang;
+use super::bucket::Bucket;
+use super::plan::{Hang, Outage};
 use klamm_base::config::Settings;
 use klamm_base::disk::simulated::{Operation, SimulatedDisk};
 use klamm_base::time::Clock;
@@ -32,6 +33,7 @@ pub struct Conditions {
     pub hang: Option<Hang>,
     pub is_slow: bool,
     pub clock_error_ms: i64,
+    pub outage: Option<Outage>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,6 +61,7 @@ impl Process {
         name: String,
         settings: Settings,
         disk: &SimulatedDisk,
+        bucket: &Bucket,
         boot_id: String,
         conditions: Conditions,
     ) -> Self {
@@ -69,6 +72,7 @@ impl Process {
             controllers: watch::Sender::new(0),
         });
         let (for_disk, for_clock, own) = (gate.clone(), gate.clone(), gate.clone());
+        let for_store = gate.clone();
         let machine = Machine {
             disk: Arc::new(disk.with_delay(move |change, path| {
                 if change == Operation::Sync {
@@ -81,6 +85,7 @@ impl Process {
             })),
             clock: Clock::disturbed(move || for_clock.pass(None).clock_error_ms),
             boot_id,
+            store: Some(bucket.store(move || for_store.conditions.lock().outage)),
         };
         let (signal, signalled) = oneshot::channel();
         let (report, state) = watch::channel(State::Starting);

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use tracing::info;
 
+use super::backup::inspect_bucket;
 use super::clients::client::Recorder;
 use super::cluster::Cluster;
 use super::inspection::Topics;
@@ -56,7 +57,11 @@ pub async fn run(
 async fn run_alone(site: &mut Site, steps: &[Step]) -> Result<(), String> {
     site.create().await.map_err(|it| format!("start: {it}"))?;
     take_steps(steps, async |step| site.take(step).await).await?;
-    site.inspect(Topics::Ordinary).await
+    site.inspect(Topics::Ordinary).await?;
+    if site.cluster.plan.has_bucket() {
+        inspect_bucket(&site.cluster).await?;
+    }
+    Ok(())
 }
 
 async fn run_linked(pair: &mut Pair, steps: &[Step]) -> Result<(), String> {

@@ -6,17 +6,19 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tracing::info;
 
+use super::backup;
 use super::clients::admin::Assignment;
 use super::clients::{Clients, admin, records};
 use super::cluster::Cluster;
 use super::history::{Event, Loss, Time};
 use super::inspection::{Topics, inspect};
 use super::machine::Machine;
-use super::plan::{Nth, Partition, Step, Target};
-use super::wire::{Failure, partition_in};
+use super::plan::{Nth, Partition, Plan, Step, Target};
+use super::wire::{Failure, partition_in, topic_in};
 use klamm_base::disk::simulated::{Crash, SimulatedDisk};
 use klamm_base::ids::BrokerId;
 use klamm_base::random::Random;
+use klamm_tier::format::names::Folder;
 
 const DAY_MS: i64 = 86_400_000;
 const SECTOR: usize = 512;
@@ -219,7 +221,8 @@ impl Site {
             Step::StartCopy(n) => {
                 let mut copy = Machine::new(-self.id(n), &self.cluster.network);
                 copy.disk = self.restore(n);
-                copy.start(&self.cluster.settings_of(&copy)).await;
+                let settings = self.cluster.settings_of(&copy);
+                copy.start(&settings, &self.cluster.bucket).await;
                 self.cluster.copies.push(copy);
             }
             Step::SetClock(n, days) => {
@@ -276,6 +279,22 @@ impl Site {
                 self.cluster.operations.begin(operation, id, &options);
             }
             Step::Replicate => self.replicate().await?,
+            Step::DisturbStore(n, outage) => self.machine(n).change(|it| it.outage = Some(outage)),
+            Step::ServeWithoutStore => self.serve_those(Clients::needs_no_store).await?,
+            Step::HarmObjects(topic, harm) => {
+                let metadata = self.cluster.operator.wire.view.metadata.borrow();
+                let topic_id = topic_in(&metadata, topic).expect("it was created").topic_id;
+                let folder = Folder {
+                    topic_id,
+                    partition: 0,
+                };
+                self.cluster
+                    .bucket
+                    .harm(&format!("{folder}/"), harm, &mut random);
+            }
+            Step::Misdirect(n) => self.machine(n).is_misdirected = true,
+            Step::Rehearse => backup::rehearse(&self.cluster).await?,
+            Step::Restore => backup::replace_cluster(&mut self.cluster).await?,
             Step::Link(_) => return Err("the plan has no link".into()),
         }
         Ok(())
@@ -296,10 +315,16 @@ impl Site {
     }
 
     async fn serve(&mut self) -> Result<(), String> {
+        self.serve_those(|_, _| true).await
+    }
+
+    /// `is_chosen` gets the name of a client.
+    async fn serve_those(&mut self, is_chosen: fn(&Plan, &str) -> bool) -> Result<(), String> {
         let (since, Some(clients)) = (self.now(), &self.clients) else {
             return Ok(());
         };
-        let served = async || clients.check_served_since(since);
+        let plan = &self.cluster.plan;
+        let served = async || clients.check_served_since(since, |name| is_chosen(plan, name));
         let patience = &self.cluster.patience;
         patience.until("all clients are served", served).await
     }

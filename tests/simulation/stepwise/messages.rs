@@ -191,6 +191,7 @@ pub fn fetch_response(
             PartitionFetch::OutOfRange {
                 log_start_offset,
                 high_watermark,
+                ..
             } => data
                 .with_error_code(ErrorCode::OffsetOutOfRange.code())
                 .with_log_start_offset(log_start_offset)

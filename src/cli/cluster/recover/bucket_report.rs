@@ -185,7 +185,7 @@ impl Report {
             text += "   The cluster was secured, so the node needs the same security keys. If it used --secure, add\n   \
                      --secure --secret-file FILE. With the former secret, clients keep their ca.pem.\n";
         }
-        text += "2. Add further nodes with --join, and run `klamm cluster rebalance` to raise the replicas.\n\
+        text += "2. Add further nodes with --join, and run `klamm cluster rebalance --raise 3` to raise the replicas.\n\
                  3. If the original cluster is stopped for good, run `klamm cluster bucket --take-over`. Until then, this\n   \
                  cluster only reads the bucket, and its new records have no backup.\n";
         if let Some(time) = self.complete_to {

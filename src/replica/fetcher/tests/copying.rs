@@ -391,7 +391,7 @@ fn answer_for_another_epoch_or_position_changes_nothing() {
         ));
         assert!(outdated(
             partition
-                .restart_as_follower_at(epoch, offset, 5, NOW)
+                .restart_as_follower_at(epoch, offset, 5, &[], NOW)
                 .map(|()| None)
         ));
     }

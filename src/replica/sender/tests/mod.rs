@@ -84,7 +84,7 @@ impl Pair {
 }
 
 fn high_watermark(of: &Replicas, number: i32) -> Offset {
-    of.partition(number).start_and_high_watermark().unwrap().1
+    of.partition(number).readable().unwrap().end
 }
 
 fn size(of: &Replicas, number: i32) -> u64 {
@@ -298,8 +298,8 @@ fn deletion_of_records_on_their_way_does_not_empty_the_follower() {
         };
         pair.leader.partition(0).with_log(delete);
         pair.run(1000);
-        let offsets = pair.follower.partition(0).start_and_high_watermark();
-        assert_eq!(offsets, Some((deleted_before, 200)));
+        let offsets = pair.follower.partition(0).readable();
+        assert_eq!(offsets, Some(deleted_before..200));
         assert_eq!(pair.link.starts(0), starts, "{deleted_before}");
     }
 }

@@ -23,10 +23,10 @@ use kafka_protocol::messages::{
 };
 
 use super::client::Client;
-use super::groups::SHARE_GROUP;
+use super::groups::{LATE_SHARE_GROUP, SHARE_GROUP};
 use crate::mishaps::history::Register;
 use crate::mishaps::machine::data_dirs;
-use crate::mishaps::plan::{Flush, Plan, Topic};
+use crate::mishaps::plan::{Flush, Plan, Topic, Workload};
 use crate::mishaps::wire::{Attempt, Failure, check, text, topic_in};
 use klamm_base::ErrorCode;
 use klamm_base::ids::BrokerId;
@@ -64,6 +64,10 @@ pub async fn create_topics(client: &mut Client, plan: &Plan) -> Attempt<()> {
                 ("delete.retention.ms", tombstone_ms),
                 ("min.cleanable.dirty.ratio", "0.01"),
             ],
+            _ if plan.has(Workload::Tiering) && plan.rolls_segments() => {
+                &[("local.retention.ms", "100"), ("segment.ms", "500")]
+            }
+            _ if plan.has(Workload::Tiering) => &[("local.retention.ms", "100")],
             _ if plan.rolls_segments() => &[("segment.ms", "2000")],
             _ => &[],
         };
@@ -92,6 +96,7 @@ pub async fn create_topics(client: &mut Client, plan: &Plan) -> Attempt<()> {
         }
     }
     let (node, reset) = (client.wire.view.any(), "share.auto.offset.reset");
+    configure(client, node, (GROUP, LATE_SHARE_GROUP), reset, "earliest").await?;
     configure(client, node, (GROUP, SHARE_GROUP), reset, "earliest").await
 }
 

@@ -96,6 +96,8 @@ pub struct Client {
     pub random: Random,
     /// Set for a consumer that reads from followers.
     pub near: Option<Near>,
+    /// Of fetches. Without a wait, the first one for uploaded records is empty.
+    pub max_wait_ms: i32,
 }
 
 pub struct Near {
@@ -111,6 +113,7 @@ impl Client {
             recorder: recorder.clone(),
             random: Random(seed),
             near: None,
+            max_wait_ms: 0,
         }
     }
 
@@ -213,6 +216,8 @@ impl Client {
         let rack = self.near.as_ref().map(|near| text(&near.rack.to_string()));
         let request = FetchRequest::default()
             .with_isolation_level(isolation as i8)
+            .with_max_wait_ms(self.max_wait_ms)
+            .with_min_bytes(1)
             .with_rack_id(rack.unwrap_or_default())
             .with_topics(vec![topic]);
         let follower = self.near.as_mut().and_then(|near| near.replica.take());
@@ -263,7 +268,7 @@ impl Client {
             .with_replica_id((-1).into())
             .with_isolation_level(isolation as i8)
             .with_topics(vec![topic]);
-        let response = self.wire.ask_leader(partition, 7, &request).await?;
+        let response = self.wire.ask_leader(partition, 9, &request).await?;
         let result = &response.topics[0].partitions[0];
         check("ListOffsets", result.error_code)?;
         Ok(result.offset)

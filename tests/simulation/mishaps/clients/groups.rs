@@ -21,6 +21,8 @@ use klamm_protocol::share::{AcknowledgementBatch, PartitionAcknowledgements, Sha
 
 pub const GROUP: &str = "readers";
 pub const SHARE_GROUP: &str = "workers";
+/// It begins at the end of a run.
+pub const LATE_SHARE_GROUP: &str = "latecomers";
 pub const MOVING_GROUP: &str = "movers";
 const ACCEPT: i8 = 1;
 
@@ -88,8 +90,8 @@ pub async fn commit(client: &mut Client, group: &'static str, offset: Offset) ->
 }
 
 /// Accepts every record with its next fetch.
-#[derive(Default)]
 pub struct ShareMember {
+    group: &'static str,
     /// `None` after a failure.
     session: Option<ShareSession>,
 }
@@ -104,10 +106,17 @@ struct ShareSession {
 impl ShareMember {
     const PARTITION: Partition = Partition(Topic::Queue, 0);
 
+    pub fn of(group: &'static str) -> Self {
+        Self {
+            group,
+            session: None,
+        }
+    }
+
     pub async fn round(&mut self, client: &mut Client) -> Attempt<()> {
         let mut session = match self.session.take() {
             Some(session) => session,
-            None => Self::join(client).await?,
+            None => self.join(client).await?,
         };
         let topic =
             topic_in(&client.wire.view.metadata.borrow(), Topic::Queue).map(|it| it.topic_id);
@@ -117,7 +126,7 @@ impl ShareMember {
             acknowledgement_batches: std::mem::take(&mut session.acquired),
         };
         let request = ShareFetchRequest {
-            group_id: Some(text(SHARE_GROUP)),
+            group_id: Some(text(self.group)),
             member_id: Some(text(&session.member)),
             share_session_epoch: session.epoch,
             max_wait_ms: 50,
@@ -149,12 +158,12 @@ impl ShareMember {
         Ok(())
     }
 
-    async fn join(client: &mut Client) -> Attempt<ShareSession> {
+    async fn join(&self, client: &mut Client) -> Attempt<ShareSession> {
         let heartbeat = ShareGroupHeartbeatRequest::default()
-            .with_group_id(text(SHARE_GROUP).into())
+            .with_group_id(text(self.group).into())
             .with_member_id(text("worker"))
             .with_subscribed_topic_names(Some(vec![topic_name(Topic::Queue.name())]));
-        let coordinator = Coordinator::Group(SHARE_GROUP);
+        let coordinator = Coordinator::Group(self.group);
         let asking = client.wire.ask_coordinator(coordinator, 1, &heartbeat);
         let member = asking.await?;
         check("ShareGroupHeartbeat", member.error_code)?;

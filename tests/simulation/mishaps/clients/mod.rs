@@ -8,6 +8,7 @@ pub mod groups;
 pub mod links;
 pub mod records;
 pub mod transactions;
+mod uploads;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -19,9 +20,10 @@ use tokio::time::sleep;
 
 use self::application::Application;
 use self::client::{Client, Near, Recorder};
-use self::groups::{GroupMember, ShareMember};
+use self::groups::{GroupMember, SHARE_GROUP, ShareMember};
 use self::records::IdempotentProducer;
 use self::transactions::TransactionalProducer;
+use self::uploads::Retrier;
 use super::history::Time;
 use super::plan::{Partition, Plan, Topic, Workload};
 use super::wire::{Attempt, View};
@@ -153,6 +155,20 @@ impl Clients {
                 // Slower than its input, so that a mirror has input whose output is still to come.
                 self.add(name, 250, round);
             }
+            // The judge of links knows nothing of uploads.
+            Workload::Backup | Workload::Tiering if plan.link.is_some() => {}
+            Workload::Backup | Workload::Tiering => {
+                let all: Vec<_> = plan
+                    .topics()
+                    .into_iter()
+                    .flat_map(Topic::partitions)
+                    .collect();
+                let round = async move |client: &mut Client| uploads::watch(client, &all).await;
+                self.add(name, 150, round);
+                let mut retrier = Retrier::default();
+                let round = async move |client: &mut Client| retrier.round(client).await;
+                self.add("retrier".into(), 300, round);
+            }
             Workload::DiskMoves => self.add(name, 300, admin::move_between_disks),
             Workload::Deletions => {
                 let mut epoch = 0;
@@ -167,7 +183,7 @@ impl Clients {
                 self.add(name, 250, round);
             }
             Workload::ShareGroup => {
-                let mut member = ShareMember::default();
+                let mut member = ShareMember::of(SHARE_GROUP);
                 let round = async move |client: &mut Client| member.round(client).await;
                 self.add(name, 200, round);
             }
@@ -218,12 +234,21 @@ impl Clients {
         });
     }
 
-    /// Fails with the clients that have not completed a round that began after `time`.
-    pub fn check_served_since(&self, time: Time) -> Result<(), String> {
+    pub fn needs_no_store(plan: &Plan, name: &str) -> bool {
+        let readers = ["consumer", "rereader", "ShareGroup"];
+        !plan.has(Workload::Tiering) || !readers.iter().any(|reader| name.starts_with(reader))
+    }
+
+    /// Fails with the chosen clients that have not completed a round that began after `time`.
+    pub fn check_served_since(
+        &self,
+        time: Time,
+        is_chosen: impl Fn(&str) -> bool,
+    ) -> Result<(), String> {
         let progress = self.progress.borrow();
         let waiting: Vec<String> = progress
             .iter()
-            .filter(|(_, progress)| progress.served < Some(time))
+            .filter(|(name, progress)| progress.served < Some(time) && is_chosen(name))
             .map(|(name, progress)| format!("{name} ({})", progress.last_failure))
             .collect();
         match waiting.is_empty() {

@@ -77,7 +77,7 @@ fn generate(seed: u64, allowed: &[Mishap]) -> Story<'_> {
         1 => random.pick(&[Flush::Auto, Flush::OnAck, Flush::Background]),
         _ => random.pick(&[Flush::Auto, Flush::OnAck]),
     });
-    let plan = Plan {
+    let mut plan = Plan {
         seed,
         nodes,
         replicas: nodes,
@@ -92,6 +92,8 @@ fn generate(seed: u64, allowed: &[Mishap]) -> Story<'_> {
         workloads: WORKLOADS.into_iter().filter(|_| random.chance(2)).collect(),
         steps: Vec::new(),
     };
+    plan.workloads
+        .extend(super::has_bucket(seed).then_some(Workload::Tiering));
     // The larger cluster allows more kinds of mishaps.
     let side = match nodes == target_nodes {
         true => random.pick(&[Side::Source, Side::Target]),

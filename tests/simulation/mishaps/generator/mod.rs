@@ -4,7 +4,7 @@ pub mod link;
 
 use serde::Deserialize;
 
-use super::plan::{Flush, Hang, Nth, Operation, Plan, Step, Target, Topic, Workload};
+use super::plan::{Flush, Hang, Harm, Nth, Operation, Outage, Plan, Step, Target, Topic, Workload};
 use klamm_base::random::Random;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -60,6 +60,14 @@ pub enum Mishap {
     Growth,
     /// `klamm cluster remove`, of a running or a lost node.
     Removal,
+    /// For one node or all.
+    StoreOutage,
+    HarmedObjects,
+    WrongUrl,
+    /// The backup starts as a new cluster beside the original.
+    Rehearsal,
+    /// All nodes are lost, and the cluster is restored.
+    Disaster,
 }
 
 use Mishap::*;
@@ -105,6 +113,11 @@ impl Mishap {
         Relocation,
         Growth,
         Removal,
+        StoreOutage,
+        HarmedObjects,
+        WrongUrl,
+        Rehearsal,
+        Disaster,
     ];
 
     fn fits(self, plan: &Plan) -> bool {
@@ -119,6 +132,8 @@ impl Mishap {
             Relocation => plan.replicas < plan.nodes,
             MajorityLost => plan.nodes == 3,
             Emptying | VoterChange => plan.nodes == 5,
+            StoreOutage | HarmedObjects | WrongUrl => plan.has_bucket(),
+            Rehearsal | Disaster => plan.has_bucket() && plan.link.is_none(),
             _ => plan.nodes > 1,
         }
     }
@@ -130,10 +145,21 @@ impl Mishap {
             && !matches!(self, KillAll | StopAll | PowerTwo | PowerAll | Cut)
             // These may end in a power failure of all nodes.
             && !matches!(self, Relocation | Growth | Removal)
+            && !self.disturbs_the_store()
+    }
+
+    fn disturbs_the_store(self) -> bool {
+        matches!(self, StoreOutage | HarmedObjects | WrongUrl)
+    }
+
+    fn matters_for_uploads(self) -> bool {
+        self.disturbs_the_store()
+            || self.destroys_the_majority()
+            || matches!(self, Rehearsal | PowerAll | WrongClock | RollBack | Full)
     }
 
     fn happens_alone(self) -> bool {
-        self.destroys_the_majority() || self.adds_a_node()
+        self.destroys_the_majority() || self.adds_a_node() || self == Rehearsal
     }
 
     fn adds_a_node(self) -> bool {
@@ -145,7 +171,7 @@ impl Mishap {
     }
 
     fn destroys_the_majority(self) -> bool {
-        matches!(self, MajorityLost | RollBackAll)
+        matches!(self, MajorityLost | RollBackAll | Disaster)
     }
 
     /// Whether a node loses what it has stored for the metadata quorum.
@@ -156,6 +182,11 @@ impl Mishap {
 
 /// Mishaps after which a damaged node competes with intact ones for the lead.
 const OUTAGES: [Mishap; 3] = [KillAll, StopAll, PowerAll];
+
+/// A fourth of the seeds with a link has buckets, too.
+pub fn has_bucket(seed: u64) -> bool {
+    seed % 4 == 1 || seed % 16 == 15
+}
 
 /// The plan has only mishaps among `allowed`, and none if its cluster allows none of them.
 pub fn plan(seed: u64, allowed: &[Mishap]) -> Plan {
@@ -202,7 +233,10 @@ fn generate(seed: u64, allowed: &[Mishap]) -> Generator {
         _ => (3, random.pick(&[Flush::Auto, Flush::OnAck])),
     };
     let workloads = Workload::ALL.into_iter().filter(|_| random.chance(2));
-    let workloads = workloads.collect();
+    let mut workloads: Vec<Workload> = workloads.collect();
+    if has_bucket(seed) {
+        workloads.push(random.pick(&[Workload::Backup, Workload::Tiering, Workload::Tiering]));
+    }
     let mut generator = Generator {
         plan: Plan {
             seed,
@@ -222,6 +256,15 @@ fn generate(seed: u64, allowed: &[Mishap]) -> Generator {
     };
     let mut possible = allowed.to_vec();
     possible.retain(|mishap| mishap.fits(&generator.plan));
+    if has_bucket(seed) {
+        let favoured = possible
+            .iter()
+            .copied()
+            .filter(|it| it.matters_for_uploads());
+        possible.extend(favoured.collect::<Vec<_>>().repeat(3));
+        // Until the first records have left the disks.
+        generator.wait(500, 1500);
+    }
     for _ in 0..generator.random.pick(&[1, 1, 2]) {
         if !possible.is_empty() {
             let mishaps = generator.choose(&possible);
@@ -293,6 +336,10 @@ impl Generator {
         }
         match mishaps {
             [only] if only.is_tolerated() && self.plan.replicas == 3 => self.add([Step::Serve]),
+            [only] if only.disturbs_the_store() => {
+                self.wait(100, 1500);
+                self.add([Step::ServeWithoutStore]);
+            }
             _ => self.wait(100, 1500),
         }
         if self.random.chance(2) {
@@ -456,6 +503,27 @@ impl Generator {
                     self.fail_after_moves(any, nodes.max(4), is_alone);
                 }
             }
+            StoreOutage => {
+                use Outage::*;
+                let outage = self.random.pick(&[Down, Slow, Hung, Unanswered, Late]);
+                let affected = all.take(self.random.pick(&[1, nodes]));
+                self.add(affected.map(|node| Step::DisturbStore(node, outage)));
+                self.wait(300, 1500);
+            }
+            HarmedObjects => {
+                let harm = self
+                    .random
+                    .pick(&[Harm::Missing, Harm::Flipped, Harm::Short]);
+                self.add([Step::HarmObjects(topic, harm)]);
+                // A new leader has nothing in its cache, and lists the objects.
+                self.add([end, Step::Start(victim)]);
+            }
+            WrongUrl => {
+                self.add([end, Step::Misdirect(victim), Step::Start(victim)]);
+                self.lead_for_a_while(victim, is_alone);
+            }
+            Rehearsal => self.add([Step::Rehearse]),
+            Disaster => self.add([Step::Restore]),
         }
     }
 

@@ -3,6 +3,7 @@
 //!
 //! Each record is judged on its own, so an excused loss does not hide another one.
 
+mod backup;
 pub mod link;
 mod table;
 #[cfg(test)]
@@ -29,6 +30,8 @@ pub fn judge(plan: &Plan, history: &History) -> Vec<String> {
         judge.deliveries(reading);
     }
     judge.consumed();
+    judge.objects_stay();
+    judge.rehearsals();
     judge.fetches();
     for lookup in &history.lookups {
         judge.lookup(lookup);
@@ -58,17 +61,21 @@ struct Judge<'a> {
     plan: &'a Plan,
     history: &'a History,
     commits: Vec<Option<Time>>,
+    uploaded: BTreeMap<RecordId, Time>,
     violations: Vec<String>,
 }
 
 impl<'a> Judge<'a> {
     fn new(plan: &'a Plan, history: &'a History) -> Self {
-        Self {
+        let mut judge = Self {
             plan,
             history,
             commits: commits(history),
+            uploaded: BTreeMap::new(),
             violations: Vec::new(),
-        }
+        };
+        judge.uploaded = judge.uploaded();
+        judge
     }
 
     fn report(&mut self, reading: &Reading, what: String) {
@@ -93,7 +100,7 @@ impl<'a> Judge<'a> {
             from: self.history.writes[id].span.from,
             until: Some(confirmed),
         };
-        let may_be_lost = Row::of_records(self.plan).may_lose(span, &self.history.events);
+        let may_be_lost = Row::of_records(self.plan).may_lose(span, &self.events_for(id));
         (!may_be_lost && !self.may_be_in_deleted_topic(id)).then_some(offset)
     }
 
@@ -104,14 +111,25 @@ impl<'a> Judge<'a> {
 
     /// Whether the transaction of a record is committed; `None` if its outcome may be lost.
     fn is_committed(&self, transaction: Option<usize>) -> Option<bool> {
+        self.is_committed_despite(transaction, &self.history.events)
+    }
+
+    /// The same, but an upload also has the outcomes of its records.
+    fn is_record_committed(&self, id: RecordId) -> Option<bool> {
+        self.is_committed_despite(self.history.writes[id].transaction, &self.events_for(id))
+    }
+
+    fn is_committed_despite(
+        &self,
+        transaction: Option<usize>,
+        events: &[(Time, Event)],
+    ) -> Option<bool> {
         let Some(n) = transaction else {
             return Some(true);
         };
         let Transaction { span, outcome } = self.history.transactions[n];
         let rows = [Row::of_records(self.plan), Row::of_coordinators(self.plan)];
-        let may_be_lost = rows
-            .iter()
-            .any(|row| row.may_lose(span, &self.history.events));
+        let may_be_lost = rows.iter().any(|row| row.may_lose(span, events));
         (!may_be_lost && outcome != Outcome::Uncertain).then(|| self.commits[n].is_some())
     }
 
@@ -121,7 +139,10 @@ impl<'a> Judge<'a> {
         let mut last = None;
         for &(offset, id) in &reading.uncommitted {
             let write = &self.history.writes[id];
-            if !seen.insert(id) || write.partition != reading.partition {
+            // The bucket does not know the producers of the records that it brings back.
+            let may_be_repeated = self.plan.has_bucket()
+                && Row::of_records(self.plan).may_lose(write.span, &self.history.events);
+            if (!seen.insert(id) && !may_be_repeated) || write.partition != reading.partition {
                 self.report(reading, format!("record {id} is repeated at {offset}"));
             }
             let is_ordered = write.transaction.is_none() && write.offset.is_some();
@@ -144,7 +165,7 @@ impl<'a> Judge<'a> {
             let Some(offset) = self.promised_offset(id).filter(|at| *at >= deleted_below) else {
                 continue;
             };
-            let is_committed = self.is_committed(write.transaction) == Some(true);
+            let is_committed = self.is_record_committed(id) == Some(true);
             // Compaction removes aborted records.
             let is_kept = is_committed || reading.partition.0 != Topic::Compacted;
             let level = if is_kept && !uncommitted.contains(&(offset, id)) {
@@ -162,7 +183,7 @@ impl<'a> Judge<'a> {
 
     fn isolation(&mut self, reading: &Reading) {
         for &(offset, id) in &reading.committed {
-            if self.is_committed(self.history.writes[id].transaction) == Some(false) {
+            if self.is_record_committed(id) == Some(false) {
                 let what = format!("aborted record {id} at {offset} is read as committed");
                 self.report(reading, what);
             }
@@ -306,7 +327,7 @@ impl<'a> Judge<'a> {
             .rfind(is_earlier)
             .map_or(Time::ZERO, |(time, _)| *time);
         let (_, confirmed) = self.confirmed(id).expect("it is promised");
-        let before = &events[..events.partition_point(|(time, _)| *time < confirmed)];
+        let before = self.history.events_before(confirmed);
         Row::of_records(self.plan).may_lose(Span::begun(settled), before)
     }
 

@@ -63,6 +63,7 @@ impl Row {
                     }
                 }
                 _ if time < span.from => {}
+                Event::Restored => return true,
                 Event::Settled => {
                     is_settled |= acknowledged_before(time);
                     (disks, copies) = (unnoticed.clone(), unnoticed.clone());

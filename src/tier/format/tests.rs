@@ -1,0 +1,128 @@
+//! The formats are a promise: buckets outlive releases.
+
+use super::FormatError;
+use super::index::{Chunk, Index};
+use super::manifest::{Entry, Manifest};
+use super::names::{Kind, Object, SnapshotName};
+use klamm_base::metadata::uploads::UploadName;
+use klamm_storage::transaction_index::AbortedTxn;
+
+pub fn name(sequence: i64) -> UploadName {
+    UploadName {
+        sequence,
+        leader_epoch: 2,
+        random: 0xabc,
+    }
+}
+
+/// Entries between these offsets, with the sequences 1, 2, …. Each record has one byte, and its timestamp is
+/// the offset after it.
+pub fn manifest(offsets: &[i64]) -> Manifest {
+    let mut manifest = Manifest::empty_at(offsets[0]);
+    for (sequence, pair) in (1..).zip(offsets.windows(2)) {
+        manifest.push(Entry {
+            name: name(sequence),
+            start: pair[0],
+            end: pair[1],
+            parts: 1,
+            bytes: (pair[1] - pair[0]) as u64,
+            max_timestamp: pair[1],
+            ..Entry::default()
+        });
+    }
+    manifest
+}
+
+fn index() -> Index {
+    let chunk = |end, position| Chunk {
+        end,
+        part: 0,
+        position,
+        len: 5,
+        max_timestamp: end,
+        checksum: 7,
+    };
+    Index {
+        entry: manifest(&[0, 10]).entries.remove(0),
+        chunks: vec![chunk(5, 0), chunk(10, 5)],
+        aborted: vec![AbortedTxn {
+            producer_id: 3,
+            first_offset: 4,
+            last_offset: 12,
+            last_stable_offset: 0,
+        }],
+    }
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+#[test]
+fn the_encoding_stays() {
+    let (manifest, index) = (manifest(&[0, 10]), index());
+    assert_eq!(
+        [hex(&manifest.encode()), hex(&index.encode())],
+        ["MANIFEST", "INDEX"]
+    );
+    assert_eq!(Manifest::decode(&manifest.encode()), Ok(manifest));
+    assert_eq!(Index::decode(&index.encode()), Ok(index));
+}
+
+#[test]
+fn every_damage_is_noticed_and_a_newer_version_is_no_damage() {
+    let intact = manifest(&[0, 10, 20]).encode();
+    for at in 0..intact.len() {
+        let mut flipped = intact.to_vec();
+        flipped[at] ^= 1;
+        assert_eq!(Manifest::decode(&flipped), Err(FormatError::Damaged));
+        assert_eq!(Manifest::decode(&intact[..at]), Err(FormatError::Damaged));
+    }
+    assert_eq!(Index::decode(&intact), Err(FormatError::Damaged));
+    let checksum = crc32c::crc32c(b"KLMF\x01").to_be_bytes();
+    assert_eq!(
+        Manifest::decode(&[&b"KLMF\x01"[..], &checksum].concat()),
+        Err(FormatError::Newer)
+    );
+}
+
+#[test]
+fn wrong_fields_with_a_right_checksum_cause_no_panic() {
+    for intact in [manifest(&[0, 10, 20]).encode(), index().encode()] {
+        let (fields, mut refused) = (&intact[..intact.len() - 4], 0);
+        for (at, byte) in (5..fields.len()).flat_map(|at| [0, 1, 0x7f, 0xff].map(|byte| (at, byte)))
+        {
+            let mut changed = fields.to_vec();
+            changed[at] = byte;
+            changed.extend(crc32c::crc32c(&changed).to_be_bytes());
+            let (manifest, index) = (Manifest::decode(&changed), Index::decode(&changed));
+            refused += usize::from(manifest.is_err() && index.is_err());
+            // It asserts the invariants.
+            let _ = manifest.map(|it| it.encode());
+        }
+        assert!(refused > 0);
+    }
+}
+
+#[test]
+fn only_klamms_own_spelling_is_a_name() {
+    let part = Object::new(name(1), Kind::Part(12));
+    assert_eq!(part.to_string(), "0000000001-2-0000000000000abc.12.log");
+    assert_eq!(Object::parse(&part.to_string()), Some(part));
+    for foreign in [
+        "1-2-abc.index",
+        "0000000001-2-0000000000000abc.012.log",
+        "0000000001-2-0000000000000abc.index.bak",
+        "notes.txt",
+    ] {
+        assert_eq!(Object::parse(foreign), None, "{foreign}");
+    }
+    assert_eq!(
+        SnapshotName::parse("0000000003-17.snapshot"),
+        Some(SnapshotName {
+            number: 3,
+            time: 17
+        })
+    );
+    assert_eq!(SnapshotName::parse("3-17.snapshot"), None);
+}

@@ -1,0 +1,207 @@
+//! `klamm cluster recover --from-bucket`.
+
+use serde_json::json;
+
+use super::*;
+use crate::cli::served::Served;
+use crate::http::client::Http;
+use crate::transactions::by_hand::patiently;
+
+/// Returns the report of the first dry run that satisfies `is_there`.
+fn await_snapshot(
+    at: &Terminal,
+    directory: &Directory,
+    is_there: impl Fn(&Value) -> bool,
+) -> Value {
+    eventually("the snapshot", || {
+        let ran = at.run(&format!(
+            "cluster recover --from-bucket {} --dry-run --output json",
+            directory.url()
+        ));
+        serde_json::from_str(&ran.stdout).ok().filter(&is_there)
+    })
+}
+
+fn has_topic(report: &Value, name: &str) -> bool {
+    report["topics"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .any(|it| it["name"] == name)
+}
+
+fn restored(at: &Terminal, directory: &Directory, options: &str) -> (Site, Value) {
+    let report = at.json(&format!(
+        "cluster recover --from-bucket {} --data restored {options}",
+        directory.url()
+    ));
+    let launch = Site::launch(&[directory.setting()], &[]).data(at.dir().join("restored"));
+    (Site::of(launch.start()), report)
+}
+
+#[test]
+fn records_offsets_schemas_and_settings_come_back() {
+    let (mut site, directory) = Site::with_directory(&[]);
+    site.tiered("tiered", &[40, 2]);
+    site.at
+        .ok("topic create t --config max.message.bytes=77777");
+    write(&mut site.client, "t", 0..3);
+    site.at
+        .ok("topic create table --config cleanup.policy=compact");
+    site.at
+        .ok_with("a:1\nb:2\na:3\n", "produce table --key-separator :");
+    assert_eq!(site.client.commit("behind", "t", 2), None);
+    assert_eq!(site.client.commit("ahead", "t", 9), None);
+    let schema = json!({"schema": "\"int\""});
+    Http::to(site.node.address())
+        .post("/subjects/s/versions", &schema)
+        .ok();
+    let written = Clock::system().wall_ms();
+    site.await_backup();
+    site.at.ok("topic create last");
+    await_snapshot(&site.at, &directory, |it| {
+        has_topic(it, "last") && it["complete_to"].as_i64() >= Some(written)
+    });
+    site.node.kill();
+    let before = files(&directory.root());
+
+    let (mut new, report) = restored(&site.at, &directory, "");
+    assert_eq!(report["lowered_offsets"], 1);
+    assert_ne!(report["cluster_id"], report["original_cluster_id"]);
+    assert_reads(&mut new.client, "tiered", 0..42);
+    assert_reads(&mut new.client, "t", 0..3);
+    assert_eq!(new.at.ok("consume table --from-beginning -e"), "1\n2\n3\n");
+    let offsets = ["behind", "ahead"].map(|group| patiently(|| new.client.committed(group, "t")));
+    assert_eq!(offsets, [Ok(2), Ok(3)]);
+    assert_eq!(
+        Http::to(new.node.address()).get("/schemas/ids/1").ok()["schema"],
+        schema["schema"]
+    );
+    assert!(new.at.ok("topic describe t").contains("77777"));
+
+    write(&mut new.client, "tiered", 42..80);
+    new.await_status("--take-over");
+    assert_eq!(new.offset("tiered", EARLIEST_LOCAL), 42);
+    assert_eq!(files(&directory.root()), before);
+    new.at.ok("cluster bucket --take-over --yes");
+    new.await_offset("tiered", EARLIEST_LOCAL, 80);
+    assert_reads(&mut new.client, "tiered", 0..80);
+
+    // The original must not go on as if nothing had happened.
+    site.node.start_again();
+    site.await_status("uploads nothing");
+}
+
+#[test]
+fn a_deleted_topic_comes_back_with_the_time_before_its_deletion() {
+    let (mut site, directory) = Site::with_directory(&[]);
+    site.tiered("t", &[3]);
+    site.at.ok("topic create other");
+    let report = await_snapshot(&site.at, &directory, |it| has_topic(it, "other"));
+    site.client.delete_topic("t");
+    await_snapshot(&site.at, &directory, |it| !has_topic(it, "t"));
+    let recover = format!(
+        "cluster recover --from-bucket {} --dry-run",
+        directory.url()
+    );
+    site.at
+        .fails(1, &format!("{recover} --topics t"), &["--at"]);
+    site.at.fails(
+        1,
+        &format!("{recover} --at '1d ago'"),
+        &["no snapshot from that time"],
+    );
+    let options = format!("--topics t --at {}", report["snapshot_time"]);
+    let (mut new, _) = restored(&site.at, &directory, &options);
+    assert_eq!(
+        new.at
+            .ok("topic list --output json")
+            .matches("other")
+            .count(),
+        0
+    );
+    assert_reads(&mut new.client, "t", 0..3);
+}
+
+#[test]
+fn missing_objects_stop_the_restore_until_they_are_accepted() {
+    let (mut site, directory) = Site::with_directory(&[]);
+    site.tiered("t", &[1, 1]);
+    await_snapshot(&site.at, &directory, |it| has_topic(it, "t"));
+    site.node.kill();
+    let part = directory.objects(".log").remove(0);
+    fs::remove_file(&part).unwrap();
+    let recover = format!("cluster recover --from-bucket {}", directory.url());
+    let name = part.file_name().unwrap().to_str().unwrap();
+    site.at.fails(
+        1,
+        &format!("{recover} --data restored"),
+        &[name, "--accept-missing"],
+    );
+    assert!(!site.at.dir().join("restored").exists());
+    site.at.fails(
+        1,
+        &format!("{recover} --data {}", site.node.data().display()),
+        &["empty"],
+    );
+    site.at
+        .fails(1, &format!("{recover}/other --data restored"), &["owner"]);
+    let (mut new, _) = restored(&site.at, &directory, "--accept-missing");
+    assert_eq!(
+        fetch(&mut new.client, "t", 0),
+        Err(ErrorCode::KafkaStorageError)
+    );
+    assert_reads(&mut new.client, "t", 1..2);
+}
+
+#[test]
+fn a_secured_cluster_comes_back_secured_with_its_users_and_acls() {
+    let (at, directory) = (Terminal::without_broker(), Directory::new());
+    let serve = |more: &str| {
+        format!(
+            "--listen 127.0.0.1:0 --set {} --set remote.copy.interval.ms=200 {more}",
+            directory.setting()
+        )
+    };
+    let node = Served::start(&at, &serve("--secure --data data"));
+    let admin = "--profile ./.config/klamm/secure.toml";
+    at.file("pw", "the password of bob");
+    at.ok(&format!("topic create salaries {admin}"));
+    at.ok(&format!("topic create news {admin}"));
+    at.ok_with("hello\n", &format!("produce news {admin}"));
+    at.ok(&format!("user create bob --new-password-file pw {admin}"));
+    at.ok(&format!("acl allow bob read news {admin}"));
+    at.ok(&format!("cluster token --to secret {admin}"));
+    let has_all = |it: &Value| it["acls"] != 0 && it["topics"][0]["bytes"] != 0;
+    assert_eq!(await_snapshot(&at, &directory, has_all)["is_secured"], true);
+    node.stop();
+    let secret = fs::read_to_string(at.dir().join("secret")).unwrap();
+    for object in files(&directory.root()) {
+        let text = String::from_utf8_lossy(&fs::read(object).unwrap()).into_owned();
+        assert!(!text.contains(secret.trim()) && !text.contains("password of bob"));
+    }
+
+    at.ok(&format!(
+        "cluster recover --from-bucket {} --data restored",
+        directory.url()
+    ));
+    Served::refused(&at, &serve("--data restored"), &["more open"]);
+    let node = Served::start(&at, &serve("--data restored --secure --secret-file secret"));
+    let bob = format!(
+        "-b {} --user bob --password-file pw --ca data/security/ca.pem",
+        node.address()
+    );
+    assert_eq!(
+        at.ok(&format!("consume news --from-beginning -e {bob}")),
+        "hello\n"
+    );
+    at.fails(
+        1,
+        &format!("consume salaries --from-beginning -e {bob}"),
+        &["salaries"],
+    );
+    at.ok(&format!(
+        "topic describe salaries {admin} -b {}",
+        node.address()
+    ));
+}

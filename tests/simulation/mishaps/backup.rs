@@ -1,0 +1,218 @@
+//! What an operator does with the backup: restores it, and looks into the bucket.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use super::bucket::Bucket;
+use super::clients::admin;
+use super::clients::client::{COMMITTED, Recorder, batches, records_of};
+use super::clients::groups::GROUP;
+use super::clients::transactions;
+use super::cluster::Cluster;
+use super::commands::succeeds;
+use super::history::{Event, Rehearsal};
+use super::inspection::{self, Topics};
+use super::machine::data_dirs;
+use super::plan::{Plan, Side, Topic};
+use klamm_base::disk::simulated::SimulatedDisk;
+use klamm_base::ids::BrokerId;
+use klamm_base::time::Clock;
+use klamm_tier::format::manifest::Manifest;
+use klamm_tier::format::names::{Folder, Kind, Object};
+use klamm_tier::restore::{self, Target, Wish};
+use klamm_tier::store::Objects;
+
+fn objects_of(bucket: &Bucket) -> Objects {
+    let store = bucket.read_only("the restore").store(|| None);
+    Objects::new(store, Arc::default())
+}
+
+/// What `--dry-run` finds, if the backup has all topics and objects.
+async fn dry_run(cluster: &Cluster) -> Result<restore::Plan, String> {
+    let planning = restore::plan(objects_of(&cluster.bucket), Wish::default(), Arc::new(drop));
+    let plan = planning.await.map_err(|error| error.to_string())?;
+    if let Some(missing) = plan.partitions.iter().find_map(|it| it.missing.first()) {
+        return Err(format!("{missing} is missing"));
+    }
+    let known = admin::assignment(&cluster.operator.wire.view.metadata.borrow());
+    let is_absent = |(topic, _): &&(String, i32)| plan.snapshot.image.topic(topic).is_none();
+    match known.keys().find(is_absent) {
+        Some((topic, _)) => Err(format!("the snapshot lacks {topic}")),
+        None => Ok(plan),
+    }
+}
+
+/// The disk of node 1 after `klamm cluster recover --from-bucket`. The command itself would use the real disk.
+async fn restored_disk(cluster: &Cluster) -> Result<SimulatedDisk, String> {
+    let (plan, disk) = (dry_run(cluster).await?, SimulatedDisk::default());
+    disk.set_now(Clock::system().wall_ms());
+    let target = Target {
+        disk: Arc::new(disk.clone()),
+        dir: data_dirs()[0].as_path().into(),
+        node_id: 1,
+        now: Clock::system().wall_ms(),
+    };
+    let objects = objects_of(&cluster.bucket);
+    let written = restore::write(objects, Arc::new(plan), target, Arc::new(drop)).await;
+    written.map(|_| disk).map_err(|error| error.to_string())
+}
+
+async fn await_backup(cluster: &Cluster) -> Result<(), String> {
+    let has_all = async || dry_run(cluster).await.map(drop);
+    let patience = &cluster.patience;
+    patience.until("the backup has all topics", has_all).await
+}
+
+/// Starts the backup as a new cluster beside the original, and reads it.
+pub async fn rehearse(original: &Cluster) -> Result<(), String> {
+    let (begun, patience) = (original.operator.recorder.now(), original.patience.clone());
+    // The original may delete what a slow restore still needs.
+    let restoring = async || restored_disk(original).await;
+    let disk = patience.until("the backup is restored", restoring).await?;
+    let plan = Plan {
+        nodes: 1,
+        replicas: 1,
+        ..original.plan.clone()
+    };
+    let recorder = Rc::new(Recorder::since(std::time::Instant::now()));
+    let settings = original.settings.clone();
+    let mut copy = Cluster::new(plan, Side::Target, settings, patience.clone(), &recorder);
+    copy.bucket = original.bucket.read_only("a cluster made from the backup");
+    copy.machines[0].disk = disk;
+    copy.start_all().await?;
+    let mut topics = original.plan.topics();
+    // The original goes on deleting its objects.
+    topics.retain(|topic| *topic != Topic::Trimmed);
+    let (client, mut readings) = (&mut copy.operator, Vec::new());
+    for partition in topics.into_iter().flat_map(Topic::partitions) {
+        let read = async || {
+            let reading = inspection::read(client, 1, partition, Topics::Ordinary).await;
+            client.refreshing(reading).await
+        };
+        readings.push(patience.until(format!("{partition} is read"), read).await?);
+    }
+    let committed = readings.iter().find(|it| it.partition == COMMITTED);
+    let end = committed.expect("every plan has it").end;
+    for group in [GROUP]
+        .into_iter()
+        .chain(transactions::VERSIONS.map(transactions::id_of))
+    {
+        let look_up = async || {
+            let offset = client.committed_offset(group).await;
+            client.refreshing(offset).await
+        };
+        let offset = patience.until("the offset is read", look_up).await?;
+        if offset > end {
+            return Err(format!(
+                "{group} has the offset {offset}, above the end {end}"
+            ));
+        }
+    }
+    copy.machines[0].kill();
+    let rehearsal = Rehearsal { begun, readings };
+    original
+        .operator
+        .recorder
+        .history()
+        .rehearsals
+        .push(rehearsal);
+    Ok(())
+}
+
+/// Loses all machines, and takes the steps of the manual with new ones.
+pub async fn replace_cluster(cluster: &mut Cluster) -> Result<(), String> {
+    await_backup(cluster).await?;
+    for machine in &mut cluster.machines {
+        machine.kill();
+        *machine = machine.replacement();
+    }
+    cluster.record(Event::Restored);
+    cluster.machines[0].disk = restored_disk(cluster).await?;
+    (cluster.machines[0].joins, cluster.plan.first_was_alone) = (false, true);
+    cluster.start_all().await?;
+    let patience = cluster.patience.clone();
+    let line = format!(
+        "klamm cluster bucket --take-over --yes {}",
+        cluster.options()
+    );
+    let take_over = async || succeeds(line.clone()).await;
+    patience
+        .until("the bucket is taken over", take_over)
+        .await?;
+    let Cluster { plan, operator, .. } = cluster;
+    for is_internal in [false, true] {
+        let replicas: Vec<BrokerId> = (1..=plan.replicas_of(is_internal) as BrokerId).collect();
+        let raise = async || {
+            let mut metadata = operator.wire.metadata(operator.wire.view.any()).await?;
+            metadata.topics.retain(|it| it.is_internal == is_internal);
+            admin::reassign(operator, &metadata, |_| replicas.clone()).await
+        };
+        patience.until("the replicas are raised", raise).await?;
+    }
+    Ok(())
+}
+
+/// After the inspection. All records must get a backup, and all garbage must go.
+pub async fn inspect_bucket(cluster: &Cluster) -> Result<(), String> {
+    let is_tidy = async || check_tidy(cluster, &dry_run(cluster).await?);
+    let patience = &cluster.patience;
+    patience.until("the bucket is tidy", is_tidy).await?;
+    let plan = dry_run(cluster).await?;
+    let is_written = |name: &str| cluster.plan.topics().iter().any(|it| it.name() == name);
+    let partitions = plan
+        .partitions
+        .iter()
+        .filter(|it| is_written(&it.name.topic));
+    let folders: Vec<String> = partitions.map(|it| format!("{}/", it.folder)).collect();
+    let mut history = cluster.operator.recorder.history();
+    let found = history.in_bucket.insert(BTreeSet::new());
+    for (name, bytes) in cluster.bucket.objects() {
+        if name.ends_with(".log") && folders.iter().any(|folder| name.starts_with(folder)) {
+            let batches = batches(&bytes).map_err(|failure| format!("{name}: {failure}"))?;
+            let data = batches.iter().filter(|batch| !batch.header.is_control());
+            found.extend(data.flat_map(records_of).map(|(_, id)| id));
+        }
+    }
+    Ok(())
+}
+
+fn check_tidy(cluster: &Cluster, plan: &restore::Plan) -> Result<(), String> {
+    let (objects, history) = (
+        cluster.bucket.objects(),
+        cluster.operator.recorder.history(),
+    );
+    for partition in &plan.partitions {
+        let (Folder { topic_id, .. }, name) = (partition.folder, &partition.name);
+        let is_own = |topic: Topic, index| *topic.name() == *name.topic && index == name.partition;
+        let mut readings = history.readings.iter();
+        let reading = readings.rfind(|it| is_own(it.partition.0, it.partition.1));
+        if let Some(reading) = reading.filter(|it| it.start < it.end && partition.end < it.end) {
+            return Err(format!(
+                "{name} is uploaded to {}, of {}",
+                partition.end, reading.end
+            ));
+        }
+        let topic = plan.snapshot.image.topic_by_id(topic_id);
+        let registration = topic.and_then(|it| it.partition(name.partition));
+        let uploads = registration.expect("it is planned").uploads();
+        let uploads = uploads.map(|it| (**it).clone()).unwrap_or_default();
+        let mut named = BTreeSet::new();
+        if let Some(summary) = &uploads.manifest {
+            let object = Object::new(summary.name, Kind::Manifest);
+            let bytes = objects.get(&partition.folder.path(object));
+            let bytes = bytes.ok_or(format!("{name} has no manifest"))?;
+            let manifest = Manifest::decode(bytes).map_err(|error| format!("{name}: {error}"))?;
+            named.extend(manifest.entries.iter().flat_map(|entry| entry.objects()));
+            named.insert(object);
+        }
+        let folder = format!("{}/", partition.folder);
+        for own in objects.keys().filter_map(|path| path.strip_prefix(&folder)) {
+            let object = Object::parse(own).expect("klamm has named it");
+            if !named.contains(&object) && object.upload.sequence >= uploads.hold.below_sequence {
+                return Err(format!("no manifest of {name} names {own}"));
+            }
+        }
+    }
+    Ok(())
+}
