@@ -253,6 +253,11 @@ fn commands_of_clusters_work() {
 }
 
 #[test]
+fn commands_of_the_backup_work() {
+    read_with_own_nodes("docs/backup.md");
+}
+
+#[test]
 fn commands_of_security_work() {
     read_with_own_nodes("docs/security.md");
 }
@@ -318,6 +323,7 @@ fn other_documents_have_no_untested_commands() {
         "README.md",
         "docs/quickstart.md",
         "docs/applications.md",
+        "docs/backup.md",
         "docs/cluster.md",
         "docs/events.md",
         "docs/from-kafka.md",

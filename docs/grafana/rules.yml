@@ -193,3 +193,19 @@ groups:
         annotations:
           summary: "the source of link {{ $labels.link }} got {{ $value }} records after the promotion"
           description: A producer still writes to the source. This cluster lacks these records.
+
+      - alert: KlammBackupLate
+        expr: klamm_backup_age_seconds > 2 * klamm_backup_interval_seconds + 60
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "records on {{ $labels.instance }} have had no backup for {{ $value | humanizeDuration }}"
+          description: A restore would lose them, and tiered topics fill the disks. klamm cluster status says why.
+
+      - alert: KlammBucketObjectLost
+        expr: klamm_bucket_bad_objects > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} finds {{ $value }} objects of the bucket missing or damaged"
+          description: Consumers wait at their records. klamm cluster status names the objects.

@@ -77,6 +77,9 @@ tests:
       - { series: 'klamm_link_offsets_age_seconds{job="klamm",instance="a",link="old"}', values: '900x120' }
       - { series: 'klamm_link_paused{job="klamm",instance="a",link="old"}', values: '1x120' }
       - { series: 'klamm_link_late_records{job="klamm",instance="a",link="old"}', values: '5x120' }
+      - { series: 'klamm_backup_age_seconds{job="klamm",instance="a"}', values: '9000x120' }
+      - { series: 'klamm_backup_interval_seconds{job="klamm",instance="a"}', values: '3600x120' }
+      - { series: 'klamm_bucket_bad_objects{job="klamm",instance="a"}', values: '1x120' }
     promql_expr_test:
       - expr: sort_desc(count by (alertname) (ALERTS{alertstate="firing"}))
         eval_time: 2h
@@ -105,3 +108,5 @@ tests:
           - { labels: '{alertname="KlammLinkBehind"}', value: 1 }
           - { labels: '{alertname="KlammLinkPaused"}', value: 1 }
           - { labels: '{alertname="KlammLinkLateRecords"}', value: 1 }
+          - { labels: '{alertname="KlammBackupLate"}', value: 1 }
+          - { labels: '{alertname="KlammBucketObjectLost"}', value: 1 }
