@@ -301,7 +301,11 @@ fn exported_metrics_are_the_documented_ones() {
     // All tests share this process, so its log stays silent and does not take over their panics.
     let logging = Logging::start("fatal".parse().unwrap(), LogFormat::Human).unwrap();
     drop(std::panic::take_hook());
-    let node = TestNode::start_logged(&["http.listener=127.0.0.1:0"], Some(logging));
+    let settings = [
+        "http.listener=127.0.0.1:0",
+        "remote.log.storage.url=file://{data}/bucket",
+    ];
+    let node = TestNode::start_logged(&settings, Some(logging));
     use_broker(&node);
     use_share_group(&node);
     subscribe_and_push(&node);
@@ -313,10 +317,14 @@ fn exported_metrics_are_the_documented_ones() {
     );
     crate::cli::terminal::Terminal::at(&node).ok(&create);
     let exported: BTreeSet<String> =
-        crate::support::share::eventually("the lag of the link", || {
+        crate::support::share::eventually("the link and the bucket", || {
             let families = Scrape::of(&node).families;
-            families
-                .contains_key("klamm_link_lag_records")
+            let late = [
+                "klamm_link_lag_records",
+                "kafka_server_brokertopicmetrics_remotelogsizebytes",
+            ];
+            late.iter()
+                .all(|name| families.contains_key(*name))
                 .then(|| families.into_keys().collect())
         });
     let documented = documented();

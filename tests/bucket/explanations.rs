@@ -128,7 +128,7 @@ fn the_age_of_the_oldest_record_without_a_backup_is_shown_everywhere() {
             .get("/console/api/status")
             .ok();
         assert!(
-            overview["backup"]["age_seconds"].as_f64() > Some(0.5),
+            overview["status"]["backup"]["age_seconds"].as_f64() > Some(0.5),
             "{overview}"
         );
         site.await_status("mount");

@@ -50,7 +50,7 @@ fn the_advised_command_gives_up_lost_records() {
     site.restart();
     let advice = "topic delete-records t:0 --offset 1";
     site.await_status(advice);
-    site.at.ok(&format!("{advice} --yes"));
+    site.at.ok(advice);
     site.await_status("everything works");
     assert_reads(&mut site.client, "t", 1..2);
 }
@@ -95,7 +95,7 @@ fn the_dump_reads_a_part() {
     let part = directory.objects(".log").remove(1);
     assert!(
         site.at
-            .ok(&format!("dump {} --records", part.display()))
+            .ok(&format!("dump {} --print-data-log", part.display()))
             .contains("record 1 ")
     );
 }

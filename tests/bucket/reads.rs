@@ -242,7 +242,7 @@ fn share_groups_the_rest_proxy_and_the_console_begin_with_the_first_record() {
     let http = Http::to(site.node.address());
     let binary = http.with("Accept", "application/vnd.kafka.binary.v2+json");
     let read = binary
-        .get("/topics/t/partitions/0/messages?offset=0&count=6")
+        .get("/topics/t/partitions/0/records?offset=0&count=6")
         .ok();
     let offsets: Vec<_> = read
         .as_array()

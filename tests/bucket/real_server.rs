@@ -108,9 +108,9 @@ fn uploads_reads_and_the_restore_after_the_loss_of_all_nodes() {
     let mut cluster = Cluster::start(3, &all);
     let at = Terminal::of(cluster.bootstrap());
     at.ok(&format!(
-        "topic create t --replicas 3 {TIERED} --config segment.bytes=30000000"
+        "topic create t --replication-factor 3 {TIERED} --config segment.bytes=30000000"
     ));
-    at.ok("topic create table --replicas 3 --config cleanup.policy=compact");
+    at.ok("topic create table --replication-factor 3 --config cleanup.policy=compact");
     at.ok_with("a:1\n", "produce table --key-separator :");
     let first = cluster.leader("t", 0);
     write(&mut cluster.connect(first), "t", 0..1200);

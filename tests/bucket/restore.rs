@@ -200,6 +200,21 @@ fn a_secured_cluster_comes_back_secured_with_its_users_and_acls() {
         &format!("consume salaries --from-beginning -e {bob}"),
         &["salaries"],
     );
+    at.fails(1, &format!("cluster bucket {bob}"), &["not authorized"]);
+    at.ok(&format!(
+        "acl allow bob describe --cluster {admin} -b {}",
+        node.address()
+    ));
+    let shown = at.run(&format!("cluster bucket {bob}")).stdout;
+    assert!(
+        shown.contains("news") && !shown.contains("salaries"),
+        "{shown}"
+    );
+    at.fails(
+        1,
+        &format!("cluster bucket --take-over --yes {bob}"),
+        &["not authorized"],
+    );
     at.ok(&format!(
         "topic describe salaries {admin} -b {}",
         node.address()

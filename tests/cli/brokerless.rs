@@ -72,6 +72,7 @@ fn config_keys_needs_no_broker() {
         [
             "log.retention.ms",
             "log.cleaner.delete.retention.ms",
+            "log.local.retention.ms",
             "delete.retention.ms",
             "local.retention.ms",
             "retention.ms"

@@ -63,7 +63,10 @@ fn the_encoding_stays() {
     let (manifest, index) = (manifest(&[0, 10]), index());
     assert_eq!(
         [hex(&manifest.encode()), hex(&index.encode())],
-        ["MANIFEST", "INDEX"]
+        [
+            "4b4c4d46000014010000000102040000000000000abc0014010a001400bc3c944d",
+            "4b4c49580002040000000000000abc0014010a001400020a0000050a00000007140005051400000007010608186ee91afe"
+        ]
     );
     assert_eq!(Manifest::decode(&manifest.encode()), Ok(manifest));
     assert_eq!(Index::decode(&index.encode()), Ok(index));

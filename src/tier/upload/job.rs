@@ -51,13 +51,22 @@ pub enum JobError {
     #[error(transparent)]
     Store(#[from] StoreError),
     #[error("its log cannot be read: {0}")]
-    Log(#[from] ErrorCode),
+    Log(ErrorCode),
     #[error("its manifest is missing or damaged, and cannot be made again")]
     ManifestLost,
     #[error("the controller has not accepted it")]
     NotCommitted,
     #[error("its log has changed meanwhile")]
     Changed,
+}
+
+impl From<ErrorCode> for JobError {
+    fn from(code: ErrorCode) -> Self {
+        match code {
+            ErrorCode::OffsetOutOfRange | ErrorCode::NotLeaderOrFollower => Self::Changed,
+            code => Self::Log(code),
+        }
+    }
 }
 
 /// The next commit.

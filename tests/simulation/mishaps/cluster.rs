@@ -42,7 +42,7 @@ const SMALL_WINDOWS: [&str; 2] = [
 ];
 const UPLOADS: [&str; 5] = [
     "remote.log.storage.url=s3://in-memory",
-    "remote.copy.interval.ms=300",
+    "remote.copy.interval.ms=500",
     "remote.log.delete.delay.ms=1000",
     "log.segment.delete.delay.ms=300",
     "log.retention.check.interval.ms=300",
