@@ -211,7 +211,9 @@ fn refusal_tip(code: ErrorCode) -> Option<&'static str> {
         LeaderNotAvailable => {
             "'klamm topic describe' shows which replicas are offline; the log of their broker says why"
         }
-        KafkaStorageError => "'klamm cluster log-dirs' shows the state of the disks",
+        KafkaStorageError => {
+            "'klamm cluster status' names the cause, and 'klamm cluster log-dirs' shows the state of the disks"
+        }
         GroupIdNotFound => "'klamm group list' shows all groups",
         ThrottlingQuotaExceeded => "try again later; 'klamm quota list' shows the quotas",
         NonEmptyGroup => {

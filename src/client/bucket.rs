@@ -13,6 +13,8 @@ use klamm_protocol::bucket::{DescribeBucketRequest, DescribeBucketResponse, Take
 use klamm_protocol::peer::VERSION;
 
 const SUBJECT: &str = "the bucket of the cluster";
+/// Of the errors of a take-over, which needs another right than the description.
+pub const OWNER_SUBJECT: &str = "the owner of the bucket";
 
 #[derive(Clone, Debug, Serialize)]
 pub struct Backup {
@@ -146,7 +148,8 @@ impl Client {
             .send_version(&TakeBucketRequest {}, VERSION)
             .await?;
         let message = Some(&*response.error_message).filter(|it| !it.is_empty());
-        let refused = |code: ErrorCode| Err(ClientError::refused_with(SUBJECT, code, message));
+        let refused =
+            |code: ErrorCode| Err(ClientError::refused_with(OWNER_SUBJECT, code, message));
         response.error_code.err().map_or(Ok(()), refused)
     }
 }

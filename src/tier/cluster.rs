@@ -77,14 +77,19 @@ impl Tier {
             .filter_map(|it| SnapshotName::parse(&it.name))
             .collect();
         names.sort_unstable();
+        let image = self.image_with_own_defaults();
+        let Some(token) = image.own_claim().map(|claim| claim.token) else {
+            return Ok(());
+        };
         let name = SnapshotName {
             number: names.last().map_or(1, |last| last.number + 1),
             time: self.broker.record_time(),
+            token,
         };
         let snapshot = Snapshot {
             complete_ms,
             protection: Protection::of(&self.broker.effective.settings()),
-            image: self.image_with_own_defaults(),
+            image,
         };
         let offset = snapshot.image.offset();
         self.put(name.path(), blocking(move || snapshot.encode()).await)
@@ -96,10 +101,11 @@ impl Tier {
             generation,
         });
         names.push(name);
-        // A snapshot describes the cluster until the next one.
+        // A snapshot describes the cluster until the next one. The last one of a former owner stays, because
+        // this cluster may have been restored without some of its topics.
         let replaced = names
             .windows(2)
-            .filter(|pair| self.is_past_delay(pair[1].time));
+            .filter(|pair| pair[0].token == pair[1].token && self.is_past_delay(pair[1].time));
         let unfinished = listed
             .iter()
             .filter_map(|it| SnapshotName::parse(it.name.strip_suffix(UNFINISHED)?));

@@ -74,9 +74,17 @@ impl Tier {
             .as_ref()
             .map(|url| format!(" to {url}"))
             .unwrap_or_default();
+        let led = self.uploader.led.lock();
+        let released = led
+            .values()
+            .filter(|led| self.url.is_none() && led.state.has_released);
+        let topic = released.map(|led| &led.partition.name().topic).min();
+        let unreadable = topic
+            .map(|topic| format!(" The older records of {topic} are only in the bucket."))
+            .unwrap_or_default();
         is_needed.then(|| Concern {
             problem: format!(
-                "Node {} uploads nothing{at}: {}.",
+                "Node {} uploads nothing{at}: {}.{unreadable}",
                 self.broker.id, obstacle.problem
             ),
             advice: obstacle.advice,

@@ -96,7 +96,7 @@ impl Tier {
         let topics = sums(topics.collect());
         let uploaded = led.values().filter(|led| led.state.config.is_uploaded());
         let problem = match &ownership.standing {
-            Standing::Waiting => Some("the cluster has not claimed the bucket yet".into()),
+            Standing::Waiting => Some("the cluster has not claimed the bucket yet, which needs this version of klamm on all nodes".into()),
             _ => ownership.obstacle().map(|obstacle| obstacle.problem),
         };
         DescribeBucketResponse {

@@ -38,7 +38,9 @@ pub enum Standing {
     Owner,
     /// The cluster has claimed a bucket, and this one has no owner.
     Unmarked,
-    /// Another cluster or another claim owns it.
+    /// The cluster has taken another bucket over since it has claimed this one.
+    Former,
+    /// Another cluster owns it.
     Foreign,
     /// The node has no URL.
     Unset,
@@ -63,11 +65,15 @@ impl Ownership {
             Standing::Waiting | Standing::Owner => return None,
             Standing::Unset => (
                 format!("the cluster has a bucket, but this node has no {URL}"),
-                format!("Restart it with the URL of the other nodes. To do without a backup, run `klamm config alter --broker-defaults --add-config {ENABLE_BY_DEFAULT}=false`."),
+                format!("Restart it with the URL of the other nodes. To do without a bucket, run `klamm config alter --broker-defaults --add-config {ENABLE_BY_DEFAULT}=false`, and give up the uploads of each tiered topic with remote.storage.enable=false and remote.log.delete.on.disable=true."),
             ),
             Standing::Unmarked => (
                 "this is not the bucket that the cluster has used, or it has been emptied".into(),
-                format!("Correct {URL}, or mount its file system. To begin a new backup at this URL, run {TAKE_OVER}."),
+                format!("Correct {URL}, or mount its file system. To begin a new backup at this URL, run {TAKE_OVER}; records that are only in the former bucket are then missing."),
+            ),
+            Standing::Former => (
+                "the cluster has used this bucket before, but has taken another one over".into(),
+                format!("Correct {URL}. To return to this bucket, run {TAKE_OVER}."),
             ),
             Standing::Foreign => {
                 let ids: Vec<&str> = self.owners.iter().map(|it| &*it.cluster_id).collect();
@@ -96,6 +102,7 @@ fn judge(image: &MetadataImage, owners: &[Claim]) -> Standing {
         (None, [only]) if is_own(only) => Standing::Waiting,
         (Some(_), []) => Standing::Unmarked,
         (Some(claim), [only]) if **claim == *only && is_own(only) => Standing::Owner,
+        (Some(_), [only]) if is_own(only) => Standing::Former,
         _ => Standing::Foreign,
     }
 }

@@ -267,3 +267,38 @@ fn readers_of_different_offsets_share_the_smallest_cache() {
         }
     });
 }
+
+#[test]
+fn batches_that_are_larger_than_the_cache_are_read_one_after_the_other() {
+    let settings = [
+        "remote.log.cache.bytes=4194304",
+        "message.max.bytes=9000000",
+    ];
+    let (mut site, mock) = Site::with_mock(&settings);
+    let mut request = fetch_request("a", 0, 0, 1 << 20)
+        .with_max_wait_ms(500)
+        .with_min_bytes(1);
+    request
+        .topics
+        .extend(fetch_request("b", 0, 0, 1 << 20).topics);
+    for topic in ["a", "b"] {
+        site.at.ok(&format!(
+            "topic create {topic} {TIERED} --config segment.bytes=9000000"
+        ));
+        let mut batch = BatchBuilder::new(Codec::None);
+        batch.push_plain(Clock::system().wall_ms(), None, Some(&vec![0; 5 << 20]));
+        site.client
+            .try_produce(topic, 0, -1, batch.build())
+            .unwrap();
+        site.await_offset(topic, EARLIEST_LOCAL, 1);
+    }
+    eventually("both batches", || {
+        let responses = site.client.call(12, &request).responses;
+        let mut served = responses
+            .iter()
+            .map(|it| !it.partitions[0].records.as_ref().unwrap().is_empty());
+        request.topics.retain(|_| !served.next().unwrap());
+        request.topics.is_empty().then_some(())
+    });
+    assert_eq!(mock.gets(".log"), 2);
+}

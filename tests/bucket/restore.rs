@@ -5,7 +5,7 @@ use serde_json::json;
 use super::*;
 use crate::cli::served::Served;
 use crate::http::client::Http;
-use crate::transactions::by_hand::patiently;
+use crate::transactions::by_hand::{Speaks, Txn, patiently};
 
 /// Returns the report of the first dry run that satisfies `is_there`.
 fn await_snapshot(
@@ -219,4 +219,88 @@ fn a_secured_cluster_comes_back_secured_with_its_users_and_acls() {
         "topic describe salaries {admin} -b {}",
         node.address()
     ));
+}
+
+#[test]
+fn topics_that_a_restore_leaves_out_can_be_restored_after_the_take_over() {
+    let (mut site, directory) = Site::with_directory(&["log.retention.hours=9"]);
+    site.tiered("first", &[1]);
+    site.tiered("later", &[2]);
+    await_snapshot(&site.at, &directory, |it| has_topic(it, "later"));
+    site.node.kill();
+    let (mut new, report) = restored(&site.at, &directory, "--topics first");
+    assert!(
+        report["node_settings"]
+            .to_string()
+            .contains("log.retention.hours=9"),
+        "{report}"
+    );
+    new.at
+        .ok("config alter --broker-defaults --add-config remote.log.delete.delay.ms=0");
+    new.at.ok("cluster bucket --take-over --yes");
+    write(&mut new.client, "first", 1..2);
+    await_snapshot(&site.at, &directory, |it| !has_topic(it, "later"));
+    eventually("fewer snapshots", || {
+        (files(&directory.root().join("cluster")).len() == 2).then_some(())
+    });
+    let refused = new.at.run(&format!(
+        "cluster recover --from-bucket {} --dry-run --topics later",
+        directory.url()
+    ));
+    let (_, time) = refused.stderr.split_once("former owner, add ").unwrap();
+    let (mut third, _) = restored(
+        &new.at,
+        &directory,
+        &format!("--topics later {}", time.trim()),
+    );
+    assert_reads(&mut third.client, "later", 0..2);
+}
+
+#[test]
+fn a_link_from_the_restored_node_gets_the_outcomes_of_the_last_transactions() {
+    let (mut site, directory) = Site::with_directory(&[]);
+    site.at.ok("topic create t");
+    let [mut committed, mut aborted, mut between, mut open] =
+        ["a", "b", "c", "d"].map(|id| Txn::init(&mut site.client, id, Speaks::V2));
+    committed
+        .send(&mut site.client, "t", 0, "committed")
+        .unwrap();
+    aborted.send(&mut site.client, "t", 0, "aborted").unwrap();
+    between.send(&mut site.client, "t", 0, "later").unwrap();
+    open.send(&mut site.client, "t", 0, "open").unwrap();
+    committed.end(&mut site.client, true);
+    aborted.end(&mut site.client, false);
+    site.await_offset("t", LAST_UPLOADED, 1);
+    between.end(&mut site.client, true);
+    site.await_offset("t", LAST_UPLOADED, 2);
+    await_snapshot(&site.at, &directory, |it| has_topic(it, "t"));
+    let (new, _) = restored(&site.at, &directory, "--topics t");
+    let target = Site::of(Site::launch(&[], &[]).start());
+    target.at.ok(&format!(
+        "link create rescue --from {} --topics t",
+        new.node.address()
+    ));
+    eventually("the promotion", || {
+        (target.at.run("link promote rescue --quiet-for 0").code == Some(0)).then_some(())
+    });
+    for at in [&new.at, &target.at] {
+        let read = at.ok("consume t --from-beginning -e --isolation-level read_committed");
+        assert_eq!(read, "committed\nlater\n");
+    }
+}
+
+#[test]
+fn a_topic_whose_uploads_were_off_is_not_called_complete() {
+    let (mut site, directory) = Site::with_directory(&[]);
+    site.tiered("t", &[1]);
+    site.at
+        .ok("topic alter t --config remote.log.copy.disable=true --config local.retention.ms=-2");
+    await_snapshot(&site.at, &directory, |it| {
+        it["topics"][0]["is_uploaded"] == false
+    });
+    let text = site.at.ok(&format!(
+        "cluster recover --from-bucket {} --dry-run",
+        directory.url()
+    ));
+    assert!(text.contains("except t, whose uploads were off"), "{text}");
 }

@@ -174,3 +174,19 @@ fn the_backup_of_a_compacted_topic_does_not_grow_for_ever() {
         (bytes_of(&directory.objects(".log")) < 6 << 20).then_some(())
     });
 }
+
+#[test]
+fn the_advice_of_the_status_lets_a_cluster_do_without_its_bucket() {
+    let (mut site, _directory) = Site::with_directory(&[]);
+    site.tiered("t", &[3]);
+    site.node.stop();
+    let mut new = Site::of(Site::launch(&[], &[]).data(site.node.data()).start());
+    write(&mut new.client, "t", 3..5);
+    new.at
+        .ok("config alter --broker-defaults --add-config log.remote.storage.enable=false");
+    new.await_status("older records of t are only in the bucket");
+    new.at.ok("topic alter t --config remote.storage.enable=false --config remote.log.delete.on.disable=true");
+    new.await_offset("t", EARLIEST, 3);
+    new.await_status("everything works");
+    assert_reads(&mut new.client, "t", 3..5);
+}

@@ -47,6 +47,8 @@ pub struct Difference {
     pub agreed: String,
     /// The nodes that have the agreed value, or the parts of it.
     pub nodes: Vec<BrokerId>,
+    /// All of them are gone. Other nodes may have their ids.
+    pub are_gone: bool,
     /// The nodes that have a dynamic value of their own.
     pub dynamic_on: Vec<BrokerId>,
 }
@@ -257,6 +259,7 @@ impl Settings {
                 key: family.name(),
                 own: own.value.clone(),
                 agreed: agreed.value.clone(),
+                are_gone: nodes(&|it| it.value != own.value && !it.is_gone).is_empty(),
                 nodes: sources,
                 dynamic_on: nodes(&|it| it.source == Source::DynamicBroker),
             });
@@ -378,6 +381,7 @@ mod tests {
             own: "604800000".into(),
             agreed: "-1".into(),
             nodes: vec![0],
+            are_gone: false,
             dynamic_on: vec![],
         };
         assert_eq!(

@@ -8,6 +8,7 @@ pub use super::def::topic::{
 use super::mirror::{Mirror, MirrorState};
 use super::replicas::{MIN_INSYNC_REPLICAS, MinIsr};
 use super::settings::{Overrides, Settings};
+use super::uploads;
 
 impl TopicConfig {
     /// The configuration of a topic with `overrides`, on a broker with these settings.
@@ -19,6 +20,10 @@ impl TopicConfig {
         if settings.derives_min_isr() && !overrides.contains_key(MIN_INSYNC_REPLICAS) {
             config.min_insync_replicas = MinIsr::Derived;
         }
+        // A default must not delete the uploads of all topics that inherit it.
+        config.drops_uploads = config.deletes_on_disable
+            && !config.has_remote_storage
+            && overrides.contains_key(uploads::ENABLE);
         config.has_remote_storage &= settings.has_bucket;
         config
     }

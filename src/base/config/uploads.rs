@@ -6,7 +6,7 @@ use super::def::bucket::{ENABLE_BY_DEFAULT, URL};
 use super::settings::{Agreed, Overrides, Settings, Source};
 use super::topic::TopicConfig;
 
-const ENABLE: &str = "remote.storage.enable";
+pub(super) const ENABLE: &str = "remote.storage.enable";
 const LOCAL_MS: &str = "local.retention.ms";
 const LOCAL_BYTES: &str = "local.retention.bytes";
 /// The value of a local retention that equals the total one.
@@ -41,11 +41,6 @@ impl TopicConfig {
     /// Whether uploaded records leave the disks before they expire.
     pub fn is_tiered(&self) -> bool {
         self.is_uploaded() && !self.cleanup_compact && self.has_shorter_local_retention()
-    }
-
-    /// Whether the user has asked to delete the uploads.
-    pub fn drops_uploads(&self) -> bool {
-        !self.has_remote_storage && self.deletes_on_disable
     }
 
     fn has_shorter_local_retention(&self) -> bool {
@@ -154,6 +149,16 @@ mod tests {
         assert!(is_uploaded(&claimed(&[]), &[]));
         assert!(!is_uploaded(&claimed(&[]), &[(ENABLE, "false")]));
         assert!(!is_uploaded(&claimed(&[(ENABLE_BY_DEFAULT, "false")]), &[]));
+    }
+
+    #[test]
+    fn a_default_deletes_no_uploads() {
+        let (settings, deletes) = (
+            claimed(&[(ENABLE_BY_DEFAULT, "false")]),
+            ("remote.log.delete.on.disable", "true"),
+        );
+        let drops = |own: &[_]| TopicConfig::resolve(&settings, &overrides(own)).drops_uploads;
+        assert!(!drops(&[deletes]) && drops(&[deletes, (ENABLE, "false")]));
     }
 
     #[test]

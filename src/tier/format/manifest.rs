@@ -3,11 +3,15 @@
 //! Invariants: each entry begins where the previous one ends, the first one contains `start`, and the last
 //! one ends at `end`. Without entries, `start` is `end`.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use super::names::{Kind, Object};
 use super::{FormatError, frame, read_u32, unframe};
-use klamm_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset, TimestampMs};
+use klamm_base::ids::{
+    LeaderEpoch, NO_LEADER_EPOCH, Offset, ProducerEpoch, ProducerId, TimestampMs,
+};
 use klamm_base::metadata::uploads::{ManifestSummary, OldestEntry, UploadName};
 use klamm_base::metadata::{DecodeError, WireReader, WireWriter};
 
@@ -25,6 +29,14 @@ pub struct Manifest {
     pub is_compacted: bool,
     pub complete_ms: TimestampMs,
     pub entries: Vec<Entry>,
+    /// The transactions whose markers come after `end`. A restore writes them, because a link needs them.
+    pub unmarked: BTreeMap<ProducerId, Unmarked>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Unmarked {
+    pub producer_epoch: ProducerEpoch,
+    pub is_aborted: bool,
 }
 
 /// One upload. Its parts may also have batches at or after `end`, which do not count.
@@ -97,6 +109,7 @@ impl Manifest {
             is_compacted: false,
             complete_ms: 0,
             entries: Vec::new(),
+            unmarked: BTreeMap::new(),
         }
     }
 
@@ -126,6 +139,9 @@ impl Manifest {
         }
         self.start = self.start.max(offset);
         self.entries.retain(|entry| entry.end > offset);
+        if self.entries.is_empty() {
+            self.unmarked.clear();
+        }
     }
 
     /// Removes the records from `offset` on, which may be below the start.
@@ -141,6 +157,7 @@ impl Manifest {
         self.start = start.min(offset);
         (self.end, self.end_epoch, self.end_checksum) = (offset, NO_LEADER_EPOCH, 0);
         self.complete_ms = 0;
+        self.unmarked.clear();
     }
 
     pub fn summary(&self, name: UploadName) -> ManifestSummary {
@@ -186,6 +203,11 @@ impl Manifest {
             w.bool(self.is_compacted);
             w.i64(self.complete_ms);
             w.list(&self.entries, |w, entry| entry.write(w));
+            w.list(&Vec::from_iter(&self.unmarked), |w, (id, txn)| {
+                w.i64(**id);
+                w.i64(txn.producer_epoch.into());
+                w.bool(txn.is_aborted);
+            });
         })
     }
 
@@ -199,10 +221,20 @@ impl Manifest {
             is_compacted: r.bool()?,
             complete_ms: r.i64()?,
             entries: r.list(17, Entry::read)?,
+            unmarked: r.list(3, read_unmarked)?,
         };
         manifest
             .is_valid()
             .then_some(manifest)
             .ok_or(FormatError::Damaged)
     }
+}
+
+fn read_unmarked(r: &mut WireReader<'_>) -> Result<(ProducerId, Unmarked), DecodeError> {
+    let id = r.i64()?;
+    let txn = Unmarked {
+        producer_epoch: r.i64()?.try_into().map_err(|_| DecodeError::OutOfRange)?,
+        is_aborted: r.bool()?,
+    };
+    Ok((id, txn))
 }

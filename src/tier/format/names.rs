@@ -2,11 +2,13 @@
 //!
 //! ```text
 //! owner/<cluster id>.<token>
-//! cluster/<number>-<time>.snapshot
+//! cluster/<number>-<time>.<token>.snapshot
 //! <topic id>/<partition>/<sequence>-<leader epoch>-<random>.{manifest,index,0.log,1.log,…}
 //! ```
 
 use std::fmt;
+
+use uuid::Uuid;
 
 use klamm_base::ids::{TimestampMs, TopicId};
 use klamm_base::metadata::uploads::{Claim, UploadName};
@@ -44,6 +46,8 @@ pub struct SnapshotName {
     /// Orders the snapshots, whatever the clocks were.
     pub number: u64,
     pub time: TimestampMs,
+    /// Of the owner that has written it.
+    pub token: Uuid,
 }
 
 impl Folder {
@@ -103,10 +107,12 @@ impl fmt::Display for Object {
 
 impl SnapshotName {
     pub fn parse(name: &str) -> Option<Self> {
-        let (number, time) = name.strip_suffix(".snapshot")?.split_once('-')?;
+        let (order, token) = name.strip_suffix(".snapshot")?.split_once('.')?;
+        let (number, time) = order.split_once('-')?;
         let parsed = Self {
             number: number.parse().ok().filter(|it| *it < 1 << 48)?,
             time: time.parse().ok()?,
+            token: uuid64::parse(token)?,
         };
         parsed
             .path()
@@ -115,7 +121,8 @@ impl SnapshotName {
     }
 
     pub fn path(self) -> String {
-        format!("{SNAPSHOTS}/{:010}-{}.snapshot", self.number, self.time)
+        let (number, time, token) = (self.number, self.time, uuid64::to_string(self.token));
+        format!("{SNAPSHOTS}/{number:010}-{time}.{token}.snapshot")
     }
 }
 

@@ -64,7 +64,7 @@ fn the_encoding_stays() {
     assert_eq!(
         [hex(&manifest.encode()), hex(&index.encode())],
         [
-            "4b4c4d46000014010000000102040000000000000abc0014010a001400bc3c944d",
+            "4b4c4d46000014010000000102040000000000000abc0014010a00140000ac923eaa",
             "4b4c49580002040000000000000abc0014010a001400020a0000050a00000007140005051400000007010608186ee91afe"
         ]
     );
@@ -121,11 +121,15 @@ fn only_klamms_own_spelling_is_a_name() {
         assert_eq!(Object::parse(foreign), None, "{foreign}");
     }
     assert_eq!(
-        SnapshotName::parse("0000000003-17.snapshot"),
+        SnapshotName::parse("0000000003-17.AAAAAAAAAAAAAAAAAAAAAQ.snapshot"),
         Some(SnapshotName {
             number: 3,
-            time: 17
+            time: 17,
+            token: uuid::Uuid::from_u128(1)
         })
     );
-    assert_eq!(SnapshotName::parse("3-17.snapshot"), None);
+    assert_eq!(
+        SnapshotName::parse("3-17.AAAAAAAAAAAAAAAAAAAAAQ.snapshot"),
+        None
+    );
 }

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - every byte is charged from the start of its download until the last response with it is sent
-//! - the charges stay within the limit, except for one item that is larger than what is left
+//! - the memory stays within the limit, except for one batch or list that is larger than half of it
 //! - reading ahead uses at most half of the limit, so that it cannot keep other readers waiting
 //! - the spans of one upload do not overlap
 
@@ -30,6 +30,8 @@ const UNUSED_FOR: Duration = Duration::from_secs(30);
 const MAX_DOWNLOADS: usize = 256;
 /// For the entries of an item in the maps.
 const OVERHEAD: usize = 256;
+/// The queue of manifests and indexes.
+const LISTS: usize = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Key {
@@ -121,8 +123,8 @@ struct Slot {
 #[derive(Default)]
 pub struct Cache {
     slots: BTreeMap<Key, Slot>,
-    /// All slots but those that are loading, by [`Pool`].
-    by_age: [BTreeSet<(Mono, Key)>; 2],
+    /// All slots but those that are loading: the spans by [`Pool`], and then [`LISTS`].
+    by_age: [BTreeSet<(Mono, Key)>; 3],
     downloads: usize,
     memory: Arc<Memory>,
 }
@@ -241,12 +243,16 @@ impl Cache {
         signal: Option<&Arc<Signal>>,
         now: Mono,
     ) -> Option<Charge> {
-        let bytes = wish.bytes + OVERHEAD;
+        // Only one huge batch fits at a time, and it leaves room for the manifest and index of its reader.
+        let is_records = first_chunk(wish.key).is_some();
+        let bytes = wish
+            .bytes
+            .min(if is_records { limit / 2 } else { usize::MAX })
+            + OVERHEAD;
         if self.downloads >= MAX_DOWNLOADS || !self.make_room(wish.pool, bytes, limit, now) {
             register(&mut self.memory.waiting.lock(), signal);
             return None;
         }
-        let is_records = first_chunk(wish.key).is_some();
         self.memory.used[wish.pool as usize].fetch_add(bytes, Ordering::AcqRel);
         self.memory
             .records
@@ -280,27 +286,31 @@ impl Cache {
         while self.used() + bytes > limit {
             // A read needs a manifest, an index and a chunk at once, however large they are.
             if pool == Pool::Needed
-                && self.is_without_records()
+                && self.records() == 0
                 && self.downloads == 0
                 && self.slots.len() <= 2
             {
                 return true;
             }
-            // Manifests and indexes are not given up for the sake of reading ahead.
+            // Manifests and indexes are not given up in vain, or for the sake of reading ahead.
+            let helps = self.records() == 0 || self.records() + bytes <= limit;
             let age = if pool == Pool::Ahead {
                 GRACE
             } else {
                 Duration::ZERO
             };
-            if !self.evict(Pool::Ahead, now) && !self.evict_unused(Pool::Needed, age, now) {
+            let is_evicted = self.evict(Pool::Ahead, now)
+                || self.evict(Pool::Needed, now)
+                || (helps && self.evict_unused(LISTS, age, now));
+            if !is_evicted {
                 return false;
             }
         }
         true
     }
 
-    fn is_without_records(&self) -> bool {
-        self.memory.records.load(Ordering::Acquire) == 0
+    fn records(&self) -> usize {
+        self.memory.records.load(Ordering::Acquire)
     }
 
     /// Ends a download. A span may have become shorter. Returns the signals to raise.
@@ -339,16 +349,17 @@ impl Cache {
 
     /// Frees what nobody reads, and what exceeds a limit that has been lowered.
     pub fn shrink(&mut self, limit: usize, now: Mono) {
-        for pool in [Pool::Ahead, Pool::Needed] {
-            while self.evict_unused(pool, UNUSED_FOR, now)
-                || (self.used() > limit && self.evict(pool, now))
-            {}
+        for queue in 0..self.by_age.len() {
+            while self.evict_unused(queue, UNUSED_FOR, now)
+                || (self.used() > limit && self.evict_unused(queue, Duration::ZERO, now))
+            {
+            }
         }
     }
 
     fn keep(&mut self, key: Key, until: Mono) {
         if let Some(slot) = self.slots.get_mut(&key) {
-            let by_age = &mut self.by_age[slot.pool as usize];
+            let by_age = &mut self.by_age[queue_of(key, slot.pool)];
             by_age.remove(&(slot.keep_until, key));
             by_age.insert((until, key));
             slot.keep_until = until;
@@ -356,18 +367,18 @@ impl Cache {
     }
 
     fn evict(&mut self, pool: Pool, now: Mono) -> bool {
-        self.evict_unused(pool, Duration::ZERO, now)
+        self.evict_unused(pool as usize, Duration::ZERO, now)
     }
 
-    fn evict_unused(&mut self, pool: Pool, age: Duration, now: Mono) -> bool {
-        let oldest = self.by_age[pool as usize].first().copied();
+    fn evict_unused(&mut self, queue: usize, age: Duration, now: Mono) -> bool {
+        let oldest = self.by_age[queue].first().copied();
         let oldest = oldest.filter(|(keep_until, _)| *keep_until + age <= now);
         oldest.map(|(_, key)| self.remove(key)).is_some()
     }
 
     fn remove(&mut self, key: Key) {
         if let Some(slot) = self.slots.remove(&key) {
-            self.by_age[slot.pool as usize].remove(&(slot.keep_until, key));
+            self.by_age[queue_of(key, slot.pool)].remove(&(slot.keep_until, key));
         }
     }
 }
@@ -377,6 +388,10 @@ fn first_chunk(key: Key) -> Option<usize> {
         Item::Span(first) => Some(first),
         Item::Manifest | Item::Index => None,
     }
+}
+
+fn queue_of(key: Key, pool: Pool) -> usize {
+    first_chunk(key).map_or(LISTS, |_| pool as usize)
 }
 
 fn grace_of(key: Key) -> Duration {

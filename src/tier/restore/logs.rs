@@ -1,6 +1,6 @@
 //! Writes the logs of a restored node.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt::Display;
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use super::{OnProgress, Progress, RestoreError, Target};
 use crate::blocking;
 use crate::fetch::FetchError;
 use crate::format::index::{Index, count_intact};
-use crate::format::manifest::Entry;
+use crate::format::manifest::{Entry, Unmarked};
 use crate::format::names::{Folder, Kind, Object};
 use crate::store::{Objects, StoreError};
 use klamm_base::config::TopicConfig;
@@ -46,6 +46,8 @@ struct Writer {
     now: TimestampMs,
     /// The marker's offset of each producer's last aborted transaction.
     aborted_to: HashMap<ProducerId, Offset>,
+    /// The transactions in the bucket that lack their markers.
+    unmarked: BTreeMap<ProducerId, Unmarked>,
     lowering: Option<Lowering>,
 }
 
@@ -124,6 +126,10 @@ impl Logs {
             leader_epoch: planned.leader_epoch,
             now: self.target.now,
             aborted_to: HashMap::new(),
+            unmarked: (planned.manifest.iter())
+                .filter(|(_, it)| !it.is_compacted && planned.start < it.end)
+                .flat_map(|(_, it)| it.unmarked.clone())
+                .collect(),
             lowering: (*planned.name.topic == *CONSUMER_OFFSETS)
                 .then(|| Lowering::new(ends.clone())),
         };
@@ -264,25 +270,33 @@ impl Writer {
     /// Returns the number of lowered offsets.
     fn finish(&mut self, start: Offset, end: Offset) -> Result<usize, RestoreError> {
         if self.log.size() == 0 {
-            return self.start_at(end).map(|()| 0);
+            self.start_at(end)?;
         }
         // The markers of these transactions came after the last upload, and nobody else will write them.
-        let markers = self
+        let open = self
             .log
             .producers()
             .producers()
             .filter_map(|(id, producer)| {
-                let is_aborted = self.aborted_to.get(&id) > Some(&producer.txn_first_offset?);
-                let marker = EndTransactionMarker {
-                    result: if is_aborted {
-                        TransactionResult::Abort
-                    } else {
-                        TransactionResult::Commit
-                    },
-                    coordinator_epoch: producer.coordinator_epoch.max(0),
+                let txn = Unmarked {
+                    producer_epoch: producer.epoch,
+                    is_aborted: self.aborted_to.get(&id) > Some(&producer.txn_first_offset?),
                 };
-                Some(marker.batch(self.now, id, producer.epoch))
+                Some((id, txn, producer.coordinator_epoch.max(0)))
             });
+        let uploaded = self.unmarked.iter().map(|(id, txn)| (*id, *txn, 0));
+        let markers = open.chain(uploaded).map(|(id, txn, coordinator_epoch)| {
+            let result = if txn.is_aborted {
+                TransactionResult::Abort
+            } else {
+                TransactionResult::Commit
+            };
+            EndTransactionMarker {
+                result,
+                coordinator_epoch,
+            }
+            .batch(self.now, id, txn.producer_epoch)
+        });
         let markers: Vec<Bytes> = markers.collect();
         let lowered = self
             .lowering

@@ -13,14 +13,16 @@ use crate::format::snapshot::Snapshot;
 use crate::listing::Listing;
 use crate::store::{Objects, StoreError};
 use crate::upload::HOLD_MS;
+use klamm_base::config::{Settings, TopicConfig};
 use klamm_base::coordinator_topics::is_never_uploaded;
-use klamm_base::ids::{LeaderEpoch, Offset, TimestampMs, TopicPartition};
+use klamm_base::ids::{LeaderEpoch, NO_LEADER, Offset, TimestampMs, TopicPartition};
 use klamm_base::metadata::uploads::{Hold, UploadName, Uploads};
 use klamm_base::metadata::{
     MetadataDelta, MetadataImage, MetadataRecord, PartitionChange, PartitionRegistration,
-    TopicImage,
+    ResourceType, TopicImage,
 };
 use klamm_base::own_topics::{self, SCHEMAS};
+use klamm_controller::ClusterSettings;
 
 const PARALLEL_PARTITIONS: usize = 64;
 /// The most manifests of a partition, and the most snapshots, that are tried.
@@ -51,6 +53,8 @@ pub struct Plan {
 pub struct PlannedPartition {
     pub name: TopicPartition,
     pub folder: Folder,
+    /// Whether its topic had uploads switched on.
+    pub is_uploaded: bool,
     /// `None` if it has no backup.
     pub manifest: Option<(UploadName, Manifest)>,
     /// The offsets that it will have.
@@ -87,14 +91,22 @@ impl Plan {
         on_progress: &OnProgress,
     ) -> Result<Self, RestoreError> {
         let mut damaged_snapshots = Vec::new();
+        let names = list_snapshots(objects).await?;
         let (snapshot_name, snapshot) =
-            choose_snapshot(objects, wish.at, &mut damaged_snapshots).await?;
+            choose_snapshot(objects, &names, wish.at, &mut damaged_snapshots).await?;
         let image = &snapshot.image;
         if let Some(unknown) = wish.topics.iter().find(|name| image.topic(name).is_none()) {
-            return Err(refused(
-                format!("the cluster had no topic {unknown} at the time of the snapshot"),
-                "--dry-run without --topics lists the topics. For a deleted topic, add --at with a time at which it existed",
-            ));
+            let mut advice = "--dry-run without --topics lists the topics. For a deleted topic, add --at with a time at which it existed".to_owned();
+            let is_former =
+                |it: &&SnapshotName| **it < snapshot_name && it.token != snapshot_name.token;
+            if let Some(former) = names.iter().rfind(is_former) {
+                advice += &format!(
+                    ". For a topic of the bucket's former owner, add --at {}",
+                    former.time
+                );
+            }
+            let problem = format!("the cluster had no topic {unknown} at the time of the snapshot");
+            return Err(refused(problem, advice));
         }
         let named: BTreeSet<&str> = wish.topics.iter().map(String::as_str).collect();
         let registry_topic = wish.registry_topic.as_deref().unwrap_or(SCHEMAS);
@@ -104,7 +116,12 @@ impl Plan {
                 || own_topics::is_own(&topic.name, registry_topic)
         };
         let mut planning = Vec::new();
+        let settings = ClusterSettings::of(NO_LEADER, &Settings::default(), image).settings;
         for topic in image.topics().iter().filter(is_chosen) {
+            let own = image.configs().get(ResourceType::Topic, &topic.name).iter();
+            let own = own.map(|(key, value)| (key.to_string(), value.to_string()));
+            let is_uploaded = TopicConfig::resolve(&settings, &own.collect()).is_uploaded()
+                && !is_never_uploaded(&topic.name);
             for (number, registration) in topic.iter() {
                 planning.push(plan_partition(
                     objects,
@@ -113,6 +130,7 @@ impl Plan {
                     topic,
                     number,
                     registration,
+                    is_uploaded,
                 ));
             }
         }
@@ -133,20 +151,17 @@ impl Plan {
 
     /// The time up to which the metadata and all partitions with a backup are complete; 0 if that is unknown.
     pub fn complete_ms(&self) -> TimestampMs {
-        let with_backup = self
-            .partitions
-            .iter()
-            .filter(|it| it.manifest.is_some() || !it.missing.is_empty());
-        let known = with_backup.map(|partition| partition.complete_ms);
-        // Partitions without a manifest may have had records that were waiting for their first upload.
-        let has_waiting = self
-            .partitions
-            .iter()
-            .any(|it| it.manifest.is_none() && !is_never_uploaded(&it.name.topic));
-        let first_uploads = has_waiting.then_some(self.snapshot.complete_ms);
-        known
-            .chain(first_uploads)
-            .fold(self.snapshot_name.time, TimestampMs::min)
+        let uploaded = self.partitions.iter().filter(|it| it.is_uploaded);
+        let known = uploaded.map(|partition| {
+            // It may have had records that were waiting for their first upload.
+            let has_none = partition.manifest.is_none() && partition.missing.is_empty();
+            if has_none {
+                self.snapshot.complete_ms
+            } else {
+                partition.complete_ms
+            }
+        });
+        known.fold(self.snapshot_name.time, TimestampMs::min)
     }
 
     /// The metadata of the snapshot, with the chosen topics and manifests.
@@ -208,11 +223,8 @@ impl PlannedPartition {
     }
 }
 
-async fn choose_snapshot(
-    objects: &Objects,
-    at: Option<TimestampMs>,
-    damaged: &mut Vec<String>,
-) -> Result<(SnapshotName, Snapshot), RestoreError> {
+/// The oldest first.
+async fn list_snapshots(objects: &Objects) -> Result<Vec<SnapshotName>, RestoreError> {
     let listed = objects.list(SNAPSHOTS.into()).await?;
     let mut names: Vec<SnapshotName> = listed
         .iter()
@@ -224,9 +236,21 @@ async fn choose_snapshot(
             "give the value of remote.log.storage.url that the cluster had, with its prefix",
         ));
     }
-    names.retain(|name| at.is_none_or(|at| name.time <= at));
     names.sort_unstable();
-    for name in names.into_iter().rev().take(MAX_ATTEMPTS) {
+    Ok(names)
+}
+
+async fn choose_snapshot(
+    objects: &Objects,
+    names: &[SnapshotName],
+    at: Option<TimestampMs>,
+    damaged: &mut Vec<String>,
+) -> Result<(SnapshotName, Snapshot), RestoreError> {
+    let earlier = names
+        .iter()
+        .rev()
+        .filter(|name| at.is_none_or(|at| name.time <= at));
+    for name in earlier.copied().take(MAX_ATTEMPTS).collect::<Vec<_>>() {
         let fetched = async {
             Ok::<_, FetchError>(Snapshot::decode(&objects.get(name.path(), None).await?)?)
         };
@@ -254,6 +278,7 @@ async fn plan_partition(
     topic: &TopicImage,
     number: i32,
     registration: &PartitionRegistration,
+    is_uploaded: bool,
 ) -> Result<PlannedPartition, StoreError> {
     let folder = Folder {
         topic_id: topic.id,
@@ -308,6 +333,7 @@ async fn plan_partition(
     Ok(PlannedPartition {
         name: TopicPartition::new(topic.name.clone(), number),
         folder,
+        is_uploaded,
         start,
         end: offsets.end.max(start),
         complete_ms,

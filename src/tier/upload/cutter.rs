@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use super::due::UPLOAD_BYTES;
-use super::outcomes::Outcomes;
+use super::outcomes::{Markers, Outcomes};
 use crate::format::index::{Chunk, Index};
 use crate::format::manifest::{Entry, MAX_PARTS};
 use klamm_base::ErrorCode;
@@ -42,6 +42,7 @@ pub struct Cut {
     pub index: Index,
     pub end_epoch: LeaderEpoch,
     pub end_checksum: u32,
+    pub markers: Markers,
 }
 
 impl Cutter {
@@ -188,10 +189,11 @@ impl Cutter {
         if let Some(chunk) = self.chunks.last().filter(|_| self.outcomes.has_open()) {
             indexed = self.partition.aborted_at(self.led_since, chunk.end - 1)?;
         }
+        let (aborted, markers) = self.outcomes.finish(&indexed);
         let mut index = Index {
             entry: self.entry,
             chunks: self.chunks,
-            aborted: self.outcomes.finish(&indexed),
+            aborted,
         };
         (index.entry.index_bytes, index.entry.uploaded_ms) = (index.memory() as u32, now);
         // The checksum does not cover the epoch in the header.
@@ -201,6 +203,7 @@ impl Cutter {
         });
         Ok(Cut {
             index,
+            markers,
             end_epoch: epoch.flatten().unwrap_or(NO_LEADER_EPOCH),
             end_checksum: self.last.map_or(0, |last| last.crc),
         })

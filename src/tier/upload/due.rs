@@ -85,10 +85,9 @@ pub fn released_to(state: &UploadState, end: Offset) -> Offset {
 
 pub fn due(state: &UploadState, at: Circumstances) -> Due {
     let (config, manifest) = (&state.config, summary(state));
-    if config.drops_uploads() {
-        let lists = manifest.is_some();
+    if config.drops_uploads {
         return Due {
-            lists,
+            revises: manifest.is_some(),
             ..Due::default()
         };
     }

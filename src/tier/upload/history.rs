@@ -47,6 +47,7 @@ pub fn rebuild(summary: &ManifestSummary, found: &[Entry]) -> Option<Manifest> {
         is_compacted: summary.is_compacted,
         complete_ms: summary.complete_ms,
         entries,
+        unmarked: Default::default(),
     };
     // Objects that are held may have other records with the same offsets.
     (manifest.summary(summary.name) == *summary).then_some(manifest)

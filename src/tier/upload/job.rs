@@ -6,7 +6,7 @@
 //!
 //! Invariants:
 //! - every object of a manifest is written before the manifest, and the manifest before its commit
-//! - a lead commits nothing before it has listed the folder
+//! - a lead commits no manifest before it has listed the folder
 
 use std::sync::Arc;
 
@@ -39,10 +39,10 @@ pub struct Job {
     pub coverage: Coverage,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Done {
-    /// A listing has shown nothing that is left to do.
-    pub is_reviewed: bool,
+    /// `Some(true)`: a listing has shown nothing that is left to do. `Some(false)`: the folder needs one.
+    pub is_reviewed: Option<bool>,
     pub garbage: Vec<Object>,
 }
 
@@ -84,6 +84,9 @@ impl Job {
     pub async fn run(&self) -> Result<Done, JobError> {
         let state = self.state().await?;
         let committed = state.uploads.as_deref().cloned().unwrap_or_default();
+        if state.config.drops_uploads && committed.manifest.is_some() {
+            return self.drop_uploads(&state, &committed).await;
+        }
         let objects = self.tier.objects()?;
         let before = match &committed.manifest {
             Some(summary) => if_intact(objects.manifest(self.folder, summary.name).await)?,
@@ -124,13 +127,40 @@ impl Job {
             None => earlier.collect(),
         };
         Ok(Done {
-            is_reviewed: listing.is_some() && !draft.is_correction,
+            is_reviewed: listing.map(|_| !draft.is_correction),
             garbage: garbage(
                 candidates.into_iter(),
                 &uploads,
                 draft.manifest.as_ref(),
                 self.tier.broker.deletion_time(),
             ),
+        })
+    }
+
+    /// Needs no store, so that a cluster can give up a bucket that it has lost. The next listing finds the
+    /// objects.
+    async fn drop_uploads(
+        &self,
+        state: &UploadState,
+        committed: &Uploads,
+    ) -> Result<Done, JobError> {
+        let draft = Draft {
+            sequence: committed.sequence + 1,
+            hold: committed.hold,
+            manifest: None,
+            due: Due::default(),
+            is_correction: false,
+        };
+        // Records that are on only some disks would come and go with the leader.
+        let deleted_before = if state.has_released {
+            state.highest_start
+        } else {
+            0
+        };
+        self.commit(state, &draft, None, deleted_before).await?;
+        Ok(Done {
+            is_reviewed: Some(false),
+            garbage: Vec::new(),
         })
     }
 
@@ -162,9 +192,7 @@ impl Job {
     /// Removes deleted and expired records from the manifest. Returns the new `deleted_before`.
     fn revise(&self, state: &UploadState, draft: &mut Draft) -> Offset {
         let Some(manifest) = &mut draft.manifest else {
-            // Records that are on only some disks would come and go with the leader.
-            let is_dropped = state.config.drops_uploads() && state.has_released;
-            return if is_dropped { state.highest_start } else { 0 };
+            return 0;
         };
         if !(draft.due.revises || draft.due.appends || draft.due.replaces || draft.is_correction) {
             return 0;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::coverage::{Coverage, Moment};
-use super::due::{Circumstances, due};
+use super::due::{Circumstances, due, summary};
 use super::job::{Done, JobError};
 use crate::format::names::Object;
 use crate::troubles::Failing;
@@ -70,6 +70,11 @@ impl Led {
         self.state.uploads.is_some() || (self.state.config.is_uploaded() && self.state.log_end > 0)
     }
 
+    /// This work needs no store.
+    pub fn must_drop(&self) -> bool {
+        self.state.config.drops_uploads && summary(&self.state).is_some()
+    }
+
     pub fn has_work(&self, at: Circumstances) -> bool {
         due(&self.state, at).any()
     }
@@ -98,11 +103,11 @@ impl Led {
     }
 
     /// Returns whether a failure has a new cause.
-    pub fn finish(&mut self, result: Result<Done, JobError>, has_listed: bool, now: Mono) -> bool {
+    pub fn finish(&mut self, result: Result<Done, JobError>, now: Mono) -> bool {
         match result {
             Ok(done) => {
-                if has_listed || done.is_reviewed {
-                    self.listed_at = done.is_reviewed.then_some(now);
+                if let Some(is_reviewed) = done.is_reviewed {
+                    self.listed_at = is_reviewed.then_some(now);
                 }
                 if self.listed_at.is_some() {
                     (self.failures, self.failing) = (0, None);

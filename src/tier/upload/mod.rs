@@ -178,9 +178,10 @@ impl Tier {
 
     /// The partitions that need a job, the most urgent one last.
     fn queue(&self, busy: &HashSet<Folder>) -> Vec<Folder> {
-        if !self.is_owner() {
-            return Vec::new();
-        }
+        let (is_owner, may_commit) = (
+            self.is_owner(),
+            self.broker.metadata.image().own_claim().is_some(),
+        );
         let (now, moment, at) = (
             self.broker.clock.mono(),
             self.moment(),
@@ -191,6 +192,7 @@ impl Tier {
         for (folder, led) in led
             .iter()
             .filter(|(folder, led)| led.may_start(now) && !busy.contains(folder))
+            .filter(|(_, led)| is_owner || (may_commit && led.must_drop()))
         {
             let is_overdue = led.is_overdue(moment);
             if led.has_work(Circumstances { is_overdue, ..at }) || led.has_garbage(now) {
@@ -250,7 +252,7 @@ impl Tier {
             .get_mut(&folder)
             .filter(|it| it.state.led_since == job.led_since);
         if let Some(led) = led
-            && led.finish(result, job.must_list, self.broker.clock.mono())
+            && led.finish(result, self.broker.clock.mono())
             && let Some(failing) = &led.failing
         {
             warn!(partition = %job.partition.name(), error = failing.why, "an upload has failed; retrying");

@@ -1,10 +1,11 @@
 //! Finds the aborted transactions of an upload in its batches. The local index has no checksum, and an upload
 //! would make its errors final. Pure.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap, HashSet};
 
+use crate::format::manifest::Unmarked;
 use klamm_base::deliberate_bug::{Bug, has_bug};
-use klamm_base::ids::{Offset, ProducerId};
+use klamm_base::ids::{Offset, ProducerEpoch, ProducerId};
 use klamm_protocol::record::batches::Batch;
 use klamm_protocol::record::control::TransactionResult;
 use klamm_storage::transaction_index::AbortedTxn;
@@ -15,6 +16,24 @@ pub struct Outcomes {
     /// The first offset in the upload of each transaction without a marker so far.
     open: HashMap<ProducerId, Offset>,
     aborted: Vec<AbortedTxn>,
+    /// The producers with a marker in the upload.
+    marked: HashSet<ProducerId>,
+    /// What `open` was at the end of the upload.
+    unmarked: HashMap<ProducerId, (Offset, ProducerEpoch)>,
+}
+
+/// How an upload changes [`crate::format::manifest::Manifest::unmarked`].
+#[derive(Debug, Default)]
+pub struct Markers {
+    marked: HashSet<ProducerId>,
+    unmarked: Vec<(ProducerId, Unmarked)>,
+}
+
+impl Markers {
+    pub fn apply_to(self, unmarked: &mut BTreeMap<ProducerId, Unmarked>) {
+        unmarked.retain(|id, _| !self.marked.contains(id));
+        unmarked.extend(self.unmarked);
+    }
 }
 
 impl Outcomes {
@@ -25,6 +44,11 @@ impl Outcomes {
             self.open
                 .entry(header.producer_id)
                 .or_insert(header.base_offset);
+            let txn = (header.base_offset, header.producer_epoch);
+            self.unmarked.entry(header.producer_id).or_insert(txn);
+        } else if header.is_control() {
+            self.unmarked.remove(&header.producer_id);
+            self.marked.insert(header.producer_id);
         }
         self.add_later(batch);
     }
@@ -53,11 +77,11 @@ impl Outcomes {
     }
 
     pub fn count(&self) -> usize {
-        self.open.len() + self.aborted.len()
+        self.open.len() + self.aborted.len() + self.marked.len()
     }
 
     /// By first offset. `indexed` decides about the transactions whose markers were too far away to read.
-    pub fn finish(mut self, indexed: &[AbortedTxn]) -> Vec<AbortedTxn> {
+    pub fn finish(mut self, indexed: &[AbortedTxn]) -> (Vec<AbortedTxn>, Markers) {
         for txn in indexed {
             let first = self.open.get(&txn.producer_id);
             if let Some(first_offset) = first
@@ -75,6 +99,22 @@ impl Outcomes {
         if has_bug(Bug::MissingAbortedTransaction) {
             self.aborted.pop();
         }
-        self.aborted
+        let unmarked = self.unmarked.iter().map(|(id, &(first, producer_epoch))| {
+            let found = self
+                .aborted
+                .binary_search_by_key(&first, |txn| txn.first_offset);
+            (
+                *id,
+                Unmarked {
+                    producer_epoch,
+                    is_aborted: found.is_ok(),
+                },
+            )
+        });
+        let markers = Markers {
+            unmarked: unmarked.collect(),
+            marked: self.marked,
+        };
+        (self.aborted, markers)
     }
 }

@@ -58,8 +58,7 @@ impl Job {
                 self.hold(draft);
             }
         }
-        if state.config.drops_uploads() {
-            draft.manifest = None;
+        if state.config.drops_uploads {
             return Ok(());
         }
         if has_later && !has_bug(Bug::GarbageOfLaterUploads) {

@@ -6,7 +6,7 @@ use super::coverage::{Coverage, Moment};
 use super::due::{Circumstances, Due, due, expired_before, released_to};
 use super::history::{adopt, rebuild};
 use super::outcomes::Outcomes;
-use crate::format::manifest::Manifest;
+use crate::format::manifest::{Manifest, Unmarked};
 use crate::format::tests::{manifest, name};
 use klamm_base::config::TopicConfig;
 use klamm_base::metadata::uploads::Uploads;
@@ -211,8 +211,16 @@ fn aborted_transactions_are_found_also_if_their_markers_come_later() {
         last_offset,
         last_stable_offset: 0,
     };
+    let (aborted, markers) = outcomes.finish(&[txn(3, 4, 90), txn(4, 50, 91)]);
+    assert_eq!(aborted, [txn(1, 2, 6), txn(3, 4, 90)]);
+    let earlier = Unmarked {
+        producer_epoch: 0,
+        is_aborted: false,
+    };
+    let mut unmarked = [(1, earlier), (9, earlier)].into();
+    markers.apply_to(&mut unmarked);
     assert_eq!(
-        outcomes.finish(&[txn(3, 4, 90), txn(4, 50, 91)]),
-        [txn(1, 2, 6), txn(3, 4, 90)]
+        Vec::from_iter(unmarked.iter().map(|(id, txn)| (*id, txn.is_aborted))),
+        [(1, true), (2, false), (3, true), (4, false), (9, false)]
     );
 }

@@ -80,6 +80,7 @@ impl Job {
         };
         for cut in cuts {
             manifest.push(cut.index.entry);
+            cut.markers.apply_to(&mut manifest.unmarked);
             (manifest.end_epoch, manifest.end_checksum) = (cut.end_epoch, cut.end_checksum);
         }
         let mut coverage = self.coverage.clone();

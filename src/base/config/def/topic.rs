@@ -266,6 +266,9 @@ keys! {
         /// `min.insync.replicas`. [`TopicConfig::resolve`] finds out whether it is derived.
         min_insync_replicas: MinIsr = MinIsr::Set(values.get("min.insync.replicas")),
 
+        /// Whether the user has asked to delete the uploads. [`TopicConfig::resolve`] finds that out.
+        drops_uploads: bool = false,
+
         /// Whether old segments are deleted: `cleanup.policy` contains `delete`.
         cleanup_delete: bool = values.get::<Vec<String>>("cleanup.policy").iter().any(|policy| policy == "delete"),
 

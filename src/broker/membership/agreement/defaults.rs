@@ -110,7 +110,7 @@ fn concern(id: BrokerId, difference: &Difference, image: &MetadataImage) -> Conc
         key, own, agreed, ..
     } = difference;
     let is_former = |node: &BrokerId| *node == id || image.broker(*node).is_none();
-    let former = match difference.nodes.iter().all(is_former) {
+    let former = match difference.are_gone || difference.nodes.iter().all(is_former) {
         true => "the former ",
         false => "",
     };

@@ -1,13 +1,16 @@
 //! What a restore from a bucket finds and does. The fields are those of the command's JSON.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use serde::Serialize;
 
 use crate::output::Table;
 use klamm_base::config::bucket_url::BucketUrl;
+use klamm_base::config::protection;
 use klamm_base::coordinator_topics::is_never_uploaded;
 use klamm_base::ids::{Offset, TimestampMs};
+use klamm_base::visible::escaped;
 use klamm_client::times::shown;
 use klamm_client::words::{list, plural, size};
 use klamm_tier::restore::{Plan, PlannedPartition, Restored};
@@ -25,6 +28,8 @@ pub struct Report {
     /// All records that were acknowledged before this time are restored. Null if that is unknown.
     pub complete_to: Option<TimestampMs>,
     pub is_secured: bool,
+    /// The defaults for the cluster that the original nodes had in their configuration, as `key=value`.
+    pub node_settings: BTreeSet<String>,
     pub users: usize,
     pub acls: usize,
     /// They are paused, and have no login.
@@ -50,6 +55,8 @@ pub struct TopicReport {
     /// Its records are downloaded. Those of other topics stay in the bucket.
     pub is_compacted: bool,
     pub has_backup: bool,
+    /// Otherwise, its uploads were off, and `complete_to` does not apply to it.
+    pub is_uploaded: bool,
     pub partitions: Vec<PartitionReport>,
 }
 
@@ -78,7 +85,12 @@ impl Report {
             .map(|(user, ..)| user)
             .collect();
         users.dedup();
+        let published = image.defaults().values().flat_map(|node| &node.values);
+        let settings = published.filter(|(key, _)| **key != protection::FILE_NAME);
         Self {
+            node_settings: settings
+                .map(|(key, value)| format!("{key}={value}"))
+                .collect(),
             recovered: false,
             url: url.to_string(),
             original_cluster_id: image
@@ -151,10 +163,17 @@ impl Report {
         if !self.topics.is_empty() {
             text += &format!("\n{}\n", table.render());
         }
+        let off = self.topics.iter().filter(|it| !it.is_uploaded);
+        let off: Vec<&str> = off.map(|it| &*it.name).collect();
+        let except = if off.is_empty() {
+            String::new()
+        } else {
+            format!(", except {}, whose uploads were off", list(&off))
+        };
         text + &match self.complete_to {
             Some(_) if !self.missing_objects.is_empty() => "The backup is incomplete, because objects are missing.\n".into(),
             Some(time) => format!(
-                "The backup is complete up to {}. Partitions end at different times after that, so later transactions may be incomplete.\n",
+                "The backup is complete up to {}{except}. Partitions end at different times after that, so later transactions may be incomplete.\n",
                 shown(time)
             ),
             None => "It is unknown up to which time the backup is complete: some partitions were still waiting for their first upload.\n".into(),
@@ -177,15 +196,27 @@ impl Report {
             );
         }
         text += &format!(
-            "\n1. Start the node, with the keys rsm.config.* of this command:\n     klamm serve --data {} --set remote.log.storage.url={}\n",
+            "\n1. Start the node with the configuration of the original nodes, which the backup does not have:\n     klamm serve --data {} --set remote.log.storage.url={}\n",
             dir.display(),
             self.url
         );
+        if !self.node_settings.is_empty() {
+            let settings: Vec<_> = self
+                .node_settings
+                .iter()
+                .map(|it| escaped(it).to_string())
+                .collect();
+            text += &format!(
+                "   It had these keys, among others: {}\n",
+                settings.join(" ")
+            );
+        }
         if self.is_secured {
             text += "   The cluster was secured, so the node needs the same security keys. If it used --secure, add\n   \
-                     --secure --secret-file FILE. With the former secret, clients keep their ca.pem.\n";
+                     --secure --secret-file FILE. With another secret than the former one, clients need a new ca.pem, and the\n   \
+                     passwords in the new files do not work: see \"Locked out\" in docs/security.md.\n";
         }
-        text += "2. Add further nodes with --join, and run `klamm cluster rebalance --raise 3` to raise the replicas.\n\
+        text += "2. Add further nodes with the same configuration and --join. Then run `klamm cluster rebalance --raise 3`.\n\
                  3. If the original cluster is stopped for good, run `klamm cluster bucket --take-over`. Until then, this\n   \
                  cluster only reads the bucket, and its new records have no backup.\n";
         if let Some(time) = self.complete_to {
@@ -220,6 +251,7 @@ fn topic(partitions: &[PlannedPartition]) -> TopicReport {
         name: partitions[0].name.topic.to_string(),
         bytes: manifests().map(|it| it.bytes()).sum(),
         is_compacted: manifests().any(|it| it.is_compacted),
+        is_uploaded: partitions[0].is_uploaded,
         has_backup: manifests().next().is_some(),
         partitions: reports.collect(),
     }
