@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from links.bench import running, wait_until_served
-from scale.bulk_client import Connection, array, batch, check, produce_request, string
+from scale.bulk_client import TOPIC, Connection, array, batch, check, produce_request, string
 from versus.brokers import SERVE, Broker, Klamm, wait_for
 from versus.measure import output
 
@@ -69,7 +69,7 @@ def create(node: Broker, topic: str, partitions: int, values: dict[str, str]) ->
     with Connection(node.port) as connection:
         connection.create([topic], partitions, only_on=1)
         wait_until_served(node, topic, partitions)
-        connection.configure(2, topic, values)
+        connection.configure(TOPIC, topic, values)
 
 
 def fill(node: Broker, topic: str, partitions: int, mib_each: int) -> None:

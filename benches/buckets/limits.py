@@ -8,14 +8,14 @@ from concurrent.futures import ThreadPoolExecutor
 
 from links.bench import Row, running, verdict, wait_until_served
 from links.compared import anonymous_mib
-from scale.bulk_client import Connection, batch, produce_request
-from versus.brokers import wait_for
+from scale.bulk_client import BROKER, Connection, batch, produce_request
+from versus.brokers import Broker, wait_for
 from versus.measure import calm_down, output
 
 from .bench import BATCH_RECORDS, RECORDS_PER_MIB, Bench, create, fill, read, record_bytes
 from .slow_store import SlowStore
 
-TIERED = {"log.local.retention.ms": 1, "log.retention.check.interval.ms": 500}
+QUICK_RETENTION: dict[str, object] = {"log.retention.check.interval.ms": 500}
 CACHE_MIB, READERS = 256, 100
 
 
@@ -24,13 +24,19 @@ def at_most(measure: str, value: float, limit: float, unit: str = "") -> Row:
     return Row(measure, shown, goal=f"≤ {limit} {unit}".strip(), reached=verdict(value <= limit))
 
 
+def fill_bucket(node: Broker, mib: int) -> None:
+    """Creates the topic t, whose records are only in the bucket."""
+    create(node, "t", 1, {"local.retention.ms": "1"})
+    fill(node, "t", 1, mib)
+    with Connection(node.port) as connection:
+        connection.configure(BROKER, "", {"remote.copy.interval.ms": "1000"})
+    wait_for(lambda: record_bytes(node.data / "t-0") == 0, "the local retention")
+
+
 def slow_store(bench: Bench) -> Iterator[Row]:
     mib = bench.size(2048)
-    with SlowStore() as store, bench.node(store.settings() | TIERED) as node:
-        create(node, "t", 1, {"local.retention.ms": "-2"})
-        fill(node, "t", 1, mib)
-        bench.klamm(node, "topic", "alter", "t", "--config", "local.retention.ms=1")
-        wait_for(lambda: record_bytes(node.data / "t-0") == 0, "the local retention")
+    with SlowStore() as store, bench.node(store.settings() | QUICK_RETENTION) as node:
+        fill_bucket(node, mib)
         puts = store.requests["put"]
         calm_down()
         middle, began = mib // 2 * RECORDS_PER_MIB, time.monotonic()
@@ -89,17 +95,16 @@ def restore(bench: Bench) -> Iterator[Row]:
             seconds = time.monotonic() - began
         finally:
             node.kill(signal.SIGKILL)
-    yield at_most(f"{count:,} partitions are restored from the slow store, and read", seconds, 30, "s")
+    yield at_most(
+        f"{count:,} partitions are restored from the slow store, and read", seconds, 30, "s"
+    )
 
 
 def readers(bench: Bench) -> Iterator[Row]:
     mib_each = bench.size(32)
     with bench.directory() as bucket:
-        with bench.node({"remote.log.storage.url": f"file://{bucket}"} | TIERED) as node:
-            create(node, "t", 1, {"local.retention.ms": "-2"})
-            fill(node, "t", 1, READERS * mib_each)
-            bench.klamm(node, "topic", "alter", "t", "--config", "local.retention.ms=1")
-            wait_for(lambda: record_bytes(node.data / "t-0") == 0, "the local retention")
+        with bench.node({"remote.log.storage.url": f"file://{bucket}"} | QUICK_RETENTION) as node:
+            fill_bucket(node, READERS * mib_each)
             node.kill()
             node.start()
             wait_until_served(node, "t", 1)
@@ -112,7 +117,9 @@ def readers(bench: Bench) -> Iterator[Row]:
                     time.sleep(0.01)
             for it in reads:
                 it.result()
-    yield at_most(f"memory for {READERS} readers of different offsets", peak - idle, CACHE_MIB, "MiB")
+    yield at_most(
+        f"memory for {READERS} readers of different offsets", peak - idle, CACHE_MIB, "MiB"
+    )
 
 
 def without_the_key(bench: Bench) -> Iterator[Row]:
