@@ -103,7 +103,12 @@ fn builder(bucket: &str, config: &BucketConfig) -> Result<AmazonS3Builder, Strin
     };
     check_endpoint(&endpoint)
         .map_err(|why| format!("the endpoint in the environment is wrong: {why}"))?;
-    Ok(builder.with_allow_http(endpoint.starts_with("http://")))
+    let is_plain = endpoint.starts_with("http://");
+    if is_plain && builder.get_config_value(&Key::AccessKeyId).is_some() {
+        // The library would fail on a machine without certificates.
+        builder = builder.with_config(Key::Client(ClientConfigKey::NoSystemCertificates), "true");
+    }
+    Ok(builder.with_allow_http(is_plain))
 }
 
 impl Store for S3 {
