@@ -6,6 +6,7 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::thread;
+use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
@@ -25,6 +26,7 @@ pub struct State {
     pub requests: Vec<String>,
     /// The status and the body of all answers.
     pub error: Option<(u16, String)>,
+    pub latency: Duration,
     is_held: bool,
     is_stopped: bool,
 }
@@ -102,7 +104,9 @@ fn serve(stream: TcpStream, (state, released): &(Mutex<State>, Condvar)) -> io::
         state.requests.push(request.to_owned());
         released.wait_while(&mut state, |it| it.is_held);
         let (status, more, body) = state.answer(request, header("range: bytes="), body);
+        let latency = state.latency;
         drop(state);
+        thread::sleep(latency);
         let head = format!(
             "HTTP/1.1 {status} -\r\netag: \"0\"\r\nlast-modified: Thu, 01 Jan 2026 00:00:00 GMT\r\n{more}content-length: {}\r\n\r\n",
             body.len()

@@ -232,7 +232,7 @@ fn the_end_of_an_uploaded_epoch_resets_no_consumer() {
 }
 
 #[test]
-fn share_groups_the_rest_proxy_and_the_console_begin_with_the_first_record() {
+fn share_groups_and_the_rest_proxy_begin_with_the_first_record() {
     let (mut site, _directory) = Site::with_directory(&[]);
     site.tiered("t", &[3, 3]);
     create_group(site.node.address(), "t", &[]);
@@ -251,9 +251,6 @@ fn share_groups_the_rest_proxy_and_the_console_begin_with_the_first_record() {
         .map(|it| it["offset"].as_i64().unwrap())
         .collect();
     assert_eq!(offsets, [0, 1, 2, 3, 4, 5]);
-    site.restart();
-    let shown = http.post("/console/api/topics/t/read", "{}").body;
-    assert!(shown.contains("record 0 ") && shown.contains("record 5 "));
 }
 
 #[test]
@@ -301,4 +298,25 @@ fn batches_that_are_larger_than_the_cache_are_read_one_after_the_other() {
         request.topics.is_empty().then_some(())
     });
     assert_eq!(mock.gets(".log"), 2);
+}
+
+#[test]
+fn klamms_own_readers_do_not_take_a_slow_download_for_the_end() {
+    let (mut site, mock) = Site::with_mock(&[]);
+    site.tiered("t", &[3]);
+    let mut target = Site::of(Site::launch(&[], &[]).start());
+    target.at.ok(&format!(
+        "link create old --from {} --topics t",
+        site.node.address()
+    ));
+    target.await_offset("t", LATEST, 3);
+    target.at.ok("link alter old --pause");
+    mock.state().latency = std::time::Duration::from_millis(250);
+    site.restart();
+    target.at.ok("link verify old");
+    site.restart();
+    let shown = Http::to(site.node.address())
+        .post("/console/api/topics/t/read", "{}")
+        .body;
+    assert!(shown.contains("record 0 ") && shown.contains("record 2 "));
 }

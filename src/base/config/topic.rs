@@ -8,7 +8,8 @@ pub use super::def::topic::{
 use super::mirror::{Mirror, MirrorState};
 use super::replicas::{MIN_INSYNC_REPLICAS, MinIsr};
 use super::settings::{Overrides, Settings};
-use super::uploads;
+
+pub(super) const ENABLE: &str = "remote.storage.enable";
 
 impl TopicConfig {
     /// The configuration of a topic with `overrides`, on a broker with these settings.
@@ -23,7 +24,7 @@ impl TopicConfig {
         // A default must not delete the uploads of all topics that inherit it.
         config.drops_uploads = config.deletes_on_disable
             && !config.has_remote_storage
-            && overrides.contains_key(uploads::ENABLE);
+            && overrides.contains_key(ENABLE);
         config.has_remote_storage &= settings.has_bucket;
         config
     }

@@ -4,9 +4,8 @@ use super::agreed::NodeValues;
 use super::def::BROKER;
 use super::def::bucket::{ENABLE_BY_DEFAULT, URL};
 use super::settings::{Agreed, Overrides, Settings, Source};
-use super::topic::TopicConfig;
+use super::topic::{ENABLE, TopicConfig};
 
-pub(super) const ENABLE: &str = "remote.storage.enable";
 const LOCAL_MS: &str = "local.retention.ms";
 const LOCAL_BYTES: &str = "local.retention.bytes";
 /// The value of a local retention that equals the total one.

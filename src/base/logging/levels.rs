@@ -25,6 +25,7 @@ const PARTS: &[&str] = &[
     "record",
     "protocol",
     "storage",
+    "tier",
     "metadata",
     "security",
     "quota",

@@ -18,7 +18,7 @@ use kafka_protocol::protocol::StrBytes;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-pub use self::fetch::{ConsumerOptions, DECOMPRESSED_LIMIT, Fetched, memory_of};
+pub use self::fetch::{ConsumerOptions, DECOMPRESSED_LIMIT, Fetched, are_records_late, memory_of};
 use self::fetch::{fetch, read};
 use super::cluster::Client;
 use super::retry;

@@ -9,7 +9,7 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::protocol::StrBytes;
 
 use crate::Client;
-use crate::consumer::fetch::{ConsumerOptions, fetch};
+use crate::consumer::fetch::{ConsumerOptions, are_records_late, fetch};
 use crate::metadata::Topic;
 use crate::offsets::IsolationLevel;
 use klamm_base::ErrorCode;
@@ -137,8 +137,10 @@ impl<'a> PartitionReader<'a> {
         let (_, data) = rows
             .pop()
             .ok_or_else(|| refused(ErrorCode::UnknownServerError))?;
+        let is_late = are_records_late(&data, offset, options.isolation);
         data.error_code
             .err()
+            .or(is_late.then_some(ErrorCode::RequestTimedOut))
             .map_or(Ok(data), |code| Err(refused(code)))
     }
 }

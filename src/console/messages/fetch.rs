@@ -9,6 +9,7 @@ use klamm_base::ids::{BrokerId, Offset, TimestampMs, TopicPartition};
 use klamm_client::Client;
 use klamm_client::aborted::AbortedTransactions;
 use klamm_client::cluster::topic_name;
+use klamm_client::consumer::are_records_late;
 use klamm_client::offsets::IsolationLevel;
 use klamm_client::problem::outcome;
 use klamm_network::connection::ClientError;
@@ -16,6 +17,8 @@ use klamm_protocol::record::batches::batches;
 
 /// The last version with topic names.
 const VERSION: i16 = 12;
+/// For records that the leader must download first.
+const MAX_WAIT_MS: i32 = 500;
 
 pub struct Fetch {
     pub partition: TopicPartition,
@@ -76,6 +79,7 @@ impl Fetch {
             .next();
         let row = row.unwrap_or_default();
         outcome(&name, row.error_code, &None)?;
+        let is_late = are_records_late(&row, self.from, self.isolation);
         let batches = row.records.unwrap_or_default();
         if batches.is_empty() && response.throttle_time_ms > 0 {
             return Ok(None);
@@ -83,6 +87,9 @@ impl Fetch {
         // A new leader learns the high watermark a moment later.
         if batches.is_empty() && row.high_watermark <= self.from {
             return Err(refused(ErrorCode::OffsetNotAvailable));
+        }
+        if is_late {
+            return Err(refused(ErrorCode::RequestTimedOut));
         }
         let aborted = row.aborted_transactions.iter().flatten();
         let aborted =
@@ -103,6 +110,8 @@ impl Fetch {
             .with_topic(topic_name(&self.partition.topic))
             .with_partitions(vec![partition]);
         FetchRequest::default()
+            .with_max_wait_ms(MAX_WAIT_MS)
+            .with_min_bytes(1)
             .with_max_bytes(self.bytes as i32)
             .with_isolation_level(self.isolation as i8)
             .with_topics(vec![topic])

@@ -119,8 +119,9 @@ impl Tier {
         }
     }
 
+    /// The other half is for the allocator, which keeps freed buffers for some seconds.
     fn cache_limit(&self) -> usize {
-        self.broker.config().bucket.cache_bytes as usize
+        self.broker.config().bucket.cache_bytes as usize / 2
     }
 
     pub(crate) fn cache_bytes(&self) -> usize {

@@ -16,6 +16,8 @@ use klamm_base::metadata::access::{AclOperation, AclResourceType};
 use klamm_client::offsets::IsolationLevel;
 use klamm_web::{Error, Request, Response, response};
 
+/// Without any wait, fetches would spin while the leader downloads the records.
+const SHORTEST_WAIT: Duration = Duration::from_millis(1);
 const DEFAULT_COUNT: usize = 100;
 
 pub async fn read(resources: Arc<Resources>, request: Request) -> Result<Response, Error> {
@@ -39,7 +41,7 @@ pub async fn read(resources: Arc<Resources>, request: Request) -> Result<Respons
             response::bytes("[]"),
         ));
     }
-    let fetch_wait = if start < end { Duration::ZERO } else { timeout };
+    let fetch_wait = if start < end { SHORTEST_WAIT } else { timeout };
     // `timeout` limits only the wait for new records.
     let (timeout, min_bytes, until) = match start < end {
         true => (LONGEST_WAIT, usize::MAX, end),

@@ -200,7 +200,7 @@ pub fn plan(seed: u64, allowed: &[Mishap]) -> Plan {
 /// mishap may have no effect.
 pub fn covering_seeds() -> Vec<u64> {
     let leading = |seed| (seed, generate(seed, Mishap::ALL).leading);
-    let unlinked = (0..1000).filter(|seed| !link::is_linked(*seed));
+    let unlinked = (0..5000).filter(|seed| !link::is_linked(*seed));
     let candidates: Vec<(u64, Vec<Mishap>)> = unlinked.map(leading).collect();
     let mut missing = Mishap::ALL.to_vec();
     let mut seeds = Vec::new();
@@ -627,7 +627,11 @@ mod tests {
             .into_iter()
             .map(|it| generate(it, Mishap::ALL));
         let generated: Vec<Generator> = generated.collect();
-        assert!(generated.len() <= 25, "CI has no time for more");
+        assert!(
+            generated.len() <= 28,
+            "CI has no time for {}",
+            generated.len()
+        );
         for mishap in Mishap::ALL {
             let is_covered = generated.iter().any(|it| it.leading.contains(mishap));
             assert!(is_covered, "{mishap:?}");
