@@ -214,6 +214,15 @@ pub fn covering_seeds() -> Vec<u64> {
         missing.retain(|mishap| !mishaps.contains(mishap));
         seeds.push(*seed);
     }
+    for replicas in 1..=3 {
+        let fits = |seed: &u64| {
+            let plan = generate(*seed, Mishap::ALL).plan;
+            plan.nodes > 1 && plan.replicas == replicas
+        };
+        if !seeds.iter().any(fits) {
+            seeds.extend(candidates.iter().map(|(seed, _)| *seed).find(fits));
+        }
+    }
     seeds
 }
 
@@ -628,7 +637,7 @@ mod tests {
             .map(|it| generate(it, Mishap::ALL));
         let generated: Vec<Generator> = generated.collect();
         assert!(
-            generated.len() <= 28,
+            generated.len() <= 25,
             "CI has no time for {}",
             generated.len()
         );
