@@ -15,7 +15,7 @@ use klamm_base::time::Mono;
 const INTERVAL: Duration = Duration::from_millis(500);
 /// A store may fail for some seconds without a reason to look at it.
 const FAILING_FOR: Duration = Duration::from_secs(10);
-/// A download is repeated only while somebody reads.
+/// A download is repeated only while a consumer reads.
 const RECENT: Duration = Duration::from_secs(120);
 /// A backup is late after twice its interval and this time.
 const LATE_MARGIN_MS: i64 = 60_000;

@@ -347,7 +347,7 @@ impl Cache {
         waiting
     }
 
-    /// Frees what nobody reads, and what exceeds a limit that has been lowered.
+    /// Frees unused items, and what exceeds a limit that has been lowered.
     pub fn shrink(&mut self, limit: usize, now: Mono) {
         for queue in 0..self.by_age.len() {
             while self.evict_unused(queue, UNUSED_FOR, now)

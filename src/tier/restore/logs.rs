@@ -272,7 +272,7 @@ impl Writer {
         if self.log.size() == 0 {
             self.start_at(end)?;
         }
-        // The markers of these transactions came after the last upload, and nobody else will write them.
+        // The markers of these transactions came after the last upload, and no coordinator will write them.
         let open = self
             .log
             .producers()

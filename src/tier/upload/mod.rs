@@ -47,7 +47,7 @@ const MAX_JOBS: usize = 32;
 const IDLE_LISTINGS_PER_ROUND: usize = 64;
 const ROUND: Duration = Duration::from_secs(1);
 const DAY: Duration = Duration::from_secs(86_400);
-/// A partition with bad objects is listed more often, because somebody may be bringing them back.
+/// A partition with bad objects is listed more often, because the operator may be bringing them back.
 const LIST_AGAIN_WITH_BAD: Duration = Duration::from_secs(60);
 /// Records cannot be decoded without their schemas, and those change rarely.
 const SCHEMAS_INTERVAL: Duration = Duration::from_secs(5);

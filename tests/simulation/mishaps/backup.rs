@@ -82,7 +82,7 @@ pub async fn rehearse(original: &Cluster) -> Result<(), String> {
     copy.machines[0].disk = disk;
     copy.start_all().await?;
     let mut topics = original.plan.topics();
-    // The original goes on deleting its objects.
+    // The original continues to delete its objects.
     topics.retain(|topic| *topic != Topic::Trimmed);
     let (client, mut readings) = (&mut copy.operator, Vec::new());
     for partition in topics.into_iter().flat_map(Topic::partitions) {
