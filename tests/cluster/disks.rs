@@ -152,6 +152,16 @@ fn move_to_a_new_disk_fails_no_request_and_leaves_no_empty_log_when_that_disk_is
     fs::rename(disks.0.path().join("away"), disks.dir(1)).unwrap();
     cluster.nodes[0].start_again();
     cluster.wait_for_records(TOPIC, count as usize);
+
+    // The disk is replaced.
+    cluster.nodes[0].stop();
+    fs::remove_dir_all(disks.dir(1)).unwrap();
+    cluster.nodes[0].start_again();
+    let mut client = cluster.connect(0);
+    let written = cluster.wait_for("a leader", || {
+        client.try_produce(TOPIC, 0, -1, batch(&[b"new"])).ok()
+    });
+    assert_eq!(written, 0);
 }
 
 #[test]

@@ -7,7 +7,8 @@
 //! empty. The controller must know that before the replica may lead.
 //!
 //! The only broker of a cluster reports no failures, because no other broker could take over. It reports
-//! only the logs that it has moved: its next start looks for them in the directory that the metadata names.
+//! only the logs that it has moved, because its next start looks for them in the directory that the metadata
+//! names, and those for which the metadata names a wrong one.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,9 @@ use kafka_protocol::messages::{AssignReplicasToDirsRequest, BrokerId};
 use uuid::Uuid;
 
 use klamm_base::ids::{self, TopicId, TopicPartition};
-use klamm_base::metadata::{DIRECTORY_LOST, MetadataImage};
+use klamm_base::metadata::{
+    DIRECTORY_LOST, DIRECTORY_MIGRATING, DIRECTORY_UNASSIGNED, MetadataImage,
+};
 use klamm_replica::manager::ReplicaManager;
 
 /// The directories of this broker that have failed since its start.
@@ -40,24 +43,26 @@ pub fn assignments(
     broker_epoch: i64,
 ) -> Option<AssignReplicasToDirsRequest> {
     let moved = is_alone(image).then(|| replicas.logs.unconfirmed_moves());
-    if moved.as_ref().is_some_and(|moved| moved.is_empty()) {
-        return None;
-    }
     let mut found: BTreeMap<Uuid, BTreeMap<TopicId, Vec<PartitionData>>> = BTreeMap::new();
     for hosted in replicas.topics() {
         let Some(topic) = image.topic_by_id(hosted.id()) else {
             continue;
         };
         for partition in hosted.partitions().into_iter().flatten() {
-            if moved
-                .as_ref()
-                .is_some_and(|it| !it.contains(partition.name()))
-            {
-                continue;
-            }
             let number = partition.name().partition;
             let registered = topic.partition(number);
             let known = registered.and_then(|registered| registered.directory_of(broker_id));
+            let is_placed = !matches!(
+                known,
+                None | Some(DIRECTORY_UNASSIGNED | DIRECTORY_MIGRATING)
+            );
+            if !is_placed
+                && moved
+                    .as_ref()
+                    .is_some_and(|it| !it.contains(partition.name()))
+            {
+                continue;
+            }
             let has_others = registered.is_some_and(|it| it.replicas.len() > 1);
             let can_step_back = registered.is_some_and(|it| {
                 let is_eligible = it.isr.contains(&broker_id) || it.elr().contains(&broker_id);
