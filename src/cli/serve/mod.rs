@@ -250,7 +250,8 @@ async fn serve(
             let own = greeting::own_address(&node)?;
             let other = node.broker().peers.own().for_new_nodes();
             let server = other.map_or_else(|| own.to_string(), |address| address.to_string());
-            Some(secured.access(&server, own, has_returned))
+            let image = node.broker().metadata.image();
+            Some(secured.access(&server, own, has_returned, image.access()))
         });
         greet(&node, node.standing().await, access);
         supervisor::ready(&status(&node));

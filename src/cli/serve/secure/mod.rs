@@ -28,8 +28,10 @@ use crate::connect::profile;
 use klamm_base::config::BrokerConfig;
 use klamm_base::disk::RealDisk;
 use klamm_base::metadata::MetadataRecord;
+use klamm_base::metadata::access::{AccessImage, ScramMechanism};
 use klamm_base::replace_file::replace_file;
 use klamm_network::peer::secret::{Secret, Secrets};
+use klamm_network::security::sasl::is_password;
 use klamm_node::last_start;
 use klamm_storage::checkpoint::meta_properties;
 
@@ -286,7 +288,13 @@ impl Prepared<'_> {
     /// Writes the files for clients at the first start, and again if the user asks for it with
     /// `--secure`. `server` is the address for other machines, `own` the one on this machine. If the
     /// node has returned to an existing cluster, the administrator may have another password.
-    pub(super) fn access(&self, server: &str, own: SocketAddr, has_returned: bool) -> Access {
+    pub(super) fn access(
+        &self,
+        server: &str,
+        own: SocketAddr,
+        has_returned: bool,
+        users: &AccessImage,
+    ) -> Access {
         let Security {
             is_new,
             is_wanted,
@@ -295,7 +303,10 @@ impl Prepared<'_> {
         } = self.security;
         let (java, librdkafka) = (self.security.path(JAVA), self.security.path(LIBRDKAFKA));
         let ca = self.security.dir.join(AUTHORITY);
-        if !is_member && !has_returned && (*is_new || *is_wanted && !Path::new(&java).exists()) {
+        let is_first =
+            !is_member && !has_returned && (*is_new || *is_wanted && !Path::new(&java).exists());
+        let is_outdated = is_first && !is_new && self.has_other_password(users);
+        if is_first && !is_outdated {
             let login = |server| Login {
                 server,
                 user: ADMINISTRATOR,
@@ -319,14 +330,25 @@ impl Prepared<'_> {
             };
         }
         let options = match profile_of(&own.to_string()) {
-            Some((name, true)) => format!("--profile {name}"),
+            Some((name, true)) if !is_outdated => format!("--profile {name}"),
             _ if Path::new(&java).exists() => format!("--command-config {java}"),
             _ => format!("-b {own} --user {ADMINISTRATOR} --ca {}", ca.display()),
         };
-        Access {
-            options,
-            text: "Clients need TLS and a login. ".into(),
-        }
+        let text = if is_outdated {
+            format!(
+                "Clients need TLS and a login. {ADMINISTRATOR} keeps the earlier password; if it is lost, see \"Locked out\" in docs/security.md.\n"
+            )
+        } else {
+            "Clients need TLS and a login. ".into()
+        };
+        Access { options, text }
+    }
+
+    /// The password was changed, or the cluster was restored with another secret.
+    fn has_other_password(&self, users: &AccessImage) -> bool {
+        let mechanism = ScramMechanism::Sha512;
+        let stored = users.credential(ADMINISTRATOR, mechanism);
+        stored.is_some_and(|stored| !is_password(mechanism, stored, &self.password))
     }
 
     fn first_access(

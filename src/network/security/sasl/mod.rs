@@ -23,7 +23,9 @@ mod plain;
 mod scram;
 
 pub use authentication::{Authentication, Surroundings};
-pub use credential::{credential_from, credential_of, hash, hmac, is_same, salt_password};
+pub use credential::{
+    credential_from, credential_of, hash, hmac, is_password, is_same, salt_password,
+};
 pub use delegation::{requester, sent_by, token_hmac};
 pub use exchange::{Exchange, Identity, Step};
 pub use failure::Failure;
