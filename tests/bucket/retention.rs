@@ -190,3 +190,32 @@ fn the_advice_of_the_status_lets_a_cluster_do_without_its_bucket() {
     new.await_status("everything works");
     assert_reads(&mut new.client, "t", 3..5);
 }
+
+#[test]
+fn a_link_says_why_its_tiered_mirror_is_not_compacted_like_the_source() {
+    let mut source = Site::of(Site::launch(&[], &[]).start());
+    source.at.ok("topic create t");
+    write(&mut source.client, "t", 0..40);
+    let (mut site, _directory) = Site::with_directory(&["log.local.retention.ms=1"]);
+    site.at.ok(&format!(
+        "link create old --from {} --topics t",
+        source.node.address()
+    ));
+    eventually("records that are only in the bucket", || {
+        list_offset(&mut site.client, "t", EARLIEST_LOCAL)
+            .ok()
+            .filter(|start| *start > 0)
+    });
+    source
+        .at
+        .ok("topic alter t --config cleanup.policy=compact");
+    let is_noted = || {
+        site.at
+            .run("link status old")
+            .stdout
+            .contains("cannot be compacted")
+    };
+    eventually("the note", || is_noted().then_some(()));
+    source.at.ok("topic alter t --config cleanup.policy=delete");
+    eventually("the end of the note", || (!is_noted()).then_some(()));
+}

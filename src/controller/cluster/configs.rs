@@ -241,7 +241,7 @@ impl Controller {
         Ok(())
     }
 
-    fn check_uploads(
+    pub(crate) fn check_uploads(
         &self,
         draft: &MetadataImage,
         name: &str,

@@ -138,6 +138,7 @@ impl Controller {
             .map(|(key, value)| (&**key, Some(&**value)))
             .collect();
         let changes = alter::replace(Resource::Topic, &self.settings, &current, &values)?;
+        self.check_uploads(draft, &topic.name, &changes)?;
         records.extend(changes.into_iter().map(|change| MetadataRecord::Config {
             resource: resource.clone(),
             key: change.name.into(),

@@ -92,6 +92,8 @@ struct Synchronizer {
     configured_to: String,
     /// By topic.
     unsupported: BTreeMap<String, Vec<String>>,
+    /// Why a mirror keeps its former keys, by topic.
+    refused: BTreeMap<String, String>,
     next_users: Mono,
     /// The oldest offsets whose records have not arrived yet.
     pending: Option<Snapshot>,
@@ -120,6 +122,7 @@ pub(crate) async fn run(links: Arc<Links>, running: Arc<Running>) {
                 groups,
                 configured_to: String::new(),
                 unsupported: BTreeMap::new(),
+                refused: BTreeMap::new(),
                 next_users: Mono::ZERO,
                 pending: None,
                 settled: None,

@@ -68,7 +68,16 @@ impl Synchronizer {
             (a.name <= self.configured_to, &a.name).cmp(&(b.name <= self.configured_to, &b.name))
         });
         originals.truncate(TOPICS_AT_ONCE);
-        self.copy_topics(&originals).await?;
+        let refusals = self.copy_topics(&originals).await?;
+        for topic in &originals {
+            self.refused.remove(&topic.name);
+        }
+        self.refused.extend(
+            refusals
+                .into_iter()
+                .filter_map(|note| Some((note.topic?, note.text))),
+        );
+        self.note_unsupported();
         self.configured_to = originals
             .last()
             .map(|it| it.name.clone())
@@ -247,6 +256,8 @@ impl Synchronizer {
         let image = self.image();
         self.unsupported
             .retain(|topic, _| image.active_mirror(topic).is_some());
+        self.refused
+            .retain(|topic, _| image.active_mirror(topic).is_some());
         let notes = self.unsupported.iter().map(|(topic, settings)| {
             let text = format!(
                 "Topic {topic} is copied without {}, which klamm does not support.",
@@ -254,7 +265,10 @@ impl Synchronizer {
             );
             Note::new(note::UNSUPPORTED_KEYS, text).topic(topic)
         });
-        self.set_notes(note::UNSUPPORTED_KEYS, notes);
+        let refused = self.refused.iter();
+        let refused = refused
+            .map(|(topic, text)| Note::new(note::UNSUPPORTED_KEYS, text.clone()).topic(topic));
+        self.set_notes(note::UNSUPPORTED_KEYS, refused.chain(notes));
     }
 
     async fn find_late_records(&self, metadata: &ClusterMetadata) -> Result<(), RoundError> {
