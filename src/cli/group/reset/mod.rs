@@ -59,6 +59,9 @@ pub struct ResetOffsets {
     all_topics: bool,
     #[command(flatten)]
     to: To,
+    /// Leave out the partitions whose offset would not fall, so that no record is skipped
+    #[arg(long)]
+    only_back: bool,
     /// Only show the new offsets; this is the default
     #[arg(long, conflicts_with_all = ["execute", "export"])]
     dry_run: bool,
@@ -256,6 +259,11 @@ impl ResetOffsets {
                 at_time,
                 in_file,
             });
+            if self.only_back
+                && found.is_ok_and(|new| current_offset.is_none_or(|it| new.offset >= it))
+            {
+                continue;
+            }
             let row = Row {
                 group: group.to_owned(),
                 topic: partition.topic.to_string(),
