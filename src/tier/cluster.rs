@@ -6,28 +6,29 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
+use crate::changes::{self, Allowance};
 use crate::format::names::{Object, SNAPSHOTS, SnapshotName, UNFINISHED, topic_folder};
 use crate::format::snapshot::Snapshot;
 use crate::store::StoreError;
 use crate::troubles::Failing;
 use crate::{Tier, blocking};
 use klamm_base::config::protection::Protection;
-use klamm_base::ids::{Offset, TimestampMs, TopicId};
+use klamm_base::ids::{TimestampMs, TopicId};
 use klamm_base::metadata::{MetadataDelta, MetadataImage, MetadataRecord, NodeDefaults};
 use klamm_base::time::Mono;
 use klamm_protocol::bucket::{ChangeBucketRequest, DescribeBucketRequest};
 
-/// Unless `remote.copy.interval.ms` is shorter.
+/// Without [changes], and unless `remote.copy.interval.ms` is shorter.
 const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(600);
 const ROUND_INTERVAL: Duration = Duration::from_secs(2);
 /// Many deleted topics must not delay a snapshot.
 const TOPICS_PER_ROUND: usize = 100;
 
 /// The last snapshot of this process.
-#[derive(Clone, Copy)]
 struct Written {
     at: Mono,
-    offset: Offset,
+    image: MetadataImage,
+    allowance: Allowance,
     complete_ms: TimestampMs,
     /// See [`crate::owner::Ownership::generation`].
     generation: u64,
@@ -59,12 +60,10 @@ impl Tier {
 
     async fn write_snapshot(&self, written: &mut Option<Written>) -> Result<(), StoreError> {
         let (at, generation) = (self.broker.clock.mono(), self.ownership.lock().generation);
-        let last = written.filter(|last| last.generation == generation);
-        let is_current = |last: Written| {
-            at.since(last.at) < SNAPSHOT_INTERVAL.min(self.interval())
-                || last.offset == self.broker.metadata.image().offset()
-        };
-        if last.is_some_and(is_current) {
+        let last = written
+            .as_ref()
+            .filter(|last| last.generation == generation);
+        if last.is_some_and(|last| !self.is_outdated(last, at)) {
             return Ok(());
         }
         let described = self.describe(DescribeBucketRequest::default()).await;
@@ -91,12 +90,17 @@ impl Tier {
             protection: Protection::of(&self.broker.effective.settings()),
             image,
         };
-        let offset = snapshot.image.offset();
+        let image = snapshot.image.clone();
+        let mut allowance = last.map(|last| last.allowance).unwrap_or_default();
+        if last.is_some_and(|last| !self.is_due(last, at)) {
+            allowance.spend(at);
+        }
         self.put(name.path(), blocking(move || snapshot.encode()).await)
             .await?;
         *written = Some(Written {
             at,
-            offset,
+            image,
+            allowance,
             complete_ms,
             generation,
         });
@@ -115,6 +119,18 @@ impl Tier {
             .chain(unfinished)
             .collect();
         self.delete(&old).await
+    }
+
+    fn is_due(&self, last: &Written, now: Mono) -> bool {
+        now.since(last.at) >= SNAPSHOT_INTERVAL.min(self.interval())
+    }
+
+    fn is_outdated(&self, last: &Written, now: Mono) -> bool {
+        let image = self.broker.metadata.image();
+        last.image.offset() != image.offset()
+            && (self.is_due(last, now)
+                || (last.allowance.has_room(now)
+                    && changes::matter_for_restore(&last.image, &image)))
     }
 
     /// A node that has always been alone has not published its defaults. Without them, a restored node would

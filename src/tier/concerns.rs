@@ -15,8 +15,8 @@ use klamm_base::time::Mono;
 const INTERVAL: Duration = Duration::from_millis(500);
 /// A store may fail for some seconds without a reason to look at it.
 const FAILING_FOR: Duration = Duration::from_secs(10);
-/// A download is repeated only while a consumer reads.
-const RECENT: Duration = Duration::from_secs(120);
+/// A download is repeated only while a consumer reads. This is a little more than its timeout.
+const RECENT: Duration = Duration::from_secs(40);
 /// A backup is late after twice its interval and this time.
 const LATE_MARGIN_MS: i64 = 60_000;
 
@@ -182,6 +182,11 @@ impl Tier {
         } else {
             ""
         };
+        let remedy = if self.broker.metadata.image().own_claim().is_some() {
+            "Bring the object back, for example from an earlier version, and remove rules that let objects of the bucket expire."
+        } else {
+            "The cluster that owns the bucket has probably deleted these records since the restore."
+        };
         Concern {
             problem: format!(
                 "Node {} cannot read {name} from offset {} to {} in the bucket: {} is {state}.{further}",
@@ -191,7 +196,7 @@ impl Tier {
                 folder.path(bad.object)
             ),
             advice: format!(
-                "Bring the object back, for example from an earlier version, and remove rules that let objects of the bucket expire. Consumers wait at these records. To give up these and all earlier ones, run `klamm topic delete-records {}:{} --offset {}`.",
+                "{remedy} Consumers wait at these records. To give up these and all earlier ones, run `klamm topic delete-records {}:{} --offset {}`.",
                 name.topic, name.partition, offsets.end
             ),
         }

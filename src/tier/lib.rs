@@ -6,6 +6,7 @@
 //!
 //! Invariant: no write, replication, election or start waits for anything in this crate.
 
+mod changes;
 mod cluster;
 mod concerns;
 mod describe;

@@ -69,7 +69,7 @@ impl Ownership {
             ),
             Standing::Unmarked => (
                 "this is not the bucket that the cluster has used, or it has been emptied".into(),
-                format!("Correct {URL}, or mount its file system. To begin a new backup at this URL, run {TAKE_OVER}; records that are only in the former bucket are then missing."),
+                format!("Correct {URL}, or mount its file system; if the store is restarting, wait. To begin a new backup at this URL, run {TAKE_OVER}; records that are only in the former bucket are then missing."),
             ),
             Standing::Former => (
                 "the cluster has used this bucket before, but has taken another one over".into(),
@@ -210,7 +210,12 @@ impl Tier {
                 url,
                 "this node uploads nothing: {}. {}", obstacle.problem, obstacle.advice
             ),
-            None if ownership.standing == Standing::Owner => info!(url, "uploading to the bucket"),
+            None if ownership.standing == Standing::Owner => {
+                info!(url, "uploading to the bucket");
+                drop(ownership);
+                // No consumer may be left to find that out.
+                self.troubles.lock().downloads = None;
+            }
             None => {}
         }
     }

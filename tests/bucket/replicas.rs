@@ -62,6 +62,11 @@ fn a_disk_that_went_back_deletes_no_later_upload() {
     site.await_offset("t", EARLIEST_LOCAL, 5);
     site.node.stop();
     let uploaded = directory.objects(".log");
+    let compared = site.at.ok(&format!(
+        "cluster recover --new-cluster --dry-run --data {}",
+        earlier.path().display()
+    ));
+    assert!(compared.contains("--from-bucket"), "{compared}");
     let mut site = Site::of(
         Site::launch(&[directory.setting()], &[])
             .data(earlier.path())

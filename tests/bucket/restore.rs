@@ -219,6 +219,23 @@ fn a_secured_cluster_comes_back_secured_with_its_users_and_acls() {
         "topic describe salaries {admin} -b {}",
         node.address()
     ));
+    assert!(node.greeting.contains("these files have the password"));
+
+    at.ok(&format!(
+        "cluster recover --from-bucket {} --data other",
+        directory.url()
+    ));
+    at.file("new-secret", "0123456789abcdef".repeat(4));
+    let node = Served::start(
+        &at,
+        &serve("--data other --secure --secret-file new-secret"),
+    );
+    assert!(
+        node.greeting.contains("admin keeps the earlier password"),
+        "{}",
+        node.greeting
+    );
+    assert!(!at.dir().join("other/security/client.properties").exists());
 }
 
 #[test]
@@ -303,4 +320,113 @@ fn a_topic_whose_uploads_were_off_is_not_called_complete() {
         directory.url()
     ));
     assert!(text.contains("except t, whose uploads were off"), "{text}");
+}
+
+/// Records are then uploaded when their segment is closed.
+const DEFAULT_INTERVAL: &str = "remote.copy.interval.ms=3600000";
+
+fn offsets_of(report: &Value, name: &str) -> Option<Range<i64>> {
+    let mut topics = report["topics"].as_array()?.iter();
+    let partition = &topics.find(|it| it["name"] == name)?["partitions"][0];
+    Some(partition["start_offset"].as_i64()?..partition["end_offset"].as_i64()?)
+}
+
+#[test]
+fn changes_do_not_wait_for_the_interval() {
+    let (mut site, directory) = Site::with_directory(&[DEFAULT_INTERVAL]);
+    await_snapshot(&site.at, &directory, |_| true);
+    site.at.ok("topic create t");
+    write(&mut site.client, "t", 0..40);
+    await_snapshot(&site.at, &directory, |it| {
+        offsets_of(it, "t").is_some_and(|it| it.end > 30)
+    });
+    assert_eq!(site.client.delete_records("t", 30), Ok(30));
+    await_snapshot(&site.at, &directory, |it| {
+        offsets_of(it, "t").is_some_and(|it| it.start == 30)
+    });
+    site.at.ok("topic alter t --config remote.storage.enable=false --config remote.log.delete.on.disable=true");
+    await_snapshot(&site.at, &directory, |it| {
+        it["topics"][0]["has_backup"] == false && it["missing_objects"] == json!([])
+    });
+}
+
+#[test]
+fn the_event_about_a_lost_compacted_log_says_how_to_restore_it() {
+    let (mut site, directory) = Site::with_directory(&[DEFAULT_INTERVAL]);
+    site.at.ok(
+        "topic create t --config cleanup.policy=compact --config min.compaction.lag.ms=3600000",
+    );
+    await_snapshot(&site.at, &directory, |it| has_topic(it, "t"));
+    write(&mut site.client, "t", 0..40);
+    await_snapshot(&site.at, &directory, |it| {
+        offsets_of(it, "t").is_some_and(|it| it.end > 30)
+    });
+    site.node.stop();
+    let lost_at = Clock::system().wall_ms();
+    fs::remove_dir_all(site.node.log_of("t", 0)).unwrap();
+    site.node.start_again();
+    let told = eventually("the event", || {
+        let events = site.at.run("cluster events").stdout;
+        Some(events.split_once("`--at ")?.1.split_once('`')?.0.to_owned())
+    });
+    await_snapshot(&site.at, &directory, |it| {
+        offsets_of(it, "t").is_some_and(|it| it.is_empty())
+    });
+    for time in [told, lost_at.to_string()] {
+        let at = Terminal::without_broker();
+        let (mut new, _) = restored(&at, &directory, &format!("--at {time}"));
+        assert_reads(&mut new.client, "t", 0..31);
+    }
+}
+
+#[test]
+fn a_copy_names_the_records_that_the_original_has_deleted_and_continues_after_a_take_over() {
+    let (mut site, directory) = Site::with_directory(&[]);
+    site.tiered("t", &[2]);
+    await_snapshot(&site.at, &directory, |it| has_topic(it, "t"));
+    let (mut new, _) = restored(&site.at, &directory, "");
+    let first = directory.objects("");
+    write(&mut site.client, "t", 2..6);
+    site.await_offset("t", LAST_UPLOADED, 5);
+    assert_eq!(site.client.delete_records("t", 4), Ok(4));
+    await_snapshot(&site.at, &directory, |it| offsets_of(it, "t") == Some(4..6));
+    eventually("the deletion", || {
+        first.iter().all(|it| !it.exists()).then_some(())
+    });
+    site.node.kill();
+    assert_eq!(
+        fetch(&mut new.client, "t", 0),
+        Err(ErrorCode::KafkaStorageError)
+    );
+    new.await_status("has probably deleted these records");
+
+    new.at.ok("cluster bucket --take-over --yes");
+    write(&mut new.client, "t", 2..4);
+    new.await_offset("t", EARLIEST_LOCAL, 4);
+    assert_eq!(new.offset("t", EARLIEST), 2);
+    assert_reads(&mut new.client, "t", 2..4);
+    let events = new.at.ok("cluster events");
+    assert_eq!(events.matches("from offset 4 to 6").count(), 1, "{events}");
+}
+
+#[test]
+fn the_advised_reset_of_a_group_skips_no_record() {
+    let (mut site, directory) = Site::with_directory(&[]);
+    site.at.ok("topic create t");
+    write(&mut site.client, "t", 0..5);
+    site.at
+        .ok("group reset-offsets g --topic t --to-offset 2 --execute");
+    await_snapshot(&site.at, &directory, |it| it["complete_to"].is_i64());
+    let text = site.at.ok(&format!(
+        "cluster recover --from-bucket {} --data restored",
+        directory.url()
+    ));
+    let (_, advised) = text.split_once("`klamm group reset-offsets GROUP").unwrap();
+    let (options, _) = advised.split_once(" '").unwrap();
+    let reset = |time: i64| {
+        site.at
+            .json(&format!("group reset-offsets g {options} {time} --execute"))
+    };
+    assert_eq!(reset(Clock::system().wall_ms()), json!([]));
+    assert_eq!(reset(1_000_000_000_000)[0]["new_offset"], 0);
 }

@@ -197,7 +197,10 @@ impl Applying<'_> {
         match manager.open(&name, id, directory, &self.config, self.is_new, self.now) {
             Ok(log) => {
                 if is_gone && registration.replicas.len() == 1 {
-                    manager.note_loss(&name, 0, self.now);
+                    let uploaded = registration
+                        .uploads()
+                        .and_then(|it| it.served(registration.deleted_before));
+                    manager.note_loss(&name, uploaded.map_or(0, |it| it.end), self.now);
                 } else if is_gone && directory.is_some_and(|id| id != DIRECTORY_UNASSIGNED) {
                     self.emptied.push(number);
                 }

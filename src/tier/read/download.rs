@@ -16,6 +16,7 @@ use crate::{Tier, blocking};
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::metadata::uploads::UploadName;
 
+#[derive(Clone)]
 pub struct Download {
     pub key: Key,
     pub partition: TopicPartition,
@@ -45,6 +46,9 @@ impl Tier {
             let (content, chunks_end) = match loaded {
                 Ok((content, chunks_end)) => {
                     tier.note_success(&download, chunks_end);
+                    if let Content::Manifest(manifest) = &content {
+                        tier.note_later_start(&download, manifest.start);
+                    }
                     (Some(content), chunks_end)
                 }
                 Err(error) => {
@@ -150,6 +154,18 @@ impl Tier {
                 && bad.object == object
                 && (bad.is_missing || offsets.contains(&bad.offsets.start))
         });
+    }
+
+    /// The manifest of another cluster may lack records that this one still offers.
+    fn note_later_start(&self, download: &Download, start: Offset) {
+        let offsets = download.offsets.start..start.min(download.offsets.end);
+        if !offsets.is_empty() {
+            let gone = Download {
+                offsets,
+                ..download.clone()
+            };
+            self.note_failure(&gone, FetchError::Missing);
+        }
     }
 
     fn note_failure(&self, download: &Download, error: FetchError) {

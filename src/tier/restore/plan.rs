@@ -399,20 +399,20 @@ async fn choose_manifest(
             (None, _) => chosen.missing.push(Object::new(name, Kind::Manifest)),
         }
     }
-    // If a compacted log has lost records since that time, its earlier backup is held.
-    if let Some(name) = committed.filter(|_| wish.at.is_some())
-        && let Some((_, newest)) = chosen
-            .manifest
-            .as_ref()
-            .filter(|(found, it)| it.is_compacted && *found != name)
-        && let Some(then) = if_intact(objects.manifest(folder, name).await)?
-        && then.entries.iter().all(|entry| listing.has(entry))
-        && then
-            .entries
-            .last()
-            .is_some_and(|last| newest.entries.iter().all(|it| it.name != last.name))
-    {
-        chosen.manifest = Some((name, then));
+    if let Some(at) = wish.at {
+        let lowest = committed.map_or(known.sequence + 1, |it| it.sequence);
+        for _ in 0..MAX_ATTEMPTS {
+            let found = chosen.manifest.as_ref();
+            let earlier = found.and_then(|found| replaced_after(at, found, listing));
+            let Some(name) = earlier.filter(|it| it.sequence >= lowest) else {
+                break;
+            };
+            let manifest = if_intact(objects.manifest(folder, name).await)?;
+            match manifest.filter(|it| it.entries.iter().all(|entry| listing.has(entry))) {
+                Some(manifest) => chosen.manifest = Some((name, manifest)),
+                None => break,
+            }
+        }
     }
     let entries = chosen
         .manifest
@@ -427,4 +427,18 @@ async fn choose_manifest(
         }
     }
     Ok(chosen)
+}
+
+/// The last manifest before a compacted log was uploaded again, if that was after `at`. It is held if the log
+/// had lost records.
+fn replaced_after(
+    at: TimestampMs,
+    (name, manifest): &(UploadName, Manifest),
+    listing: &Listing,
+) -> Option<UploadName> {
+    let first = manifest.entries.first();
+    let is_later = manifest.is_compacted && first.is_none_or(|it| it.uploaded_ms > at);
+    let sequence = first.map_or(name.sequence, |it| it.name.sequence);
+    let mut names = listing.names(Kind::Manifest);
+    names.find(|it| it.sequence < sequence).filter(|_| is_later)
 }

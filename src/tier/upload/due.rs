@@ -117,7 +117,7 @@ pub fn due(state: &UploadState, at: Circumstances) -> Due {
     let releases = is_served && released_to(state, manifest.end) > released;
     due.lists = releases || (is_served && state.local_start > manifest.end);
     due.revises = (config.is_uploaded() && manifest.is_compacted != is_compacted(state))
-        || (manifest.entries > 0 && start_of(state, manifest.is_compacted) >= manifest.oldest.end)
+        || (manifest.entries > 0 && start_of(state, manifest.is_compacted) > manifest.start)
         || (is_served
             && manifest.start.max(state.deleted_before) < state.local_start
             && has_expired(

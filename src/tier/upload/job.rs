@@ -78,6 +78,8 @@ pub struct Draft {
     pub due: Due,
     /// The review needs a commit of its own, and another listing after it.
     pub is_correction: bool,
+    /// Events about held objects. They wait for the commit, so that a job that keeps failing records none.
+    pub held: Vec<String>,
 }
 
 impl Job {
@@ -98,6 +100,7 @@ impl Job {
             manifest: before.clone(),
             due: due::due(&state, self.at),
             is_correction: false,
+            held: Vec::new(),
         };
         let is_lost = committed.manifest.is_some() && before.is_none();
         let mut listing = None;
@@ -110,6 +113,7 @@ impl Job {
             self.upload(&state, &mut draft).await?;
         }
         let deleted_before = self.revise(&state, &mut draft);
+        self.report_held(&draft);
         let uploads = self
             .commit(&state, &draft, before.as_ref(), deleted_before)
             .await?;
@@ -150,6 +154,7 @@ impl Job {
             manifest: None,
             due: Due::default(),
             is_correction: false,
+            held: Vec::new(),
         };
         // Records that are on only some disks would come and go with the leader.
         let deleted_before = if state.has_released {

@@ -61,22 +61,27 @@ impl Job {
         if state.config.drops_uploads {
             return Ok(());
         }
+        let mut start = state.deleted_before;
         if has_later && !has_bug(Bug::GarbageOfLaterUploads) {
-            self.adopt_later(state, listing, draft).await?;
+            start = start.max(self.adopt_later(state, listing, draft).await?);
         }
         match lost.filter(|_| draft.manifest.is_none()) {
-            Some(summary) => self.replace_lost(state, summary, listing, draft).await,
+            Some(summary) => {
+                self.replace_lost(state, summary, start, listing, draft)
+                    .await
+            }
             None if draft.is_correction => Ok(()),
             None => self.check_entries(state, listing, draft).await,
         }
     }
 
+    /// Returns the offset below which the records were deleted meanwhile.
     async fn adopt_later(
         &self,
         state: &UploadState,
         listing: &Listing,
         draft: &mut Draft,
-    ) -> Result<(), JobError> {
+    ) -> Result<Offset, JobError> {
         let sequence = state.uploads.as_ref().map_or(0, |it| it.sequence);
         let later = listing
             .names(Kind::Manifest)
@@ -100,7 +105,7 @@ impl Job {
             }
         }
         let Some((name, newest)) = newest else {
-            return Ok(());
+            return Ok(0);
         };
         let committed_end = due::summary(state).map_or(0, |it| it.end);
         let adopted = history::adopt(
@@ -112,15 +117,17 @@ impl Job {
         let kept_to = adopted
             .as_ref()
             .map_or(committed_end.max(state.local_start), |it| it.end);
-        if kept_to < newest.end {
+        if kept_to.max(newest.start) < newest.end {
             self.hold(draft);
-            self.report_held(format!(
-                "The bucket has records from offset {kept_to} to {} that the log does not have. They may be lost from the topic",
-                newest.end
-            ), name);
+            draft.held.push(format!(
+                "The bucket has records from offset {} to {} that the log does not have. They may be lost from the topic. {}",
+                kept_to.max(newest.start),
+                newest.end,
+                self.held_objects(name)
+            ));
         }
         draft.manifest = adopted.or(draft.manifest.take());
-        Ok(())
+        Ok(newest.start)
     }
 
     /// Epochs alone prove nothing: a cluster whose disks were set back uses them again.
@@ -140,14 +147,18 @@ impl Job {
             .is_some_and(|it| (it.next_offset(), it.leader_epoch, it.crc) == expected))
     }
 
-    /// `what` is a sentence without its end.
-    pub fn report_held(&self, what: String, manifest: UploadName) {
+    pub fn held_objects(&self, manifest: UploadName) -> String {
         let path = self.folder.path(Object::new(manifest, Kind::Manifest));
-        let message = format!(
-            "{what}. The objects of {path} stay for seven days; `klamm dump` reads those that end in .log."
-        );
-        warn!(partition = %self.partition.name(), "{message}");
-        self.record(events::Kind::UploadsCutBack, message);
+        format!(
+            "The objects of {path} stay for seven days; `klamm dump` reads those that end in .log."
+        )
+    }
+
+    pub fn report_held(&self, draft: &Draft) {
+        for message in &draft.held {
+            warn!(partition = %self.partition.name(), "{message}");
+            self.record(events::Kind::UploadsCutBack, message.clone());
+        }
     }
 
     fn record(&self, kind: events::Kind, message: String) {
@@ -159,11 +170,13 @@ impl Job {
         );
     }
 
-    /// Makes the manifest again from the indexes, or else from the local log.
+    /// Makes the manifest again from the indexes, or else from the local log. The records below `start` are
+    /// deleted.
     async fn replace_lost(
         &self,
         state: &UploadState,
         summary: &ManifestSummary,
+        start: Offset,
         listing: &Listing,
         draft: &mut Draft,
     ) -> Result<(), JobError> {
@@ -182,7 +195,7 @@ impl Job {
         draft.manifest =
             history::rebuild(summary, &entries.into_iter().flatten().collect::<Vec<_>>());
         let object = Object::new(summary.name, Kind::Manifest);
-        let start = summary.start.max(state.deleted_before);
+        let start = summary.start.max(start);
         let is_local = summary.is_compacted || start >= state.local_start.min(summary.end);
         if draft.manifest.is_none()
             && !(is_local && state.config.is_uploaded() && due::can_replace(state, summary))

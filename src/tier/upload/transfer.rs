@@ -56,6 +56,7 @@ impl Position {
 impl Job {
     /// Adds the records after the end to the manifest of the draft, or replaces it.
     pub async fn upload(&self, state: &UploadState, draft: &mut Draft) -> Result<(), JobError> {
+        let before_ms = self.tier.broker.record_time() - 1;
         self.flush(state).await?;
         let earlier = draft.manifest.take().filter(|_| !draft.due.replaces);
         let mut manifest = earlier.unwrap_or_else(|| Manifest::empty_at(state.local_start));
@@ -91,10 +92,16 @@ impl Job {
             due::summary(state).filter(|it| draft.due.replaces && due::may_have_lost(state, it))
         {
             self.hold(draft);
-            self.report_held(
-                "The log differs from its backup, and is uploaded again".into(),
-                replaced.name,
+            let mut message = format!(
+                "The log differs from its backup, and is uploaded again. {}",
+                self.held_objects(replaced.name)
             );
+            if replaced.is_compacted && due::is_compacted(state) {
+                message += &format!(
+                    " `klamm cluster recover --from-bucket` with `--at {before_ms}` restores them, within remote.log.delete.delay.ms."
+                );
+            }
+            draft.held.push(message);
         }
         Ok(())
     }

@@ -213,15 +213,14 @@ impl Report {
         }
         if self.is_secured {
             text += "   The cluster was secured, so the node needs the same security keys. If it used --secure, add\n   \
-                     --secure --secret-file FILE. With another secret than the former one, clients need a new ca.pem, and the\n   \
-                     passwords in the new files do not work: see \"Locked out\" in docs/security.md.\n";
+                     --secure --secret-file FILE. With another secret than the former one, clients need a new ca.pem.\n";
         }
         text += "2. Add further nodes with the same configuration and --join. Then run `klamm cluster rebalance --raise 3`.\n\
                  3. If the original cluster is stopped for good, run `klamm cluster bucket --take-over`. Until then, this\n   \
                  cluster only reads the bucket, and its new records have no backup.\n";
         if let Some(time) = self.complete_to {
             text += &format!(
-                "A group whose output may be lost can process its input again: `klamm group reset-offsets GROUP --all-topics --to-datetime '{}'`.\n",
+                "A group whose output may be lost can process its input again: `klamm group reset-offsets GROUP --all-topics --only-back --to-datetime '{}'`. If it had a lag then, choose a time that much earlier.\n",
                 shown(time)
             );
         }

@@ -35,7 +35,12 @@ pub fn findings(report: &Report) -> String {
         let count = plural(report.lost_metadata_entries as i64, "change");
         text += &format!("Lost from the metadata: at least {count}.\n");
     }
-    text + "If the cluster ran on without the given nodes, its later topics, settings and records are lost, too.\n"
+    text += "If the cluster ran on without the given nodes, its later topics, settings and records are lost, too.\n";
+    if report.has_bucket {
+        text += "The cluster has a backup. Its uploads count only as far as these nodes know of them, or have their records. \
+                 Compare with `klamm cluster recover --from-bucket URL --dry-run` first: the restore may keep more.\n";
+    }
+    text
 }
 
 fn node(node: &NodeReport) -> String {

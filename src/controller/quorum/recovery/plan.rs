@@ -344,6 +344,7 @@ impl<'a> Survivors<'a> {
             lost_nodes: self.lost.iter().copied().collect(),
             returning_nodes: self.returning.iter().copied().collect(),
             lost_metadata_entries: known_end.saturating_sub(end),
+            has_bucket: image.own_claim().is_some(),
             partitions: partitions.collect(),
         }
     }

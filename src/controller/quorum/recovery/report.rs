@@ -23,6 +23,8 @@ pub struct Report {
     pub returning_nodes: Vec<BrokerId>,
     /// Committed entries of the metadata log that the given nodes know of, but do not have.
     pub lost_metadata_entries: u64,
+    /// Whether the cluster uploads to a bucket, which may have later records than these nodes.
+    pub has_bucket: bool,
     pub partitions: Vec<PartitionReport>,
 }
 

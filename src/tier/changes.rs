@@ -1,0 +1,75 @@
+//! Which changes of the metadata get a snapshot at once, and how often. Pure.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use klamm_base::metadata::{MetadataImage, PartitionRegistration, TopicImage};
+use klamm_base::time::Mono;
+
+/// Snapshots stay for a day, so constant changes get only one in this time.
+const SPACING: Duration = Duration::from_secs(60);
+const IN_A_ROW: u32 = 10;
+
+/// Limits the snapshots that are written before their interval has passed.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Allowance {
+    /// When all earlier snapshots would have been written, with [`SPACING`] between them.
+    used_until: Option<Mono>,
+}
+
+impl Allowance {
+    pub fn has_room(self, now: Mono) -> bool {
+        self.used_until
+            .is_none_or(|until| until <= now + SPACING * (IN_A_ROW - 1))
+    }
+
+    pub fn spend(&mut self, now: Mono) {
+        self.used_until = Some(self.used_until.map_or(now, |until| until.max(now)) + SPACING);
+    }
+}
+
+/// Whether a restore from `old` would differ from one from `new`. It needs neither leaders nor the latest
+/// manifests, which it finds in the bucket.
+pub fn matter_for_restore(old: &MetadataImage, new: &MetadataImage) -> bool {
+    let has_changed = |topic: &Arc<TopicImage>| {
+        old.topic_by_id(topic.id)
+            .is_none_or(|before| !Arc::ptr_eq(before, topic) && has_dropped_uploads(before, topic))
+    };
+    old.topics().partition_count() != new.topics().partition_count()
+        || new.topics().iter().any(has_changed)
+        || old.configs() != new.configs()
+        || old.access() != new.access()
+        || old.links() != new.links()
+}
+
+fn has_dropped_uploads(old: &TopicImage, new: &TopicImage) -> bool {
+    let has_manifest =
+        |it: &PartitionRegistration| it.uploads().is_some_and(|it| it.manifest.is_some());
+    old.iter()
+        .zip(new.iter())
+        .any(|((_, old), (_, new))| has_manifest(old) && !has_manifest(new))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn constant_changes_get_ten_snapshots_and_then_one_in_a_minute() {
+        let mut allowance = Allowance::default();
+        let mut count = |seconds: std::ops::Range<u64>| {
+            let times = seconds.map(|it| Mono::ZERO + Duration::from_secs(it));
+            let written = times.filter(|now| {
+                let has_room = allowance.has_room(*now);
+                if has_room {
+                    allowance.spend(*now);
+                }
+                has_room
+            });
+            written.count()
+        };
+        assert_eq!(count(0..60), 10);
+        assert_eq!(count(60..660), 10);
+        assert_eq!(count(9000..9060), 10);
+    }
+}
