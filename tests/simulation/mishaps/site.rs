@@ -14,6 +14,7 @@ use super::history::{Event, Loss, Time};
 use super::inspection::{Topics, inspect};
 use super::machine::Machine;
 use super::plan::{Nth, Partition, Plan, Step, Target};
+use super::process::State;
 use super::wire::{Failure, partition_in, topic_in};
 use klamm_base::disk::simulated::{Crash, SimulatedDisk};
 use klamm_base::ids::BrokerId;
@@ -198,8 +199,13 @@ impl Site {
             }
             Step::Shorten(n, topic) => {
                 self.machine(n).kill();
-                let shorten = |bytes: &mut Vec<u8>| bytes.truncate(bytes.len() / 2);
-                self.machine(n).damage(topic, random.number(), shorten);
+                // After a crash, the loss of the records since the last checkpoint looks like an interrupted
+                // write. That matters only if no other node can lead meanwhile (docs/recovery.md).
+                let mut states = self.cluster.machines.iter().map(|it| it.state());
+                let spares_newest = states.all(|it| matches!(it, State::Ended(_)))
+                    && !self.machine(n).has_stopped_cleanly();
+                self.machine(n)
+                    .shorten(topic, random.number(), spares_newest);
                 self.harm(n, Loss::Anything);
             }
             Step::DeleteDirectory(n, topic) => {

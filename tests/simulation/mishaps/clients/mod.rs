@@ -171,8 +171,13 @@ impl Clients {
             }
             Workload::DiskMoves => self.add(name, 300, admin::move_between_disks),
             Workload::Deletions => {
-                let mut epoch = 0;
+                let (mut epoch, has_link) = (0, plan.link.is_some());
                 let round = async move |client: &mut Client| {
+                    // A mirror needs the controller to skip deleted records. On a busy machine, the next
+                    // ones are deleted meanwhile, so it would never catch up.
+                    if has_link && client.recorder.now().as_secs() % 15 >= 10 {
+                        return Ok(());
+                    }
                     records::delete_records(client, &mut epoch).await
                 };
                 self.add(name, 400, round);

@@ -142,10 +142,11 @@ impl<'a> Judge<'a> {
             // The bucket does not know the producers of the records that it brings back.
             let may_be_repeated = self.plan.has_bucket()
                 && Row::of_records(self.plan).may_lose(write.span, &self.history.events);
-            if (!seen.insert(id) && !may_be_repeated) || write.partition != reading.partition {
+            let is_repeated = !seen.insert(id);
+            if (is_repeated && !may_be_repeated) || write.partition != reading.partition {
                 self.report(reading, format!("record {id} is repeated at {offset}"));
             }
-            let is_ordered = write.transaction.is_none() && write.offset.is_some();
+            let is_ordered = !is_repeated && write.transaction.is_none() && write.offset.is_some();
             if is_ordered && last.replace(id).is_some_and(|last| last > id) {
                 self.report(reading, format!("record {id} is out of order at {offset}"));
             }
