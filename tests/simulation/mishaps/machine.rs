@@ -273,35 +273,14 @@ impl Machine {
 
     /// Changes one of the segments of a topic's first partition, if the machine has one with records.
     pub fn damage(&self, topic: Topic, choice: u64, change: impl FnOnce(&mut Vec<u8>)) {
-        self.damage_one(&self.segments_with_records(topic), choice, change);
-    }
-
-    pub fn has_stopped_cleanly(&self) -> bool {
-        self.disk
-            .exists(&data_dirs()[0].join(".kafka_cleanshutdown"))
-    }
-
-    /// Cuts off half of such a segment.
-    pub fn shorten(&self, topic: Topic, choice: u64, spares_newest: bool) {
-        let mut segments = self.segments_with_records(topic);
-        segments.pop_if(|_| spares_newest);
-        self.damage_one(&segments, choice, |bytes| bytes.truncate(bytes.len() / 2));
-    }
-
-    fn damage_one(&self, segments: &[PathBuf], choice: u64, change: impl FnOnce(&mut Vec<u8>)) {
-        if let Some(n) = choice.checked_rem(segments.len() as u64) {
-            // A running node may just have removed the segment.
-            self.disk.damage_if_exists(&segments[n as usize], change);
-        }
-    }
-
-    /// The oldest first.
-    fn segments_with_records(&self, topic: Topic) -> Vec<PathBuf> {
         let dir = self.directory(topic);
-        let mut files = self.disk.list(&dir).unwrap_or_default();
-        files.retain(|file| file.name.ends_with(".log") && file.len > 0);
-        files.sort_by(|a, b| a.name.cmp(&b.name));
-        files.iter().map(|file| dir.join(&file.name)).collect()
+        let mut segments = self.disk.list(&dir).unwrap_or_default();
+        segments.retain(|file| file.name.ends_with(".log") && file.len > 0);
+        if let Some(n) = choice.checked_rem(segments.len() as u64) {
+            let path = dir.join(&segments[n as usize].name);
+            // A running node may just have removed the segment.
+            self.disk.damage_if_exists(&path, change);
+        }
     }
 
     pub fn delete_directory(&self, topic: Topic) {

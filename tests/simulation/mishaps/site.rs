@@ -14,7 +14,6 @@ use super::history::{Event, Loss, Time};
 use super::inspection::{Topics, inspect};
 use super::machine::Machine;
 use super::plan::{Nth, Partition, Plan, Step, Target};
-use super::process::State;
 use super::wire::{Failure, partition_in, topic_in};
 use klamm_base::disk::simulated::{Crash, SimulatedDisk};
 use klamm_base::ids::BrokerId;
@@ -199,13 +198,8 @@ impl Site {
             }
             Step::Shorten(n, topic) => {
                 self.machine(n).kill();
-                // After a crash, the loss of the records since the last checkpoint looks like an interrupted
-                // write. That matters only if no other node can lead meanwhile (docs/recovery.md).
-                let mut states = self.cluster.machines.iter().map(|it| it.state());
-                let spares_newest = states.all(|it| matches!(it, State::Ended(_)))
-                    && !self.machine(n).has_stopped_cleanly();
-                self.machine(n)
-                    .shorten(topic, random.number(), spares_newest);
+                let shorten = |bytes: &mut Vec<u8>| bytes.truncate(bytes.len() / 2);
+                self.machine(n).damage(topic, random.number(), shorten);
                 self.harm(n, Loss::Anything);
             }
             Step::DeleteDirectory(n, topic) => {
