@@ -78,7 +78,8 @@ pub struct Draft {
     pub due: Due,
     /// The review needs a commit of its own, and another listing after it.
     pub is_correction: bool,
-    /// Events about held objects. They wait for the commit, so that a job that keeps failing records none.
+    /// Events about held objects. They are recorded just before the commit, so that a job that keeps failing
+    /// earlier records none.
     pub held: Vec<String>,
 }
 
