@@ -146,7 +146,8 @@ impl<'a> Judge<'a> {
             if (is_repeated && !may_be_repeated) || write.partition != reading.partition {
                 self.report(reading, format!("record {id} is repeated at {offset}"));
             }
-            let is_ordered = !is_repeated && write.transaction.is_none() && write.offset.is_some();
+            let is_retry = is_repeated && may_be_repeated;
+            let is_ordered = !is_retry && write.transaction.is_none() && write.offset.is_some();
             if is_ordered && last.replace(id).is_some_and(|last| last > id) {
                 self.report(reading, format!("record {id} is out of order at {offset}"));
             }
