@@ -215,7 +215,11 @@ impl Opening<'_> {
         let journaled = key.filter(|key| loader.journal.continues(*key, parts.log_end));
         let promised =
             (checkpoints.promised()).max(key.map_or(0, |key| loader.journal.end_of(key)));
-        let is_repaired = loss.is_some() || journaled.is_some();
+        let found = match (&loss, journaled) {
+            (Some(_), _) => Condition::Torn,
+            (None, Some(_)) => Condition::Extended,
+            (None, None) => Condition::Intact,
+        };
         if journaled.is_some() {
             // Deleted records may be the only ones in the segments. The records after them are
             // appended first.
@@ -234,7 +238,7 @@ impl Opening<'_> {
             loss = loss.filter(|_| log.log_end_offset() < promised);
         }
         log.shared().write_epochs()?;
-        self.judge(&mut log, loss.as_mut(), promised, is_repaired);
+        self.judge(&mut log, loss.as_mut(), promised, found);
         Ok((log, loss))
     }
 
@@ -402,11 +406,10 @@ impl Opening<'_> {
     }
 
     /// Notes and reports what the log lacks. It must have the records below `promised`.
-    fn judge(&self, log: &mut Log, loss: Option<&mut Loss>, promised: Offset, is_repaired: bool) {
+    fn judge(&self, log: &mut Log, loss: Option<&mut Loss>, promised: Offset, found: Condition) {
+        log.note_condition(found);
         if self.has(DAMAGED) || loss.as_ref().is_some_and(|loss| loss.damaged) {
             log.note_condition(Condition::Damaged);
-        } else if is_repaired {
-            log.note_condition(Condition::Repaired);
         }
         if log.log_end_offset() < promised && !has_bug(Bug::MissingLogIsComplete) {
             tracing::error!(partition = %self.partition, from = log.log_end_offset(), to = promised, "a log lacks records that were flushed or committed; they are missing on this node");

@@ -11,8 +11,10 @@ use klamm_base::disk::OpenMode;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Condition {
     Intact,
-    /// Recovery removed an invalid end or appended records from the journal.
-    Repaired,
+    /// Recovery appended records from the journal.
+    Extended,
+    /// Recovery removed an invalid end.
+    Torn,
     /// Flushed or committed records are gone.
     Damaged,
 }

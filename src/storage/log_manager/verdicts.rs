@@ -3,7 +3,8 @@
 //! A log is complete if it is not damaged, and
 //! - the stop was clean and recorded this log, or
 //! - the page cache survived and the log needed no repair, or
-//! - the log has a [flush mark](crate::flush_mark) and the journal is intact.
+//! - the log has a [flush mark](crate::flush_mark) and the journal is intact. The mark explains an invalid end
+//!   only after a power failure.
 //!
 //! A log that an earlier start found incomplete stays so until the controller knows it.
 
@@ -50,6 +51,8 @@ impl Evidence<'_> {
             LastStop::Clean => closed_size.is_some(),
             LastStop::Killed if !last_run.keeps_proofs && last_run.broker_epoch.is_none() => false,
             LastStop::Killed if log.condition() == Condition::Intact => true,
+            // A kill rarely tears a write, so the file may as well have lost flushed records.
+            LastStop::Killed if log.condition() == Condition::Torn => false,
             _ => is_marked && self.is_journal_intact,
         };
         let was_complete = self

@@ -236,6 +236,24 @@ fn journal_is_replayed_after_a_kill() {
 }
 
 #[test]
+fn mark_is_no_proof_for_a_log_that_ends_inside_a_batch_after_a_kill() {
+    let mut node = Node::new(true);
+    // Too large for the journal, so only the segment has it.
+    append(&mut node.logs[0], &[&"x".repeat(200_000)]).unwrap();
+    node.manager().flush_pending();
+    node.kill();
+    node.disk
+        .damage(Path::new(SEGMENT), |bytes| bytes.truncate(bytes.len() / 2));
+    node.start();
+    assert_eq!(
+        (node.ends(), node.complete()),
+        (vec![10; 2], vec![false, true])
+    );
+    assert!(!node.logs[0].is_damaged(), "no checkpoint shows the loss");
+    assert_eq!(node.manager().previous_epoch(), -1);
+}
+
+#[test]
 fn page_cache_is_no_proof_if_the_disk_cannot_show_journaled_records() {
     let mut node = Node::new(true);
     node.kill();
