@@ -1,5 +1,7 @@
 //! What an operator learns about a bucket that does not work.
 
+use std::time::Instant;
+
 use super::mock::{ACCESS_KEY, SECRET_KEY};
 use super::*;
 use crate::http::client::Http;
@@ -134,6 +136,22 @@ fn the_age_of_the_oldest_record_without_a_backup_is_shown_everywhere() {
         site.await_status("mount");
     });
     eventually("the backup", || (age() == 0.0).then_some(()));
+}
+
+#[test]
+fn failed_reads_leave_the_status_without_another_consumer() {
+    let (mut site, directory) = Site::with_directory(&[]);
+    site.tiered("t", &[1]);
+    directory.unmounted(|| {
+        site.restart();
+        let began = Instant::now();
+        eventually("more than the ten seconds that a store may fail", || {
+            assert!(fetch(&mut site.client, "t", 0).is_err());
+            (began.elapsed().as_secs() > 10).then_some(())
+        });
+        site.await_status("mount");
+    });
+    site.await_status("everything works");
 }
 
 #[test]

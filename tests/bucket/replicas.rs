@@ -51,6 +51,31 @@ fn a_single_node_repairs_a_segment_from_the_bucket() {
 }
 
 #[test]
+fn a_replaced_disk_loses_only_the_records_after_the_uploads() {
+    let directory = Directory::new();
+    let disks = TempDir::new().unwrap();
+    let dirs = ["a", "b"].map(|name| disks.path().join(name));
+    let launch = Site::launch(&[directory.setting()], &[]);
+    let mut site = Site::of(launch.data(&dirs[0]).data(&dirs[1]).start());
+    // The first disk has the metadata, and gets one of the topics.
+    for topic in ["s", "t"] {
+        site.at.ok(&format!("topic create {topic}"));
+        write(&mut site.client, topic, 0..5);
+        site.await_offset(topic, LAST_UPLOADED, 4);
+    }
+    site.node.stop();
+    assert!(dirs[1].join("t-0").exists());
+    fs::remove_dir_all(&dirs[1]).unwrap();
+    site.node.start_again();
+    site.client = Client::connect(site.node.address());
+    let status = site.await_status("may be lost: t-0");
+    assert!(status.contains("t-0 from offset 5"), "{status}");
+    site.await_offset("t", LATEST, 5);
+    write(&mut site.client, "t", 5..7);
+    assert_reads(&mut site.client, "t", 0..7);
+}
+
+#[test]
 fn a_disk_that_went_back_deletes_no_later_upload() {
     let (mut site, directory) = Site::with_directory(&[]);
     site.tiered("t", &[2]);
