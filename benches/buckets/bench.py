@@ -25,6 +25,7 @@ class Bench:
     binary: Path
     before: Path | None
     work: Path
+    disk: Path
     ports: Iterator[int]
     is_quick: bool
 

@@ -2,8 +2,10 @@
 
 import itertools
 import statistics
+import tempfile
 import time
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from pathlib import Path
 
 from links.bench import CACHE, ROOT, Row, running, verdict
@@ -113,17 +115,24 @@ def produce(bench: Bench, settings: Mapping[str, object], load: str, seconds: in
 
 
 def during_uploads(bench: Bench) -> Iterator[Row]:
+    yield latency(bench, bench, "in memory")
+    # In memory, the reservation of space for segments takes milliseconds, and hides smaller delays.
+    with tempfile.TemporaryDirectory(dir=bench.disk, prefix="tiered-") as folder:
+        yield latency(bench, replace(bench, work=Path(folder)), "on a disk")
+
+
+def latency(bench: Bench, of_logs: Bench, where: str) -> Row:
     load = "--records 16 --record-size 1KiB --rate 3200"
 
     def with_uploads() -> Figures:
         with bench.directory() as bucket:
             settings = {"remote.log.storage.url": f"file://{bucket}"}
-            return produce(bench, settings | {"remote.copy.interval.ms": 5000}, load, 15)
+            return produce(of_logs, settings | {"remote.copy.interval.ms": 5000}, load, 15)
 
-    columns = {"with": with_uploads, "without": lambda: produce(bench, {}, load, 15)}
+    columns = {"with": with_uploads, "without": lambda: produce(of_logs, {}, load, 15)}
     own, other = medians(in_turn(bench.size(5), columns), "p99_us")
-    yield Row(
-        "p99 of producers at 50 MiB/s, against no uploads",
+    return Row(
+        f"p99 of producers at 50 MiB/s with logs {where}, against no uploads",
         f"{own / 1000:.2f} ms",
         f"{other / 1000:.2f} ms",
         f"{own / other:.2f}",
@@ -142,7 +151,7 @@ def hanging_store(bench: Bench) -> Iterator[Row]:
                 return run.bench("produce --partitions 4", node.address)
 
     columns = {"hangs": with_store, "without": lambda: produce(bench, {}, "", 5)}
-    own, other = medians(in_turn(bench.size(5), columns), "requests_per_second")
+    own, other = medians(in_turn(bench.size(11), columns), "requests_per_second")
     yield Row(
         "small requests while the store hangs, against no store",
         f"{own:,.0f}/s",

@@ -20,6 +20,7 @@ pub mod restore;
 pub mod store;
 mod troubles;
 mod upload;
+mod yielding;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -14,6 +14,7 @@ use bytes::Bytes;
 
 use super::{Answer, Listed, Store, StoreError, Threads};
 use crate::format::names::{OWNERS, UNFINISHED};
+use crate::yielding::{PIECE_BYTES, Yielding};
 
 /// Other users of the machine must not read records and credentials. The group may, as the umask allows.
 const DIRECTORY_MODE: u32 = 0o770;
@@ -113,14 +114,22 @@ fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
         .create_new(true)
         .mode(FILE_MODE)
         .open(&unfinished)?;
-    let written = file
-        .write_all(bytes)
+    let written = write_in_pieces(&mut file, bytes)
         .and_then(|()| file.sync_data())
         .and_then(|()| fs::rename(&unfinished, path));
     if written.is_err() {
         let _ = fs::remove_file(&unfinished);
     }
     written.and_then(|()| File::open(folder)?.sync_all())
+}
+
+fn write_in_pieces(file: &mut File, bytes: &[u8]) -> io::Result<()> {
+    let mut yielding = Yielding::begin();
+    for piece in bytes.chunks(PIECE_BYTES) {
+        file.write_all(piece)?;
+        yielding.after(piece.len());
+    }
+    Ok(())
 }
 
 fn create_folder(path: &Path) -> io::Result<()> {

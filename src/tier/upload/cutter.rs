@@ -8,6 +8,7 @@ use super::due::UPLOAD_BYTES;
 use super::outcomes::{Markers, Outcomes};
 use crate::format::index::{Chunk, Index};
 use crate::format::manifest::{Entry, MAX_PARTS};
+use crate::yielding::Yielding;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, NO_TIMESTAMP, Offset, TimestampMs};
 use klamm_base::metadata::uploads::UploadName;
@@ -18,7 +19,6 @@ use klamm_storage::cleaner::LogOwner;
 
 pub const PART_BYTES: usize = 16 << 20;
 const CHUNK_BYTES: usize = 1 << 20;
-/// Small enough to stay in the processor's cache from the copy to the checksums.
 const READ_BYTES: usize = 1 << 20;
 /// Limits the index of an upload.
 const MAX_TRANSACTIONS: usize = 20_000;
@@ -82,6 +82,7 @@ impl Cutter {
     /// range has no records.
     pub fn next_part(&mut self, capacity: usize) -> Result<Option<(u32, Vec<u8>)>, ErrorCode> {
         let (mut part, first_chunk) = (Vec::with_capacity(capacity), self.chunks.len());
+        let mut yielding = Yielding::begin();
         while self.entry.end < self.bound && self.outcomes.count() < MAX_TRANSACTIONS {
             let room = capacity.saturating_sub(part.len());
             let read = self.partition.read_to_upload(
@@ -98,9 +99,15 @@ impl Cutter {
             if whole.position() > room && !part.is_empty() {
                 break;
             }
-            let position = part.len();
-            part.extend_from_slice(&read[..whole.position()]);
-            self.add(&part, position)?;
+            if whole.position() == 0 {
+                return Err(self.report_damage(self.entry.end));
+            }
+            for batch in batches(&read).map_while(Result::ok) {
+                let position = part.len();
+                part.extend_from_slice(batch.bytes());
+                self.add(&part[position..], position)?;
+                yielding.after(batch.bytes().len());
+            }
         }
         debug_assert_eq!(part.is_empty(), self.chunks.len() == first_chunk);
         if part.is_empty() {
@@ -111,50 +118,48 @@ impl Cutter {
         Ok(Some((self.entry.parts - 1, part)))
     }
 
-    /// Verifies and indexes the batches from `position` on.
-    fn add(&mut self, part: &[u8], mut position: usize) -> Result<(), ErrorCode> {
-        let first = position;
-        for batch in batches(&part[first..]) {
-            let batch = self.verified(batch.ok(), self.entry.end)?;
-            let (header, len) = (batch.header, batch.bytes().len());
-            let is_open = |last: &Chunk| {
-                last.part == self.entry.parts && last.len as usize + len <= CHUNK_BYTES
-            };
-            if !self.chunks.last().is_some_and(is_open) {
-                self.chunks.push(Chunk {
-                    end: 0,
-                    part: self.entry.parts,
-                    position: position as u32,
-                    len: 0,
-                    max_timestamp: NO_TIMESTAMP,
-                    checksum: 0,
-                });
-            }
-            let chunk = self.chunks.last_mut().expect("one was added");
-            chunk.end = header.next_offset();
-            chunk.len += len as u32;
-            chunk.max_timestamp = chunk.max_timestamp.max(header.max_timestamp);
-            chunk.checksum = crc32c::crc32c_append(chunk.checksum, batch.bytes());
-            self.entry.max_timestamp = self.entry.max_timestamp.max(header.max_timestamp);
-            self.entry.end = header.next_offset();
-            self.outcomes.add(&batch);
-            self.last = Some(header);
-            position += len;
+    /// Verifies and indexes the copy of one batch, which is at `position` in its part.
+    fn add(&mut self, copy: &[u8], position: usize) -> Result<(), ErrorCode> {
+        let batch = self.verified(batches(copy).next().and_then(Result::ok), self.entry.end)?;
+        let header = batch.header;
+        if batch.bytes().len() != copy.len() {
+            return Err(self.report_damage(self.entry.end));
         }
-        if position == first || position != part.len() {
-            return self.verified(None, self.entry.end).map(drop);
+        let is_open = |last: &Chunk| {
+            last.part == self.entry.parts && last.len as usize + copy.len() <= CHUNK_BYTES
+        };
+        if !self.chunks.last().is_some_and(is_open) {
+            self.chunks.push(Chunk {
+                end: 0,
+                part: self.entry.parts,
+                position: position as u32,
+                len: 0,
+                max_timestamp: NO_TIMESTAMP,
+                checksum: 0,
+            });
         }
+        let chunk = self.chunks.last_mut().expect("one was added");
+        chunk.end = header.next_offset();
+        chunk.len += copy.len() as u32;
+        chunk.max_timestamp = chunk.max_timestamp.max(header.max_timestamp);
+        chunk.checksum = crc32c::crc32c_append(chunk.checksum, copy);
+        self.entry.max_timestamp = self.entry.max_timestamp.max(header.max_timestamp);
+        self.entry.end = header.next_offset();
+        self.outcomes.add(&batch);
+        self.last = Some(header);
         Ok(())
     }
 
-    /// Reports damage, so that the log is repaired.
     fn verified<'a>(&self, batch: Option<Batch<'a>>, next: Offset) -> Result<Batch<'a>, ErrorCode> {
         let intact =
             batch.filter(|it| it.header.next_offset() > next && it.verify_checksum().is_ok());
-        intact.ok_or_else(|| {
-            self.partition.suspect(next);
-            ErrorCode::CorruptMessage
-        })
+        intact.ok_or_else(|| self.report_damage(next))
+    }
+
+    /// The partition then repairs its log.
+    fn report_damage(&self, offset: Offset) -> ErrorCode {
+        self.partition.suspect(offset);
+        ErrorCode::CorruptMessage
     }
 
     /// A read also returns nothing if the bound is inside a batch.

@@ -56,15 +56,19 @@ pub struct Uploader {
     pub led: Mutex<HashMap<Folder, Led>>,
     commits: Commits,
     memory: Arc<Semaphore>,
+    /// A large part is copied in a turn. That leaves most cores to the requests.
+    turns: Semaphore,
     pace: Pace,
 }
 
 impl Default for Uploader {
     fn default() -> Self {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
             led: Mutex::default(),
             commits: Commits::default(),
             memory: Arc::new(Semaphore::new(PART_MEMORY / MEMORY_UNIT)),
+            turns: Semaphore::new(cores.div_ceil(4)),
             pace: Pace::default(),
         }
     }

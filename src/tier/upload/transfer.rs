@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::cutter::{Cut, Cutter, PART_BYTES};
 use super::due;
@@ -24,6 +24,8 @@ use klamm_replica::partition::{Partition, UploadState};
 pub const MEMORY_UNIT: usize = 1 << 20;
 const FLUSH_POLL: Duration = Duration::from_millis(10);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(60);
+/// The longest wait for the copy of another partition, whose disk may be slow.
+const TURN_TIMEOUT: Duration = Duration::from_millis(200);
 /// How often an upload of a compacted log is extended to segments that were closed meanwhile.
 const MAX_EXTENSIONS: usize = 8;
 
@@ -196,12 +198,19 @@ impl Job {
             while let Some(put) = puts.try_join_next() {
                 check(put)?;
             }
+            let turn = if capacity == PART_BYTES {
+                let turns = &self.tier.uploader.turns;
+                timeout(TURN_TIMEOUT, turns.acquire()).await.ok()
+            } else {
+                None
+            };
             let part;
             (cutter, part) = blocking(move || {
                 let part = cutter.next_part(capacity);
                 (cutter, part)
             })
             .await;
+            drop(turn);
             capacity = PART_BYTES;
             let Some((number, bytes)) = part? else {
                 continue;
