@@ -13,6 +13,7 @@ use super::*;
 use crate::support::everyday::{batch, produce_request};
 
 const FETCH: u8 = 1;
+const LIST_GROUPS: u8 = 16;
 
 /// Changes a response to the API with this key.
 type Fault = Box<dyn FnMut(u8, &mut Vec<u8>) + Send>;
@@ -89,6 +90,21 @@ fn counts_of_billions_are_rejected_before_they_are_decoded() {
     assert_eq!(target.values("t"), ["a"]);
     *fault.lock() = no_fault();
     target.await_end("t", 2);
+}
+
+#[test]
+fn the_check_of_a_group_waits_for_a_coordinator_that_is_loading() {
+    let fault = Arc::new(Mutex::new(no_fault()));
+    let (mut source, target) = linked(&fault);
+    source.client.commit("g", "t", 1);
+    let mut errors = 0..4;
+    *fault.lock() = Box::new(move |key, response| {
+        if key == LIST_GROUPS && errors.next().is_some() {
+            let code = ErrorCode::CoordinatorLoadInProgress.code();
+            response[9..11].copy_from_slice(&code.to_be_bytes());
+        }
+    });
+    target.at.ok("link status old --group g");
 }
 
 #[test]

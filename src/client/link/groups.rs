@@ -81,6 +81,25 @@ impl Client {
         Ok(all)
     }
 
+    /// Like [`Self::offsets_of_groups`], but waits for coordinators that are loading or moving.
+    pub async fn await_offsets_of_groups(
+        &self,
+        is_wanted: &(dyn Fn(&str) -> bool + Sync),
+    ) -> Result<AllOffsets, ClientError> {
+        let mut retry = self.retry();
+        loop {
+            let mut all = self.offsets_of_groups(is_wanted).await?;
+            let is_passing = |error: &mut ClientError| error.code().is_some_and(coordinator_moved);
+            let Some(passing) = all.error.take_if(is_passing) else {
+                return Ok(all);
+            };
+            if let Err(error) = retry.after(passing).await {
+                all.error = Some(error);
+                return Ok(all);
+            }
+        }
+    }
+
     async fn offsets_at_broker(
         &self,
         id: BrokerId,

@@ -124,8 +124,8 @@ impl Links {
         let topics: HashSet<&str> = adopted.iter().map(|it| &*it.name).collect();
         let is_selected = groups.test();
         let (theirs, ours) = tokio::try_join!(
-            source.offsets_of_groups(&is_selected),
-            self.own.offsets_of_groups(&is_selected)
+            source.await_offsets_of_groups(&is_selected),
+            self.own.await_offsets_of_groups(&is_selected)
         )?;
         theirs.error.or(ours.error).map_or(Ok(()), Err)?;
         let outdated = ours

@@ -46,7 +46,7 @@ impl Links {
             .map_err(|why| cannot_ask("the source", &why))?;
         let mut both = Vec::new();
         for (whom, client) in [("the source", source), ("this cluster", &self.own)] {
-            let read = client.offsets_of_groups(&|it| it == group).await;
+            let read = client.await_offsets_of_groups(&|it| it == group).await;
             let mut read = read.map_err(|why| cannot_ask(whom, &why))?;
             let found = read.groups.remove(&StrBytes::from(group.to_owned()));
             if let Some(why) = read.error.filter(|_| found.is_none()) {
