@@ -1,5 +1,4 @@
-//! Lets request threads run during a long copy. The scheduler would make them wait for milliseconds, and a lower
-//! priority does not shorten that.
+//! Lets request threads run during a long copy. The scheduler would make them wait for milliseconds.
 
 use std::time::{Duration, Instant};
 
