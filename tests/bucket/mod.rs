@@ -46,6 +46,8 @@ pub const QUICK: [&str; 9] = [
     "group.initial.rebalance.delay.ms=0",
 ];
 const TIERED: &str = "--config local.retention.ms=1";
+const PAUSED: &str = "--config remote.log.copy.disable=true --config local.retention.ms=-2";
+const RESUMED: &str = "--config remote.log.copy.disable=false --config local.retention.ms=1";
 
 /// Timestamps of ListOffsets.
 const LATEST: i64 = -1;
@@ -152,11 +154,15 @@ impl Site {
     }
 
     /// Creates a tiered topic whose first records are only in the bucket, in uploads of these sizes.
+    /// The end of a segment also ends an upload.
     fn tiered(&mut self, topic: &str, uploads: &[i64]) {
         self.at.ok(&format!("topic create {topic} {TIERED}"));
         let mut end = 0;
         for count in uploads {
+            // Otherwise the interval could pass between two records, and split the upload.
+            self.at.ok(&format!("topic alter {topic} {PAUSED}"));
             write(&mut self.client, topic, end..end + count);
+            self.at.ok(&format!("topic alter {topic} {RESUMED}"));
             end += count;
             self.await_offset(topic, LAST_UPLOADED, end - 1);
         }
