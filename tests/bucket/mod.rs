@@ -181,14 +181,6 @@ impl Site {
         serde_json::from_str(&self.at.run("cluster bucket --output json").stdout).unwrap()
     }
 
-    fn await_backup(&self) {
-        let is_waiting = |topic: &Value| topic["waiting_bytes"] != 0;
-        eventually("the backup", || {
-            let bucket = self.bucket();
-            (!bucket["topics"].as_array()?.iter().any(is_waiting)).then_some(())
-        });
-    }
-
     fn await_status(&self, words: &str) -> String {
         eventually(words, || {
             Some(self.at.run("cluster status").stdout).filter(|it| it.contains(words))

@@ -57,10 +57,15 @@ fn records_offsets_schemas_and_settings_come_back() {
         .post("/subjects/s/versions", &schema)
         .ok();
     let written = Clock::system().wall_ms();
-    site.await_backup();
-    site.at.ok("topic create last");
-    await_snapshot(&site.at, &directory, |it| {
-        has_topic(it, "last") && it["complete_to"].as_i64() >= Some(written)
+    await_snapshot(&site.at, &directory, |report| {
+        let is_complete = report["complete_to"].as_i64() > Some(written);
+        if !is_complete {
+            // An idle cluster writes nothing, so only a change lets that time advance.
+            let different = Clock::system().wall_ms();
+            site.at
+                .ok(&format!("topic alter t --config segment.ms={different}"));
+        }
+        is_complete
     });
     site.node.kill();
     let before = files(&directory.root());
