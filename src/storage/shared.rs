@@ -354,6 +354,16 @@ impl LogShared {
         }
     }
 
+    /// Lets the next append request another round. Call it before reading what to sync.
+    pub(super) fn dequeue_urgent(&self) {
+        reset(&self.queued_urgent);
+    }
+
+    /// Lets the next request queue the log again. Call it before reading what to sync.
+    pub(super) fn dequeue_background(&self) {
+        reset(&self.queued);
+    }
+
     /// Requests a sync if the last one failed to open a file, if `flush.ms` has passed since the
     /// last one, or if the clock went backwards and the time since then is unknown.
     pub(super) fn flush_if_due(self: &Arc<Self>, now: TimestampMs) {
@@ -383,4 +393,10 @@ impl LogShared {
         self.recovery_point.fetch_min(end, Ordering::AcqRel);
         self.durable_end.fetch_min(end, Ordering::AcqRel);
     }
+}
+
+/// Resets a flag with which writers request a sync. A writer that finds the flag set requests nothing,
+/// so the sync must see its writes. A plain store would not ensure that on ARM.
+pub(super) fn reset(flag: &AtomicBool) {
+    flag.swap(false, Ordering::AcqRel);
 }

@@ -13,10 +13,12 @@
 //! The handler runs in a signal, so it takes no lock and allocates no memory. It finds the map in a
 //! list that only grows, whose entries are read and written as single words.
 
+#![allow(unsafe_code)]
+
 use std::ffi::{c_int, c_void};
 use std::mem::MaybeUninit;
 use std::ptr;
-use std::sync::atomic::{AtomicBool, AtomicPtr, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicPtr, AtomicU64, AtomicUsize, Ordering, fence};
 use std::sync::{Once, OnceLock};
 
 use parking_lot::Mutex;
@@ -90,6 +92,7 @@ impl Guarded {
 
     /// Whether a page of the map was unreadable.
     pub(super) fn has_failed(&self) -> bool {
+        after_reading();
         self.0.failed.load(Ordering::Acquire)
     }
 }
@@ -102,6 +105,11 @@ impl Drop for Guarded {
         }
         FREE.lock().push(self.0);
     }
+}
+
+/// Keeps the check of a mark after the reads that it vouches for. ARM could reorder them.
+fn after_reading() {
+    fence(Ordering::Acquire);
 }
 
 fn take_entry() -> &'static Entry {
@@ -144,6 +152,7 @@ fn entry_of(address: usize) -> Option<&'static Entry> {
 /// Whether `bytes` belong to a failed map, so that they may be zeros instead of the file's
 /// contents. Costs one load while no map has failed.
 pub fn is_lost(bytes: &[u8]) -> bool {
+    after_reading();
     FAILED.load(Ordering::Acquire) > 0
         && entry_of(bytes.as_ptr() as usize)
             .is_some_and(|entry| entry.failed.load(Ordering::Acquire))

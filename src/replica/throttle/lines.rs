@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::Acquire;
 use std::time::Duration;
 
 use super::{Limit, Throttles, Turn};
@@ -54,7 +54,7 @@ impl<K: Copy + Default + Ord> Lines<K> {
 
     /// If a rate has changed since the last call, empties the lines and returns their partitions.
     pub fn follow_rates(&mut self) -> Option<Vec<K>> {
-        let version = self.throttles.version.load(Relaxed);
+        let version = self.throttles.version.load(Acquire);
         if std::mem::replace(&mut self.version, version) == version {
             return None;
         }

@@ -16,7 +16,7 @@ mod tests;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Relaxed, Release};
 
 pub use self::lines::Lines;
 use self::pacer::Pacer;
@@ -61,7 +61,7 @@ impl Throttles {
     pub fn set_rates(&self, listed: i64, reassignment: Option<i64>, now: Mono) {
         for (pacer, rate) in self.pacers.iter().zip([Some(listed), reassignment]) {
             if pacer.set_rate(rate.filter(|rate| *rate != i64::MAX), now) {
-                self.version.fetch_add(1, Relaxed);
+                self.version.fetch_add(1, Release);
             }
         }
     }

@@ -43,8 +43,7 @@ pub(super) fn run(flusher: &Flusher, waiting: Vec<Arc<LogShared>>) -> Option<Wri
         };
         let (mut added, mut durable) = (Vec::new(), Vec::new());
         for log in waiting.by_ref() {
-            // Reset first: later appends request another round.
-            log.queued_urgent.store(false, Ordering::Release);
+            log.dequeue_urgent();
             match add(&log, &mut round) {
                 Need::Nothing => durable.push(log),
                 Need::Journal(log) => added.push(log),
@@ -90,8 +89,7 @@ pub(super) fn run(flusher: &Flusher, waiting: Vec<Arc<LogShared>>) -> Option<Wri
 }
 
 fn sync_segments(flusher: &Flusher, logs: &[Arc<LogShared>]) {
-    let dequeue = |log: &LogShared| log.queued_urgent.store(false, Ordering::Release);
-    for (log, synced) in sync_each(flusher, logs, u64::MAX, dequeue) {
+    for (log, synced) in sync_each(flusher, logs, u64::MAX, LogShared::dequeue_urgent) {
         if let Some(result) = synced.transpose() {
             tell(log, result);
         }

@@ -20,8 +20,6 @@ mod marks;
 mod segments;
 mod upkeep;
 
-use std::sync::atomic::Ordering;
-
 use self::gathering::Gathering;
 use self::segments::sync_each;
 use super::directory::DirectoryOffline;
@@ -71,7 +69,7 @@ fn perform(flusher: &Flusher, work: Background<LogShared>) {
         Background::Marks(logs) => marks::run(flusher, logs),
         Background::Upkeep => upkeep::run(flusher),
         Background::Sync(logs) => {
-            let dequeue = |log: &LogShared| log.queued.store(false, Ordering::Release);
+            let dequeue = LogShared::dequeue_background;
             for (log, synced) in sync_each(flusher, &logs, BACKGROUND_BURST, dequeue) {
                 if let Some(result) = synced.transpose() {
                     tell(log, result);

@@ -14,7 +14,7 @@ use crate::file_error::FileError;
 use crate::flush_queue::{Hint, MANY_LOGS};
 use crate::leader_epochs;
 use crate::segment::Segment;
-use crate::shared::{Flusher, LogShared};
+use crate::shared::{Flusher, LogShared, reset};
 use klamm_base::disk::OpenMode;
 use klamm_base::ids::Offset;
 
@@ -151,9 +151,7 @@ pub(crate) fn sync(log: &Arc<LogShared>) -> Synced {
         let end = log.log_end_offset();
         let dirty = std::mem::take(&mut sync.dirty);
         // Reset before the sync: later writes mark their segment as dirty again.
-        dirty
-            .iter()
-            .for_each(|segment| segment.dirty.store(false, Ordering::Release));
+        dirty.iter().for_each(|segment| reset(&segment.dirty));
         (end, sync.truncations, dirty)
     };
     if log.is_deleted() {

@@ -21,7 +21,7 @@ mod truncate;
 mod twin;
 
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering, fence};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
@@ -216,6 +216,8 @@ impl Segment {
     }
 
     pub(super) fn generation(&self) -> u32 {
+        // Readers check it after they have read. On ARM, the load could pass those reads.
+        fence(Ordering::Acquire);
         self.generation.load(Ordering::Acquire)
     }
 
