@@ -65,6 +65,17 @@ fn incomplete_frames_release_their_memory() {
 }
 
 #[test]
+fn log_names_a_client_that_is_too_old() {
+    let victim = Victim::start(&[]);
+    // Fetch version 3, correlation id 7, and a client id of 7 bytes.
+    let request = [&[0, 1, 0, 3, 0, 0, 0, 7, 0, 7], &b"billing"[..]].concat();
+    victim.attacker().send_frame(&request).is_closed();
+    victim.broker.wait_until_it_says(
+        "the client 'billing' sent Fetch version 3, but klamm supports 4 to 18; upgrade the client",
+    );
+}
+
+#[test]
 fn unknown_apis_and_versions_close_the_connection_except_api_versions() {
     let victim = Victim::start(&[]);
     for key in [-1, i16::MIN, 4, 5, 6, 7, 99, 1000, i16::MAX] {

@@ -98,10 +98,7 @@ pub fn dispatch(
     }
     let supported = (api.min..=api.max).contains(&requested.version);
     if !supported && api.key != table::API_VERSIONS {
-        return Err(format!(
-            "{} version {} is not supported",
-            api.name, requested.version
-        ));
+        return Err(unsupported(session, api, requested.version, frame));
     }
     // A client newer than this broker learns the supported versions from a response in version 0
     // (KIP-511). The body of its request is ignored.
@@ -119,6 +116,28 @@ pub fn dispatch(
         version: requested.version,
         handled,
     })
+}
+
+/// Why a request in this version closes the connection. Names the client, because its own log shows
+/// only a closed connection.
+fn unsupported(session: &Session, api: &table::Api, version: i16, mut frame: Bytes) -> String {
+    // The client id has the same place in every version of the header.
+    if let Ok(header) = header::take(&mut frame, false) {
+        session.set_client_id(header.client_id.as_deref());
+    }
+    let mut client = format!("the client '{}'", session.client_id());
+    if let Some(software) = session.software() {
+        client += &format!(" ({} {})", software.name, software.version);
+    }
+    let advice = if version < api.min {
+        "upgrade the client, or remove a setting that pins its protocol version"
+    } else {
+        "set the client to an older protocol version"
+    };
+    format!(
+        "{client} sent {} version {version}, but klamm supports {} to {}; {advice}",
+        api.name, api.min, api.max
+    )
 }
 
 /// Holds a client's request until this broker has joined its cluster, which takes a moment after a
