@@ -1,5 +1,5 @@
-//! The command line, with one file or folder per noun. Commands that need a broker use only Kafka's
-//! protocol, so they work with any Kafka. Schemas come from a registry, over HTTP.
+//! The command line, with one file or folder per noun. Commands use Kafka's protocol where it has
+//! the request, so most work with Kafka, too. Schemas come from a registry, over HTTP.
 
 mod acl;
 mod arguments;
@@ -47,14 +47,14 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 pub use self::version::Source;
 
 const AFTER_HELP: &str = "\
-Commands that ask a broker speak Kafka's protocol, so they work with any Kafka; schemas need a schema registry. They ask 127.0.0.1:9092 unless --bootstrap-server or the variable KLAMM_BOOTSTRAP_SERVER names another. serve, dump, completion, man, version, config keys and config import ask none. --output json makes output for programs.
+Commands connect to 127.0.0.1:9092, unless --bootstrap-server or the variable KLAMM_BOOTSTRAP_SERVER names another broker. Most of them also work with Kafka; link, health and parts of cluster need klamm. serve, dump, completion, man, version, config keys and config import need no broker. --output json prints output for programs.
 
 Topics, groups and transactional ids are arguments. The options of Kafka's tools do the same: --topic orders, --group billing, --transactional-id payments-1.
 
 Exit codes: 0 done, 1 failed, 2 wrong command line or configuration, 3 done in part, 130 interrupted.
 
 Examples:
-  klamm serve                                       # a broker on 127.0.0.1:9092, data in ./klamm-data
+  klamm serve    # a broker on 127.0.0.1:9092, data in ./klamm-data
   klamm topic create greetings
   echo hello | klamm produce greetings
   klamm consume greetings --from-beginning --exit-at-end";

@@ -13,8 +13,8 @@ const INTRODUCTION: &str = "\
 This page is generated from the declarations in `src/cli`. After a change, run
 `KLAMM_REGENERATE=1 cargo test -p klamm-cli reference`.
 
-`klamm serve` runs a broker; the other commands manage, inspect and measure one. They speak Kafka's
-protocol and work with any Kafka broker. `serve`, `dump`, `completion`, `man`, `version`,
+`klamm serve` runs a broker; the other commands manage, inspect and measure one. Most of them also
+work with Kafka; `link`, `health` and parts of `cluster` need klamm. `serve`, `dump`, `completion`, `man`, `version`,
 `config keys` and `config import` need no broker. `schema`, `produce --encode` and `consume --decode`
 use a [schema registry](schemas.md) over HTTP.
 

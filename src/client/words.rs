@@ -12,6 +12,13 @@ pub fn plural(count: impl Into<i64>, noun: &str) -> String {
     }
 }
 
+/// `node 3`, `nodes 2,3`.
+pub fn named_nodes<T: ToString>(ids: impl IntoIterator<Item = T>) -> String {
+    let ids: Vec<T> = ids.into_iter().collect();
+    let noun = if ids.len() == 1 { "node" } else { "nodes" };
+    format!("{noun} {}", list(ids))
+}
+
 /// Numbers separated by commas; a dash for none.
 pub fn list<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
     let items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();

@@ -46,7 +46,7 @@ fn one_replica_becomes_three_and_nodes_can_be_replaced() {
         "{answer}"
     );
     assert!(
-        answer.contains("Set min.insync.replicas=2 for orders"),
+        answer.contains("min.insync.replicas is now 2 for orders"),
         "{answer}"
     );
     at.fails(1, "topic replicate orders --cancel", &["no replicas"]);

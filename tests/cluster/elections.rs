@@ -40,7 +40,7 @@ fn replica_that_lost_its_directory_after_a_clean_stop_does_not_empty_the_others(
     }
     fs::remove_dir_all(cluster.nodes[0].log_of(TOPIC, 0)).unwrap();
     cluster.start_together(&[0, 2]);
-    cluster.wait_for_status("stopped nodes (2) may have the latest records");
+    cluster.wait_for_status("the latest records may be on stopped node 2");
     cluster.nodes[1].start_again();
     cluster.wait_until_in_sync(TOPIC, 3);
     cluster.wait_for_records(TOPIC, 100);
@@ -67,7 +67,7 @@ fn best_log_leads_after_a_power_failure_of_all_nodes_and_the_status_says_so() {
     cut_in_half(&cluster, 0);
     cut_in_half(&cluster, 1);
     cluster.start_together(&[0, 1]);
-    cluster.wait_for_status("stopped nodes (3) may have the latest records");
+    cluster.wait_for_status("the latest records may be on stopped node 3");
     cluster.nodes[2].start_again();
     cluster.wait_for_records(TOPIC, 100);
     let status = cluster.wait_for_status("orders-0 from offset 100");

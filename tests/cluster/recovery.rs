@@ -83,7 +83,7 @@ fn disk_and_node_are_replaced() {
     cluster.nodes[2].kill();
     cluster.wait_for_status("node 3 is down");
     follow(&cluster, 0, "A node is lost");
-    cluster.wait_for_status("3 nodes: everything works, and would without any one");
+    cluster.wait_for_status("3 nodes: everything works, and any one node may stop");
     cluster.wait_for_records(TOPIC, 100);
 }
 
@@ -160,7 +160,7 @@ fn one_value_for_the_cluster_ends_a_difference_of_defaults() {
     cluster.nodes[0].start_with(&["log.retention.hours=-1"]);
     cluster.wait_for_status("different_defaults");
     follow(&cluster, 0, "Nodes have different defaults");
-    cluster.wait_for_status("everything works, and would without any one");
+    cluster.wait_for_status("everything works, and any one node may stop");
 }
 
 #[test]

@@ -32,7 +32,7 @@ scenario("a group shows its lag, is reset after a preview, and is deleted", asyn
   await page.getByRole("img", { name: /^Lag: now 4/ }).waitFor();
   // A minute passes.
   await user.skipTime(60_000);
-  await user.sees("This group stands still");
+  await user.sees("This group is stuck.");
   await page.unrouteAll({ behavior: "wait" });
   await user.click("lagging", "link");
   await user.seesColumn("Messages", "Value", ["v6", "v7", "v8", "v9"]);

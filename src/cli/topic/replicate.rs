@@ -129,7 +129,7 @@ impl Replicate {
         };
         if !answer.min_insync_replicas_set.is_empty() {
             text.push_str(&format!(
-                "Set {MIN_INSYNC_REPLICAS}=2 for {}.\n",
+                "{MIN_INSYNC_REPLICAS} is now 2 for {}.\n",
                 list(&answer.min_insync_replicas_set)
             ));
         }

@@ -11,7 +11,7 @@ use super::tolerance::{Tolerance, named, some_of, stops_without};
 use super::warnings::{self, Warning};
 use crate::bucket::Backup;
 use crate::configs::ConfigSource;
-use crate::words::{list, plural, size};
+use crate::words::{list, named_nodes, plural, size};
 use klamm_base::config::replicas::SAFE_REPLICAS;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::Roles;
@@ -306,8 +306,8 @@ fn problems(facts: &Facts, nodes: &[NodeStatus]) -> Vec<Problem> {
         let cause = match awaited(facts) {
             awaited if awaited.is_empty() => "no replica can lead".to_owned(),
             awaited => format!(
-                "stopped nodes ({}) may have the latest records",
-                list(&awaited)
+                "the latest records may be on stopped {}",
+                named_nodes(&awaited)
             ),
         };
         add(
@@ -413,6 +413,8 @@ fn summary(nodes: &[NodeStatus], problems: &[Problem]) -> String {
     let has = |kind| problems.iter().any(|problem| problem.kind == kind);
     let is_found = |problem: &&Problem| matches!(problem.kind, Kind::Found(_));
     let found = problems.iter().filter(is_found).count();
+    let needed = nodes.iter().filter(|node| !node.may_stop);
+    let needed: Vec<BrokerId> = needed.map(|node| node.id).collect();
     let state = if has(Kind::NoLeader) || has(Kind::Found(UNSERVED_PARTITION.into())) {
         "some partitions are offline"
     } else if has(Kind::Stalled) {
@@ -430,11 +432,16 @@ fn summary(nodes: &[NodeStatus], problems: &[Problem]) -> String {
     } else if found < problems.len() {
         "everything works, but some replicas are not in sync"
     } else if nodes.len() == 1 {
-        "everything works. Nothing replaces the node while it is stopped"
-    } else if nodes.iter().all(|node| node.may_stop) {
-        "everything works, and would without any one of the nodes"
+        "everything works, but no other node takes over if this one stops"
+    } else if needed.is_empty() {
+        "everything works, and any one node may stop"
+    } else if needed.len() == nodes.len() {
+        "everything works, but no node may stop"
     } else {
-        "everything works, but not without each of the nodes"
+        &format!(
+            "everything works, but {} must not stop",
+            named_nodes(&needed)
+        )
     };
     let nodes = plural(nodes.len() as i64, "node");
     if found == 0 {

@@ -73,6 +73,22 @@ fn stoppable(status: &Status) -> Vec<BrokerId> {
 }
 
 #[test]
+fn summary_names_the_nodes_that_must_not_stop() {
+    for (partitions, expected) in [
+        (&["123/123/2"][..], "and any one node may stop"),
+        (&["123/123/2", "2/2/1"], "but node 2 must not stop"),
+        (&["1/1/1", "3/3/1"], "but nodes 1,3 must not stop"),
+        (&["1/1/1", "2/2/1", "3/3/1"], "but no node may stop"),
+    ] {
+        let status = judge(&facts("1 2 3", partitions));
+        assert_eq!(
+            status.summary,
+            format!("3 nodes: everything works, {expected}.")
+        );
+    }
+}
+
+#[test]
 fn nodes_may_stop_if_everything_works_without_them() {
     for (nodes, partitions, expected) in [
         ("1", &["1/1/1"][..], &[][..]),
@@ -97,7 +113,7 @@ fn problems_say_what_and_why() {
     assert_eq!(
         messages,
         [
-            "1 partition cannot be read or written, because stopped nodes (3) may have the latest records: t-1",
+            "1 partition cannot be read or written, because the latest records may be on stopped node 3: t-1",
             "1 partition rejects writes with acks=all, because fewer replicas than min.insync.replicas are in sync: t-2",
             "node 3 is down, and with it 2 replicas",
         ]

@@ -22,7 +22,7 @@ use klamm_client::Client;
 use klamm_client::cluster::{Topics, topic_name};
 use klamm_client::name::NameOrPattern;
 use klamm_client::problem::Problem;
-use klamm_client::words::{list, plural};
+use klamm_client::words::{named_nodes, plural};
 use klamm_network::connection::ClientError;
 
 /// Most partitions in one request.
@@ -260,8 +260,8 @@ fn logs_and_losses(elections: &[Election]) -> String {
     let stopped: BTreeSet<&BrokerId> = stopped.collect();
     if !stopped.is_empty() {
         text.push_str(&format!(
-            "\nRecords after the end of the new leader's log are lost if only stopped nodes ({}) have them.\n",
-            list(stopped)
+            "\nRecords after the end of the new leader's log are lost if they are only on stopped {}.\n",
+            named_nodes(stopped)
         ));
     }
     if !hopeless.is_empty() {

@@ -209,7 +209,7 @@ impl Rebalance {
         };
         if !answer.min_insync_replicas_set.is_empty() {
             let topics = list(&answer.min_insync_replicas_set);
-            text += &format!("Set {MIN_INSYNC_REPLICAS}=2 for {topics}.\n");
+            text += &format!("{MIN_INSYNC_REPLICAS} is now 2 for {topics}.\n");
         }
         text
     }

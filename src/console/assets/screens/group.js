@@ -49,7 +49,7 @@ function Offsets({ group, reload }) {
       main: true,
       by: (it) => it.topic,
       cell: (it) => html`<a href=${href(it)} title="Show the unread messages">${it.topic}</a>
-        ${stuck.has(idOf(it)) && html`<${Badge} tone="warn">still for ${duration(at - stuck.get(idOf(it)).still_since)}<//>`}`,
+        ${stuck.has(idOf(it)) && html`<${Badge} tone="warn">stuck for ${duration(at - stuck.get(idOf(it)).still_since)}<//>`}`,
     },
     numbers("Partition", (it) => it.partition),
     type !== "share" && {
@@ -94,7 +94,7 @@ function Lag({ group, error, reload }) {
     ${
       stillFor(group) > 0 &&
       html`<${Notice} tone="warn">
-      <b>This group stands still.</b> Its offsets have not moved since ${localTime(still_since).slice(0, 19)} or earlier.
+      <b>This group is stuck.</b> Its offsets have not moved since ${localTime(still_since).slice(0, 19)} or earlier.
       ${group.member_count ? " Its members may be stuck at the first unread messages." : " It has no members."}
     <//>`
     }

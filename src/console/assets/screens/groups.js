@@ -46,7 +46,7 @@ function List({ groups, topic }) {
   const href = (it) => link([it.type === "share" ? "queues" : "groups", it.name]);
   const name = (it) => html`<a href=${href(it)}>${visible(it.name)}</a>
     ${topic && it.type === "share" && html`<${Badge}>share group<//>`}
-    ${stillFor(it) > 0 && html`<${Badge} tone="warn">still for ${duration(stillFor(it))}<//>`}
+    ${stillFor(it) > 0 && html`<${Badge} tone="warn">stuck for ${duration(stillFor(it))}<//>`}
     ${!stillFor(it) && stuckPartitions(it).some((row) => !topic || row.topic === topic) && html`<${Badge} tone="warn">stuck partition<//>`}`;
   const lag = (it) => (topic ? it.topics[topic] : it.lag);
   const offline = (it) =>
