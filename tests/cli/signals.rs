@@ -19,6 +19,7 @@ fn send(pid: u32, signal: Signal) {
 
 #[test]
 fn signals_of_the_terminal_close_the_logs() {
+    crate::support::signals::stop_inheriting_ignored();
     for signal in [Signal::HUP, Signal::QUIT, Signal::INT, Signal::TERM] {
         let mut broker = BrokerProcess::start(&[]);
         send(broker.pid(), signal);

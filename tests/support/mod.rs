@@ -8,6 +8,7 @@ pub mod log_dirs;
 pub mod node;
 pub mod process;
 pub mod share;
+pub mod signals;
 pub mod skip;
 
 pub use node::*;
