@@ -1,5 +1,7 @@
 //! A partition: one file that only grows, and an index in memory.
 
+#![allow(unsafe_code)]
+
 use std::fs::File;
 use std::io::{self, IoSlice};
 use std::path::Path;

@@ -8,12 +8,12 @@ pub mod cluster_clock;
 pub mod concerns;
 pub mod config;
 pub mod coordinator_topics;
-#[cfg(debug_assertions)]
-pub mod generated_page;
 pub mod crash_point;
 pub mod deliberate_bug;
 pub mod disk;
 pub mod events;
+#[cfg(debug_assertions)]
+pub mod generated_page;
 pub mod home;
 pub mod ids;
 pub mod kernel;

@@ -15,20 +15,20 @@
 //! committed up to the end at which it was decided. So no reply reveals state that a failover could
 //! lose.
 
-pub mod shard;
-pub mod timers;
-pub mod log;
+pub mod active;
+pub mod group;
 pub mod loader;
+pub mod log;
 pub mod mailbox;
 pub mod parked;
 pub mod partition_log;
-pub mod active;
 pub mod runtime;
+pub mod shard;
 pub mod shards;
-mod wire;
-pub mod group;
 pub mod share_state;
+pub mod timers;
 pub mod transaction;
+mod wire;
 
 #[cfg(debug_assertions)]
 pub mod memory_log;

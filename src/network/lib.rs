@@ -6,8 +6,8 @@
 //! - [`peer`]: outgoing connections to the other nodes of this cluster
 //! - [`http`]: single HTTP requests
 
-pub mod security;
-pub mod quota;
 pub mod connection;
-pub mod peer;
 pub mod http;
+pub mod peer;
+pub mod quota;
+pub mod security;

@@ -12,8 +12,8 @@
 
 mod addresses;
 mod assembly;
-mod contacts;
 mod catching_up;
+mod contacts;
 mod copies;
 mod data_dirs;
 mod error;

@@ -12,6 +12,8 @@
 //! - the length prefix of a frame is complete before any of its bytes is sent
 //! - encoding a response allocates no memory for record bytes
 
+#![allow(unsafe_code)]
+
 use std::collections::VecDeque;
 use std::io::IoSlice;
 

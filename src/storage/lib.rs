@@ -36,9 +36,6 @@
 //! is space. Any other failed write or sync takes the whole [`LogDirectory`] offline.
 
 pub mod checkpoint;
-pub mod leader_epochs;
-pub mod producer_state;
-pub mod transaction_index;
 pub mod cleaner;
 mod cursor;
 mod directory;
@@ -48,25 +45,28 @@ pub mod file_error;
 mod flush_mark;
 mod flush_queue;
 mod flusher;
+mod free_space;
 pub mod index_entries;
 mod index_tail;
 pub mod journal;
+pub mod leader_epochs;
 mod loader;
 mod log;
 mod log_manager;
 pub mod names;
 pub mod offset_index;
 mod producer_replay;
+pub mod producer_state;
 mod recovery;
-mod free_space;
 pub mod scan;
 pub mod scrub;
 mod segment;
 mod set_aside;
 mod shared;
+pub mod time_index;
+pub mod transaction_index;
 pub mod transaction_ledger;
 pub mod transaction_marker;
-pub mod time_index;
 mod unsynced;
 pub mod verify;
 

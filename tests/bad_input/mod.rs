@@ -4,7 +4,7 @@
 
 mod attack;
 mod frames;
-mod records;
 mod names;
+mod records;
 mod requests;
 mod work;

@@ -5,13 +5,13 @@
 
 mod changed_limits;
 mod cluster;
-mod replicas;
 mod configs;
 mod documentation;
 mod every_version;
 mod fetch;
 mod log_moves;
 mod redrive;
+mod replicas;
 mod retries;
 mod share;
 mod told;

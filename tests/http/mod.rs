@@ -3,15 +3,15 @@
 pub mod client;
 mod secured;
 
-mod consumers;
-mod console;
-mod entrance;
-mod openapi;
-mod validation;
-mod registry;
 mod commands;
-mod produce;
-mod v3;
+mod console;
+mod consumers;
+mod entrance;
 mod limits;
+mod openapi;
+mod produce;
+mod registry;
 mod round_trips;
 mod safeguards;
+mod v3;
+mod validation;

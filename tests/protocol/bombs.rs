@@ -1,6 +1,8 @@
 //! Malicious request bodies: decoding neither panics nor allocates more than a small multiple of
 //! the received bytes. A program of its own, because it replaces the allocator.
 
+#![allow(unsafe_code)]
+
 #[path = "support.rs"]
 mod messages;
 

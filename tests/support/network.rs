@@ -5,6 +5,8 @@
 //! the nodes and from which clients reach all of them. The namespaces have no connection to the
 //! machine's network, and disappear with the test.
 
+#![allow(unsafe_code)]
+
 use std::fs::File;
 use std::io::{self};
 use std::net::Ipv4Addr;

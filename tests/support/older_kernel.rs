@@ -1,6 +1,8 @@
 //! Has a process see Linux 4.18, the oldest that klamm serves, with a seccomp filter: system calls
 //! that came later do not exist, and neither does later advice to `madvise`.
 
+#![allow(unsafe_code)]
+
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::Command;

@@ -10,6 +10,7 @@ pub mod broker;
 pub mod bucket_url;
 pub mod check;
 pub mod client_metrics;
+pub mod copied_keys;
 pub mod def;
 mod derived;
 pub mod describe;
@@ -23,9 +24,8 @@ pub mod key;
 pub mod listener_keys;
 pub mod listener_security;
 pub mod listeners;
-pub mod mirror;
-pub mod copied_keys;
 pub mod load;
+pub mod mirror;
 #[cfg(test)]
 mod parity;
 pub mod placeholder;

@@ -1,6 +1,8 @@
 //! What Linux reveals about the page cache: whether it is the one that an earlier process wrote to,
 //! and whether the kernel has failed to write pages of it.
 
+#![allow(unsafe_code)]
+
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::AsRawFd;

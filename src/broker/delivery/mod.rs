@@ -13,17 +13,17 @@
 //! - locks are not stored. After an error or a new leader, all incomplete records are delivered again.
 
 pub mod acknowledgements;
-pub mod demand;
+mod dead_letters;
 pub mod deliveries;
-mod rewind;
-pub mod partition;
-pub mod sessions;
-pub mod state;
+pub mod demand;
+pub mod fetch;
 pub mod letters;
 pub mod owner;
-mod dead_letters;
+pub mod partition;
+mod rewind;
+pub mod sessions;
+pub mod state;
 mod task;
-pub mod fetch;
 #[cfg(test)]
 mod tests;
 

@@ -2,8 +2,8 @@
 
 pub(crate) mod alarm;
 pub mod balancing;
-pub mod directories;
 pub mod deletions;
+pub mod directories;
 pub mod following;
 pub mod isr;
 mod own_writes;

@@ -4,9 +4,9 @@
 //! [`report`] prints the results.
 
 mod api_versions;
+mod created_topics;
 mod fetch;
 mod idle;
-mod created_topics;
 mod mixed;
 mod options;
 mod partitions;

@@ -3,8 +3,8 @@
 mod change;
 mod limit;
 mod list;
-mod wire;
 mod whose;
+mod wire;
 
 use clap::{Args, Subcommand};
 

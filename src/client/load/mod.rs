@@ -10,9 +10,9 @@
 pub mod admin;
 mod answer;
 pub mod batch;
+pub mod blocking;
 mod connection;
 mod engine;
-pub mod blocking;
 pub mod error;
 pub mod exchange;
 pub mod figure;

@@ -1,7 +1,7 @@
 //! The cluster as a whole: dynamic configurations, features and the quorum.
 
-pub(crate) mod configs;
 pub(crate) mod bucket;
+pub(crate) mod configs;
 pub(crate) mod defaults;
 pub(crate) mod describe_quorum;
 pub(crate) mod features;

@@ -11,22 +11,22 @@
 //!    group of a request, and replays records.
 //! 5. [`coordinator`]: routes a request to the shard that leads the group's partition.
 
-pub mod config;
-pub mod client;
-pub mod refusal;
-pub mod timer;
-mod pace;
-pub mod record;
-pub mod offsets;
-pub mod stored;
-pub mod reconcile;
 pub mod classic;
+pub mod client;
+pub mod config;
 pub mod consumer;
-pub mod share;
-pub mod streams;
+pub mod coordinator;
+pub mod offsets;
+mod pace;
+pub mod reconcile;
+pub mod record;
+pub mod refusal;
 pub mod request;
 pub mod shard;
-pub mod coordinator;
+pub mod share;
+pub mod stored;
+pub mod streams;
+pub mod timer;
 
 #[cfg(test)]
 mod tests;

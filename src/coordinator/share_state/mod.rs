@@ -2,8 +2,8 @@
 //! completed, and how often it has tried the others. Only brokers talk to it: the leader of a
 //! partition reads the state once and then sends its changes.
 
-pub mod record;
 pub mod batches;
+pub mod record;
 pub mod shard;
 #[cfg(test)]
 mod tests;

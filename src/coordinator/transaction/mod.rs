@@ -15,20 +15,20 @@
 //! their marker. The broker writes the markers (`broker/transactions/markers/mod.rs`). It gets the
 //! work from the shard after that record is committed ([`work`]).
 
+mod add_partitions;
+mod compare;
 pub mod config;
-pub mod state;
+pub mod coordinator;
+pub mod describe;
+mod end_transaction;
+mod expiry;
+mod init_producer_id;
 pub mod metadata;
 pub mod record;
 pub mod request;
-pub mod work;
 pub mod shard;
-mod init_producer_id;
-mod add_partitions;
-mod end_transaction;
-mod expiry;
-mod compare;
-pub mod describe;
-pub mod coordinator;
+pub mod state;
+pub mod work;
 
 #[cfg(test)]
 mod tests;

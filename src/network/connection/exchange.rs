@@ -325,8 +325,9 @@ impl Connection {
         version: i16,
         held: Duration,
     ) -> Result<R::Response, ClientError> {
-        let frame = self.exchange(request, version, held).await?;
-        self.decode::<R>(frame, version)
+        let frame = self.encode(request, version)?;
+        let response = self.exchange(R::name(), frame, held).await?;
+        self.decode::<R>(response, version)
     }
 
     /// Sends a request that has no response, and waits until the bytes are passed to the system.
@@ -353,49 +354,45 @@ impl Connection {
         request: &R,
         version: i16,
     ) -> Result<Started<R>, ClientError> {
+        let frame = self.encode(request, version)?;
         Ok(Started {
-            answered: self.post(request, version).await?,
+            answered: self.post(R::name(), frame).await?,
             connection: self.clone(),
             version,
             request: PhantomData,
         })
     }
 
-    async fn exchange<R: ApiRequest>(
+    /// Not generic, because it would be compiled for each type of request in each crate.
+    async fn exchange(
         &self,
-        request: &R,
-        version: i16,
+        api: &'static str,
+        frame: Vec<u8>,
         held: Duration,
     ) -> Result<Bytes, ClientError> {
         let waited = self.request_timeout + held;
         let exchange = async {
-            let answered = self.post(request, version).await?;
-            answered
-                .await
-                .unwrap_or_else(|_| Err(self.broken(R::name())))
+            let answered = self.post(api, frame).await?;
+            answered.await.unwrap_or_else(|_| Err(self.broken(api)))
         };
         match timeout(waited, exchange).await {
             Ok(result) => result,
             Err(_) => Err(ClientError::Timeout {
                 address: self.address.clone(),
-                api: R::name(),
+                api,
                 waited,
             }),
         }
     }
 
-    async fn post<R: ApiRequest>(
+    async fn post(
         &self,
-        request: &R,
-        version: i16,
+        api: &'static str,
+        frame: Vec<u8>,
     ) -> Result<oneshot::Receiver<Result<Bytes, ClientError>>, ClientError> {
         let (answer, answered) = oneshot::channel();
-        self.enqueue(Outgoing {
-            api: R::name(),
-            frame: self.encode(request, version)?,
-            reply: Reply::Answer(answer),
-        })
-        .await?;
+        let reply = Reply::Answer(answer);
+        self.enqueue(Outgoing { api, frame, reply }).await?;
         Ok(answered)
     }
 
@@ -475,8 +472,9 @@ impl Connection {
         let request = ApiVersionsRequest::default()
             .with_client_software_name(StrBytes::from_static_str("klamm"))
             .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
+        let encoded = self.encode(&request, API_VERSIONS)?;
         let frame = self
-            .exchange(&request, API_VERSIONS, Duration::ZERO)
+            .exchange(ApiVersionsRequest::name(), encoded, Duration::ZERO)
             .await?;
         let unsupported = ErrorCode::UnsupportedVersion.code().to_be_bytes();
         let response = if frame[CORRELATION_LEN..].starts_with(&unsupported) {

@@ -1,15 +1,15 @@
 //! Kafka's record batch format v2, read in place. Uses no clock and no files.
 
-pub mod varint;
 pub mod batch;
 pub mod batches;
-pub mod records;
-pub mod compression;
-pub mod owned;
 pub mod builder;
+pub mod compression;
 pub mod control;
+pub mod owned;
+pub mod records;
 pub mod retain;
 pub mod validate;
+pub mod varint;
 
 #[cfg(test)]
 mod tests;

@@ -10,11 +10,11 @@
 mod applying;
 mod deletion;
 mod hosted_topic;
+mod losses;
 mod opening;
 mod reports;
 #[cfg(test)]
 mod tests;
-mod losses;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::path::PathBuf;

@@ -17,8 +17,8 @@
 mod append;
 mod compaction;
 mod completeness;
-mod list_offsets;
 mod lifecycle;
+mod list_offsets;
 mod mending;
 mod moving;
 mod offsets;

@@ -9,8 +9,8 @@
 pub mod consumers;
 mod members;
 mod producers;
-mod workers;
 pub mod transactions;
+mod workers;
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};

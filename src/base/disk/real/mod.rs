@@ -1,5 +1,7 @@
 //! The disk of the operating system (Linux).
 
+#![allow(unsafe_code)]
+
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice, Read as _, Write as _};
 use std::num::NonZeroU64;

@@ -3,6 +3,8 @@
 pub mod act_as;
 pub mod append_at;
 mod call;
+pub mod compare_nodes;
+pub mod copy_events;
 pub mod forward;
 pub mod forward_http;
 pub mod hello;
@@ -11,6 +13,4 @@ pub mod join_token;
 mod membership;
 pub mod proof;
 pub mod quorum_message;
-pub mod compare_nodes;
-pub mod copy_events;
 pub mod read_replica;

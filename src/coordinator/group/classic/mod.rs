@@ -13,13 +13,13 @@
 //! committed. Replies wait for the commit, and if it fails the shard is loaded again. `group.rs`
 //! has the state and its invariants, the other files the requests.
 
-pub mod step;
 pub mod group;
-pub mod member;
 pub mod join;
 pub mod leave;
+pub mod member;
 mod protocol;
 mod rebalance;
+pub mod step;
 mod sync;
 
 #[cfg(test)]

@@ -5,12 +5,12 @@
 //! `decode(encode(record)) = record`. Decoding copies its bytes, so no record keeps the buffer in
 //! memory.
 
-pub mod offset;
 pub mod classic;
-pub mod member;
 pub mod consumer;
-pub mod stored;
+pub mod member;
+pub mod offset;
 pub mod share;
+pub mod stored;
 pub mod streams;
 
 use bytes::{BufMut, Bytes};

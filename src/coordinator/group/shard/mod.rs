@@ -7,21 +7,21 @@
 //! restore it. Invariant: durable state changes only by replay. Classic groups change their live
 //! state when they decide, and replay only stores the record.
 
-pub mod group;
-mod sessions;
-mod rebalances;
-mod resets;
-mod stored;
-mod membership;
 mod classic_members;
-mod consumer;
-mod share;
-mod streams;
 pub mod commit;
-pub mod fetch;
+mod consumer;
 mod delete;
 pub mod describe;
 mod expiry;
+pub mod fetch;
+pub mod group;
+mod membership;
+mod rebalances;
+mod resets;
+mod sessions;
+mod share;
+mod stored;
+mod streams;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -4,8 +4,8 @@
 //! What a group has done with each record is stored by the [share
 //! coordinator](crate::share_state). A partition is assigned only after it has a state there.
 
-pub mod group;
 mod assignor;
-pub mod topics;
-pub mod state_change;
+pub mod group;
 pub mod heartbeat;
+pub mod state_change;
+pub mod topics;

@@ -6,13 +6,13 @@
 //!
 //! Only members that report their [`progress`] get warm-up tasks. Kafka Streams does so since 4.4.
 
-pub mod topology;
-pub mod tasks;
-pub mod progress;
-pub mod group;
-mod instances;
 mod assignor;
-pub mod reconcile;
 pub mod check;
-pub mod heartbeat;
 pub mod describe;
+pub mod group;
+pub mod heartbeat;
+mod instances;
+pub mod progress;
+pub mod reconcile;
+pub mod tasks;
+pub mod topology;

@@ -3,6 +3,8 @@
 //! rustls's own verifier rejects forms of certificates that work with Kafka, such as version 1.
 //! Every object here lives within one call, so none is shared between threads.
 
+#![allow(unsafe_code)]
+
 use std::ffi::{CStr, CString, c_int, c_long, c_ulong};
 use std::mem::MaybeUninit;
 use std::net::IpAddr;
