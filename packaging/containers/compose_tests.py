@@ -130,7 +130,7 @@ def secured_containers_are_healthy(network: Network) -> None:
 
 
 def mapped_port_is_set_after_the_start(network: Network) -> None:
-    """The recipe for Testcontainers."""
+    """The recipe for tests that start the container themselves."""
     env = {
         "KLAMM_LISTENERS": "HOST://:9092,CONTAINERS://:29092",
         "KLAMM_LISTENER_SECURITY_PROTOCOL_MAP": "HOST:PLAINTEXT,CONTAINERS:PLAINTEXT",

@@ -5,7 +5,6 @@ All files are in a tmpfs that exists only in the mount namespace of one scenario
 
 import json
 import os
-import re
 import shlex
 import socket
 import subprocess
@@ -14,11 +13,12 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-PACKAGING = Path(__file__).resolve().parent.parent
+from artifacts.dockerfile import IMAGE, Image
+from artifacts.project import PACKAGING as PACKAGING
+
 WORK = Path("/run")
 # The machine that runs the containers.
 HOST_IP = "10.26.0.1"
@@ -53,35 +53,6 @@ def wait_until(what: str, holds: Callable[[], object]) -> None:
     while not holds():
         assert time.monotonic() < deadline, f"waited in vain until {what}"
         time.sleep(0.05)
-
-
-@dataclass(frozen=True)
-class Image:
-    """The last stage of the Dockerfile."""
-
-    env: dict[str, str]
-    user: tuple[int, int]
-    entrypoint: list[str]
-    command: list[str]
-    health_check: list[str]
-    volume: str
-
-    @staticmethod
-    def read() -> "Image":
-        text = (PACKAGING / "docker/Dockerfile").read_text().replace("\\\n", " ")
-        lines = dict(re.findall(r"^([A-Z]+) (.*)", text.rsplit("\nFROM ", 1)[1], re.MULTILINE))
-        user, group = lines["USER"].split(":")
-        return Image(
-            env=dict(word.split("=", 1) for word in lines["ENV"].split()),
-            user=(int(user), int(group)),
-            entrypoint=json.loads(lines["ENTRYPOINT"]),
-            command=json.loads(lines["CMD"]),
-            health_check=json.loads(lines["HEALTHCHECK"].split(" CMD ")[1]),
-            volume=lines["VOLUME"],
-        )
-
-
-IMAGE = Image.read()
 
 
 class Network:
@@ -182,7 +153,7 @@ class Container:
         network.containers.append(self)
         self.id = f"c{len(network.containers)}"
         self.name, self.ip = name, f"10.26.0.{len(network.containers) + 1}"
-        self.env, self.user = {"PATH": "/usr/sbin:/usr/bin"} | IMAGE.env | env, user
+        self.env, self.user = {"PATH": "/usr/sbin:/usr/bin:/bin"} | IMAGE.env | env, user
         self.root = WORK / self.id
         self.process: subprocess.Popen[str] | None = None
         system = [Path(path) for path in ("/lib", "/lib64", "/proc", "/dev/null")]
@@ -206,9 +177,9 @@ class Container:
         enter = ["nsenter", f"--net=/run/netns/{self.id}", "unshare", f"--root={self.root}"]
         return [*enter, "--setuid", user, "--setgid", group, *words]
 
-    def start(self, arguments: list[str]) -> "subprocess.Popen[str]":
+    def start(self, arguments: list[str], image: Image = IMAGE) -> "subprocess.Popen[str]":
         with open(WORK / f"{self.id}.log", "a") as log:
-            command = self.command(IMAGE.entrypoint + arguments)
+            command = self.command(image.entrypoint + arguments)
             self.process = subprocess.Popen(
                 command, env=self.env, stdin=subprocess.PIPE, stdout=log, stderr=log, text=True
             )

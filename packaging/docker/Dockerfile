@@ -5,15 +5,19 @@ FROM rust:1.95-bookworm AS build
 WORKDIR /src
 COPY . .
 # Static, so that the image needs no libc; --target keeps the flag away from build scripts and procedural macros, which cannot be static.
-ENV RUSTFLAGS="-C target-feature=+crt-static"
 RUN target="$(rustc -vV | sed -n 's/^host: //p')" \
  && cargo build --profile dist --locked --bin klamm --target "$target" \
+    --config "target.$target.rustflags=['-Ctarget-feature=+crt-static']" \
  && install -D "target/$target/dist/klamm" /image/usr/bin/klamm \
+ && install -D -m 0644 LICENSE /image/doc/LICENSE \
+ && packaging/notices --static >/image/doc/NOTICES \
  && install -d -m 0750 /image/var/lib/klamm
 
+# packaging/release builds the same image without Docker, and reads the settings below.
 # No shell, no packages, CA certificates, and a user that is not root.
 FROM gcr.io/distroless/static-debian12:nonroot
 COPY --from=build --chown=root:root /image/usr/bin/klamm /usr/bin/klamm
+COPY --from=build --chown=root:root /image/doc /usr/share/doc/klamm
 COPY --from=build --chown=65532:65532 /image/var/lib/klamm /var/lib/klamm
 # Kubernetes can check runAsNonRoot only for a number.
 USER 65532:65532

@@ -1,6 +1,6 @@
 # docs/kubernetes.md describes the chart.
 
-# Build packaging/docker/Dockerfile, and push the image to a registry that the cluster can read.
+# Build the image (packaging/README.md), and push it to a registry that the cluster can read.
 image: klamm:latest
 imagePullPolicy: IfNotPresent
 imagePullSecrets: []
