@@ -1,4 +1,4 @@
-"""Writes docs/performance.md from its template, and the table in README.md."""
+"""Writes docs/performance.md from its template, and the figures in README.md."""
 
 import re
 from collections.abc import Sequence
@@ -22,17 +22,40 @@ NAMES = {
 # The table in the README: a row, its figure, and what to call it.
 README = (
     ("perf-test-100-12", "records_per_second", "`kafka-producer-perf-test`, 100 B, 12 partitions"),
-    ("perf-test-100-12", "p99_ms", "its latency"),
-    ("perf-test-1024-1", "records_per_second", "`kafka-producer-perf-test`, 1 KiB, 1 partition"),
-    ("perf-test-1024-1", "p99_ms", "its latency"),
+    ("perf-test-100-1", "records_per_second", "the same, 1 partition"),
+    ("perf-test-100-1", "p99_ms", "its latency"),
     ("consumer-perf-test", "records_per_second", "`kafka-consumer-perf-test`, 1 KiB"),
     ("tls", "produce_mib_per_second", "librdkafka over TLS"),
-    ("queue", "records_per_second", "work queue, 10 Go clients"),
-    ("durable-small", "requests_per_second", "`klamm bench`, one 100 B record per request"),
-    ("durable-latency", "p50_us", "its latency at 500 requests/s"),
-    ("durable-16k", "mib_per_second", "`klamm bench`, 16 KiB per request"),
-    ("killed", "java_median_ms", "pause of a producer when its leader is killed"),
-    ("start", "rss_mib", "memory of an empty node"),
+    ("durable-16k", "mib_per_second", "16 KiB per request"),
+    ("durable-latency", "p50_us", "latency at 500 requests/s"),
+)
+# The list in the README: a row, its figure, and the sentence.
+REASONS = (
+    (
+        "start",
+        "rss_mib",
+        "**Little memory.** An idle node needs {klamm} MiB, with registry, proxy and console. Kafka alone needs {kafka} MiB.",
+    ),
+    (
+        "start",
+        "first_answer_ms",
+        "**Quick starts.** It answers {klamm} ms after its start. Kafka takes {kafka} ms.",
+    ),
+    (
+        "killed",
+        "java_median_ms",
+        "**Short failovers.** When a leader is killed, a producer pauses for {klamm} ms. With Kafka, for {kafka} ms.",
+    ),
+    (
+        "durable-small",
+        "requests_per_second",
+        "**Safe by default.** One node acknowledges {klamm} small requests per second from disk. Kafka, {kafka} from memory.",
+    ),
+    (
+        "queue",
+        "records_per_second",
+        "**Fast work queues.** A share group completes {klamm} records per second. With Kafka, {kafka}.",
+    ),
 )
 
 
@@ -89,16 +112,39 @@ def table(rows: Sequence[Row], results: Results) -> str:
     return "\n\n".join([markdown(head, lines), *dict.fromkeys(notes)])
 
 
+def medians(rounds: Rounds, key: str) -> tuple[str, str]:
+    """Of Kafka and of klamm."""
+    kafka, klamm = (Spread.of(values(rounds, name, key)) for name in ("kafka", "klamm"))
+    assert kafka and klamm, f"{key} was not measured"
+    return number(kafka.median), number(klamm.median)
+
+
+def readme_reasons(results: Results) -> str:
+    lines = []
+    for place, (id, key, sentence) in enumerate(REASONS, 1):
+        kafka, klamm = medians(results[id], key)
+        lines.append(f"{place}. {sentence.format(kafka=kafka, klamm=klamm)}")
+    return "\n".join(lines)
+
+
 def readme_table(results: Results) -> str:
+    """Each ratio follows from the two figures beside it. It is bold if klamm is behind."""
     lines = []
     for id, key, title in README:
-        row, rounds = ROWS[id], results[id]
+        row = ROWS[id]
         figure = next(it for it in row.figures if it.key == key)
-        medians = [Spread.of(values(rounds, name, key)) for name in ("kafka", "klamm")]
-        if not trouble(row, results):
-            cells = [number(it.median) for it in medians if it]
-            lines.append([title, figure.unit, *cells, versus_kafka(row, results, figure)])
+        kafka, klamm = medians(results[id], key)
+        quotient = round(float(klamm.replace(",", "")) / float(kafka.replace(",", "")), 2)
+        is_behind = quotient < 1 if figure.more_is_better else quotient > 1
+        cell = f"**{quotient:.2f}**" if is_behind else f"{quotient:.2f}"
+        lines.append([title, figure.unit, kafka, klamm, "–" if trouble(row, results) else cell])
     return markdown(["Default settings", "Unit", "Kafka", "klamm", "klamm ÷ Kafka"], lines)
+
+
+def replace_paragraph(readme: str, start: str, new: str) -> str:
+    old = re.search(rf"^{re.escape(start)}.*?(?=\n\n)", readme, re.M | re.S)
+    assert old, f"README.md has no paragraph that begins with `{start}`"
+    return readme.replace(old[0], new)
 
 
 def write(about: dict[str, Any], results: Results, root: Path) -> None:
@@ -110,6 +156,6 @@ def write(about: dict[str, Any], results: Results, root: Path) -> None:
     template = Template((Path(__file__).parent / "page.template").read_text(encoding="utf-8"))
     (root / "docs/performance.md").write_text(template.substitute(about | tables), encoding="utf-8")
     readme = (root / "README.md").read_text(encoding="utf-8")
-    old = re.search(r"^\| Default settings.*?(?=\n\n)", readme, re.M | re.S)
-    assert old, "README.md has no table that begins with `| Default settings`"
-    (root / "README.md").write_text(readme.replace(old[0], readme_table(results)), encoding="utf-8")
+    readme = replace_paragraph(readme, "1. **", readme_reasons(results))
+    readme = replace_paragraph(readme, "| Default settings", readme_table(results))
+    (root / "README.md").write_text(readme, encoding="utf-8")
