@@ -12,7 +12,7 @@ pub trait ApiMessage: HeaderVersion + Sized {
     /// The versions that klamm can read and write.
     const VERSIONS: VersionRange;
 
-    /// Reads a body. If `buf` is [`Bytes`], byte and string fields are slices of it.
+    /// Reads a body. If `buf` is [`bytes::Bytes`], byte and string fields are slices of it.
     ///
     /// Reserves memory for as many elements as the body announces. A received body must therefore
     /// pass [`shape::check`](super::shape::check) first.

@@ -22,7 +22,7 @@ pub const SET_ASIDE: &str = "set-aside";
 /// An empty file in the directory of a log that lacked flushed or committed records at start. It
 /// exists until the controller knows of the loss.
 pub const DAMAGED: &str = "damaged";
-/// The file with [`Log::purged_to`] as a decimal number. Used only by klamm; Kafka ignores it.
+/// The file with [`crate::Log::purged_to`] as a decimal number. Used only by klamm; Kafka ignores it.
 pub const PURGED_OFFSET: &str = "purged-offset";
 /// The file with the producers of records that are only in the bucket: an offset, then a producer snapshot.
 pub const RELEASED_PRODUCERS: &str = "released-producers";

@@ -1,6 +1,6 @@
 //! The backup and tiered storage (decision 0054).
 //!
-//! Leaders [upload](upload) their records to a bucket, and [read](read) those that have left the disks. The
+//! Leaders [upload] their records to a bucket, and [read] those that have left the disks. The
 //! controller's node adds [snapshots of the metadata](cluster), so that the cluster can be
 //! [restored](restore). The bucket has the objects, and the metadata says which of them count.
 //!

@@ -84,6 +84,23 @@ fn the_code_map_lists_every_crate_in_order() {
 }
 
 #[test]
+fn the_version_is_the_same_everywhere() {
+    let version = env!("CARGO_PKG_VERSION");
+    let release = version.trim_end_matches(".0");
+    for (path, expected) in [
+        ("CHANGELOG.md", format!("\n## {release}\n")),
+        ("docs/openapi.json", format!(r#""version": "{version}""#)),
+        (
+            "packaging/helm/klamm/Chart.yaml",
+            format!("\nversion: {version}\n"),
+        ),
+    ] {
+        let text = fs::read_to_string(root().join(path)).unwrap();
+        assert!(text.contains(&expected), "{path} lacks {expected:?}");
+    }
+}
+
+#[test]
 fn every_file_says_what_it_is() {
     let silent: Vec<String> = sources()
         .iter()

@@ -1,6 +1,6 @@
 //! The events that a node keeps, and which one it forgets next. Pure.
 //!
-//! Each [`Part`](super::Part) has its own space. When that is full, the source that takes the most
+//! Each [`Part`] has its own space. When that is full, the source that takes the most
 //! loses its oldest event. If no source takes more than a fair share, the oldest event of all goes.
 
 use std::collections::{HashMap, VecDeque};

@@ -1,6 +1,6 @@
 //! What a client may do. All handlers check rights with these functions.
 //!
-//! A right on the cluster that an API always needs is in its row of the [table](super::table).
+//! A right on the cluster that an API always needs is in its row of the [table].
 //! Handlers check the rights on topics, groups and transactional ids.
 //!
 //! Nodes of the cluster may do everything, and so may every client of a broker without an authorizer.

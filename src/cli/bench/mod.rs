@@ -1,6 +1,6 @@
 //! `klamm bench`: runs the load generator of [`klamm_client::load`].
 //!
-//! Each workload is one file (`produce`, `fetch`, …), [`run`] alternates brokers over rounds, and
+//! Each workload is one file (`produce`, `fetch`, …), [`mod@run`] alternates brokers over rounds, and
 //! [`report`] prints the results.
 
 mod api_versions;

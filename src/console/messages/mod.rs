@@ -1,7 +1,7 @@
 //! Reads and finds the messages of a topic.
 //!
 //! A page, a search and a step of a live view are the same call: a [`query`] becomes ranges of offsets, the
-//! [`reader`] fetches them, [`scan`] picks records with [`filter`] and [`decoder`], and [`page`] merges them.
+//! [`reader`] fetches them, [`scan`] picks records with [`filter`] and [`mod@decoder`], and [`page`] merges them.
 //! The node keeps nothing between calls. A download is a series of pages with whole messages.
 
 mod binary;

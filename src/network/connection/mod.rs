@@ -1,6 +1,6 @@
 //! Connections to brokers of any Kafka cluster: addresses, requests with their versions, and errors.
 //!
-//! Nodes use them to reach each other, and [`client`](klamm_client) is based on them.
+//! Nodes use them to reach each other, and the crate `client` is based on them.
 
 pub mod address;
 mod credentials;

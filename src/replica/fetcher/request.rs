@@ -9,7 +9,7 @@
 //! - at most [`MAX_IN_FLIGHT`] requests are unanswered. The second one names partitions that are new
 //!   here, while the leader holds the first one until it has records
 //!
-//! The walk: [`Fetcher::next_request`] → send → [`Fetcher::answered`] → [`perform`](super::perform) →
+//! The walk: [`Fetcher::next_request`] → send → [`Fetcher::answered`] → [`perform`](super::perform()) →
 //! flush, if acknowledgements wait for the disk → [`Fetcher::performed`] → again.
 
 use std::time::Duration;

@@ -8,7 +8,7 @@
 //! - after anything but an append, the partition starts again with a new number, at its own position
 //! - a partition that is slow leaves the stream, so it does not keep the window of the others
 //!
-//! The walk: [`Fetcher::received`] → [`Fetcher::take_work`] → [`perform`](super::perform) → flush, if
+//! The walk: [`Fetcher::received`] → [`Fetcher::take_work`] → [`perform`](super::perform()) → flush, if
 //! acknowledgements wait for the disk → [`Fetcher::performed`] → [`Fetcher::next_messages`] → send.
 
 use std::collections::HashMap;

@@ -1,5 +1,5 @@
 //! The uploads of the partitions that this node leads. It looks at all of them every second, and runs a
-//! [job](job) for those that have work, the oldest records first.
+//! [job] for those that have work, the oldest records first.
 //!
 //! Invariants: a partition has one job at a time, and the parts of all jobs fit into [`PART_MEMORY`], unless a
 //! single batch is larger than a part.

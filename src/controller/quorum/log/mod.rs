@@ -1,5 +1,5 @@
 //! The files of the metadata log: segments named `<first index, 20 digits>.log`, in the format
-//! described in [`format`].
+//! described in [`mod@format`].
 //!
 //! Opening the log truncates a torn tail after a crash. Damage to acknowledged entries is an error,
 //! and nothing is truncated.

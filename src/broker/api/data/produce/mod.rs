@@ -11,7 +11,7 @@
 //! compression (KAFKA-18659). Kafka 4 removed their message formats.
 //!
 //! Steps:
-//! 1. Verify transactional batches ([`verification`](super::verification)). The connection's next
+//! 1. Verify transactional batches ([`verification`]). The connection's next
 //!    request waits for this.
 //! 2. Validate each batch, without a lock. One with a schema that this node does not know is tried again
 //!    ([`unknown_schemas`]). The connection's next request waits for this, too.
