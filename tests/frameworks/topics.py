@@ -1,5 +1,6 @@
 """Creates, writes, reads and inspects topics with librdkafka, independently of the frameworks."""
 
+import json
 import os
 from dataclasses import dataclass, replace
 from functools import cache
@@ -28,6 +29,8 @@ from confluent_kafka.admin import (
 from patience import PATIENCE, eventually
 
 BOOTSTRAP = os.environ["BOOTSTRAP"]
+# The settings of an administrator, if the broker requires a login.
+LOGIN = json.loads(os.environ.get("ADMIN_LOGIN", "{}"))
 
 
 @dataclass(frozen=True)
@@ -42,7 +45,7 @@ class Record:
 
 @cache
 def admin(bootstrap: str = BOOTSTRAP) -> AdminClient:
-    return AdminClient({"bootstrap.servers": bootstrap, "reconnect.backoff.max.ms": 500})
+    return AdminClient({"bootstrap.servers": bootstrap, "reconnect.backoff.max.ms": 500, **LOGIN})
 
 
 def _persistent(ask):
@@ -56,10 +59,12 @@ def _persistent(ask):
                 raise
 
 
-def create(topic: str, partitions: int = 1, bootstrap: str = BOOTSTRAP, **config: str) -> str:
+def create(
+    topic: str, partitions: int = 1, bootstrap: str = BOOTSTRAP, replicas: int = 1, **config: str
+) -> str:
     words = {key.replace("_", "."): value for key, value in config.items()}
-    future = admin(bootstrap).create_topics([NewTopic(topic, partitions, 1, config=words)])[topic]
-    future.result(30)
+    new = NewTopic(topic, partitions, replicas, config=words)
+    admin(bootstrap).create_topics([new])[topic].result(30)
     return topic
 
 
@@ -101,7 +106,7 @@ def write(topic: str, records, bootstrap: str = BOOTSTRAP) -> None:
     """Writes (key, value, time[, partition[, headers]]) records and waits for all acks."""
     # Joins need each record in the partition that the Java producer would choose.
     settings = {"enable.idempotence": True, "linger.ms": 5, "partitioner": "murmur2_random"}
-    producer = Producer({"bootstrap.servers": bootstrap, **settings})
+    producer = Producer({"bootstrap.servers": bootstrap, **settings, **LOGIN})
     failures = []
 
     def delivered(error, _):
@@ -182,6 +187,7 @@ class Reader:
                 "enable.partition.eof": True,
                 "isolation.level": "read_committed",
                 "fetch.wait.max.ms": 100,
+                **LOGIN,
             }
         )
         self.reached = {part: 0 for part in partitions(topic, bootstrap)}
