@@ -40,6 +40,8 @@ def cargo_build(architecture: Architecture, work: Path, *flags: str) -> Path:
     cargo_home = os.environ.get("CARGO_HOME", Path.home() / ".cargo")
     rustflags = [
         "-Ctarget-feature=+crt-static",
+        # A static binary would otherwise need /dev/urandom.
+        '--cfg=getrandom_backend="linux_getrandom"',
         f"--remap-path-prefix={cargo_home}=cargo",
         *flags,
     ]

@@ -25,6 +25,11 @@ ALLOWED = {
 LICENCE_FILE = re.compile(r"(licen[cs]e|copying|copyright|notice|unlicense)(?!.*\.rs$)", re.I)
 # zstd offers the GPL as an alternative. klamm uses it under its BSD licence.
 NOT_CHOSEN = "zstd/COPYING"
+# Each of them offers this licence, among others.
+STANDARD_LIBRARY = (
+    "Rust's standard library, with addr2line, adler2, cfg-if, compiler_builtins, gimli, "
+    "hashbrown, libc, memchr, miniz_oxide, object and rustc-demangle"
+)
 RULE = "=" * 100
 
 
@@ -93,7 +98,7 @@ def glibc(architecture: Architecture) -> Part:
 
 def of_binary(architecture: Architecture, is_static: bool) -> str:
     parts = [
-        Part("Rust's standard library", "MIT OR Apache-2.0", [(ROOT / "LICENSE").read_text()]),
+        Part(STANDARD_LIBRARY, "Apache-2.0", [(ROOT / "LICENSE").read_text()]),
         Part(
             "the scripts of the console",
             "MIT AND Apache-2.0",

@@ -7,7 +7,7 @@ COPY . .
 # Static, so that the image needs no libc; --target keeps the flag away from build scripts and procedural macros, which cannot be static.
 RUN target="$(rustc -vV | sed -n 's/^host: //p')" \
  && cargo build --profile dist --locked --bin klamm --target "$target" \
-    --config "target.$target.rustflags=['-Ctarget-feature=+crt-static']" \
+    --config "target.$target.rustflags=['-Ctarget-feature=+crt-static', '--cfg=getrandom_backend=\"linux_getrandom\"']" \
  && install -D "target/$target/dist/klamm" /image/usr/bin/klamm \
  && install -D -m 0644 LICENSE /image/doc/LICENSE \
  && packaging/notices --static >/image/doc/NOTICES \

@@ -235,11 +235,11 @@ impl Remove {
             )
         } else if self.keep {
             format!(
-                "Emptied {nodes}, after moving {count}. 'klamm cluster remove {} --cancel' allows new replicas again.\n",
+                "Emptied {nodes}, which had {count}. 'klamm cluster remove {} --cancel' allows new replicas again.\n",
                 list(&self.nodes)
             )
         } else {
-            format!("Removed {nodes}, after moving {count}.\n")
+            format!("Removed {nodes}, which had {count}.\n")
         }
     }
 }
