@@ -46,6 +46,10 @@ type ProducerOptions struct {
 // MemberOptions say how to join a group.
 type MemberOptions struct {
 	group, topic, instance, clientID, balancer string
+	// The coordinator may be killed in a rebalance, so an error that only makes the member join again is no failure.
+	mayRejoin bool
+	// Called in the leader of a cooperative group, between JoinGroup and SyncGroup.
+	beforeSync func(members int)
 }
 
 // Client is the common interface to franz-go and sarama, so that each test is written once.

@@ -4,13 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
+	"net"
 	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // franz implements Client with franz-go.
@@ -351,7 +354,7 @@ func (f *franz) Member(options MemberOptions, handle func([]Record)) (Member, er
 	}
 	switch options.balancer {
 	case "cooperative":
-		given = append(given, kgo.Balancers(kgo.CooperativeStickyBalancer()))
+		given = append(given, kgo.Balancers(observedBalancer{kgo.CooperativeStickyBalancer(), options.beforeSync}))
 	case "server":
 		given = append(given, kgo.Balancers(kgo.StickyBalancer()), kgo.ServerSideBalancer())
 	default:
@@ -370,17 +373,31 @@ func (f *franz) Member(options MemberOptions, handle func([]Record)) (Member, er
 	member.client = client
 	ctx, leave := context.WithCancel(context.Background())
 	member.leave = leave
-	go member.run(ctx, handle)
+	go member.run(ctx, options.mayRejoin, handle)
 	return member, nil
 }
 
-func (m *franzMember) run(ctx context.Context, handle func([]Record)) {
+type observedBalancer struct {
+	kgo.GroupBalancer
+	observe func(members int)
+}
+
+func (b observedBalancer) MemberBalancer(members []kmsg.JoinGroupResponseMember) (kgo.GroupMemberBalancer, map[string]struct{}, error) {
+	if b.observe != nil {
+		b.observe(len(members))
+	}
+	return b.GroupBalancer.MemberBalancer(members)
+}
+
+func (m *franzMember) run(ctx context.Context, mayRejoin bool, handle func([]Record)) {
 	defer close(m.left)
 	for ctx.Err() == nil {
 		poll, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
 		records, err := fetched(m.client.PollFetches(poll))
 		cancel()
-		m.failed.add(err)
+		if !mayRejoin || !rejoining(err) {
+			m.failed.add(err)
+		}
 		handle(records)
 		if len(records) > 0 {
 			if err := m.client.CommitUncommittedOffsets(soon()); err != nil && !rebalancing(err) {
@@ -389,6 +406,13 @@ func (m *franzMember) run(ctx context.Context, handle func([]Record)) {
 		}
 		m.client.AllowRebalance()
 	}
+}
+
+// rejoining reports whether the coordinator was lost, or does not know the member or its generation. franz-go then joins again.
+func rejoining(err error) bool {
+	var session *kgo.ErrGroupSession
+	var network *net.OpError
+	return errors.As(err, &session) && (rebalancing(session) || kerr.IsRetriable(session) || errors.As(session, &network) || errors.Is(session, io.EOF))
 }
 
 // rebalancing reports whether a commit failed because of a rebalance. That is harmless: the records are redelivered.

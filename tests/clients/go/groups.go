@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -10,6 +11,7 @@ import (
 var groups = []Promise{
 	{name: "group-rebalance", check: rebalance("range")},
 	{name: "group-cooperative", check: rebalance("cooperative")},
+	{name: "group-sync-kill9", check: killedBeforeSync},
 	{name: "group-848-rebalance", needs: "consumer-groups-848", check: rebalance("server")},
 	{name: "group-848-kill9", needs: "consumer-groups-848", check: consumerGroupKilled},
 	{name: "share-group", needs: "share-groups", check: shareGroup},
@@ -65,7 +67,9 @@ func rebalance(balancer string) func(Client) error {
 		}()
 		defer enough.Store(true)
 		join := func() Member {
-			member, err := client.Member(MemberOptions{group: group, topic: topic, balancer: balancer}, handed.add)
+			// In a cluster, the harness kills a node during this test.
+			options := MemberOptions{group: group, topic: topic, balancer: balancer, mayRejoin: nodes > 1}
+			member, err := client.Member(options, handed.add)
 			must(err, "join")
 			return member
 		}
@@ -86,6 +90,41 @@ func rebalance(balancer string) func(Client) error {
 		equal(set(numbers(0, int(sent.Load()))), handed.values(), "records seen")
 		return nil
 	}
+}
+
+// killedBeforeSync: the coordinator is killed after it has answered JoinGroup. The new generation is stored only with its
+// assignment, so the next coordinator refuses SyncGroup, and the members must join again.
+func killedBeforeSync(client Client) error {
+	topic, group := made(client, "sync", 2), unique("sync")
+	handed := &seen{all: map[string]bool{}}
+	var isKilled atomic.Bool
+	killed := make(chan error, 1)
+	kill := func(members int) {
+		if members == 2 && !isKilled.Swap(true) {
+			var err error
+			for range nodes {
+				err = errors.Join(err, control("kill9"), control("start"))
+			}
+			killed <- err
+		}
+	}
+	join := func() Member {
+		options := MemberOptions{group: group, topic: topic, balancer: "cooperative", mayRejoin: true, beforeSync: kill}
+		member, err := client.Member(options, handed.add)
+		must(err, "join")
+		return member
+	}
+	one := join()
+	eventually("one member owns all", func() bool { return shared(2, one) })
+	two := join()
+	eventually("the leader assigns for both", isKilled.Load)
+	must(<-killed, "kill")
+	eventually("both share", func() bool { return shared(2, one, two) })
+	sendNumbers(client, topic, 0, 0, 50)
+	sendNumbers(client, topic, 1, 50, 100)
+	eventually("every record was seen", func() bool { return handed.count() == 100 })
+	must(one.Close(), "close")
+	return two.Close()
 }
 
 // betweenKills kills each node once, so that every coordinator and leader moves. Before each kill and after the last one, it

@@ -26,6 +26,7 @@ func (s *shopify) Name() string { return "sarama" }
 func (s *shopify) Lacks(promise string) string {
 	return map[string]string{
 		"group-cooperative":   "sarama has no cooperative assignor",
+		"group-sync-kill9":    "sarama has no cooperative assignor",
 		"group-848-rebalance": "sarama has no KIP-848 groups",
 		"group-848-kill9":     "sarama has no KIP-848 groups",
 		"share-group-kill9":   "sarama has no share groups",
