@@ -67,8 +67,8 @@ func rebalance(balancer string) func(Client) error {
 		}()
 		defer enough.Store(true)
 		join := func() Member {
-			// In a cluster, the harness kills a node during this test.
-			options := MemberOptions{group: group, topic: topic, balancer: balancer, mayRejoin: nodes > 1}
+			// In a cluster, the harness kills a node during this test. Only classic groups lose a generation with it.
+			options := MemberOptions{group: group, topic: topic, balancer: balancer, mayRejoin: nodes > 1 && balancer != "server"}
 			member, err := client.Member(options, handed.add)
 			must(err, "join")
 			return member
