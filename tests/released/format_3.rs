@@ -8,29 +8,15 @@ use klamm_base::time::Clock;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{holds, klamm, login, prints_the_same, reads, unpack};
+use super::{
+    holds, klamm, lines, login, printed, prints_the_same, reads, records, start, unpack,
+    wait_for_upgrade,
+};
 use crate::cli::terminal::Terminal;
 use crate::support::cluster::Cluster;
 use crate::support::process::{BrokerProcess, Launch};
 
 const COMMIT: &str = "3a4fe06";
-
-/// Starts the nodes with these directories and settings at the same time, at new addresses.
-fn start(dir: &TempDir, nodes: &[(&str, &[&str])]) -> Cluster {
-    let launch = |(name, settings): &(&str, &[&str])| {
-        let data = dir.path().join(name);
-        Launch::with(settings).on_own_port().data(data)
-    };
-    let mut cluster = Cluster::of(launch(&nodes[0]).begin());
-    let first = cluster.nodes[0].address();
-    for node in &nodes[1..] {
-        cluster.nodes.push(launch(node).joining(first).begin());
-    }
-    for node in &mut cluster.nodes {
-        node.wait_until_it_serves();
-    }
-    cluster
-}
 
 fn start_three(dir: &TempDir) -> Cluster {
     let forever: &[&str] = &["log.retention.ms=-1"];
@@ -39,38 +25,12 @@ fn start_three(dir: &TempDir) -> Cluster {
     cluster
 }
 
-fn printed(broker: &BrokerProcess, line: &str) -> Value {
-    serde_json::from_str(&reads(broker, &format!("{line} --output json"))).unwrap()
-}
-
 /// The value that applies to a topic, whatever its source.
 fn value_of(broker: &BrokerProcess, topic: &str, key: &str) -> String {
     let entries = printed(broker, &format!("config describe --topic {topic} --all"));
     let mut entries = entries.as_array().unwrap().iter();
     let entry = entries.find(|entry| entry["name"] == key).unwrap();
     entry["value"].as_str().unwrap().to_owned()
-}
-
-fn records(broker: &BrokerProcess, topic: &str) -> String {
-    reads(broker, &format!("consume {topic} --from-beginning -e"))
-}
-
-fn lines(numbers: std::ops::Range<usize>, width: usize) -> String {
-    numbers.map(|n| format!("{n:0width$}\n")).collect()
-}
-
-/// Waits until every node has applied the highest level of `klamm.version`.
-fn wait_for_upgrade(cluster: &Cluster) {
-    let highest = klamm_base::metadata::features::supported("klamm.version").max;
-    assert!(highest >= 2);
-    for node in &cluster.nodes {
-        cluster.wait_for("the highest level", || {
-            let features = printed(node, "cluster features");
-            let mut features = features.as_array().unwrap().iter();
-            let own = features.find(|row| row["feature"] == "klamm.version")?;
-            (own["finalized"] == highest).then_some(())
-        });
-    }
 }
 
 /// Makes the set-aside records of a node new, so that they have not expired. Returns their log.

@@ -10,6 +10,7 @@ use std::process::Command;
 use serde_json::Value;
 
 use super::{fixture, json, klamm, open, reads};
+use crate::cli::terminal::Terminal;
 use crate::support::cluster::Cluster;
 use crate::support::process::{BrokerProcess, own_port};
 
@@ -84,6 +85,34 @@ fn json_output_of_a_cluster_has_the_released_fields() {
         let succeeded = output.status.success() || line.starts_with("cluster status");
         assert!(succeeded, "klamm {line}: {output:?}");
         let output = String::from_utf8(output.stdout).unwrap();
+        missing.extend(missing_fields(step, &output));
+    }
+    assert!(missing.is_empty(), "{missing:#?}");
+}
+
+#[test]
+fn json_output_of_links_and_buckets_has_the_released_fields() {
+    let interface = json("interface.json");
+    let settings: Vec<&str> = strings(&interface["cluster"]["settings"]).collect();
+    let source = BrokerProcess::start(&settings);
+    let work = tempfile::tempdir().unwrap();
+    let fill = |text: &str| {
+        let text = text.replace("{source}", &source.bootstrap());
+        text.replace("{work}", work.path().to_str().unwrap())
+    };
+    let released = &interface["copies"];
+    let settings: Vec<String> = strings(&released["settings"]).map(fill).collect();
+    let settings: Vec<&str> = settings.iter().map(String::as_str).collect();
+    let target = Cluster::of(BrokerProcess::start(&settings));
+    let at = Terminal::of(target.bootstrap());
+    let mut missing = Vec::new();
+    for step in released["steps"].as_array().unwrap() {
+        let line = format!("{} --output json", fill(step["command"].as_str().unwrap()));
+        // Some commands fail until the link or an upload has caught up.
+        let output = target.wait_for(&line, || {
+            let ran = at.pipe(step["input"].as_str().unwrap(), &line);
+            (ran.code == Some(0)).then_some(ran.stdout)
+        });
         missing.extend(missing_fields(step, &output));
     }
     assert!(missing.is_empty(), "{missing:#?}");

@@ -1,9 +1,10 @@
 //! Compatibility with the released commits. Their data directories open without loss: this file
-//! covers 09f4566, whose binary wrote the fixtures through `make`, and [`format_2`] and [`format_3`]
+//! covers 09f4566, whose binary wrote the fixtures through `make`, and [`format_2`] to [`format_4`]
 //! cover the later ones. [`interface`] covers what programs rely on.
 
 mod format_2;
 mod format_3;
+mod format_4;
 mod interface;
 
 use crate::support;
@@ -58,6 +59,49 @@ fn reads(broker: &BrokerProcess, line: &str) -> String {
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "klamm {line}: {stderr}");
     String::from_utf8(output.stdout).unwrap()
+}
+
+/// Starts the nodes with these directories and settings at the same time, at new addresses.
+fn start(dir: &TempDir, nodes: &[(&str, &[&str])]) -> Cluster {
+    let launch = |(name, settings): &(&str, &[&str])| {
+        let data = dir.path().join(name);
+        Launch::with(settings).on_own_port().data(data)
+    };
+    let mut cluster = Cluster::of(launch(&nodes[0]).begin());
+    let first = cluster.nodes[0].address();
+    for node in &nodes[1..] {
+        cluster.nodes.push(launch(node).joining(first).begin());
+    }
+    for node in &mut cluster.nodes {
+        node.wait_until_it_serves();
+    }
+    cluster
+}
+
+fn printed(broker: &BrokerProcess, line: &str) -> Value {
+    serde_json::from_str(&reads(broker, &format!("{line} --output json"))).unwrap()
+}
+
+fn records(broker: &BrokerProcess, topic: &str) -> String {
+    reads(broker, &format!("consume {topic} --from-beginning -e"))
+}
+
+fn lines(numbers: std::ops::Range<usize>, width: usize) -> String {
+    numbers.map(|n| format!("{n:0width$}\n")).collect()
+}
+
+/// Waits until every node has applied the highest level of `klamm.version`.
+fn wait_for_upgrade(cluster: &Cluster) {
+    let highest = klamm_base::metadata::features::supported("klamm.version").max;
+    assert!(highest >= 2);
+    for node in &cluster.nodes {
+        cluster.wait_for("the highest level", || {
+            let features = printed(node, "cluster features");
+            let mut features = features.as_array().unwrap().iter();
+            let own = features.find(|row| row["feature"] == "klamm.version")?;
+            (own["finalized"] == highest).then_some(())
+        });
+    }
 }
 
 /// Asserts that `now` has everything that `then` has. Objects may have gained fields.
