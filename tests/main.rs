@@ -20,6 +20,7 @@ mod inside_nodes;
 mod librdkafka;
 mod links;
 mod metrics;
+mod panics;
 mod protocol;
 mod quotas;
 mod reading;

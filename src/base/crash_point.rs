@@ -1,4 +1,5 @@
-//! Crash points: places where a test can kill the process like `kill -9`. Release builds have none.
+//! Crash points: places where a test can kill the process like `kill -9`, or cause a panic.
+//! Release builds have none.
 
 /// Kills the process if `CRASH_AT` contains this name: `name`, or `name:3` for the third time.
 #[cfg(debug_assertions)]
@@ -24,3 +25,23 @@ pub fn crash_point(name: &str) {
 #[cfg(not(debug_assertions))]
 #[inline(always)]
 pub fn crash_point(_name: &str) {}
+
+/// Panics if this name is in the list `PANIC_AT`, and removes it from the list. Commas separate the names.
+#[cfg(debug_assertions)]
+pub fn panic_point(name: &str) {
+    use std::sync::LazyLock;
+
+    use parking_lot::Mutex;
+
+    static PLACES: LazyLock<Mutex<Vec<String>>> = LazyLock::new(|| {
+        let list = std::env::var("PANIC_AT").unwrap_or_default();
+        Mutex::new(list.split(',').map(str::to_owned).collect())
+    });
+    let found = PLACES.lock().extract_if(.., |place| place == name).next();
+    assert!(found.is_none(), "PANIC_AT names {name}");
+}
+
+/// Does nothing in release builds.
+#[cfg(not(debug_assertions))]
+#[inline(always)]
+pub fn panic_point(_name: &str) {}

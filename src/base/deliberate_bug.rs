@@ -107,6 +107,10 @@ pub enum Bug {
     ShareSkipsUploads,
     /// A leader deletes objects as garbage although the metadata has gone back.
     GarbageOfLaterUploads,
+    /// A leader writes a transaction marker that its sender has abandoned.
+    LateMarker,
+    /// A connection for markers stays in use although it gets no responses.
+    DeadConnectionKept,
 }
 
 #[cfg(debug_assertions)]

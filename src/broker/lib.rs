@@ -37,6 +37,7 @@ use klamm_base::events::Events;
 use klamm_base::ids::BrokerId;
 use klamm_base::logging::Logging;
 use klamm_base::metrics::Metrics;
+use klamm_base::tasks::Restarter;
 use klamm_base::time::Clock;
 use klamm_controller::ControllerHandle;
 use klamm_coordinator::group::coordinator::GroupCoordinator;
@@ -95,6 +96,11 @@ impl Broker {
     /// The problems that this node has found.
     pub fn concerns(&self) -> &Arc<Concerns> {
         self.peers.concerns()
+    }
+
+    /// For tasks that begin again after a panic.
+    pub fn restarter(&self) -> Restarter {
+        self.peers.restarter()
     }
 
     /// The record of what this node has done and seen.

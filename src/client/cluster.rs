@@ -1,7 +1,7 @@
 //! A client of one cluster: knows its brokers and opens connections to them when needed.
 //!
 //! Invariants:
-//! - there is at most one open connection per address; a broken one is replaced at the next use
+//! - there is at most one open connection per address; an unusable one is replaced at the next use
 //! - no lock is held across an await
 
 use std::collections::{HashMap, HashSet};
@@ -49,8 +49,27 @@ struct State {
     controller: Option<BrokerId>,
     /// Addresses to which a connection has succeeded.
     reached: HashSet<Address>,
+    /// Addresses whose last connection has left a request unanswered.
+    silent: HashSet<Address>,
     /// The connections of a client inside a node.
     to_nodes: HashMap<BrokerId, Arc<Connection>>,
+}
+
+impl State {
+    /// Forgets the unusable connections. If one has gone silent, the idle ones may be dead, too, and each
+    /// would cost another timeout.
+    fn forget_unusable(&mut self) {
+        let mut has_silent = false;
+        for (address, connection) in self.connections.extract_if(|_, it| !it.is_usable()) {
+            if connection.is_stalled() {
+                self.silent.insert(address);
+                has_silent = true;
+            }
+        }
+        if has_silent {
+            self.connections.retain(|_, it| it.unanswered() > 0);
+        }
+    }
 }
 
 /// The topics in a metadata request.
@@ -136,16 +155,16 @@ impl Client {
             return self.open_inside(inside, inside.own).await;
         }
         let addresses = {
-            let state = self.state.lock();
-            let open = state.connections.values();
-            let open = open.filter(|it| !it.is_broken() && !it.is_stalled());
+            let mut state = self.state.lock();
+            state.forget_unusable();
+            let open = state.connections.values().filter(|it| !it.is_stalled());
             if let Some(connection) = open.min_by_key(|it| it.unanswered()) {
                 return Ok(connection.clone());
             }
             let known = state.brokers.values();
             let known = known.filter(|address| !self.bootstrap.contains(address));
             let mut all: Vec<Address> = self.bootstrap.iter().chain(known).cloned().collect();
-            all.sort_by_key(|at| state.connections.get(at).is_some_and(|it| it.is_stalled()));
+            all.sort_by_key(|at| state.silent.contains(at) || state.connections.contains_key(at));
             all
         };
         let mut tried = Vec::new();
@@ -211,14 +230,6 @@ impl Client {
             }
             result => result,
         }
-    }
-
-    /// Closes the connections on which a request has timed out. A long-lived client would wait on them
-    /// again, although a new connection may work.
-    pub fn close_stalled(&self) {
-        let mut state = self.state.lock();
-        state.connections.retain(|_, it| !it.is_stalled());
-        state.to_nodes.retain(|_, it| !it.is_stalled());
     }
 
     /// Forgets the controller, so that the next request looks it up again.
@@ -350,7 +361,7 @@ impl Client {
         id: BrokerId,
     ) -> Result<Arc<Connection>, ClientError> {
         let open = self.state.lock().to_nodes.get(&id).cloned();
-        if let Some(connection) = open.filter(|connection| !connection.is_broken()) {
+        if let Some(connection) = open.filter(|connection| connection.is_usable()) {
             return Ok(connection);
         }
         let connection = Arc::new((inside.connect)(id, self.options.clone()).await?);
@@ -364,11 +375,12 @@ impl Client {
             .lock()
             .connections
             .get(address)
-            .filter(|connection| !connection.is_broken())
+            .filter(|connection| connection.is_usable())
             .cloned();
         if let Some(connection) = open {
             return Ok(connection);
         }
+        self.state.lock().forget_unusable();
         let opened = connect(address, &self.options).await;
         let mut state = self.state.lock();
         let connection = Arc::new(opened.map_err(|error| match error {
@@ -379,6 +391,7 @@ impl Client {
             }
             other => other,
         })?);
+        state.silent.remove(address);
         state.reached.insert(address.clone());
         // Another task may have connected at the same time. The later connection is kept; the other
         // one is closed after its last use.

@@ -23,6 +23,7 @@ use klamm_base::ErrorCode;
 use klamm_base::cluster_clock::ClusterClock;
 use klamm_base::events::Events;
 use klamm_base::ids::LeaderEpoch;
+use klamm_base::tasks::Restarter;
 
 /// A response that may have to wait.
 pub type Later<T> = Pin<Box<dyn Future<Output = T> + Send>>;
@@ -51,6 +52,7 @@ pub struct Shards<S: Shard> {
     partitions: AtomicI32,
     clock: ClusterClock,
     events: Arc<Events>,
+    restarter: Restarter,
 }
 
 impl<S: Shard> Shards<S> {
@@ -61,6 +63,7 @@ impl<S: Shard> Shards<S> {
             partitions: AtomicI32::new(partitions),
             clock,
             events: Arc::default(),
+            restarter: Restarter::default(),
         }
     }
 
@@ -68,6 +71,10 @@ impl<S: Shard> Shards<S> {
     pub fn reporting_to(mut self, events: Arc<Events>) -> Self {
         self.events = events;
         self
+    }
+
+    pub fn report_panics_to(&mut self, restarter: Restarter) {
+        self.restarter = restarter;
     }
 
     /// The partition that stores a key: `abs(javaHash(key)) % partitions`. Some tools compute it,
@@ -114,7 +121,7 @@ impl<S: Shard> Shards<S> {
             events: self.events.clone(),
         };
         let stop = CancellationToken::new();
-        let mailbox = runtime::spawn(place, new_shard, stop.clone());
+        let mailbox = runtime::start(place, new_shard, stop.clone(), &self.restarter);
         led.insert(
             partition,
             Led {
@@ -149,6 +156,19 @@ impl<S: Shard> Shards<S> {
             .read()
             .get(&partition)
             .map(|led| led.mailbox.clone())
+    }
+
+    /// The same, unless the shard was elected after `leader_epoch`.
+    pub(crate) fn mailbox_in(
+        &self,
+        partition: i32,
+        leader_epoch: LeaderEpoch,
+    ) -> Option<Mailbox<S>> {
+        let led = self.led.read();
+        let led = led
+            .get(&partition)
+            .filter(|led| led.leader_epoch <= leader_epoch)?;
+        Some(led.mailbox.clone())
     }
 
     /// The partitions that have a running shard.

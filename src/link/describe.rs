@@ -10,10 +10,11 @@ use tokio::time::timeout;
 
 use crate::copy::CopyReport;
 use crate::selection::Selection;
-use crate::{Links, Running, blocking};
+use crate::{Links, Running};
 use klamm_base::ids::{BrokerId, TopicId};
 use klamm_base::metadata::links::{Link, Login, MirrorTopic};
 use klamm_base::metadata::{MetadataImage, TopicImage};
+use klamm_base::tasks::blocking;
 use klamm_base::{ApiError, ErrorCode};
 use klamm_broker::Broker;
 use klamm_controller::find_link;
@@ -115,7 +116,6 @@ impl Links {
                 is_local: true,
                 ..DescribeLinksRequest::default()
             };
-            self.own.close_stalled();
             let connection = self.own.broker(id).await.ok()?;
             let response = connection.send_version(&request, VERSION).await.ok()?;
             (response.error_code == 0).then_some(response.links)
@@ -163,7 +163,10 @@ impl Running {
     /// Empty while the link is paused.
     pub(crate) async fn report(&self) -> CopyReport {
         let (reply, report) = oneshot::channel();
-        let _ = self.reports.send(reply).await;
+        let Some(reports) = self.reports.lock().clone() else {
+            return CopyReport::default();
+        };
+        let _ = reports.send(reply).await;
         report.await.unwrap_or_default()
     }
 }

@@ -29,6 +29,8 @@ pub(crate) const QUEUED_REQUESTS: usize = 256;
 /// Later versions differ only for transactions, and in topic ids.
 const NEWEST_PRODUCE: i16 = 11;
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The source responds by its timeout at the latest.
+const SOURCE_SILENCE: Duration = SOURCE_TIMEOUT.saturating_add(Duration::from_secs(3));
 /// A producer has sent its later batches before it learns of a failure, but not this much later.
 const OVERTAKING: Duration = Duration::from_secs(1);
 
@@ -219,6 +221,7 @@ async fn produce(
         .with_topic_data(topics.collect());
     let connection = source.broker(leader).await?;
     let version = connection.version_at_most::<ProduceRequest>(NEWEST_PRODUCE)?;
+    connection.limit_silence(SOURCE_SILENCE);
     connection
         .send_waiting(&request, version, SOURCE_TIMEOUT)
         .await

@@ -28,6 +28,7 @@ use klamm_base::ErrorCode;
 use klamm_base::ids::TopicId;
 use klamm_base::metadata::MetadataImage;
 use klamm_base::metadata::links::Link;
+use klamm_base::tasks::{spawn_isolated, spawn_vital};
 use klamm_broker::server::shared::Shared;
 use klamm_broker::{Broker, links};
 use klamm_client::Client;
@@ -56,7 +57,8 @@ struct Running {
     topics: Option<selection::Selection>,
     /// An error if this node cannot use the login.
     source: Result<Client, String>,
-    reports: mpsc::Sender<oneshot::Sender<CopyReport>>,
+    /// Asks the current run of the task that copies.
+    reports: Mutex<Option<mpsc::Sender<oneshot::Sender<CopyReport>>>>,
     stopped: Mutex<HashSet<(TopicId, i32)>>,
     /// `None` unless this node is the controller.
     synchronized: Mutex<Option<SyncReport>>,
@@ -72,12 +74,16 @@ impl Links {
             fetched_brokers: AtomicUsize::new(0),
         });
         let _ = shared.broker.front.links.set(links.entrances(shared));
-        spawn(
+        let own = shared.clone();
+        links.keep_running(shared, &shared.stop, "links".into(), move |links| {
+            links.supervise(own.clone())
+        });
+        links.keep_running(
             shared,
             &shared.stop,
-            links.clone().supervise(shared.clone()),
+            "link-watch".into(),
+            Self::raise_concerns,
         );
-        spawn(shared, &shared.stop, links.clone().raise_concerns());
         links
     }
 
@@ -114,9 +120,11 @@ impl Links {
             open_forwarding: Box::new(move || {
                 let (queue, queued) = mpsc::channel(forward::QUEUED_REQUESTS);
                 if let Some(links) = forward.upgrade() {
-                    tasks.spawn(
-                        stop.clone()
-                            .run_until_cancelled_owned(forward::run(links, queued)),
+                    spawn_isolated(
+                        tasks.track_future(
+                            stop.clone()
+                                .run_until_cancelled_owned(forward::run(links, queued)),
+                        ),
                     );
                 }
                 queue
@@ -126,6 +134,8 @@ impl Links {
 
     /// Starts and stops the tasks of links as the metadata changes.
     async fn supervise(self: Arc<Self>, shared: Shared) {
+        // After a panic, the tasks of these links have stopped.
+        self.running.lock().clear();
         let mut tasks: BTreeMap<Arc<str>, DropGuard> = BTreeMap::new();
         loop {
             let has_changed = |image: &MetadataImage| {
@@ -153,25 +163,41 @@ impl Links {
         name: &Arc<str>,
         link: &Arc<Link>,
     ) -> Arc<Running> {
-        let (reports, asked) = mpsc::channel(16);
         let running = Arc::new(Running {
             name: name.clone(),
             link: link.clone(),
             topics: selection::Selection::of_topics(&link.topics).ok(),
-            source: source::client(name, link),
-            reports,
+            source: source::client(name, link, self.broker.peers.resolver()),
+            reports: Mutex::default(),
             stopped: Mutex::default(),
             synchronized: Mutex::default(),
         });
         if !link.is_paused && running.source.is_ok() {
-            spawn(
-                shared,
-                stop,
-                copy::run(self.clone(), running.clone(), asked),
-            );
-            spawn(shared, stop, sync::run(self.clone(), running.clone()));
+            let copied = running.clone();
+            self.keep_running(shared, stop, format!("copy of link {name}"), move |links| {
+                copy::run(links, copied.clone())
+            });
+            let synced = running.clone();
+            self.keep_running(shared, stop, format!("sync of link {name}"), move |links| {
+                sync::run(links, synced.clone())
+            });
         }
         running
+    }
+
+    /// Starts a task that runs until `stop`, and begins again after a panic.
+    fn keep_running<F: Future<Output = ()> + Send + 'static>(
+        self: &Arc<Self>,
+        shared: &Shared,
+        stop: &CancellationToken,
+        name: String,
+        run: impl Fn(Arc<Self>) -> F + Send + 'static,
+    ) {
+        let links = self.clone();
+        let restarts = self.broker.restarter().task(name);
+        let task = restarts.keep_running(move || run(links.clone()));
+        let task = stop.clone().run_until_cancelled_owned(task);
+        spawn_vital("link", shared.connections.track_future(task));
     }
 
     fn claimant(&self, topic: &str) -> Option<Arc<str>> {
@@ -213,16 +239,6 @@ impl Running {
     }
 }
 
-fn spawn(
-    shared: &Shared,
-    stop: &CancellationToken,
-    task: impl Future<Output = ()> + Send + 'static,
-) {
-    shared
-        .connections
-        .spawn(stop.clone().run_until_cancelled_owned(task));
-}
-
 fn own_client(shared: Shared) -> Client {
     let inside = Inside {
         own: shared.broker.id,
@@ -238,14 +254,4 @@ fn own_client(shared: Shared) -> Client {
         ..ClientOptions::default()
     };
     Client::inside(inside, options)
-}
-
-/// Runs work that locks partitions. A partition stays locked while its disk hangs.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(work).await {
-        Ok(done) => done,
-        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-        // The runtime is ending.
-        Err(_) => std::future::pending().await,
-    }
 }

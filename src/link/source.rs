@@ -7,7 +7,7 @@ use klamm_base::metadata::links::{Link, MirrorTopic};
 use klamm_client::cluster::Topics;
 use klamm_client::metadata::Topic;
 use klamm_client::{Client, ClusterMetadata};
-use klamm_network::connection::{Address, ClientError, ClientOptions};
+use klamm_network::connection::{Address, ClientError, ClientOptions, Resolver};
 
 /// Larger than the largest batch that Kafka accepts by default (`socket.request.max.bytes`).
 const MAX_RESPONSE_BYTES: usize = 128 << 20;
@@ -15,7 +15,7 @@ const MAX_RESPONSE_BYTES: usize = 128 << 20;
 pub const MAX_FETCH_BYTES: usize = 8 << 20;
 
 /// Opens no connection.
-pub fn client(name: &str, link: &Link) -> Result<Client, String> {
+pub fn client(name: &str, link: &Link, resolver: &Resolver) -> Result<Client, String> {
     let servers = link.servers.iter().map(|text| text.parse::<Address>());
     let servers: Vec<Address> = servers.collect::<Result<_, _>>()?;
     if servers.is_empty() {
@@ -23,6 +23,7 @@ pub fn client(name: &str, link: &Link) -> Result<Client, String> {
     }
     let options = ClientOptions {
         client_id: format!("klamm-link-{name}"),
+        resolver: resolver.clone(),
         connect_timeout: Duration::from_secs(5),
         request_timeout: Duration::from_secs(10),
         // The next round tries again.
@@ -48,7 +49,6 @@ pub async fn metadata(
     link: &Link,
     topics: Topics<'_>,
 ) -> Result<ClusterMetadata, SourceError> {
-    source.close_stalled();
     let metadata = source.metadata(topics, false).await?;
     let found = metadata.cluster_id.as_deref().unwrap_or_default();
     if found != link.source_cluster_id {

@@ -1,5 +1,6 @@
 //! One HTTP request to a server, on a connection of its own. Callers set their own timeouts.
 
+use klamm_base::tasks::spawn_isolated;
 use std::error::Error;
 
 use bytes::Bytes;
@@ -26,7 +27,7 @@ pub async fn send(
     let handshake = hyper::client::conn::http1::handshake(TokioIo::new(socket));
     let (mut sender, connection) = handshake.await?;
     // Ends when `sender` and the response are dropped.
-    tokio::spawn(connection);
+    spawn_isolated(connection);
     Ok(sender.send_request(request.map(Full::new)).await?)
 }
 

@@ -3,11 +3,11 @@
 //! A node on all interfaces has no address of its own. It registers the one at which other nodes
 //! reach it, as soon as it knows it.
 
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::timeout;
+use futures_util::future::join_all;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
@@ -18,7 +18,7 @@ use klamm_broker::Broker;
 use klamm_broker::cluster_view::endpoints::registered_host;
 use klamm_broker::membership::lifecycle::{self, Registration};
 use klamm_broker::server::listener::Listener;
-use klamm_network::connection::Address;
+use klamm_network::connection::{Address, Resolver};
 use klamm_network::peer::own_address::is_loopback;
 
 /// Longest time to find the address that leads to other nodes. It may need DNS.
@@ -122,7 +122,13 @@ pub(super) async fn learn(broker: &Broker, own: &OwnListeners) -> Result<(), Sta
     let registered = registered
         .map(|endpoint| endpoint.host.to_string())
         .collect();
-    if let Some(ip) = own_ip(registered, others.into_values().collect()).await {
+    if let Some(ip) = own_ip(
+        broker.peers.resolver(),
+        registered,
+        others.into_values().collect(),
+    )
+    .await
+    {
         broker.peers.own().reached_at(ip);
     }
     Ok(())
@@ -139,7 +145,11 @@ pub(super) fn previous(broker: &Broker, own: &OwnListeners) -> Option<Address> {
 
 /// Finds the address of this machine that other nodes can use: the registered one, if the machine
 /// still has it, else the one from which it reaches another node. Sends nothing.
-async fn own_ip(registered: Vec<String>, others: Vec<Address>) -> Option<IpAddr> {
+async fn own_ip(
+    resolver: &Resolver,
+    registered: Vec<String>,
+    others: Vec<Address>,
+) -> Option<IpAddr> {
     let registered = registered
         .iter()
         .filter_map(|host| host.parse::<IpAddr>().ok());
@@ -147,21 +157,18 @@ async fn own_ip(registered: Vec<String>, others: Vec<Address>) -> Option<IpAddr>
     if let Some(ip) = registered.into_iter().find(is_here) {
         return Some(ip);
     }
-    let elsewhere: Vec<Address> = others
-        .into_iter()
-        .filter(|address| !is_loopback(&address.host))
+    let elsewhere = others.iter().filter(|address| !is_loopback(&address.host));
+    let looking: Vec<_> = elsewhere
+        .map(|address| source_towards(resolver, address))
         .collect();
-    if elsewhere.is_empty() {
-        return None;
-    }
-    let looking = tokio::task::spawn_blocking(move || elsewhere.iter().find_map(source_towards));
-    timeout(LOOKUP, looking).await.ok()?.ok()?
+    join_all(looking).await.into_iter().flatten().next()
 }
 
 /// The address from which this machine would send to another one.
-fn source_towards(address: &Address) -> Option<IpAddr> {
-    let mut targets = (&*address.host, address.port).to_socket_addrs().ok()?;
-    targets.find_map(|target| {
+async fn source_towards(resolver: &Resolver, address: &Address) -> Option<IpAddr> {
+    let resolved = resolver.resolve(&address.host, LOOKUP).await.ok()?;
+    resolved.addresses.into_iter().find_map(|ip| {
+        let target = SocketAddr::new(ip, address.port);
         let any: IpAddr = match target {
             SocketAddr::V4(_) => [0; 4].into(),
             SocketAddr::V6(_) => [0; 16].into(),

@@ -42,7 +42,7 @@ pub(super) fn assemble(
     let cluster_clock = ClusterClock::new(clock.clone());
     let protection = Protection::of(&settings);
     let events = peers.events().clone();
-    Arc::new(Broker {
+    let mut broker = Broker {
         id,
         metrics,
         logging: launch.logging.clone(),
@@ -74,5 +74,13 @@ pub(super) fn assemble(
         failovers: Default::default(),
         front: Default::default(),
         clock,
-    })
+    };
+    let restarter = broker.restarter();
+    broker.groups.report_panics_to(restarter.clone());
+    broker
+        .shares
+        .coordinator
+        .report_panics_to(restarter.clone());
+    broker.transactions.coordinator.report_panics_to(restarter);
+    Arc::new(broker)
 }

@@ -6,8 +6,7 @@
 
 use std::time::Duration;
 
-use tokio::net::TcpStream;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 use tracing::info;
 
 use super::StartError;
@@ -35,7 +34,8 @@ pub(super) async fn check(peers: &Peers, previous: &Address) -> Result<(), Start
                 let message = format!("node {id} of this cluster is already running at {previous}");
                 return Err(Rejection::Copy(message).into());
             }
-            Verdict::Undecided if Instant::now() < deadline && is_listening(previous).await => {}
+            Verdict::Undecided
+                if Instant::now() < deadline && peers.is_listening(previous, CONNECTING).await => {}
             Verdict::Accepted | Verdict::Undecided => return Ok(()),
         }
         if !std::mem::replace(&mut is_waiting, true) {
@@ -45,9 +45,4 @@ pub(super) async fn check(peers: &Peers, previous: &Address) -> Result<(), Start
         }
         sleep(RETRY_AFTER).await;
     }
-}
-
-async fn is_listening(address: &Address) -> bool {
-    let connecting = TcpStream::connect((address.host.as_str(), address.port));
-    matches!(timeout(CONNECTING, connecting).await, Ok(Ok(_)))
 }

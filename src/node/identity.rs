@@ -16,7 +16,7 @@ use klamm_base::disk::Disk;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::Roles;
 use klamm_controller::quorum::{Start, inspect};
-use klamm_network::connection::Address;
+use klamm_network::connection::{Address, Resolver};
 use klamm_network::peer::kept_secret::KeptSecret;
 use klamm_network::peer::secret::Secrets;
 
@@ -42,6 +42,7 @@ pub(super) async fn find(
     dir: &Path,
     sockets: Sockets,
     caller: Option<Address>,
+    resolver: &Resolver,
 ) -> Result<(Identity, Sockets), StartError> {
     let config = BrokerConfig::of(&settings);
     let configured = Secrets::configured(&config.cluster);
@@ -74,6 +75,7 @@ pub(super) async fn find(
     let listening = sockets.listen()?;
     let joiner = Joiner {
         seeds,
+        resolver,
         node_id: identity.settings.chosen_node_id(),
         secret: &identity.secret,
         protection: Protection::of(&identity.settings),

@@ -15,6 +15,7 @@ use klamm_base::config::BrokerConfig;
 use klamm_base::config::http_addresses::REGISTRY_LISTENER;
 use klamm_base::config::listeners::Listener as ListenerAddress;
 use klamm_base::metrics::http::Part;
+use klamm_base::tasks::spawn_vital;
 use klamm_broker::Broker;
 use klamm_broker::server::connections::Connections;
 use klamm_broker::server::limits::{Bounds, ConnectionLimits, RequestMemory, sockets_of_process};
@@ -111,11 +112,14 @@ pub(super) fn serve(
         Bounds::of(network),
         sockets_of_process(FileCache::capacity_of_process()),
     );
-    tasks.spawn(listener::follow(
-        limits.clone(),
-        broker.clone(),
-        stop.clone(),
-    ));
+    spawn_vital(
+        "connection-limits",
+        tasks.track_future(listener::follow(
+            limits.clone(),
+            broker.clone(),
+            stop.clone(),
+        )),
+    );
     let shared = Shared {
         broker: broker.clone(),
         node_listener: bound[config.node_listener()].name().into(),
@@ -145,7 +149,10 @@ pub(super) fn serve(
                 Some(part) => listening.parts.push((part, address)),
             }
         }
-        tasks.spawn(listener.serve(shared.clone(), http.clone()));
+        spawn_vital(
+            "listener",
+            tasks.track_future(listener.serve(shared.clone(), http.clone())),
+        );
     }
     listening
 }

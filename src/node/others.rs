@@ -137,10 +137,13 @@ pub(super) async fn return_to(broker: Arc<Broker>, places: Vec<Address>, stop: C
     stop.run_until_cancelled(returning).await;
 }
 
-/// Ends the concerns about other nodes that are no longer raised.
-pub(super) async fn expire_concerns(broker: Arc<Broker>, stop: CancellationToken) {
-    let expiring = broker.peers.notices().expire();
-    stop.run_until_cancelled(expiring).await;
+/// Ends the concerns about other nodes that are no longer raised, and keeps their names resolved.
+pub(super) async fn watch(broker: Arc<Broker>, stop: CancellationToken) {
+    tokio::select! {
+        () = stop.cancelled() => {}
+        () = broker.peers.watch_names() => {}
+        never = broker.peers.notices().expire() => never,
+    }
 }
 
 /// Connects to missing nodes as often as a leader would.

@@ -15,7 +15,7 @@ use klamm_base::config::protection::DOWNGRADE;
 use klamm_base::config::{BrokerConfig, Overrides, Settings, TopicConfig};
 use klamm_base::disk::Disk;
 use klamm_base::kernel;
-use klamm_base::tasks::spawn_vital_thread;
+use klamm_base::tasks::{blocking, catching, spawn_vital_thread};
 use klamm_broker::membership::lifecycle::{self, Registration};
 use klamm_broker::{Broker, cluster_view::publisher, upkeep::periodic};
 use klamm_controller::RunningController;
@@ -162,7 +162,7 @@ pub(super) async fn close(
     {
         warn!(%error, "the controller did not stop cleanly");
     }
-    let closing = tokio::task::spawn_blocking(move || {
+    let closing = catching(blocking(move || {
         // After the controller has stopped, the publisher ends when it has applied all decisions.
         for thread in threads.into_iter().flatten() {
             let _ = thread.join();
@@ -172,7 +172,7 @@ pub(super) async fn close(
         broker.shares.shutdown();
         broker.events().close();
         broker.replicas.close(epoch)
-    });
+    }));
     match closing.await {
         Ok(true) => info!("all logs are closed"),
         Ok(false) => warn!("some logs were not closed cleanly; the next start checks them"),

@@ -23,6 +23,8 @@ use super::{
 use klamm_base::config::{BrokerConfig, Settings};
 use klamm_base::metadata::{MetadataRecord, uuid64};
 use klamm_base::metrics::Metrics;
+use klamm_base::tasks::spawn_vital;
+use klamm_base::time::millis;
 use klamm_broker::Broker;
 use klamm_broker::api::table::APIS;
 use klamm_broker::membership::lifecycle::{self, Registration};
@@ -34,7 +36,7 @@ use klamm_broker::server::listener::Listener;
 use klamm_controller::quorum::{MetadataChange, VoterNode};
 use klamm_controller::{ControllerOptions, RunningController};
 use klamm_http::monitoring::HttpListener;
-use klamm_network::connection::Address;
+use klamm_network::connection::{Address, Resolver};
 use klamm_network::peer::recall::Begun;
 use klamm_network::peer::{Directory, Peers};
 use klamm_replica::manager::ReplicaManager;
@@ -53,6 +55,7 @@ struct Start {
     data_dirs: Vec<PathBuf>,
     /// Whether the data directories were empty.
     is_new: bool,
+    resolver: Resolver,
     metrics: Arc<Metrics>,
     observed: observe::Place,
     stop: CancellationToken,
@@ -90,6 +93,7 @@ pub(super) fn start(
         let first_start =
             is_new.then(|| Box::new((launch.clone(), Existing::list(&*disk, &data_dirs))));
         let start = Start {
+            resolver: Resolver::new(launch.machine.names.clone()),
             launch,
             data_dirs,
             is_new,
@@ -130,7 +134,7 @@ impl Start {
             self.launch.machine.clock.clone(),
             config.node.http_metrics_per_partition,
         );
-        self.tasks.spawn(listener.serve(app, self.stop.clone()));
+        self.vital("monitoring", listener.serve(app, self.stop.clone()));
         Ok(bound)
     }
 
@@ -147,7 +151,7 @@ impl Start {
             // that lost its metadata. If this fails, opening the logs reports the reason.
             let _ = disk.create_durable_dir(&dir);
         }
-        let finding = identity::find(settings, disk, &dir, sockets, caller);
+        let finding = identity::find(settings, disk, &dir, sockets, caller, &self.resolver);
         let found = self.launch.give_up.run_until_cancelled(finding).await;
         found.ok_or(StartError::Stopped)?
     }
@@ -169,7 +173,9 @@ impl Start {
             &self.data_dirs,
             identity.cluster_id,
         )?;
-        let peers = Peers::new(id, identity.secret);
+        let session_timeout = millis(config.replication.broker_session_timeout_ms);
+        let peers =
+            Peers::with_network(id, identity.secret, self.resolver.clone(), session_timeout);
         peers.hold();
         let (clock, disk) = (machine.clock.clone(), machine.disk.clone());
         peers.events().open(id, clock, disk, &self.data_dirs[0]);
@@ -227,8 +233,7 @@ impl Start {
             started.handle,
             replicas,
         );
-        self.tasks
-            .spawn(others::expire_concerns(broker.clone(), self.stop.clone()));
+        self.restarting("peer-watch", &broker, others::watch);
         // Nodes may need the dynamic values of TLS to reach each other.
         broker.effective.follow(&broker.controller.image());
         Ok(Assembled {
@@ -356,23 +361,46 @@ impl Start {
         registration: Registration,
         places: Vec<Address>,
     ) {
-        let (tasks, broker, stop) = (&self.tasks, || broker.clone(), || self.stop.clone());
-        tasks.spawn(lifecycle::keep_alive(broker(), epoch, stop()));
-        tasks.spawn(isr::run(broker(), epoch, stop()));
-        tasks.spawn(following::run(broker(), epoch, stop()));
-        tasks.spawn(addresses::keep_registered(
-            broker(),
-            own,
-            registration,
-            stop(),
-        ));
-        tasks.spawn(reports::run(broker(), epoch, stop()));
-        tasks.spawn(repair::run(broker(), stop()));
-        tasks.spawn(balancing::run(broker(), stop()));
-        tasks.spawn(agreement::run(broker(), stop()));
-        tasks.spawn(events::copy(broker(), stop()));
-        tasks.spawn(standing::report(broker(), stop()));
-        tasks.spawn(others::return_to(broker(), places, stop()));
+        let stop = || self.stop.clone();
+        self.vital(
+            "heartbeats",
+            lifecycle::keep_alive(broker.clone(), epoch, stop()),
+        );
+        self.vital("isr-changes", isr::run(broker.clone(), epoch, stop()));
+        self.vital("following", following::run(broker.clone(), epoch, stop()));
+        self.vital(
+            "replica-reports",
+            reports::run(broker.clone(), epoch, stop()),
+        );
+        let registering = addresses::keep_registered(broker.clone(), own, registration, stop());
+        self.vital("registration", registering);
+        self.restarting("repair", broker, repair::run);
+        self.restarting("balancing", broker, balancing::run);
+        self.restarting("agreement", broker, agreement::run);
+        self.restarting("event-copies", broker, events::copy);
+        self.restarting("standing", broker, standing::report);
+        self.restarting("node-search", broker, move |broker, stop| {
+            others::return_to(broker, places.clone(), stop)
+        });
+    }
+
+    fn vital(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        spawn_vital(name, self.tasks.track_future(task));
+    }
+
+    fn restarting<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        name: &'static str,
+        broker: &Arc<Broker>,
+        run: impl Fn(Arc<Broker>, CancellationToken) -> F + Send + 'static,
+    ) {
+        let restarts = broker.restarter().task(name);
+        let broker = broker.clone();
+        let stop = self.stop.clone();
+        self.vital(
+            name,
+            restarts.keep_running(move || run(broker.clone(), stop.clone())),
+        );
     }
 }
 

@@ -205,7 +205,7 @@ async fn second_wrong_proof_closes_the_connection() {
         let own = Introduction::default();
         let proven = introduce(&connection, &greeted, &wrong, Purpose::Requests, own);
         assert!(proven.await.is_err());
-        assert_eq!(connection.is_broken(), is_closed);
+        assert_eq!(!connection.is_usable(), is_closed);
     }
     assert!(node.broker().peers.addresses().is_empty());
     node.stop().await;

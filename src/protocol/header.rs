@@ -42,6 +42,10 @@ pub fn peek(frame: &[u8]) -> Option<ApiVersion> {
     })
 }
 
+pub fn peek_correlation_id(frame: &[u8]) -> Option<i32> {
+    Some(i32::from_be_bytes(*frame.get(4..)?.first_chunk()?))
+}
+
 /// Takes the header from the start of a frame. `frame` then has the body.
 pub fn take(frame: &mut Bytes, flexible: bool) -> Result<RequestHeader, InvalidHeader> {
     if frame.len() < 10 {

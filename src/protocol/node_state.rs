@@ -10,6 +10,8 @@ pub const UNCLEAN_ELECTION: &str = "unclean-election";
 /// The kind of the event that a replica has removed records above its high watermark. After an ordinary
 /// failover, none of them was acknowledged. After an unclean election, some may have been.
 pub const END_SET_ASIDE: &str = "end-set-aside";
+/// The kind of the concern that DNS look-ups are slow. The cluster works, so the status only warns.
+pub const SLOW_LOOKUPS: &str = "slow-lookups";
 
 /// The tagged field of GetTelemetrySubscriptions in which `klamm group describe` gets the reports, as
 /// JSON. Kafka ignores it.

@@ -4,6 +4,8 @@
 //! All of them exist in one version and use Kafka's flexible encoding (KIP-482). A later version of
 //! klamm adds fields as tagged fields, so that nodes of both versions understand each other.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
@@ -15,6 +17,11 @@ pub const FIRST_KEY: i16 = 10_000;
 
 /// The version in which all these messages are sent.
 pub const VERSION: i16 = 0;
+
+/// The time between two keep-alives on a connection with this `silence_limit_ms`.
+pub fn keep_alive_interval(silence_limit: Duration) -> Duration {
+    silence_limit / 8
+}
 
 fields! {
     /// The first message on a connection between nodes. See `klamm_network::peer`.
@@ -60,6 +67,12 @@ fields! {
         [tag 5] generation: i64,
         /// Set while the cluster changes its secret; `proof` is then that of the previous one.
         [tag 6] proof_of_new_secret: Bytes,
+        /// Above 0, the sender asks for a watched connection (decision 56). Its correlation ids are then
+        /// the milliseconds since the response, and the receiver rejects requests that are older than this
+        /// limit. While a response takes time, the receiver sends empty frames as keep-alives.
+        [tag 7] silence_limit_ms: i32,
+        /// Above 0, a watched connection ends those of the same process and purpose with lower numbers.
+        [tag 8] connection_number: i64,
     }
 }
 
@@ -75,6 +88,8 @@ fields! {
         [tag 1] error_message: StrBytes,
         /// The leader of the metadata quorum, for a sender that does not seem to be a member.
         [tag 2] leader: Option<Member>,
+        /// The receiver applies `silence_limit_ms`. Releases up to 0.4 ignore it.
+        [tag 3] is_watched: bool,
     }
 }
 
@@ -191,6 +206,18 @@ fields! {
 
 api!(10_005, 0..=0, JoinTokenRequest => JoinTokenResponse);
 
+/// The tagged field of a topic in WriteTxnMarkers that has its [`MarkerEpochs`].
+pub const MARKER_EPOCHS_TAG: i32 = 10_000;
+
+fields! {
+    /// The leaders for which a coordinator has sent markers.
+    MarkerEpochs {
+        topic_id: Uuid,
+        /// In the order of the topic's partitions in the request.
+        leader_epochs: Vec<i32>,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use bytes::BytesMut;
@@ -298,6 +325,17 @@ impl Purpose {
         Self::Callback,
         Self::Stream,
     ];
+
+    /// Whether the connection is watched. The others have short timeouts or their own heartbeats.
+    pub fn is_watched(self) -> bool {
+        !matches!(self, Self::QuorumHeartbeat | Self::Callback | Self::Stream)
+    }
+
+    /// Whether a newer connection ends the older one. Raft needs no order, and a vote that has timed out
+    /// must not end a slow snapshot.
+    pub fn is_ordered(self) -> bool {
+        self.is_watched() && self != Self::Quorum
+    }
 
     pub fn from_code(code: i8) -> Option<Self> {
         Self::ALL.into_iter().find(|purpose| *purpose as i8 == code)

@@ -24,6 +24,7 @@ use self::model::names::{self, DEFAULT_CONTEXT};
 use self::service::{Need, Service};
 use klamm_base::metadata::access::AclOperation::Read;
 use klamm_base::metrics::http::Part;
+use klamm_base::tasks::spawn_vital;
 use klamm_schema::framing::SchemaId;
 use klamm_schema::{Format, Schema};
 use klamm_web::{Caller, Error, Node, Routes};
@@ -54,10 +55,13 @@ impl Registry {
         validation::attach(&service);
         let waiting = service.clone();
         let stop = node.stop().clone();
-        node.tasks().spawn(async move {
-            stop.run_until_cancelled(waiting.reader.start_when_leading())
-                .await;
-        });
+        spawn_vital(
+            "registry-start",
+            node.tasks().track_future(async move {
+                stop.run_until_cancelled(waiting.reader.start_when_leading())
+                    .await;
+            }),
+        );
         Arc::new(Self { service })
     }
 

@@ -20,6 +20,7 @@ use super::uploaded::Downloaded;
 use super::waiters::{Signal, Ticket};
 use klamm_base::ErrorCode;
 use klamm_base::ids::{NO_LEADER_EPOCH, Offset};
+use klamm_base::tasks::blocking;
 
 /// Limits of the whole fetch.
 #[derive(Clone, Copy, Debug)]
@@ -208,10 +209,7 @@ pub async fn load(fetched: Vec<PartitionFetch>, isolation: Isolation) -> Vec<Par
             .map(|fetch| fetch.load(isolation))
             .collect()
     };
-    match tokio::task::spawn_blocking(load).await {
-        Ok(fetched) => fetched,
-        Err(e) => std::panic::resume_unwind(e.into_panic()),
-    }
+    blocking(load).await
 }
 
 /// Reads whole batches of one partition from `offset` on, from the disk if necessary. Like [`read`], it

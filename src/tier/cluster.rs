@@ -6,15 +6,16 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
+use crate::Tier;
 use crate::changes::{self, Allowance};
 use crate::format::names::{Object, SNAPSHOTS, SnapshotName, UNFINISHED, topic_folder};
 use crate::format::snapshot::Snapshot;
 use crate::store::StoreError;
 use crate::troubles::Failing;
-use crate::{Tier, blocking};
 use klamm_base::config::protection::Protection;
 use klamm_base::ids::{TimestampMs, TopicId};
 use klamm_base::metadata::{MetadataDelta, MetadataImage, MetadataRecord, NodeDefaults};
+use klamm_base::tasks::blocking;
 use klamm_base::time::Mono;
 use klamm_protocol::bucket::{ChangeBucketRequest, DescribeBucketRequest};
 

@@ -39,6 +39,7 @@ use klamm_base::config::bucket_url::BucketUrl;
 use klamm_base::config::def::bucket::URL;
 use klamm_base::metadata::MetadataImage;
 use klamm_base::metrics::bucket::StoreMetrics;
+use klamm_base::tasks::spawn_vital;
 use klamm_base::{ApiError, ErrorCode};
 use klamm_broker::{Broker, bucket};
 use klamm_controller::ControllerHandle;
@@ -96,7 +97,8 @@ impl Tier {
             stop: stop.clone(),
         });
         tier.attach();
-        tasks.spawn(stop.clone().run_until_cancelled_owned(tier.clone().run()));
+        let running = stop.clone().run_until_cancelled_owned(tier.clone().run());
+        spawn_vital("bucket", tasks.track_future(running));
         tier
     }
 
@@ -143,12 +145,14 @@ impl Tier {
             image.broker(self.broker.id).is_some() && self.has_bucket(image)
         };
         self.broker.metadata.wait_until(is_due).await;
+        // Each restarts by itself, so that the one that reports a late backup outlives the others.
+        let task = |name: &str| self.broker.restarter().task(name);
         tokio::join!(
-            self.clone().watch_owner(),
-            self.clone().upload(),
-            self.clone().commit_uploads(),
-            self.clone().keep_cluster(),
-            self.clone().raise_concerns(),
+            task("bucket-owner").keep_running(|| self.clone().watch_owner()),
+            task("uploads").keep_running(|| self.clone().upload()),
+            task("upload-commits").keep_running(|| self.clone().commit_uploads()),
+            task("metadata-backup").keep_running(|| self.clone().keep_cluster()),
+            task("bucket-watch").keep_running(|| self.clone().raise_concerns()),
         );
     }
 
@@ -185,15 +189,5 @@ impl Tier {
         };
         let changed = timeout(CONTROLLER_TIMEOUT, changing).await;
         changed.unwrap_or_else(|_| Err(ErrorCode::RequestTimedOut.into()))
-    }
-}
-
-/// Runs work that takes long, or that locks partitions. A partition stays locked while its disk hangs.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(work).await {
-        Ok(done) => done,
-        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-        // The runtime is ending.
-        Err(_) => std::future::pending().await,
     }
 }

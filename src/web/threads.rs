@@ -3,11 +3,11 @@
 use std::sync::{Arc, LazyLock};
 
 use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
 
 use crate::error::Error;
 use crate::quota;
 use crate::turns::Turns;
+use klamm_base::tasks::{blocking, catching};
 
 /// For work without a limit of its own. Requests must leave threads for the disks.
 static SHARED: LazyLock<Threads> = LazyLock::new(|| Threads::new(32));
@@ -39,14 +39,14 @@ impl Threads {
             quota::wait_for_request_time(session).await;
         }
         let thread = self.free.clone().acquire_owned().await;
-        let running = spawn_blocking(move || {
+        let running = catching(blocking(move || {
             // The work continues if the caller disconnects.
             let _permits = (turn, thread);
             match session {
                 Some(session) => quota::timed(&session, work),
                 None => work(),
             }
-        });
+        }));
         let bug = |_| Error::new(500, "an internal error; the node's log has details");
         running.await.map_err(bug)
     }

@@ -77,7 +77,7 @@ impl Directory {
     }
 
     /// The objects of partitions with this ending, the oldest first.
-    fn objects(&self, ending: &str) -> Vec<PathBuf> {
+    pub fn objects(&self, ending: &str) -> Vec<PathBuf> {
         let is_of_partition =
             |it: &PathBuf| it.strip_prefix(self.root()).unwrap().iter().count() == 3;
         let mut found = files(&self.root());

@@ -15,16 +15,20 @@ use klamm_base::logging::Logging;
 use klamm_node::{Launch, Machine, Node};
 use klamm_protocol::{ApiMessage, ApiRequest};
 use tempfile::TempDir;
-use tokio::runtime::Runtime;
+use tokio::runtime::{Builder, Runtime};
+
+use super::panics::PanicWatch;
 
 /// Longest time a test waits for anything.
 pub const DEADLINE: Duration = Duration::from_secs(30);
 
-/// A running node on a free port. Its data directory is removed when it is dropped.
+/// A running node on a free port. Its data directory is removed when it is dropped, and any panic
+/// in it then fails the test.
 pub struct TestNode {
     runtime: Runtime,
     node: Option<Node>,
     _data: TempDir,
+    _panics: PanicWatch,
 }
 
 impl TestNode {
@@ -50,7 +54,12 @@ impl TestNode {
             ..Inputs::default()
         })
         .unwrap_or_else(|problems| panic!("{problems}"));
-        let runtime = Runtime::new().expect("a runtime");
+        let panics = PanicWatch::start();
+        let runtime = Builder::new_multi_thread()
+            .thread_name(&panics.thread_name)
+            .enable_all()
+            .build()
+            .expect("a runtime");
         let started = runtime.block_on(Node::launch(Launch {
             logging,
             ..Launch::new(Machine::real(), settings)
@@ -60,6 +69,7 @@ impl TestNode {
             runtime,
             node: Some(node),
             _data: data,
+            _panics: panics,
         }
     }
 

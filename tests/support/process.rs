@@ -36,6 +36,7 @@ pub struct Launch {
     on_older_kernel: bool,
     user: Option<u32>,
     crash_at: Option<String>,
+    panic_at: String,
     joins: Option<SocketAddr>,
     has_own_port: bool,
     port: Option<u16>,
@@ -75,6 +76,12 @@ impl Launch {
     /// only). Later starts are normal.
     pub fn crashing_at(mut self, point: &str) -> Self {
         self.crash_at = Some(point.to_owned());
+        self
+    }
+
+    /// Makes these tasks panic once (`base/crash_point.rs`, debug builds only).
+    pub fn panicking_at(mut self, tasks: &[&str]) -> Self {
+        self.panic_at = tasks.join(",");
         self
     }
 
@@ -232,6 +239,7 @@ impl Launch {
             command.env("CRASH_AT", point);
         }
         command
+            .env("PANIC_AT", &self.panic_at)
             .env("RUST_BACKTRACE", "1")
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
@@ -559,7 +567,13 @@ impl Drop for BrokerProcess {
 }
 
 fn without_panic(said: String) -> String {
-    assert!(!said.contains("panicked"), "the broker panicked:\n{said}");
+    let is_unwanted = |line: &str| {
+        line.contains("panicked") && !line.contains("PANIC_AT") && !line.contains("a vital task")
+    };
+    assert!(
+        !said.lines().any(is_unwanted),
+        "the broker panicked:\n{said}"
+    );
     said
 }
 

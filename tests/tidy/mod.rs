@@ -156,6 +156,44 @@ fn every_key_of_the_configuration_is_read() {
 }
 
 #[test]
+fn nodes_start_work_only_through_base_tasks() {
+    let exempt = [
+        "base/tasks/",
+        // A panic there ends the command, or becomes that of the client's owner.
+        "cli/",
+        "client/",
+        // Implements openraft's `spawn` with `spawn_vital`.
+        "controller/quorum/runtime.rs",
+        // Scoped threads pass their panics on.
+        "storage/log_manager/threads.rs",
+    ];
+    let banned = [
+        "spawn",
+        "spawn_blocking",
+        "spawn_local",
+        "spawn_on",
+        "JoinSet",
+        "catch_unwind",
+    ];
+    let mut found = Vec::new();
+    for (path, text) in sources() {
+        if !path.contains("/tests") && !exempt.iter().any(|it| path.starts_with(it)) {
+            let names = identifiers(&text);
+            found.extend(
+                banned
+                    .iter()
+                    .filter(|it| names.contains(**it))
+                    .map(|it| format!("{path}: {it}")),
+            );
+        }
+    }
+    assert!(
+        found.is_empty(),
+        "use a function of base/tasks, which says what a panic means: {found:#?}"
+    );
+}
+
+#[test]
 fn nothing_is_left_unfinished() {
     // Written so that this list is not one of them.
     let marks = [

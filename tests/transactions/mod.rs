@@ -6,6 +6,7 @@ pub mod by_hand;
 mod commands;
 mod crash;
 mod hanging;
+mod late;
 mod order;
 mod readers;
 mod topic_ids;

@@ -14,6 +14,7 @@ use super::file::EventFile;
 use super::store::Store;
 use crate::disk::Disk;
 use crate::ids::BrokerId;
+use crate::tasks::spawn_vital_thread;
 use crate::time::Clock;
 
 /// Events are written at once, and synced after this time. The sync must not compete with those of
@@ -161,9 +162,9 @@ impl Journal {
     fn start_writer(self: &Arc<Self>, state: &mut State) {
         if !state.has_writer {
             let journal = self.clone();
-            let thread = std::thread::Builder::new().name("events".into());
             // Without a thread, the next event tries again.
-            state.has_writer = thread.spawn(move || journal.write_until_idle()).is_ok();
+            state.has_writer =
+                spawn_vital_thread("events", move || journal.write_until_idle()).is_ok();
         }
     }
 

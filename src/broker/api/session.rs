@@ -95,6 +95,9 @@ pub struct ProvenNode {
     pub id: BrokerId,
     pub purpose: Purpose,
     pub process_id: Uuid,
+    /// Set for a watched connection; see [`klamm_protocol::peer::PeerProofRequest`].
+    pub silence_limit: Option<Duration>,
+    pub connection_number: i64,
 }
 
 /// Maximum length in characters of the names that a session stores.

@@ -27,6 +27,7 @@ use klamm_base::ids::TopicId;
 use klamm_base::metadata::{
     ConfigResource, MetadataDelta, MetadataImage, ResourceType, TRANSACTION_VERSION, TopicImage,
 };
+use klamm_base::tasks::spawn_vital;
 use klamm_base::time::millis;
 use klamm_controller::quorum::MetadataChange;
 use klamm_coordinator::group::config::GroupConfig;
@@ -383,7 +384,7 @@ fn follow_transaction_topic(broker: &Arc<Broker>, topic: &TopicImage, applied: A
             leader_epoch,
             Arc::new(PartitionLog(partition)),
         ) {
-            tokio::spawn(markers::run(broker.clone(), shard));
+            spawn_vital("transaction-markers", markers::run(broker.clone(), shard));
         }
     }
 }

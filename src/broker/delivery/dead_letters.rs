@@ -9,7 +9,6 @@ use bytes::Bytes;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{CreateTopicsRequest, ProduceRequest};
-use tokio::task::spawn_blocking;
 use tracing::warn;
 
 use super::deliveries::GivenUp;
@@ -20,6 +19,7 @@ use crate::Broker;
 use klamm_base::ErrorCode;
 use klamm_base::config::TopicConfig;
 use klamm_base::ids::{Offset, TopicPartition};
+use klamm_base::tasks::{blocking, catching};
 use klamm_base::time::millis;
 use klamm_coordinator::group::record::owned;
 use klamm_protocol::peer::Purpose;
@@ -96,7 +96,7 @@ async fn send_some(
         now: broker.record_time(),
     };
     let given_up = waiting.clone();
-    let letters = spawn_blocking(move || template.letters(&given_up, &records))
+    let letters = catching(blocking(move || template.letters(&given_up, &records)))
         .await
         .map_err(|error| format!("cannot decode offset {first}: {error}"))?;
     let target = TopicPartition::new(name, source.key.partition % partitions);

@@ -45,6 +45,7 @@ use klamm_base::cluster_clock::ClusterClock;
 use klamm_base::config::{BrokerConfig, ShareGroupConfig};
 use klamm_base::ids::TopicId;
 use klamm_base::metrics::share::SharePartitionGauges;
+use klamm_base::tasks::spawn_vital;
 use klamm_base::time::Mono;
 use klamm_coordinator::shards::Shards;
 use klamm_coordinator::share_state::record::ShareKey;
@@ -162,7 +163,10 @@ impl Broker {
             self.clock.mono(),
         ));
         partitions.insert(key, partition.clone());
-        tokio::spawn(task::run(self.clone(), partition.clone(), config.clone()));
+        spawn_vital(
+            "share-partition",
+            task::run(self.clone(), partition.clone(), config.clone()),
+        );
         Ok(partition)
     }
 }

@@ -12,6 +12,7 @@ use klamm_base::ApiError;
 use klamm_base::ErrorCode;
 use klamm_base::coordinator_topics::SHARE_GROUP_STATE;
 use klamm_base::ids::{LeaderEpoch, TopicPartition};
+use klamm_base::tasks::{catching, spawn_isolated};
 use klamm_base::time::millis;
 use klamm_coordinator::group::request::GroupRequest;
 use klamm_coordinator::group::share::state_change::{OffsetChange, StateChange, TIMEOUT};
@@ -135,9 +136,12 @@ impl Broker {
         change: StateChange,
     ) -> Result<(), ApiError> {
         let broker = self.clone();
-        let task = tokio::spawn(async move {
-            let result = timeout(TIMEOUT, broker.apply_state_change(&change)).await;
-            let result = result.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable));
+        let task = spawn_isolated(async move {
+            let result = timeout(TIMEOUT, catching(broker.apply_state_change(&change))).await;
+            let result = result
+                .ok()
+                .and_then(Result::ok)
+                .unwrap_or(Err(ErrorCode::CoordinatorNotAvailable));
             let (group, is_done) = (change.group.clone(), result.is_ok());
             broker
                 .groups

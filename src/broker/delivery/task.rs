@@ -18,6 +18,7 @@ use klamm_base::ErrorCode;
 use klamm_base::config::ShareGroupConfig;
 use klamm_base::config::def::share::OffsetReset;
 use klamm_base::ids::{Offset, TimestampMs};
+use klamm_base::tasks::{blocking, catching};
 use klamm_coordinator::share_state::shard::NO_START;
 use klamm_protocol::share_state::{PartitionState, READ, WRITE};
 use klamm_replica::isolation::Isolation;
@@ -35,16 +36,22 @@ pub async fn run(
     partition: Arc<SharePartition>,
     config: Arc<ShareGroupConfig>,
 ) {
-    let result = match load(&broker, &partition, config).await {
-        Ok(epochs) => tokio::select! {
-            result = store_changes(&broker, &partition, epochs) => result,
-            () = dead_letters::send_all(&broker, &partition) => Ok(()),
-        },
-        Err(error) => {
-            tokio::time::sleep(PAUSE_AFTER_FAILURE).await;
-            Err(error)
+    let serving = async {
+        match load(&broker, &partition, config).await {
+            Ok(epochs) => tokio::select! {
+                result = store_changes(&broker, &partition, epochs) => result,
+                () = dead_letters::send_all(&broker, &partition) => Ok(()),
+            },
+            Err(error) => {
+                tokio::time::sleep(PAUSE_AFTER_FAILURE).await;
+                Err(error)
+            }
         }
     };
+    // The next fetch loads the state again.
+    let result = catching(Box::pin(serving))
+        .await
+        .unwrap_or(Err(ErrorCode::UnknownServerError));
     let expected = [
         ErrorCode::FencedStateEpoch,
         ErrorCode::FencedLeaderEpoch,
@@ -104,8 +111,8 @@ async fn load(
                 config.auto_offset_reset,
                 broker.record_time(),
             );
-            let found = tokio::task::spawn_blocking(move || first_offset(&log, reset, now)).await;
-            let (local, in_bucket) = found.ok().flatten().ok_or(ErrorCode::NotLeaderOrFollower)?;
+            let found = blocking(move || first_offset(&log, reset, now)).await;
+            let (local, in_bucket) = found.ok_or(ErrorCode::NotLeaderOrFollower)?;
             match in_bucket {
                 Some((range, search)) => {
                     let found = broker

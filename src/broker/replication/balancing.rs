@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use kafka_protocol::messages::DescribeLogDirsRequest;
-use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -17,6 +16,7 @@ use crate::Broker;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_base::metadata::MetadataImage;
 use klamm_base::planner::room_of;
+use klamm_base::tasks::blocking;
 use klamm_base::time::millis;
 use klamm_controller::balance::share_requests;
 use klamm_protocol::peer::Purpose;
@@ -122,8 +122,8 @@ async fn share(broker: &Arc<Broker>) -> Result<(), String> {
         rooms.insert(id, usage.room);
     }
     let nodes = image.balance().state().newcomers.clone();
-    let planning = spawn_blocking(move || share_requests(&image, &sizes, &rooms));
-    let requests = planning.await.map_err(|error| error.to_string())?;
+    let planning = blocking(move || share_requests(&image, &sizes, &rooms));
+    let requests = planning.await;
     let moves: usize = requests.iter().map(|it| it.moves.len()).sum();
     info!(
         ?nodes,
@@ -139,7 +139,7 @@ async fn share(broker: &Arc<Broker>) -> Result<(), String> {
 async fn usage(broker: &Arc<Broker>, id: BrokerId) -> Option<Usage> {
     if id == broker.id {
         let broker = broker.clone();
-        return spawn_blocking(move || own_usage(&broker)).await.ok();
+        return Some(blocking(move || own_usage(&broker)).await);
     }
     // A slow disk must not delay forwarded requests, so this uses the connection of repairs.
     let connection = broker.peers.connection(id, Purpose::Repair).await.ok()?;

@@ -1,6 +1,7 @@
 //! Why a connection ended.
 
 use std::io;
+use std::time::Duration;
 
 use tracing::error;
 
@@ -27,6 +28,10 @@ pub enum Closed {
     Http,
     /// A follower has opened a replication stream, so no requests follow.
     Stream,
+    /// The other node has opened a newer connection for the same purpose.
+    Replaced,
+    /// A request of another node was on its way for this long.
+    Late(Duration),
     Io(io::Error),
 }
 

@@ -12,6 +12,7 @@
 //! connection holds no buffer.
 
 use std::collections::VecDeque;
+use std::convert::Infallible;
 use std::future::poll_fn;
 use std::io::ErrorKind::UnexpectedEof;
 use std::io::{self, IoSlice};
@@ -27,10 +28,12 @@ use tokio::time::Sleep;
 use tokio_util::sync::WaitForCancellationFutureOwned;
 
 use super::closed::{Closed, unreadable};
+use super::connections::Connections;
 use super::handover::{HttpConnection, begins_http};
 use super::input::{Input, KEEP_BUFFER};
 use super::limits::{Admission, Reserved};
 use super::measured::Measured;
+use super::node_watch::NodeWatch;
 use super::sending;
 use super::shared::Shared;
 use super::stream::Stream;
@@ -101,6 +104,8 @@ pub struct Connection {
     stop: Pin<Box<WaitForCancellationFutureOwned>>,
     stopping: bool,
     turn: Turn,
+    open: Arc<Connections>,
+    watch: Option<Box<NodeWatch>>,
 }
 
 impl Connection {
@@ -132,6 +137,8 @@ impl Connection {
             stop: Box::pin(shared.stop.clone().cancelled_owned()),
             stopping: false,
             turn: Turn::default(),
+            open: shared.open.clone(),
+            watch: None,
         }
     }
 
@@ -174,6 +181,9 @@ impl Connection {
                     Either::Right((Err(error), _)) => Closed::Io(error),
                 });
             }
+            // The goodbye may wait for a dead socket, and a newer connection must not.
+            self.answers.clear();
+            self.watch = None;
             self.stream.say_goodbye().await;
             Ok(closed)
         }
@@ -188,6 +198,9 @@ impl Connection {
         }
         loop {
             if let Err(closed) = self.collect_answers(cx) {
+                return Poll::Ready(closed);
+            }
+            if let Err(closed) = ready!(self.poll_watch(cx)) {
                 return Poll::Ready(closed);
             }
             let is_sent = match self.poll_write(cx) {
@@ -226,10 +239,33 @@ impl Connection {
                     self.turn.used(bytes);
                     self.last_read = Instant::now();
                     self.last_active = self.last_read;
+                    if let Some(watch) = &mut self.watch
+                        && let Err(closed) = watch.received(self.input.unread())
+                    {
+                        return Poll::Ready(closed);
+                    }
                 }
                 Err(e) => return Poll::Ready(Closed::Io(e)),
             }
         }
+    }
+
+    /// For the connection of another node: waits until its predecessor has ended, and queues keep-alives.
+    fn poll_watch(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Closed>> {
+        if self.watch.is_none() {
+            self.watch = NodeWatch::of(&self.session, &self.open.successions);
+        }
+        let Some(watch) = &mut self.watch else {
+            return Poll::Ready(Ok(()));
+        };
+        ready!(watch.poll_turn(cx))?;
+        let is_receiving = !self.input.unread().is_empty()
+            && self.last_read.elapsed() < 2 * watch.keep_alive_interval();
+        let is_working = is_receiving || !self.answers.is_empty() || self.muted_until.is_some();
+        if watch.poll_keep_alive(cx, is_working) && self.outbox.is_empty() {
+            let Ok(()) = self.outbox.frame(|_| Ok::<(), Infallible>(()));
+        }
+        Poll::Ready(Ok(()))
     }
 
     /// Moves finished responses to the outbox, in order.
@@ -340,6 +376,10 @@ impl Connection {
         if self.session.traffic().requests() == 0 && begins_http(self.input.unread()) {
             return Err(Closed::Http);
         }
+        let is_full = self.is_full();
+        if let Some(watch) = &mut self.watch {
+            watch.set_paused(is_full);
+        }
         let mut handled = false;
         let mut started = None;
         while !self.is_full() && !self.is_ending() {
@@ -348,6 +388,9 @@ impl Connection {
                 .take(self.session.frame_limit(self.frame_limit))
                 .map_err(|invalid| Closed::Refused(invalid.to_string()))?;
             let Some((frame, memory)) = taken else { break };
+            if let Some(watch) = &mut self.watch {
+                watch.admit(&frame)?;
+            }
             handled = true;
             self.session.traffic().add_request();
             let mut aside = Outbox::default();

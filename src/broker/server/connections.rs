@@ -10,6 +10,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use super::succession::Successions;
 use crate::api::session::Session;
 use klamm_base::ids::BrokerId;
 
@@ -20,6 +21,7 @@ const SHOWN_MAX: usize = 10_000;
 #[derive(Default)]
 pub struct Connections {
     state: Mutex<State>,
+    pub(super) successions: Successions,
 }
 
 #[derive(Default)]

@@ -19,6 +19,7 @@ use super::stream::Stream;
 use crate::api::session::{Origin, ProvenNode, Session};
 use klamm_base::ErrorCode;
 use klamm_base::ids::BrokerId;
+use klamm_base::tasks::spawn_isolated;
 use klamm_network::connection::{Address, ClientError, ClientOptions, Connection};
 use klamm_protocol::front::ActAsRequest;
 use klamm_protocol::peer::{Purpose, VERSION};
@@ -73,7 +74,7 @@ impl Shared {
         };
         let stream = Stream::Pipe(Box::new(BufReader::with_capacity(PEEKED_BYTES, theirs)));
         let served = Served::new(stream, session, None, self);
-        self.connections.spawn(served.serve(BytesMut::new()));
+        spawn_isolated(self.connections.track_future(served.serve(BytesMut::new())));
         let name = Address {
             host: format!("node {}", self.broker.id),
             port: self.broker.peers.own().get().map_or(0, |own| own.port),
@@ -88,6 +89,8 @@ impl Shared {
             id: broker.id,
             purpose: Purpose::Requests,
             process_id: broker.peers.process_id(),
+            silence_limit: None,
+            connection_number: 0,
         });
         session
     }

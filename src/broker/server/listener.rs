@@ -32,6 +32,7 @@ use klamm_base::config::def::network::NetworkConfig;
 use klamm_base::config::listeners::Listener as ListenerAddress;
 use klamm_base::metrics::http::Part;
 use klamm_base::metrics::{Ended, ListenerMetrics};
+use klamm_base::tasks::{blocking, catching, spawn_isolated};
 use klamm_network::security::tls::{ServerTls, binding};
 use klamm_protocol::peer::Purpose;
 
@@ -48,9 +49,7 @@ pub async fn follow(limits: Arc<ConnectionLimits>, broker: Arc<Broker>, stop: Ca
         }
         let config = broker.effective.config().clone();
         // This may take long, because it looks up host names.
-        if let Ok(bounds) = tokio::task::spawn_blocking(move || Bounds::of(&config.network)).await {
-            limits.set_bounds(bounds);
-        }
+        limits.set_bounds(blocking(move || Bounds::of(&config.network)).await);
     }
 }
 
@@ -218,7 +217,7 @@ impl Listener {
                 Passage::Admitted(admission) => Entry::Admitted(admission),
                 rejected => {
                     metrics.closed(Ended::TooMany);
-                    tokio::spawn(async move {
+                    spawn_isolated(async move {
                         rejected.into_admission(peer).await;
                         drop(stream);
                     });
@@ -251,7 +250,7 @@ impl Listener {
         let ended = session.clone();
         let (tls, shared) = (self.tls.clone(), shared.clone());
         let (http, only) = (self.http.clone(), self.only);
-        let connections = shared.connections.clone();
+        let tracked = shared.connections.token();
         // Without the box, the task would have room for this future twice.
         let connecting = Box::pin(async move {
             let arriving = Box::pin(arrive(stream, entry, tls.as_deref(), &session));
@@ -282,8 +281,11 @@ impl Listener {
             serving.await;
             Closed::ByPeer
         });
-        connections.spawn(async move {
-            let why = match connecting.await {
+        spawn_isolated(async move {
+            let _tracked = tracked;
+            let closed = catching(connecting).await;
+            let why = match closed.unwrap_or_else(|panicked| Closed::Io(io::Error::other(panicked)))
+            {
                 Closed::Refused(reason) => {
                     info!(%peer, reason, "connection closed");
                     Ended::Invalid
@@ -305,6 +307,11 @@ impl Listener {
                     debug!(%peer, error = %e, "connection lost");
                     Ended::Error
                 }
+                Closed::Late(age) => {
+                    info!(%peer, ?age, "connection closed: a request of another node arrived too late, and was ignored");
+                    Ended::Idle
+                }
+                Closed::Replaced => Ended::Idle,
                 Closed::TooMany => Ended::TooMany,
                 Closed::ByPeer | Closed::Stream => Ended::Peer,
                 Closed::Stopping => Ended::Stop,

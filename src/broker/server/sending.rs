@@ -11,12 +11,14 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
-use tokio::task::{JoinHandle, spawn_blocking, yield_now};
+use tokio::task::yield_now;
 
 use crate::api::session::Session;
 use crate::replication::alarm::Alarm;
 use klamm_base::ids::BrokerId;
+use klamm_base::tasks::blocking;
 use klamm_base::time::Mono;
 use klamm_network::connection::Duplex;
 use klamm_protocol::replication::{Open, ToFollower, ToLeader};
@@ -69,7 +71,7 @@ struct Stream<'a> {
     broker_epoch: i64,
     sender: SharedSender,
     duplex: Duplex,
-    loads: FuturesUnordered<JoinHandle<Vec<Read>>>,
+    loads: FuturesUnordered<BoxFuture<'static, Vec<Read>>>,
 }
 
 impl Stream<'_> {
@@ -85,7 +87,7 @@ impl Stream<'_> {
             tokio::select! {
                 biased;
                 Some(loaded) = self.loads.next(), if may_send => {
-                    let messages = self.sender.lock().loaded(loaded?);
+                    let messages = self.sender.lock().loaded(loaded);
                     self.send(messages);
                 }
                 exchanged = exchange => exchanged?,
@@ -111,7 +113,7 @@ impl Stream<'_> {
         broker.replication.isr_changes.add(round.joinable);
         if !round.cold.is_empty() {
             let load = move || round.cold.into_iter().map(Read::load).collect();
-            self.loads.push(spawn_blocking(load));
+            self.loads.push(Box::pin(blocking(load)));
         }
         self.send(round.messages);
         Ok(deadline)

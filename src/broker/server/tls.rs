@@ -15,6 +15,7 @@ use super::handover::begins_http;
 use super::stream::ENCRYPTED_AT_ONCE;
 use crate::Broker;
 use klamm_base::metrics::ListenerMetrics;
+use klamm_base::tasks::{blocking, catching};
 use klamm_network::security::tls::{Refreshed, ServerTls, reason};
 
 /// The first byte that a client sends with TLS.
@@ -114,10 +115,10 @@ fn report(tls: &ServerTls, listener: &str, broker: &Broker) {
 pub(super) async fn refresh(tls: &Arc<ServerTls>, listener: &str, broker: &Broker) -> bool {
     let (config, tls) = (broker.config().clone(), tls.clone());
     let (name, now_s) = (listener.to_owned(), broker.clock.wall_ms() / 1000);
-    let refreshing = tokio::task::spawn_blocking(move || {
+    let refreshing = catching(blocking(move || {
         let security = config.listener(&name)?;
         Some(tls.refresh(&security.tls, now_s))
-    });
+    }));
     let refreshed = refreshing.await.ok().flatten();
     if let Some(Refreshed::Failed(why)) = &refreshed {
         warn!(

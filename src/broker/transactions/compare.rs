@@ -11,6 +11,7 @@ use tokio::time::timeout;
 
 use crate::Broker;
 use klamm_base::ids::{BrokerId, NO_PRODUCER_EPOCH, ProducerEpoch, ProducerId, TopicPartition};
+use klamm_base::tasks::blocking;
 use klamm_coordinator::shard::Producer;
 use klamm_coordinator::shards::Later;
 use klamm_coordinator::transaction::request::{InitProducerId, Refused, SeenEpoch};
@@ -101,8 +102,8 @@ impl Broker {
         // Before the broker has joined, it may not have opened its partitions.
         if !request.producer_ids.is_empty() && self.membership.joined.is_set() {
             let (broker, ids) = (self.clone(), request.producer_ids.clone());
-            let search = tokio::task::spawn_blocking(move || broker.highest_epochs(&ids));
-            response.epochs = search.await.unwrap_or_default();
+            let search = blocking(move || broker.highest_epochs(&ids));
+            response.epochs = search.await;
         }
         if !request.open.is_empty() {
             let answers = timeout(SHARD_PATIENCE, self.ask_shards(request)).await;

@@ -22,6 +22,7 @@ use crate::Broker;
 use klamm_base::coordinator_topics::TRANSACTION_STATE;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{NO_LEADER, Offset, ProducerId, TimestampMs, TopicPartition};
+use klamm_base::tasks::blocking;
 use klamm_base::time::millis;
 use klamm_base::topic_name::CLUSTER_METADATA_TOPIC;
 use klamm_coordinator::shard::{EndOfTransaction, Producer, TransactionResult};
@@ -75,8 +76,7 @@ pub async fn abort_regularly(broker: &Arc<Broker>) {
         }
         drop(image);
         let searcher = broker.clone();
-        let open = tokio::task::spawn_blocking(move || searcher.open_transactions());
-        let open = open.await.unwrap_or_default();
+        let open = blocking(move || searcher.open_transactions()).await;
         let quiet: Vec<Open> = open
             .iter()
             .filter(|it| is_urgent || before.contains(*it))
@@ -193,7 +193,11 @@ impl Broker {
             transaction_version: 0,
             result: TransactionResult::Abort,
         };
-        let written = timeout(COMMIT_PATIENCE, self.write_marker_here(partition, end)).await;
+        let written = timeout(
+            COMMIT_PATIENCE,
+            self.write_marker_here(partition, None, end),
+        )
+        .await;
         if !matches!(written, Ok(Err(_))) {
             warn!(
                 %partition, producer_id = producer.id, first_offset,

@@ -157,6 +157,7 @@ pub struct Transactions {
     producer_ids: producer_ids::ProducerIds,
     remote_coordinators: remote::RemoteCoordinators,
     remote_markers: markers::remote::RemoteMarkers,
+    overdue_markers: markers::overdue::OverdueMarkers,
     /// Raised when a mirror topic was promoted: no coordinator ends its open transactions.
     pub(crate) promoted: Notify,
 }
@@ -168,6 +169,7 @@ impl Transactions {
             producer_ids: Default::default(),
             remote_coordinators: remote::remote_coordinators(),
             remote_markers: markers::remote::remote_markers(),
+            overdue_markers: Default::default(),
             promoted: Notify::new(),
         }
     }

@@ -9,6 +9,7 @@ use std::collections::HashMap;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -17,7 +18,9 @@ use tokio::sync::{mpsc, oneshot};
 use tracing::debug;
 
 use klamm_base::ErrorCode;
+use klamm_base::concerns::Concern;
 use klamm_base::ids::BrokerId;
+use klamm_base::tasks::spawn_vital;
 use klamm_network::connection::{ClientError, Connection};
 use klamm_network::peer::Peers;
 use klamm_protocol::peer::Purpose;
@@ -26,6 +29,10 @@ use klamm_protocol::peer::Purpose;
 const REQUESTS_MAX: usize = 4;
 /// Questions in one request.
 const QUESTIONS_MAX: usize = 1024;
+
+/// Failures that are further apart belong to different outages.
+const OUTAGE_GAP: Duration = Duration::from_secs(15);
+const UNREACHED: &str = "unreached-for-transactions";
 
 /// Sends questions over a connection and returns their answers in the same order.
 pub type Exchange<Q, A> = fn(
@@ -64,13 +71,10 @@ impl<Q: Send + 'static, A: Send + 'static> NodeRequests<Q, A> {
             .entry(to)
             .or_insert_with(|| {
                 let (queue, questions) = mpsc::unbounded_channel();
-                tokio::spawn(send_all(
-                    peers.clone(),
-                    to,
-                    self.purpose,
-                    self.exchange,
-                    questions,
-                ));
+                spawn_vital(
+                    "node-requests",
+                    send_all(peers.clone(), to, self.purpose, self.exchange, questions),
+                );
                 queue
             })
             .clone();
@@ -90,10 +94,11 @@ async fn send_all<Q: Send + 'static, A: Send + 'static>(
 ) {
     let mut sent = FuturesUnordered::new();
     let mut waiting = Vec::new();
+    let mut outage = Outage::default();
     loop {
         tokio::select! {
             biased;
-            Some(()) = sent.next(), if !sent.is_empty() => {}
+            Some(result) = sent.next(), if !sent.is_empty() => outage.note(&peers, to, result),
             count = questions.recv_many(&mut waiting, QUESTIONS_MAX), if sent.len() < REQUESTS_MAX => {
                 if count == 0 {
                     return;
@@ -118,7 +123,7 @@ async fn send<Q, A>(
     exchange: Exchange<Q, A>,
     asked: Vec<Q>,
     answers: Vec<oneshot::Sender<Result<A, ErrorCode>>>,
-) {
+) -> Result<(), ClientError> {
     let result = match peers.connection(to, purpose).await {
         Ok(connection) => exchange(connection, asked).await,
         Err(error) => Err(error),
@@ -129,6 +134,7 @@ async fn send<Q, A>(
             for (answer, result) in answers.into_iter().zip(results) {
                 let _ = answer.send(Ok(result));
             }
+            Ok(())
         }
         Err(error) => {
             debug!(node = to, ?purpose, %error, "a request to another node failed");
@@ -136,6 +142,39 @@ async fn send<Q, A>(
             for answer in answers {
                 let _ = answer.send(Err(code));
             }
+            Err(error)
+        }
+    }
+}
+
+/// The first and the last of the failed requests since a node has answered.
+#[derive(Default)]
+struct Outage(Option<(Instant, Instant)>);
+
+impl Outage {
+    /// Reports a node that stays a leader although this one cannot reach it.
+    fn note(&mut self, peers: &Peers, to: BrokerId, result: Result<(), ClientError>) {
+        let before = self.0.take();
+        let Err(error) = result else {
+            if before.is_some() {
+                peers.notices().clear(UNREACHED, to);
+            }
+            return;
+        };
+        let now = Instant::now();
+        let continued = before.filter(|(_, last)| now - *last < OUTAGE_GAP);
+        let first = continued.map_or(now, |(first, _)| first);
+        self.0 = Some((first, now));
+        if now - first > peers.silence_limit() {
+            let id = peers.id();
+            let concern = Concern {
+                problem: format!(
+                    "Transactions wait, because node {id} cannot reach node {to}: {error}."
+                ),
+                advice: "Check the network between these nodes, including firewalls and the MTU."
+                    .into(),
+            };
+            peers.notices().raise(UNREACHED, to, concern);
         }
     }
 }

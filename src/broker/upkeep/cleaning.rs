@@ -2,15 +2,16 @@
 //! is off.
 //!
 //! Invariant: as in Kafka, a thread that panicked is not replaced until the cleaner's configuration
-//! changes, because it would fail on the same data again. That log stays uncompacted, metrics show
-//! it, and the other threads continue.
+//! changes, because it would fail on the same data again. That log stays uncompacted, the status
+//! and metrics show it, and the other threads continue.
 
 use std::sync::Arc;
-use std::thread::{self, JoinHandle};
+use std::thread::JoinHandle;
 
-use tracing::{error, warn};
+use tracing::warn;
 
 use crate::Broker;
+use klamm_base::tasks::{Restarts, catching_now, spawn_vital_thread};
 use klamm_storage::cleaner::LogOwner;
 
 /// See the module.
@@ -20,10 +21,12 @@ pub struct CleanerThreads {
 }
 
 enum CleanerThread {
-    Running(JoinHandle<()>),
+    Running(JoinHandle<CleanerThread>),
     /// It ended because the number of threads was reduced.
     Ended,
-    Dead,
+    Dead {
+        _concern: Restarts,
+    },
 }
 
 impl CleanerThreads {
@@ -39,18 +42,14 @@ impl CleanerThreads {
             .resize_with(self.threads.len().max(wanted), || CleanerThread::Ended);
         for (n, thread) in self.threads.iter_mut().enumerate() {
             *thread = match std::mem::replace(thread, CleanerThread::Ended) {
-                CleanerThread::Running(handle) if handle.is_finished() => match handle.join() {
-                    Ok(()) => CleanerThread::Ended,
-                    Err(_) => {
-                        error!(thread = n, "a thread of the log cleaner panicked");
-                        CleanerThread::Dead
-                    }
-                },
-                CleanerThread::Dead if renewed => CleanerThread::Ended,
+                CleanerThread::Running(handle) if handle.is_finished() => {
+                    handle.join().expect("it catches its panics")
+                }
+                CleanerThread::Dead { .. } if renewed => CleanerThread::Ended,
                 as_it_was => as_it_was,
             };
             if n < wanted && matches!(thread, CleanerThread::Ended) {
-                match spawn(n, broker.clone()) {
+                match start(n, broker.clone()) {
                     Ok(handle) => *thread = CleanerThread::Running(handle),
                     Err(error) => {
                         warn!(thread = n, %error, "cannot start a thread of the log cleaner")
@@ -64,16 +63,15 @@ impl CleanerThreads {
     pub fn stop(self, broker: &Broker) {
         broker.cleaner.stop();
         for thread in self.threads {
-            if let CleanerThread::Running(handle) = thread
-                && handle.join().is_err()
-            {
-                error!("a thread of the log cleaner panicked");
+            if let CleanerThread::Running(handle) = thread {
+                let _ = handle.join();
             }
         }
     }
 }
 
-fn spawn(n: usize, broker: Arc<Broker>) -> std::io::Result<JoinHandle<()>> {
+/// The thread returns its next state.
+fn start(n: usize, broker: Arc<Broker>) -> std::io::Result<JoinHandle<CleanerThread>> {
     let owners = {
         let broker = broker.clone();
         move || {
@@ -88,7 +86,15 @@ fn spawn(n: usize, broker: Arc<Broker>) -> std::io::Result<JoinHandle<()>> {
                 .collect()
         }
     };
-    thread::Builder::new()
-        .name(format!("log-cleaner-{n}"))
-        .spawn(move || broker.cleaner.run(n, owners, || broker.deletion_time()))
+    let name = format!("log-cleaner-{n}");
+    let restarts = broker.restarter().task(&name);
+    spawn_vital_thread(&name, move || {
+        match catching_now(|| broker.cleaner.run(n, owners, || broker.deletion_time())) {
+            Ok(()) => CleanerThread::Ended,
+            Err(panicked) => {
+                restarts.report(&panicked);
+                CleanerThread::Dead { _concern: restarts }
+            }
+        }
+    })
 }

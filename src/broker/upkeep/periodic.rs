@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
-use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout_at};
 
 use super::cleaning::CleanerThreads;
@@ -15,6 +14,7 @@ use super::moving::MoverThread;
 use crate::replication::deletions::{self, Deletions};
 use crate::{Broker, cluster_view::publisher};
 use klamm_base::ids::TimestampMs;
+use klamm_base::tasks::wait_for_task;
 use klamm_base::time::{ExpiryClock, Mono};
 use klamm_storage::{Log, cleaner};
 
@@ -119,13 +119,13 @@ fn commit_expiry(broker: &Arc<Broker>, now: TimestampMs) -> bool {
     if expired.is_empty() {
         return false;
     }
-    let (broker, runtime) = (broker.clone(), Handle::current());
+    let broker = broker.clone();
     let committing = async move {
         let deadline = Instant::now() + COMMIT_TIMEOUT;
         deletions::record(&broker, expired, deadline).await;
         let _ = timeout_at(deadline, broker.catch_up()).await;
     };
-    runtime.block_on(runtime.spawn(committing)).is_ok()
+    wait_for_task(committing).is_some()
 }
 
 /// A periodic task.

@@ -61,7 +61,7 @@ impl Session {
     }
 
     pub fn is_usable(&self) -> bool {
-        self.epoch.is_some() && !self.connection.is_broken()
+        self.epoch.is_some() && self.connection.is_usable()
     }
 
     pub fn is_throttled(&self) -> bool {

@@ -9,10 +9,11 @@ use crate::words::{list, plural};
 use klamm_base::config::replicas::SAFE_REPLICAS;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::Roles;
+use klamm_protocol::node_state::SLOW_LOOKUPS;
 
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub struct Warning {
-    /// `low_min_isr`, `cordoned` or `leaving`.
+    /// `low_min_isr`, `cordoned`, `leaving` or `slow_lookups`.
     pub kind: &'static str,
     pub message: String,
     pub advice: String,
@@ -24,7 +25,23 @@ pub(super) fn warnings(facts: &Facts, tolerance: &Tolerance) -> Vec<Warning> {
         low_min_isr(&tolerance.topics_with_low_min_isr),
         cordoned(facts),
     ];
-    others.into_iter().flatten().chain(leaving).collect()
+    others
+        .into_iter()
+        .flatten()
+        .chain(leaving)
+        .chain(slow_lookups(facts))
+        .collect()
+}
+
+fn slow_lookups(facts: &Facts) -> impl Iterator<Item = Warning> {
+    let concerns = facts.nodes.values().flat_map(|node| &node.concerns);
+    concerns
+        .filter(|it| *it.kind == *SLOW_LOOKUPS)
+        .map(|concern| Warning {
+            kind: "slow_lookups",
+            message: concern.problem.to_string(),
+            advice: concern.advice.to_string(),
+        })
 }
 
 fn low_min_isr(topics: &[String]) -> Option<Warning> {

@@ -16,6 +16,7 @@ use super::port::QuorumPort;
 use super::raft::{VoterKey, VoterNode};
 use super::shared::{Applicant, Shared};
 use klamm_base::ids::BrokerId;
+use klamm_base::tasks::spawn_vital;
 use klamm_network::connection::Address;
 
 /// The pause after a change is this long for each member.
@@ -43,7 +44,7 @@ impl QuorumPort {
             Some(waiting) => waiting.push(applicant),
             idle @ None => {
                 *idle = Some(vec![applicant]);
-                tokio::spawn(admit_all(self.shared.clone()));
+                spawn_vital("quorum-admission", admit_all(self.shared.clone()));
             }
         }
         answered.await.map_err(stopped)?

@@ -54,7 +54,7 @@ impl Shared {
                     let mut state = self.state.lock();
                     match state.is_out() {
                         true => None,
-                        false => state.elections.take_lead(self.clock.mono()),
+                        false => state.elections.take_lead(from, self.clock.mono()),
                     }
                 };
                 if action.is_some() {

@@ -377,9 +377,10 @@ impl Elections {
         is_majority(&self.voters, granted).then(|| self.campaign(now))
     }
 
-    /// The leader has asked this node to take the lead.
-    pub fn take_lead(&mut self, now: Mono) -> Option<Action> {
-        self.is_voter().then(|| self.campaign(now))
+    /// A leader has asked this node to take the lead. The request of a former one has arrived too late.
+    pub fn take_lead(&mut self, from: VoterKey, now: Mono) -> Option<Action> {
+        let is_current = self.leader(now).is_none_or(|leader| leader == from);
+        (is_current && self.is_voter()).then(|| self.campaign(now))
     }
 
     /// Whether this node may vote for a node that the leader has not asked to campaign.
@@ -494,6 +495,12 @@ mod tests {
     fn next(node: &mut Elections) -> (u64, Option<Action>) {
         let at = node.deadline().unwrap();
         (at.as_nanos() / 1_000_000, node.on_time(at))
+    }
+
+    #[test]
+    fn former_leader_cannot_hand_over() {
+        assert_eq!(node(1).take_lead(key(2), ms(1001)), None);
+        assert!(node(1).take_lead(key(3), ms(1001)).is_some());
     }
 
     #[test]

@@ -21,6 +21,7 @@ use super::message::{Heartbeat, LeaderNews, Request, Response};
 use super::port::QuorumPort;
 use super::raft::{Held, LogId, VoterKey};
 use super::shared::{Shared, State};
+use klamm_base::tasks::spawn_vital;
 use klamm_base::time::Mono;
 
 /// Nodes that start together wait this long for the other voters.
@@ -37,12 +38,15 @@ pub async fn run(shared: Arc<Shared>) {
             maintain_members(&shared);
             let message = next_heartbeat(&shared, now);
             for member in members {
-                tokio::spawn(heartbeat(shared.clone(), member, message.clone(), now));
+                spawn_vital(
+                    "quorum-heartbeat",
+                    heartbeat(shared.clone(), member, message.clone(), now),
+                );
             }
         }
         if let Some(action) = action {
             // Raft may wait for the disk, and this task must not.
-            tokio::spawn(act(shared.clone(), action));
+            spawn_vital("quorum-election", act(shared.clone(), action));
         }
         let deadline = shared.state.lock().deadline();
         tokio::select! {
@@ -53,7 +57,7 @@ pub async fn run(shared: Arc<Shared>) {
             }
             () = shared.changed.notified() => {}
             snapshot = shared.machine.next_snapshot() => {
-                tokio::spawn(purge(shared.clone(), snapshot));
+                spawn_vital("quorum-purge", purge(shared.clone(), snapshot));
             }
             () = shared.clock.sleep_until(deadline) => {}
         }
@@ -267,7 +271,7 @@ fn maintain_members(shared: &Arc<Shared>) {
         return;
     }
     let shared = shared.clone();
-    tokio::spawn(async move {
+    spawn_vital("quorum-members", async move {
         let _changing = shared.changing.lock().await;
         let changed = match shared.due_change() {
             Some(Change::Voters(voters, cause)) => shared.change_voters(voters, &cause).await,

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::time::timeout;
 
 use klamm_base::ErrorCode;
 use klamm_base::events::Event;
@@ -52,28 +51,23 @@ impl Links {
         let silent = || Undelivered::Late(to);
         match self {
             Self::Peers(peers) => {
-                let undelivered = |e: ClientError| Undelivered::Failed(e.to_string());
+                let undelivered = |error| match error {
+                    ClientError::Timeout { .. } => silent(),
+                    error => Undelivered::Failed(error.to_string()),
+                };
                 let connection = peers.connection(to, purpose).await.map_err(undelivered)?;
                 let request = QuorumMessageRequest {
                     message: message.into(),
                 };
-                let answering = connection.send_version(&request, VERSION);
-                let answer = match timeout(patience, answering).await {
-                    Ok(answer) => answer.map_err(undelivered)?,
-                    Err(_) => {
-                        // After an interruption, an old connection recovers later than a new one
-                        // connects.
-                        peers.give_up(to, purpose, &connection);
-                        return Err(silent());
-                    }
-                };
+                let answering = connection.send_within(&request, VERSION, patience);
+                let answer = answering.await.map_err(undelivered)?;
                 match ErrorCode::try_from_code(answer.error_code) {
                     None => Ok(answer.message),
                     Some(code) => Err(Undelivered::Failed(format!("node {to} answered {code:?}"))),
                 }
             }
             #[cfg(test)]
-            Self::Wires(wires) => timeout(patience, wires.send(to, message.into()))
+            Self::Wires(wires) => tokio::time::timeout(patience, wires.send(to, message.into()))
                 .await
                 .unwrap_or_else(|_| Err(silent())),
         }

@@ -18,12 +18,13 @@ use openraft::{LogState, OptionalSend, RaftLogReader};
 use tokio::sync::Mutex;
 
 use super::disk_watch::DiskWatch;
-use super::error::{QuorumError, stopped};
+use super::error::QuorumError;
 use super::log::MetadataLog;
 use super::log::space::{Room, is_full_disk};
 use super::raft::{Entry, LogId, Meta, StorageError, StorageIOError, Vote};
 use super::voter_files::VoterFiles;
 use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::tasks::blocking;
 
 /// Approximate size of the entries in one message to another member.
 const MESSAGE_BYTES: u64 = 1 << 20;
@@ -99,8 +100,7 @@ impl LogStore {
         if self.is_alone.load(Ordering::Relaxed) {
             return work(&mut inner);
         }
-        let working = tokio::task::spawn_blocking(move || work(&mut inner));
-        working.await.map_err(stopped)?
+        blocking(move || work(&mut inner)).await
     }
 
     /// Runs work that writes. Repeats it while the disk is full; it must have no effect then.

@@ -5,7 +5,6 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::disk_watch::Probed;
@@ -14,6 +13,7 @@ use super::shared::Shared;
 use super::voter_files::{sync_hints, write_held};
 use klamm_base::disk::{Disk, OpenMode};
 use klamm_base::remedy::is_refusal;
+use klamm_base::tasks::blocking;
 use klamm_storage::checkpoint::meta_properties;
 
 /// The file that is written in each data directory.
@@ -32,16 +32,14 @@ pub async fn probe_metadata(shared: &Shared, disk: Arc<dyn Disk>, dir: PathBuf) 
         };
         let held = shared.state.lock().held.clone();
         let (disk, path) = (disk.clone(), dir.clone());
-        let probing = spawn_blocking(move || {
+        let probing = blocking(move || {
             let mut written = write_held(&*disk, &path, &held);
             if is_due {
                 written = written.and_then(|()| sync_hints(&*disk, &path, is_new));
             }
             (written, disk.space(&path))
         });
-        let (Ok((written, space)), took) = shared.disks.timed(probing).await else {
-            return;
-        };
+        let ((written, space), took) = shared.disks.timed(probing).await;
         if !is_due {
             continue;
         }
@@ -64,7 +62,7 @@ pub async fn probe_log_dir(shared: &Shared, disk: Arc<dyn Disk>, dir: PathBuf) {
     loop {
         shared.has_others().await;
         let (disk, dir) = (disk.clone(), dir.clone());
-        let probing = spawn_blocking(move || write_probe(&*disk, &dir));
+        let probing = blocking(move || write_probe(&*disk, &dir));
         let _ = shared.disks.timed(probing).await;
         sleep(shared.disks.step()).await;
     }

@@ -13,6 +13,7 @@ use super::message::SnapshotPart;
 use super::raft::{LogId, Meta, Snapshot, Vote};
 use super::snapshot_file::SnapshotDir;
 use klamm_base::disk::{DiskFile, OpenMode};
+use klamm_base::tasks::blocking;
 
 #[derive(Default)]
 pub struct Receiving {
@@ -40,8 +41,8 @@ impl Receiving {
             return Ok(own);
         }
         let snapshots = snapshots.clone();
-        let storing = tokio::task::spawn_blocking(move || store(&snapshots, &mut transfer, part));
-        let Some(snapshot) = storing.await.map_err(stopped)?? else {
+        let storing = blocking(move || store(&snapshots, &mut transfer, part));
+        let Some(snapshot) = storing.await? else {
             return Ok(vote);
         };
         let installed = raft.install_full_snapshot(vote, snapshot).await;

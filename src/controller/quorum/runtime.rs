@@ -3,6 +3,7 @@
 //! openraft limits the time for a vote by its election timeout, which must be short here (see
 //! [`config`](super::raft::config)). A vote waits for a disk. `network.rs` has the real limits.
 
+use klamm_base::tasks::spawn_vital;
 use std::time::Duration;
 
 use openraft::{AsyncRuntime, OptionalSend, TokioRuntime};
@@ -30,7 +31,7 @@ impl AsyncRuntime for Runtime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        TokioRuntime::spawn(future)
+        spawn_vital("raft", future)
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

@@ -23,6 +23,7 @@ use super::raft::{
 };
 use super::snapshot_file::{self, SnapshotDir};
 use klamm_base::metadata::{Applied, MetadataDelta, MetadataImage};
+use klamm_base::tasks::blocking;
 
 /// One change of the metadata.
 #[derive(Clone, Debug)]
@@ -264,11 +265,8 @@ impl RaftStateMachine<Meta> for StateMachine {
             |e: QuorumError| StorageIOError::write_snapshot(Some(meta.signature()), e.any());
         let snapshots = self.snapshots.clone();
         let file = SnapshotFile::clone(&snapshot);
-        let reading = tokio::task::spawn_blocking(move || snapshots.read(&snapshot.path));
-        let read = reading
-            .await
-            .unwrap_or_else(|panicked| Err(QuorumError::Stopped(panicked.to_string())));
-        let (found, image) = read.map_err(failed)?;
+        let reading = blocking(move || snapshots.read(&snapshot.path));
+        let (found, image) = reading.await.map_err(failed)?;
         let Some(last) = found.last_log_id else {
             return Ok(());
         };
@@ -315,10 +313,10 @@ impl RaftSnapshotBuilder<Meta> for StateMachine {
             }
         };
         let failed = |e: &QuorumError| StorageIOError::write_snapshot(None, e.any());
-        let file = match tokio::task::spawn_blocking(write).await {
+        let file = match blocking(write).await {
             // raft would not survive an error. It ignores a snapshot that it already has, and the log
             // stays as it is until the next one.
-            Ok(Err(error)) if is_full_disk(&error) => {
+            Err(error) if is_full_disk(&error) => {
                 tracing::warn!(%error, "no snapshot of the metadata; the next one is tried later");
                 let state = self.state.lock();
                 let last = state.snapshot.as_ref();
@@ -331,8 +329,7 @@ impl RaftSnapshotBuilder<Meta> for StateMachine {
                     snapshot: Box::new(file),
                 });
             }
-            Ok(written) => written.map_err(|e| failed(&e))?,
-            Err(panicked) => return Err(failed(&QuorumError::Stopped(panicked.to_string())).into()),
+            written => written.map_err(|e| failed(&e))?,
         };
         let meta = snapshot_file::meta(last, membership);
         {

@@ -16,6 +16,7 @@ use super::raft::VoterKey;
 use super::shared::Shared;
 use klamm_base::concerns::Concerns;
 use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::tasks::spawn_vital;
 
 /// Longest time between two checks.
 const LONGEST_STEP: Duration = Duration::from_secs(1);
@@ -119,7 +120,7 @@ fn report(shared: &Arc<Shared>, trouble: Trouble) {
     voters.extend(shared.state.lock().contradicted_by);
     for voter in voters.into_iter().filter(|voter| *voter != shared.key) {
         let shared = shared.clone();
-        tokio::spawn(async move {
+        spawn_vital("quorum-report", async move {
             let _ = shared.sender.send(voter, Request::Report(trouble)).await;
         });
     }

@@ -13,7 +13,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
-use tokio::task::JoinSet;
 use uuid::Uuid;
 
 use super::activation::activation_batch;
@@ -32,6 +31,7 @@ use klamm_base::events::{Event, Kind};
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::{Applied, MetadataImage, MetadataRecord, RecordBatch};
 use klamm_base::metrics::controller::ControllerMetrics;
+use klamm_base::tasks::{Subtasks, spawn_vital};
 use klamm_base::time::{Clock, Mono};
 use klamm_network::peer::{Peers, Probe};
 use klamm_protocol::peer::Purpose;
@@ -201,9 +201,9 @@ impl Driver {
         if let Some(silence) = self.quorum.port().silence_of_predecessor(previous) {
             controller.count_silence(previous, silence, self.clock.mono());
         }
-        let mut probes = JoinSet::new();
+        let mut probes = Subtasks::default();
         for suspect in controller.suspects(&image) {
-            probes.spawn(probe(self.peers.clone(), suspect));
+            probes.start(probe(self.peers.clone(), suspect));
         }
         let (mut pace, mut seq) = (Pace::default(), image.last_seq());
         drop(image);
@@ -224,11 +224,11 @@ impl Driver {
                 Some(id) = self.disconnected.recv() => {
                     let now = self.clock.mono();
                     if let Some(suspect) = controller.suspect(&self.quorum.image(), id, now) {
-                        probes.spawn(probe(self.peers.clone(), suspect));
+                        probes.start(probe(self.peers.clone(), suspect));
                     }
                     continue;
                 }
-                Some(Ok((suspect, found))) = probes.join_next() => Some(probed(suspect, found)),
+                Some((suspect, found)) = probes.join_next() => Some(probed(suspect, found)),
                 submission = self.mailbox.next() => match submission {
                     Some(submission) => Some(submission),
                     None => return Ok(End::Stop),
@@ -239,7 +239,7 @@ impl Driver {
                 return Ok(End::LeadershipLost);
             }
             for id in controller.take_departed() {
-                tokio::spawn(remove_member(self.quorum.port(), id));
+                spawn_vital("member-removal", remove_member(self.quorum.port(), id));
             }
             let pause = {
                 let image = self.quorum.image();
@@ -257,7 +257,7 @@ impl Driver {
         &mut self,
         controller: &mut Controller,
         mut submission: Option<Submission>,
-        probes: &mut JoinSet<(Suspect, Probe)>,
+        probes: &mut Subtasks<(Suspect, Probe)>,
     ) -> Result<bool, QuorumError> {
         let (mut now, wall_ms) = (self.clock.mono(), self.clock.wall_ms());
         let image = self.quorum.image();
@@ -289,7 +289,7 @@ impl Driver {
             submission = match round.is_full() {
                 true => None,
                 false => self.mailbox.try_next().or_else(|| {
-                    let (suspect, found) = probes.try_join_next()?.ok()?;
+                    let (suspect, found) = probes.try_join_next()?;
                     Some(probed(suspect, found))
                 }),
             };
@@ -344,7 +344,9 @@ impl Driver {
         release(usize::MAX, Err(not_controller()));
         // Not earlier: a successor without the entries of this round would lose its election.
         if hands_over {
-            tokio::spawn(async move { port.hand_over_if_unreachable().await });
+            spawn_vital("controller-hand-over", async move {
+                port.hand_over_if_unreachable().await
+            });
         }
         outcome
     }

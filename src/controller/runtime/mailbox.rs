@@ -9,6 +9,8 @@ use crate::decision::Decision;
 use crate::request::{Kind, Moment};
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
+use klamm_base::crash_point::panic_point;
+use klamm_base::tasks::catching_now;
 
 /// Maximum number of requests in each queue. Further callers wait for a free place.
 const MAILBOX: usize = 1024;
@@ -83,7 +85,16 @@ impl Post {
     ) -> Result<T, ApiError> {
         let (answer, answered) = oneshot::channel();
         let decide = Box::new(move |controller: &mut Controller, at: &Moment<'_>| {
-            let (records, atomic, outcome) = match decide(controller, at) {
+            let decided = match kind {
+                Kind::Vital | Kind::Broker => decide(controller, at),
+                // A client must not end the process. Its request changes the metadata only through its records.
+                Kind::Question | Kind::Change => catching_now(|| {
+                    panic_point("controller-request");
+                    decide(controller, at)
+                })
+                .unwrap_or_else(|_| Err(ErrorCode::UnknownServerError.into())),
+            };
+            let (records, atomic, outcome) = match decided {
                 Ok(Decision {
                     records,
                     response,

@@ -19,8 +19,7 @@ use crate::request::{Call, ControllerRequest, Forwarded, Kind, read_forwarded};
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
 use klamm_base::ids::BrokerId;
-use klamm_network::connection::{ClientError, Connection};
-use klamm_network::peer::Peers;
+use klamm_network::connection::ClientError;
 use klamm_protocol::ApiMessage;
 use klamm_protocol::peer::{ForwardRequest, ForwardResponse, VERSION};
 
@@ -127,18 +126,10 @@ impl ControllerHandle {
                 return Err(not_controller());
             }
         };
-        let mut attempt = Attempt {
-            peers: &self.shared.peers,
-            leader,
-            kind: R::KIND,
-            connection: &connection,
-            is_lost: R::KIND == Kind::Vital,
-        };
         let answer = tokio::select! {
             answer = connection.send_version(&forward, VERSION) => answer.map_err(|error| error.to_string()),
             () = self.deposed(leader) => Err("another node has become the active controller".into()),
         };
-        attempt.is_lost = answer.is_err();
         let mut response = match answer {
             Ok(response) => response,
             Err(error) => {
@@ -219,26 +210,6 @@ impl ControllerHandle {
             decide(controller, at)
         });
         deciding.await
-    }
-}
-
-/// A request on its way. If it gets no answer, the next request uses another connection: packets may
-/// be lost for longer on this one than the network is down.
-struct Attempt<'a> {
-    peers: &'a Peers,
-    leader: BrokerId,
-    kind: Kind,
-    connection: &'a Arc<Connection>,
-    /// True for heartbeats on their way, because their sender stops waiting early.
-    is_lost: bool,
-}
-
-impl Drop for Attempt<'_> {
-    fn drop(&mut self) {
-        if self.is_lost {
-            let purpose = self.kind.purpose();
-            self.peers.give_up(self.leader, purpose, self.connection);
-        }
     }
 }
 

@@ -5,7 +5,6 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot, watch};
@@ -21,6 +20,7 @@ use klamm_base::config::{BrokerConfig, Settings};
 use klamm_base::disk::Disk;
 use klamm_base::metadata::MetadataRecord;
 use klamm_base::metrics::controller::ControllerMetrics;
+use klamm_base::tasks::spawn_vital_thread;
 use klamm_base::time::{Clock, millis};
 use klamm_network::peer::Peers;
 
@@ -152,10 +152,7 @@ pub async fn start(
         .enable_all()
         .build()
         .map_err(io)?;
-    thread::Builder::new()
-        .name("controller".into())
-        .spawn(move || runtime.block_on(run))
-        .map_err(io)?;
+    spawn_vital_thread("controller", move || runtime.block_on(run)).map_err(io)?;
     let (quorum, images, changes) = is_open
         .await
         .map_err(|_| QuorumError::Stopped("its thread has panicked".into()))??;

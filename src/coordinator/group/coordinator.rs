@@ -45,6 +45,7 @@ use klamm_base::events::{Actor, Events};
 use klamm_base::ids::{LeaderEpoch, TopicId};
 use klamm_base::metadata::MetadataImage;
 use klamm_base::metrics::groups::GroupGauges;
+use klamm_base::tasks::Restarter;
 use klamm_base::{ApiError, ErrorCode};
 use klamm_storage::producer_state::VerificationGuard;
 
@@ -62,6 +63,10 @@ impl GroupCoordinator {
                 .reporting_to(events),
             config: Arc::new(ArcSwap::from_pointee(config)),
         }
+    }
+
+    pub fn report_panics_to(&mut self, restarter: Restarter) {
+        self.shards.report_panics_to(restarter);
     }
 
     /// The partition of the offsets topic that stores a group.
@@ -291,9 +296,10 @@ impl GroupCoordinator {
     pub fn complete_transaction(
         &self,
         partition: i32,
+        led_since: LeaderEpoch,
         end: EndOfTransaction,
     ) -> Later<Result<(), ErrorCode>> {
-        let Some(mailbox) = self.shards.mailbox(partition) else {
+        let Some(mailbox) = self.shards.mailbox_in(partition, led_since) else {
             return now(Err(ErrorCode::NotCoordinator));
         };
         let answer = mailbox.submit(GroupRequest::EndTransaction(end));

@@ -8,7 +8,7 @@
 //! - a reply is sent when the log is committed up to the end at which it was decided. Errors are
 //!   sent immediately;
 //! - if the log rejects an append or does not match, the shard ([`super::active`]) is dropped and
-//!   loaded again, and its waiting requests get a retriable error;
+//!   loaded again, and its waiting requests get a retriable error. The same follows a panic;
 //! - without a shard, every request gets an immediate reply;
 //! - while the log has too few in-sync replicas, the shard stays loaded and answers reads. Requests
 //!   that may write get an error, and notices and timers wait.
@@ -24,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 
 use klamm_base::ErrorCode;
 use klamm_base::ids::Offset;
+use klamm_base::tasks::{Restarter, Restarts, blocking, spawn_vital};
 
 use super::active::Active;
 pub use super::active::Place;
@@ -38,11 +39,13 @@ const RETRY_MIN: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(10);
 
 /// Starts the task of a shard. It runs until `stop` is called.
-pub fn spawn<S: Shard, L: CoordinatorLog>(
+pub fn start<S: Shard, L: CoordinatorLog>(
     place: Place<L>,
     new_shard: impl Fn() -> S + Send + 'static,
     stop: CancellationToken,
+    restarter: &Restarter,
 ) -> Mailbox<S> {
+    let restarts = restarter.task(format!("coordinator of {}", place.log.topic_partition()));
     let (mailbox, inbox) = mailbox::new();
     let runtime = Runtime {
         place,
@@ -50,7 +53,7 @@ pub fn spawn<S: Shard, L: CoordinatorLog>(
         inbox,
         notice: None,
     };
-    tokio::spawn(runtime.run(new_shard));
+    spawn_vital("coordinator", runtime.run(new_shard, restarts));
     mailbox
 }
 
@@ -71,21 +74,25 @@ struct Runtime<S: Shard, L> {
 }
 
 impl<S: Shard, L: CoordinatorLog> Runtime<S, L> {
-    async fn run(mut self, new_shard: impl Fn() -> S) {
+    async fn run(mut self, new_shard: impl Fn() -> S, restarts: Restarts) {
         let mut retry = RETRY_MIN;
         loop {
-            let ended = match self.load(new_shard()).await {
-                Ok((shard, loaded)) => {
-                    let served_from = self.place.clock.mono();
-                    let ended = self.serve(shard, loaded).await;
-                    if self.place.clock.mono().since(served_from) > RETRY_MAX {
-                        retry = RETRY_MIN;
+            let shard = new_shard();
+            let serving = async {
+                match self.load(shard).await {
+                    Ok((shard, loaded)) => {
+                        let served_from = self.place.clock.mono();
+                        let ended = self.serve(shard, loaded).await;
+                        if self.place.clock.mono().since(served_from) > RETRY_MAX {
+                            retry = RETRY_MIN;
+                        }
+                        ended
                     }
-                    ended
+                    Err(ended) => ended,
                 }
-                Err(ended) => ended,
             };
-            let refusal = match ended {
+            let ended = restarts.run(Box::pin(serving)).await;
+            let refusal = match ended.unwrap_or(Ended::Failed(ErrorCode::CoordinatorNotAvailable)) {
                 Ended::Stopped => break,
                 // The next leader is not chosen here: wait to be stopped, or replaced by the task
                 // of a later epoch.
@@ -136,9 +143,9 @@ impl<S: Shard, L: CoordinatorLog> Runtime<S, L> {
             self.stop.clone(),
             self.place.clock.mono(),
         );
-        let mut loading = tokio::task::spawn_blocking(move || {
-            loader::load(&*log, &mut shard, &stop).map(|loaded| (shard, loaded))
-        });
+        let loading =
+            blocking(move || loader::load(&*log, &mut shard, &stop).map(|loaded| (shard, loaded)));
+        tokio::pin!(loading);
         let loaded = loop {
             tokio::select! {
                 biased;
@@ -150,7 +157,7 @@ impl<S: Shard, L: CoordinatorLog> Runtime<S, L> {
             }
         };
         match loaded {
-            Ok(Ok((shard, Some(loaded)))) => {
+            Ok((shard, Some(loaded))) => {
                 tracing::debug!(
                     partition = %self.place.log.topic_partition(),
                     leader_epoch = self.place.leader_epoch,
@@ -161,9 +168,8 @@ impl<S: Shard, L: CoordinatorLog> Runtime<S, L> {
                 );
                 Ok((shard, loaded))
             }
-            Ok(Ok((_, None))) => Err(Ended::Stopped),
-            Ok(Err(error)) => Err(Ended::Failed(error)),
-            Err(panicked) => std::panic::resume_unwind(panicked.into_panic()),
+            Ok((_, None)) => Err(Ended::Stopped),
+            Err(error) => Err(Ended::Failed(error)),
         }
     }
 

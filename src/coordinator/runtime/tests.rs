@@ -149,7 +149,7 @@ impl Running {
             write_timeout,
             events: Default::default(),
         };
-        let mailbox = spawn(place, Words::default, stop.clone());
+        let mailbox = start(place, Words::default, stop.clone(), &Restarter::default());
         Self { log, mailbox, stop }
     }
 

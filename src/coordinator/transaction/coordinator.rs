@@ -26,6 +26,7 @@ use crate::shards::{Later, Shards, Started};
 use klamm_base::ErrorCode;
 use klamm_base::cluster_clock::ClusterClock;
 use klamm_base::ids::{LeaderEpoch, ProducerId, TopicPartition};
+use klamm_base::tasks::Restarter;
 
 /// Longest time that a reply waits for its commit. Kafka uses the timeout of the request.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -43,6 +44,10 @@ impl TransactionCoordinator {
             shards: Shards::new(config.settings.state_log_num_partitions, clock),
             config: Arc::new(ArcSwap::from_pointee(config)),
         }
+    }
+
+    pub fn report_panics_to(&mut self, restarter: Restarter) {
+        self.shards.report_panics_to(restarter);
     }
 
     /// The partition of the topic that stores a transactional id.

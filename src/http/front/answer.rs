@@ -1,11 +1,9 @@
 //! Answers one request: checks where it comes from, finds its route and its caller, and completes the
 //! response.
 
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt;
 use hyper::Method;
 use hyper::body::Incoming;
 use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
@@ -15,6 +13,7 @@ use tokio::time::timeout;
 use super::guard::{self, Page, text};
 use super::login::{Passwords, Visitor};
 use klamm_base::metrics::http::Part;
+use klamm_base::tasks::catching;
 use klamm_broker::api::session::Session;
 use klamm_protocol::front::{ForwardHttpRequest, ForwardHttpResponse};
 use klamm_web::response::{self, Body};
@@ -289,7 +288,7 @@ async fn handle(
         }
         Ok(response)
     };
-    let handled = AssertUnwindSafe(answering).catch_unwind();
+    let handled = catching(answering);
     let bug = |_| {
         Err(Error::new(
             500,

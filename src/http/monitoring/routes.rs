@@ -13,6 +13,7 @@ use tokio::sync::Semaphore;
 
 use super::health::{Probe, Readiness};
 use klamm_base::metrics::{Exporter, Format};
+use klamm_base::tasks::{blocking, catching};
 use klamm_base::time::Clock;
 
 const TEXT: &str = "text/plain; charset=utf-8";
@@ -102,10 +103,10 @@ impl App {
 
     async fn connections(self: Arc<Self>) -> Response<Full<Bytes>> {
         let turn = self.scrape.clone().acquire_owned().await;
-        let listed = tokio::task::spawn_blocking(move || {
+        let listed = catching(blocking(move || {
             let _turn = turn;
             (self.connections)()
-        });
+        }));
         match listed.await {
             Ok(json) => respond(StatusCode::OK, JSON, json),
             Err(_) => respond(
@@ -121,7 +122,7 @@ impl App {
         let gzip = accepts_gzip(text_of(headers, header::ACCEPT_ENCODING));
         let turn = self.scrape.clone().acquire_owned().await;
         // Collecting metrics may take milliseconds. That must not delay client connections.
-        let rendered = tokio::task::spawn_blocking(move || {
+        let rendered = catching(blocking(move || {
             let _turn = turn;
             let text = self.exporter.render(self.clock.mono(), format);
             if gzip && text.len() >= WORTH_COMPRESSING {
@@ -129,7 +130,7 @@ impl App {
             } else {
                 Err(text)
             }
-        });
+        }));
         match rendered.await {
             Ok(Ok(compressed)) => {
                 let mut response = respond(StatusCode::OK, format.content_type(), compressed);

@@ -27,6 +27,7 @@ use tracing::{debug, warn};
 use super::admitted::Admitted;
 use super::routes::App;
 use klamm_base::bind::{BindError, bind, listen};
+use klamm_base::tasks::{Panicked, catching, spawn_isolated};
 
 const MAX_CONNECTIONS: usize = 64;
 const MAX_HEADERS: usize = 64;
@@ -127,15 +128,15 @@ async fn accept(
                 let serve = serve_connection(stream, app.clone(), stop.clone());
                 let (limit, evicted) = (limit.clone(), CancellationToken::new());
                 let number = limit.admitted.lock().add(peer.ip(), evicted.clone());
-                connections.spawn(async move {
-                    match evicted.run_until_cancelled(serve).await {
-                        Some(Ok(())) => {}
-                        Some(Err(e)) => debug!(%peer, error = %e, "HTTP connection lost"),
+                spawn_isolated(connections.track_future(async move {
+                    match evicted.run_until_cancelled(catching(serve)).await {
+                        Some(Ok(Ok(())) | Err(Panicked)) => {}
+                        Some(Ok(Err(e))) => debug!(%peer, error = %e, "HTTP connection lost"),
                         None => debug!(%peer, "HTTP connection closed for a newer one"),
                     }
                     limit.admitted.lock().remove(number);
                     drop(room);
-                });
+                }));
             }
             Err(e) if e.kind() == io::ErrorKind::ConnectionAborted => {}
             Err(e) => {

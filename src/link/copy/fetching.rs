@@ -16,7 +16,7 @@ use super::{Copier, Key};
 use crate::Links;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId, TimestampMs};
-use klamm_base::time::Mono;
+use klamm_base::time::{Mono, millis};
 use klamm_network::connection::{Address, ClientError, Connection, kafka_name};
 use klamm_replica::partition::MirrorError;
 
@@ -29,6 +29,9 @@ const LONGEST_POLL: Duration = Duration::from_millis(500);
 const HELD_POLL: Duration = Duration::from_millis(5);
 /// Records in tiered storage take time.
 const SLOWEST_FETCH: Duration = Duration::from_secs(50);
+/// A connection is replaced if a fetch gets no byte for this much longer than the last one took. So a
+/// source that is only slow gets more time with each attempt.
+const FETCH_SILENCE: Duration = Duration::from_secs(8);
 /// After a fetch has taken this long, the partitions may have another leader.
 const SUSPICIOUS_FETCH: Duration = Duration::from_secs(2);
 
@@ -229,6 +232,8 @@ impl Copier {
             .with_min_bytes(1)
             .with_max_bytes(bytes as i32)
             .with_max_wait_ms(poll.as_millis() as i32);
+        let expected = self.fetch_delays.get(&id).copied().unwrap_or_default();
+        connection.limit_silence(expected + FETCH_SILENCE);
         let fetching = async move {
             connection
                 .send_waiting(&request, version, SLOWEST_FETCH)
@@ -236,6 +241,9 @@ impl Copier {
         };
         let asked_ms = self.links.broker.record_time();
         self.request(fetching, move |copier, fetched| {
+            let took = copier.links.broker.clock.mono().since(now);
+            let throttled = millis(fetched.as_ref().map_or(0, |it| it.throttle_time_ms));
+            copier.fetch_delays.insert(id, took + throttled);
             if let Some((_, response)) = copier.finish(id, key, fetched) {
                 copier.take_response(id, response, now, asked_ms);
             }

@@ -26,7 +26,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
 use self::cursor::Cursor;
 pub(crate) use self::fetching::OLDEST_FETCH;
@@ -88,6 +88,8 @@ struct Copier {
     lookups: Lookups,
     resting: BTreeSet<(Mono, Key)>,
     brokers: HashMap<BrokerId, SourceBroker>,
+    /// How long the next fetch from each broker may take, judging by the last one.
+    fetch_delays: HashMap<BrokerId, Duration>,
     requests: FuturesUnordered<BoxFuture<'static, Continuation>>,
     pace: Pace,
     forecast: Forecast,
@@ -97,11 +99,9 @@ struct Copier {
     is_storing_stops: bool,
 }
 
-pub(crate) async fn run(
-    links: Arc<Links>,
-    running: Arc<Running>,
-    mut asked: mpsc::Receiver<oneshot::Sender<CopyReport>>,
-) {
+pub(crate) async fn run(links: Arc<Links>, running: Arc<Running>) {
+    let (reports, mut asked) = mpsc::channel(16);
+    *running.reports.lock() = Some(reports);
     let broker = links.broker.clone();
     let mut copier = Copier {
         links,
@@ -112,6 +112,7 @@ pub(crate) async fn run(
         lookups: Lookups::default(),
         resting: BTreeSet::new(),
         brokers: HashMap::new(),
+        fetch_delays: HashMap::new(),
         requests: FuturesUnordered::new(),
         pace: Pace::default(),
         forecast: Forecast::default(),

@@ -44,7 +44,8 @@ impl Links {
                 "Node {node} cannot use the source: {why}. Its login and TLS belong in --client-config."
             )
         };
-        let source = source::client(name, link).map_err(|why| unusable(&why))?;
+        let source = source::client(name, link, self.broker.peers.resolver())
+            .map_err(|why| unusable(&why))?;
         let metadata = source
             .metadata(Topics::All, false)
             .await

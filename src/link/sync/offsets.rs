@@ -104,7 +104,6 @@ impl Synchronizer {
     /// Returns when it has begun.
     pub(super) async fn read_source(&self) -> Result<(Mono, AllOffsets), RoundError> {
         let (read_at, source) = (self.now(), self.running.client());
-        source.close_stalled();
         let theirs = source.offsets_of_groups(&self.groups.test()).await?;
         Ok((read_at, theirs))
     }
@@ -114,7 +113,6 @@ impl Synchronizer {
         read_at: Mono,
         theirs: &AllOffsets,
     ) -> Result<Snapshot, RoundError> {
-        self.links.own.close_stalled();
         let is_known = |name: &str| theirs.groups.contains_key(name.as_bytes());
         let ours = self.links.own.offsets_of_groups(&is_known).await;
         let ours = ours.map_err(|error| RoundError::Own(error.to_string()))?;

@@ -57,6 +57,13 @@ pub enum ClientError {
         api: &'static str,
         waited: Duration,
     },
+    /// The connection seems to be dead. A new one may work.
+    #[error("{address} has sent nothing for {} s while {api} waited for its response", waited.as_secs_f64())]
+    Silent {
+        address: Address,
+        api: &'static str,
+        waited: Duration,
+    },
     /// The response is not a frame of Kafka's protocol.
     #[error("{address} does not speak Kafka's protocol: {reason}")]
     NotKafka { address: Address, reason: String },
@@ -137,7 +144,7 @@ impl ClientError {
             Self::Refused { code, .. } => {
                 code.is_retriable() || *code == ErrorCode::ConcurrentTransactions
             }
-            Self::Closed { .. } | Self::Io { .. } | Self::Lost(_) => true,
+            Self::Closed { .. } | Self::Io { .. } | Self::Silent { .. } | Self::Lost(_) => true,
             Self::NoBroker(tried) => tried.iter().any(Self::is_retriable),
             _ => false,
         }

@@ -1,18 +1,11 @@
 //! One connection to a broker, with pipelined requests.
 //!
-//! One task writes requests and another reads responses, so responses arrive even while a large
-//! request is being written. Kafka responds in request order, so the waiting callers are in a
-//! queue.
-//!
-//! Invariants:
-//! - a request is in the queue before its first byte is sent
-//! - a frame is written completely, or the connection is broken
-//! - memory for a frame grows with the received bytes, not with the announced length
+//! A connection finds out by itself that it is dead (decision 57). An owner that keeps it for later
+//! requests only has to replace it when it is no longer [usable](Connection::is_usable).
 //!
 //! Without `checks_responses`, a faulty broker can make a client reserve too much memory. That ends a
 //! command, but must not end a node.
 
-use std::collections::VecDeque;
 use std::marker::PhantomData;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -23,30 +16,27 @@ use kafka_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, StrBytes};
-use parking_lot::Mutex;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, split};
-use tokio::net::TcpStream;
+use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, split};
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::ClientOptions;
 use super::address::Address;
-use super::duplex::{Duplex, ReadHalf, WriteHalf};
-use super::error::{ClientError, not_kafka};
+use super::duplex::Duplex;
+use super::error::ClientError;
+use super::socket;
+use super::transport::{Half, Outgoing, Reply, read_responses, write_requests};
 use super::versions::{ServerVersions, ours};
+use super::waiters::Waiters;
 use crate::security::tls;
 use klamm_base::ErrorCode;
-use klamm_protocol::frame::{self, Front, LENGTH_PREFIX};
+use klamm_base::tasks::Subtasks;
+use klamm_protocol::frame::LENGTH_PREFIX;
 use klamm_protocol::links::DescribeLinksRequest;
 use klamm_protocol::{ApiMessage, ApiRequest, shape};
 
 /// Maximum number of requests that wait to be written.
 const QUEUE: usize = 64;
-/// Number of bytes to read at a time while a frame is incomplete.
-const READ_CHUNK: usize = 64 << 10;
-/// Position of the correlation id in a request frame.
-const CORRELATION_AT: usize = LENGTH_PREFIX + 4;
 /// Size of the correlation id at the start of every response.
 const CORRELATION_LEN: usize = 4;
 /// For a response without a checked shape. klamm's own decoder takes memory in proportion to its size.
@@ -66,15 +56,8 @@ pub struct Connection {
     checks_responses: bool,
     versions: ServerVersions,
     outgoing: mpsc::Sender<Outgoing>,
-    shared: Arc<Shared>,
-    tasks: JoinSet<Option<Half>>,
-}
-
-/// What a task returns if its direction is still usable.
-enum Half {
-    /// With the bytes after the last response.
-    Read(ReadHalf, BytesMut),
-    Write(WriteHalf),
+    waiters: Arc<Waiters>,
+    tasks: Subtasks<Option<Half>>,
 }
 
 /// A request whose response has not arrived yet. Keeps the connection open.
@@ -86,8 +69,8 @@ pub struct Started<R> {
 }
 
 impl<R: ApiRequest> Started<R> {
-    pub fn connection(&self) -> &Arc<Connection> {
-        &self.connection
+    pub fn address(&self) -> &Address {
+        self.connection.address()
     }
 
     /// Waits for the response, without a limit. A cancelled wait can be continued.
@@ -96,39 +79,6 @@ impl<R: ApiRequest> Started<R> {
         let frame = answered.unwrap_or_else(|_| Err(self.connection.broken(R::name())))?;
         self.connection.decode::<R>(frame, self.version)
     }
-}
-
-struct Outgoing {
-    api: &'static str,
-    frame: Vec<u8>,
-    reply: Reply,
-}
-
-/// What the caller of a request waits for.
-enum Reply {
-    Answer(oneshot::Sender<Result<Bytes, ClientError>>),
-    /// There is no response (acks=0). The caller waits until the request is written.
-    Written(oneshot::Sender<Result<(), ClientError>>),
-}
-
-struct Waiter {
-    api: &'static str,
-    correlation: i32,
-    answer: oneshot::Sender<Result<Bytes, ClientError>>,
-}
-
-#[derive(Default)]
-struct Shared {
-    state: Mutex<State>,
-}
-
-#[derive(Default)]
-struct State {
-    waiters: VecDeque<Waiter>,
-    /// Why the connection is broken.
-    broken: Option<ClientError>,
-    /// See [`Connection::end_after_next_response`].
-    is_last_response: bool,
 }
 
 impl Connection {
@@ -149,20 +99,19 @@ impl Connection {
             address: address.clone(),
             waited: options.connect_timeout,
         };
-        let connecting = TcpStream::connect((address.host.as_str(), address.port));
-        let socket = match timeout(options.connect_timeout, connecting).await {
-            Ok(Ok(socket)) => socket,
-            Ok(Err(error)) => {
-                return Err(ClientError::Connect {
-                    address: address.clone(),
-                    source: Arc::new(error),
-                });
-            }
-            Err(_) => return Err(too_late()),
+        let failed = |source| ClientError::Connect {
+            address: address.clone(),
+            source,
         };
-        socket
-            .set_nodelay(true)
-            .map_err(|e| io(address, "setting TCP_NODELAY", e))?;
+        let resolving = options
+            .resolver
+            .resolve(&address.host, options.request_timeout);
+        let resolved = resolving.await.map_err(failed)?;
+        let connecting = socket::connect(&resolved.addresses, address.port);
+        let connected = timeout(options.connect_timeout, connecting).await;
+        let socket = connected
+            .map_err(|_| too_late())?
+            .map_err(|error| failed(Arc::new(error)))?;
         let mut parts = Parts {
             address,
             options,
@@ -218,7 +167,18 @@ impl Connection {
 
     /// Something other than responses follows the next one; see [`Self::into_duplex`].
     pub fn end_after_next_response(&self) {
-        self.shared.state.lock().is_last_response = true;
+        self.waiters.end_after_next_response();
+    }
+
+    /// From now on, the connection breaks if a request waits and no byte arrives for this long. A response
+    /// that arrives slowly still has the whole timeout of its request.
+    pub fn limit_silence(&self, limit: Duration) {
+        self.waiters.limit_silence(limit);
+    }
+
+    /// The other node has agreed to a watched connection; see [`klamm_protocol::peer::PeerProofRequest`].
+    pub(crate) fn watch(&self, silence_limit: Duration) {
+        self.waiters.watch(silence_limit);
     }
 
     /// Continues without requests, after the [last response](Self::end_after_next_response).
@@ -227,9 +187,9 @@ impl Connection {
         let (mut read, mut write) = (None, None);
         while let Some(ended) = self.tasks.join_next().await {
             match ended {
-                Ok(Some(Half::Read(half, received))) => read = Some((half, received)),
-                Ok(Some(Half::Write(half))) => write = Some(half),
-                Ok(None) | Err(_) => break,
+                Some(Half::Read(half, received)) => read = Some((half, received)),
+                Some(Half::Write(half)) => write = Some(half),
+                None => break,
             }
         }
         let ((read, received), write) = read.zip(write).ok_or(ClientError::Closed {
@@ -263,22 +223,20 @@ impl Connection {
         &self.versions
     }
 
-    pub fn is_broken(&self) -> bool {
-        self.shared.state.lock().broken.is_some()
+    /// Whether further requests should use this connection. They should not if it has failed, if a request
+    /// has timed out, or if it has been silent since a caller stopped waiting.
+    pub fn is_usable(&self) -> bool {
+        self.waiters.is_usable()
     }
 
-    /// Whether a caller has given up waiting for the next response. New requests would wait behind it.
+    /// Whether the broker has left a request unanswered. Another broker is then the better choice.
     pub fn is_stalled(&self) -> bool {
-        let state = self.shared.state.lock();
-        state
-            .waiters
-            .front()
-            .is_some_and(|it| it.answer.is_closed())
+        self.waiters.is_stalled()
     }
 
     /// The number of requests that wait for their responses.
     pub fn unanswered(&self) -> usize {
-        self.shared.state.lock().waiters.len()
+        self.waiters.count()
     }
 
     /// Returns the version in which `R` is sent, for requests whose fields depend on it.
@@ -325,8 +283,19 @@ impl Connection {
         version: i16,
         held: Duration,
     ) -> Result<R::Response, ClientError> {
+        self.send_within(request, version, self.request_timeout + held)
+            .await
+    }
+
+    /// Like [`send_version`](Self::send_version), with another timeout.
+    pub async fn send_within<R: ApiRequest>(
+        &self,
+        request: &R,
+        version: i16,
+        limit: Duration,
+    ) -> Result<R::Response, ClientError> {
         let frame = self.encode(request, version)?;
-        let response = self.exchange(R::name(), frame, held).await?;
+        let response = self.exchange(R::name(), frame, limit).await?;
         self.decode::<R>(response, version)
     }
 
@@ -344,7 +313,7 @@ impl Connection {
             reply,
         })
         .await?;
-        done.await.unwrap_or_else(|_| Err(self.broken(R::name())))
+        done.await.map_err(|_| self.broken(R::name()))
     }
 
     /// Sends a request without waiting for its response, so that others can follow. Responses arrive
@@ -368,21 +337,20 @@ impl Connection {
         &self,
         api: &'static str,
         frame: Vec<u8>,
-        held: Duration,
+        waited: Duration,
     ) -> Result<Bytes, ClientError> {
-        let waited = self.request_timeout + held;
         let exchange = async {
             let answered = self.post(api, frame).await?;
             answered.await.unwrap_or_else(|_| Err(self.broken(api)))
         };
-        match timeout(waited, exchange).await {
-            Ok(result) => result,
-            Err(_) => Err(ClientError::Timeout {
+        timeout(waited, exchange).await.unwrap_or_else(|_| {
+            self.waiters.retire();
+            Err(ClientError::Timeout {
                 address: self.address.clone(),
                 api,
                 waited,
-            }),
-        }
+            })
+        })
     }
 
     async fn post(
@@ -405,8 +373,7 @@ impl Connection {
     }
 
     fn broken(&self, api: &'static str) -> ClientError {
-        let state = self.shared.state.lock();
-        state.broken.clone().unwrap_or(ClientError::Closed {
+        self.waiters.failure().unwrap_or(ClientError::Closed {
             address: self.address.clone(),
             api: Some(api),
         })
@@ -474,7 +441,7 @@ impl Connection {
             .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
         let encoded = self.encode(&request, API_VERSIONS)?;
         let frame = self
-            .exchange(ApiVersionsRequest::name(), encoded, Duration::ZERO)
+            .exchange(ApiVersionsRequest::name(), encoded, self.request_timeout)
             .await?;
         let unsupported = ErrorCode::UnsupportedVersion.code().to_be_bytes();
         let response = if frame[CORRELATION_LEN..].starts_with(&unsupported) {
@@ -526,13 +493,14 @@ impl Parts<'_> {
             address, options, ..
         } = self;
         let (outgoing, queue) = mpsc::channel(QUEUE);
-        let shared = Arc::new(Shared::default());
-        let mut tasks = JoinSet::new();
+        let waiters = Waiters::new((*address).clone());
+        let mut tasks = Subtasks::default();
         let limits = (options.max_response_bytes, options.reserved_bytes);
-        let writing = write_requests((*address).clone(), write, queue, shared.clone());
-        let reading = read_responses((*address).clone(), read, shared.clone(), limits);
-        tasks.spawn(writing);
-        tasks.spawn(reading);
+        // Without the boxes, a task would have room for its future several times.
+        let writing = Box::pin(write_requests(write, queue, waiters.clone()));
+        let reading = Box::pin(read_responses(read, waiters.clone(), limits));
+        tasks.start(waiters.clone().run(writing));
+        tasks.start(waiters.clone().run(reading));
         Connection {
             address: (*address).clone(),
             local: self.local,
@@ -542,185 +510,8 @@ impl Parts<'_> {
             checks_responses: options.checks_responses,
             versions: ServerVersions::default(),
             outgoing,
-            shared,
+            waiters,
             tasks,
-        }
-    }
-}
-
-fn io(address: &Address, operation: &'static str, error: std::io::Error) -> ClientError {
-    // With TLS 1.3, a server rejects the client's certificate after the client's handshake.
-    if let Some(reason) = tls::reason::of_io(&error) {
-        return ClientError::Tls {
-            address: address.clone(),
-            reason,
-        };
-    }
-    ClientError::Io {
-        address: address.clone(),
-        operation,
-        source: Arc::new(error),
-    }
-}
-
-/// The task that writes requests. Ends when the connection is dropped or the socket fails.
-async fn write_requests(
-    address: Address,
-    mut socket: impl AsyncWrite + Unpin + Send + 'static,
-    mut queue: mpsc::Receiver<Outgoing>,
-    shared: Arc<Shared>,
-) -> Option<Half> {
-    let mut correlation = 0i32;
-    while let Some(Outgoing {
-        api,
-        mut frame,
-        reply,
-    }) = queue.recv().await
-    {
-        frame[CORRELATION_AT..CORRELATION_AT + 4].copy_from_slice(&correlation.to_be_bytes());
-        let written = match reply {
-            Reply::Answer(answer) => {
-                shared.wait(Waiter {
-                    api,
-                    correlation,
-                    answer,
-                });
-                None
-            }
-            Reply::Written(written) => Some(written),
-        };
-        let writing = async {
-            socket.write_all(&frame).await?;
-            // TLS has a buffer.
-            socket.flush().await
-        };
-        let result = writing.await.map_err(|e| io(&address, "writing", e));
-        if let Err(error) = &result {
-            shared.fail(error.clone());
-        }
-        let failed = result.is_err();
-        if let Some(written) = written {
-            // The caller may have stopped waiting.
-            let _ = written.send(result);
-        }
-        if failed {
-            return None;
-        }
-        correlation = correlation.wrapping_add(1);
-    }
-    Some(Half::Write(Box::new(socket)))
-}
-
-/// The task that reads responses. Ends when the socket fails or is closed, and then returns the
-/// error to all waiting callers.
-async fn read_responses(
-    address: Address,
-    mut socket: impl AsyncRead + Unpin + Send + 'static,
-    shared: Arc<Shared>,
-    limits: (usize, usize),
-) -> Option<Half> {
-    let mut buffer = BytesMut::new();
-    let error = loop {
-        match next_frame(&address, &mut socket, &mut buffer, limits).await {
-            Ok(Some(frame)) => match shared.answer(&address, frame) {
-                Ok(true) => return Some(Half::Read(Box::new(socket), buffer)),
-                Ok(false) => {}
-                Err(error) => break error,
-            },
-            Ok(None) => {
-                break ClientError::Closed {
-                    address: address.clone(),
-                    api: shared.first_api(),
-                };
-            }
-            Err(error) => break error,
-        }
-    };
-    shared.fail(error);
-    None
-}
-
-/// Reads the next complete frame. `None` if the peer has closed the connection. The limits are the
-/// maximum size of a frame, and the size up to which it gets its memory at once.
-async fn next_frame(
-    address: &Address,
-    socket: &mut (impl AsyncRead + Unpin),
-    buffer: &mut BytesMut,
-    (limit, reserved): (usize, usize),
-) -> Result<Option<Bytes>, ClientError> {
-    loop {
-        let missing = match frame::take(buffer, limit) {
-            Ok(Front::Frame(frame)) => return Ok(Some(frame)),
-            Ok(Front::Partial { size }) => size - buffer.len(),
-            Ok(Front::Nothing) => READ_CHUNK,
-            Err(invalid) => return Err(not_kafka(address, buffer, &invalid)),
-        };
-        // Beyond `reserved`, reserve at most as much as has been received, so that memory is limited by
-        // the bytes that the peer really sent.
-        buffer.reserve(missing.min(buffer.len().max(reserved).max(READ_CHUNK)));
-        if socket
-            .read_buf(buffer)
-            .await
-            .map_err(|e| io(address, "reading", e))?
-            == 0
-        {
-            return Ok(None);
-        }
-    }
-}
-
-impl Shared {
-    fn wait(&self, waiter: Waiter) {
-        let mut state = self.state.lock();
-        match &state.broken {
-            None => state.waiters.push_back(waiter),
-            Some(error) => drop(waiter.answer.send(Err(error.clone()))),
-        }
-    }
-
-    fn first_api(&self) -> Option<&'static str> {
-        self.state.lock().waiters.front().map(|waiter| waiter.api)
-    }
-
-    /// Passes a frame to the first waiting caller. Drops it if the caller has stopped waiting.
-    /// Returns whether it was the last response.
-    fn answer(&self, address: &Address, frame: Bytes) -> Result<bool, ClientError> {
-        let not_kafka = |reason: String| ClientError::NotKafka {
-            address: address.clone(),
-            reason,
-        };
-        let (waiter, is_last) = {
-            let mut state = self.state.lock();
-            (state.waiters.pop_front(), state.is_last_response)
-        };
-        let Some(waiter) = waiter else {
-            return Err(not_kafka("it sent a response without a request".into()));
-        };
-        let Some(correlation) = frame
-            .first_chunk::<CORRELATION_LEN>()
-            .map(|id| i32::from_be_bytes(*id))
-        else {
-            return Err(not_kafka(format!(
-                "it sent a response of {} bytes",
-                frame.len()
-            )));
-        };
-        if correlation != waiter.correlation {
-            let reason = format!(
-                "it sent correlation id {correlation} instead of {}",
-                waiter.correlation
-            );
-            return Err(not_kafka(reason));
-        }
-        let _ = waiter.answer.send(Ok(frame));
-        Ok(is_last)
-    }
-
-    fn fail(&self, error: ClientError) {
-        let mut state = self.state.lock();
-        let error = state.broken.get_or_insert(error).clone();
-        for waiter in state.waiters.drain(..) {
-            let _ = waiter.answer.send(Err(error.clone()));
         }
     }
 }

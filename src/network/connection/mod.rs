@@ -10,7 +10,13 @@ pub mod error_explanation;
 mod exchange;
 mod login;
 mod options;
+mod resolver;
+pub(crate) mod socket;
+#[cfg(test)]
+mod tests;
+mod transport;
 pub mod versions;
+mod waiters;
 
 pub use address::Address;
 pub use credentials::Credentials;
@@ -19,3 +25,4 @@ pub use error::{ClientError, kafka_name};
 pub use exchange::{Connection, Started};
 pub use login::login_of;
 pub use options::ClientOptions;
+pub use resolver::{NameService, Resolved, Resolver, SystemNames};

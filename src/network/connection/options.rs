@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::credentials::Credentials;
+use super::resolver::Resolver;
 use crate::security::tls::TlsClient;
 
 /// Name, timeouts and limits of a client.
@@ -13,7 +14,8 @@ pub struct ClientOptions {
     pub credentials: Option<Credentials>,
     /// `None` if connections are not encrypted.
     pub tls: Option<TlsClient>,
-    /// Maximum time to open a connection.
+    pub resolver: Resolver,
+    /// Maximum time to open a connection. The first look-up of a name has `request_timeout` before that.
     pub connect_timeout: Duration,
     /// Maximum time for the response to one request.
     pub request_timeout: Duration,
@@ -34,6 +36,7 @@ impl Default for ClientOptions {
             client_id: "klamm".into(),
             credentials: None,
             tls: None,
+            resolver: Resolver::default(),
             connect_timeout: Duration::from_secs(10),
             request_timeout: Duration::from_secs(30),
             operation_timeout: Duration::from_secs(60),

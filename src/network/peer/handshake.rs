@@ -1,12 +1,14 @@
 //! The handshake with which a connection between nodes begins. Both sides prove that they know the
 //! secret of the cluster.
 
+use std::time::Duration;
+
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use super::CONNECT_TIMEOUT;
 use super::secret::{Greeting, Secret, Secrets, Side};
-use crate::connection::{Address, ClientError, ClientOptions, Connection};
+use crate::connection::{Address, ClientError, ClientOptions, Connection, Resolver};
 use crate::security::tls::TlsClient;
 use klamm_base::ErrorCode;
 use klamm_base::ids::BrokerId;
@@ -41,6 +43,7 @@ pub async fn open(
     address: &Address,
     id: BrokerId,
     tls: Option<TlsClient>,
+    resolver: &Resolver,
 ) -> Result<Connection, ClientError> {
     let client_id = match id {
         ..0 => CLIENT_IDS[1].to_owned(),
@@ -49,6 +52,7 @@ pub async fn open(
     let options = ClientOptions {
         client_id,
         tls,
+        resolver: resolver.clone(),
         connect_timeout: CONNECT_TIMEOUT,
         // A whole answer to a follower's fetch.
         reserved_bytes: 16 << 20,
@@ -97,6 +101,9 @@ pub struct Introduction {
     pub expected_id: Option<BrokerId>,
     pub epoch_before_move: Option<i64>,
     pub generation: i64,
+    /// Asks for a watched connection; see [`PeerProofRequest`].
+    pub silence_limit: Option<Duration>,
+    pub connection_number: i64,
 }
 
 pub const OTHER_SECRET: &str = "the two nodes have different cluster secrets (cluster.secret)";
@@ -136,6 +143,8 @@ pub async fn introduce(
         expected_id: own.expected_id.unwrap_or(-1),
         epoch_before_move: own.epoch_before_move.unwrap_or(-1),
         generation: own.generation,
+        silence_limit_ms: own.silence_limit.map_or(0, |it| it.as_millis() as i32),
+        connection_number: own.connection_number,
     };
     let answer = connection.send_version(&proof, VERSION).await?;
     if secrets
@@ -147,6 +156,9 @@ pub async fn introduce(
             ErrorCode::ClusterAuthorizationFailed,
             OTHER_SECRET,
         ));
+    }
+    if let Some(limit) = own.silence_limit.filter(|_| answer.is_watched) {
+        connection.watch(limit);
     }
     let code = ErrorCode::try_from_code(answer.error_code);
     Ok(Answer {

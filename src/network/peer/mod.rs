@@ -14,6 +14,7 @@ mod address_book;
 pub mod handshake;
 pub mod kept_secret;
 mod machine_address;
+mod names;
 mod notices;
 pub mod occupant;
 pub mod own_address;
@@ -21,14 +22,15 @@ mod port_check;
 pub mod recall;
 mod recognition;
 pub mod secret;
+mod shared_connections;
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
@@ -42,16 +44,24 @@ use self::own_address::OwnAddress;
 use self::recall::Recall;
 use self::recognition::WRONG_ADDRESS;
 pub use self::recognition::{COPY_ADVICE, Rejection};
-use crate::connection::{Address, ClientError, Connection, Duplex};
+use self::shared_connections::SharedConnections;
+use crate::connection::{Address, ClientError, Connection, Duplex, Resolver};
 use crate::security::tls::ServerTls;
 use klamm_base::ErrorCode;
 use klamm_base::concerns::Concerns;
 use klamm_base::events::Events;
 use klamm_base::ids::BrokerId;
+use klamm_base::tasks::Restarter;
 use klamm_protocol::peer::Purpose;
 
 /// Longest time to connect to a node, including the handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Bounds of [`Peers::silence_limit`]. A transaction may meet several dead connections in a row.
+const SHORTEST_SILENCE: Duration = Duration::from_secs(2);
+const LONGEST_SILENCE: Duration = Duration::from_secs(5);
+/// The number of a connection that has a single user.
+const UNSHARED: i64 = 0;
 
 /// The result of [`Peers::probe`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,6 +96,9 @@ pub struct Peers {
     secret: KeptSecret,
     /// The TLS of the listeners for nodes; not set if they use none.
     tls: OnceLock<Arc<ServerTls>>,
+    resolver: Resolver,
+    silence_limit: Duration,
+    next_connection_number: AtomicI64,
     own: OwnAddress,
     notices: Notices,
     events: Arc<Events>,
@@ -101,7 +114,7 @@ struct State {
     addresses: AddressBook,
     /// The process that counts as each node.
     processes: HashMap<BrokerId, Uuid>,
-    open: HashMap<(BrokerId, Purpose), Arc<Connection>>,
+    open: SharedConnections,
     /// Each [`Route`] to a node refers to its entry.
     routes: HashMap<BrokerId, Arc<()>>,
 }
@@ -117,17 +130,31 @@ impl Route {
 }
 
 impl State {
-    /// Later requests to this node need new connections. Pending ones still get their answers.
+    /// Later requests to this node need new connections.
     fn disconnect(&mut self, id: BrokerId) {
-        self.open.retain(|(to, _), _| *to != id);
+        self.open.forget(id);
         self.routes.remove(&id);
     }
 }
 
 impl Peers {
+    /// With the system's resolver and the longest limit on silence.
     pub fn new(id: BrokerId, secret: impl Into<KeptSecret>) -> Arc<Self> {
+        Self::with_network(id, secret, Resolver::default(), LONGEST_SILENCE)
+    }
+
+    /// `session_timeout` is `broker.session.timeout.ms`.
+    pub fn with_network(
+        id: BrokerId,
+        secret: impl Into<KeptSecret>,
+        resolver: Resolver,
+        session_timeout: Duration,
+    ) -> Arc<Self> {
         Arc::new(Self {
             id,
+            resolver,
+            silence_limit: session_timeout.clamp(SHORTEST_SILENCE, LONGEST_SILENCE),
+            next_connection_number: AtomicI64::new(UNSHARED + 1),
             process_id: Uuid::new_v4(),
             directory: OnceLock::new(),
             cluster_id: OnceLock::new(),
@@ -148,9 +175,25 @@ impl Peers {
         self.id
     }
 
+    pub fn resolver(&self) -> &Resolver {
+        &self.resolver
+    }
+
+    /// How long another node may be silent while a request waits, and how old a request may be when it arrives.
+    pub fn silence_limit(&self) -> Duration {
+        self.silence_limit
+    }
+
     /// The problems that this node has found.
     pub fn concerns(&self) -> &Arc<Concerns> {
         self.notices.concerns()
+    }
+
+    pub fn restarter(&self) -> Restarter {
+        Restarter {
+            node: self.id,
+            concerns: self.concerns().clone(),
+        }
     }
 
     /// The record of what this node has done and seen.
@@ -196,7 +239,7 @@ impl Peers {
     async fn open(&self, address: &Address) -> Result<Connection, ClientError> {
         let _ = self.is_held.subscribe().wait_for(|is_held| !is_held).await;
         let tls = self.tls.get().map(|tls| tls.client());
-        handshake::open(address, self.id, tls).await
+        handshake::open(address, self.id, tls, &self.resolver).await
     }
 
     pub fn is_other_cluster(&self, cluster_id: &str) -> bool {
@@ -267,40 +310,36 @@ impl Peers {
         to: BrokerId,
         purpose: Purpose,
     ) -> Result<Arc<Connection>, ClientError> {
-        let (open, address) = {
-            let state = self.state.lock();
-            let open = state.open.get(&(to, purpose)).cloned();
-            (open, state.addresses.get(to).cloned())
+        let attempt = {
+            let mut state = self.state.lock();
+            let process = state.processes.get(&to).copied();
+            state.open.attempt(to, purpose, process)
         };
-        if let Some(open) = open.filter(|connection| !connection.is_broken()) {
-            return Ok(open);
-        }
-        let address = address.ok_or(ClientError::UnknownBroker(to))?;
-        let connection = Arc::new(self.connect(to, &address, purpose).await?);
-        // Another task may have connected at the same time. The later connection is kept; the
-        // other one is closed after its last use.
-        let replaced = self
-            .state
-            .lock()
-            .open
-            .insert((to, purpose), connection.clone());
-        drop(replaced);
+        // Few calls connect, so the others need no room for that.
+        let connect = || {
+            Box::pin(async {
+                let address = self.address_of(to).ok_or(ClientError::UnknownBroker(to))?;
+                let number = self.next_connection_number.fetch_add(1, Ordering::Relaxed);
+                let (connection, process) = self.connect(to, &address, purpose, number).await?;
+                Ok((Arc::new(connection), process))
+            })
+        };
+        let (connection, _) = attempt.get_or_init(connect).await.clone()?;
         Ok(connection)
     }
 
     /// Whether a connection for this purpose is open. One to a process that has ended is not.
     pub fn is_connected(&self, to: BrokerId, purpose: Purpose) -> bool {
-        let state = self.state.lock();
-        state
-            .open
-            .get(&(to, purpose))
-            .is_some_and(|it| !it.is_broken())
+        self.state.lock().open.is_usable(to, purpose)
     }
 
     /// A new proven connection that is not shared.
     pub async fn own_connection(&self, to: BrokerId) -> Result<Connection, ClientError> {
         let address = self.address_of(to).ok_or(ClientError::UnknownBroker(to))?;
-        self.connect(to, &address, Purpose::Requests).await
+        let (connection, _) = self
+            .connect(to, &address, Purpose::Requests, UNSHARED)
+            .await?;
+        Ok(connection)
     }
 
     /// A new proven connection for a replication stream.
@@ -312,17 +351,10 @@ impl Peers {
             let route = Arc::downgrade(state.routes.entry(to).or_default());
             (address, Route(route))
         };
-        let connection = self.connect(to, &address, Purpose::Stream).await?;
+        let (connection, _) = self
+            .connect(to, &address, Purpose::Stream, UNSHARED)
+            .await?;
         Ok((connection.into_duplex().await?, route))
-    }
-
-    /// Gives up a connection that does not answer. The next request opens a new one.
-    pub fn give_up(&self, to: BrokerId, purpose: Purpose, connection: &Arc<Connection>) {
-        let mut state = self.state.lock();
-        let is_current = |open: &Arc<Connection>| Arc::ptr_eq(open, connection);
-        if state.open.get(&(to, purpose)).is_some_and(is_current) {
-            state.open.remove(&(to, purpose));
-        }
     }
 
     /// Finds out which node is at an address, and exchanges addresses with it.
@@ -341,7 +373,9 @@ impl Peers {
                     message,
                 ));
             }
-            let process_id = self.prove(&connection, &greeted, Purpose::Requests).await?;
+            let process_id = self
+                .prove(&connection, &greeted, Purpose::Requests, UNSHARED)
+                .await?;
             Ok(Some((greeted.node_id, process_id)))
         };
         let Some((id, process_id)) = within_limit(address, meeting).await? else {
@@ -359,13 +393,15 @@ impl Peers {
         let Some(address) = self.address_of(id) else {
             return Probe::Silent;
         };
-        let connecting = timeout(patience, self.connect(id, &address, Purpose::Requests));
+        let connecting = timeout(
+            patience,
+            self.connect(id, &address, Purpose::Requests, UNSHARED),
+        );
         // The kernel accepts connections for a process that is too busy to answer.
         let mut is_listening = false;
         let knocking = async {
             sleep(patience / 2).await;
-            let knocked = TcpStream::connect((address.host.as_str(), address.port)).await;
-            is_listening = knocked.is_ok();
+            is_listening = self.is_listening(&address, patience).await;
             std::future::pending().await
         };
         let connected = tokio::select! {
@@ -387,12 +423,14 @@ impl Peers {
         }
     }
 
+    /// Also returns the id of the other process.
     async fn connect(
         &self,
         to: BrokerId,
         address: &Address,
         purpose: Purpose,
-    ) -> Result<Connection, ClientError> {
+        number: i64,
+    ) -> Result<(Connection, Uuid), ClientError> {
         let connecting = async {
             let connection = self.open(address).await?;
             let greeted = greet(&connection, self.id).await?;
@@ -403,13 +441,13 @@ impl Peers {
             if purpose == Purpose::Stream {
                 connection.end_after_next_response();
             }
-            let process_id = self.prove(&connection, &greeted, purpose).await?;
+            let process_id = self.prove(&connection, &greeted, purpose, number).await?;
             self.notices.clear(WRONG_ADDRESS, to);
             let mut state = self.state.lock();
             if state.addresses.get(to) == Some(address) {
                 state.processes.insert(to, process_id);
             }
-            Ok(connection)
+            Ok((connection, process_id))
         };
         within_limit(address, connecting).await
     }
@@ -423,7 +461,7 @@ impl Peers {
             epoch_before_move: directory.epoch_before_move,
             generation: directory.generation,
             cluster_id: self.cluster_id.get().cloned().unwrap_or_default(),
-            expected_id: None,
+            ..Introduction::default()
         }
     }
 
@@ -433,13 +471,19 @@ impl Peers {
         connection: &Connection,
         greeted: &Greeted,
         purpose: Purpose,
+        connection_number: i64,
     ) -> Result<Uuid, ClientError> {
         let Some(secret) = self.secret.get() else {
             let message = "this node has no cluster secret (cluster.secret)";
             let code = ErrorCode::ClusterAuthorizationFailed;
             return Err(refused(connection, code, message));
         };
-        let answer = introduce(connection, greeted, secret, purpose, self.introduction()).await?;
+        let own = Introduction {
+            silence_limit: purpose.is_watched().then_some(self.silence_limit),
+            connection_number,
+            ..self.introduction()
+        };
+        let answer = introduce(connection, greeted, secret, purpose, own).await?;
         if let Some((code, message)) = answer.rejection {
             self.on_rejected(greeted.node_id, code, &message);
             return Err(refused(connection, code, &message));

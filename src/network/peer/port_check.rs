@@ -3,13 +3,25 @@
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
 use super::Peers;
+use crate::connection::{Address, socket};
 use klamm_base::ids::BrokerId;
 
 impl Peers {
+    /// Whether any process accepts a connection at this address within the limit.
+    pub async fn is_listening(&self, address: &Address, limit: Duration) -> bool {
+        let connecting = async {
+            let resolved = self.resolver.resolve(&address.host, limit).await.ok()?;
+            socket::connect(&resolved.addresses, address.port)
+                .await
+                .ok()
+        };
+        matches!(timeout(limit, connecting).await, Ok(Some(_)))
+    }
+
     /// Opens a connection to node `id`, which may be this one, and closes it again. The kernel accepts
     /// it, so a busy process passes. `None` if the result says nothing about the port, for example
     /// because the name of the host cannot be resolved.
@@ -20,19 +32,19 @@ impl Peers {
             self.address_of(id)?
         };
         let begun = Instant::now();
-        let resolving = lookup_host((address.host.as_str(), address.port));
-        let sockets: Vec<_> = timeout(limit / 2, resolving).await.ok()?.ok()?.collect();
+        let resolved = self.resolver.resolve(&address.host, limit / 2).await.ok()?;
         let rest = limit.saturating_sub(begun.elapsed());
-        let each = rest.checked_div(sockets.len() as u32)?;
+        let each = rest.checked_div(resolved.addresses.len() as u32)?;
         let mut is_closed = false;
-        for socket in sockets {
-            match timeout(each, TcpStream::connect(socket)).await {
+        for ip in resolved.addresses {
+            match timeout(each, TcpStream::connect((ip, address.port))).await {
                 Ok(Ok(_)) => return Some(true),
                 Ok(Err(error)) => is_closed |= is_rejection(error.kind()),
                 Err(_) => is_closed = true,
             }
         }
-        is_closed.then_some(false)
+        // The node may have left its last known address.
+        (is_closed && resolved.is_current).then_some(false)
     }
 }
 
@@ -52,7 +64,6 @@ mod tests {
     use tokio::net::TcpSocket;
 
     use super::*;
-    use crate::connection::Address;
     use crate::peer::secret::Secret;
 
     #[tokio::test]

@@ -18,6 +18,8 @@ use klamm_protocol::peer::Purpose;
 
 /// Longest time for a visit. The handshake that waits for it has twice as long.
 const VISIT: Duration = Duration::from_secs(1);
+/// Enough for the third name server, with the usual 5 s for each.
+const FIRST_LOOK_UP: Duration = Duration::from_secs(15);
 
 /// The kind of concern about the address of a member at which something else answers.
 pub(super) const WRONG_ADDRESS: &str = "other-node-at-address";
@@ -39,9 +41,18 @@ impl Peers {
     }
 
     async fn visit_as(&self, caller: BrokerId, address: &Address) -> Occupant {
+        // A slow name server must not make a running node seem silent.
+        if self
+            .resolver
+            .resolve(&address.host, FIRST_LOOK_UP)
+            .await
+            .is_err()
+        {
+            return Occupant::Silent;
+        }
         let visiting = async {
             let tls = self.tls.get().map(|tls| tls.client());
-            let connection = handshake::open(address, caller, tls).await?;
+            let connection = handshake::open(address, caller, tls, &self.resolver).await?;
             let greeted = greet(&connection, caller).await?;
             self.identify(caller, &connection, &greeted).await
         };

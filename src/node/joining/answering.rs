@@ -10,11 +10,11 @@ use futures_util::future::join_all;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
 use klamm_base::metadata::MetadataImage;
+use klamm_base::tasks::{Subtasks, catching};
 use klamm_broker::api::cluster::api_versions::versions;
 use klamm_broker::api::{Served, encode};
 use klamm_broker::server::listener::Listener;
@@ -52,20 +52,20 @@ async fn accept(
     places: &Arc<Semaphore>,
     nonce: Uuid,
 ) {
-    let mut connections = JoinSet::new();
+    let mut connections = Subtasks::default();
     loop {
         let place = places.clone().acquire_owned().await;
         match socket.accept().await {
             Ok((stream, _)) => {
                 let tls = tls.cloned();
-                connections.spawn(async move {
+                connections.start(async move {
                     let serving = async {
                         match tls {
                             None => serve(stream, nonce).await,
                             Some(tls) => serve(accept_tls(&tls, stream).await.ok()?, nonce).await,
                         }
                     };
-                    let _ = timeout(LONGEST, serving).await;
+                    let _ = timeout(LONGEST, catching(serving)).await;
                     drop(place);
                 });
             }

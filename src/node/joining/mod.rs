@@ -30,7 +30,7 @@ use klamm_base::disk::Disk;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::uuid64;
 use klamm_broker::server::listener::Listener;
-use klamm_network::connection::{Address, ClientError, Connection};
+use klamm_network::connection::{Address, ClientError, Connection, Resolver};
 use klamm_network::peer::handshake::{Greeted, Introduction, address_of, greet, introduce, open};
 use klamm_network::peer::kept_secret::KeptSecret;
 use klamm_network::peer::own_address::is_loopback;
@@ -50,6 +50,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(300);
 pub(super) struct Joiner<'a> {
     /// At least one.
     pub seeds: Vec<Address>,
+    pub resolver: &'a Resolver,
     /// `node.id`, if it is configured.
     pub node_id: Option<BrokerId>,
     pub secret: &'a KeptSecret,
@@ -136,7 +137,7 @@ impl Joiner<'_> {
     /// Asks the node at an address who it is.
     async fn ask(&self, seed: &Address, nonce: Uuid) -> Found {
         let asking = async {
-            let connection = open(seed, -1, self.tls.clone()).await?;
+            let connection = open(seed, -1, self.tls.clone(), self.resolver).await?;
             let greeted = greet(&connection, -1).await?;
             Ok((connection, greeted))
         };

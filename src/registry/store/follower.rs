@@ -15,6 +15,7 @@ use crate::model::record::{Record, id_in};
 use crate::model::state::State;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset, TopicId, TopicPartition};
+use klamm_base::tasks::{blocking, catching};
 use klamm_client::offsets::OffsetSpec;
 use klamm_client::retry;
 use klamm_network::connection::ClientError;
@@ -126,7 +127,7 @@ async fn read(
             .fetch(&client, next.view.position, next.last_epoch, wait)
             .await?;
         if let Some(batches) = data.records.filter(|it| !it.is_empty()) {
-            let applying = tokio::task::spawn_blocking(move || next.apply(&batches).map(|()| next));
+            let applying = catching(blocking(move || next.apply(&batches).map(|()| next)));
             let applied = applying
                 .await
                 .unwrap_or_else(|error| Err(error.to_string()));

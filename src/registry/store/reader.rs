@@ -14,6 +14,7 @@ use super::ids;
 use super::leader::Leader;
 use klamm_base::ids::{NO_LEADER_EPOCH, Offset, TopicId};
 use klamm_base::metadata::MetadataImage;
+use klamm_base::tasks::spawn_vital;
 use klamm_client::offsets::OffsetSpec;
 use klamm_client::{Client, retry};
 use klamm_replica::isolation::Isolation;
@@ -131,11 +132,19 @@ impl Reader {
     fn start(&self) {
         self.started.call_once(|| {
             let (node, name, views) = (self.node.clone(), self.name.clone(), self.views.clone());
-            self.node.tasks().spawn(async move {
-                let following = follow(&node, &name, &views);
-                let both = async { tokio::join!(following, ids::keep_all(node.broker(), &views)) };
-                node.stop().run_until_cancelled(both).await;
-            });
+            let reading = async move {
+                let both = || async {
+                    tokio::join!(
+                        follow(&node, &name, &views),
+                        ids::keep_all(node.broker(), &views)
+                    );
+                };
+                let restarts = node.broker().restarter().task("schema-registry");
+                node.stop()
+                    .run_until_cancelled(restarts.keep_running(both))
+                    .await;
+            };
+            spawn_vital("registry", self.node.tasks().track_future(reading));
         });
     }
 

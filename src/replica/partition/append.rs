@@ -112,6 +112,11 @@ impl Partition {
         Ok(self.state.lock().role.leadership()?.led_since)
     }
 
+    /// Like [`Partition::led_since`], but fails unless `leader_epoch` is the current one or −1.
+    pub fn led_since_in(&self, leader_epoch: LeaderEpoch) -> Result<LeaderEpoch, ErrorCode> {
+        Ok(self.state.lock().role.check_epoch(leader_epoch)?.led_since)
+    }
+
     /// Whether there are enough in-sync replicas for [`Partition::append_built`].
     ///
     /// # Errors

@@ -6,15 +6,16 @@ use std::sync::Arc;
 use tracing::{error, warn};
 
 use super::cache::{Charge, Content, Item, Key, raise};
+use crate::Tier;
 use crate::fetch::FetchError;
 use crate::format::index::{Index, count_intact};
 use crate::format::manifest::Manifest;
 use crate::format::names::{Folder, Kind, Object};
 use crate::listing::Listing;
 use crate::troubles::{BadObject, Failing};
-use crate::{Tier, blocking};
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::metadata::uploads::UploadName;
+use klamm_base::tasks::{blocking, catching, spawn_isolated};
 
 #[derive(Clone)]
 pub struct Download {
@@ -41,7 +42,9 @@ impl Tier {
     pub(super) fn start_download(self: &Arc<Self>, download: Download, charge: Charge) {
         let tier = self.clone();
         let loading = async move {
-            let loaded = tier.load(&download).await;
+            let loaded = catching(tier.load(&download)).await;
+            let loaded =
+                loaded.unwrap_or_else(|panicked| Err(FetchError::Failed(panicked.to_string())));
             let now = tier.broker.clock.mono();
             let (content, chunks_end) = match loaded {
                 Ok((content, chunks_end)) => {
@@ -69,8 +72,8 @@ impl Tier {
                     .finish(download.key, content, chunks_end, charge, now);
             raise(waiting);
         };
-        self.runtime
-            .spawn(self.stop.clone().run_until_cancelled_owned(loading));
+        let _on_runtime = self.runtime.enter();
+        spawn_isolated(self.stop.clone().run_until_cancelled_owned(loading));
     }
 
     /// For a span, also returns the end of its intact chunks.

@@ -7,10 +7,11 @@ use tokio::time::timeout;
 
 use super::cache::Item;
 use super::{Polled, Reader};
+use crate::Tier;
 use crate::format::index::Index;
-use crate::{Tier, blocking};
 use klamm_base::ErrorCode;
 use klamm_base::ids::TimestampMs;
+use klamm_base::tasks::blocking;
 use klamm_broker::bucket::Search;
 use klamm_protocol::record::batches::batches;
 use klamm_replica::partition::Found;

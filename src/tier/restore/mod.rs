@@ -17,11 +17,11 @@ use futures_util::future::BoxFuture;
 
 use self::logs::Logs;
 pub use self::plan::{Plan, PlannedPartition, Wish};
-use crate::blocking;
 use crate::store::{Objects, StoreError};
 use klamm_base::config::protection;
 use klamm_base::disk::Disk;
 use klamm_base::ids::{BrokerId, TimestampMs};
+use klamm_base::tasks::blocking;
 use klamm_controller::quorum::recovery::{RecoveryError, founding};
 
 #[derive(Debug, thiserror::Error)]

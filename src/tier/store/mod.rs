@@ -16,6 +16,7 @@ use tokio_util::task::AbortOnDropHandle;
 use klamm_base::config::bucket_url::BucketUrl;
 use klamm_base::config::def::bucket::BucketConfig;
 use klamm_base::metrics::bucket::{StoreMetrics, StoreRequest};
+use klamm_base::tasks::{blocking, spawn_isolated};
 
 const GET_TIMEOUT: Duration = Duration::from_secs(30);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -83,27 +84,33 @@ impl Threads {
         &self,
         request: impl Future<Output = Result<T, StoreError>> + Send + 'static,
     ) -> Answer<T> {
-        self.wait(|runtime| runtime.spawn(request))
-    }
-
-    fn run_blocking<T: Send + 'static>(
-        &self,
-        request: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
-    ) -> Answer<T> {
-        self.wait(|runtime| runtime.spawn_blocking(request))
-    }
-
-    fn wait<T: Send + 'static>(
-        &self,
-        spawn: impl FnOnce(&Runtime) -> tokio::task::JoinHandle<Result<T, StoreError>>,
-    ) -> Answer<T> {
-        let task = AbortOnDropHandle::new(spawn(self.0.as_ref().expect("only a drop takes it")));
+        let _on_runtime = self.0.as_ref().expect("only a drop takes it").enter();
+        let task = AbortOnDropHandle::new(spawn_isolated(request));
         let ended = |_| {
             Err(StoreError::Failed(
                 "the request could not be made; check the keys rsm.config.*".into(),
             ))
         };
         Box::pin(async move { task.await.unwrap_or_else(ended) })
+    }
+
+    fn run_blocking<T: Send + 'static>(
+        &self,
+        request: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
+    ) -> Answer<T> {
+        self.run(async {
+            // A request that is abandoned while it waits for a thread must not run later.
+            let is_awaited = Arc::new(());
+            let awaited = Arc::downgrade(&is_awaited);
+            let abandoned = || StoreError::Failed("the request was abandoned".into());
+            blocking(move || {
+                awaited
+                    .upgrade()
+                    .ok_or_else(abandoned)
+                    .and_then(|_| request())
+            })
+            .await
+        })
     }
 }
 

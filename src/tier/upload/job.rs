@@ -14,15 +14,16 @@ use uuid::Uuid;
 
 use super::coverage::Coverage;
 use super::due::{self, Circumstances, Due};
+use crate::Tier;
 use crate::fetch::if_intact;
 use crate::format::manifest::{Entry, Manifest};
 use crate::format::names::{Folder, Kind, Object};
 use crate::listing::{Listing, garbage};
 use crate::store::StoreError;
-use crate::{Tier, blocking};
 use klamm_base::ErrorCode;
 use klamm_base::ids::{LeaderEpoch, Offset};
 use klamm_base::metadata::uploads::{Hold, UploadName, Uploads};
+use klamm_base::tasks::blocking;
 use klamm_protocol::bucket::UploadCommit;
 use klamm_replica::partition::{Partition, UploadState};
 

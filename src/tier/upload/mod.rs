@@ -23,7 +23,6 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
 
@@ -34,11 +33,12 @@ pub use self::job::HOLD_MS;
 use self::job::Job;
 pub use self::led::Led;
 use self::transfer::MEMORY_UNIT;
+use crate::Tier;
 use crate::format::names::Folder;
 use crate::pace::Pace;
 use crate::troubles::Failing;
-use crate::{Tier, blocking};
 use klamm_base::own_topics::SCHEMAS;
+use klamm_base::tasks::{Subtasks, blocking};
 use klamm_replica::partition::{Partition, UploadState};
 
 const PART_MEMORY: usize = 4 * cutter::PART_BYTES;
@@ -77,7 +77,9 @@ impl Default for Uploader {
 impl Tier {
     /// Never returns.
     pub(crate) async fn upload(self: Arc<Self>) {
-        let (mut jobs, mut busy, mut generation) = (JoinSet::new(), HashSet::new(), 0);
+        // After a panic, each partition begins as it does under a new leader.
+        self.uploader.led.lock().clear();
+        let (mut jobs, mut busy, mut generation) = (Subtasks::default(), HashSet::new(), 0);
         loop {
             let next_round = Instant::now() + ROUND.min(self.interval() / 4);
             self.look_at_partitions().await;
@@ -91,18 +93,14 @@ impl Tier {
             }
             let mut queue = self.queue(&busy);
             loop {
-                while jobs.len() < MAX_JOBS
+                while jobs.count() < MAX_JOBS
                     && let Some(folder) = queue.pop()
                 {
                     busy.insert(folder);
-                    jobs.spawn(self.clone().work(folder));
+                    jobs.start(self.clone().work(folder));
                 }
                 tokio::select! {
-                    Some(ended) = jobs.join_next() => match ended {
-                        Ok(folder) => busy.remove(&folder),
-                        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-                        Err(_) => return,
-                    },
+                    Some(folder) = jobs.join_next() => busy.remove(&folder),
                     () = sleep_until(next_round) => break,
                 };
             }

@@ -13,7 +13,6 @@ use tracing::{error, warn};
 use super::due::{self, Due};
 use super::history;
 use super::job::{Draft, Job, JobError};
-use crate::blocking;
 use crate::fetch::if_intact;
 use crate::format::index::Index;
 use crate::format::manifest::{Entry, Manifest};
@@ -24,6 +23,7 @@ use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::events::{self, Event};
 use klamm_base::ids::{NO_TIMESTAMP, Offset};
 use klamm_base::metadata::uploads::{ManifestSummary, UploadName};
+use klamm_base::tasks::blocking;
 use klamm_protocol::record::batch::BatchHeader;
 use klamm_replica::partition::UploadState;
 

@@ -6,18 +6,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::cutter::{Cut, Cutter, PART_BYTES};
 use super::due;
 use super::job::{Draft, Job, JobError};
-use crate::blocking;
 use crate::format::manifest::Manifest;
 use crate::format::names::{Kind, Object};
-use crate::store::StoreError;
 use klamm_base::ErrorCode;
 use klamm_base::ids::Offset;
+use klamm_base::tasks::{Subtasks, blocking};
 use klamm_replica::partition::{Partition, UploadState};
 
 /// The unit in which the memory for parts is counted.
@@ -182,7 +180,7 @@ impl Job {
             offsets.start,
             offsets.end,
         );
-        let mut puts = JoinSet::new();
+        let mut puts = Subtasks::default();
         // Most uploads are small, and many of them share the memory.
         let is_small = state.waiting_bytes < MEMORY_UNIT as u64 / 2
             && offsets.start >= due::summary(state).map_or(0, |it| it.end);
@@ -196,7 +194,7 @@ impl Job {
                 .acquire_many_owned((capacity / MEMORY_UNIT) as u32);
             let memory = memory.await.expect("it is never closed");
             while let Some(put) = puts.try_join_next() {
-                check(put)?;
+                put?;
             }
             let turn = if capacity == PART_BYTES {
                 let turns = &self.tier.uploader.turns;
@@ -224,12 +222,12 @@ impl Job {
                 self.tier.clone(),
                 self.folder.path(Object::new(name, Kind::Part(number))),
             );
-            puts.spawn(async move { tier.put(path, Bytes::from_owner(Part(bytes, memory))).await });
+            puts.start(async move { tier.put(path, Bytes::from_owner(Part(bytes, memory))).await });
         }
         let now = self.tier.broker.record_time();
         let cut = blocking(move || cutter.finish(now)).await?;
         while let Some(put) = puts.join_next().await {
-            check(put)?;
+            put?;
         }
         self.tier
             .put(
@@ -239,8 +237,4 @@ impl Job {
             .await?;
         Ok(cut)
     }
-}
-
-fn check(put: Result<Result<(), StoreError>, tokio::task::JoinError>) -> Result<(), JobError> {
-    Ok(put.map_err(|_| JobError::Changed)??)
 }

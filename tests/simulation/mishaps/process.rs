@@ -85,6 +85,7 @@ impl Process {
             })),
             clock: Clock::disturbed(move || for_clock.pass(None).clock_error_ms),
             boot_id,
+            names: Arc::new(klamm_network::connection::SystemNames),
             store: Some(bucket.store(move || for_store.conditions.lock().outage)),
         };
         let (signal, signalled) = oneshot::channel();

@@ -150,7 +150,7 @@ impl Wire {
         version: i16,
         request: &R,
     ) -> Attempt<R::Response> {
-        let open = self.connections.remove(&to).filter(|it| !it.is_broken());
+        let open = self.connections.remove(&to).filter(|it| it.is_usable());
         let exchange = async {
             let connection = match open {
                 Some(connection) => connection,

@@ -24,6 +24,7 @@ use crate::upkeep::move_events;
 use klamm_base::ErrorCode;
 use klamm_base::events::Actor;
 use klamm_base::ids::TopicPartition;
+use klamm_base::tasks::blocking;
 use klamm_storage::names::can_move;
 
 /// The log directory for each partition, or why it cannot be used.
@@ -53,8 +54,8 @@ pub fn handle(
     let by = cx.session.actor();
     // A later request of the connection may cancel these moves.
     Reply::alone(async move {
-        let altered = tokio::task::spawn_blocking(move || alter(&broker, asked, &by));
-        response(altered.await.unwrap_or_default())
+        let altered = blocking(move || alter(&broker, asked, &by));
+        response(altered.await)
     })
 }
 

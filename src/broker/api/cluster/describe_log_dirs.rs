@@ -21,6 +21,7 @@ use crate::api::reply::Reply;
 use crate::api::session::Context;
 use klamm_base::ErrorCode;
 use klamm_base::ids::TopicPartition;
+use klamm_base::tasks::{blocking, catching};
 use klamm_protocol::supplement::{CompactionLag, DescribeLogDirsResponse, FullDisk};
 use klamm_storage::cleaner::CleanerLag;
 use klamm_storage::{FutureLog, LogShared};
@@ -38,8 +39,9 @@ pub fn handle(cx: &Context, request: DescribeLogDirsRequest) -> Reply<DescribeLo
     let is_cordoned = broker.metadata.image().is_cordoned(broker.id);
     Reply::later(async move {
         // Reading the size of a file system may block for a long time.
-        let results =
-            tokio::task::spawn_blocking(move || describe(&broker, request.topics.as_deref()));
+        let results = catching(blocking(move || {
+            describe(&broker, request.topics.as_deref())
+        }));
         let mut response = kafka_protocol::messages::DescribeLogDirsResponse::default();
         match results.await {
             Ok(results) => response.results = results,

@@ -8,6 +8,7 @@ use crate::api::session::Context;
 use crate::{Broker, membership::health};
 use klamm_base::ErrorCode;
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
+use klamm_base::tasks::{blocking, catching};
 use klamm_protocol::node_state::{
     DescribeNodeRequest, DescribeNodeResponse, DescribedLog, NodeConcern,
 };
@@ -41,7 +42,7 @@ pub fn handle(cx: &Context, _: DescribeNodeRequest) -> Reply<DescribeNodeRespons
     drop(image);
     Reply::later(async move {
         // A partition stays locked while its disk hangs.
-        let described = tokio::task::spawn_blocking(move || describe(&broker, identity));
+        let described = catching(blocking(move || describe(&broker, identity)));
         described.await.unwrap_or_else(|_| DescribeNodeResponse {
             error_code: ErrorCode::BrokerNotAvailable.code(),
             ..DescribeNodeResponse::default()

@@ -32,6 +32,7 @@ use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{LeaderEpoch, Offset};
 use klamm_base::metadata::access::AclOperation::Delete;
 use klamm_base::metadata::access::AclResourceType::Topic;
+use klamm_base::tasks::blocking;
 use klamm_replica::partition::Partition;
 use klamm_replica::waiters::Signal;
 use klamm_storage::{LogDirectory, LogManager};
@@ -65,10 +66,7 @@ pub fn handle(cx: &Context, request: DeleteRecordsRequest) -> Reply<DeleteRecord
             sync(&logs.replicas.logs, deleted);
             topics
         };
-        let mut topics = match tokio::task::spawn_blocking(sync).await {
-            Ok(topics) => topics,
-            Err(e) => std::panic::resume_unwind(e.into_panic()),
-        };
+        let mut topics = blocking(sync).await;
         let deleted = topics.iter_mut().flat_map(|(_, deleted)| deleted);
         record(&broker, deleted.collect(), deadline).await;
         let mut response = DeleteRecordsResponse::default();

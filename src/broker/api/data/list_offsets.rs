@@ -30,6 +30,7 @@ use klamm_base::ErrorCode;
 use klamm_base::ids::TimestampMs;
 use klamm_base::metadata::access::AclOperation::Describe;
 use klamm_base::metadata::access::AclResourceType::Topic;
+use klamm_base::tasks::blocking;
 use klamm_base::time::millis;
 use klamm_replica::isolation::Isolation;
 use klamm_replica::manager::ReplicaManager;
@@ -86,11 +87,7 @@ pub fn handle(cx: &Context, mut request: ListOffsetsRequest) -> Reply<ListOffset
     let deadline = Instant::now() + timeout;
     Reply::later(async move {
         let own = broker.clone();
-        let (mut response, further) =
-            match tokio::task::spawn_blocking(move || answer(&own.replicas)).await {
-                Ok(answered) => answered,
-                Err(e) => std::panic::resume_unwind(e.into_panic()),
-            };
+        let (mut response, further) = blocking(move || answer(&own.replicas)).await;
         let searches = stream::iter(further).map(|InBucket { at, range, search }| {
             let broker = broker.clone();
             async move { (at, broker.search_uploads(range, search, deadline).await) }

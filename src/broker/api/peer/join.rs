@@ -21,6 +21,7 @@ use crate::api::session::{Context, Session};
 use klamm_base::ErrorCode;
 use klamm_base::config::protection::Protection;
 use klamm_base::ids::BrokerId;
+use klamm_base::tasks::{blocking, catching};
 use klamm_controller::quorum::QuorumError;
 use klamm_network::connection::Address;
 use klamm_network::peer::occupant::Occupant;
@@ -226,7 +227,7 @@ pub(super) fn is_same_machine(session: &Session) -> bool {
 /// The cluster secret. The first call creates its file.
 pub(super) async fn create_secret(broker: &Broker) -> Result<Secrets, Refusal> {
     let peers = broker.peers.clone();
-    let creating = tokio::task::spawn_blocking(move || peers.secret().get_or_create().cloned());
+    let creating = catching(blocking(move || peers.secret().get_or_create().cloned()));
     let failed = |error: &dyn Display| {
         let message = format!("cannot write the cluster secret: {error}");
         (ErrorCode::KafkaStorageError, message)

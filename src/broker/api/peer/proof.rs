@@ -9,6 +9,7 @@ use super::membership::{self, Claim};
 use crate::api::reply::Reply;
 use crate::api::session::{Context, ProvenNode, Session};
 use klamm_base::ErrorCode;
+use klamm_base::time::millis;
 use klamm_network::connection::Address;
 use klamm_network::peer::own_address::is_loopback;
 use klamm_network::peer::secret::Side;
@@ -44,7 +45,9 @@ pub fn handle(cx: &Context, request: PeerProofRequest) -> Reply<PeerProofRespons
             ..Default::default()
         });
     };
+    let is_watched = request.silence_limit_ms > 0 && purpose.is_watched();
     let mut response = PeerProofResponse {
+        is_watched,
         proof: secret.prove(Side::Called, greeting).to_vec().into(),
         process_id: peers.process_id(),
         ..Default::default()
@@ -53,6 +56,8 @@ pub fn handle(cx: &Context, request: PeerProofRequest) -> Reply<PeerProofRespons
         id: greeting.caller,
         purpose,
         process_id: request.process_id,
+        silence_limit: is_watched.then(|| millis(request.silence_limit_ms)),
+        connection_number: request.connection_number,
     };
     let claim = Claim {
         id: node.id,

@@ -7,6 +7,7 @@ use crate::Broker;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
 use klamm_base::ErrorCode;
+use klamm_base::tasks::{blocking, catching};
 use klamm_protocol::repair::{
     AbortedTransaction, ReadReplicaRequest, ReadReplicaResponse, ReplicaOffset,
 };
@@ -36,7 +37,7 @@ pub fn handle(cx: &Context, request: ReadReplicaRequest) -> Reply<ReadReplicaRes
     let partition = find(broker, &read).ok_or(ErrorCode::UnknownTopicOrPartition);
     Reply::later(async move {
         let copy = move || copy_out(&*partition?, read.offset);
-        let copied = tokio::task::spawn_blocking(copy).await;
+        let copied = catching(blocking(copy)).await;
         match copied.unwrap_or(Err(ErrorCode::UnknownServerError)) {
             Err(code) => response.error_code = code.code(),
             Ok(copied) => {

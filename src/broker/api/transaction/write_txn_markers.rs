@@ -21,6 +21,7 @@ use crate::Broker;
 use crate::api::deduplicate::deduplicate;
 use crate::api::reply::{Pending, Reply};
 use crate::api::session::Context;
+use crate::transactions::markers::remote::Leadership;
 use klamm_base::ErrorCode;
 use klamm_base::ids::TopicPartition;
 use klamm_base::tasks::join_many;
@@ -94,12 +95,14 @@ fn write(
     let mut topics = Vec::with_capacity(marker.topics.len());
     for topic in marker.topics {
         let name: std::sync::Arc<str> = topic.name.as_str().into();
-        let write = |index: i32| {
+        let mut leaderships = Leadership::sent_with(&topic).into_iter();
+        let write = |(index, leadership): (i32, Option<Leadership>)| {
             let written = broker.write_marker_here(
                 &TopicPartition {
                     topic: name.clone(),
                     partition: index,
                 },
+                leadership,
                 end,
             );
             async move {
@@ -112,7 +115,11 @@ fn write(
                     .with_error_code(code)
             }
         };
-        let indexes = deduplicate(topic.partition_indexes, |index| *index);
+        let indexes = topic
+            .partition_indexes
+            .iter()
+            .map(|index| (*index, leaderships.next()));
+        let indexes = deduplicate(indexes.collect::<Vec<_>>(), |(index, _)| *index);
         topics.push((
             topic.name,
             join_many(indexes.into_iter().map(write).collect::<Vec<_>>()),

@@ -17,10 +17,6 @@ impl Task {
         let mut in_flight = InFlight::new();
         while !self.is_over {
             if self.may_stream() {
-                let (leader, purpose) = self.key;
-                if let Some((request, _)) = in_flight.front() {
-                    (self.broker.peers).give_up(leader, purpose, request.connection());
-                }
                 return self.fetcher.lock().disconnected(self.broker.clock.mono());
             }
             if let Err(error) = self.exchange_fetches(&mut in_flight).await {
@@ -68,11 +64,8 @@ impl Task {
         let Some((request, _)) = in_flight.front().filter(|(_, deadline)| *deadline <= now) else {
             return Ok(());
         };
-        let connection = request.connection();
-        // The answers to later requests would wait, too.
-        (self.broker.peers).give_up(self.key.0, self.key.1, connection);
         Err(ClientError::Timeout {
-            address: connection.address().clone(),
+            address: request.address().clone(),
             api: "Fetch",
             waited: self.timeout(),
         })

@@ -14,6 +14,7 @@ use tracing::{info, warn};
 use crate::Broker;
 use crate::replication::alarm::Alarm;
 use klamm_base::ids::LeaderEpoch;
+use klamm_base::tasks::blocking;
 use klamm_base::time::{Mono, millis};
 use klamm_replica::fetcher::{
     FetchOptions, FetcherKey, PartitionId, Performed, SharedFetcher, Unflushed, Work, perform,
@@ -173,12 +174,10 @@ impl Task {
         for part in split(work) {
             let (broker, stop) = (self.broker.clone(), self.stop.clone());
             let write = move || perform(&broker.replicas, part, broker.record_time());
-            let writing = tokio::task::spawn_blocking(write);
+            let writing = blocking(write);
             let written = async move {
-                match writing.await {
-                    Ok((performed, unflushed)) => flush(performed, unflushed, stop).await,
-                    Err(error) => std::panic::resume_unwind(error.into_panic()),
-                }
+                let (performed, unflushed) = writing.await;
+                flush(performed, unflushed, stop).await
             };
             self.writes.push(written.boxed());
         }

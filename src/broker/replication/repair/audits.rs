@@ -9,10 +9,11 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
-use super::replicas::{blocking, id_of};
+use super::replicas::id_of;
 use crate::Broker;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::events::Kind;
+use klamm_base::tasks::blocking;
 use klamm_replica::fetcher::PartitionId;
 use klamm_replica::partition::Partition;
 use klamm_storage::scrub::mend_indexes;

@@ -4,12 +4,12 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::runtime::Handle;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::Broker;
 use klamm_base::ids::Offset;
+use klamm_base::tasks::wait_for_task;
 use klamm_replica::partition::Partition;
 use klamm_replica::uploaded::{Downloaded, UploadedRange, UploadedRead};
 use klamm_replica::waiters::Signal;
@@ -59,10 +59,12 @@ impl<'a> BucketSource<'a> {
             .clone()
             .filter(|_| self.has(offset) && !self.has_failed())?;
         range.offsets.start = offset;
-        let (broker, stop, runtime) = (self.broker.clone(), self.stop.clone(), Handle::current());
+        let (broker, stop) = (self.broker.clone(), self.stop.clone());
         let reading = stop.run_until_cancelled_owned(timeout(TIMEOUT, read(broker, range)));
-        let copied = runtime.block_on(runtime.spawn(reading));
-        let copied = copied.ok().flatten().and_then(Result::ok).flatten();
+        let copied = wait_for_task(reading)
+            .flatten()
+            .and_then(Result::ok)
+            .flatten();
         self.has_failed.set(copied.is_none());
         copied
     }

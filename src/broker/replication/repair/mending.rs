@@ -7,20 +7,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
 
 use super::audits::Audits;
 use super::bucket::BucketSource;
 use super::rebuilding::{Rebuilds, copy_again};
-use super::replicas::{ask, blocking, id_of, offset_in};
+use super::replicas::{ask, id_of, offset_in};
 use crate::Broker;
 use klamm_base::ErrorCode;
 use klamm_base::concerns::Concern;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::events::{Event, Kind};
 use klamm_base::ids::{BrokerId, Offset};
+use klamm_base::tasks::{blocking, wait_for_task};
 use klamm_base::time::Mono;
 use klamm_protocol::repair::ReadReplicaRequest;
 use klamm_replica::fetcher::PartitionId;
@@ -115,7 +115,7 @@ pub(super) async fn run(broker: &Arc<Broker>, stop: &CancellationToken) {
             let (own, stop) = (broker.clone(), stop.clone());
             let left = blocking(move || attempt(&own, damaged, &stop)).await;
             let mut all = broker.replication.repair.damaged.lock();
-            match left.flatten() {
+            match left {
                 Some(left) => drop(all.insert(key, left)),
                 None => drop(all.remove(&key)),
             }
@@ -301,10 +301,9 @@ fn source(
             read: Some(offset_in(partition, offset)),
             ..ReadReplicaRequest::default()
         };
-        let (broker, stop, runtime) = (broker.clone(), stop.clone(), Handle::current());
+        let (broker, stop) = (broker.clone(), stop.clone());
         let asking = async move { stop.run_until_cancelled(ask(&broker, node, &request)).await };
-        let response = runtime.block_on(runtime.spawn(asking));
-        let response = response.ok().flatten().flatten();
+        let response = wait_for_task(asking).flatten().flatten();
         is_silent.set(response.is_none());
         let code = response
             .as_ref()

@@ -8,13 +8,14 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
-use super::replicas::{blocking, id_of};
+use super::replicas::id_of;
 use crate::Broker;
 use crate::cluster_view::publisher;
 use klamm_base::concerns::Concern;
 use klamm_base::coordinator_topics;
 use klamm_base::ids::{BrokerId, Offset, TopicId};
 use klamm_base::metadata::DIRECTORY_LOST;
+use klamm_base::tasks::blocking;
 use klamm_base::time::Mono;
 use klamm_replica::fetcher::PartitionId;
 use klamm_replica::partition::Partition;
@@ -66,7 +67,7 @@ impl Rebuilds {
             let rebuilt = blocking(move || rebuild_state(&*owner, &|| stop.is_cancelled())).await;
             let now = broker.clock.mono();
             *retry_at = now + now.since(began) * PAUSE_FACTOR;
-            if let Some(Err(error)) = rebuilt {
+            if let Err(error) = rebuilt {
                 warn!(partition = %partition.name(), %error, "cannot rebuild the producer state; retrying");
                 *retry_at = *retry_at + PAUSE_AFTER_ERROR;
             } else if let Some(incomplete) = partition.incomplete() {

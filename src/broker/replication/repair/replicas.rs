@@ -28,14 +28,10 @@ pub(super) async fn ask(
     }
     let connecting = broker.peers.connection(node, Purpose::Repair);
     let connection = tokio::time::timeout(TIMEOUT, connecting).await.ok()?.ok()?;
-    match tokio::time::timeout(TIMEOUT, connection.send_version(request, 0)).await {
-        Ok(Ok(response)) => Some(response),
-        failed => {
-            debug!(node, ?failed, "cannot ask another replica");
-            broker.peers.give_up(node, Purpose::Repair, &connection);
-            None
-        }
-    }
+    let response = connection.send_within(request, 0, TIMEOUT).await;
+    response
+        .inspect_err(|error| debug!(node, %error, "cannot ask another replica"))
+        .ok()
 }
 
 pub(super) fn id_of(partition: &Partition) -> PartitionId {
@@ -47,15 +43,5 @@ pub(super) fn offset_in(partition: &Partition, offset: Offset) -> ReplicaOffset 
         topic_id: partition.topic_id(),
         partition: partition.name().partition,
         offset,
-    }
-}
-
-/// Runs work that waits for the disk; `None` if the runtime is shutting down.
-pub(super) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Option<T> {
-    match tokio::task::spawn_blocking(work).await {
-        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-        done => done.ok(),
     }
 }

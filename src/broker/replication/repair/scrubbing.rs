@@ -8,8 +8,8 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use super::replicas::blocking;
 use crate::Broker;
+use klamm_base::tasks::blocking;
 use klamm_replica::partition::Partition;
 use klamm_storage::scrub::{Place, ReadFrom, check_with, mend_indexes};
 use klamm_storage::transaction_ledger::Ledger;
@@ -43,7 +43,7 @@ pub(super) async fn run(broker: &Arc<Broker>, stop: &CancellationToken) {
                     (checked, ledger)
                 };
                 let checked;
-                (checked, ledger) = blocking(step).await.unwrap_or_default();
+                (checked, ledger) = blocking(step).await;
                 doubts_index |= checked.doubts_index;
                 if let Some(damage) = checked.damage {
                     broker.replication.repair.add(&partition, damage);

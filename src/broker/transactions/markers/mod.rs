@@ -8,8 +8,11 @@
 //!   deleted, or the log says that the transaction has already ended;
 //! - no marker is started after the shard knows that the transaction ended, because it would end
 //!   the producer's next transaction;
+//! - a marker that was sent earlier is not written then either: its leader epoch has passed, or the
+//!   connection of its retry has ended its own (decision 56);
 //! - interrupted work is repeated: a marker that is written twice has no effect the second time.
 
+pub(super) mod overdue;
 pub mod remote;
 
 use std::sync::Arc;
@@ -20,12 +23,13 @@ use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use tracing::{debug, warn};
 
-use self::remote::Marker;
+use self::remote::{Leadership, Marker};
 use crate::Broker;
 use klamm_base::ErrorCode;
 use klamm_base::coordinator_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use klamm_base::crash_point::crash_point;
-use klamm_base::ids::{BrokerId, NO_LEADER, TopicPartition};
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::ids::{LeaderEpoch, NO_LEADER, NO_LEADER_EPOCH, TopicPartition};
 use klamm_coordinator::mailbox::Mailbox;
 use klamm_coordinator::shard::EndOfTransaction;
 use klamm_coordinator::shards::Later;
@@ -35,7 +39,7 @@ use klamm_coordinator::transaction::shard::TransactionShard;
 use klamm_coordinator::transaction::work::{Ends, Finished, Markers, TimedOut, Work};
 use klamm_protocol::record::control::EndTransactionMarker;
 use klamm_replica::acknowledgement::{AcknowledgementWait, Unacknowledged};
-use klamm_replica::partition::Acks;
+use klamm_replica::partition::{Acks, Partition};
 
 /// Longest time that a marker waits for its commit before it is written again.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -170,12 +174,20 @@ async fn end(
     let written = markers
         .partitions
         .iter()
-        .map(|partition| write_at_last(&broker, &markers.id, partition, markers.end));
+        .map(|partition| write_or_report(&broker, &markers, partition));
     join_all(written).await;
     crash_point("transaction-markers-written");
     tell_finished(&mailbox, &finished).await;
     crash_point("transaction-complete");
     Some(finished)
+}
+
+async fn write_or_report(broker: &Broker, markers: &Markers, partition: &TopicPartition) {
+    tokio::select! {
+        biased;
+        () = write_at_last(broker, &markers.id, partition, markers.end) => {}
+        never = overdue::report(broker, partition) => never,
+    }
 }
 
 /// Writes the marker of one partition. Retries until it is committed or no longer needed.
@@ -191,7 +203,7 @@ async fn write_at_last(
     let mut pause = RETRY_MIN;
     loop {
         let leader = broker.leader_of(partition);
-        match broker.write_marker(partition, leader, end).await {
+        match broker.write_marker(partition, end).await {
             Ok(()) => {
                 crash_point("transaction-marker-written");
                 return;
@@ -234,21 +246,22 @@ async fn tell_finished(mailbox: &Mailbox<TransactionShard>, finished: &Finished)
 }
 
 impl Broker {
-    /// Writes a marker to the `leader` of a partition, as [`Broker::leader_of`] has returned it.
+    /// Writes a marker to the leader of a partition.
     /// Returns when the marker is committed. Errors as [`Broker::write_marker_here`].
     async fn write_marker(
         &self,
         partition: &TopicPartition,
-        leader: Option<BrokerId>,
         end: EndOfTransaction,
     ) -> Result<(), ErrorCode> {
-        let leader = match leader {
-            Some(NO_LEADER) => return Err(ErrorCode::LeaderNotAvailable),
-            Some(leader) if leader != self.id => leader,
-            _ => return self.write_marker_here(partition, end).await,
+        let current = Leadership::of(&self.metadata.image(), partition);
+        let (leader, leadership) = match current {
+            Some((NO_LEADER, _)) => return Err(ErrorCode::LeaderNotAvailable),
+            Some((leader, leadership)) if leader != self.id => (leader, leadership),
+            _ => return self.write_marker_here(partition, None, end).await,
         };
         let marker = Marker {
             partition: partition.clone(),
+            leadership,
             end,
         };
         let written = tokio::select! {
@@ -264,13 +277,15 @@ impl Broker {
     }
 
     /// Appends a marker to a partition that this broker leads, before this returns. The returned
-    /// future resolves when the marker is committed.
+    /// future resolves when the marker is committed. A marker that was sent for another `leadership`
+    /// is rejected.
     ///
     /// Errors: UNKNOWN_TOPIC_OR_PARTITION if the partition does not exist; INVALID_PRODUCER_EPOCH
     /// and TRANSACTION_COORDINATOR_FENCED from the log; all others are temporary.
     pub fn write_marker_here(
         &self,
         partition: &TopicPartition,
+        leadership: Option<Leadership>,
         end: EndOfTransaction,
     ) -> Later<Result<(), ErrorCode>> {
         let failed = |error| -> Later<_> { Box::pin(std::future::ready(Err(error))) };
@@ -288,8 +303,12 @@ impl Broker {
         if !is_shown && self.replicas.partition(topic, *number).is_none() {
             return failed(ErrorCode::UnknownTopicOrPartition);
         }
+        let (led, led_since) = match self.led_in(partition, leadership) {
+            Ok(led) => led,
+            Err(error) => return failed(error),
+        };
         if &**topic == CONSUMER_OFFSETS {
-            let completed = self.groups.complete_transaction(*number, end);
+            let completed = self.groups.complete_transaction(*number, led_since, end);
             // Treat a loading coordinator like a missing leader: retry.
             return Box::pin(async move {
                 completed.await.map_err(|error| match error {
@@ -306,7 +325,7 @@ impl Broker {
         if mirror.is_some_and(|it| it.needs_no_marker(end.producer.id)) {
             return Box::pin(std::future::ready(Ok(())));
         }
-        match self.append_marker(partition, end) {
+        match self.append_marker(led, led_since, end) {
             Ok(appended) => Box::pin(async move {
                 crash_point("transaction-marker-appended");
                 // The coordinator retries after every error.
@@ -322,15 +341,29 @@ impl Broker {
         }
     }
 
-    fn append_marker(
+    /// A partition that this broker leads, with the first epoch of its lead.
+    fn led_in(
         &self,
         partition: &TopicPartition,
-        end: EndOfTransaction,
-    ) -> Result<Unacknowledged, ErrorCode> {
-        let partition = self
+        leadership: Option<Leadership>,
+    ) -> Result<(Arc<Partition>, LeaderEpoch), ErrorCode> {
+        let leadership = leadership.filter(|_| !has_bug(Bug::LateMarker));
+        let hosted = self
             .replicas
             .partition(&partition.topic, partition.partition)
+            .filter(|hosted| leadership.is_none_or(|it| it.topic_id == hosted.topic_id()))
             .ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let led_since =
+            hosted.led_since_in(leadership.map_or(NO_LEADER_EPOCH, |it| it.leader_epoch))?;
+        Ok((hosted, led_since))
+    }
+
+    fn append_marker(
+        &self,
+        partition: Arc<Partition>,
+        led_since: LeaderEpoch,
+        end: EndOfTransaction,
+    ) -> Result<Unacknowledged, ErrorCode> {
         let EndOfTransaction {
             producer,
             coordinator_epoch,
@@ -343,7 +376,6 @@ impl Broker {
             coordinator_epoch,
         }
         .batch(now, producer.id, producer.epoch);
-        let led_since = partition.led_since()?;
         let offset = partition.append_built(&batch, transaction_version, None, led_since, now)?;
         Ok(Unacknowledged {
             partition,

@@ -9,16 +9,61 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::transactions::node_requests::NodeRequests;
 use klamm_base::ErrorCode;
-use klamm_base::ids::TopicPartition;
+use klamm_base::ids::{BrokerId, LeaderEpoch, TopicId, TopicPartition};
+use klamm_base::metadata::MetadataImage;
 use klamm_coordinator::shard::{EndOfTransaction, TransactionResult};
-use klamm_protocol::peer::Purpose;
+use klamm_protocol::fields::Field;
+use klamm_protocol::peer::{MARKER_EPOCHS_TAG, MarkerEpochs, Purpose};
 use klamm_protocol::supplement::WriteTxnMarkersRequest;
 
 /// The end marker of a transaction for one partition.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Marker {
     pub partition: TopicPartition,
+    pub leadership: Leadership,
     pub end: EndOfTransaction,
+}
+
+/// One leader epoch of a partition. A topic that is created again counts its epochs from 0.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Leadership {
+    pub topic_id: TopicId,
+    pub leader_epoch: LeaderEpoch,
+}
+
+impl Leadership {
+    /// The current one, with its leader.
+    pub(super) fn of(
+        image: &MetadataImage,
+        partition: &TopicPartition,
+    ) -> Option<(BrokerId, Self)> {
+        let topic = image.topic(&partition.topic)?;
+        let registration = topic.partition(partition.partition)?;
+        Some((
+            registration.leader,
+            Self {
+                topic_id: topic.id,
+                leader_epoch: registration.leader_epoch,
+            },
+        ))
+    }
+
+    /// One for each partition of a topic in a request. Administrators and releases up to 0.4 send none.
+    pub(crate) fn sent_with(topic: &WritableTxnMarkerTopic) -> Vec<Self> {
+        let field = topic.unknown_tagged_fields.get(&MARKER_EPOCHS_TAG);
+        let epochs = field.and_then(|field| MarkerEpochs::get(&mut field.clone(), 0).ok());
+        let MarkerEpochs {
+            topic_id,
+            leader_epochs,
+        } = epochs.unwrap_or_default();
+        leader_epochs
+            .into_iter()
+            .map(|leader_epoch| Self {
+                topic_id,
+                leader_epoch,
+            })
+            .collect()
+    }
 }
 
 /// Markers on their way to other nodes.
@@ -27,74 +72,66 @@ pub type RemoteMarkers = NodeRequests<Marker, Result<(), ErrorCode>>;
 pub fn remote_markers() -> RemoteMarkers {
     NodeRequests::new(Purpose::Markers, |connection, markers| {
         Box::pin(async move {
-            let (request, places) = combine(&markers);
-            let response = connection.send(&request).await?;
-            let results = markers
-                .iter()
-                .zip(places)
-                .map(|(marker, place)| result(marker, place, &response));
-            Ok(results.collect())
+            let response = connection.send(&combine(&markers)).await?;
+            Ok(results(&markers, &response))
         })
     })
 }
 
-/// Builds one request from markers, and returns the index in the request for each of them.
-fn combine(markers: &[Marker]) -> (WriteTxnMarkersRequest, Vec<usize>) {
-    let mut combined: Vec<WritableTxnMarker> = Vec::new();
-    let mut transaction_versions = Vec::new();
-    let mut places = Vec::with_capacity(markers.len());
-    let mut previous = None;
-    for Marker { partition, end } in markers {
-        // The partitions of a transaction follow each other.
-        if previous != Some(end) {
-            previous = Some(end);
-            transaction_versions.push(end.transaction_version as i8);
-            combined.push(
-                WritableTxnMarker::default()
-                    .with_producer_id(end.producer.id.into())
-                    .with_producer_epoch(end.producer.epoch)
-                    .with_coordinator_epoch(end.coordinator_epoch)
-                    .with_transaction_result(end.result == TransactionResult::Commit),
-            );
-        }
-        let place = combined.len() - 1;
-        let topics = &mut combined[place].topics;
-        let known = topics
-            .iter()
-            .position(|topic| *topic.name.0 == *partition.topic);
-        let topic = known.unwrap_or_else(|| {
-            let name = StrBytes::from_string(partition.topic.to_string());
-            topics.push(WritableTxnMarkerTopic::default().with_name(name.into()));
-            topics.len() - 1
-        });
-        topics[topic].partition_indexes.push(partition.partition);
-        places.push(place);
-    }
+/// Builds one request from markers. It has their partitions in the same order.
+fn combine(markers: &[Marker]) -> WriteTxnMarkersRequest {
     let mut request = WriteTxnMarkersRequest::default();
-    request.request.markers = combined;
-    request.transaction_versions = transaction_versions;
-    (request, places)
+    // The partitions of a transaction follow each other, and so do those of a topic.
+    for transaction in markers.chunk_by(|a, b| a.end == b.end) {
+        let end = transaction[0].end;
+        let topics = transaction.chunk_by(|a, b| {
+            a.leadership.topic_id == b.leadership.topic_id
+                && a.partition.partition < b.partition.partition
+        });
+        request
+            .transaction_versions
+            .push(end.transaction_version as i8);
+        request.request.markers.push(
+            WritableTxnMarker::default()
+                .with_producer_id(end.producer.id.into())
+                .with_producer_epoch(end.producer.epoch)
+                .with_coordinator_epoch(end.coordinator_epoch)
+                .with_transaction_result(end.result == TransactionResult::Commit)
+                .with_topics(topics.map(topic).collect()),
+        );
+    }
+    request
 }
 
-/// The result of a marker, whose transaction is at `place` in the request and the response.
-fn result(
-    marker: &Marker,
-    place: usize,
-    response: &WriteTxnMarkersResponse,
-) -> Result<(), ErrorCode> {
-    let code = response.markers.get(place).and_then(|written| {
-        let topic = written
-            .topics
+fn topic(markers: &[Marker]) -> WritableTxnMarkerTopic {
+    let name = StrBytes::from_string(markers[0].partition.topic.to_string());
+    let epochs = MarkerEpochs {
+        topic_id: markers[0].leadership.topic_id,
+        leader_epochs: markers
             .iter()
-            .find(|topic| *topic.name.0 == *marker.partition.topic)?;
-        let partitions = &topic.partitions;
-        partitions
-            .iter()
-            .find(|it| it.partition_index == marker.partition.partition)
-            .map(|it| it.error_code)
-    });
-    let code = code.ok_or(ErrorCode::UnknownServerError)?;
-    ErrorCode::try_from_code(code).map_or(Ok(()), Err)
+            .map(|it| it.leadership.leader_epoch)
+            .collect(),
+    };
+    WritableTxnMarkerTopic::default()
+        .with_name(name.into())
+        .with_partition_indexes(markers.iter().map(|it| it.partition.partition).collect())
+        .with_unknown_tagged_field(MARKER_EPOCHS_TAG, epochs.encoded())
+}
+
+/// The result of each marker. A node responds in the order of the request.
+fn results(markers: &[Marker], response: &WriteTxnMarkersResponse) -> Vec<Result<(), ErrorCode>> {
+    let topics = response.markers.iter().flat_map(|it| &it.topics);
+    let mut rows =
+        topics.flat_map(|topic| topic.partitions.iter().map(move |row| (&topic.name, row)));
+    let result = |Marker { partition, .. }: &Marker| match rows.next() {
+        Some((name, row))
+            if *name.0 == *partition.topic && row.partition_index == partition.partition =>
+        {
+            ErrorCode::try_from_code(row.error_code).map_or(Ok(()), Err)
+        }
+        _ => Err(ErrorCode::UnknownServerError),
+    };
+    markers.iter().map(result).collect()
 }
 
 #[cfg(test)]
@@ -109,6 +146,10 @@ mod tests {
     fn marker(producer: i64, topic: &str, partition: i32) -> Marker {
         Marker {
             partition: TopicPartition::new(topic, partition),
+            leadership: Leadership {
+                topic_id: TopicId::from_u128(topic.as_bytes()[0].into()),
+                leader_epoch: 10 + partition,
+            },
             end: EndOfTransaction {
                 producer: Producer {
                     id: producer,
@@ -145,38 +186,37 @@ mod tests {
     fn transactions_share_a_request_and_get_their_own_results() {
         let markers = [
             marker(1, "a", 0),
-            marker(1, "b", 6),
             marker(1, "a", 3),
+            marker(1, "b", 6),
             marker(2, "a", 0),
         ];
-        let (request, places) = combine(&markers);
-        assert_eq!(places, [0, 0, 0, 1]);
+        let request = combine(&markers);
         assert_eq!(request.transaction_versions, [2, 2]);
         let sent = &request.request.markers;
         assert_eq!(sent.len(), 2);
         assert_eq!(sent[0].topics.len(), 2);
         assert_eq!(sent[0].topics[0].partition_indexes, [0, 3]);
+        assert_eq!(
+            Leadership::sent_with(&sent[0].topics[0]),
+            [markers[0].leadership, markers[1].leadership]
+        );
         assert_eq!((sent[1].producer_id.0, sent[1].producer_epoch), (2, 3));
         assert!(sent[1].transaction_result && sent[1].coordinator_epoch == 7);
 
         let mut response = answer(&request);
-        let results = |response: &WriteTxnMarkersResponse| {
-            markers
-                .iter()
-                .zip(&places)
-                .map(|(marker, place)| result(marker, *place, response))
-                .collect::<Vec<_>>()
-        };
         assert_eq!(
-            results(&response),
+            results(&markers, &response),
             [
                 Ok(()),
-                Err(ErrorCode::NotLeaderOrFollower),
                 Err(ErrorCode::UnknownTopicOrPartition),
+                Err(ErrorCode::NotLeaderOrFollower),
                 Ok(())
             ]
         );
         response.markers.pop();
-        assert_eq!(results(&response)[3], Err(ErrorCode::UnknownServerError));
+        assert_eq!(
+            results(&markers, &response)[3],
+            Err(ErrorCode::UnknownServerError)
+        );
     }
 }

@@ -8,6 +8,7 @@ mod text;
 
 use std::collections::BTreeSet;
 use std::io::{self, IsTerminal};
+use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -26,11 +27,13 @@ use crate::output::{Format, note, print};
 use klamm_base::disk::RealDisk;
 use klamm_base::ids::BrokerId;
 use klamm_controller::quorum::recovery::{Recovery, RecoveryError, Report, Wish};
-use klamm_network::connection::Address;
+use klamm_network::connection::{Address, Resolver};
 use klamm_network::peer::handshake::{greet, open};
 
 /// Longest time for a machine to accept a connection, and for a node to say who it is.
 const PATIENCE: Duration = Duration::from_secs(3);
+/// A slow name server must not make a running node seem stopped.
+const LOOK_UP: Duration = Duration::from_secs(60);
 
 /// The options that choose a recovery from data directories.
 const FROM_DIRECTORIES: [&str; 2] = ["from_this_node", "new_cluster"];
@@ -192,11 +195,17 @@ async fn check_others(recovery: &Recovery) -> Result {
 }
 
 async fn visit(address: &Address, cluster_id: &str) -> Found {
-    let connecting = TcpStream::connect((address.host.as_str(), address.port));
+    let resolver = Resolver::default();
+    let Ok(resolved) = resolver.resolve(&address.host, LOOK_UP).await else {
+        return Found::Nothing;
+    };
+    let with_port = |ip| SocketAddr::new(ip, address.port);
+    let targets: Vec<SocketAddr> = resolved.addresses.into_iter().map(with_port).collect();
+    let connecting = TcpStream::connect(&targets[..]);
     if !matches!(timeout(PATIENCE, connecting).await, Ok(Ok(_))) {
         return Found::Nothing;
     }
-    let greeting = async { greet(&open(address, -1, None).await?, -1).await };
+    let greeting = async { greet(&open(address, -1, None, &resolver).await?, -1).await };
     match timeout(PATIENCE, greeting).await {
         Ok(Ok(greeted)) if greeted.cluster_id == cluster_id => Found::Member,
         Ok(Ok(_)) => Found::Stranger,

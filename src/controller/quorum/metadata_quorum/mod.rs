@@ -37,6 +37,7 @@ use crate::quorum::{callbacks, heartbeat, standby, troubles};
 use klamm_base::disk::Disk;
 use klamm_base::ids::{BrokerId, Offset};
 use klamm_base::metadata::{Applied, MetadataImage, RecordBatch, uuid64};
+use klamm_base::tasks::spawn_vital;
 use klamm_base::time::{Clock, Mono};
 use klamm_network::peer::Peers;
 
@@ -211,8 +212,11 @@ impl MetadataQuorum {
             watch: Mutex::new(None),
             has_skipped: tokio::sync::Mutex::new(false),
         });
-        tokio::spawn(heartbeat::run(shared.clone()));
-        tokio::spawn(keep_watch(shared.clone(), disk, options.clone()));
+        spawn_vital("quorum", heartbeat::run(shared.clone()));
+        spawn_vital(
+            "quorum-watch",
+            keep_watch(shared.clone(), disk, options.clone()),
+        );
         Ok(Self {
             shared,
             unsnapshotted,

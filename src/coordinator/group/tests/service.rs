@@ -337,7 +337,7 @@ async fn non_leader_returns_not_coordinator() {
         result: TransactionResult::Commit,
     };
     assert_eq!(
-        coordinator.complete_transaction(0, end).await,
+        coordinator.complete_transaction(0, i32::MAX, end).await,
         Err(ErrorCode::NotCoordinator)
     );
 }
@@ -644,7 +644,7 @@ async fn transactional_offsets_do_not_apply_to_a_recreated_topic() {
     };
     assert_eq!(
         coordinator
-            .complete_transaction(coordinator.partition_for("g"), end)
+            .complete_transaction(coordinator.partition_for("g"), i32::MAX, end)
             .await,
         Ok(())
     );

@@ -28,6 +28,7 @@ use klamm_base::config::BrokerConfig;
 use klamm_base::config::def::sasl::{SaslConfig, jaas};
 use klamm_base::metadata::MetadataImage;
 use klamm_base::metadata::access::ScramMechanism;
+use klamm_base::tasks::blocking;
 use klamm_base::time::{Clock, Mono};
 
 pub struct Authentication {
@@ -214,11 +215,11 @@ impl Authentication {
         let stopped = || Failure::told("the broker is stopping");
         let permit = self.salting.clone().acquire_owned().await;
         let permit = permit.map_err(|_| stopped())?;
-        let salting = tokio::task::spawn_blocking(move || {
+        let salting = blocking(move || {
             let _permit = permit;
             work()
         });
-        salting.await.map_err(|_| stopped())
+        Ok(salting.await)
     }
 }
 

@@ -10,12 +10,12 @@ use hyper::header::{ACCEPT, HOST, LOCATION};
 use hyper::{Request, Response, Uri};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::task::spawn_blocking;
 
 use crate::http;
 use crate::security::tls::TlsClient;
 use klamm_base::config::def::sasl::{SaslConfig, file_of_url, jaas};
 use klamm_base::config::def::tls::TlsConfig;
+use klamm_base::tasks::blocking;
 
 const SIZE: usize = 1 << 20;
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -56,10 +56,7 @@ impl Origin {
     pub async fn download(&self) -> Result<Vec<u8>, String> {
         let reading = async {
             match file_of_url(&self.url) {
-                Some(path) => {
-                    let read = spawn_blocking(move || read_file(&path)).await;
-                    read.map_err(|error| error.to_string())?
-                }
+                Some(path) => blocking(move || read_file(&path)).await,
                 None => self.fetch().await,
             }
         };
@@ -109,11 +106,11 @@ impl Origin {
     /// Reads the stores each time, so that renewed ones apply.
     async fn tls_client(&self) -> Result<TlsClient, String> {
         let options = self.tls.clone();
-        let opening = spawn_blocking(move || {
+        let opening = blocking(move || {
             let config = TlsConfig::of_client(|key| options.get(key).map(String::as_str))?;
             TlsClient::new(&config, true)
         });
-        let client = opening.await.map_err(|error| error.to_string())?;
+        let client = opening.await;
         client.map_err(|why| format!("sasl.jaas.config: {why}"))
     }
 }

@@ -12,6 +12,7 @@ use tracing::{info, warn};
 use super::download::Origin;
 use super::jwt::KeySet;
 use klamm_base::config::def::sasl::SaslConfig;
+use klamm_base::tasks::{catching, spawn_vital};
 use klamm_base::time::{Clock, Mono};
 
 /// Shortest pause between two regular requests.
@@ -120,7 +121,7 @@ impl KeySource {
             read: Notify::new(),
         });
         if !source.origin.is_file() {
-            tokio::spawn(Self::keep_current(Arc::downgrade(&source)));
+            spawn_vital("key-refresh", Self::keep_current(Arc::downgrade(&source)));
         }
         source
     }
@@ -161,13 +162,14 @@ impl KeySource {
         let mut state = self.state.lock();
         if state.is_due(&self.pace, has_unknown_key, now) {
             (state.is_reading, state.last) = (true, Some(now));
-            tokio::spawn(self.clone().read());
+            spawn_vital("key-download", self.clone().read());
         }
         state.is_reading && (state.keys.is_none() || has_unknown_key)
     }
 
     async fn read(self: Arc<Self>) -> Result<Arc<KeySet>, String> {
-        let document = self.origin.download().await;
+        let document = catching(self.origin.download()).await;
+        let document = document.unwrap_or_else(|panicked| Err(panicked.to_string()));
         let (is_new, error, keys) = {
             let mut state = self.state.lock();
             // To remove the file is a way to withdraw its keys.

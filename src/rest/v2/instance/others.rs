@@ -152,7 +152,7 @@ impl Others {
 
     fn take_idle(&self, origin: &Origin, node: BrokerId) -> Option<Arc<Connection>> {
         let mut idle = self.idle.lock();
-        idle.retain(|(.., connection)| !connection.is_broken());
+        idle.retain(|(.., connection)| connection.is_usable());
         let at = idle.iter().position(|it| it.1 == node && it.0 == *origin)?;
         idle.remove(at).map(|(.., connection)| connection)
     }

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 
 use super::state::{Instance, Key};
 use super::task::Task;
+use klamm_base::tasks::{catching, spawn_isolated};
 use klamm_web::{Caller, Error, Exceeded, Node, Pool, Share};
 
 pub struct Table {
@@ -42,13 +43,16 @@ impl Table {
         instances.insert(instance.key.clone(), instance.clone());
         drop(instances);
         let (table, own) = (self.clone(), instance.clone());
-        instance.creator.node.tasks().spawn(async move {
+        spawn_isolated(instance.creator.node.tasks().track_future(async move {
             let mut task = Task::new(own.clone());
-            task.run(table.idle_limit).await;
+            let ended = catching(task.run(table.idle_limit)).await;
             table.remove(&own);
             drop(counted);
-            task.finish().await;
-        });
+            // After a panic, its offsets may be wrong. The group removes the member by itself.
+            if ended.is_ok() {
+                task.finish().await;
+            }
+        }));
         Ok(())
     }
 
