@@ -43,6 +43,22 @@ groups:
           summary: "{{ $value }} partitions of {{ $labels.instance }} reject acks=all"
           description: They have fewer in-sync replicas than min.insync.replicas.
 
+      - alert: KlammPartitionsStalled
+        expr: klamm_stalled_partitions > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.instance }} commit no records"
+          description: No other replica could take over. klamm cluster status names the cause.
+
+      - alert: KlammSlowFollower
+        expr: klamm_follower_slow > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Node {{ $labels.follower }} delays the writes to {{ $labels.instance }}"
+          description: Writes with acks=all wait for this follower. Check its bandwidth and its disk.
+
       - alert: KlammUnderReplicated
         expr: kafka_server_replicamanager_underreplicatedpartitions > 0
         for: 10m

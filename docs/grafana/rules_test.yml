@@ -13,6 +13,8 @@ tests:
       - { series: 'kafka_controller_kafkacontroller_activecontrollercount{job="klamm",instance="b"}', values: '0x120' }
       - { series: 'kafka_controller_kafkacontroller_offlinepartitionscount{job="klamm",instance="a"}', values: '0x120' }
       - { series: 'kafka_server_replicamanager_underminisrpartitioncount{job="klamm",instance="a"}', values: '0x120' }
+      - { series: 'klamm_stalled_partitions{job="klamm",instance="a"}', values: '0x120' }
+      - { series: 'klamm_follower_slow{job="klamm",instance="a",follower="2"}', values: '0x120' }
       - { series: 'kafka_server_replicamanager_underreplicatedpartitions{job="klamm",instance="a"}', values: '0x120' }
       - { series: 'kafka_controller_controllerstats_uncleanleaderelections_total{job="klamm",instance="a"}', values: '0x120' }
       - { series: 'kafka_server_replicamanager_partitionswithlatetransactionscount{job="klamm",instance="a"}', values: '0x120' }
@@ -51,6 +53,8 @@ tests:
       - { series: 'kafka_controller_kafkacontroller_activecontrollercount{job="klamm",instance="a"}', values: '0x120' }
       - { series: 'kafka_controller_kafkacontroller_offlinepartitionscount{job="klamm",instance="a"}', values: '2x120' }
       - { series: 'kafka_server_replicamanager_underminisrpartitioncount{job="klamm",instance="a"}', values: '3x120' }
+      - { series: 'klamm_stalled_partitions{job="klamm",instance="a"}', values: '1x120' }
+      - { series: 'klamm_follower_slow{job="klamm",instance="a",follower="2"}', values: '1x120' }
       - { series: 'kafka_server_replicamanager_underreplicatedpartitions{job="klamm",instance="a"}', values: '4x120' }
       - { series: 'kafka_controller_controllerstats_uncleanleaderelections_total{job="klamm",instance="a"}', values: '0+1x120' }
       - { series: 'kafka_server_replicamanager_partitionswithlatetransactionscount{job="klamm",instance="a"}', values: '1x120' }
@@ -89,6 +93,8 @@ tests:
           - { labels: '{alertname="KlammControllerCount"}', value: 1 }
           - { labels: '{alertname="KlammPartitionsOffline"}', value: 1 }
           - { labels: '{alertname="KlammUnderMinIsr"}', value: 1 }
+          - { labels: '{alertname="KlammPartitionsStalled"}', value: 1 }
+          - { labels: '{alertname="KlammSlowFollower"}', value: 1 }
           - { labels: '{alertname="KlammUnderReplicated"}', value: 1 }
           - { labels: '{alertname="KlammUncleanElection"}', value: 1 }
           - { labels: '{alertname="KlammLateTransactions"}', value: 1 }

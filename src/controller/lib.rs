@@ -61,7 +61,7 @@ use klamm_base::metrics::controller::{ControllerMetrics, FencingCause};
 use klamm_base::time::Mono;
 use klamm_base::{ApiError, ErrorCode};
 use partitions::comparison::Comparisons;
-use partitions::full_directories::FullDirectories;
+use partitions::fitness::Fitness;
 use random::Random;
 
 const UNCLEAN_LEADER_ELECTION: &str = "unclean.leader.election.enable";
@@ -89,7 +89,7 @@ pub struct Controller {
     unheard: BTreeSet<BrokerId>,
     failures: Failures,
     comparisons: Comparisons,
-    full_directories: FullDirectories,
+    fitness: Fitness,
     random: Random,
     tokens: TokenIndex,
     metrics: Arc<ControllerMetrics>,
@@ -135,7 +135,7 @@ impl Controller {
                 .collect(),
             failures: Failures::default(),
             comparisons: Comparisons::default(),
-            full_directories: FullDirectories::default(),
+            fitness: Fitness::default(),
             random: Random::new(seed),
             tokens: TokenIndex::default(),
             metrics: Arc::default(),

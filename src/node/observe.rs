@@ -131,7 +131,7 @@ impl Observed {
         let now = broker.clock.mono();
         out.quotas(QuotaKind::ALL.map(|kind| broker.quotas.gauges(kind, now)));
         out.replication_lag(broker.replication.following.max_lag());
-        broker.replication.collect_throttles(out, now);
+        broker.replication.collect(out, now);
         self.collect_partitions(out);
         self.collect_cleaner(out);
         let mut groups = runtime.block_on(broker.groups.gauges());

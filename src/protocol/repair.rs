@@ -42,6 +42,8 @@ fields! {
         suspects: Vec<ReplicaOffset>,
         /// Records to return.
         read: Option<ReplicaOffset>,
+        /// Ignored. It tests whether large packets arrive. Sent from level 3 on.
+        [tag 0] padding: Bytes,
     }
 
     AbortedTransaction {

@@ -1,5 +1,6 @@
 //! ReportReplicas: a broker tells the active controller about its logs. It needs level 1 of
-//! `klamm.version`, and travels as a [`ForwardRequest`](super::peer::ForwardRequest).
+//! `klamm.version`, and travels as a [`ForwardRequest`](super::peer::ForwardRequest). Its tagged fields need
+//! level 3.
 
 use kafka_protocol::messages::BrokerId;
 use uuid::Uuid;
@@ -18,6 +19,15 @@ fields! {
         is_damaged: bool,
     }
 
+    /// A partition whose leader has appended records and cannot commit them.
+    StalledLead {
+        partition: i32,
+        /// The report applies only to this state of the partition.
+        partition_epoch: i32,
+        /// The followers that copy nothing. Empty if the leader waits for its own disk.
+        followers: Vec<i32>,
+    }
+
     ReportReplicasRequest {
         broker_id: BrokerId,
         broker_epoch: i64,
@@ -27,8 +37,19 @@ fields! {
         leaderless: Vec<ByTopic<ReportedLog>>,
         /// Log directories without room for the records of clients.
         full_directories: Vec<Uuid>,
-        /// Followers in those directories that could not append, or not create their log.
+        /// Followers in those directories, or in `failing`, that could not append since the last report.
         refusing: Vec<ByTopic<i32>>,
+        /// Rises with each report of a broker epoch, so that a late report replaces no newer one.
+        [tag 0] sequence: i64,
+        /// In the report before the first heartbeat: the previous process did not close its logs.
+        [tag 1] has_crashed: bool,
+        /// Replicas whose appends keep failing, or whose log cannot be created.
+        [tag 2] failing: Vec<ByTopic<i32>>,
+        [tag 3] stalled: Vec<ByTopic<StalledLead>>,
+        /// Brokers that do not answer a large message of this one.
+        [tag 4] unreached: Vec<i32>,
+        /// The broker has recently given up a lead, and cannot test whether the cause has ended.
+        [tag 5] declines_leads: bool,
     }
 
     ReportReplicasResponse {

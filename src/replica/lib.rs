@@ -14,6 +14,7 @@ pub mod isr_tracker;
 pub mod manager;
 pub mod partition;
 mod pass;
+pub mod progress;
 pub mod sender;
 #[cfg(debug_assertions)]
 pub mod testing;

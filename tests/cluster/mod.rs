@@ -21,6 +21,7 @@ mod members;
 mod new_replicas;
 mod operator;
 mod partitions;
+mod progress;
 mod quorum;
 mod recovery;
 mod removal;

@@ -117,6 +117,36 @@ impl Network {
         during();
         nft("delete table ip wall").expect("it has run before");
     }
+
+    /// Limits the bandwidth towards a host, for example to `8mbit`, while `during` runs.
+    pub fn narrow(&self, host: usize, rate: &str, during: impl FnOnce()) {
+        let link = format!("dev host{} root", host + 1);
+        if let Err(error) = run(
+            "tc",
+            &format!("qdisc add {link} tbf rate {rate} burst 32kb latency 50ms"),
+        ) {
+            return skip(&format!("narrow links need the command `tc`: {error}"));
+        }
+        during();
+        run("tc", &format!("qdisc delete {link}")).expect("it has run before");
+    }
+
+    /// Silently drops the large packets that a host sends to other hosts, while `during` runs.
+    pub fn lose_large_packets(&self, from: usize, during: impl FnOnce()) {
+        let from = self.hosts[from].address;
+        let rules = format!(
+            "add table ip mtu; add chain ip mtu between {{ type filter hook forward priority 0; }}; \
+             add rule ip mtu between ip saddr {from} meta length > 1400 drop"
+        );
+        match run("nft", &rules) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                return skip("lost packets need the command `nft`");
+            }
+            added => added.unwrap(),
+        }
+        during();
+        run("nft", "delete table ip mtu").expect("it has run before");
+    }
 }
 
 impl Drop for Network {
@@ -143,7 +173,11 @@ fn enter_new_namespace() -> io::Result<File> {
 }
 
 fn ip(words: &str) -> io::Result<()> {
-    let output = Command::new("ip")
+    run("ip", words)
+}
+
+fn run(program: &str, words: &str) -> io::Result<()> {
+    let output = Command::new(program)
         .args(words.split(' '))
         .stdin(Stdio::null())
         .output()?;
@@ -151,5 +185,5 @@ fn ip(words: &str) -> io::Result<()> {
         return Ok(());
     }
     let reason = String::from_utf8_lossy(&output.stderr);
-    Err(io::Error::other(format!("ip {words}: {reason}")))
+    Err(io::Error::other(format!("{program} {words}: {reason}")))
 }

@@ -36,6 +36,17 @@ metrics! {
     /// Largest number of committed records that a followed partition has not copied yet.
     pub MAX_LAG = gauge "kafka_server_replicafetchermanager_maxlag" [];
 
+    /// Led partitions that cannot append, or whose records have waited for twice
+    /// `broker.session.timeout.ms` without a commit.
+    pub STALLED_PARTITIONS = gauge "klamm_stalled_partitions" [];
+
+    /// Time that an in-sync follower needs to confirm records, above the shortest such time of its
+    /// connection. Writes with `acks=all` wait for it.
+    pub FOLLOWER_DELAY = gauge "klamm_follower_delay_seconds" ["follower"];
+
+    /// 1 for an in-sync follower that keeps delaying the writes to this broker.
+    pub SLOW_FOLLOWER = gauge "klamm_follower_slow" ["follower"];
+
     /// Waiting requests: Produce for replicas or the disk, Fetch for data. A request counts once
     /// per partition.
     pub WAITING = gauge "kafka_server_delayedoperationpurgatory_purgatorysize" ["delayedOperation"];
@@ -125,6 +136,15 @@ impl Samples {
     /// The lag of the followed partition that is furthest behind.
     pub fn replication_lag(&mut self, records: i64) {
         self.add(&MAX_LAG, &[], records);
+    }
+
+    pub fn stalled_partitions(&mut self, count: usize) {
+        self.add(&STALLED_PARTITIONS, &[], count);
+    }
+
+    pub fn follower_delay(&mut self, follower: i32, seconds: f64, is_slow: bool) {
+        self.add_real(&FOLLOWER_DELAY, &[follower.into()], seconds);
+        self.add(&SLOW_FOLLOWER, &[follower.into()], i64::from(is_slow));
     }
 
     pub fn fetch_sessions(

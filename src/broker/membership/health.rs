@@ -2,7 +2,7 @@
 
 use crate::Broker;
 use klamm_base::concerns::Concern;
-use klamm_protocol::node_state::{END_SET_ASIDE, UNCLEAN_ELECTION};
+use klamm_protocol::node_state::{END_SET_ASIDE, SHORTER_LOG, UNCLEAN_ELECTION};
 use klamm_replica::manager::PossibleLoss;
 
 /// Number of partitions or paths that a sentence names.
@@ -61,9 +61,9 @@ pub fn events(broker: &Broker) -> Vec<(&'static str, Concern)> {
     let mut found = Vec::new();
     let mut add = |kind, problem, advice| found.push((kind, Concern { problem, advice }));
     let id = broker.id;
+    let at = |it: &PossibleLoss| format!("{} from offset {}", it.partition, it.end_offset);
     let losses = broker.replicas.possible_losses(broker.clock.wall_ms());
     if !losses.is_empty() {
-        let at = |it: &PossibleLoss| format!("{} from offset {}", it.partition, it.end_offset);
         add(
             UNCLEAN_ELECTION,
             format!(
@@ -71,6 +71,19 @@ pub fn events(broker: &Broker) -> Vec<(&'static str, Concern)> {
                 named(losses.iter().map(at))
             ),
             "Compare these partitions with what the producers have sent. If a disk is only not mounted, stop the node at once and mount it.".into(),
+        );
+    }
+    let shorter = broker.replicas.shorter_logs(broker.clock.wall_ms());
+    if !shorter.is_empty() {
+        add(
+            SHORTER_LOG,
+            format!(
+                "Within the last day, node {id} was elected after a crash, and a replica with a longer log returned later. Its further records were set aside: {}.",
+                named(shorter.iter().map(at))
+            ),
+            format!(
+                "They were acknowledged only if the files of node {id} have lost records, or with acks=1. Compare them with what the producers have sent."
+            ),
         );
     }
     let newest_first = broker.replicas.logs.set_aside_records().into_iter().rev();

@@ -7,10 +7,14 @@ pub mod directories;
 pub mod following;
 pub mod isr;
 mod own_writes;
+mod progress;
 pub mod repair;
 pub mod reports;
 
+use parking_lot::Mutex;
+
 use self::following::Following;
+use self::progress::Progress;
 use self::repair::Repair;
 use klamm_base::config::def::replication::ReplicationConfig;
 use klamm_base::metrics::Samples;
@@ -28,6 +32,7 @@ pub struct Replication {
     pub follower_sessions: FollowerSessions,
     pub isr_changes: IsrChanges,
     pub repair: Repair,
+    progress: Mutex<Progress>,
 }
 
 impl Replication {
@@ -39,7 +44,8 @@ impl Replication {
         outgoing.set_rates(config.leader_throttled_rate, reassignment, now);
     }
 
-    pub fn collect_throttles(&self, out: &mut Samples, now: Mono) {
+    pub fn collect(&self, out: &mut Samples, now: Mono) {
+        self.progress.lock().collect(out);
         let (incoming, outgoing) = (&self.following.throttles, &self.follower_sessions.throttles);
         out.replication_throttles(incoming.gauges(now), outgoing.gauges(now));
     }

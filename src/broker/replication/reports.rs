@@ -1,5 +1,5 @@
 //! Sends the reports about replicas to the active controller: once before this broker is unfenced, and
-//! then whenever a partition has no leader or a disk is full.
+//! then whenever a partition has no leader or a replica makes no progress.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::progress;
 use crate::Broker;
 use klamm_base::metadata::MetadataImage;
 use klamm_base::time::Mono;
@@ -17,8 +18,8 @@ const INTERVAL: Duration = Duration::from_millis(500);
 /// Longest wait for the controller.
 const PATIENCE: Duration = Duration::from_secs(3);
 const RETRY_AFTER: Duration = Duration::from_millis(20);
-/// A report without an answer may still arrive, even after a later one. Reports are repeated for this long,
-/// or the controller could take a disk for full for ever.
+/// A report without an answer may still arrive, even after a later one. Below level 3 of `klamm.version`,
+/// reports have no sequence. They are repeated for this long, or a disk could count as full for ever.
 const LATE_ARRIVAL: Duration = Duration::from_secs(120);
 
 /// Names the replicas that may have lost records, so that they are not elected. Returns when the
@@ -50,35 +51,59 @@ pub async fn prove(broker: &Broker, epoch: i64) -> bool {
     }
 }
 
-/// Reports until `stop`.
+/// Reviews the progress of the replicas and reports it, until `stop`.
 pub async fn run(broker: Arc<Broker>, epoch: i64, stop: CancellationToken) {
-    // The last report that arrived, and the metadata at that time.
+    tokio::join!(
+        stop.run_until_cancelled(progress::run(&broker)),
+        stop.run_until_cancelled(keep_reporting(&broker, epoch)),
+    );
+}
+
+async fn keep_reporting(broker: &Broker, epoch: i64) {
+    // The last report if it has arrived, and the metadata at that time.
     let mut sent: Option<(ReportReplicasRequest, Arc<MetadataImage>)> = None;
     let mut repeats_until = Mono::ZERO;
+    let mut sequence = 0;
     loop {
         let image = Arc::clone(&broker.metadata.image());
         let is_needed = image.klamm_version() >= 1 && image.brokers().len() > 1;
+        let has_sequence = image.klamm_version() >= 3;
         if is_needed {
-            let report = broker.replicas.report(epoch);
+            let mut report = broker.replicas.report(epoch);
+            if has_sequence {
+                progress::add_to(&mut report, broker);
+            }
+            // Even an empty report makes the controller reject late ones.
+            let is_news = has_sequence || !is_empty(&report);
             let is_due = match &sent {
                 _ if broker.clock.mono() < repeats_until => true,
-                None => !is_empty(&report),
-                // A new controller knows no report, and a full broker may have been elected.
+                None => is_news,
+                // A new controller knows no report. A replica in trouble may have been elected, or may
+                // have a successor by now.
                 Some((last, then)) => {
                     *last != report
-                        || (!is_empty(&report) && then.claim_epoch() != image.claim_epoch())
-                        || (!report.full_directories.is_empty() && then.offset() != image.offset())
+                        || (is_news && then.claim_epoch() != image.claim_epoch())
+                        || !report.full_directories.is_empty()
+                        || !report.failing.is_empty()
+                        || !report.stalled.is_empty()
                 }
             };
-            let sending = stop.run_until_cancelled(send(&broker, report.clone()));
-            if is_due && sending.await == Some(true) {
-                sent = Some((report, image.clone()));
-            } else if is_due && !report.full_directories.is_empty() {
-                repeats_until = broker.clock.mono() + LATE_ARRIVAL;
+            if is_due {
+                sequence += i64::from(has_sequence);
+                let numbered = ReportReplicasRequest {
+                    sequence,
+                    ..report.clone()
+                };
+                if send(broker, numbered).await {
+                    sent = Some((report, image.clone()));
+                } else if has_sequence {
+                    sent = None;
+                } else if !report.full_directories.is_empty() {
+                    repeats_until = broker.clock.mono() + LATE_ARRIVAL;
+                }
             }
         }
         tokio::select! {
-            () = stop.cancelled() => return,
             () = sleep(INTERVAL), if is_needed => {}
             _ = broker.metadata.wait_until(|newer| newer.offset() > image.offset()) => {}
         }
@@ -89,6 +114,7 @@ fn is_empty(report: &ReportReplicasRequest) -> bool {
     report.incomplete.is_empty()
         && report.leaderless.is_empty()
         && report.full_directories.is_empty()
+        && !report.has_crashed
 }
 
 /// Returns whether the controller has accepted the report.

@@ -15,7 +15,7 @@ use crate::words::{list, named_nodes, plural, size};
 use klamm_base::config::replicas::SAFE_REPLICAS;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::Roles;
-use klamm_protocol::node_state::{END_SET_ASIDE, SLOW_LOOKUPS, UNCLEAN_ELECTION};
+use klamm_protocol::node_state::{END_SET_ASIDE, SHORTER_LOG, SLOW_LOOKUPS, UNCLEAN_ELECTION};
 
 pub const RECOVER: &str =
     "If the majority is lost for good, `klamm cluster recover` continues from a node that remains";
@@ -25,8 +25,16 @@ const HIDDEN_TOPICS: &str = "hidden_topics";
 const DIFFERENT_DEFAULTS: &str = "different_defaults";
 /// The kind of the problem that the leader of a partition does not serve it.
 const UNSERVED_PARTITION: &str = "unserved_partition";
+/// The kind of the problem that the leader of a partition commits nothing.
+const STALLED_PARTITION: &str = "stalled_partition";
 /// Kinds of concerns with which the replicas of a node do not catch up.
-const STOP_COPYING: [&str; 4] = ["stuck-replica", "full-disk", "failed-disk", "unopened-log"];
+const STOP_COPYING: [&str; 5] = [
+    "stuck-replica",
+    "failing-replica",
+    "full-disk",
+    "failed-disk",
+    "unopened-log",
+];
 
 #[derive(Debug, Serialize)]
 pub struct Status {
@@ -170,8 +178,10 @@ fn found_by_nodes(facts: &Facts, is_past: bool) -> Vec<Problem> {
     let mut seen = BTreeSet::new();
     let concerns = facts.nodes.values().flat_map(|node| &node.concerns);
     let concerns = concerns.filter(|it| *it.kind != *SLOW_LOOKUPS);
-    let was_unclean = concerns.clone().any(|it| *it.kind == *UNCLEAN_ELECTION);
-    let concerns = concerns.filter(|it| was_unclean || *it.kind != *END_SET_ASIDE);
+    let may_have_lost = concerns
+        .clone()
+        .any(|it| [UNCLEAN_ELECTION, SHORTER_LOG].contains(&it.kind.as_str()));
+    let concerns = concerns.filter(|it| may_have_lost || *it.kind != *END_SET_ASIDE);
     let concerns = concerns.filter(|it| it.is_past == is_past && seen.insert(it.problem.as_str()));
     let problems = concerns.map(|concern| Problem {
         kind: Kind::Found(concern.kind.replace('-', "_")),
@@ -416,14 +426,17 @@ fn summary(nodes: &[NodeStatus], problems: &[Problem]) -> String {
     let found = problems.iter().filter(is_found).count();
     let needed = nodes.iter().filter(|node| !node.may_stop);
     let needed: Vec<BrokerId> = needed.map(|node| node.id).collect();
+    let is_stalled = has(Kind::Found(STALLED_PARTITION.into()));
     let state = if has(Kind::NoLeader) || has(Kind::Found(UNSERVED_PARTITION.into())) {
         "some partitions are offline"
-    } else if has(Kind::Stalled) {
+    } else if has(Kind::Stalled) || (is_stalled && has(Kind::NoController)) {
         "some partitions cannot be written, and nothing can be changed"
     } else if has(Kind::NoController) {
         "existing topics work, but nothing can be changed"
     } else if has(Kind::BelowMinIsr) {
         "some partitions reject writes"
+    } else if is_stalled {
+        "some partitions cannot be written"
     } else if nodes.iter().any(|node| node.state == "unreachable") {
         "some nodes do not answer this command"
     } else if has(Kind::CatchingUp) && !problems.iter().any(|problem| problem.is_fault) {

@@ -75,7 +75,7 @@ impl Controller {
             let has_failed = !self
                 .scope(draft, topic)
                 .has_online_dir(queued.partition, id);
-            has_failed || is_leaving(id) || self.full_directories.has(draft, queued.partition, id)
+            has_failed || is_leaving(id) || self.fitness.is_full(draft, queued.partition, id)
         };
         let planned = queued.planned;
         let is_outdated = || {
@@ -122,7 +122,7 @@ impl Controller {
         let (topic, partition) = (&*queued.topic.name, queued.index);
         if let Some(node) = planned
             .added()
-            .find(|id| self.full_directories.has_any(draft, *id))
+            .find(|id| self.fitness.has_full_directory(draft, *id))
         {
             tracing::warn!(
                 topic,

@@ -146,7 +146,7 @@ fn followers_and_moves_are_reported_with_their_nodes() {
     assert_eq!(
         all.concat(),
         [
-            "[t-0] Node 2 left the in-sync replicas, because it did not catch up with its leader, node 1, within replica.lag.time.max.ms.",
+            "[t-0] Node 2 left the in-sync replicas, because it copied nothing from its leader, node 1, or did not catch up within replica.lag.time.max.ms.",
             "[t-0] Node 2 joined the in-sync replicas, because it has caught up with the leader.",
             "[t-0] Replicas began to move from node 1 to node 3, because of a test.",
             "[t-0] The move of replicas from node 1 to node 3 was cancelled, because of a test.",

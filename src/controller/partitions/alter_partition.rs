@@ -49,9 +49,9 @@ impl Controller {
                 AlterPartitionResponse::default().with_error_code(error.code.code()),
             );
         }
-        // A leader has only this reason to remove a follower.
+        // A leader has only these reasons to remove a follower.
         self.because(format!(
-            "it did not catch up with its leader, node {sender}, within replica.lag.time.max.ms"
+            "it copied nothing from its leader, node {sender}, or did not catch up within replica.lag.time.max.ms"
         ));
         let mut records = Vec::new();
         let mut topics = Vec::new();

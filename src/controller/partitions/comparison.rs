@@ -7,7 +7,8 @@
 //! - an unclean election is allowed or requested.
 //!
 //! In the last two cases, the election waits a moment for further reports. A disk that was set back to
-//! a snapshot believes that it is complete, and only another log shows that it is not.
+//! a snapshot, or a log that lost whole batches after a crash, looks complete. Only another log shows that
+//! it is not.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -141,7 +142,7 @@ impl Comparisons {
             let broker = scope.draft.broker(*id);
             end_of(*id).is_none() && broker.is_some_and(|b| b.is_active() || is_starting(b))
         };
-        let are_too_few = !may_lose && reported().count() < scope.min_isr(partition);
+        let are_too_few = !may_lose && reported().count() < scope.min_isr(partition).max(2);
         match now < reports.patient_until
             && (are_too_few || partition.replicas.iter().any(will_report))
         {

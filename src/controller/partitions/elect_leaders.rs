@@ -125,11 +125,7 @@ impl Controller {
             Verdict::Elect(best) if election == Election::Unclean => {
                 scope.change(index, partition, active, |b| b.compared(best))
             }
-            _ if partition.has_leader()
-                && self.full_directories.has(draft, partition, preferred) =>
-            {
-                None
-            }
+            _ if partition.has_leader() && !scope.is_fit(index, partition, preferred) => None,
             _ => scope.change(index, partition, active, |b| b.election(election)),
         };
         match change {
@@ -157,10 +153,11 @@ impl Controller {
     ) -> Option<MetadataRecord> {
         let partition = topic.partition(index).filter(|it| it.has_leader())?;
         let preferred = partition.preferred_leader();
-        if partition.leader == preferred || self.full_directories.has(draft, partition, preferred) {
+        let scope = self.scope(draft, topic);
+        if partition.leader == preferred || !scope.is_fit(index, partition, preferred) {
             return None;
         }
-        let (scope, active) = (self.scope(draft, topic), |id| draft.is_active(id));
+        let active = |id| draft.is_active(id);
         scope.change(index, partition, active, |b| {
             b.election(Election::Preferred)
         })
@@ -180,10 +177,7 @@ impl Controller {
         let is_due = |p: &PartitionRegistration| match p.has_leader() {
             true => {
                 let preferred = p.preferred_leader();
-                balances
-                    && p.leader != preferred
-                    && !self.full_directories.has(draft, p, preferred)
-                    && !self.failures.is_flapping(preferred, now)
+                balances && p.leader != preferred && !self.failures.is_flapping(preferred, now)
             }
             false => true,
         };
@@ -194,6 +188,10 @@ impl Controller {
                     return false;
                 }
                 let scope = scope.get_or_insert_with(|| self.scope(draft, topic));
+                let preferred = partition.preferred_leader();
+                if partition.has_leader() && !scope.is_fit(index, partition, preferred) {
+                    continue;
+                }
                 let unclean = !partition.has_leader() && scope.is_unclean_allowed();
                 let election = if unclean {
                     Election::Unclean

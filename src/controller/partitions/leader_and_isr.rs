@@ -9,7 +9,7 @@ use std::borrow::Cow;
 
 use uuid::Uuid;
 
-use super::full_directories::FullDirectories;
+use super::fitness::Fitness;
 use super::partition_change::{Election, PartitionChangeBuilder};
 use crate::Controller;
 use klamm_base::config::replicas::MinIsr;
@@ -39,8 +39,7 @@ pub(crate) struct TopicScope<'a> {
     unclean_leader_election: bool,
     elr_enabled: bool,
     has_follower_reads: bool,
-    /// Only while a broker is drained. Its leads must not pass to replicas without room.
-    full: FullDirectories,
+    fitness: Fitness,
 }
 
 impl<'a> TopicScope<'a> {
@@ -61,6 +60,23 @@ impl<'a> TopicScope<'a> {
     /// Whether the broker is active, and the directory of its replica online.
     pub fn is_usable(&self, partition: &PartitionRegistration, id: BrokerId) -> bool {
         self.draft.is_active(id) && self.has_online_dir(partition, id)
+    }
+
+    /// False if the broker has reported that its replica takes no records.
+    pub fn can_append(&self, index: i32, partition: &PartitionRegistration, id: BrokerId) -> bool {
+        !self.fitness.is_full(self.draft, partition, id)
+            && !self
+                .fitness
+                .is_failing(self.draft, (self.topic.id, index), id)
+    }
+
+    /// False if the broker has reported a reason why it could not commit as the leader.
+    pub fn is_fit(&self, index: i32, partition: &PartitionRegistration, id: BrokerId) -> bool {
+        let min_isr = self.min_isr(partition);
+        self.can_append(index, partition, id)
+            && !self
+                .fitness
+                .cannot_replicate(self.draft, partition, min_isr, id)
     }
 
     /// The election for changes that keep the leader if possible.
@@ -92,8 +108,9 @@ impl<'a> TopicScope<'a> {
             self.elr_enabled,
         );
         let mut avoided = Cow::Borrowed(&self.draft.balance().state().drained);
+        // The leads of a drained broker must not pass to replicas that cannot commit.
         for id in &partition.replicas {
-            if self.full.has(self.draft, partition, *id) {
+            if !avoided.is_empty() && !self.is_fit(index, partition, *id) {
                 avoided.to_mut().insert(*id);
             }
         }
@@ -135,10 +152,7 @@ impl Controller {
             unclean_leader_election: rules.unclean_leader_election,
             elr_enabled: draft.feature_level(ELIGIBLE_LEADER_REPLICAS_VERSION) > 0,
             has_follower_reads: self.config.replication.replica_selector.is_some(),
-            full: match draft.balance().state().drained.is_empty() {
-                true => FullDirectories::default(),
-                false => self.full_directories.of_full_brokers(),
-            },
+            fitness: self.fitness.clone(),
         }
     }
 

@@ -5,7 +5,7 @@ pub(crate) mod assign_replicas_to_dirs;
 pub(crate) mod comparison;
 pub(crate) mod elect_leaders;
 pub(crate) mod elr;
-pub(crate) mod full_directories;
+pub(crate) mod fitness;
 pub(crate) mod leader_and_isr;
 pub(crate) mod list_reassignments;
 pub(crate) mod manual_assignment;

@@ -1,20 +1,21 @@
 //! ReportReplicas: a broker tells which of its replicas are incomplete, where the logs of partitions
-//! without a leader end, and which disks are full.
+//! without a leader end, and which replicas make no progress.
 //!
 //! Invariant: a broker names its incomplete replicas before it asks to be unfenced. So an active broker
 //! in the ELR or in the last known ELR has proven that it has every committed record.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 
+use super::fitness::named;
 use super::leader_and_isr::TopicScope;
 use crate::Controller;
 use crate::decision::Decision;
 use klamm_base::deliberate_bug::{Bug, has_bug};
-use klamm_base::ids::{BrokerId, TopicId};
-use klamm_base::metadata::{MetadataImage, MetadataRecord, PartitionRegistration};
-use klamm_base::time::Mono;
+use klamm_base::ids::BrokerId;
+use klamm_base::metadata::{MetadataImage, MetadataRecord, PartitionRegistration, Replicas};
+use klamm_base::time::{Mono, millis};
 use klamm_protocol::fields::ByTopic;
-use klamm_protocol::replicas::{ReportReplicasRequest, ReportReplicasResponse};
+use klamm_protocol::replicas::{ReportReplicasRequest, ReportReplicasResponse, StalledLead};
 
 impl Controller {
     pub fn report_replicas(
@@ -31,6 +32,9 @@ impl Controller {
                 return Decision::reply(ReportReplicasResponse { error_code });
             }
         };
+        if !self.fitness.accept(request, now) {
+            return Decision::reply(ReportReplicasResponse::default());
+        }
         for (topic_id, log) in ByTopic::each(&request.leaderless) {
             let topic = draft.topic_by_id(topic_id);
             let partition = topic.and_then(|topic| topic.partition(log.partition));
@@ -38,25 +42,45 @@ impl Controller {
                 self.comparisons.add(topic_id, broker, log, now);
             }
         }
-        let full = request.full_directories.clone();
-        self.full_directories.set(id, broker.epoch, full);
         let mut records = Vec::new();
+        let is_full = !request.full_directories.is_empty();
+        let has_trouble = is_full || !request.failing.is_empty() || !request.stalled.is_empty();
         if broker.fenced {
             self.because(format!("node {id} lost records while it was stopped"));
             let incomplete = named(&request.incomplete);
             self.change_each(draft, &mut records, |scope, index, partition| {
-                incomplete
-                    .contains(&(scope.topic.id, index))
-                    .then_some(())?;
                 let active = |id| draft.is_active(id);
-                scope.change(index, partition, active, |b| b.incomplete(Some(id)))
+                if incomplete.contains(&(scope.topic.id, index)) {
+                    return scope.change(index, partition, active, |b| b.incomplete(Some(id)));
+                }
+                // The log may have lost whole batches unnoticed, so it must win a comparison.
+                let is_eligible = partition.replicas.len() > 1 && partition.elr().contains(&id);
+                (request.has_crashed && is_eligible).then_some(())?;
+                scope.change(index, partition, active, |b| b.unclean_shutdown(Some(id)))
             });
-        } else if !request.full_directories.is_empty() && !has_bug(Bug::FullLeaderStays) {
-            self.because(format!("a disk of node {id} is full"));
+        } else if has_trouble && !has_bug(Bug::FullLeaderStays) {
+            self.because(if is_full {
+                format!("a disk of node {id} is full")
+            } else if request.stalled.is_empty() {
+                format!("node {id} cannot append records")
+            } else {
+                format!("node {id} cannot commit records")
+            });
             let refusing = named(&request.refusing);
+            let stalled = ByTopic::each(&request.stalled);
+            let stalled: HashMap<_, _> = stalled
+                .map(|(topic, it)| ((topic, it.partition), it))
+                .collect();
             self.change_each(draft, &mut records, |scope, index, partition| {
-                let refuses = refusing.contains(&(scope.topic.id, index));
-                self.relieve(scope, index, partition, id, refuses)
+                let key = (scope.topic.id, index);
+                if partition.leader != id {
+                    refusing.contains(&key).then_some(())?;
+                    return drop_follower(scope, index, partition, id);
+                }
+                let stall = stalled.get(&key).copied();
+                let stall = stall.filter(|it| it.partition_epoch == partition.partition_epoch);
+                (stall.is_some() || !scope.can_append(index, partition, id)).then_some(())?;
+                self.hand_over(scope, index, partition, stall, now)
             });
         }
         Decision::divisible(records, ReportReplicasResponse::default())
@@ -74,34 +98,66 @@ impl Controller {
         }
     }
 
-    /// Lets the partition work without a replica whose disk is full. A leader hands over to an in-sync
-    /// replica with room. A follower that `refuses` records leaves the ISR, because writes wait for it.
-    fn relieve(
+    /// Replaces a leader that cannot commit with a complete replica that has reported no such trouble.
+    /// Without a `stall`, the leader cannot append.
+    fn hand_over(
         &self,
         scope: &TopicScope<'_>,
         index: i32,
         partition: &PartitionRegistration,
-        id: BrokerId,
-        refuses: bool,
+        stall: Option<&StalledLead>,
+        now: Mono,
     ) -> Option<MetadataRecord> {
-        let is_full = |id| self.full_directories.has(scope.draft, partition, id);
-        if !partition.isr.contains(&id) || !is_full(id) {
+        let min_isr = scope.min_isr(partition);
+        let stuck = stall.map_or(&[][..], |it| &it.followers);
+        let appends = |id: &&BrokerId| {
+            scope.is_usable(partition, **id) && scope.can_append(index, partition, **id)
+        };
+        // A follower whose own fault has just ended is about to copy the records.
+        let patience = 2 * millis(self.config.replication.broker_session_timeout_ms);
+        let recovers = |id: &BrokerId| self.fitness.has_recovered_within(*id, patience, now);
+        let is_futile = partition.replicas.iter().filter(appends).count() < min_isr;
+        if !stuck.is_empty() && (is_futile || stuck.iter().any(recovers)) {
             return None;
         }
-        if partition.leader == id {
-            let has_room = |id| scope.is_usable(partition, id) && !is_full(id);
-            partition.isr.iter().find(|id| has_room(**id))?;
-            return scope.change(index, partition, has_room, |b| b);
-        }
-        if !refuses || partition.isr.len() <= scope.min_isr(partition) {
-            return None;
-        }
-        let isr = partition.isr.iter().copied().filter(|r| *r != id).collect();
-        let active = |id| scope.draft.is_active(id);
-        scope.change(index, partition, active, |b| b.isr(isr))
+        let is_successor = |id| {
+            let is_complete = partition.isr.contains(&id)
+                || (partition.elr().contains(&id) && stuck.contains(&id));
+            id != partition.leader
+                && is_complete
+                && scope.is_usable(partition, id)
+                && scope.is_fit(index, partition, id)
+        };
+        partition.replicas.iter().find(|id| is_successor(**id))?;
+        let isr = if !partition.isr.iter().any(|id| is_successor(*id)) {
+            // Only a partition without an ISR elects from its ELR.
+            Replicas::new()
+        } else if stall.is_some() && partition.isr.len() > min_isr {
+            isr_without(partition, partition.leader)
+        } else {
+            partition.isr.clone()
+        };
+        scope.change(index, partition, is_successor, |b| b.isr(isr))
     }
 }
 
-fn named(topics: &[ByTopic<i32>]) -> HashSet<(TopicId, i32)> {
-    ByTopic::each(topics).map(|(id, n)| (id, *n)).collect()
+/// Removes a follower that refuses records from the ISR, unless writes need it there.
+fn drop_follower(
+    scope: &TopicScope<'_>,
+    index: i32,
+    partition: &PartitionRegistration,
+    id: BrokerId,
+) -> Option<MetadataRecord> {
+    let is_spare = partition.isr.contains(&id) && partition.isr.len() > scope.min_isr(partition);
+    if !is_spare || scope.can_append(index, partition, id) {
+        return None;
+    }
+    let active = |id| scope.draft.is_active(id);
+    scope.change(index, partition, active, |b| {
+        b.isr(isr_without(partition, id))
+    })
+}
+
+fn isr_without(partition: &PartitionRegistration, id: BrokerId) -> Replicas {
+    partition.isr.iter().copied().filter(|r| *r != id).collect()
 }

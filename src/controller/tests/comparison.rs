@@ -138,6 +138,21 @@ fn disk_from_a_snapshot_loses_to_a_longer_log() {
 }
 
 #[test]
+fn log_that_was_shortened_after_a_kill_loses_to_a_longer_one() {
+    let mut world = stopped();
+    for (id, end) in [(1, 997), (2, 1000)] {
+        assert_eq!(register(&mut world, id, true), 0);
+        let report = ReportReplicasRequest {
+            has_crashed: true,
+            ..Default::default()
+        };
+        world.report(id, report);
+        serve(&mut world, id, COMPLETE, (0, end));
+    }
+    assert_eq!(leader(&world), Some((2, false)));
+}
+
+#[test]
 fn single_proven_replica_leads_after_a_short_wait() {
     let mut world = stopped();
     return_after_power_failure(&mut world, 1, COMPLETE, (0, 1000));

@@ -9,7 +9,7 @@ mod default_replicas;
 mod delete_topics;
 mod elect_leaders;
 mod features;
-mod full_disks;
+mod hand_over;
 mod handle;
 mod heartbeat;
 mod invariants;

@@ -107,7 +107,7 @@ impl Controller {
         let nodes = draft.staying_brokers().map(|broker| {
             let is_open = broker.is_active()
                 && !draft.is_cordoned(broker.id)
-                && !self.full_directories.has_any(draft, broker.id);
+                && !self.fitness.has_full_directory(draft, broker.id);
             Node {
                 id: broker.id,
                 rack: broker.rack.clone(),

@@ -12,9 +12,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::{Fetcher, PartitionId};
+use crate::partition::has_durable_stream;
 use crate::throttle::Marks;
 use crate::waiters::Signal;
-use klamm_base::config::topic::{Flush, TopicConfig};
+use klamm_base::config::topic::TopicConfig;
 use klamm_base::ids::{BrokerId, NO_LEADER, TopicId, TopicPartition};
 use klamm_base::metadata::{PartitionRegistration, TopicImage};
 use klamm_protocol::peer::Purpose;
@@ -167,7 +168,7 @@ fn marks_of(
 }
 
 fn purpose_of(config: &TopicConfig) -> Purpose {
-    match config.flush == Flush::OnAck || config.flush_messages == 1 {
+    match has_durable_stream(config) {
         true => Purpose::DurableFetch,
         false => Purpose::Fetch,
     }

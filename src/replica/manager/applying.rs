@@ -204,7 +204,11 @@ impl Applying<'_> {
                 } else if is_gone && directory.is_some_and(|id| id != DIRECTORY_UNASSIGNED) {
                     self.emptied.push(number);
                 }
-                Some(Partition::new(name, id, log, metrics))
+                let partition = Partition::new(name, id, log, metrics);
+                if !self.is_new && manager.logs.has_crashed() {
+                    partition.doubt_log_end();
+                }
+                Some(partition)
             }
             Err(NoLog::Failed(error)) => {
                 let passes = matches!(error, LogError::Refused { .. });

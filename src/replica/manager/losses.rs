@@ -25,6 +25,29 @@ impl ReplicaManager {
         losses.values().cloned().collect()
     }
 
+    /// The partitions in which a follower has shown, within the last day, that this broker was elected
+    /// with a shorter log after a crash.
+    pub fn shorter_logs(&self, now: TimestampMs) -> Vec<PossibleLoss> {
+        let mut logs = self.shorter_logs.lock();
+        logs.retain(|_, loss| now - loss.at < REMEMBERED_MS);
+        logs.values().cloned().collect()
+    }
+
+    pub(super) fn note_shorter_log(
+        &self,
+        partition: &TopicPartition,
+        end_offset: Offset,
+        at: TimestampMs,
+    ) {
+        tracing::warn!(%partition, end_offset, "a replica that returned after the election has a longer log; it sets its records from this offset on aside");
+        let loss = PossibleLoss {
+            partition: partition.clone(),
+            end_offset,
+            at,
+        };
+        self.shorter_logs.lock().insert(partition.clone(), loss);
+    }
+
     /// Call this when this broker has become the leader.
     pub(super) fn note_election(
         &self,

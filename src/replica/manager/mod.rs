@@ -12,6 +12,7 @@ mod deletion;
 mod hosted_topic;
 mod losses;
 mod opening;
+mod progress;
 mod reports;
 #[cfg(test)]
 mod tests;
@@ -26,6 +27,7 @@ use tracing::warn;
 pub use self::applying::Applied;
 pub use self::hosted_topic::HostedTopic;
 pub use self::losses::PossibleLoss;
+pub use self::progress::Surroundings;
 use super::partition::Partition;
 use super::uploaded::{Downloaded, ReadUploaded, UploadedRead};
 use super::waiters::Signal;
@@ -62,6 +64,7 @@ pub struct ReplicaManager {
     /// Topics with replicated partitions that have no leader.
     leaderless: Mutex<BTreeSet<TopicId>>,
     losses: Mutex<BTreeMap<TopicPartition, PossibleLoss>>,
+    shorter_logs: Mutex<BTreeMap<TopicPartition, PossibleLoss>>,
 }
 
 impl ReplicaManager {
@@ -87,6 +90,7 @@ impl ReplicaManager {
             offline: Mutex::default(),
             leaderless: Mutex::default(),
             losses: Mutex::default(),
+            shorter_logs: Mutex::default(),
         }
     }
 

@@ -37,8 +37,13 @@ impl ReplicaManager {
             let failed = eligible.filter(|(number, _)| !is_complete(topic.id, *number));
             incomplete.extend(failed.map(|(number, _)| (topic.id, number)));
         }
+        let mut partitions = image.topics().iter_by_id().flat_map(|topic| topic.iter());
+        let is_eligible_anywhere = partitions.any(|(_, p)| is_eligible(p));
         ReportReplicasRequest {
             incomplete: ByTopic::group(incomplete),
+            has_crashed: image.klamm_version() >= 3
+                && is_eligible_anywhere
+                && self.logs.has_crashed(),
             ..self.report(registration.epoch)
         }
     }
@@ -74,10 +79,10 @@ impl ReplicaManager {
         ReportReplicasRequest {
             broker_id: self.broker_id.into(),
             broker_epoch,
-            incomplete: Vec::new(),
             leaderless: ByTopic::group(leaderless),
             full_directories,
             refusing: ByTopic::group(refusing),
+            ..ReportReplicasRequest::default()
         }
     }
 

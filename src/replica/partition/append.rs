@@ -72,7 +72,7 @@ impl Partition {
         only_at: Option<Offset>,
         now: TimestampMs,
     ) -> Result<PartitionAppend, Refusal> {
-        let mut state = self.state.lock();
+        let mut state = self.lock_active();
         let leadership = state.role.leadership().map_err(Refusal::of)?;
         if let Some(log) = &state.log {
             check_writable(log, batch.header())?;
@@ -87,6 +87,7 @@ impl Partition {
             return Err(Refusal::of(ErrorCode::OffsetOutOfRange));
         }
         let appended = log.append_as_leader(batch, leader_epoch, AppendOrigin::Client, guard, now);
+        state.appends.note(appended.as_ref().err());
         let appended = appended.map_err(|error| {
             let message = error.for_clients();
             Refusal::new(self.refused(error), message)
@@ -142,7 +143,7 @@ impl Partition {
         led_since: LeaderEpoch,
         now: TimestampMs,
     ) -> Result<Offset, ErrorCode> {
-        let mut state = self.state.lock();
+        let mut state = self.lock_active();
         let leadership = state.role.lead_since(led_since)?;
         let leader_epoch = leadership.leader_epoch;
         if leadership.is_under_min_isr(state.min_insync_replicas()) {
@@ -158,9 +159,9 @@ impl Partition {
         let origin = AppendOrigin::Coordinator {
             transaction_version,
         };
-        let appended = log
-            .append_built(batch, leader_epoch, origin, guard, now)
-            .map_err(|e| self.refused(e))?;
+        let appended = log.append_built(batch, leader_epoch, origin, guard, now);
+        state.appends.note(appended.as_ref().err());
+        let appended = appended.map_err(|e| self.refused(e))?;
         let signals = state.advance();
         raise(state, signals);
         Ok(appended.last_offset + 1)

@@ -4,6 +4,11 @@ use klamm_base::config::topic::{Flush, TopicConfig};
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::PartitionRegistration;
 
+/// Whether followers copy the topic on their second connection, so that its flushes delay no other topic.
+pub(crate) fn has_durable_stream(config: &TopicConfig) -> bool {
+    config.flush == Flush::OnAck || config.flush_messages == 1
+}
+
 pub(super) fn flushes_on_ack(
     own: BrokerId,
     registration: &PartitionRegistration,

@@ -148,8 +148,9 @@ impl Partition {
         fetched: &FetchedRecords,
         now: TimestampMs,
     ) -> Result<Option<Offset>, FollowError> {
-        let mut state = self.state.lock();
+        let mut state = self.lock_active();
         state.followed_at(leader_epoch, offset)?;
+        state.uncompared_end = None;
         // The high watermark passes no member of the ISR.
         state.is_joining |= fetched.high_watermark > offset;
         state.leader_high_watermark = state.leader_high_watermark.max(fetched.high_watermark);
@@ -174,6 +175,11 @@ impl Partition {
         let unflushed = state.awaits_flush().then_some(end);
         state.flush_to_join();
         state.has_refused |= appended.is_err();
+        match &appended {
+            Ok(()) if end > offset => state.appends.note(None),
+            Err(FollowError::Append(error)) => state.appends.note(Some(error)),
+            _ => {}
+        }
         let signals = state.followed_to(fetched);
         raise(state, signals);
         deleted?;

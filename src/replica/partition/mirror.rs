@@ -82,7 +82,7 @@ impl Partition {
         records: &Bytes,
         now: TimestampMs,
     ) -> Result<MirrorOffsets, MirrorError> {
-        let mut state = self.state.lock();
+        let mut state = self.lock_active();
         let offsets = state.mirror_offsets();
         if offsets.is_none_or(|it| it.led_since != led_since || it.log_end != offset) {
             return Err(MirrorError::Outdated);
@@ -90,6 +90,11 @@ impl Partition {
         let leader_epoch = state.role.leader_epoch();
         let log = state.log.as_mut().ok_or(MirrorError::Outdated)?;
         let appended = append(log, records, leader_epoch, now);
+        match &appended {
+            Ok(()) => state.appends.note(None),
+            Err(MirrorError::Disk(error)) => state.appends.note(Some(error)),
+            Err(_) => {}
+        }
         let signals = state.advance();
         let offsets = state.mirror_offsets();
         raise(state, signals);

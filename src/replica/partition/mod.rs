@@ -12,6 +12,7 @@ mod incomplete;
 mod marked;
 mod mirror;
 mod nearby;
+mod observation;
 mod offsets;
 mod read;
 mod replicate;
@@ -22,12 +23,13 @@ mod upkeep;
 mod uploads;
 mod watch;
 
-use std::sync::atomic::AtomicI64;
+use std::sync::atomic::{AtomicBool, AtomicI64};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
 pub use self::append::PartitionAppend;
+pub(crate) use self::durability::has_durable_stream;
 pub use self::follow::{FetchPosition, FetchedRecords, FollowError};
 use self::marked::MarkedFollowers;
 pub use self::mirror::{MirrorError, MirrorOffsets, check_producer_id};
@@ -68,6 +70,8 @@ pub struct Partition {
     state: Mutex<State>,
     /// See [`Self::take_suspicion`].
     suspicion: AtomicI64,
+    /// See [`Self::take_activity`].
+    is_active: AtomicBool,
 }
 
 impl Partition {
@@ -93,6 +97,7 @@ impl Partition {
                 metrics,
                 state: Mutex::new(state),
                 suspicion: AtomicI64::new(damage),
+                is_active: AtomicBool::new(false),
             }
         })
     }
@@ -109,6 +114,7 @@ impl Partition {
             metrics,
             state: Mutex::new(State::new(None, Role::Offline)),
             suspicion: AtomicI64::new(NO_SUSPICION),
+            is_active: AtomicBool::new(false),
         })
     }
 
@@ -180,7 +186,7 @@ impl Partition {
         config: &Arc<TopicConfig>,
         now: TimestampMs,
     ) -> RoleChange {
-        let mut guard = self.state.lock();
+        let mut guard = self.lock_active();
         let state = &mut *guard;
         state.set_replicas(broker_id, &registration.replicas);
         state.follow_membership(broker_id, registration);
@@ -247,6 +253,10 @@ impl Partition {
                 recovering: registration.recovering,
             }
         };
+        if registration.recovering {
+            // An unclean election is reported as such.
+            state.uncompared_end = None;
+        }
         // An in-sync replica must keep its records.
         state.doubts_log_start &=
             !registration.isr.contains(&broker_id) || !registration.has_leader();

@@ -93,7 +93,7 @@ impl Partition {
         fetch: &FollowerFetch<'_>,
     ) -> Result<FollowerRead, ErrorCode> {
         let FollowerFetch { from, request, .. } = fetch;
-        let mut guard = self.state.lock();
+        let mut guard = self.lock_active();
         let state = &mut *guard;
         state.role.check_epoch(request.current_leader_epoch)?;
         let progress = Progress {
@@ -127,6 +127,8 @@ impl Partition {
                 followers.tracker.fetched(*from, progress, offsets);
             }
             let read = self.start_follower_read(log, Some(end));
+            state.is_shorter |=
+                state.uncompared_end == Some(end.end_offset) && request.offset > end.end_offset;
             return Ok(FollowerRead {
                 read,
                 is_at_end: false,

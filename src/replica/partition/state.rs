@@ -5,6 +5,7 @@
 use parking_lot::MutexGuard;
 
 use super::role::Role;
+use crate::progress::Appends;
 use crate::waiters::{OffsetWaiters, Signals};
 use klamm_base::ErrorCode;
 use klamm_base::config::replicas::MinIsr;
@@ -45,8 +46,14 @@ pub(super) struct State {
     pub(super) deletions: Signals,
     /// This follower has stopped, because its leader lacks committed records.
     pub(super) is_stranded: bool,
-    /// This follower has failed to append since the last report of a full disk.
+    /// This follower has failed to append since its last report to the controller.
     pub(super) has_refused: bool,
+    /// The results of appends since the last observation.
+    pub(super) appends: Appends,
+    /// The log end offset that the start found after a crash, until this replica follows a leader.
+    pub(super) uncompared_end: Option<Offset>,
+    /// A follower has shown a log that continues after `uncompared_end`.
+    pub(super) is_shorter: bool,
     /// The last attempt to repair damage has failed.
     pub(super) repair_has_failed: bool,
     /// Recovery found that the first segments of this log may be gone. The log must not
@@ -88,6 +95,9 @@ impl State {
             deletions: Signals::new(),
             is_stranded: false,
             has_refused: false,
+            appends: Appends::default(),
+            uncompared_end: None,
+            is_shorter: false,
             repair_has_failed: false,
         }
     }

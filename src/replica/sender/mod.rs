@@ -13,6 +13,7 @@
 //! The walk: [`Sender::receive`] → [`Sender::read`] → send, and wait for the signal, a message of the
 //! follower or [`Sender::next_deadline`] → again.
 
+mod delay;
 mod pace;
 mod slot;
 #[cfg(test)]
@@ -25,6 +26,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use self::delay::Delay;
 use self::pace::Pace;
 use self::slot::Slot;
 pub use self::visit::Read;
@@ -43,6 +45,8 @@ use klamm_protocol::replication::{Number, Open, ToFollower, ToLeader};
 const OFFSETS_WAIT: Duration = Duration::from_millis(10);
 /// Bytes of one read for replicas that catch up. New records of the others wait behind them.
 const BACKLOG_AT_ONCE: u64 = 512 << 10;
+/// A sender stays locked while it waits for a partition whose disk hangs.
+const LOCK_WAIT: Duration = Duration::from_millis(20);
 
 pub type SharedSender = Arc<Mutex<Sender>>;
 /// The follower, and [`Open::is_durable`].
@@ -66,6 +70,22 @@ impl Senders {
             previous.signal.raise();
         }
         sender
+    }
+
+    /// The input of [`SlowFollowers::review`](crate::progress::SlowFollowers::review).
+    pub fn take_delays(&self) -> Vec<(BrokerId, bool, Option<Duration>)> {
+        let current = self.current.try_lock_for(LOCK_WAIT).map(|it| it.clone());
+        let delays = current
+            .into_iter()
+            .flatten()
+            .filter_map(|((id, is_durable), sender)| {
+                let sender = sender.upgrade()?;
+                let delay = sender
+                    .try_lock_for(LOCK_WAIT)
+                    .and_then(|mut it| it.delay.take());
+                Some((id, is_durable, delay))
+            });
+        delays.collect()
     }
 
     /// Number of streams, and of their partitions.
@@ -94,6 +114,7 @@ pub struct Sender {
     lanes: [Lane; 2],
     /// Limits the parts of replicas that catch up.
     pace: Pace,
+    delay: Delay,
     /// Throttled partitions that wait for a turn.
     lines: Lines<Number>,
     /// Partitions whose offsets the follower does not know yet, or whose metadata this broker may lack.
@@ -136,6 +157,7 @@ impl Sender {
             confirmed: Vec::new(),
             lanes: Default::default(),
             pace: Pace::new(),
+            delay: Delay::default(),
             lines: Lines::new(throttles),
             moved: Vec::new(),
             offsets_at: None,
@@ -194,6 +216,7 @@ impl Sender {
         while let Some(number) = self.confirmed.pop() {
             if let Some(slot) = self.slots.get(&number) {
                 self.pace.confirmed(number, slot.done_bytes, now);
+                self.delay.confirmed(number, slot.done_bytes, now);
             }
             self.visit(number, Visit::Progress, &mut reading);
         }
@@ -204,6 +227,7 @@ impl Sender {
         }
         self.pace
             .start_timing(self.lanes[JOINING].unconfirmed_bytes, now);
+        self.delay.start_timing(now);
         debug_assert!(self.slots.len() > 100 || self.counts_are_right());
         Some(reading.round)
     }
@@ -335,6 +359,7 @@ impl Sender {
             self.lanes[slot.lane()].unconfirmed_bytes -= slot.unconfirmed_bytes();
             self.lines.leave(number);
             self.pace.ended(number);
+            self.delay.ended(number);
         }
     }
 

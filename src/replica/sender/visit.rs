@@ -225,6 +225,8 @@ impl Sender {
                 sent_bytes: slot.sent_bytes,
                 part_bytes: read.len as u64,
             });
+        } else if read.len > 0 {
+            self.delay.sent(number, slot.sent_bytes);
         }
         if read.len > 0 && slot.sent_to < log_end {
             self.add_due(number);

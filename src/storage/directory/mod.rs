@@ -171,13 +171,18 @@ impl LogDirectory {
             // The whole directory is missing, for example after an unmount.
             io::ErrorKind::NotFound => self.disk().exists(&self.path),
             // A single file or log may be mounted read-only.
-            io::ErrorKind::ReadOnlyFilesystem => self.can_create_files(),
+            io::ErrorKind::ReadOnlyFilesystem => self.can_create("writable.tmp"),
             _ => is_refusal(error),
         }
     }
 
-    fn can_create_files(&self) -> bool {
-        let probe = self.path.join("writable.tmp");
+    /// Tests for a free inode and a free file descriptor. Only one thread at a time may call it.
+    pub fn can_create_files(&self) -> bool {
+        self.can_create("creatable.tmp")
+    }
+
+    fn can_create(&self, name: &str) -> bool {
+        let probe = self.path.join(name);
         let created = self.disk().open(&probe, OpenMode::ReadWrite);
         created.is_ok() && self.disk().remove_file(&probe).is_ok()
     }

@@ -194,6 +194,12 @@ impl LogManager {
         previous.expect("there is at least one directory")
     }
 
+    /// Whether the previous process left the sizes of its logs unrecorded. A log that has lost whole
+    /// batches at its end then looks intact.
+    pub fn has_crashed(&self) -> bool {
+        self.previous_run().stop != LastStop::Clean
+    }
+
     #[cfg(debug_assertions)]
     pub fn lacks_records(&self) -> bool {
         self.lacks_records

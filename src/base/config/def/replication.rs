@@ -15,7 +15,8 @@ keys! {
     /// How followers copy partitions, and how the cluster detects that a broker or replica is alive.
     pub struct ReplicationConfig "Replication" {
         /// Time after which a leader removes a follower from the in-sync replicas if it has not
-        /// caught up.
+        /// caught up. A follower that copies nothing leaves after twice `broker.session.timeout.ms`, if
+        /// enough others remain.
         "replica.lag.time.max.ms" = "30000" => replica_lag_time_max_ms: i64 { millis, at_least(1) }
 
         /// Longest time that a leader sends nothing to a follower while there are no new records.
@@ -77,7 +78,7 @@ keys! {
         "broker.heartbeat.interval.ms" = "500" => broker_heartbeat_interval_ms: i32 { millis, at_least(1) }
 
         /// Time without a heartbeat after which the controller fences a broker. It fences a broker
-        /// whose process has ended at once.
+        /// whose process has ended at once. A leader that cannot commit hands over after twice this time.
         "broker.session.timeout.ms" = "3000" => broker_session_timeout_ms: i32 { millis, at_least(1) }
 
         /// Time that a node waits for a disk before it gives up the controller and its partitions. It does

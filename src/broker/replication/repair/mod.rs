@@ -16,7 +16,7 @@ mod bucket;
 mod followers;
 mod mending;
 mod rebuilding;
-mod replicas;
+pub(super) mod replicas;
 mod scrubbing;
 mod tombstones;
 

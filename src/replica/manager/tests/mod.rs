@@ -12,7 +12,8 @@ use uuid::Uuid;
 use super::*;
 use crate::isolation::Isolation;
 use crate::partition::{ListOffset, OffsetQuestion, ReadRequest};
-use crate::testing::{NOW, open};
+use crate::progress::{Limits, Watch};
+use crate::testing::{NOW, OWN, Replicas, append, fetch, open, registration};
 use klamm_base::ErrorCode;
 use klamm_base::config::topic::TopicConfig;
 use klamm_base::disk::Disk;
@@ -175,4 +176,49 @@ fn hanging_transactions_are_reported() {
         (late(0, longest), late(0, longest + 1), late(1, longest + 1)),
         (false, true, false)
     );
+}
+
+#[test]
+fn leader_reports_a_longer_log_that_returns_after_its_crash() {
+    for is_clean in [true, false] {
+        let disk = SimulatedDisk::default();
+        let start = |leader_epoch| {
+            let mut partition = registration(OWN, &[1, 2]);
+            partition.leader_epoch = leader_epoch;
+            let mut replicas = Replicas::on(open(OWN, &disk, &["/a"], "boot"), Vec::new());
+            replicas.partitions.push(partition);
+            let config = replicas.config.clone();
+            replicas
+                .manager
+                .apply(&replicas.topic(), false, config, false, NOW);
+            replicas
+        };
+        let before = start(0);
+        let end = append(&before.partition(0));
+        if is_clean {
+            assert!(before.manager.close(1));
+        }
+        drop(before);
+        let after = start(2);
+        let reported_after = |follower_end| {
+            fetch(&after.partition(0), 3, follower_end, 0).unwrap();
+            let stall = std::time::Duration::from_secs(6);
+            let surroundings = Surroundings {
+                image: &Default::default(),
+                is_cut_off: false,
+                unreached: &[],
+            };
+            let limits = Limits { stall, disk: stall };
+            after
+                .manager
+                .review_progress(&mut Watch::default(), limits, &surroundings, NOW);
+            after
+                .manager
+                .shorter_logs(NOW)
+                .pop()
+                .map(|it| it.end_offset)
+        };
+        assert_eq!(reported_after(end), None);
+        assert_eq!(reported_after(end + 3), (!is_clean).then_some(end));
+    }
 }

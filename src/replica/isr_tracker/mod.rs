@@ -10,6 +10,8 @@
 //!   nothing was changed, end it
 //! - a follower may join only after it has reached the high watermark and the offset at which this
 //!   leader took over, so it holds every committed record
+//! - a follower that lacks records joins only after it has copied some. The high watermark alone proves
+//!   nothing: it stands still below `min.insync.replicas`
 //!
 //! A confirmation in a stream counts as a fetch at its offset. Lag is measured without any work
 //! for idle partitions: [`IsrTracker::review`] runs regularly, remembers the log end offset that a
@@ -81,6 +83,21 @@ pub struct LeaderOffsets {
     pub log_end: Offset,
 }
 
+/// A follower, as the [watch of progress](crate::progress) sees it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FollowerView {
+    pub id: BrokerId,
+    /// Negative until it has fetched in this lead.
+    pub log_end: Offset,
+    pub in_sync: bool,
+    /// The high watermark waits for it.
+    pub is_awaited: bool,
+    /// `log_end` has changed since the last view.
+    pub has_moved: bool,
+    /// How often it has asked again for the records at `log_end`.
+    pub retries: u8,
+}
+
 /// The default has no followers; [`IsrTracker::committed`] adds them.
 #[derive(Clone, Debug, Default)]
 pub struct IsrTracker {
@@ -114,6 +131,13 @@ struct Follower {
     is_eligible: bool,
     /// A log end offset that the follower has not reached, and when it was seen.
     behind: Option<(Offset, Mono)>,
+    /// It has copied records, or has had all of them, since it left the ISR.
+    has_copied: bool,
+    /// See [`IsrTracker::expel`].
+    is_expelled: bool,
+    /// For [`FollowerView`].
+    has_moved: bool,
+    retries: u8,
 }
 
 /// A requested ISR without the leader.
@@ -161,6 +185,8 @@ impl IsrTracker {
                 Some(follower) if follower.in_sync && !in_sync => Follower {
                     in_sync,
                     keeps_up: false,
+                    has_copied: false,
+                    is_expelled: false,
                     leader_end: Offset::MAX,
                     ..follower.clone()
                 },
@@ -232,7 +258,9 @@ impl IsrTracker {
         }
         if from.broker_epoch != follower.broker_epoch {
             follower.forget_pace();
+            follower.has_copied = false;
         }
+        follower.follow_offset(progress, leader.log_end);
         follower.follow_pace(progress, leader.log_end);
         follower.broker_epoch = from.broker_epoch;
         follower.is_eligible = from.is_eligible;
@@ -292,6 +320,27 @@ impl IsrTracker {
         }
     }
 
+    pub(crate) fn take_views(&mut self) -> SmallVec<[FollowerView; 2]> {
+        let views = self.followers.iter_mut().map(|follower| FollowerView {
+            id: follower.id,
+            log_end: follower.log_end,
+            in_sync: follower.in_sync,
+            is_awaited: follower.in_sync || follower.keeps_up,
+            has_moved: std::mem::take(&mut follower.has_moved),
+            retries: follower.retries,
+        });
+        views.collect()
+    }
+
+    /// Stops waiting for a follower that copies nothing. The next request removes it from the ISR,
+    /// unless it copies records before that.
+    pub(crate) fn expel(&mut self, id: BrokerId) {
+        if let Some(follower) = self.followers.iter_mut().find(|f| f.id == id) {
+            follower.is_expelled = follower.in_sync;
+            follower.forget_pace();
+        }
+    }
+
     /// Whether a follower may join, or the leader has something to confirm, and no change is requested yet.
     pub fn is_change_due(&self, leader: LeaderOffsets) -> bool {
         let may_change = self.must_confirm() || self.followers.iter().any(|f| f.may_join(leader));
@@ -312,7 +361,7 @@ impl IsrTracker {
     ) -> Option<SmallVec<[Member; 4]>> {
         if self.change.is_none() {
             let stays = |f: &&Follower| match f.in_sync {
-                true => !f.is_slow(now, max_lag),
+                true => !f.is_slow(now, max_lag) && !f.is_expelled,
                 false => f.may_join(leader),
             };
             let members = self.followers.iter().filter(stays);
@@ -373,6 +422,23 @@ impl Follower {
             fetches_behind: 0,
             is_eligible: false,
             behind: None,
+            has_copied: false,
+            is_expelled: false,
+            has_moved: false,
+            retries: 0,
+        }
+    }
+
+    /// Notes whether it has copied anything. Call it before `log_end` changes.
+    fn follow_offset(&mut self, progress: Progress, leader_end: Offset) {
+        let has_all = progress.offset >= leader_end;
+        self.has_copied |= has_all || (0..progress.offset).contains(&self.log_end);
+        if progress.offset != self.log_end {
+            self.has_moved = true;
+            self.is_expelled = false;
+            self.retries = 0;
+        } else if !has_all && progress.sent_to == progress.offset {
+            self.retries = self.retries.saturating_add(1);
         }
     }
 
@@ -402,6 +468,7 @@ impl Follower {
     fn may_join(&self, leader: LeaderOffsets) -> bool {
         !self.in_sync
             && self.is_eligible
+            && (self.has_copied || self.log_end >= leader.log_end)
             && self.log_end >= leader.high_watermark
             && (self.log_end >= leader.epoch_start || has_bug(Bug::EarlyIsrEntry))
     }
@@ -413,344 +480,4 @@ impl Follower {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const LAG: Duration = Duration::from_secs(30);
-    const LEADER: BrokerId = 1;
-
-    fn leader(high_watermark: Offset, log_end: Offset) -> LeaderOffsets {
-        LeaderOffsets {
-            epoch_start: 0,
-            high_watermark,
-            log_end,
-        }
-    }
-
-    fn follower(id: BrokerId) -> FollowerIdentity {
-        FollowerIdentity {
-            id,
-            broker_epoch: 7,
-            is_eligible: true,
-        }
-    }
-
-    fn at(offset: Offset, log_start: Offset) -> Progress {
-        Progress {
-            offset,
-            log_start,
-            sent_to: offset,
-        }
-    }
-
-    /// A tracker of the replicas 1, 2 and 3.
-    fn tracker(isr: &[BrokerId]) -> IsrTracker {
-        let mut tracker = IsrTracker::default();
-        tracker.committed(LEADER, &[1, 2, 3], isr, false);
-        tracker
-    }
-
-    /// The followers in the requested ISR after a review at this second.
-    fn requested(
-        tracker: &mut IsrTracker,
-        second: u64,
-        leader: LeaderOffsets,
-    ) -> Option<Vec<BrokerId>> {
-        let now = Mono::from_millis(second * 1000);
-        tracker.review(now, LAG, leader, |_, epoch| epoch == 7);
-        let members = tracker.request(now, LAG, leader)?;
-        Some(members.into_iter().map(|(id, _)| id).collect())
-    }
-
-    #[test]
-    fn high_watermark_waits_for_the_slowest_member_of_the_isr() {
-        // ISR, offsets fetched by 2 and 3, the leader's own end, expected bound.
-        let cases = [
-            (&[1, 2, 3][..], [Some(5), Some(8)], 10, 5),
-            (&[1, 2, 3], [Some(5), None], 10, -1),
-            (&[1, 2, 3], [Some(10), Some(10)], 9, 9),
-            (&[1, 2], [Some(5), Some(3)], 10, 5),
-            (&[1], [Some(5), None], 10, 10),
-            // A follower at the end is about to join, so the high watermark waits for it.
-            (&[1], [Some(10), None], 12, 10),
-        ];
-        for (isr, fetched, own, expected) in cases {
-            let mut tracker = tracker(isr);
-            for (id, offset) in [2, 3].into_iter().zip(fetched) {
-                if let Some(offset) = offset {
-                    tracker.fetched(follower(id), at(offset, 0), leader(6, 10));
-                }
-            }
-            assert_eq!(
-                tracker.high_watermark_bound(own),
-                expected,
-                "{isr:?} {fetched:?}"
-            );
-        }
-    }
-
-    #[test]
-    fn repeated_request_keeps_the_broker_epochs_of_the_first_one() {
-        let (mut tracker, offsets) = (tracker(&[1]), leader(10, 10));
-        tracker.fetched(follower(2), at(10, 0), offsets);
-        let first = tracker.request(Mono::ZERO, LAG, offsets).unwrap();
-        assert_eq!(first[..], [(2, 7)]);
-        tracker.answered(ChangeOutcome::Unknown);
-        let restarted = FollowerIdentity {
-            broker_epoch: 8,
-            ..follower(2)
-        };
-        tracker.fetched(restarted, at(0, 0), offsets);
-        assert_eq!(tracker.request(Mono::ZERO, LAG, offsets), Some(first));
-    }
-
-    #[test]
-    fn follower_joins_after_reaching_high_watermark_and_start_of_the_lead() {
-        let offsets = |epoch_start, high_watermark| LeaderOffsets {
-            epoch_start,
-            high_watermark,
-            log_end: 20,
-        };
-        for (epoch_start, high_watermark, offset, joins) in [
-            (0, 10, 9, false),
-            (0, 10, 10, true),
-            (12, 10, 11, false),
-            (12, 10, 12, true),
-        ] {
-            let mut tracker = tracker(&[1, 2]);
-            tracker.fetched(follower(2), at(20, 0), offsets(0, 0));
-            let offsets = offsets(epoch_start, high_watermark);
-            assert_eq!(
-                tracker.fetched(follower(3), at(offset, 0), offsets),
-                Some(joins)
-            );
-            let expected = joins.then(|| vec![2, 3]);
-            assert_eq!(requested(&mut tracker, 0, offsets), expected);
-        }
-    }
-
-    #[test]
-    fn ineligible_follower_joins_when_the_metadata_permits_it() {
-        let mut tracker = tracker(&[1, 2]);
-        tracker.fetched(follower(2), at(10, 0), leader(10, 10));
-        let fenced = FollowerIdentity {
-            is_eligible: false,
-            ..follower(3)
-        };
-        assert_eq!(
-            tracker.fetched(fenced, at(10, 0), leader(10, 10)),
-            Some(false)
-        );
-        assert_eq!(tracker.high_watermark_bound(15), 10);
-        tracker.fetched(follower(2), at(15, 0), leader(10, 15));
-        assert_eq!(
-            tracker.high_watermark_bound(15),
-            15,
-            "a fenced follower does not hold the high watermark"
-        );
-        assert_eq!(
-            requested(&mut tracker, 1, leader(10, 15)),
-            Some(vec![2, 3]),
-            "the review finds it eligible, without another fetch"
-        );
-    }
-
-    #[test]
-    fn proposed_member_counts_until_the_change_has_an_outcome() {
-        let start = || {
-            let mut tracker = tracker(&[1, 2]);
-            tracker.fetched(follower(2), at(10, 0), leader(10, 10));
-            tracker.fetched(follower(3), at(10, 0), leader(10, 10));
-            assert_eq!(requested(&mut tracker, 0, leader(10, 10)), Some(vec![2, 3]));
-            assert_eq!(
-                requested(&mut tracker, 0, leader(10, 10)),
-                None,
-                "one request at a time"
-            );
-            // The new member stays behind.
-            tracker.fetched(follower(2), at(20, 0), leader(10, 20));
-            assert_eq!(tracker.high_watermark_bound(20), 10);
-            tracker
-        };
-        let mut tracker = start();
-        tracker.answered(ChangeOutcome::Unknown);
-        assert_eq!(tracker.high_watermark_bound(20), 10);
-        assert_eq!(
-            requested(&mut tracker, 100, leader(10, 20)),
-            Some(vec![2, 3]),
-            "the same request again, even if it is no longer wanted"
-        );
-        let mut tracker = start();
-        tracker.answered(ChangeOutcome::Refused);
-        assert_eq!(tracker.high_watermark_bound(20), 20);
-        let mut tracker = start();
-        tracker.committed(LEADER, &[1, 2, 3], &[1, 2, 3], false);
-        assert_eq!(tracker.high_watermark_bound(20), 10);
-        assert_eq!(requested(&mut tracker, 0, leader(10, 20)), None);
-    }
-
-    #[test]
-    fn slow_follower_leaves_after_the_lag_time() {
-        let mut tracker = tracker(&[1, 2, 3]);
-        for id in [2, 3] {
-            tracker.fetched(follower(id), at(10, 0), leader(10, 10));
-        }
-        assert_eq!(
-            requested(&mut tracker, 1000, leader(10, 10)),
-            None,
-            "no follower is behind in an idle partition"
-        );
-        // From here on, producers write; 2 is always a little behind, 3 stands still.
-        for second in 1001..=1031 {
-            let end = second as Offset * 10;
-            tracker.fetched(follower(2), at(end - 15, 0), leader(10, end));
-            assert_eq!(requested(&mut tracker, second, leader(10, end)), None);
-        }
-        assert_eq!(
-            requested(&mut tracker, 1032, leader(10, 10_320)),
-            Some(vec![2])
-        );
-        assert_eq!(
-            tracker.high_watermark_bound(10_320),
-            10,
-            "a removal counts when it is committed"
-        );
-        tracker.committed(LEADER, &[1, 2, 3], &[1, 2], false);
-        assert_eq!(tracker.high_watermark_bound(10_320), 10_295);
-    }
-
-    #[test]
-    fn follower_that_never_fetches_leaves() {
-        let mut tracker = tracker(&[1, 2]);
-        assert_eq!(requested(&mut tracker, 0, leader(0, 0)), None);
-        assert_eq!(requested(&mut tracker, 30, leader(0, 0)), None);
-        assert_eq!(requested(&mut tracker, 31, leader(0, 0)), Some(vec![]));
-    }
-
-    #[test]
-    fn joining_follower_that_stops_fetching_releases_the_high_watermark() {
-        let mut tracker = tracker(&[1]);
-        // It kept up once, but below the high watermark, so it cannot join yet.
-        tracker.fetched(follower(2), at(5, 0), leader(8, 8));
-        tracker.fetched(follower(2), at(8, 0), leader(9, 12));
-        assert_eq!(tracker.high_watermark_bound(12), 8);
-        assert_eq!(requested(&mut tracker, 0, leader(9, 12)), None);
-        assert_eq!(requested(&mut tracker, 31, leader(9, 12)), None);
-        assert_eq!(tracker.high_watermark_bound(12), 12);
-    }
-
-    #[test]
-    fn follower_joins_although_more_than_one_fetch_arrives_during_each_flush() {
-        let mut tracker = tracker(&[1]);
-        tracker.fetched(follower(2), at(0, 0), leader(100, 100));
-        // It has flushed up to 100, while producers have written up to 200.
-        tracker.fetched(follower(2), at(100, 0), leader(200, 200));
-        tracker.fetched(follower(2), at(150, 0), leader(200, 210));
-        assert_eq!(tracker.high_watermark_bound(210), 150);
-        let joins = tracker.fetched(follower(2), at(200, 0), leader(200, 300));
-        assert_eq!(
-            (joins, tracker.high_watermark_bound(300)),
-            (Some(true), 200)
-        );
-    }
-
-    #[test]
-    fn high_watermark_waits_for_a_stream_only_after_its_backlog_has_arrived() {
-        // The leader's end after the backlog of 100 records has arrived, and the expected bound.
-        for (end, expected) in [(120, 100), (200, 100), (201, 201)] {
-            let mut tracker = tracker(&[1]);
-            let mut confirm = |offset, end| {
-                let sent_to = end;
-                let progress = Progress {
-                    sent_to,
-                    ..at(offset, 0)
-                };
-                tracker.fetched(follower(2), progress, leader(end, end));
-                tracker.high_watermark_bound(end)
-            };
-            assert_eq!(confirm(0, 100), 100);
-            assert_eq!(confirm(50, 110), 110, "all is sent, but half is on its way");
-            assert_eq!(confirm(100, end), expected);
-        }
-    }
-
-    #[test]
-    fn follower_that_falls_far_behind_again_releases_the_high_watermark() {
-        let mut tracker = tracker(&[1]);
-        tracker.fetched(follower(2), at(0, 0), leader(100, 100));
-        for fetches in 0..=Offset::from(GRACE_FETCHES) + 1 {
-            tracker.fetched(follower(2), at(100 + fetches, 0), leader(900, 900));
-        }
-        assert_eq!(tracker.high_watermark_bound(900), 900);
-    }
-
-    #[test]
-    fn follower_that_returns_far_behind_does_not_hold_the_high_watermark() {
-        let mut tracker = tracker(&[1]);
-        tracker.fetched(follower(2), at(100, 0), leader(100, 100));
-        let restarted = FollowerIdentity {
-            broker_epoch: follower(2).broker_epoch + 1,
-            ..follower(2)
-        };
-        tracker.fetched(restarted, at(100, 0), leader(900, 900));
-        assert_eq!(tracker.high_watermark_bound(900), 900);
-
-        tracker.fetched(restarted, at(900, 0), leader(900, 900));
-        for now in [Mono::ZERO, Mono::ZERO + 2 * LAG] {
-            tracker.review(now, LAG, leader(900, 2000), |_, _| true);
-        }
-        tracker.fetched(restarted, at(900, 0), leader(2000, 2000));
-        assert_eq!(tracker.high_watermark_bound(2000), 2000);
-    }
-
-    #[test]
-    fn fetch_of_an_earlier_run_changes_nothing() {
-        let mut tracker = tracker(&[1, 2]);
-        tracker.fetched(follower(2), at(5, 0), leader(0, 10));
-        let earlier = FollowerIdentity {
-            broker_epoch: 6,
-            ..follower(2)
-        };
-        assert_eq!(tracker.fetched(earlier, at(10, 0), leader(0, 10)), None);
-        assert_eq!(tracker.high_watermark_bound(10), 5);
-    }
-
-    #[test]
-    fn recovered_leader_reports_it_once() {
-        let mut tracker = IsrTracker::default();
-        tracker.committed(LEADER, &[1, 2], &[1], true);
-        assert_eq!(requested(&mut tracker, 0, leader(0, 0)), Some(vec![]));
-        tracker.committed(LEADER, &[1, 2], &[1], false);
-        assert_eq!(requested(&mut tracker, 0, leader(0, 0)), None);
-    }
-
-    #[test]
-    fn low_watermark_ignores_dead_followers() {
-        let mut tracker = tracker(&[1, 2, 3]);
-        tracker.fetched(follower(2), at(10, 4), leader(10, 10));
-        tracker.fetched(follower(3), at(10, 2), leader(10, 10));
-        assert_eq!(tracker.low_watermark(6, |_| true), 2);
-        assert_eq!(tracker.low_watermark(6, |id| id == 2), 4);
-        assert_eq!(tracker.low_watermark(6, |_| false), 6);
-    }
-
-    #[test]
-    fn fetch_counts_only_with_the_registered_broker_epoch() {
-        use klamm_base::metadata::MetadataRecord;
-        use klamm_base::metadata::testing::{broker, claim, replay_all};
-
-        let mut batch = claim(1);
-        batch
-            .records
-            .push(MetadataRecord::RegisterBroker(Box::new(broker(2))));
-        let image = replay_all(Default::default(), &[batch]);
-        let registered = image.broker(2).unwrap().epoch;
-        let is_eligible = |epoch| FollowerIdentity::of(&image, 2, epoch).map(|it| it.is_eligible);
-        assert_eq!(
-            is_eligible(registered - 1),
-            Err(ErrorCode::StaleBrokerEpoch)
-        );
-        assert_eq!(is_eligible(registered), Ok(true));
-        assert_eq!(is_eligible(registered + 1), Ok(false));
-    }
-}
+mod tests;

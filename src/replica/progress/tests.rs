@@ -1,0 +1,229 @@
+//! Reviews with the default timeouts, one for each second.
+
+use std::time::Duration;
+
+use uuid::Uuid;
+
+use super::*;
+use crate::isr_tracker::FollowerView;
+use klamm_base::ids::{BrokerId, TopicId};
+use klamm_storage::AppendError;
+
+const LIMITS: Limits = Limits {
+    stall: Duration::from_secs(6),
+    disk: Duration::from_secs(10),
+};
+
+#[derive(Default)]
+struct Faults {
+    loses_packets: bool,
+    lacks_inodes: bool,
+}
+
+impl Facts for Faults {
+    fn active_epoch(&self, _: BrokerId) -> Option<i64> {
+        Some(7)
+    }
+
+    fn is_unreached(&self, _: BrokerId) -> bool {
+        self.loses_packets
+    }
+
+    fn leads(&self, _: (TopicId, i32)) -> bool {
+        true
+    }
+
+    fn can_create_files(&mut self, _: Uuid) -> bool {
+        !self.lacks_inodes
+    }
+}
+
+#[derive(Default)]
+struct Node {
+    watch: Watch,
+    faults: Faults,
+}
+
+impl Node {
+    /// The last finding for the first of these partitions.
+    fn after(&mut self, seconds: usize, partitions: &[Option<Observation>]) -> Finding {
+        let keys = (0..).map(|number| (TopicId::nil(), number));
+        let observed: Vec<_> = keys.zip(partitions.iter().cloned()).collect();
+        let mut findings = Vec::new();
+        for _ in 0..seconds {
+            findings = self.watch.review(&observed, LIMITS, &mut self.faults);
+        }
+        findings.remove(0)
+    }
+}
+
+fn follower() -> Option<Observation> {
+    Some(Observation {
+        directory: Some(Uuid::nil()),
+        ..Observation::default()
+    })
+}
+
+/// A leader with 20 records, of which the followers 2 and 3 have 10.
+fn leader(change: impl FnOnce(&mut Lead)) -> Option<Observation> {
+    let view = |id| FollowerView {
+        id,
+        log_end: 10,
+        in_sync: true,
+        is_awaited: true,
+        has_moved: false,
+        retries: 0,
+    };
+    let mut lead = Lead {
+        led_since: 0,
+        high_watermark: 10,
+        stored: 20,
+        log_end: 20,
+        min_isr: 2,
+        is_durable: false,
+        followers: [2, 3].map(view).into(),
+    };
+    change(&mut lead);
+    Some(Observation {
+        lead: Some(lead),
+        ..follower()?
+    })
+}
+
+fn with_followers(change: impl FnMut(&mut FollowerView)) -> Option<Observation> {
+    leader(|lead| lead.followers.iter_mut().for_each(change))
+}
+
+/// A leader that has committed all its records.
+fn appending(results: &[Option<&AppendError>]) -> Option<Observation> {
+    let mut seen = leader(|lead| lead.high_watermark = 20)?;
+    results.iter().for_each(|it| seen.appends.note(*it));
+    Some(seen)
+}
+
+fn refusal() -> AppendError {
+    AppendError::Refused {
+        path: "/a".into(),
+        source: std::io::ErrorKind::StorageFull.into(),
+    }
+}
+
+#[test]
+fn leader_whose_records_reach_no_follower_hands_over() {
+    for min_isr in [1, 2, 3] {
+        let mut node = Node::default();
+        let stalled = [leader(|lead| lead.min_isr = min_isr)];
+        assert_eq!(node.after(6, &stalled).cause, None);
+        let finding = node.after(1, &stalled);
+        assert_eq!(finding.cause, Some(Cause::Followers(vec![2, 3])));
+        assert!(finding.hands_over && finding.expelled.is_empty());
+    }
+}
+
+#[test]
+fn one_stuck_follower_is_expelled() {
+    let finding = Node::default().after(7, &[leader(|lead| lead.followers[0].log_end = 20)]);
+    assert_eq!((finding.hands_over, finding.expelled), (false, vec![3]));
+}
+
+#[test]
+fn partition_that_waits_for_its_turn_is_reported_and_keeps_its_leader() {
+    let mut node = Node::default();
+    let busy = || with_followers(|it| it.has_moved = true);
+    let finding = node.after(60, &[leader(|_| {}), busy()]);
+    assert!(finding.cause.is_some() && !finding.hands_over && finding.expelled.is_empty());
+    let retrying = with_followers(|it| it.retries = 5);
+    assert!(node.after(1, &[retrying, busy()]).hands_over);
+}
+
+#[test]
+fn only_followers_that_got_stuck_in_the_isr_cause_a_hand_over() {
+    let outside = [with_followers(|it| it.in_sync = false)];
+    assert!(!Node::default().after(60, &outside).hands_over);
+    let mut node = Node::default();
+    node.after(1, &[leader(|_| {})]);
+    assert!(node.after(60, &outside).hands_over);
+}
+
+#[test]
+fn leader_with_a_hung_disk_hands_over_only_to_a_faster_one() {
+    let finding = Node::default().after(60, &[leader(|lead| lead.stored = 10)]);
+    assert_eq!(
+        (finding.cause, finding.hands_over),
+        (Some(Cause::Disk), false)
+    );
+    let overtaken = leader(|lead| {
+        lead.stored = 10;
+        lead.followers[0].log_end = 20;
+    });
+    assert!(Node::default().after(11, &[overtaken]).hands_over);
+}
+
+#[test]
+fn leader_that_stays_locked_is_stalled() {
+    let mut node = Node::default();
+    assert_eq!(node.after(7, &[None]).cause, Some(Cause::Disk));
+    assert!(node.after(4, &[None]).hands_over);
+}
+
+#[test]
+fn invalid_input_and_a_single_failure_are_no_stall() {
+    let mut node = Node::default();
+    let invalid = AppendError::LargerThanSegment {
+        size: 2,
+        segment_bytes: 1,
+    };
+    node.after(1, &[appending(&[Some(&refusal()), None])]);
+    for _ in 0..60 {
+        assert_eq!(
+            node.after(1, &[appending(&[Some(&invalid)])]),
+            Finding::default()
+        );
+    }
+    assert!(!node.watch.watches((TopicId::nil(), 0)));
+}
+
+#[test]
+fn replica_fails_until_it_can_create_files_although_small_appends_succeed() {
+    let mut node = Node::default();
+    node.faults.lacks_inodes = true;
+    assert!(
+        node.after(4, &[appending(&[Some(&refusal()), None])])
+            .hands_over
+    );
+    assert!(node.after(600, &[follower()]).cause.is_some());
+    node.faults.lacks_inodes = false;
+    assert_eq!(node.after(3, &[follower()]).cause, None);
+}
+
+#[test]
+fn broker_declines_leads_for_longer_each_time_unless_a_test_shows_the_cause() {
+    let mut node = Node::default();
+    for (loses_packets, expected) in [(true, 0), (false, 60), (false, 120)] {
+        node.faults.loses_packets = loses_packets;
+        node.after(7, &[leader(|_| {})]);
+        let seconds = (0..1000).take_while(|_| {
+            node.after(1, &[follower()]);
+            node.watch.declines_leads()
+        });
+        assert_eq!(seconds.count(), expected);
+    }
+}
+
+#[test]
+fn follower_is_slow_after_a_lasting_delay() {
+    let mut followers = SlowFollowers::default();
+    let mut slow_after = |seconds, second_ms, third_ms| {
+        let stream = |id, ms| (id, false, Some(Duration::from_millis(ms)));
+        for _ in 0..seconds {
+            followers.review(&[stream(2, second_ms), stream(3, third_ms)], LIMITS);
+        }
+        Vec::from_iter(followers.all().filter(|it| it.1.is_slow).map(|it| it.0))
+    };
+    assert!(slow_after(60, 1, 50).is_empty());
+    assert!(slow_after(5, 1, 300).is_empty());
+    assert_eq!(slow_after(1, 1, 300), [3]);
+    assert_eq!(slow_after(1, 1, 1), [3]);
+    assert!(slow_after(60, 200, 300).is_empty());
+    assert_eq!(slow_after(6, 2000, 3000), [2, 3]);
+}
