@@ -370,6 +370,8 @@ fn rust_program_of_the_quickstart_works() {
     let broker = BrokerProcess::start(&["group.initial.rebalance.delay.ms=0"]);
     // `cargo test` has already built it.
     let output = Command::new(env!("CARGO"))
+        // `.ci/time-tests` sets it, and cargo would build everything again.
+        .env_remove("RUSTC_BOOTSTRAP")
         .args([
             "run",
             "--quiet",

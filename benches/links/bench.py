@@ -133,12 +133,17 @@ def client(command: list[str], **streams: Any) -> Iterator[subprocess.Popen[str]
             process.kill()
 
 
+def fetch() -> tuple[Path, Path]:
+    """The folders with the jars of Kafka and of MirrorMaker."""
+    lib = fetch_kafka(ROOT / "benches" / "versus", CACHE)
+    name = f"mirror-maker-{VERSION}"
+    return lib, fetch_jars(name, HERE / "pom.xml", CACHE / name)
+
+
 @contextmanager
 def started(binary: Path, home: Path, port: int, sizes: Sizes) -> Iterator[Bench]:
     """After a failure, the folder with the servers' output is kept."""
-    lib = fetch_kafka(ROOT / "benches" / "versus", CACHE)
-    name = f"mirror-maker-{VERSION}"
-    mirror_maker_lib = fetch_jars(name, HERE / "pom.xml", CACHE / name)
+    lib, mirror_maker_lib = fetch()
     work = Path(tempfile.mkdtemp(dir=home, prefix="link-"))
     output(["javac", "-cp", f"{lib}/*", "-proc:none", "-d", str(work), str(HERE / "Load.java")])
     # The port of a killed server can stay in use for a moment, so none is used twice.

@@ -171,7 +171,8 @@ def main(root: Path, work: Path, doc: str) -> None:
     run = Run(klamm.resolve(), work, rounds=5, slow_rounds=3, seconds=2, warmup=1)
     if args.quick:
         run = replace(run, rounds=1, slow_rounds=1)
-    run.check_room()
+    if not (args.quick and args.rows):
+        run.check_room()
     # The page has the figures of one whole run, never a mixture.
     is_whole = not (args.rows or args.without or args.quick or args.binaries)
     stored = work / ("whole.json" if is_whole else "results.json")
