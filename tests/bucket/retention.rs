@@ -43,6 +43,36 @@ fn each_record_is_uploaded_once_and_counts_once_for_the_size() {
     assert!((300 - start) << 15 >= 4_900_000, "it begins at {start}");
 }
 
+/// Twelve records of [`value`] have a little more.
+const TWELVE_RECORDS: &str = "--config retention.bytes=384KiB";
+
+#[test]
+fn upload_leaves_at_least_retention_bytes() {
+    let (mut site, _directory) = Site::with_directory(&[]);
+    site.tiered("t", &[4, 4, 4]);
+    site.at
+        .ok(&format!("topic alter t {PAUSED} {TWELVE_RECORDS}"));
+    write(&mut site.client, "t", 12..16);
+    site.at.ok(&format!("topic alter t {RESUMED}"));
+    site.await_offset("t", EARLIEST_LOCAL, 16);
+    assert_eq!(site.offset("t", EARLIEST), 4);
+}
+
+#[test]
+fn small_records_after_large_ones_count_with_their_own_size() {
+    let (mut site, _directory) = Site::with_directory(&[]);
+    site.tiered("t", &[4]);
+    site.at.ok(&format!(
+        "topic alter t --config local.retention.ms=1h {TWELVE_RECORDS}"
+    ));
+    write(&mut site.client, "t", 4..14);
+    site.await_offset("t", LAST_UPLOADED, 13);
+    // They have most offsets of the segment, but few of its bytes.
+    site.client.produce("t", &[b"x".as_slice(); 100]);
+    site.await_offset("t", LAST_UPLOADED, 113);
+    assert_eq!(site.offset("t", EARLIEST), 0);
+}
+
 #[test]
 fn expired_records_leave_the_bucket() {
     let (mut site, directory) = Site::with_directory(&[]);

@@ -39,6 +39,8 @@ pub struct UploadState {
     pub local_bytes: u64,
     /// About the bytes after the uploaded records.
     pub waiting_bytes: u64,
+    /// The bytes of the whole segments after the uploaded records. Never too high, unlike `waiting_bytes`.
+    pub waiting_segment_bytes: u64,
     /// When the oldest segment was last written.
     pub oldest_write_ms: TimestampMs,
     /// The log does not have the records that end the uploads.
@@ -175,6 +177,7 @@ impl Partition {
             log_end: log.log_end_offset(),
             local_bytes: log.size(),
             waiting_bytes: log.bytes_from(log.uploaded_to().max(log.log_start_offset())),
+            waiting_segment_bytes: log.segment_bytes_from(log.uploaded_to()),
             oldest_write_ms: segments[0].modified(),
             differs: differs(log),
             purged_to: if log.config().cleanup_compact {

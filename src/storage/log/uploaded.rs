@@ -151,6 +151,13 @@ impl Log {
         }
     }
 
+    /// The bytes of the segments that have no record below `offset`.
+    pub fn segment_bytes_from(&self, offset: Offset) -> u64 {
+        let newest_first = self.segments.iter().rev();
+        let whole = newest_first.take_while(|segment| segment.base_offset() >= offset);
+        whole.map(|segment| segment.size()).sum()
+    }
+
     /// About the bytes of the batches from `offset` on. Never waits for the disk.
     pub fn bytes_from(&self, offset: Offset) -> u64 {
         if offset >= self.log_end_offset() {

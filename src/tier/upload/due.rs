@@ -123,7 +123,7 @@ pub fn due(state: &UploadState, at: Circumstances) -> Due {
             && has_expired(
                 state,
                 at,
-                manifest.bytes as u64,
+                manifest.bytes as u64 + state.waiting_segment_bytes,
                 manifest.oldest.bytes as u64,
                 manifest.oldest.retained_since,
             ));
@@ -148,11 +148,11 @@ fn needs_replacement(state: &UploadState, manifest: &ManifestSummary) -> bool {
         || weight > 2 * state.local_bytes + 8 * ENTRY_WEIGHT
 }
 
-/// Each offset counts once for the size: in the bucket, or else on the disk (KAFKA-20732).
+/// `size` must not be above that of the partition from the `oldest` entry on (KAFKA-20732).
 fn has_expired(
     state: &UploadState,
     at: Circumstances,
-    uploaded: u64,
+    size: u64,
     oldest: u64,
     retained_since: TimestampMs,
 ) -> bool {
@@ -160,19 +160,24 @@ fn has_expired(
         return false;
     };
     let (ms, bytes) = (state.config.retention_ms, state.config.retention_bytes);
-    (ms >= 0 && now.saturating_sub(retained_since) > ms)
-        || is_too_large(uploaded + state.waiting_bytes, oldest, bytes)
+    (ms >= 0 && now.saturating_sub(retained_since) > ms) || is_too_large(size, oldest, bytes)
 }
 
 /// The end of the entries that have expired. Those that begin on the disk expire with their segments.
 pub fn expired_before(state: &UploadState, at: Circumstances, manifest: &Manifest) -> Offset {
-    let (mut uploaded, mut expired) = (manifest.bytes(), 0);
+    // `state` is older than `manifest`, so its waiting bytes include the entries that are not committed yet.
+    let committed_end = summary(state).map_or(0, |it| it.end);
+    let added = manifest.entries.iter().filter(|it| it.end > committed_end);
+    let added_bytes: u64 = added.map(|it| it.bytes).sum();
+    let mut size = manifest.bytes() + state.waiting_segment_bytes.saturating_sub(added_bytes);
+    let mut expired = 0;
     for entry in manifest.entries.iter().filter(|_| !manifest.is_compacted) {
         let is_local = entry.start.max(manifest.start) >= state.local_start;
-        if is_local || !has_expired(state, at, uploaded, entry.bytes, entry.retained_since()) {
+        if is_local || !has_expired(state, at, size, entry.bytes, entry.retained_since()) {
             break;
         }
-        (uploaded, expired) = (uploaded - entry.bytes, entry.end);
+        size -= entry.bytes;
+        expired = entry.end;
     }
     expired
 }

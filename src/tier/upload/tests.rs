@@ -43,6 +43,7 @@ fn state(uploaded: Option<&Manifest>, change: impl FnOnce(&mut TopicConfig)) -> 
         log_end: 100,
         local_bytes: 100,
         waiting_bytes: 100 - uploaded.map_or(0, |it| it.end as u64),
+        waiting_segment_bytes: 100 - uploaded.map_or(0, |it| it.end as u64),
         applies_retention: true,
         ..UploadState::default()
     }
@@ -112,6 +113,28 @@ fn retention_counts_each_offset_once_and_needs_a_trusted_time() {
         [None, Some(30), Some(31), Some(999)].map(|now| expired(-1, 10, now)),
         [0, 0, 20, 60]
     );
+}
+
+#[test]
+fn retention_counts_an_uncommitted_upload_once() {
+    let at = Circumstances {
+        expiry_time: Some(0),
+        ..OVERDUE
+    };
+    for (bytes, expected) in [(81, 0), (80, 20), (61, 20), (60, 40)] {
+        let mut state = state(Some(&manifest(&[0, 20, 40])), |it| {
+            it.retention_bytes = bytes
+        });
+        state.local_start = 40;
+        for end in [41, 70, 100] {
+            let draft = manifest(&[0, 20, 40, end]);
+            assert_eq!(
+                expired_before(&state, at, &draft),
+                expected,
+                "{bytes} bytes, up to {end}"
+            );
+        }
+    }
 }
 
 #[test]
