@@ -165,7 +165,11 @@ mod tests {
     }
 
     fn has_ipv6() -> bool {
-        std::net::TcpListener::bind("[::1]:0").is_ok()
+        let bound = std::net::TcpListener::bind("[::1]:0");
+        if bound.is_err() {
+            crate::skip::skip("the loopback interface has no IPv6 address");
+        }
+        bound.is_ok()
     }
 
     #[test]
@@ -191,10 +195,11 @@ mod tests {
 
     #[test]
     fn address_in_use_is_reported_with_its_family() {
-        for taken in ["127.0.0.1:0", "[::1]:0"] {
-            let Ok(taken) = std::net::TcpListener::bind(taken) else {
-                continue;
-            };
+        for taken in ["127.0.0.1:0"]
+            .into_iter()
+            .chain(has_ipv6().then_some("[::1]:0"))
+        {
+            let taken = std::net::TcpListener::bind(taken).unwrap();
             let address = taken.local_addr().unwrap();
             let error = bound(Some("localhost"), address.port()).unwrap_err();
             assert_eq!(error.address, address.to_string());

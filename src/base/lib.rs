@@ -28,6 +28,7 @@ pub mod planner;
 pub mod random;
 pub mod remedy;
 pub mod replace_file;
+pub mod skip;
 pub mod supervisor;
 pub mod tasks;
 pub mod time;

@@ -9,6 +9,9 @@ use klamm_base::random::Random;
 
 use super::workload::Run;
 
+/// A run lasts until more writes than this are acknowledged, however slow the machine is.
+pub const MIN_WRITES: usize = 500;
+
 /// What happens to a random node.
 #[derive(Clone, Copy, Debug)]
 pub enum Fault {
@@ -86,5 +89,6 @@ pub fn disturb(
         }
     }
     run.wait_for_writes(200);
+    run.wait_until(|| run.recorder.acknowledged() > MIN_WRITES);
     run.wait_for_reads();
 }

@@ -40,7 +40,7 @@ pub fn check(nodes: usize, network: Option<&Network>, faults: &[Fault], seed: u6
         report.classes()
     );
     assert!(
-        report.acknowledged > 500 && report.read > report.acknowledged,
+        report.acknowledged > nemesis::MIN_WRITES && report.read > report.acknowledged,
         "seed {seed}: too little was done: {report:?}"
     );
     cluster.wait_until_in_sync(TOPIC, nodes);

@@ -116,22 +116,27 @@ fn only_voter_whose_port_is_closed_gives_its_partitions_to_the_second_node() {
 #[test]
 fn silence_of_a_controller_counts_against_its_session() {
     let settings = [
-        "controller.quorum.fetch.timeout.ms=4000",
-        "broker.session.timeout.ms=4500",
+        "controller.quorum.fetch.timeout.ms=8000",
+        "broker.session.timeout.ms=8500",
     ];
     let cluster = Cluster::start(3, &settings);
     cluster.create_topic(0, TOPIC, 3, 3);
     cluster.wait_until_in_sync(TOPIC, 3);
     let silent = controller(&cluster, 0);
+    let logged = |words: &str| -> usize {
+        let logs = cluster.nodes.iter().map(|node| node.said());
+        logs.map(|log| log.matches(words).count()).sum()
+    };
+    let steps = ["this node is the active controller", "fencing a broker"];
+    let before = steps.map(|words| (words, logged(words)));
     cluster.nodes[silent].pause();
-    let begun = Instant::now();
+    let [elected, fenced] = before.map(|(words, count)| {
+        cluster.wait_for(words, || (logged(words) > count).then(Instant::now))
+    });
+    // Only a timer runs between the two: of 1.4 s, or of 8.5 s if the election began a new session.
+    let waited = fenced - elected;
+    assert!(waited < Duration::from_secs(8), "{waited:?}");
     wait_for_other_leaders(&cluster, silent);
-    // A new session after the election would end after 8.5 s.
-    assert!(
-        begun.elapsed() < Duration::from_secs(8),
-        "{:?}",
-        begun.elapsed()
-    );
 }
 
 #[test]

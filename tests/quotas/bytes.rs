@@ -8,6 +8,8 @@ use rdkafka::topic_partition_list::TopicPartitionList;
 
 use crate::librdkafka::client::{Admin, PATIENCE, Record, Sender, consumer};
 use crate::quotas::{broker, quota};
+use crate::support::Client;
+use crate::support::everyday::{batch, fetch_request, produce_request};
 use crate::support::process::BrokerProcess;
 
 const RECORDS: usize = 5_000;
@@ -55,10 +57,22 @@ fn assert_limited(took: Duration) {
     assert!(took > least, "5 MB at 1 MB/s took {took:?}");
 }
 
+/// Fetches and produces 5 MB with the client id `test`. Each is one request, so it would exceed the
+/// quota on any machine.
+fn throttle_times(broker: &BrokerProcess) -> [i32; 2] {
+    let mut client = Client::connect(broker.address());
+    let fetched = client.call(12, &fetch_request("large", 0, 0, 1));
+    let records = batch(&[&vec![b'x'; RECORDS * RECORD_BYTES]]);
+    let produced = client.call(9, &produce_request("large", 0, -1, records));
+    assert_eq!(produced.responses[0].partition_responses[0].error_code, 0);
+    [fetched.throttle_time_ms, produced.throttle_time_ms]
+}
+
 #[test]
 fn producer_and_consumer_keep_their_quotas_and_others_are_not_slowed() {
     let broker = broker();
     Admin::new(&broker).create("t", 1, &[]);
+    Admin::new(&broker).create("large", 1, &[("max.message.bytes", "6000000")]);
     quota(
         &broker,
         &[
@@ -72,18 +86,17 @@ fn producer_and_consumer_keep_their_quotas_and_others_are_not_slowed() {
         ],
     )
     .unwrap();
-    let both = |work: fn(&BrokerProcess, &str) -> Duration| {
+    for work in [produce, fetch] {
         std::thread::scope(|scope| {
             let slow = scope.spawn(|| work(&broker, "slow"));
-            let free = work(&broker, "free");
-            let slow = slow.join().unwrap();
-            assert_limited(slow);
-            assert!(free < slow, "a client without a quota took {free:?}");
+            assert_eq!(throttle_times(&broker), [0, 0]);
+            assert_limited(slow.join().unwrap());
         });
-    };
-    both(produce);
-    both(fetch);
+    }
 
-    quota(&broker, &["remove", "--client-id", "slow"]).unwrap();
-    assert!(produce(&broker, "slow") < Duration::from_millis(2500));
+    let set = ["set", "--client-id", "test", "--produce", "1MB"];
+    quota(&broker, &set).unwrap();
+    assert!(throttle_times(&broker)[1] > 0);
+    quota(&broker, &["remove", "--client-id", "test"]).unwrap();
+    assert_eq!(throttle_times(&broker), [0, 0]);
 }

@@ -10,6 +10,6 @@ mod panics;
 pub mod process;
 pub mod share;
 pub mod signals;
-pub mod skip;
 
+pub use klamm_base::skip;
 pub use node::*;

@@ -121,11 +121,14 @@ mod tests {
 
     #[test]
     fn copy_of_a_file_has_another_identity() {
-        let dir = tempfile::tempdir().unwrap();
+        // Files in memory have an identity with every kernel.
+        let dir = tempfile::tempdir_in("/dev/shm")
+            .or_else(|_| tempfile::tempdir())
+            .unwrap();
         let (original, copy) = (dir.path().join("a"), dir.path().join("b"));
         fs::write(&original, "x").unwrap();
         let Some(before) = identity(&original) else {
-            return;
+            return crate::skip::skip("the mount of temporary files has no identity");
         };
         fs::copy(&original, &copy).unwrap();
         check_writes(dir.path()).unwrap();

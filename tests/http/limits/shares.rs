@@ -1,11 +1,52 @@
 //! One user cannot take what the others need.
 
+use std::time::{Duration, Instant};
+
 use klamm_base::metadata::access::AclOperation::{Read, Write};
 use klamm_base::metadata::access::AclResourceType::{Group, Topic};
 
 use super::*;
 use crate::http::secured::allow;
 use crate::support::share::eventually;
+
+/// The node keeps a connection for this long while its client reads nothing.
+const SEND_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Connections whose responses are not read.
+struct Unread {
+    sockets: Vec<(Instant, BufReader<TcpStream>)>,
+    /// More responses than a share has room for.
+    too_many: usize,
+    deadline: Instant,
+}
+
+impl Unread {
+    fn new(too_many: usize) -> Self {
+        Self {
+            sockets: Vec::new(),
+            too_many,
+            deadline: Instant::now() + 8 * SEND_TIMEOUT,
+        }
+    }
+
+    /// Sends requests until one is refused. A slow machine needs more, because the first ones time out.
+    fn fill_share(&mut self, request: impl Fn() -> BufReader<TcpStream>) {
+        loop {
+            assert!(Instant::now() < self.deadline, "a request is never refused");
+            let open = self
+                .sockets
+                .iter()
+                .filter(|(sent, _)| sent.elapsed() < SEND_TIMEOUT);
+            assert!(open.count() < self.too_many, "all responses are kept");
+            let sent = Instant::now();
+            let mut socket = request();
+            match Answer::read_head(&mut socket).unwrap().status {
+                200 => self.sockets.push((sent, socket)),
+                status => return assert_eq!(status, 503),
+            }
+        }
+    }
+}
 
 #[test]
 fn one_user_cannot_take_all_consumer_instances() {
@@ -39,24 +80,18 @@ fn unread_responses_of_one_user_take_only_its_share_of_memory() {
         0
     );
     let path = "/console/api/topics/t/messages/0/0";
-    let mut unread = Vec::new();
-    let mut fill_share = || loop {
-        assert!(unread.len() < 40, "all responses are kept");
-        let mut socket = begin(&bob, "GET", path, "");
-        match Answer::read_head(&mut socket).unwrap().status {
-            200 => unread.push(socket),
-            status => break assert_eq!(status, 503),
-        }
-    };
+    let mut unread = Unread::new(40);
+    let mut fill_share = || unread.fill_share(|| begin(&bob, "GET", path, ""));
     fill_share();
     assert_eq!(admin.get(path).status, 200);
-    // On a slow machine, the node may have closed the oldest connection meanwhile.
-    let is_refused = (0..3).any(|_| {
+    // The node may have closed the oldest connection meanwhile.
+    loop {
         fill_share();
         let download = bob.post("/console/api/topics/t/read", r#"{"whole":true}"#);
-        download.body.contains("too many large responses")
-    });
-    assert!(is_refused);
+        if download.body.contains("too many large responses") {
+            break;
+        }
+    }
     drop(unread);
     eventually("the freed share", || {
         (bob.get(path).status == 200).then_some(())
@@ -78,16 +113,8 @@ fn unread_receipts_keep_their_user_from_producing_more() {
         format!("/topics/{long}/partitions/9"),
         json!({ "records": vec![json!({}); 100_000] }).to_string(),
     );
-    let mut unread = Vec::new();
-    let status = loop {
-        assert!(unread.len() < 20, "all responses are kept");
-        let mut socket = begin(&as_user("bob"), "POST", &path, &body);
-        match Answer::read_head(&mut socket).unwrap().status {
-            200 => unread.push(socket),
-            status => break status,
-        }
-    };
-    assert_eq!(status, 503);
+    let mut unread = Unread::new(20);
+    unread.fill_share(|| begin(&as_user("bob"), "POST", &path, &body));
     let one = json!({ "records": [{}] });
     as_user("admin").post("/topics/t", &one).ok();
     drop(unread);
