@@ -8,6 +8,26 @@ const MAX_NAME_LENGTH: usize = 249;
 /// The topic name under which Kafka exposes the metadata log. Clients cannot create it.
 pub const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
 
+/// The names in a sorted set that differ from `name` only in case. `first_from` returns the first name
+/// that is not below its argument. Only existing prefixes are searched, so the set needs no second index.
+pub fn other_spellings<'a>(
+    name: &str,
+    first_from: impl Fn(&str) -> Option<&'a str>,
+) -> Vec<String> {
+    let mut prefixes = vec![String::new()];
+    for letter in name.chars() {
+        let mut cases = vec![letter.to_ascii_uppercase(), letter.to_ascii_lowercase()];
+        cases.dedup();
+        prefixes = prefixes
+            .iter()
+            .flat_map(|prefix| cases.iter().map(move |case| format!("{prefix}{case}")))
+            .filter(|prefix| first_from(prefix).is_some_and(|it| it.starts_with(prefix)))
+            .collect();
+    }
+    prefixes.retain(|whole| whole != name && first_from(whole) == Some(whole.as_str()));
+    prefixes
+}
+
 /// # Errors
 /// INVALID_TOPIC_EXCEPTION, with the reason.
 pub fn validate_topic_name(name: &str) -> Result<(), ApiError> {
@@ -42,6 +62,15 @@ pub fn validate_topic_name(name: &str) -> Result<(), ApiError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn other_spellings_are_whole_names() {
+        let sorted = ["A", "A-B", "A-bc", "a-B", "a-b", "a.b"];
+        let others = |name| other_spellings(name, |from| sorted.into_iter().find(|it| *it >= from));
+        assert_eq!(others("a-b"), ["A-B", "a-B"]);
+        assert_eq!(others("a"), ["A"]);
+        assert!(others("a-").is_empty() && others("a.b").is_empty() && others("z").is_empty());
+    }
 
     #[test]
     fn names() {

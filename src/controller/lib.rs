@@ -84,6 +84,8 @@ pub struct Controller {
     config: BrokerConfig,
     /// Apply to topics that do not override them.
     topic_defaults: TopicRules,
+    /// See [`ControllerOptions::ignores_case`].
+    ignores_case: bool,
     heartbeats: BrokerHeartbeatManager,
     /// Brokers that were unfenced when this controller became active, and have sent nothing since.
     unheard: BTreeSet<BrokerId>,
@@ -126,6 +128,7 @@ impl Controller {
                 min_insync_replicas: MinIsr::Set(1),
                 unclean_leader_election: false,
             },
+            ignores_case: false,
             heartbeats,
             unheard: image
                 .brokers()

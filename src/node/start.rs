@@ -193,6 +193,7 @@ impl Start {
             cluster_id: uuid64::parse(logs.cluster_id()).unwrap_or_else(Uuid::new_v4),
             first_records,
             dir: self.metadata_dir(),
+            ignores_case: logs.ignores_case(),
             node: VoterNode::default(),
             peers: peers.clone(),
             start: identity.start,

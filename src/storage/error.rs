@@ -9,7 +9,7 @@ use super::free_space::NoRoom;
 use super::producer_state::ProducerStateError;
 use super::segment::{LookupError, Segment};
 use klamm_base::ErrorCode;
-use klamm_base::ids::Offset;
+use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::remedy::explained;
 use klamm_protocol::record::batches::{ChecksumMismatch, MalformedBatch};
 use klamm_protocol::record::control::MalformedControlRecord;
@@ -199,6 +199,14 @@ pub enum LogError {
         path.display()
     )]
     Occupied { path: PathBuf },
+    /// The log would share its directory with that of another topic.
+    #[error(
+        "{partition} and {other} would share a directory, because the file system of a log directory ignores case. Keep only one of the two topics, or use a case-sensitive file system"
+    )]
+    OtherCase {
+        partition: TopicPartition,
+        other: TopicPartition,
+    },
 }
 
 impl LogError {
@@ -208,6 +216,7 @@ impl LogError {
             | LogError::Refused { .. }
             | LogError::Unreadable(_)
             | LogError::Corrupt { .. }
+            | LogError::OtherCase { .. }
             | LogError::Occupied { .. } => ErrorCode::KafkaStorageError,
             LogError::AboveHighWatermark { .. } => ErrorCode::OffsetOutOfRange,
         }

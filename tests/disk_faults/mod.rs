@@ -4,6 +4,7 @@
 //!
 //! Some tests mount a small file system. They are skipped with a message where that is not allowed.
 
+mod case;
 mod damage;
 mod directories;
 mod full;

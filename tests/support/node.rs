@@ -40,6 +40,10 @@ impl TestNode {
 
     /// As [`start`](Self::start), with control over the log of this process.
     pub fn start_logged(set: &[&str], logging: Option<Arc<Logging>>) -> Self {
+        Self::start_on(Machine::real(), set, logging)
+    }
+
+    pub fn start_on(machine: Machine, set: &[&str], logging: Option<Arc<Logging>>) -> Self {
         let data = TempDir::new().expect("a temporary directory");
         let mut values = vec![
             "listeners=PLAINTEXT://127.0.0.1:0".to_owned(),
@@ -62,7 +66,7 @@ impl TestNode {
             .expect("a runtime");
         let started = runtime.block_on(Node::launch(Launch {
             logging,
-            ..Launch::new(Machine::real(), settings)
+            ..Launch::new(machine, settings)
         }));
         let node = started.unwrap_or_else(|error| panic!("the node does not start: {error}"));
         Self {

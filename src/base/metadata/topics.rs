@@ -91,6 +91,12 @@ impl TopicsImage {
         }
     }
 
+    /// An existing topic whose name differs from `name` only in case.
+    pub fn in_other_case(&self, name: &str) -> Option<String> {
+        let first_from = |from: &str| Some(&**self.by_name.iter_from(|it| &**it < from).next()?.0);
+        crate::topic_name::other_spellings(name, first_from).pop()
+    }
+
     pub(super) fn add_topic(&mut self, id: TopicId, name: &Arc<str>) {
         self.by_id.insert(
             id,

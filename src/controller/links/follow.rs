@@ -2,7 +2,7 @@
 //!
 //! Invariant: a topic and its MirrorTopic record are in one batch, so no client can write to it first.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -11,7 +11,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::{Records, changed_meanwhile, invalid, same_link};
 use crate::decision::MAX_RECORDS_PER_USER_OP;
-use crate::topics::create_topics::check_name;
+use crate::topics::create_topics::{NewNames, check_name};
 use crate::{Controller, overrides};
 use klamm_base::ApiError;
 use klamm_base::config::copied_keys::is_copied;
@@ -39,7 +39,8 @@ impl Controller {
         } else {
             Some(MirrorState::Mirroring)
         };
-        let (mut records, mut names) = (Vec::new(), HashMap::new());
+        let mut records = Vec::new();
+        let mut names = NewNames::new(self.ignores_case);
         for asked in &request.topics {
             if link.is_paused || records.len() >= MAX_RECORDS_PER_USER_OP / 2 {
                 break;

@@ -50,6 +50,7 @@ pub struct Driver {
     pub settings: Arc<Settings>,
     pub first_records: Vec<MetadataRecord>,
     pub cluster_id: Uuid,
+    pub ignores_case: bool,
     pub clock: Clock,
     pub mailbox: Mailbox,
     pub metrics: Arc<ControllerMetrics>,
@@ -198,6 +199,7 @@ impl Driver {
             Controller::new(self.settings.clone(), seed, &image, self.clock.mono())
                 .counted_by(self.metrics.clone())
                 .reporting_to(self.peers.events().clone());
+        controller.ignores_case = self.ignores_case;
         if let Some(silence) = self.quorum.port().silence_of_predecessor(previous) {
             controller.count_silence(previous, silence, self.clock.mono());
         }

@@ -34,6 +34,8 @@ pub struct ControllerOptions {
     pub first_records: Vec<MetadataRecord>,
     /// Directory of the metadata log. Must not contain anything else.
     pub dir: PathBuf,
+    /// A log directory of this node ignores case, so new topic names must differ in more than that.
+    pub ignores_case: bool,
     /// The endpoints at which other controllers reach this one.
     pub node: VoterNode,
     pub peers: Arc<Peers>,
@@ -133,6 +135,7 @@ pub async fn start(
                 peers: options.peers,
                 settings: options.settings,
                 cluster_id: options.cluster_id,
+                ignores_case: options.ignores_case,
                 first_records: options.first_records,
                 clock,
                 mailbox,

@@ -28,6 +28,7 @@ fn options() -> ControllerOptions {
         cluster_id: uuid::Uuid::from_u128(7000),
         first_records: Vec::new(),
         dir: "/data/metadata".into(),
+        ignores_case: false,
         node: VoterNode::default(),
         peers: Peers::new(1, Secret::random()),
         start: Start::Found,

@@ -30,6 +30,7 @@ async fn open(dir: &Path) -> StartedController {
         cluster_id: uuid::Uuid::from_u128(7000),
         first_records: Vec::new(),
         dir: dir.join("metadata"),
+        ignores_case: false,
         node: VoterNode::default(),
         peers: Peers::new(1, Secret::random()),
         start: Start::Found,

@@ -53,15 +53,13 @@ impl Controller {
         let duplicates = duplicate_names(request.topics.iter().map(|t| &*t.name.0));
         let mut records = Vec::new();
         let (mut results, mut described) = (Vec::new(), Described::new());
-        // The names in this request, unified. They may collide with each other, not only with
-        // existing topics.
-        let mut unified: HashMap<Arc<str>, &str> = HashMap::new();
+        let mut names = NewNames::new(self.ignores_case);
         for topic in &request.topics {
             let name = &*topic.name.0;
             if duplicates.contains(name) {
                 continue;
             }
-            let outcome = check_name(draft, &mut unified, name)
+            let outcome = check_name(draft, &mut names, name)
                 .and_then(|()| self.create_topic(draft, topic, &mut records, Some(&mut described)));
             results.push(outcome.unwrap_or_else(|error| refused(name, &error)));
             if records.len() > MAX_RECORDS_PER_USER_OP {
@@ -299,9 +297,25 @@ pub(crate) fn no_active_broker(partition: i32) -> ApiError {
     ApiError::new(ErrorCode::InvalidReplicaAssignment, message)
 }
 
+/// The names in one request. They may collide with each other, not only with existing topics.
+pub(crate) struct NewNames<'a> {
+    unified: HashMap<Arc<str>, &'a str>,
+    /// `None` if names may differ only in case.
+    lowercase: Option<HashMap<String, &'a str>>,
+}
+
+impl NewNames<'_> {
+    pub(crate) fn new(ignores_case: bool) -> Self {
+        Self {
+            unified: HashMap::new(),
+            lowercase: ignores_case.then(HashMap::new),
+        }
+    }
+}
+
 pub(crate) fn check_name<'a>(
     draft: &MetadataImage,
-    unified: &mut HashMap<Arc<str>, &'a str>,
+    names: &mut NewNames<'a>,
     name: &'a str,
 ) -> Result<(), ApiError> {
     if name == CLUSTER_METADATA_TOPIC {
@@ -324,7 +338,20 @@ pub(crate) fn check_name<'a>(
     if let Some(other) = draft.topics().colliding_with(name) {
         return collides(other);
     }
-    match unified.insert(klamm_base::metadata::unify(name), name) {
+    if let Some(lowercase) = &mut names.lowercase {
+        let in_request = lowercase.insert(name.to_ascii_lowercase(), name);
+        let existing = draft.topics().in_other_case(name);
+        if let Some(other) = existing.as_deref().or(in_request) {
+            let message = format!(
+                "Topic '{name}' would share its directories with topic '{other}', because the file system of a log directory ignores case. Choose another name, or use a case-sensitive file system."
+            );
+            return Err(ApiError::new(ErrorCode::InvalidTopicException, message));
+        }
+    }
+    match names
+        .unified
+        .insert(klamm_base::metadata::unify(name), name)
+    {
         Some(other) => collides(other),
         None => Ok(()),
     }

@@ -20,6 +20,8 @@ pub(super) enum NoLog {
     Missing,
     /// An earlier start with other metadata has set the log aside.
     Aside,
+    /// The directory of this name may belong to a topic whose name differs only in case.
+    OtherCase,
     Failed(LogError),
 }
 
@@ -60,6 +62,13 @@ impl ReplicaManager {
                 }
                 return Ok(log);
             }
+            if !is_new && found.get().directory().ignores_case() {
+                error!(
+                    partition = %name, path = %found.get().dir().display(),
+                    "the partition is not served: its directory has the id of another topic, and its file system ignores case. Stop the broker. If `klamm dump` shows records of a topic whose name differs only in case, give the directory that name; otherwise move it away"
+                );
+                return Err(NoLog::OtherCase);
+            }
             let path = self.logs.put_aside(found.get_mut(), now)?;
             found.remove();
             warn!(partition = %name, path = %path.display(), "the existing log belongs to another topic with this name; it was set aside");
@@ -86,7 +95,13 @@ impl ReplicaManager {
         if !is_new && self.may_be_missing(directory) {
             return Err(NoLog::Missing);
         }
-        Ok(self.logs.create_log(name, Some(id), config, now)?)
+        match self.logs.create_log(name, Some(id), config, now) {
+            Err(error @ LogError::OtherCase { .. }) => {
+                error!(partition = %name, %error, "the partition is not served on this node; fix the cause and restart the broker");
+                Err(NoLog::OtherCase)
+            }
+            created => Ok(created?),
+        }
     }
 
     /// Whether the metadata places a replica in a log directory that this broker no longer has, and no

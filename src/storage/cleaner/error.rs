@@ -101,6 +101,7 @@ impl From<LogError> for CleanError {
             LogError::Unreadable(error) => CleanError::File(error),
             LogError::AboveHighWatermark { .. }
             | LogError::Corrupt { .. }
+            | LogError::OtherCase { .. }
             | LogError::Occupied { .. } => {
                 unreachable!(
                     "replacing segments does not move the log start offset, read records or create a log"

@@ -22,6 +22,7 @@ use uuid::Uuid;
 use self::checkpoints::Checkpoints;
 pub(super) use self::checkpoints::Offsets;
 use self::verdicts::Verdicts;
+use super::checkpoint::meta_properties;
 use super::file_cache::FileCache;
 use super::file_error::FileError;
 use super::free_space::Room;
@@ -51,6 +52,7 @@ pub type OfflineListener = Arc<dyn Fn(&DirectoryOffline) + Send + Sync>;
 pub struct LogDirectory {
     path: PathBuf,
     id: Uuid,
+    ignores_case: bool,
     cache: Arc<FileCache>,
     offline: OnceLock<DirectoryOffline>,
     /// The first failed read.
@@ -70,7 +72,9 @@ pub struct LogDirectory {
 impl LogDirectory {
     /// The existing directory at `path`, with the `directory.id` from its `meta.properties`.
     pub fn new(path: PathBuf, id: Uuid, cache: Arc<FileCache>) -> Arc<Self> {
+        let in_other_case = path.join(meta_properties::FILE_NAME.to_ascii_uppercase());
         Arc::new(Self {
+            ignores_case: cache.disk().exists(&in_other_case),
             path,
             id,
             cache,
@@ -100,6 +104,11 @@ impl LogDirectory {
     /// `directory.id` (KIP-858).
     pub fn id(&self) -> Uuid {
         self.id
+    }
+
+    /// Whether `Orders-0` and `orders-0` would be the same directory here.
+    pub fn ignores_case(&self) -> bool {
+        self.ignores_case
     }
 
     pub fn disk(&self) -> &Arc<dyn Disk> {

@@ -335,6 +335,7 @@ impl From<LogError> for AppendError {
             LogError::Unreadable(error) => AppendError::Unreadable(error),
             LogError::AboveHighWatermark { .. }
             | LogError::Corrupt { .. }
+            | LogError::OtherCase { .. }
             | LogError::Occupied { .. } => {
                 unreachable!(
                     "appending does not read records, move the log start offset or create a log"

@@ -16,6 +16,8 @@ use klamm_base::ids::TopicPartition;
 pub struct UnopenedLog {
     pub(super) home: Arc<LogHome>,
     pub(super) reason: FileError,
+    /// Another log that may have records in the same directory.
+    pub(super) shared_with: Option<TopicPartition>,
 }
 
 impl UnopenedLog {

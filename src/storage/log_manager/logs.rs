@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use super::case::in_other_case;
 use super::{Known, LogManager, ManagedDir, Undeleted, UnopenedLog};
 use crate::directory::LogDirectory;
 use crate::error::LogError;
@@ -53,6 +54,12 @@ impl LogManager {
                     source: std::io::ErrorKind::StorageFull.into(),
                 });
             }
+        }
+        if self.ignores_case()
+            && let Some(other) = in_other_case(&known, partition).pop()
+        {
+            let partition = partition.clone();
+            return Err(LogError::OtherCase { partition, other });
         }
         let online = || {
             self.dirs
@@ -292,6 +299,10 @@ impl LogManager {
         unopened: &UnopenedLog,
         name: String,
     ) -> Result<PathBuf, LogError> {
+        if let Some(other) = unopened.shared_with.clone() {
+            let partition = partition.clone();
+            return Err(LogError::OtherCase { partition, other });
+        }
         let directory = &unopened.home.directory;
         directory.check_online()?;
         let to = directory.path().join(name);

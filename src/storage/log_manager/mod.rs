@@ -11,6 +11,7 @@
 //! - a partition has one log, including logs that could not be opened;
 //! - a directory that goes offline affects only its own logs.
 
+mod case;
 mod checkpoints;
 mod dirs;
 mod known;

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use parking_lot::Mutex;
 use rustix::io::Errno;
 
+use super::case::{self, SharedDir};
 use super::checkpoints::{DirCheckpoints, read_checkpoints};
 use super::dirs::{self, AsideLog, Claimed, Contents, OpenError, UnusableDirectory};
 use super::known::{KnownLogs, UnopenedLog};
@@ -168,7 +169,7 @@ impl LogManager {
         let directory = LogDirectory::new(path, id, cache.clone());
         let mut unopened = traces.settle(&directory)?;
         let Contents {
-            logs: partitions,
+            logs: mut partitions,
             deleted,
             aside,
             unwritable,
@@ -178,6 +179,13 @@ impl LogManager {
         }
         directory.set_aside.load(disk, directory.path());
         let checkpoints = read_checkpoints(&directory, &last_run)?;
+        for SharedDir { log, other, reason } in
+            case::separate(&directory, &checkpoints, traces, &mut partitions)
+        {
+            let mut shared = leave_unopened(&directory, &log, reason);
+            shared.shared_with = Some(other);
+            unopened.push((log, shared));
+        }
         let earlier = directory.read_verdicts()?;
         let is_skipped = last_run.stop == LastStop::Killed && has_bug(Bug::BootIdProvesCache);
         let replay = if last_run.stop != LastStop::Clean && last_run.knows_journal && !is_skipped {
@@ -359,6 +367,7 @@ fn leave_unopened(
     UnopenedLog {
         home: LogHome::new(directory.clone(), dir),
         reason,
+        shared_with: None,
     }
 }
 

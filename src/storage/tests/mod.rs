@@ -2,6 +2,7 @@
 
 mod aborted;
 mod basics;
+mod case;
 mod compaction;
 mod compaction_meanwhile;
 mod compaction_model;

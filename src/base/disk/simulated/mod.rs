@@ -100,6 +100,13 @@ impl SimulatedDisk {
         self.state.lock()
     }
 
+    /// Lets an existing directory ignore the case of its own entries, as a Mac does.
+    pub fn ignore_case_in(&self, dir: &Path) {
+        let mut state = self.state.lock();
+        let ino = state.lookup(dir).expect("the directory exists");
+        state.ignoring_case.push(ino);
+    }
+
     /// Number of changes so far (writes, syncs, names).
     pub fn changes(&self) -> u64 {
         self.state.lock().changes

@@ -26,6 +26,8 @@ pub(super) struct State {
     pub maps: Vec<(Weak<()>, u64)>,
     pub fault: Option<FaultRule>,
     pub cold: bool,
+    /// The inodes of the directories that ignore the case of names.
+    pub ignoring_case: Vec<u64>,
     /// Changes when the page cache is lost.
     pub mount: u64,
     pub now: TimestampMs,
@@ -200,6 +202,7 @@ impl State {
             capacity: self.capacity,
             now: self.now,
             mount: self.mount,
+            ignoring_case: self.ignoring_case.clone(),
             ..Self::default()
         }
     }
@@ -232,9 +235,21 @@ impl State {
         Ok(())
     }
 
+    /// The spelling in which a directory has a name, or would store it.
+    fn stored_name(&self, ino: u64, name: String) -> String {
+        if self.ignoring_case.contains(&ino)
+            && let Inode::Dir(dir) = &self.inodes[&ino]
+            && let Some(stored) = dir.entries.keys().find(|it| it.eq_ignore_ascii_case(&name))
+        {
+            return stored.clone();
+        }
+        name
+    }
+
     pub fn lookup(&self, path: &Path) -> io::Result<u64> {
         let mut ino = ROOT;
         for name in names(path) {
+            let name = self.stored_name(ino, name);
             ino = match &self.inodes[&ino] {
                 Inode::Dir(dir) => *dir.entries.get(&name).ok_or_else(|| not_found(path))?,
                 Inode::File(_) => return Err(io::Error::from(io::ErrorKind::NotADirectory)),
@@ -263,8 +278,9 @@ impl State {
         path: &Path,
         change: impl FnOnce(String) -> NameChange,
     ) -> io::Result<()> {
-        let name = name_of(path);
-        let dir = self.dir(path.parent().unwrap_or(Path::new("/")))?;
+        let parent = path.parent().unwrap_or(Path::new("/"));
+        let name = self.stored_name(self.lookup(parent)?, name_of(path));
+        let dir = self.dir(parent)?;
         let change = change(name);
         change.apply(&mut dir.entries);
         dir.pending.push(change);

@@ -8,7 +8,10 @@ use std::sync::atomic::Ordering;
 use uuid::Uuid;
 
 use super::table::{FailedMove, FutureLog, Move};
+use crate::directory::LogDirectory;
+use crate::error::LogError;
 use crate::file_error::FileError;
+use crate::log_manager::case::in_other_case;
 use crate::log_manager::logs::judge;
 use crate::log_manager::{Known, LogManager};
 use crate::shared::{Flusher, LogShared};
@@ -81,7 +84,46 @@ impl LogManager {
             self.moves.remains.lock().push(earlier.remains());
         }
         let is_there = Arc::ptr_eq(log.directory(), &to.directory);
-        Ok((!is_there).then(|| Move::new(log, to.clone())))
+        if is_there {
+            return Ok(None);
+        }
+        if let Some(other) = self.colliding_in_move(&log, &to.directory) {
+            let error = LogError::OtherCase {
+                partition: partition.clone(),
+                other,
+            };
+            tracing::error!(%error, "cannot move a log to another log directory");
+            let failed = FailedMove {
+                partition: partition.clone(),
+                reason: error.to_string(),
+                at: self.last_tick.load(Ordering::Relaxed),
+            };
+            self.moves.failed.lock().insert(partition.clone(), failed);
+            return Err(error.code());
+        }
+        Ok(Some(Move::new(log, to.clone())))
+    }
+
+    /// A log whose name differs only in case, if a move could use one of its directories.
+    fn colliding_in_move(&self, log: &LogShared, to: &LogDirectory) -> Option<TopicPartition> {
+        let partition = log.partition();
+        if !to.ignores_case() && !log.directory().ignores_case() {
+            return None;
+        }
+        if to.ignores_case()
+            && let Some(other) = in_other_case(&self.known.lock(), partition).pop()
+        {
+            return Some(other);
+        }
+        // The directories of a move can outlive their log.
+        let pending = in_other_case(&self.moves.pending.lock(), partition).pop();
+        let remains = self.moves.remains.lock();
+        let remaining = remains.iter().map(|it| &it.partition).find(|other| {
+            other.partition == partition.partition
+                && other.topic != partition.topic
+                && other.topic.eq_ignore_ascii_case(&partition.topic)
+        });
+        pending.or(remaining.cloned())
     }
 
     /// Durably creates the empty directories of copies.

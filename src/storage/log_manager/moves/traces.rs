@@ -73,6 +73,7 @@ impl Trace {
         UnopenedLog {
             home: LogHome::new(directory.clone(), dir),
             reason,
+            shared_with: None,
         }
     }
 }
