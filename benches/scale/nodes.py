@@ -139,7 +139,8 @@ def failures(bench: Bench) -> Iterator[Row]:
         fencings = logged(nodes, "fencing a broker") - 1 - len(rack)
         elections = logged(nodes, "this node is the active controller") - 3
         yield Row("fencings · elections without cause", f"{fencings} · {elections}", "0 · 0")
-        seconds = OVERLOAD_SECONDS // bench.shrink
+        # `timeout 0` would never end.
+        seconds = max(OVERLOAD_SECONDS // bench.shrink, 1)
         overload(seconds)
         measure = f"after {seconds} s of overload: until all replicas are in sync and take writes"
         yield Row(measure, f"{timed(lambda: heal([])):.1f} s", "≤ 15 s")
