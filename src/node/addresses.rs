@@ -255,10 +255,15 @@ mod tests {
 
     #[tokio::test]
     async fn address_is_found_only_for_nodes_on_other_machines() {
-        let none = own_ip(vec!["127.0.0.1".into()], vec![Address::new("localhost", 1)]).await;
+        let none = own_ip(
+            &Resolver::default(),
+            vec!["127.0.0.1".into()],
+            vec![Address::new("localhost", 1)],
+        )
+        .await;
         assert_eq!(none, None);
         // Reserved for documentation, so this machine does not have it.
         let registered = vec!["198.51.100.1".into(), "n1".into()];
-        assert_eq!(own_ip(registered, vec![]).await, None);
+        assert_eq!(own_ip(&Resolver::default(), registered, vec![]).await, None);
     }
 }

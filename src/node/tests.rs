@@ -198,7 +198,9 @@ async fn node_of_another_cluster_with_the_same_secret_is_not_mistaken() {
 async fn second_wrong_proof_closes_the_connection() {
     let data = TempDir::new().unwrap();
     let node = start(data.path(), &[]).await.unwrap();
-    let connection = open(&place(&node), 5, None).await.unwrap();
+    let connection = open(&place(&node), 5, None, &Default::default())
+        .await
+        .unwrap();
     let greeted = greet(&connection, 5).await.unwrap();
     let wrong = Secret::random().into();
     for is_closed in [false, true] {
