@@ -32,7 +32,7 @@ fn second_name_is_refused_with_the_reason() {
     with_node(&disk, data.path(), |at| {
         at.ok("topic create Orders");
         at.fails(1, "topic create orders", &["'Orders'", "ignores case"]);
-        at.fails(1, "topic create payments Payments", &["ignores case"]);
+        at.fails(3, "topic create payments Payments", &["ignores case"]);
         at.ok("topic delete Orders --yes");
         at.ok("topic create orders");
         at.ok_with("kept\n", "produce orders");
