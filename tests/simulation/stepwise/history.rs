@@ -41,6 +41,10 @@ struct Committed {
     may_be_lost_from: Option<Offset>,
     /// Replicas that have lost power while they could lead, with what they certainly kept.
     power_lost: BTreeMap<BrokerId, Offset>,
+    /// The replicas that could lead, by the latest metadata.
+    could_lead: Vec<BrokerId>,
+    /// Those of them that have left the ELR with all their records, because they were killed.
+    awaits_comparison: Vec<BrokerId>,
     leaders: BTreeMap<LeaderEpoch, BrokerId>,
     seen: BTreeMap<BrokerId, Seen>,
     /// The highest end that a leader of each epoch has told a consumer.
@@ -165,10 +169,18 @@ impl History {
 
 impl Committed {
     fn review(&mut self, registration: &PartitionRegistration) {
+        let is_complete = |id: &&BrokerId| {
+            self.awaits_comparison.contains(id)
+                || (self.could_lead.contains(id) && !self.power_lost.contains_key(*id))
+        };
+        let last_known = registration.last_known_elr().iter();
+        let last_known = last_known.filter(|id| !registration.elr().contains(id));
+        self.awaits_comparison = last_known.filter(is_complete).copied().collect();
         let could_lead: Vec<BrokerId> = registration
             .isr
             .iter()
             .chain(registration.elr())
+            .chain(&self.awaits_comparison)
             .copied()
             .collect();
         self.power_lost.retain(|id, _| could_lead.contains(id));
@@ -176,6 +188,7 @@ impl Committed {
             let kept = self.power_lost.values().min().copied();
             self.may_be_lost_from = self.may_be_lost_from.or(kept).min(kept);
         }
+        self.could_lead = could_lead;
     }
 
     fn observe(

@@ -130,16 +130,16 @@ macro_rules! deliberate_bugs {
 // `mishaps`, by `storage/tests/model/` and by `controller/quorum/tests/lease.rs`.
 deliberate_bugs! {
     finds_early_acknowledgement EarlyAcknowledgement 1,
-    finds_ignored_proposal IgnoredProposal 432,
+    finds_ignored_proposal IgnoredProposal 603,
     finds_diverging_progress DivergingProgress 169,
     finds_truncation_to_high_watermark TruncationToHighWatermark 319,
-    finds_early_isr_entry EarlyIsrEntry 809,
+    finds_early_isr_entry EarlyIsrEntry 816,
     finds_unclean_replica_in_sync UncleanReplicaInSync 96,
     finds_unknown_epoch_start UnknownEpochStart 138,
     finds_damaged_leader DamagedReplicaLeads 153,
     finds_unchecked_follower_epoch UncheckedFollowerEpoch 189,
     finds_late_isr_response LateIsrResponse 182,
     finds_unstored_epoch_counted_as_loss UnstoredEpochIsUnclean 871,
-    finds_sent_records_counted_as_confirmed SentCountsAsConfirmed 2,
+    finds_sent_records_counted_as_confirmed SentCountsAsConfirmed 5,
     finds_gap_in_stream GapInStream 7,
 }

@@ -25,6 +25,7 @@ use super::cluster::ConnectionId;
 use super::messages::{Request, Response};
 use super::plan::Plan;
 use klamm_base::ErrorCode;
+use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::disk::Disk;
 use klamm_base::disk::simulated::SimulatedDisk;
 use klamm_base::ids::{BrokerId, Offset, TimestampMs};
@@ -259,10 +260,12 @@ impl Broker {
                 own.filter(|_| self.reporting.is_none() && self.next_report <= now.mono)
             {
                 self.next_report = now.mono + HEARTBEAT_INTERVAL;
-                let report = match is_proven {
+                let mut report = match is_proven {
                     true => self.replicas.report(self.epoch),
                     false => self.replicas.first_report(&self.image, own),
                 };
+                // The comparison of logs after a crash would hide this bug.
+                report.has_crashed &= !has_bug(Bug::UncleanReplicaInSync);
                 if !is_proven || !report.leaderless.is_empty() {
                     self.reporting = Some(self.epoch);
                     ask(Request::Report(report));
