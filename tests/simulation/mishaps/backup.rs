@@ -14,6 +14,7 @@ use super::commands::succeeds;
 use super::history::{Event, Rehearsal};
 use super::inspection::{self, Topics};
 use super::machine::data_dirs;
+use super::network::Network;
 use super::plan::{Plan, Side, Topic};
 use klamm_base::disk::simulated::SimulatedDisk;
 use klamm_base::ids::BrokerId;
@@ -75,9 +76,10 @@ pub async fn rehearse(original: &Cluster) -> Result<(), String> {
         replicas: 1,
         ..original.plan.clone()
     };
-    let recorder = Rc::new(Recorder::since(std::time::Instant::now()));
+    let recorder = Rc::new(Recorder::since(std::time::Instant::now(), &patience));
     let settings = original.settings.clone();
-    let mut copy = Cluster::new(plan, Side::Target, settings, patience.clone(), &recorder);
+    let network = Network::of(Side::Target, original.network.names.clone());
+    let mut copy = Cluster::new(plan, network, settings, patience.clone(), &recorder);
     copy.bucket = original.bucket.read_only("a cluster made from the backup");
     copy.machines[0].disk = disk;
     copy.start_all().await?;

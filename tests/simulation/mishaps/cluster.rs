@@ -17,7 +17,7 @@ use super::machine::{Machine, data_dirs};
 use super::network::Network;
 use super::operations::Operations;
 use super::patience::Patience;
-use super::plan::{Operation, Plan, Side, Workload};
+use super::plan::{Operation, Plan, Workload};
 use super::process::{Conditions, State};
 use super::wire::View;
 use klamm_base::ids::BrokerId;
@@ -67,12 +67,12 @@ pub struct Cluster {
 impl Cluster {
     pub fn new(
         plan: Plan,
-        side: Side,
+        network: Network,
         settings: Vec<String>,
         patience: Patience,
         recorder: &Rc<Recorder>,
     ) -> Self {
-        let network = Rc::new(Network::of(side));
+        let network = Rc::new(network);
         if plan.has_slow_links {
             network.slow_down(SLOW_LINK);
         }
@@ -93,6 +93,11 @@ impl Cluster {
     pub fn nodes(&self) -> Vec<(BrokerId, SocketAddr)> {
         let machines = self.machines.iter();
         machines.map(|it| (it.id(), it.address)).collect()
+    }
+
+    /// The addresses at which nodes and links reach the nodes.
+    pub fn advertised(&self) -> Vec<String> {
+        self.machines.iter().map(Machine::advertised).collect()
     }
 
     pub fn record(&self, event: Event) {
@@ -132,8 +137,7 @@ impl Cluster {
         }
         settings.extend_from_slice(&self.settings);
         if self.plan.nodes > 1 && !was_alone {
-            let addresses = self.machines.iter().map(|it| it.address.to_string());
-            let addresses = addresses.collect::<Vec<_>>().join(",");
+            let addresses = self.advertised().join(",");
             settings.push(format!("controller.quorum.bootstrap.servers={addresses}"));
         }
         settings

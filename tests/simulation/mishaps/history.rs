@@ -10,6 +10,8 @@ use klamm_base::ids::{BrokerId, Offset};
 
 /// Since the start of the run.
 pub type Time = Duration;
+/// Like [`Time`], but nearly stopped while the machine is starved ([`super::patience`]).
+pub type CountedTime = Duration;
 /// The position of a record in [`History::writes`]. Each record has it in a header.
 pub type RecordId = usize;
 
@@ -45,11 +47,66 @@ pub struct History {
     pub rehearsals: Vec<Rehearsal>,
     /// The records in any object at the end of the run, if the bucket was read.
     pub in_bucket: Option<BTreeSet<RecordId>>,
+    /// Of the producer of each partition, and of each transactional producer.
+    pub rounds: Vec<Rounds>,
+    /// Only from times at which one of these producers made no progress.
+    pub statuses: Vec<Status>,
 }
 
 impl History {
     pub fn events_before(&self, end: Time) -> &[(Time, Event)] {
         &self.events[..self.events.partition_point(|(time, _)| *time < end)]
+    }
+}
+
+/// The attempts of a producer to write a batch, or a whole transaction.
+#[derive(Clone, Debug)]
+pub struct Rounds {
+    pub producer: String,
+    pub started: CountedTime,
+    pub all: Vec<Round>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Round {
+    pub begun: CountedTime,
+    pub ended: CountedTime,
+    pub has_succeeded: bool,
+}
+
+impl Rounds {
+    pub fn new(producer: &str, started: CountedTime) -> Self {
+        Self {
+            producer: producer.to_owned(),
+            started,
+            all: Vec::new(),
+        }
+    }
+
+    pub fn last_progress(&self, until: CountedTime) -> CountedTime {
+        let mut rounds = self.all.iter();
+        let last = rounds.rfind(|it| it.has_succeeded && it.ended <= until);
+        last.map_or(self.started, |it| it.ended)
+    }
+
+    pub fn has_succeeded_since(&self, time: CountedTime) -> bool {
+        self.all
+            .iter()
+            .any(|it| it.has_succeeded && it.begun > time)
+    }
+}
+
+/// A result of `klamm cluster status`.
+#[derive(Clone, Debug)]
+pub struct Status {
+    pub asked: CountedTime,
+    pub answered: CountedTime,
+    pub summary: String,
+}
+
+impl Status {
+    pub fn says_everything_works(&self) -> bool {
+        self.summary.contains("everything works")
     }
 }
 

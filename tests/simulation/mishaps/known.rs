@@ -1,5 +1,7 @@
 //! Fixed plans: one for each deliberate bug, and those that no seed produces.
 
+use super::expected::Expected;
+use super::plan::Connections::Markers;
 use super::plan::Step::*;
 use super::plan::{
     Flush, Hang, LinkStep, LinkTarget, Operation, Outage, Plan, Side, Step, Target, Topic, Workload,
@@ -7,8 +9,22 @@ use super::plan::{
 use klamm_base::deliberate_bug::Bug;
 
 const ALL_OFF: [Step; 3] = [PowerOff(0), PowerOff(1), PowerOff(2)];
+const LONG_TRANSACTIONS: [Workload; 2] = [Workload::Transactions, Workload::LongTransactions];
+const AT_COORDINATOR: Step = Aim(Target::Leader(Topic::TransactionState));
 
-pub fn plans() -> Vec<(Bug, Plan)> {
+const LOST_RECORD: Expected = Expected(&["record * is missing at * (read_uncommitted)"]);
+const ABORTED_IS_READ: Expected = Expected(&["aborted record * is read as committed"]);
+/// Consumers get an aborted transaction, or miss a committed one.
+const WRONG_OUTCOME: Expected = Expected(&[
+    "aborted record * is read as committed",
+    "a consumer got record * but it is aborted",
+    "record * is missing at * (read_committed)",
+    "ledger-*: a consumer skipped record",
+]);
+const NO_CONFIG_CHANGES: Expected = Expected(&["Serve: *all clients are served: Settings"]);
+
+/// A bug that stops the cluster names the expectation that fails, and what is stuck.
+pub fn plans() -> Vec<(Bug, Expected, Plan)> {
     [
         plans_of_one_cluster(),
         plans_with_link(),
@@ -17,7 +33,7 @@ pub fn plans() -> Vec<(Bug, Plan)> {
     .concat()
 }
 
-fn plans_of_one_cluster() -> Vec<(Bug, Plan)> {
+fn plans_of_one_cluster() -> Vec<(Bug, Expected, Plan)> {
     use Flush::{Auto, Background, OnAck};
     use Workload::*;
     let leader = |topic| Aim(Target::Leader(topic));
@@ -35,16 +51,25 @@ fn plans_of_one_cluster() -> Vec<(Bug, Plan)> {
     };
     let outage = [Serve, Serve, PowerOff(0), Heal];
     vec![
+        (Bug::LateMarker, WRONG_OUTCOME, late_markers()),
+        (
+            Bug::DeadConnectionKept,
+            Expected(&["Serve: *all clients are served: Transactions *ConcurrentTransactions"]),
+            dead_connections(),
+        ),
         (
             Bug::BootIdProvesCache,
+            LOST_RECORD,
             plan(1, OnAck, &[], &[&[Wait(1000), Remount(0)]]),
         ),
         (
             Bug::WrongTransactionIndex,
+            ABORTED_IS_READ,
             plan(3, Auto, &[Transactions, Bursts], &[&[Stop(0), Wait(4000)]]),
         ),
         (
             Bug::CompactionIgnoresAbsentReplica,
+            Expected(&["key * has record * instead of record"]),
             plan(
                 3,
                 Auto,
@@ -54,6 +79,7 @@ fn plans_of_one_cluster() -> Vec<(Bug, Plan)> {
         ),
         (
             Bug::UnsyncedLogStart,
+            Expected(&["LogStartOffset is * after * was acknowledged"]),
             plan(
                 3,
                 Auto,
@@ -67,10 +93,12 @@ fn plans_of_one_cluster() -> Vec<(Bug, Plan)> {
         ),
         (
             Bug::UnflushedCoordinators,
+            Expected(&["Offset* is * after * was acknowledged"]),
             plan(3, OnAck, &[Transactions, Group], &[&[Serve; 4], &ALL_OFF]),
         ),
         (
             Bug::UnflushedConfirmation,
+            LOST_RECORD,
             plan(
                 3,
                 OnAck,
@@ -86,10 +114,12 @@ fn plans_of_one_cluster() -> Vec<(Bug, Plan)> {
         ),
         (
             Bug::ShareSkipsNewRecords,
+            Expected(&["the share group never got record"]),
             plan(1, Background, &[ShareGroup], &[&outage, &outage, &outage]),
         ),
         (
             Bug::OwnTopicDefaults,
+            LOST_RECORD,
             plan(
                 3,
                 Auto,
@@ -99,6 +129,7 @@ fn plans_of_one_cluster() -> Vec<(Bug, Plan)> {
         ),
         (
             Bug::WrongClockDeletes,
+            LOST_RECORD,
             plan(
                 3,
                 Auto,
@@ -108,6 +139,7 @@ fn plans_of_one_cluster() -> Vec<(Bug, Plan)> {
         ),
         (
             Bug::HungControllerLeads,
+            NO_CONFIG_CHANGES,
             plan(
                 3,
                 OnAck,
@@ -117,14 +149,19 @@ fn plans_of_one_cluster() -> Vec<(Bug, Plan)> {
         ),
         (
             Bug::FullLeaderStays,
+            Expected(&[
+                "Serve: *all clients are served: *plain-0 (Produce returns KafkaStorageError)",
+            ]),
             plan(3, Auto, &[], &[&[plain, Fill(0, 0), Wait(2000), Serve]]),
         ),
         (
             Bug::DamageStays,
+            Expected(&["batch is corrupt"]),
             plan(3, Auto, &[], &[&[plain, Damage(0, Topic::Plain)]]),
         ),
         (
             Bug::LostFlushWakeUp,
+            Expected(&["not within *in-sync replicas [1, 3]"]),
             plan(
                 3,
                 OnAck,
@@ -134,6 +171,7 @@ fn plans_of_one_cluster() -> Vec<(Bug, Plan)> {
         ),
         (
             Bug::MissingLogIsComplete,
+            LOST_RECORD,
             plan(
                 3,
                 Auto,
@@ -146,6 +184,7 @@ fn plans_of_one_cluster() -> Vec<(Bug, Plan)> {
         ),
         (
             Bug::ElectionIgnoresLogs,
+            LOST_RECORD,
             plan(
                 3,
                 Auto,
@@ -159,6 +198,7 @@ fn plans_of_one_cluster() -> Vec<(Bug, Plan)> {
         ),
         (
             Bug::LeadContinuesAfterStart,
+            Expected(&["Heal: *the cluster heals: node * is starting"]),
             plan(
                 3,
                 Auto,
@@ -173,6 +213,7 @@ fn plans_of_one_cluster() -> Vec<(Bug, Plan)> {
         ),
         (
             Bug::CopyReplacesNode,
+            Expected(&["Serve: *all clients are served: *producer of plain"]),
             plan(
                 3,
                 Auto,
@@ -185,10 +226,12 @@ fn plans_of_one_cluster() -> Vec<(Bug, Plan)> {
         ),
         (
             Bug::EmptyNodeFoundsCluster,
+            Expected(&["Heal: *the cluster heals: * reports 1 brokers"]),
             plan(3, Auto, &[], &[&[Wipe(0)]]),
         ),
         (
             Bug::UnsyncedNewReplica,
+            LOST_RECORD,
             Plan {
                 replicas: 1,
                 ..plan(3, Background, &[], &[&[Relocate(0), AwaitMoves], &ALL_OFF])
@@ -196,6 +239,7 @@ fn plans_of_one_cluster() -> Vec<(Bug, Plan)> {
         ),
         (
             Bug::IncompleteProducerState,
+            WRONG_OUTCOME,
             plan(
                 3,
                 Auto,
@@ -209,6 +253,7 @@ fn plans_of_one_cluster() -> Vec<(Bug, Plan)> {
         ),
         (
             Bug::UnreachableControllerLeads,
+            NO_CONFIG_CHANGES,
             plan(
                 3,
                 Auto,
@@ -218,6 +263,7 @@ fn plans_of_one_cluster() -> Vec<(Bug, Plan)> {
         ),
         (
             Bug::DrainElectsAnyReplica,
+            LOST_RECORD,
             plan(
                 3,
                 Auto,
@@ -231,6 +277,7 @@ fn plans_of_one_cluster() -> Vec<(Bug, Plan)> {
         ),
         (
             Bug::VotersChangeWithoutMajority,
+            NO_CONFIG_CHANGES,
             plan(
                 3,
                 Auto,
@@ -240,6 +287,7 @@ fn plans_of_one_cluster() -> Vec<(Bug, Plan)> {
         ),
         (
             Bug::FollowerServesUncommitted,
+            Expected(&["a consumer read up to * above the high watermark"]),
             plan(
                 3,
                 Auto,
@@ -253,7 +301,7 @@ fn plans_of_one_cluster() -> Vec<(Bug, Plan)> {
     ]
 }
 
-fn plans_with_link() -> Vec<(Bug, Plan)> {
+fn plans_with_link() -> Vec<(Bug, Expected, Plan)> {
     use LinkStep::*;
     use Workload::*;
     let linked = |nodes, workloads: &[Workload], steps: &[&[Step]]| Plan {
@@ -266,6 +314,7 @@ fn plans_with_link() -> Vec<(Bug, Plan)> {
     vec![
         (
             Bug::UncomparedMirror,
+            Expected(&["follows one at * that the source has lost"]),
             linked(
                 1,
                 &[Application],
@@ -279,10 +328,12 @@ fn plans_with_link() -> Vec<(Bug, Plan)> {
         ),
         (
             Bug::SourceEpochKept,
+            Expected(&["Link(CatchUp): *the mirrors catch up: *is_stopped: false"]),
             linked(3, &[], &[&[Kill(0), Heal, Kill(0), Heal, Link(CatchUp)]]),
         ),
         (
             Bug::MirrorTransactionAborted,
+            Expected(&["ledger-* has stopped at * without a loss"]),
             linked(
                 1,
                 &[Transactions, Bursts],
@@ -291,10 +342,12 @@ fn plans_with_link() -> Vec<(Bug, Plan)> {
         ),
         (
             Bug::SharedProducerIds,
+            Expected(&["a new producer has the id of a copied one"]),
             linked(1, &[], &[&[Link(Promote), Link(Visit(Side::Target))]]),
         ),
         (
             Bug::OffsetsBeforeRecords,
+            Expected(&["ProcessedOffset is * of its output is missing"]),
             linked(
                 1,
                 &[Application],
@@ -306,28 +359,39 @@ fn plans_with_link() -> Vec<(Bug, Plan)> {
         ),
         (
             Bug::ClientCommitReplaced,
+            Expected(&["MovedOffset is * after * was acknowledged"]),
             linked(1, &[], &[&[Link(MoveGroup), Wait(1500)]]),
         ),
     ]
 }
 
 /// The steps are followed by [`Heal`].
-fn plans_with_bucket() -> Vec<(Bug, Plan)> {
+fn plans_with_bucket() -> Vec<(Bug, Expected, Plan)> {
     use Workload::*;
     let alone = |workloads: &[Workload], steps: &[Step]| plan(1, Flush::Auto, workloads, &[steps]);
     let transactions = alone(&[Tiering, Transactions, Bursts], &[Wait(2000)]);
     vec![
         (
             Bug::DeletionBeforeCommit,
+            LOST_RECORD,
             alone(
                 &[Tiering],
                 &[Wait(1000), DisturbStore(0, Outage::Down), Wait(2000)],
             ),
         ),
-        (Bug::UploadAboveStable, transactions.clone()),
-        (Bug::MissingAbortedTransaction, transactions),
+        (
+            Bug::UploadAboveStable,
+            ABORTED_IS_READ,
+            transactions.clone(),
+        ),
+        (
+            Bug::MissingAbortedTransaction,
+            ABORTED_IS_READ,
+            transactions,
+        ),
         (
             Bug::FollowerWithoutProducers,
+            Expected(&["record * is repeated"]),
             plan(
                 3,
                 Flush::Auto,
@@ -337,10 +401,12 @@ fn plans_with_bucket() -> Vec<(Bug, Plan)> {
         ),
         (
             Bug::ShareSkipsUploads,
+            Expected(&["the share group never got record"]),
             alone(&[Tiering, ShareGroup], &[Wait(1500)]),
         ),
         (
             Bug::GarbageOfLaterUploads,
+            Expected(&["was uploaded, and has left the bucket"]),
             alone(
                 &[Tiering],
                 &[Wait(1000), Snapshot(0), Wait(2000), RollBack(0)],
@@ -362,6 +428,40 @@ fn plan(nodes: usize, flush: Flush, workloads: &[Workload], steps: &[&[Step]]) -
         workloads: workloads.to_vec(),
         steps: [&steps.concat()[..], &[Heal]].concat(),
     }
+}
+
+/// Markers arrive after their retries, in the same leader epoch, while a later transaction is open.
+pub fn late_markers() -> Plan {
+    let late = [
+        Hold(0, Markers),
+        Wait(500),
+        Serve,
+        Wait(100),
+        Release,
+        Serve,
+    ];
+    plan(
+        3,
+        Flush::Auto,
+        &LONG_TRANSACTIONS,
+        &[&[AT_COORDINATOR], &late, &late],
+    )
+}
+
+/// The coordinator's connections for markers go silent, and no node fails.
+pub fn dead_connections() -> Plan {
+    let steps = [AT_COORDINATOR, Silence(0, Markers), Serve, Serve];
+    plan(3, Flush::Auto, &LONG_TRANSACTIONS, &[&steps])
+}
+
+/// Transactions or partitions make no progress, although all heartbeats arrive.
+pub fn stalls() -> Vec<Plan> {
+    let markers = [AT_COORDINATOR, CutMarkers(0), Stall];
+    let records = [LoseLargePackets(0), LoseLargePackets(1), Stall];
+    vec![
+        plan(3, Flush::Auto, &LONG_TRANSACTIONS, &[&markers]),
+        plan(3, Flush::Auto, &[], &[&records]),
+    ]
 }
 
 /// The only replica loses power at each stage of a raise to three replicas.
@@ -397,8 +497,12 @@ pub fn clock_jumps() -> Vec<Plan> {
 
 /// The syncs of records hang on a coordinator, while those of its metadata return.
 pub fn hung_records() -> Vec<Plan> {
-    let aim = Aim(Target::Leader(Topic::TransactionState));
-    let steps = [aim, Step::Hang(0, Hang::RecordSyncs), Serve, Serve];
+    let steps = [
+        AT_COORDINATOR,
+        Step::Hang(0, Hang::RecordSyncs),
+        Serve,
+        Serve,
+    ];
     vec![plan(3, Flush::OnAck, &[Workload::Transactions], &[&steps])]
 }
 

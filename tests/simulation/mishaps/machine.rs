@@ -122,6 +122,10 @@ impl Machine {
         self.place.abs()
     }
 
+    pub fn advertised(&self) -> String {
+        self.network.advertised(self.place, self.address)
+    }
+
     pub fn state(&self) -> State {
         let process = self.process.as_ref();
         process.map_or(State::Ended(None), |(it, _)| it.state.borrow().clone())
@@ -140,7 +144,7 @@ impl Machine {
         let own = [
             format!("cluster.secret={SECRET}"),
             format!("listeners=PLAINTEXT://{listener}"),
-            format!("advertised.listeners=PLAINTEXT://{}", self.address),
+            format!("advertised.listeners=PLAINTEXT://{}", self.advertised()),
         ];
         let id = (!self.was_wiped).then(|| format!("node.id={}", self.id()));
         let common = SETTINGS.iter().map(|setting| setting.to_string()).chain(id);
@@ -169,6 +173,7 @@ impl Machine {
             settings.expect("valid settings"),
             &self.disk,
             if self.is_misdirected { &wrong } else { bucket },
+            self.network.names.clone().unwrap_or_default(),
             format!("boot-{}-{}", self.address.port(), self.boots),
             self.conditions,
         );
@@ -193,6 +198,11 @@ impl Machine {
 
     pub fn kill(&mut self) {
         self.end(Presence::Closed);
+    }
+
+    pub fn change_address(&mut self) {
+        self.network.change_address(self.place);
+        self.end(Presence::Silent);
     }
 
     pub fn power_off(&mut self, random: &mut Random) {

@@ -4,7 +4,7 @@
 //! while [`clients`] work, [`inspection`] reads every replica, and the [`judge`] compares the
 //! [`history`] with docs/guarantees.md. A seed repeats the plan, but not the timing. Every fourth seed
 //! has a [`pair`] of clusters with a link, which the judge compares with docs/links.md. Another fourth has a
-//! [`bucket`], with the promises of docs/backup.md.
+//! [`bucket`], with the promises of docs/backup.md. In every eighth seed, mostly the [`network`] fails.
 //!
 //! | Variable | Effect |
 //! |---|---|
@@ -24,12 +24,14 @@ mod bucket;
 mod clients;
 mod cluster;
 mod commands;
+mod expected;
 mod generator;
 mod history;
 mod inspection;
 mod judge;
 mod known;
 mod machine;
+mod names;
 mod network;
 mod operations;
 mod pair;
@@ -46,6 +48,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use self::expected::Expected;
 use self::generator::Mishap;
 use self::plan::Plan;
 use self::trial::{Trial, in_parallel, variants};
@@ -55,6 +58,8 @@ use klamm_base::deliberate_bug::Bug;
 const DEFAULT_TIME: Duration = Duration::from_secs(15);
 /// Some bugs depend on the timing of a run, so their plans are repeated.
 const ATTEMPTS: u64 = 60;
+/// After this many runs with only other violations, a bug counts as not found. Each may take a minute.
+const OTHER_FAILURES: usize = 10;
 
 fn chosen_seeds() -> Option<Range<u64>> {
     let range = std::env::var("MISHAPS").ok()?;
@@ -133,28 +138,53 @@ fn assert_plans_pass(bug: Option<Bug>, nth: impl Fn(usize) -> Option<Plan> + Syn
 fn deliberate_bugs_are_found() {
     let chosen: Option<Vec<Bug>> = variants("MISHAPS_BUG");
     let mut plans = known::plans();
-    plans.retain(|(bug, _)| chosen.as_ref().is_none_or(|bugs| bugs.contains(bug)));
+    plans.retain(|(bug, ..)| chosen.as_ref().is_none_or(|bugs| bugs.contains(bug)));
+    // It needs the most attempts, so it must not begin last.
+    plans.sort_by_key(|(bug, ..)| *bug != Bug::IncompleteProducerState);
     let problems = Mutex::new(Vec::new());
     in_parallel(|n| {
-        let Some((bug, plan)) = plans.get(n) else {
+        let Some((bug, expected, plan)) = plans.get(n) else {
             return false;
         };
-        let with_seed = |seed| Plan {
-            seed,
+        let control = Plan {
+            seed: n as u64,
             ..plan.clone()
         };
-        if !passes(&Trial::run(with_seed(n as u64), None)) {
+        if !passes(&Trial::run(control, None)) {
             problems.lock().push(format!("{bug:?}: fails without it"));
-            return true;
-        }
-        let mut trials = (0..ATTEMPTS).map(|seed| (seed, Trial::run(with_seed(seed), Some(*bug))));
-        match trials.find(|(_, trial)| !trial.violations.is_empty()) {
-            Some((seed, trial)) => println!("{bug:?}, seed {seed}: {}", trial.violations[0]),
-            None => problems.lock().push(format!("{bug:?}: not found")),
+        } else if !is_found(*bug, *expected, plan) {
+            problems
+                .lock()
+                .push(format!("{bug:?}: no run has {expected:?}"));
         }
         true
     });
     assert_eq!(problems.into_inner(), [""; 0]);
+}
+
+fn is_found(bug: Bug, expected: Expected, plan: &Plan) -> bool {
+    let run = |seed| {
+        (
+            seed,
+            Trial::run(
+                Plan {
+                    seed,
+                    ..plan.clone()
+                },
+                Some(bug),
+            ),
+        )
+    };
+    let trials = (0..ATTEMPTS).map(run);
+    let failed = trials.filter(|(_, trial)| !trial.violations.is_empty());
+    for (seed, trial) in failed.take(OTHER_FAILURES) {
+        if let Some(violation) = trial.violations.iter().find(|it| expected.matches(it)) {
+            println!("{bug:?}, seed {seed}: {violation}");
+            return true;
+        }
+        println!("{bug:?}, with other violations, {}", trial.report());
+    }
+    false
 }
 
 fn assert_all_pass(plans: &[Plan]) {
@@ -164,6 +194,16 @@ fn assert_all_pass(plans: &[Plan]) {
             ..plans.get(n)?.clone()
         })
     });
+}
+
+#[test]
+fn transactions_survive_late_markers_and_dead_connections() {
+    assert_all_pass(&[known::late_markers(), known::dead_connections()]);
+}
+
+#[test]
+fn status_reports_stalled_transactions_and_partitions() {
+    assert_all_pass(&known::stalls());
 }
 
 #[test]

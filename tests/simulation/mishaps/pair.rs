@@ -13,7 +13,7 @@ use super::cluster::Cluster;
 use super::commands::klamm;
 use super::history::{Ending, History, LinkHistory, Register, Span, Time};
 use super::inspection::{Topics, end_transactions};
-use super::network::LinkAccess;
+use super::network::{LinkAccess, Scope};
 use super::patience::Patience;
 use super::plan::{LinkStep, Partition, Plan, Side, Step, Topic, Workload};
 use super::site::Site;
@@ -87,6 +87,7 @@ impl Pair {
             LinkStep::CutLink => self.set_access(LinkAccess::Nothing),
             LinkStep::HoldFetches => self.set_access(LinkAccess::NoFetches),
             LinkStep::MendLink => self.set_access(LinkAccess::All),
+            LinkStep::SilenceLink => self.home.cluster.network.silence(Scope::Link),
             LinkStep::CatchUp => self.catch_up().await?,
             LinkStep::MoveGroup => self.move_group().await?,
             LinkStep::RecreateTopic => self.recreate_topic().await?,
@@ -136,9 +137,8 @@ impl Pair {
     }
 
     fn prepare_creation(&self) -> AlterLinksRequest {
-        let nodes = self.home.cluster.nodes();
         AlterLinksRequest {
-            servers: Some(nodes.iter().map(|(_, it)| it.to_string()).collect()),
+            servers: Some(self.home.cluster.advertised()),
             topics: Some(vec![".*".into()]),
             ..links::request(Action::Create)
         }

@@ -83,6 +83,17 @@ impl Plan {
         (self.steps.iter()).any(|step| matches!(step, Step::Lengthen(_)))
     }
 
+    /// Whether nodes know each other by host names.
+    pub fn has_names(&self) -> bool {
+        let needs_names =
+            |step: &Step| matches!(step, Step::ChangeAddress(_) | Step::SlowLookUps(_));
+        self.steps.iter().any(needs_names)
+    }
+
+    pub fn has_large_batches(&self) -> bool {
+        (self.steps.iter()).any(|step| matches!(step, Step::LoseLargePackets(_)))
+    }
+
     /// Whether new nodes get their share of the replicas automatically.
     pub fn balances(&self) -> bool {
         let adds_node =
@@ -140,6 +151,9 @@ pub enum Workload {
     DiskMoves,
     /// One of the transactional producers hardly pauses. Only fixed plans have it.
     Bursts,
+    /// The producer with version 1 of the protocol nearly always has an open transaction on all its
+    /// partitions, and keeps its epoch through most failures. A late marker would end such a transaction.
+    LongTransactions,
     /// Reads one topic, writes another, and then commits its offset. Only plans with a link have it.
     Application,
     /// A producer writes to the link's target from the start, and continues through a promotion.
@@ -233,6 +247,19 @@ pub enum Hang {
     Changes,
 }
 
+/// Some of the connections between a node and the other nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Connections {
+    All,
+    /// Those that the node has opened.
+    Outgoing,
+    Incoming,
+    /// Chosen at random.
+    Half,
+    /// Those for transaction markers. Heartbeats and records pass, so no leader changes.
+    Markers,
+}
+
 /// How the store treats the requests of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outage {
@@ -277,6 +304,10 @@ pub enum Step {
     Wait(u64),
     /// Every client must complete a round of its work.
     Serve,
+    /// A producer must stall. Waits until the judge can tell whether the status reports that.
+    Stall,
+    /// Ends as soon as `Serve` for the producers or `Stall` would.
+    ServeOrStall,
     /// Ends all mishaps and starts all nodes. All replicas must get in sync, and every client must
     /// be served. Then the page caches are written back.
     Heal,
@@ -332,6 +363,20 @@ pub enum Step {
     Isolate(Nth),
     /// Blocks the connections that nodes and clients open to a node. Its own connections work.
     ClosePort(Nth),
+    /// Blocks the transaction markers that the node sends or gets, also on new connections.
+    CutMarkers(Nth),
+    /// Existing connections stay open, but never deliver anything again, even after `Heal`. New ones work.
+    Silence(Nth, Connections),
+    /// The same, until `Release`.
+    Hold(Nth, Connections),
+    /// Delivers the held bytes, even if their sender has closed the connection.
+    Release,
+    /// Kills the node, and gives its name another IP address. Its connections stay open and silent.
+    ChangeAddress(Nth),
+    /// Each look-up of a name takes the node longer than a connection may take.
+    SlowLookUps(Nth),
+    /// A connection with another node stops at its first large packet, as with a wrong MTU.
+    LoseLargePackets(Nth),
     /// Makes the node the leader of all partitions that it has a replica of.
     Lead(Nth),
     /// Starts to move one replica of each partition, or changes their order if all nodes have one.
@@ -382,6 +427,8 @@ pub enum LinkStep {
     /// Blocks only its fetches, so that it still reads the offsets of groups.
     HoldFetches,
     MendLink,
+    /// Its existing connections never deliver anything again. New ones work.
+    SilenceLink,
     /// Each mirror must get the records that the source has now, or stop.
     CatchUp,
     /// A group waits until it can move, and then commits in the cluster of the mirrors.

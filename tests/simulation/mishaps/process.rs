@@ -5,6 +5,8 @@
 //! it ends in the ordinary way without any effect.
 
 use std::cell::RefCell;
+use std::io;
+use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::thread;
@@ -15,16 +17,20 @@ use parking_lot::{Condvar, Mutex};
 use tokio::sync::{oneshot, watch};
 
 use super::bucket::Bucket;
+use super::names::Names;
 use super::plan::{Hang, Outage};
 use klamm_base::config::Settings;
 use klamm_base::disk::simulated::{Operation, SimulatedDisk};
 use klamm_base::time::Clock;
+use klamm_network::connection::NameService;
 use klamm_node::{Failure, Launch, Machine, Node};
 
 /// Syncs take time, so that other events can happen meanwhile.
 const SYNC_TIME: Duration = Duration::from_millis(1);
 /// In addition, for the records on a slow disk.
 const SLOW_SYNC_TIME: Duration = Duration::from_millis(20);
+/// The time after which the system's resolver asks its second name server.
+const SLOW_LOOK_UP: Duration = Duration::from_secs(5);
 
 /// How a machine treats its process.
 #[derive(Clone, Copy, Debug, Default)]
@@ -32,6 +38,7 @@ pub struct Conditions {
     pub is_paused: bool,
     pub hang: Option<Hang>,
     pub is_slow: bool,
+    pub has_slow_look_ups: bool,
     pub clock_error_ms: i64,
     pub outage: Option<Outage>,
 }
@@ -62,6 +69,7 @@ impl Process {
         settings: Settings,
         disk: &SimulatedDisk,
         bucket: &Bucket,
+        names: Arc<Names>,
         boot_id: String,
         conditions: Conditions,
     ) -> Self {
@@ -85,7 +93,10 @@ impl Process {
             })),
             clock: Clock::disturbed(move || for_clock.pass(None).clock_error_ms),
             boot_id,
-            names: Arc::new(klamm_network::connection::SystemNames),
+            names: Arc::new(NameServer {
+                names,
+                gate: gate.clone(),
+            }),
             store: Some(bucket.store(move || for_store.conditions.lock().outage)),
         };
         let (signal, signalled) = oneshot::channel();
@@ -173,6 +184,27 @@ async fn run(
 fn create_journal(node: &Node) {
     let bytes = node.broker().config().log_upkeep.journal_bytes;
     node.broker().replicas.logs.create_journals(bytes as u64);
+}
+
+struct NameServer {
+    names: Arc<Names>,
+    gate: Arc<Gate>,
+}
+
+impl NameService for NameServer {
+    fn look_up(&self, host: &str) -> io::Result<Vec<IpAddr>> {
+        let Gate {
+            conditions,
+            changed,
+            ..
+        } = &*self.gate;
+        changed.wait_while_for(
+            &mut conditions.lock(),
+            |it| it.has_slow_look_ups,
+            SLOW_LOOK_UP,
+        );
+        Ok(vec![self.names.ip_for_nodes(host)?])
+    }
 }
 
 /// Where the threads of a process wait while it is paused or its disk hangs.

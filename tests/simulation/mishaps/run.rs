@@ -1,6 +1,7 @@
 //! Runs one plan: creates its clusters, takes the steps, and asks the judge.
 
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tracing::info;
@@ -11,6 +12,7 @@ use super::cluster::Cluster;
 use super::inspection::Topics;
 use super::judge::judge;
 use super::judge::link::judge_links;
+use super::network::Network;
 use super::pair::Pair;
 use super::patience::Patience;
 use super::plan::{Plan, Side, Step};
@@ -25,12 +27,13 @@ pub async fn run(
     start: Instant,
 ) -> Vec<String> {
     let patience = Patience::start(limit);
+    let names = plan.has_names().then(Arc::default);
     let new_site = |plan, side| {
-        let (settings, recorder) = (settings.clone(), Rc::new(Recorder::since(start)));
+        let recorder = Rc::new(Recorder::since(start, &patience));
         Site::new(Cluster::new(
             plan,
-            side,
-            settings,
+            Network::of(side, names.clone()),
+            settings.clone(),
             patience.clone(),
             &recorder,
         ))
@@ -93,6 +96,7 @@ async fn log_end(site: &Site, is_stuck: bool) {
         updates = history.updates.len(),
         fetches = history.fetches.len(),
         readings = history.readings.len(),
+        statuses = history.statuses.len(),
         from_followers = history.read_from_followers,
         "the run has ended"
     );

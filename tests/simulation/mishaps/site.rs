@@ -8,11 +8,12 @@ use tracing::info;
 
 use super::backup;
 use super::clients::admin::Assignment;
-use super::clients::{Clients, admin, records};
+use super::clients::{Clients, admin, records, status};
 use super::cluster::Cluster;
 use super::history::{Event, Loss, Time};
 use super::inspection::{Topics, inspect};
 use super::machine::Machine;
+use super::network::Scope;
 use super::plan::{Nth, Partition, Plan, Step, Target};
 use super::wire::{Failure, partition_in, topic_in};
 use klamm_base::disk::simulated::{Crash, SimulatedDisk};
@@ -124,6 +125,7 @@ impl Site {
             }
             Step::Wait(ms) => sleep(Duration::from_millis(ms)).await,
             Step::Serve => self.serve().await?,
+            Step::Stall | Step::ServeOrStall => self.observe(step == Step::Stall).await?,
             Step::Heal => self.heal().await?,
             Step::WriteBack => {
                 self.cluster.record(Event::WrittenBack);
@@ -238,6 +240,19 @@ impl Site {
                 }
             }
             Step::ClosePort(n) => self.cluster.network.close_port(self.id(n)),
+            Step::CutMarkers(n) => self.cluster.network.cut_markers(self.id(n)),
+            Step::Silence(n, connections) => {
+                let scope = Scope::Peers(self.id(n), connections);
+                self.cluster.network.silence(scope);
+            }
+            Step::Hold(n, connections) => {
+                let scope = Scope::Peers(self.id(n), connections);
+                self.cluster.network.hold(scope);
+            }
+            Step::Release => self.cluster.network.release(),
+            Step::ChangeAddress(n) => self.machine(n).change_address(),
+            Step::SlowLookUps(n) => self.machine(n).change(|it| it.has_slow_look_ups = true),
+            Step::LoseLargePackets(n) => self.cluster.network.lose_large_packets(self.id(n)),
             Step::Lead(n) => {
                 let (id, address) = (self.id(n), self.machine(n).address);
                 let Cluster {
@@ -327,6 +342,27 @@ impl Site {
         let served = async || clients.check_served_since(since, |name| is_chosen(plan, name));
         let patience = &self.cluster.patience;
         patience.until("all clients are served", served).await
+    }
+
+    /// Lets a stall last until the status can be judged.
+    async fn observe(&self, must_stall: bool) -> Result<(), String> {
+        let Cluster {
+            operator, patience, ..
+        } = &self.cluster;
+        let since = patience.now();
+        let observed = async || {
+            let history = operator.recorder.history();
+            if !must_stall
+                && history
+                    .rounds
+                    .iter()
+                    .all(|it| it.has_succeeded_since(since))
+            {
+                return Ok(());
+            }
+            status::check_observed_since(&history, since)
+        };
+        patience.until("the status is observed", observed).await
     }
 
     pub async fn heal(&mut self) -> Result<(), String> {

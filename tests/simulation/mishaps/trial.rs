@@ -17,10 +17,8 @@ use super::plan::Plan;
 use super::{machine, process, run};
 use klamm_base::deliberate_bug::{Bug, switch_on_everywhere};
 
-/// The time that a cluster has to heal, or to serve its clients.
+/// The time that a cluster has to heal, or to serve its clients, with or without a deliberate bug.
 const PATIENCE: Duration = Duration::from_secs(40);
-/// The same with a deliberate bug, which may keep the cluster down for ever.
-const PATIENCE_WITH_BUG: Duration = Duration::from_secs(12);
 /// The child begins a line with this for each violation.
 const VIOLATION: &str = "violation: ";
 const VIOLATIONS_SHOWN: usize = 6;
@@ -140,12 +138,10 @@ fn child_runs_a_plan() {
         println!("{}", std::backtrace::Backtrace::capture());
         std::process::exit(1);
     }));
-    let mut patience = PATIENCE;
     if let Some(bugs) = variants("MISHAPS_BUG") {
         switch_on_everywhere(bugs[0]);
-        patience = PATIENCE_WITH_BUG;
     }
-    let patience = number("MISHAPS_PATIENCE").map_or(patience, Duration::from_secs);
+    let patience = number("MISHAPS_PATIENCE").map_or(PATIENCE, Duration::from_secs);
     let settings = std::env::var("MISHAPS_SET").unwrap_or_default();
     let settings = settings.split_whitespace().map(str::to_owned).collect();
     machine::keep_secret().unwrap();

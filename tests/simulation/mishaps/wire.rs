@@ -17,6 +17,7 @@ use kafka_protocol::messages::{FindCoordinatorRequest, MetadataRequest, Metadata
 use kafka_protocol::protocol::StrBytes;
 use tokio::time::timeout;
 
+use super::names::ip_for_clients;
 use super::plan::{Partition, Topic};
 use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId, LeaderEpoch};
@@ -66,6 +67,8 @@ pub struct View {
     bootstrap: RefCell<Vec<SocketAddr>>,
     /// Nodes that did not answer their last request in time.
     silent: RefCell<BTreeSet<SocketAddr>>,
+    /// If it is set, clients ask only this node for leaders and coordinators.
+    pub trusted: Cell<Option<SocketAddr>>,
     pub metadata: RefCell<MetadataResponse>,
     refreshed: Cell<Option<Instant>>,
     choices: Cell<u64>,
@@ -82,7 +85,7 @@ impl View {
         let mut random = Random(self.choices.replace(self.choices.get() + 1));
         let picks = [(); 4].map(|()| random.pick(&bootstrap));
         let answering = picks.into_iter().find(|node| !silent.contains(node));
-        answering.unwrap_or(picks[0])
+        self.trusted.get().or(answering).unwrap_or(picks[0])
     }
 
     pub fn broker(&self, id: BrokerId) -> Attempt<SocketAddr> {
@@ -118,7 +121,10 @@ pub fn partition_in(
 }
 
 fn address(host: &str, port: i32) -> Option<SocketAddr> {
-    Some(SocketAddr::new(host.parse().ok()?, port.try_into().ok()?))
+    Some(SocketAddr::new(
+        ip_for_clients(host)?,
+        port.try_into().ok()?,
+    ))
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

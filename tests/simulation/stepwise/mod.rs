@@ -108,20 +108,28 @@ fn seeds() {
     );
 }
 
-/// Runs seeds until one of them finds the bug. `from` only saves time: a change of the simulation gives
-/// each seed another meaning.
-fn finds(bug: Bug, from: u64) {
-    let found = (from..from + 3000).find_map(|seed| Some((seed, run_with(Some(bug), seed).err()?)));
-    let (seed, why) = found.unwrap_or_else(|| panic!("{bug:?} is not found"));
+/// A replica that leads, or may be elected, lacks committed records.
+const LACKS_COMMITTED: &[&str] = &[
+    "it is in the ISR, but its log ends",
+    "the new leader lacks the committed record",
+];
+
+/// Runs seeds until the bug causes a violation with one of the `expected` texts. `from` only saves time:
+/// a change of the simulation gives each seed another meaning.
+fn finds(bug: Bug, from: u64, expected: &[&str]) {
+    let seeds = from..from + 3000;
+    let mut failed = seeds.filter_map(|seed| Some((seed, run_with(Some(bug), seed).err()?)));
+    let found = failed.find(|(_, why)| expected.iter().any(|text| why.contains(text)));
+    let (seed, why) = found.unwrap_or_else(|| panic!("{bug:?} never causes {expected:?}"));
     println!("{bug:?}: {why}");
     assert_eq!(run(seed).err(), None, "seed {seed} fails without the bug");
 }
 
 macro_rules! deliberate_bugs {
-    ($( $test:ident $bug:ident $seed:literal, )*) => {
+    ($( $test:ident $bug:ident $seed:literal $expected:expr, )*) => {
         $( #[test]
         fn $test() {
-            finds(Bug::$bug, $seed);
+            finds(Bug::$bug, $seed, $expected);
         } )*
     };
 }
@@ -129,17 +137,17 @@ macro_rules! deliberate_bugs {
 // A fault that a seed has found becomes a row here, or a unit test. The other bugs are found by
 // `mishaps`, by `storage/tests/model/` and by `controller/quorum/tests/lease.rs`.
 deliberate_bugs! {
-    finds_early_acknowledgement EarlyAcknowledgement 1,
-    finds_ignored_proposal IgnoredProposal 603,
-    finds_diverging_progress DivergingProgress 169,
-    finds_truncation_to_high_watermark TruncationToHighWatermark 319,
-    finds_early_isr_entry EarlyIsrEntry 816,
-    finds_unclean_replica_in_sync UncleanReplicaInSync 96,
-    finds_unknown_epoch_start UnknownEpochStart 138,
-    finds_damaged_leader DamagedReplicaLeads 153,
-    finds_unchecked_follower_epoch UncheckedFollowerEpoch 189,
-    finds_late_isr_response LateIsrResponse 182,
-    finds_unstored_epoch_counted_as_loss UnstoredEpochIsUnclean 871,
-    finds_sent_records_counted_as_confirmed SentCountsAsConfirmed 5,
-    finds_gap_in_stream GapInStream 7,
+    finds_early_acknowledgement EarlyAcknowledgement 1 &["was acknowledged at offset"],
+    finds_ignored_proposal IgnoredProposal 432 LACKS_COMMITTED,
+    finds_diverging_progress DivergingProgress 169 LACKS_COMMITTED,
+    finds_truncation_to_high_watermark TruncationToHighWatermark 319 LACKS_COMMITTED,
+    finds_early_isr_entry EarlyIsrEntry 809 LACKS_COMMITTED,
+    finds_unclean_replica_in_sync UncleanReplicaInSync 96 LACKS_COMMITTED,
+    finds_unknown_epoch_start UnknownEpochStart 138 &["the high watermark went back"],
+    finds_damaged_leader DamagedReplicaLeads 153 LACKS_COMMITTED,
+    finds_unchecked_follower_epoch UncheckedFollowerEpoch 189 &[", it appends record"],
+    finds_late_isr_response LateIsrResponse 182 &["not in sync after the last fault"],
+    finds_unstored_epoch_counted_as_loss UnstoredEpochIsUnclean 871 LACKS_COMMITTED,
+    finds_sent_records_counted_as_confirmed SentCountsAsConfirmed 2 LACKS_COMMITTED,
+    finds_gap_in_stream GapInStream 7 LACKS_COMMITTED,
 }

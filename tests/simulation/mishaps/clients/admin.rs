@@ -15,6 +15,9 @@ use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
+use kafka_protocol::messages::metadata_response::{
+    MetadataResponsePartition, MetadataResponseTopic,
+};
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, CreateTopicsRequest,
     DeleteTopicsRequest, DescribeClusterRequest, DescribeConfigsRequest, DescribeQuorumRequest,
@@ -301,8 +304,20 @@ fn not_led_by(metadata: &MetadataResponse, id: BrokerId) -> Option<String> {
         let mut partitions = topic.partitions.iter();
         let other =
             partitions.find(|it| it.replica_nodes.contains(&id.into()) && it.leader_id != id);
-        other.map(|partition| format!("{:?} has {partition:?}", topic.name))
+        other.map(|partition| describe(topic, partition))
     })
+}
+
+fn describe(topic: &MetadataResponseTopic, partition: &MetadataResponsePartition) -> String {
+    let mut in_sync = partition.isr_nodes.clone();
+    in_sync.sort();
+    format!(
+        "{}-{} with leader {}, replicas {:?} and in-sync replicas {in_sync:?}",
+        topic.name.as_ref().map_or("", |name| name.as_str()),
+        partition.partition_index,
+        partition.leader_id.0,
+        partition.replica_nodes
+    )
 }
 
 async fn quorum(client: &mut Client) -> Attempt<describe_quorum_response::PartitionData> {
@@ -367,12 +382,7 @@ pub async fn check_whole(client: &mut Client, plan: &Plan, node: SocketAddr) -> 
             let (replicas, in_sync) = (&partition.replica_nodes, &partition.isr_nodes);
             if partition.leader_id.0 < 0 || replicas.len() != expected || in_sync.len() != expected
             {
-                return fail(format!(
-                    "{}-{} with leader {}, replicas {replicas:?} and in-sync replicas {in_sync:?}",
-                    topic.name.as_ref().map_or("", |name| name.as_str()),
-                    partition.partition_index,
-                    partition.leader_id.0,
-                ));
+                return fail(describe(topic, partition));
             }
         }
     }

@@ -14,8 +14,9 @@ use kafka_protocol::messages::{
 };
 
 use crate::mishaps::history::{
-    History, Key, Lookup, RecordId, Register, Span, Time, Update, Write,
+    CountedTime, History, Key, Lookup, RecordId, Register, Span, Time, Update, Write,
 };
+use crate::mishaps::patience::Patience;
 use crate::mishaps::plan::{Partition, Topic};
 use crate::mishaps::wire::{Attempt, Coordinator, Failure, View, Wire, check, text};
 use klamm_base::ids::{BrokerId, Offset, ProducerEpoch, ProducerId};
@@ -38,18 +39,24 @@ const TRANSACTION_TIMEOUT_MS: i32 = 600_000;
 pub struct Recorder {
     history: RefCell<History>,
     start: Instant,
+    patience: Patience,
 }
 
 impl Recorder {
-    pub fn since(start: Instant) -> Self {
+    pub fn since(start: Instant, patience: &Patience) -> Self {
         Self {
             history: RefCell::default(),
             start,
+            patience: patience.clone(),
         }
     }
 
     pub fn now(&self) -> Time {
         self.start.elapsed()
+    }
+
+    pub fn counted_time(&self) -> CountedTime {
+        self.patience.now()
     }
 
     pub fn history(&self) -> RefMut<'_, History> {

@@ -7,6 +7,7 @@ pub mod client;
 pub mod groups;
 pub mod links;
 pub mod records;
+pub mod status;
 pub mod transactions;
 mod uploads;
 
@@ -24,7 +25,7 @@ use self::groups::{GroupMember, SHARE_GROUP, ShareMember};
 use self::records::IdempotentProducer;
 use self::transactions::TransactionalProducer;
 use self::uploads::Retrier;
-use super::history::Time;
+use super::history::{Round, Rounds, Time};
 use super::plan::{Partition, Plan, Topic, Workload};
 use super::wire::{Attempt, View};
 
@@ -47,6 +48,12 @@ pub struct Clients {
     tasks: JoinSet<()>,
 }
 
+impl Drop for Clients {
+    fn drop(&mut self) {
+        self.view.trusted.set(None);
+    }
+}
+
 impl Clients {
     fn new(plan: &Plan, view: &Rc<View>, recorder: &Rc<Recorder>) -> Self {
         Self {
@@ -62,7 +69,11 @@ impl Clients {
     pub fn forward(plan: &Plan, mirrors: &Rc<View>, recorder: &Rc<Recorder>) -> Self {
         let mut clients = Self::new(plan, mirrors, recorder);
         if plan.has(Workload::ForwardedWrites) {
-            clients.add_producer(Partition(Topic::Forwarded, 0));
+            let partition = Partition(Topic::Forwarded, 0);
+            let mut producer = IdempotentProducer::new(partition);
+            let round = async move |client: &mut Client| producer.round(client).await;
+            // It depends on two clusters, so the status of one cannot be judged by its progress.
+            clients.add(format!("producer of {partition}"), 150, round);
         }
         clients
     }
@@ -82,7 +93,7 @@ impl Clients {
                 partition.0,
                 Topic::Ledger | Topic::Output | Topic::Forwarded
             ) {
-                clients.add_producer(partition);
+                clients.add_producer(plan, partition);
             }
             if matches!(partition, Partition(Topic::Plain | Topic::Ledger, 0)) {
                 clients.add_consumer(plan, partition, false);
@@ -98,13 +109,16 @@ impl Clients {
         for workload in &plan.workloads {
             clients.add_workload(plan, *workload);
         }
+        let watcher = status::watch(view.clone(), recorder.clone());
+        clients.tasks.spawn_local(watcher);
         clients
     }
 
-    fn add_producer(&mut self, partition: Partition) {
+    fn add_producer(&mut self, plan: &Plan, partition: Partition) {
         let mut producer = IdempotentProducer::new(partition);
+        producer.has_large_batches = partition.0 == Topic::Plain && plan.has_large_batches();
         let round = async move |client: &mut Client| producer.round(client).await;
-        self.add(format!("producer of {partition}"), 150, round);
+        self.add_watched(format!("producer of {partition}"), 150, round);
     }
 
     /// One that `rereads` often goes back. It notices wrong answers about old records that a repair would
@@ -138,17 +152,22 @@ impl Clients {
                 topics.retain(|topic| matches!(topic, Topic::Ledger | Topic::Compacted));
                 let partitions: Vec<_> = topics.into_iter().flat_map(Topic::partitions).collect();
                 for version in transactions::VERSIONS {
-                    let mut producer = TransactionalProducer::new(version, partitions.clone());
+                    let is_long = version == 1 && plan.has(Workload::LongTransactions);
+                    let mut producer =
+                        TransactionalProducer::new(version, partitions.clone(), is_long);
                     let round = async move |client: &mut Client| producer.round(client).await;
                     let bursts = version == 2 && plan.has(Workload::Bursts);
-                    let pause_ms = if bursts { 5 } else { 300 };
-                    self.add(format!("{name} {version}"), pause_ms, round);
+                    let pause_ms = if bursts || is_long { 5 } else { 300 };
+                    self.add_watched(format!("{name} {version}"), pause_ms, round);
                 }
             }
             // This workload needs only the producer of the compacted topic.
             Workload::Compaction => {}
             // Other clients do this.
-            Workload::FollowerReads | Workload::Bursts | Workload::ForwardedWrites => {}
+            Workload::FollowerReads
+            | Workload::Bursts
+            | Workload::LongTransactions
+            | Workload::ForwardedWrites => {}
             Workload::Application => {
                 let mut application = Application::new();
                 let round = async move |client: &mut Client| application.round(client).await;
@@ -199,6 +218,29 @@ impl Clients {
                 self.add(name, 300, round);
             }
         }
+    }
+
+    /// Adds a producer whose stalls the status must report.
+    fn add_watched(
+        &mut self,
+        name: String,
+        pause_ms: u64,
+        mut round: impl AsyncFnMut(&mut Client) -> Attempt<()> + 'static,
+    ) {
+        let position = self.recorder.history().rounds.len();
+        let rounds = Rounds::new(&name, self.recorder.counted_time());
+        self.recorder.history().rounds.push(rounds);
+        let recorded = async move |client: &mut Client| {
+            let begun = client.recorder.counted_time();
+            let result = round(client).await;
+            client.recorder.history().rounds[position].all.push(Round {
+                begun,
+                ended: client.recorder.counted_time(),
+                has_succeeded: result.is_ok(),
+            });
+            result
+        };
+        self.add(name, pause_ms, recorded);
     }
 
     /// `pause_ms` is the average time between two rounds.

@@ -22,6 +22,8 @@ const LIFE_OF_A_KEY: u64 = 6;
 /// A node writes the first block of an offset index when it has 1,020 entries.
 const BATCHES_OF_LONG_SEGMENT: usize = 1_050;
 const REQUESTS_IN_FLIGHT: usize = 50;
+/// This many records do not fit into one packet.
+const LARGE_BATCH: usize = 25;
 
 pub struct IdempotentProducer {
     partition: Partition,
@@ -29,6 +31,7 @@ pub struct IdempotentProducer {
     /// Sent again until it is acknowledged.
     pending: Option<Batch>,
     batches: u64,
+    pub has_large_batches: bool,
 }
 
 impl IdempotentProducer {
@@ -38,6 +41,7 @@ impl IdempotentProducer {
             producer: None,
             pending: None,
             batches: 0,
+            has_large_batches: false,
         }
     }
 
@@ -63,7 +67,12 @@ impl IdempotentProducer {
         let gives_up =
             self.partition.0 == Topic::Plain && self.pending.is_none() && client.random.chance(3);
         let batch = self.pending.take().unwrap_or_else(|| {
-            let keys = self.next_keys(1 + client.random.below(3) as usize);
+            let count = if self.has_large_batches && client.random.chance(4) {
+                LARGE_BATCH
+            } else {
+                1 + client.random.below(3) as usize
+            };
+            let keys = self.next_keys(count);
             client.batch(self.partition, producer, None, &keys)
         });
         let (first, produced) = (batch.ids.start, client.produce(&batch, 11, None).await);

@@ -1,6 +1,7 @@
 //! A transactional producer, in version 1 or 2 of the protocol (KIP-890).
 //!
-//! After any failure it gets a new epoch, so that a late request cannot end its next transaction.
+//! In version 1, its epoch stays the same between transactions. After a failed round it gets a new epoch,
+//! so that a late request of its own cannot end its next transaction.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,6 +25,11 @@ use klamm_client::cluster::topic_name;
 use klamm_protocol::record::builder::Producer;
 
 pub const VERSIONS: [u8; 2] = [1, 2];
+/// How long a long transaction stays open after its last write.
+const OPEN_TIME: Duration = Duration::from_millis(300);
+/// How long the producer of long transactions retries a request.
+const RETRY_TIME: Duration = Duration::from_secs(5);
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The transactional id, which is also the group of the offsets.
 pub fn id_of(version: u8) -> &'static str {
@@ -36,6 +42,8 @@ pub fn id_of(version: u8) -> &'static str {
 pub struct TransactionalProducer {
     version: u8,
     partitions: Vec<Partition>,
+    /// See [`Workload::LongTransactions`](crate::mishaps::plan::Workload::LongTransactions).
+    is_long: bool,
     session: Option<Session>,
     /// Transactions whose markers are not known to be written.
     unfinished: Vec<usize>,
@@ -58,10 +66,11 @@ impl Session {
 }
 
 impl TransactionalProducer {
-    pub fn new(version: u8, partitions: Vec<Partition>) -> Self {
+    pub fn new(version: u8, partitions: Vec<Partition>, is_long: bool) -> Self {
         Self {
             version,
             partitions,
+            is_long,
             session: None,
             unfinished: Vec::new(),
         }
@@ -77,7 +86,8 @@ impl TransactionalProducer {
             }
         };
         let register = Register::TransactionalOffset(self.version);
-        after_markers(async || client.look_up_offset(id, register).await).await?;
+        let look_up = async |client: &mut Client| client.look_up_offset(id, register).await;
+        self.retry(client, look_up).await?;
 
         let transaction = client.recorder.history().transactions.len();
         client.recorder.history().transactions.push(Transaction {
@@ -85,8 +95,7 @@ impl TransactionalProducer {
             outcome: Outcome::Aborted,
         });
         self.unfinished.push(transaction);
-        for _ in 0..1 + client.random.below(3) {
-            let partition = client.random.pick(&self.partitions);
+        for partition in self.choose_partitions(client) {
             self.write(client, &mut session, transaction, partition)
                 .await?;
             // The coordinator begins a transaction only after it has completed the previous one.
@@ -98,8 +107,45 @@ impl TransactionalProducer {
         if client.random.chance(2) {
             self.commit_offset(client, &session, transaction).await?;
         }
+        if self.is_long {
+            sleep(OPEN_TIME).await;
+        }
         self.session = Some(self.end(client, session, transaction).await?);
         Ok(())
+    }
+
+    fn choose_partitions(&self, client: &mut Client) -> Vec<Partition> {
+        if self.is_long {
+            return self.partitions.clone();
+        }
+        let writes = 0..1 + client.random.below(3);
+        writes
+            .map(|_| client.random.pick(&self.partitions))
+            .collect()
+    }
+
+    /// Only for requests that do no harm if they arrive after their retry.
+    async fn retry<T>(
+        &self,
+        client: &mut Client,
+        mut request: impl AsyncFnMut(&mut Client) -> Attempt<T>,
+    ) -> Attempt<T> {
+        let deadline = client.recorder.counted_time() + RETRY_TIME;
+        loop {
+            let result = after_markers(async || request(client).await).await;
+            let is_retriable = match &result {
+                Ok(_) => false,
+                Err(Failure::Refused(_, code)) => {
+                    code.is_retriable() || *code == ErrorCode::ConcurrentTransactions
+                }
+                Err(Failure::Other(_)) => true,
+            };
+            if !self.is_long || !is_retriable || client.recorder.counted_time() >= deadline {
+                return result;
+            }
+            sleep(RETRY_PAUSE).await;
+            client.wire.refresh().await;
+        }
     }
 
     async fn write(
@@ -119,7 +165,7 @@ impl TransactionalProducer {
                 .with_v3_and_below_producer_id(session.id.into())
                 .with_v3_and_below_producer_epoch(session.epoch)
                 .with_v3_and_below_topics(vec![topic]);
-            after_markers(async || {
+            self.retry(client, async |client| {
                 let coordinator = Coordinator::Transaction(id);
                 let response = client
                     .wire
@@ -139,7 +185,8 @@ impl TransactionalProducer {
         };
         let batch = client.batch(partition, producer, Some(transaction), &vec![None; count]);
         let version = if self.version == 1 { 11 } else { 12 };
-        after_markers(async || client.produce(&batch, version, Some(id)).await).await?;
+        let produce = async |client: &mut Client| client.produce(&batch, version, Some(id)).await;
+        self.retry(client, produce).await?;
         Ok(())
     }
 

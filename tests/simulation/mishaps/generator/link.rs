@@ -168,7 +168,9 @@ impl Story<'_> {
 
     /// Lets the mirrors fall behind.
     fn disturb(&mut self) {
-        let step = self.random.pick(&[CutLink, HoldFetches]);
+        let step = self
+            .random
+            .pick(&[CutLink, CutLink, HoldFetches, HoldFetches, SilenceLink]);
         self.add(&[step]);
         self.wait(1500);
     }
@@ -255,6 +257,7 @@ mod tests {
             CutLink,
             HoldFetches,
             MendLink,
+            SilenceLink,
             CatchUp,
             MoveGroup,
             RecreateTopic,

@@ -1,184 +1,14 @@
 //! Turns a seed into a plan: a cluster, workloads, and episodes of one or two mishaps.
 
 pub mod link;
+mod mishap;
+mod network;
 
-use serde::Deserialize;
-
+pub use self::mishap::Mishap;
+use self::mishap::Mishap::*;
+use self::network::is_about_network;
 use super::plan::{Flush, Hang, Harm, Nth, Operation, Outage, Plan, Step, Target, Topic, Workload};
 use klamm_base::random::Random;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-pub enum Mishap {
-    Kill,
-    KillAll,
-    Pause,
-    Stop,
-    StopAll,
-    RollingRestart,
-    PowerOne,
-    PowerTwo,
-    PowerAll,
-    Remount,
-    FailedWriteBack,
-    /// For longer than `delete.retention.ms`.
-    Away,
-    Lost,
-    /// Two of three nodes are lost.
-    MajorityLost,
-    Wipe,
-    Full,
-    Hung,
-    /// One of two log directories.
-    FailedLogDir,
-    WipedLogDir,
-    Damage,
-    /// In a long segment.
-    ZeroedSector,
-    Shortened,
-    DeletedDirectory,
-    RollBack,
-    /// All nodes are restored from snapshots of different ages.
-    RollBackAll,
-    Copy,
-    WrongClock,
-    Misconfigured,
-    Cut,
-    Isolated,
-    /// For incoming connections only.
-    ClosedPort,
-    Reassignment,
-    // Half of these operations meet a kill or a power failure.
-    Rebalance,
-    Drain,
-    /// `klamm cluster remove --keep`, which is cancelled later.
-    Emptying,
-    VoterChange,
-    // Most of these meet a failure right after their moves.
-    /// All replicas move to other nodes.
-    Relocation,
-    /// A node joins, and gets its share automatically.
-    Growth,
-    /// `klamm cluster remove`, of a running or a lost node.
-    Removal,
-    /// For one node or all.
-    StoreOutage,
-    HarmedObjects,
-    WrongUrl,
-    /// The backup starts as a new cluster beside the original.
-    Rehearsal,
-    /// All nodes are lost, and the cluster is restored.
-    Disaster,
-}
-
-use Mishap::*;
-
-impl Mishap {
-    pub const ALL: &[Self] = &[
-        Kill,
-        KillAll,
-        Pause,
-        Stop,
-        StopAll,
-        RollingRestart,
-        PowerOne,
-        PowerTwo,
-        PowerAll,
-        Remount,
-        FailedWriteBack,
-        Away,
-        Lost,
-        MajorityLost,
-        Wipe,
-        Full,
-        Hung,
-        FailedLogDir,
-        WipedLogDir,
-        Damage,
-        ZeroedSector,
-        Shortened,
-        DeletedDirectory,
-        RollBack,
-        RollBackAll,
-        Copy,
-        WrongClock,
-        Misconfigured,
-        Cut,
-        Isolated,
-        ClosedPort,
-        Reassignment,
-        Rebalance,
-        Drain,
-        Emptying,
-        VoterChange,
-        Relocation,
-        Growth,
-        Removal,
-        StoreOutage,
-        HarmedObjects,
-        WrongUrl,
-        Rehearsal,
-        Disaster,
-    ];
-
-    fn fits(self, plan: &Plan) -> bool {
-        match self {
-            Kill | Pause | Stop | PowerAll | Remount | FailedWriteBack => true,
-            Full | Hung | FailedLogDir | RollBack => true,
-            // The last copy of a damaged record stays unreadable.
-            Damage | ZeroedSector => plan.replicas == 3,
-            Shortened => plan.replicas > 1,
-            // A log that was moving to the lost directory would wait for a decision of the operator.
-            WipedLogDir => plan.nodes > 1 && !plan.has(Workload::DiskMoves),
-            Relocation => plan.replicas < plan.nodes,
-            MajorityLost => plan.nodes == 3,
-            Emptying | VoterChange => plan.nodes == 5,
-            StoreOutage | HarmedObjects | WrongUrl => plan.has_bucket(),
-            Rehearsal | Disaster => plan.has_bucket() && plan.link.is_none(),
-            _ => plan.nodes > 1,
-        }
-    }
-
-    /// Whether the other nodes must serve all clients meanwhile, if partitions have three replicas.
-    fn is_tolerated(self) -> bool {
-        !self.destroys_the_majority()
-            && !self.damages()
-            && !matches!(self, KillAll | StopAll | PowerTwo | PowerAll | Cut)
-            // These may end in a power failure of all nodes.
-            && !matches!(self, Relocation | Growth | Removal)
-            && !self.disturbs_the_store()
-    }
-
-    fn disturbs_the_store(self) -> bool {
-        matches!(self, StoreOutage | HarmedObjects | WrongUrl)
-    }
-
-    fn matters_for_uploads(self) -> bool {
-        self.disturbs_the_store()
-            || self.destroys_the_majority()
-            || matches!(self, Rehearsal | PowerAll | WrongClock | RollBack | Full)
-    }
-
-    fn happens_alone(self) -> bool {
-        self.destroys_the_majority() || self.adds_a_node() || self == Rehearsal
-    }
-
-    fn adds_a_node(self) -> bool {
-        matches!(self, Growth | Removal)
-    }
-
-    fn damages(self) -> bool {
-        matches!(self, Damage | ZeroedSector)
-    }
-
-    fn destroys_the_majority(self) -> bool {
-        matches!(self, MajorityLost | RollBackAll | Disaster)
-    }
-
-    /// Whether a node loses what it has stored for the metadata quorum.
-    fn destroys_a_member(self) -> bool {
-        matches!(self, Lost | Wipe | RollBack | Copy)
-    }
-}
 
 /// Mishaps after which a damaged node competes with intact ones for the lead.
 const OUTAGES: [Mishap; 3] = [KillAll, StopAll, PowerAll];
@@ -228,7 +58,11 @@ pub fn covering_seeds() -> Vec<u64> {
 
 fn generate(seed: u64, allowed: &[Mishap]) -> Generator {
     let mut random = Random(seed);
-    let nodes = random.pick(&[1, 3, 3, 3, 3, 3, 5, 5]);
+    let nodes = if is_about_network(seed) {
+        random.pick(&[3, 4, 4, 5])
+    } else {
+        random.pick(&[1, 3, 3, 3, 3, 3, 5, 5])
+    };
     let (replicas, flush) = match nodes {
         1 => (
             1,
@@ -245,6 +79,10 @@ fn generate(seed: u64, allowed: &[Mishap]) -> Generator {
     let mut workloads: Vec<Workload> = workloads.collect();
     if has_bucket(seed) {
         workloads.push(random.pick(&[Workload::Backup, Workload::Tiering, Workload::Tiering]));
+    }
+    if is_about_network(seed) {
+        workloads.retain(|it| *it != Workload::Transactions);
+        workloads.extend([Workload::Transactions, Workload::LongTransactions]);
     }
     let mut generator = Generator {
         plan: Plan {
@@ -265,6 +103,12 @@ fn generate(seed: u64, allowed: &[Mishap]) -> Generator {
     };
     let mut possible = allowed.to_vec();
     possible.retain(|mishap| mishap.fits(&generator.plan));
+    if is_about_network(seed) {
+        possible.retain(|mishap| mishap.only_interrupts());
+        let mut favoured = possible.clone();
+        favoured.retain(|mishap| mishap.is_partial_network_failure());
+        possible.extend(favoured.repeat(2));
+    }
     if has_bucket(seed) {
         let favoured = possible
             .iter()
@@ -348,6 +192,10 @@ impl Generator {
             [only] if only.disturbs_the_store() => {
                 self.wait(100, 1500);
                 self.add([Step::ServeWithoutStore]);
+            }
+            [only] if only.may_stall_silently() && self.has_clients => {
+                self.wait(100, 1500);
+                self.add([Step::ServeOrStall]);
             }
             _ => self.wait(100, 1500),
         }
@@ -465,6 +313,11 @@ impl Generator {
                 // Longer than a session: a controller has fenced the nodes that it no longer hears.
                 self.add([Step::Wait(2500)]);
             }
+            SilentConnections => self.silence(victim),
+            LateBytes => self.deliver_late(victim, is_alone),
+            NewAddress => self.change_address(victim),
+            SlowLookUps => self.slow_down_look_ups(victim),
+            LostLargePackets => self.lose_large_packets(victim),
             Reassignment => self.add([Step::Reassign]),
             Rebalance => {
                 self.add([Step::Crowd(next), Step::Wait(700)]);
@@ -646,6 +499,10 @@ mod tests {
             assert!(is_covered, "{mishap:?}");
         }
         assert!(generated.iter().any(|it| it.plan.has_slow_links));
+        let has_spare_nodes = |plan: &Plan| {
+            plan.has(Workload::LongTransactions) && plan.nodes > plan.replicas_of(true)
+        };
+        assert!(generated.iter().any(|it| has_spare_nodes(&it.plan)));
         for replicas in 1..=3 {
             let fits = |it: &Generator| it.plan.nodes > 1 && it.plan.replicas == replicas;
             assert!(

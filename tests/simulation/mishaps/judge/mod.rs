@@ -5,6 +5,7 @@
 
 mod backup;
 pub mod link;
+pub mod status;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -36,6 +37,7 @@ pub fn judge(plan: &Plan, history: &History) -> Vec<String> {
     for lookup in &history.lookups {
         judge.lookup(lookup);
     }
+    judge.violations.extend(status::violation(history));
     judge.violations
 }
 

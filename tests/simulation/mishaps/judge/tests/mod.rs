@@ -1,6 +1,7 @@
 //! Tests the judge with fixed histories: each row of the table, and each kind of violation.
 
 mod link;
+mod status;
 
 use std::time::Duration;
 
