@@ -12,10 +12,32 @@ use tokio::time::sleep;
 const TICK: Duration = Duration::from_millis(50);
 /// A tick that comes later than this shows a starved machine.
 const LATE: Duration = Duration::from_millis(15);
+/// The scheduler prefers a thread that mostly sleeps, so many ticks are on time while nodes starve. After a
+/// tick that is this late, the next ones therefore count as late, too.
+const VERY_LATE: Duration = Duration::from_millis(100);
+const DOUBTED_TICKS: u32 = 10;
 /// A late tick still counts a little, so that every wait ends.
 const STARVED_TICK: Duration = Duration::from_millis(10);
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_millis(200);
+
+#[derive(Default)]
+struct Ticks {
+    doubted: u32,
+}
+
+impl Ticks {
+    /// The time that counts for a tick that has taken this long.
+    fn count(&mut self, taken: Duration) -> Duration {
+        let is_starved = taken > TICK + LATE || self.doubted > 0;
+        self.doubted = if taken > TICK + VERY_LATE {
+            DOUBTED_TICKS
+        } else {
+            self.doubted.saturating_sub(1)
+        };
+        if is_starved { STARVED_TICK } else { TICK }
+    }
+}
 
 #[derive(Clone)]
 pub struct Patience {
@@ -28,11 +50,11 @@ impl Patience {
         let counted = Rc::new(Cell::new(Duration::ZERO));
         let counter = counted.clone();
         spawn_local(async move {
+            let mut ticks = Ticks::default();
             loop {
                 let before = Instant::now();
                 sleep(TICK).await;
-                let is_late = before.elapsed() > TICK + LATE;
-                counter.set(counter.get() + if is_late { STARVED_TICK } else { TICK });
+                counter.set(counter.get() + ticks.count(before.elapsed()));
             }
         });
         Self { limit, counted }
@@ -61,5 +83,24 @@ impl Patience {
             }
             pause = (pause * 3 / 2).min(LONGEST_PAUSE);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn punctual_ticks_between_very_late_ones_count_little() {
+        let counted_ms = |taken_ms: &[u64]| {
+            let mut ticks = Ticks::default();
+            let counted = taken_ms
+                .iter()
+                .map(|ms| ticks.count(Duration::from_millis(*ms)));
+            counted.sum::<Duration>().as_millis()
+        };
+        assert_eq!(counted_ms(&[51, 80, 51, 51]), 160);
+        assert_eq!(counted_ms(&[200, 51, 51, 51].repeat(5)), 200);
+        assert_eq!(counted_ms(&[&[200][..], &[51; 12]].concat()), 210);
     }
 }

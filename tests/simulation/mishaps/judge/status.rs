@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use crate::mishaps::history::{CountedTime, History, Rounds, Status};
 
-/// The time that nodes have to notice a stall, and clients to notice its end. It is about twice the
-/// longest timeout that a run configures.
+/// The time that nodes have to notice a stall, and clients to notice its end. With the timeouts of a
+/// run, nodes need up to 4 s.
 pub const STALL: Duration = Duration::from_secs(6);
 /// The number of rounds that must begin after a status, and fail.
 const FAILURES: usize = 3;
