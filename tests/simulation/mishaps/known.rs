@@ -9,7 +9,6 @@ use super::plan::{
 use klamm_base::deliberate_bug::Bug;
 
 const ALL_OFF: [Step; 3] = [PowerOff(0), PowerOff(1), PowerOff(2)];
-const LONG_TRANSACTIONS: [Workload; 2] = [Workload::Transactions, Workload::LongTransactions];
 const AT_COORDINATOR: Step = Aim(Target::Leader(Topic::TransactionState));
 
 const LOST_RECORD: Expected = Expected(&["record * is missing at * (read_uncommitted)"]);
@@ -430,6 +429,13 @@ fn plan(nodes: usize, flush: Flush, workloads: &[Workload], steps: &[&[Step]]) -
     }
 }
 
+/// The partitions of each transaction have single replicas on different nodes. So no election can make
+/// the coordinator the leader of all of them.
+fn with_remote_markers(steps: &[&[Step]]) -> Plan {
+let workloads = [Workload::Transactions, Workload::LongTransactions];
+Plan { replicas: 1, ..plan(3, Flush::Auto, &workloads, steps) }
+}
+
 /// Markers arrive after their retries, in the same leader epoch, while a later transaction is open.
 pub fn late_markers() -> Plan {
     let late = [
@@ -440,10 +446,7 @@ pub fn late_markers() -> Plan {
         Release,
         Serve,
     ];
-    plan(
-        3,
-        Flush::Auto,
-        &LONG_TRANSACTIONS,
+    with_remote_markers(
         &[&[AT_COORDINATOR], &late, &late],
     )
 }
@@ -451,15 +454,15 @@ pub fn late_markers() -> Plan {
 /// The coordinator's connections for markers go silent, and no node fails.
 pub fn dead_connections() -> Plan {
     let steps = [AT_COORDINATOR, Silence(0, Markers), Serve, Serve];
-    plan(3, Flush::Auto, &LONG_TRANSACTIONS, &[&steps])
+    with_remote_markers( &[&steps])
 }
 
 /// Transactions or partitions make no progress, although all heartbeats arrive.
 pub fn stalls() -> Vec<Plan> {
-    let markers = [AT_COORDINATOR, CutMarkers(0), Stall];
+    let markers = [CutMarkers(0), CutMarkers(1), Stall];
     let records = [LoseLargePackets(0), LoseLargePackets(1), Stall];
     vec![
-        plan(3, Flush::Auto, &LONG_TRANSACTIONS, &[&markers]),
+        with_remote_markers( &[&markers]),
         plan(3, Flush::Auto, &[], &[&records]),
     ]
 }
