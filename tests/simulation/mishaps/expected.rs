@@ -31,6 +31,7 @@ mod tests {
     #[test]
     fn unrelated_failures_count_for_no_deliberate_bug() {
         let unrelated = [
+            "queue-0 on node 1: the share group never got record 7 at 3",
             "the process has ended early: exit status: 1",
             "start: not within 40s: all nodes start: node 2 is starting",
             "start: not within 40s: all clients are served: Settings (), producer of plain-0 ()",

@@ -71,6 +71,8 @@ pub struct Rounds {
 pub struct Round {
     pub begun: CountedTime,
     pub ended: CountedTime,
+    /// The part of this time in which the machine was starved.
+    pub starved: CountedTime,
     pub has_succeeded: bool,
 }
 

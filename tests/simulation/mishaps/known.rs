@@ -113,7 +113,7 @@ fn plans_of_one_cluster() -> Vec<(Bug, Expected, Plan)> {
         ),
         (
             Bug::ShareSkipsNewRecords,
-            Expected(&["the share group never got record"]),
+            Expected(&["the share group workers gets all records: not the one"]),
             plan(1, Background, &[ShareGroup], &[&outage, &outage, &outage]),
         ),
         (
@@ -400,7 +400,7 @@ fn plans_with_bucket() -> Vec<(Bug, Expected, Plan)> {
         ),
         (
             Bug::ShareSkipsUploads,
-            Expected(&["the share group never got record"]),
+            Expected(&["the share group latecomers gets all records: not the one"]),
             alone(&[Tiering, ShareGroup], &[Wait(1500)]),
         ),
         (
@@ -432,8 +432,11 @@ fn plan(nodes: usize, flush: Flush, workloads: &[Workload], steps: &[&[Step]]) -
 /// The partitions of each transaction have single replicas on different nodes. So no election can make
 /// the coordinator the leader of all of them.
 fn with_remote_markers(steps: &[&[Step]]) -> Plan {
-let workloads = [Workload::Transactions, Workload::LongTransactions];
-Plan { replicas: 1, ..plan(3, Flush::Auto, &workloads, steps) }
+    let workloads = [Workload::Transactions, Workload::LongTransactions];
+    Plan {
+        replicas: 1,
+        ..plan(3, Flush::Auto, &workloads, steps)
+    }
 }
 
 /// Markers arrive after their retries, in the same leader epoch, while a later transaction is open.
@@ -446,15 +449,13 @@ pub fn late_markers() -> Plan {
         Release,
         Serve,
     ];
-    with_remote_markers(
-        &[&[AT_COORDINATOR], &late, &late],
-    )
+    with_remote_markers(&[&[AT_COORDINATOR], &late, &late])
 }
 
 /// The coordinator's connections for markers go silent, and no node fails.
 pub fn dead_connections() -> Plan {
     let steps = [AT_COORDINATOR, Silence(0, Markers), Serve, Serve];
-    with_remote_markers( &[&steps])
+    with_remote_markers(&[&steps])
 }
 
 /// Transactions or partitions make no progress, although all heartbeats arrive.
@@ -462,7 +463,7 @@ pub fn stalls() -> Vec<Plan> {
     let markers = [CutMarkers(0), CutMarkers(1), Stall];
     let records = [LoseLargePackets(0), LoseLargePackets(1), Stall];
     vec![
-        with_remote_markers( &[&markers]),
+        with_remote_markers(&[&markers]),
         plan(3, Flush::Auto, &[], &[&records]),
     ]
 }

@@ -43,26 +43,41 @@ impl Ticks {
 pub struct Patience {
     limit: Duration,
     counted: Rc<Cell<Duration>>,
+    starved: Rc<Cell<Duration>>,
 }
 
 impl Patience {
     pub fn start(limit: Duration) -> Self {
         let counted = Rc::new(Cell::new(Duration::ZERO));
         let counter = counted.clone();
+        let starved = Rc::new(Cell::new(Duration::ZERO));
+        let starved_counter = starved.clone();
         spawn_local(async move {
             let mut ticks = Ticks::default();
             loop {
                 let before = Instant::now();
                 sleep(TICK).await;
                 counter.set(counter.get() + ticks.count(before.elapsed()));
+                if ticks.doubted > 0 {
+                    starved_counter.set(starved_counter.get() + STARVED_TICK);
+                }
             }
         });
-        Self { limit, counted }
+        Self {
+            limit,
+            counted,
+            starved,
+        }
     }
 
     /// The time that has counted so far.
     pub fn now(&self) -> Duration {
         self.counted.get()
+    }
+
+    /// The part of [`Self::now`] that has passed around very late ticks.
+    pub fn starved(&self) -> Duration {
+        self.starved.get()
     }
 
     /// Repeats an attempt until it succeeds. At the limit, returns `expected` with the last error.

@@ -59,6 +59,10 @@ impl Recorder {
         self.patience.now()
     }
 
+    pub fn starved_time(&self) -> CountedTime {
+        self.patience.starved()
+    }
+
     pub fn history(&self) -> RefMut<'_, History> {
         self.history.borrow_mut()
     }

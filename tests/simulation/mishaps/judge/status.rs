@@ -2,7 +2,8 @@
 //!
 //! A status is wrong only in the middle of a stall, because nodes need time to notice a stall, and clients
 //! need time to notice its end. Slowness is no stall: the times leave out most of the time in which the
-//! machine is starved, and the producer must also fail repeatedly, with growing timeouts.
+//! machine is starved, and the producer must also fail repeatedly, with growing timeouts. A stall
+//! on a badly starved machine is not judged at all.
 
 use std::time::Duration;
 
@@ -13,6 +14,8 @@ use crate::mishaps::history::{CountedTime, History, Rounds, Status};
 pub const STALL: Duration = Duration::from_secs(6);
 /// The number of rounds that must begin after a status, and fail.
 const FAILURES: usize = 3;
+/// Starved time counts a fifth, so this is about two seconds.
+const STARVATION: Duration = Duration::from_millis(400);
 
 /// A status has said that everything works, although a producer had made no progress for [`STALL`].
 struct Suspicion<'a> {
@@ -24,8 +27,8 @@ struct Suspicion<'a> {
 
 #[derive(PartialEq, Eq)]
 enum Verdict {
-    /// The stall has ended soon.
-    Right,
+    /// The stall has ended soon, or the machine may have caused it.
+    Accepted,
     Wrong,
     Undecided,
 }
@@ -42,10 +45,12 @@ fn suspicion<'a>(status: &'a Status, rounds: &'a Rounds) -> Option<Suspicion<'a>
         return None;
     }
     let mut failures = 0;
+    let mut starved = Duration::ZERO;
     let mut verdict = Verdict::Undecided;
-    for round in rounds.all.iter().filter(|it| it.ended > status.asked) {
-        if round.has_succeeded {
-            verdict = Verdict::Right;
+    for round in rounds.all.iter().filter(|it| it.ended > stalled_since) {
+        starved += round.starved;
+        if round.has_succeeded || starved > STARVATION {
+            verdict = Verdict::Accepted;
             break;
         }
         failures += usize::from(round.begun > status.answered);

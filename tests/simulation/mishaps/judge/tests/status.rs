@@ -14,6 +14,7 @@ fn history(summary: &str, seconds: &str) -> History {
         rounds.all.push(Round {
             begun: rounds.all.last().map_or(at(0), |it| it.ended),
             ended: at(second),
+            starved: at(0),
             has_succeeded: mark == '+',
         });
     }
@@ -71,6 +72,19 @@ fn status_may_miss_the_beginning_and_the_end_of_a_stall() {
 fn slow_rounds_on_a_starved_machine_are_no_stall() {
     assert_accepted(&history(WORKS, "+                              +"));
     assert_accepted(&history(WORKS, "+-  -       -      -        -  +"));
+}
+
+#[test]
+fn starvation_excuses_only_the_stall_that_it_is_part_of() {
+    let starved_in = |round: usize| {
+        let mut history = history(WORKS, "++------------------++");
+        history.rounds[0].all[round].starved = at(1);
+        history
+    };
+    assert_accepted(&starved_in(5));
+    assert_accepted(&starved_in(14));
+    assert_reported(&starved_in(0), "no progress");
+    assert_reported(&starved_in(20), "no progress");
 }
 
 #[test]
