@@ -138,16 +138,16 @@ macro_rules! deliberate_bugs {
 // `mishaps`, by `storage/tests/model/` and by `controller/quorum/tests/lease.rs`.
 deliberate_bugs! {
     finds_early_acknowledgement EarlyAcknowledgement 1 &["was acknowledged at offset"],
-    finds_ignored_proposal IgnoredProposal 432 LACKS_COMMITTED,
+    finds_ignored_proposal IgnoredProposal 603 LACKS_COMMITTED,
     finds_diverging_progress DivergingProgress 169 LACKS_COMMITTED,
     finds_truncation_to_high_watermark TruncationToHighWatermark 319 LACKS_COMMITTED,
-    finds_early_isr_entry EarlyIsrEntry 809 LACKS_COMMITTED,
+    finds_early_isr_entry EarlyIsrEntry 816 LACKS_COMMITTED,
     finds_unclean_replica_in_sync UncleanReplicaInSync 96 LACKS_COMMITTED,
     finds_unknown_epoch_start UnknownEpochStart 138 &["the high watermark went back"],
     finds_damaged_leader DamagedReplicaLeads 153 LACKS_COMMITTED,
     finds_unchecked_follower_epoch UncheckedFollowerEpoch 189 &[", it appends record"],
     finds_late_isr_response LateIsrResponse 182 &["not in sync after the last fault"],
     finds_unstored_epoch_counted_as_loss UnstoredEpochIsUnclean 871 LACKS_COMMITTED,
-    finds_sent_records_counted_as_confirmed SentCountsAsConfirmed 2 LACKS_COMMITTED,
+    finds_sent_records_counted_as_confirmed SentCountsAsConfirmed 5 LACKS_COMMITTED,
     finds_gap_in_stream GapInStream 7 LACKS_COMMITTED,
 }
