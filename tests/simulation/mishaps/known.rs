@@ -212,14 +212,14 @@ fn plans_of_one_cluster() -> Vec<(Bug, Expected, Plan)> {
         ),
         (
             Bug::CopyReplacesNode,
-            Expected(&["Serve: *all clients are served: *producer of plain"]),
+            Expected(&["a copy of node * serves clients"]),
             plan(
                 3,
                 Auto,
                 &[],
                 &[
                     &[Aim(Target::Controller)],
-                    &[Snapshot(0), StartCopy(0), Wait(6000), Serve],
+                    &[Snapshot(0), StartCopy(0), WatchCopies, Serve],
                 ],
             ),
         ),

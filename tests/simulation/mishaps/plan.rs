@@ -353,6 +353,8 @@ pub enum Step {
     RollBack(Nth),
     /// Starts a second node on the snapshot, at another address.
     StartCopy(Nth),
+    /// Waits for some seconds, in which no copy may begin to serve clients.
+    WatchCopies,
     /// Sets the error of the wall clock, in days.
     SetClock(Nth, i64),
     /// From its next start on, the node has a retention of one millisecond in its configuration.

@@ -15,6 +15,7 @@ use super::inspection::{Topics, inspect};
 use super::machine::Machine;
 use super::network::Scope;
 use super::plan::{Nth, Partition, Plan, Step, Target};
+use super::process::State;
 use super::wire::{Failure, partition_in, topic_in};
 use klamm_base::disk::simulated::{Crash, SimulatedDisk};
 use klamm_base::ids::BrokerId;
@@ -27,6 +28,9 @@ const SECTOR: usize = 512;
 const MOVES_TIMEOUT: Duration = Duration::from_millis(2500);
 /// Short, so that the next step comes right after the last move.
 const MOVES_INTERVAL: Duration = Duration::from_millis(10);
+/// Of [`Step::WatchCopies`]. It is several sessions long.
+const COPIES_TIME: Duration = Duration::from_secs(6);
+const COPIES_INTERVAL: Duration = Duration::from_millis(50);
 
 pub struct Site {
     pub cluster: Cluster,
@@ -227,6 +231,7 @@ impl Site {
                 copy.start(&settings, &self.cluster.bucket).await;
                 self.cluster.copies.push(copy);
             }
+            Step::WatchCopies => self.watch_copies().await?,
             Step::SetClock(n, days) => {
                 let machine = self.machine(n);
                 machine.change(|it| it.clock_error_ms = days * DAY_MS);
@@ -379,6 +384,18 @@ impl Site {
         let metadata = patience.until("a node answers", read).await?;
         self.assignment = admin::assignment(&metadata);
         operator.wire.view.metadata.replace(metadata);
+        Ok(())
+    }
+
+    async fn watch_copies(&self) -> Result<(), String> {
+        let end = self.now() + COPIES_TIME;
+        while self.now() < end {
+            let mut copies = self.cluster.copies.iter();
+            if let Some(copy) = copies.find(|it| it.state() == State::Serving) {
+                return Err(format!("a copy of node {} serves clients", copy.id()));
+            }
+            sleep(COPIES_INTERVAL).await;
+        }
         Ok(())
     }
 
