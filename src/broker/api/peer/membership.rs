@@ -21,6 +21,7 @@ use klamm_base::metadata::BrokerRegistration;
 use klamm_network::connection::Address;
 use klamm_network::peer::COPY_ADVICE;
 use klamm_network::peer::occupant::Verdict;
+use klamm_network::peer::own_address::is_loopback;
 use klamm_protocol::peer::Member;
 
 /// The error code and the message for the user of the other node.
@@ -42,7 +43,7 @@ pub(super) struct Claim {
     pub from: IpAddr,
 }
 
-/// Accepts a process, and records its address. Returns the leader if only that can decide.
+/// Accepts a process, and records its address. Returns the leader if the process must call it.
 pub(super) async fn check(broker: &Broker, claim: Claim) -> Result<Option<Member>, Refusal> {
     if claim.id < 0 {
         return Ok(None);
@@ -55,10 +56,26 @@ pub(super) async fn check(broker: &Broker, claim: Claim) -> Result<Option<Member
     }
     let leader = broker.controller.quorum().leader();
     match leader.filter(|leader| *leader != claim.id && !is_member(broker, &claim)) {
-        None => recognize(broker, &claim).await.map(|()| None),
+        None => recognize(broker, &claim)
+            .await
+            .map(|()| leader_for_moved(broker, &claim, leader?)),
         Some(leader) if leader == broker.id => judge(broker, &claim).await.map(|()| None),
         Some(leader) => Ok(broker.peers.address_of(leader).map(|at| member(leader, at))),
     }
+}
+
+/// The leader, for a member that has moved. If the leader has moved too, neither would find the other.
+fn leader_for_moved(broker: &Broker, claim: &Claim, leader: BrokerId) -> Option<Member> {
+    let image = broker.controller.image();
+    let has_moved = !is_registered(claim.address.as_ref()?, image.broker(claim.id)?);
+    let address = broker.peers.address_of(leader)?;
+    let is_reachable = claim.from.is_loopback() || !is_loopback(&address.host);
+    (has_moved && is_reachable).then(|| member(leader, address))
+}
+
+fn is_registered(address: &Address, node: &BrokerRegistration) -> bool {
+    let mut endpoints = node.endpoints.iter();
+    endpoints.any(|at| *at.host == *address.host && at.port == address.port)
 }
 
 /// Whether the node of a connection may still send requests to the controller.
@@ -117,13 +134,12 @@ async fn recognize(broker: &Broker, claim: &Claim) -> Result<(), Refusal> {
 /// node may only be restarting. A node that has really moved knows its last epoch.
 fn is_backup(claim: &Claim, node: &BrokerRegistration) -> bool {
     let is_outdated = |epoch| epoch < *node.complete_epochs().start();
-    let is_registered = |address: &Address| {
-        let mut endpoints = node.endpoints.iter();
-        endpoints.any(|at| *at.host == *address.host && at.port == address.port)
-    };
     claim.epoch_before_move.is_some_and(is_outdated)
         && claim.process_id != node.incarnation_id
-        && !claim.address.as_ref().is_some_and(is_registered)
+        && !claim
+            .address
+            .as_ref()
+            .is_some_and(|at| is_registered(at, node))
         && !has_bug(Bug::CopyReplacesNode)
 }
 
