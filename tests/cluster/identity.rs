@@ -126,6 +126,28 @@ fn nodes_find_each_other_after_exchanging_addresses() {
 }
 
 #[test]
+fn moved_node_finds_a_moved_controller_through_another_node() {
+    let mut cluster = cluster(&[]);
+    for node in &mut cluster.nodes {
+        node.kill();
+        node.move_to(free_address());
+        node.forget_cluster_address();
+    }
+    let seed =
+        |node: &BrokerProcess| format!("controller.quorum.bootstrap.servers={}", node.address());
+    cluster.nodes[0].begin_again();
+    let first = seed(&cluster.nodes[0]);
+    cluster.nodes[1].start_with(&[&first]);
+    cluster.nodes[0].wait_until_it_serves();
+    let controller = cluster.wait_for("a controller", || {
+        cluster.node_of(cluster.quorum()?.leader_id.0)
+    });
+    let other = seed(&cluster.nodes[1 - controller]);
+    cluster.nodes[2].start_with(&[&other]);
+    assert_whole(&cluster);
+}
+
+#[test]
 fn empty_node_takes_the_place_of_the_member_at_its_address() {
     let mut cluster = cluster(&[]);
     cluster.nodes[2].kill();
