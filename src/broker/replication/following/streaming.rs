@@ -35,8 +35,8 @@ impl Task {
     async fn follow_stream(&mut self, mut duplex: Duplex, route: Route) -> io::Result<()> {
         let open = self.fetcher.lock().open_stream(&self.options, self.key.1);
         open.write(&mut duplex.outbox);
-        // A leader sends heartbeats, so a dead connection shows long before a request would time out.
-        let silence = self.options.max_wait + 2 * self.broker.peers.silence_limit();
+        // A leader sends heartbeats, so a dead connection is replaced before the partitions count as stalled.
+        let silence = self.options.max_wait + self.broker.peers.silence_limit();
         let timeout = self.timeout().min(silence);
         let mut expires = self.broker.clock.mono() + timeout;
         while !self.is_over {
