@@ -1,8 +1,6 @@
 //! Shows the active partitions to the [watch of progress](crate::progress).
 
-use std::collections::BTreeMap;
-
-use uuid::Uuid;
+use std::path::Path;
 
 use super::ReplicaManager;
 use crate::progress::{Cause, Facts, Finding, Limits, Watch};
@@ -42,12 +40,11 @@ impl ReplicaManager {
             .iter()
             .map(|it| ((it.topic_id(), it.name().partition), it.observe()));
         let observed: Vec<_> = observed.collect();
-        let mut facts = BrokerFacts {
+        let facts = BrokerFacts {
             manager: self,
             surroundings,
-            probed: BTreeMap::new(),
         };
-        let findings = watch.review(&observed, limits, &mut facts);
+        let findings = watch.review(&observed, limits, &facts);
         let mut found = self.missing_logs(surroundings.image);
         for ((partition, (key, seen)), finding) in active.iter().zip(observed).zip(findings) {
             if watch.watches(key) {
@@ -94,8 +91,6 @@ impl ReplicaManager {
 struct BrokerFacts<'a> {
     manager: &'a ReplicaManager,
     surroundings: &'a Surroundings<'a>,
-    /// A review tests each directory at most once.
-    probed: BTreeMap<Uuid, bool>,
 }
 
 impl Facts for BrokerFacts<'_> {
@@ -114,9 +109,8 @@ impl Facts for BrokerFacts<'_> {
         partition.is_some_and(|it| it.leader == self.manager.broker_id)
     }
 
-    fn can_create_files(&mut self, directory: Uuid) -> bool {
+    fn can_create_files(&self, log_dir: &Path) -> bool {
         let mut directories = self.manager.logs.directories();
-        let probe = || directories.any(|it| it.id() == directory && it.can_create_files());
-        *self.probed.entry(directory).or_insert_with(probe)
+        directories.any(|it| log_dir.starts_with(it.path()) && it.can_create_files(log_dir))
     }
 }

@@ -46,7 +46,7 @@ impl Partition {
         let state = &mut *self.state.try_lock_for(LOCK_WAIT)?;
         Some(Observation {
             appends: std::mem::take(&mut state.appends),
-            directory: state.log.as_ref().map(|log| log.directory().id()),
+            log_dir: state.log.as_ref().map(Log::dir),
             lead: state.observe_lead(),
             shorter_from: state.uncompared_end.take_if(|_| state.is_shorter),
         })

@@ -1,7 +1,8 @@
 //! The state of a partition at one review. Pure.
 
+use std::path::PathBuf;
+
 use smallvec::SmallVec;
-use uuid::Uuid;
 
 use crate::isr_tracker::FollowerView;
 use klamm_base::ids::{LeaderEpoch, Offset};
@@ -10,7 +11,7 @@ use klamm_storage::AppendError;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Observation {
     pub appends: Appends,
-    pub directory: Option<Uuid>,
+    pub log_dir: Option<PathBuf>,
     /// `None` on a follower.
     pub lead: Option<Lead>,
     /// A follower had records from this offset on, which this leader lacked after a crash.

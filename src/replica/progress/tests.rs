@@ -1,8 +1,7 @@
 //! Reviews with the default timeouts, one for each second.
 
+use std::path::Path;
 use std::time::Duration;
-
-use uuid::Uuid;
 
 use super::*;
 use crate::isr_tracker::FollowerView;
@@ -33,7 +32,7 @@ impl Facts for Faults {
         true
     }
 
-    fn can_create_files(&mut self, _: Uuid) -> bool {
+    fn can_create_files(&self, _: &Path) -> bool {
         !self.lacks_inodes
     }
 }
@@ -51,7 +50,7 @@ impl Node {
         let observed: Vec<_> = keys.zip(partitions.iter().cloned()).collect();
         let mut findings = Vec::new();
         for _ in 0..seconds {
-            findings = self.watch.review(&observed, LIMITS, &mut self.faults);
+            findings = self.watch.review(&observed, LIMITS, &self.faults);
         }
         findings.remove(0)
     }
@@ -59,12 +58,12 @@ impl Node {
 
 fn follower() -> Option<Observation> {
     Some(Observation {
-        directory: Some(Uuid::nil()),
+        log_dir: Some("/a/t-0".into()),
         ..Observation::default()
     })
 }
 
-/// A leader with 20 records, of which the followers 2 and 3 have 10.
+/// A leader with 20 records, of which the followers 2 and 3 have 10. They have asked twice for the rest.
 fn leader(change: impl FnOnce(&mut Lead)) -> Option<Observation> {
     let view = |id| FollowerView {
         id,
@@ -72,7 +71,7 @@ fn leader(change: impl FnOnce(&mut Lead)) -> Option<Observation> {
         in_sync: true,
         is_awaited: true,
         has_moved: false,
-        retries: 0,
+        retries: 1,
     };
     let mut lead = Lead {
         led_since: 0,
@@ -118,6 +117,16 @@ fn leader_whose_records_reach_no_follower_hands_over() {
         assert_eq!(finding.cause, Some(Cause::Followers(vec![2, 3])));
         assert!(finding.hands_over && finding.expelled.is_empty());
     }
+}
+
+#[test]
+fn slow_transfer_is_reported_and_keeps_its_leader() {
+    let mut node = Node::default();
+    let receiving = [with_followers(|it| it.retries = 0)];
+    let finding = node.after(60, &receiving);
+    assert!(finding.cause.is_some() && !finding.hands_over && finding.expelled.is_empty());
+    node.faults.loses_packets = true;
+    assert!(node.after(1, &receiving).hands_over);
 }
 
 #[test]

@@ -1,10 +1,10 @@
 //! Compares the observations of partitions from one review to the next. Pure.
 
 use std::collections::{BTreeMap, HashMap};
+use std::path::Path;
 use std::time::Duration;
 
 use smallvec::SmallVec;
-use uuid::Uuid;
 
 use super::observation::{Lead, Observation};
 use crate::isr_tracker::FollowerView;
@@ -50,7 +50,7 @@ pub(crate) trait Facts {
     /// Whether the broker does not answer large messages.
     fn is_unreached(&self, id: BrokerId) -> bool;
     fn leads(&self, partition: Key) -> bool;
-    fn can_create_files(&mut self, directory: Uuid) -> bool;
+    fn can_create_files(&self, log_dir: &Path) -> bool;
 }
 
 /// Why a replica makes no progress.
@@ -153,7 +153,7 @@ impl Watch {
         &mut self,
         observed: &[(Key, Option<Observation>)],
         limits: Limits,
-        facts: &mut impl Facts,
+        facts: &impl Facts,
     ) -> Vec<Finding> {
         self.now = self.now + limits.interval();
         for lead in observed
@@ -183,7 +183,7 @@ impl Watch {
                 self.decline_leads(limits);
             }
             let lead = observation.as_ref().and_then(|it| it.lead.as_ref());
-            let finding = self.judge(&watched, is_leader, lead, limits);
+            let finding = self.judge(&watched, is_leader, lead, limits, facts);
             watched.gives_up_untested = finding.hands_over && !watched.is_tested(&finding, facts);
             if !watched.is_settled() {
                 self.watched.insert(*key, watched);
@@ -217,6 +217,7 @@ impl Watch {
         is_leader: bool,
         lead: Option<&Lead>,
         limits: Limits,
+        facts: &impl Facts,
     ) -> Finding {
         let is_over = |since, limit| self.is_over(since, limit, limits);
         let mut finding = Finding::default();
@@ -237,7 +238,7 @@ impl Watch {
                 finding.cause = Some(Cause::Disk);
                 finding.hands_over = true;
             } else {
-                finding = self.judge_followers(pending, lead, limits);
+                finding = self.judge_followers(pending, lead, limits, facts);
             }
             if finding.cause.is_none() && is_over(pending.high_watermark.since, limits.stall) {
                 finding.cause = cause_of_wait(lead);
@@ -247,7 +248,13 @@ impl Watch {
         finding
     }
 
-    fn judge_followers(&self, pending: &Pending, lead: &Lead, limits: Limits) -> Finding {
+    fn judge_followers(
+        &self,
+        pending: &Pending,
+        lead: &Lead,
+        limits: Limits,
+        facts: &impl Facts,
+    ) -> Finding {
         let stuck_for = |limit: Duration| {
             pending.followers.iter().filter(move |follower| {
                 let view = follower.view;
@@ -263,7 +270,13 @@ impl Watch {
         let working = members - stuck.clone().filter(|it| it.view.in_sync).count();
         // If several followers get nothing, the leader is the likely cause.
         let is_at_fault = working + 1 < lead.min_isr || (working == 0 && members > 1);
-        let reasons = stuck.clone().filter(|it| is_at_fault && it.was_in_sync);
+        // A follower that gets no bytes asks again. Otherwise its link or disk is slow, and another leader
+        // would only begin the transfer again.
+        let gets_nothing =
+            |it: &FollowerView| it.retries > 0 || it.log_end < 0 || facts.is_unreached(it.id);
+        let reasons = stuck
+            .clone()
+            .filter(|it| is_at_fault && it.was_in_sync && gets_nothing(&it.view));
         let reasons: Vec<_> = reasons.map(|it| it.view.id).collect();
         let expelled = stuck.filter(|it| !is_at_fault && it.view.is_awaited);
         Finding {
@@ -304,7 +317,7 @@ impl Watched {
         }
     }
 
-    fn follow(&mut self, seen: &Observation, now: Mono, limits: Limits, facts: &mut impl Facts) {
+    fn follow(&mut self, seen: &Observation, now: Mono, limits: Limits, facts: &impl Facts) {
         self.locked_since = None;
         self.follow_appends(seen, now, limits, facts);
         let before = self.pending.take();
@@ -320,7 +333,7 @@ impl Watched {
         seen: &Observation,
         now: Mono,
         limits: Limits,
-        facts: &mut impl Facts,
+        facts: &impl Facts,
     ) {
         if let Some(error) = &seen.appends.failure {
             self.failure = Some(Failure {
@@ -335,7 +348,10 @@ impl Watched {
             return;
         };
         failure.has_succeeded |= seen.appends.has_succeeded;
-        failure.lacks_files = seen.directory.is_some_and(|it| !facts.can_create_files(it));
+        failure.lacks_files = seen
+            .log_dir
+            .as_ref()
+            .is_some_and(|it| !facts.can_create_files(it));
         if failure.lacks_files {
             failure.last = now;
         }

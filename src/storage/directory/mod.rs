@@ -180,20 +180,20 @@ impl LogDirectory {
             // The whole directory is missing, for example after an unmount.
             io::ErrorKind::NotFound => self.disk().exists(&self.path),
             // A single file or log may be mounted read-only.
-            io::ErrorKind::ReadOnlyFilesystem => self.can_create("writable.tmp"),
+            io::ErrorKind::ReadOnlyFilesystem => self.can_create(&self.path.join("writable.tmp")),
             _ => is_refusal(error),
         }
     }
 
-    /// Tests for a free inode and a free file descriptor. Only one thread at a time may call it.
-    pub fn can_create_files(&self) -> bool {
-        self.can_create("creatable.tmp")
+    /// Tests for a free inode, a free file descriptor, and the permission in the directory of a log.
+    /// Only one thread at a time may call it.
+    pub fn can_create_files(&self, log_dir: &Path) -> bool {
+        self.can_create(&log_dir.join("creatable.tmp"))
     }
 
-    fn can_create(&self, name: &str) -> bool {
-        let probe = self.path.join(name);
-        let created = self.disk().open(&probe, OpenMode::ReadWrite);
-        created.is_ok() && self.disk().remove_file(&probe).is_ok()
+    fn can_create(&self, probe: &Path) -> bool {
+        let created = self.disk().open(probe, OpenMode::ReadWrite);
+        created.is_ok() && self.disk().remove_file(probe).is_ok()
     }
 
     /// Changes whenever a single log fails or recovers, while the directory stays online.
