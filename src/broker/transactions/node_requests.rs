@@ -32,6 +32,9 @@ const QUESTIONS_MAX: usize = 1024;
 
 /// Failures that are further apart belong to different outages.
 const OUTAGE_GAP: Duration = Duration::from_secs(15);
+/// A reported node is tested for this long after the last question, because its producers may be restarting.
+const TESTED_FOR: Duration = Duration::from_secs(60);
+const TEST_EVERY: Duration = Duration::from_secs(1);
 const UNREACHED: &str = "unreached-for-transactions";
 
 /// Sends questions over a connection and returns their answers in the same order.
@@ -95,7 +98,10 @@ async fn send_all<Q: Send + 'static, A: Send + 'static>(
     let mut sent = FuturesUnordered::new();
     let mut waiting = Vec::new();
     let mut outage = Outage::default();
+    let mut last_asked = Instant::now();
     loop {
+        let is_test_due =
+            outage.is_reported(&peers) && sent.is_empty() && last_asked.elapsed() < TESTED_FOR;
         tokio::select! {
             biased;
             Some(result) = sent.next(), if !sent.is_empty() => outage.note(&peers, to, result),
@@ -109,8 +115,12 @@ async fn send_all<Q: Send + 'static, A: Send + 'static>(
                     .map(|it| (it.question, it.answer))
                     .unzip();
                 if !asked.is_empty() {
+                    last_asked = Instant::now();
                     sent.push(send(&peers, to, purpose, exchange, asked, answers));
                 }
+            }
+            () = tokio::time::sleep(TEST_EVERY), if is_test_due => {
+                sent.push(send(&peers, to, purpose, exchange, Vec::new(), Vec::new()));
             }
         }
     }
@@ -152,6 +162,11 @@ async fn send<Q, A>(
 struct Outage(Option<(Instant, Instant)>);
 
 impl Outage {
+    fn is_reported(&self, peers: &Peers) -> bool {
+        self.0
+            .is_some_and(|(first, last)| last - first > peers.silence_limit())
+    }
+
     /// Reports a node that stays a leader although this one cannot reach it.
     fn note(&mut self, peers: &Peers, to: BrokerId, result: Result<(), ClientError>) {
         let before = self.0.take();
@@ -165,7 +180,7 @@ impl Outage {
         let continued = before.filter(|(_, last)| now - *last < OUTAGE_GAP);
         let first = continued.map_or(now, |(first, _)| first);
         self.0 = Some((first, now));
-        if now - first > peers.silence_limit() {
+        if self.is_reported(peers) {
             let id = peers.id();
             let concern = Concern {
                 problem: format!(
@@ -183,6 +198,28 @@ impl Outage {
 mod tests {
     use super::*;
     use klamm_network::peer::secret::Secret;
+
+    #[tokio::test]
+    async fn outage_stays_reported_while_no_producer_asks() {
+        let peers = Peers::with_network(1, Secret::random(), Default::default(), Duration::ZERO);
+        let requests = NodeRequests::<u32, u32>::new(Purpose::Requests, |_, questions| {
+            Box::pin(async { Ok(questions) })
+        });
+        let reported_twice = async {
+            for is_asking in [true, false] {
+                while peers.concerns().all().is_empty() {
+                    if is_asking {
+                        requests.ask(&peers, 2, 0).await.unwrap_err();
+                    }
+                    tokio::time::sleep(Duration::from_millis(50)).await;
+                }
+                peers.notices().clear(UNREACHED, 2);
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(30), reported_twice)
+            .await
+            .unwrap();
+    }
 
     #[tokio::test]
     async fn an_unreachable_node_fails_its_questions() {

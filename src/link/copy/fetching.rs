@@ -233,7 +233,7 @@ impl Copier {
             .with_max_bytes(bytes as i32)
             .with_max_wait_ms(poll.as_millis() as i32);
         let expected = self.fetch_delays.get(&id).copied().unwrap_or_default();
-        connection.limit_silence(expected + FETCH_SILENCE);
+        connection.limit_silence(Duration::from_secs(expected.as_secs()) + FETCH_SILENCE);
         let fetching = async move {
             connection
                 .send_waiting(&request, version, SLOWEST_FETCH)
