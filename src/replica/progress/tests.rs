@@ -63,7 +63,7 @@ fn follower() -> Option<Observation> {
     })
 }
 
-/// A leader with 20 records, of which the followers 2 and 3 have 10. They have asked twice for the rest.
+/// A leader with 20 records, of which the followers 2 and 3 have 10. They have asked again for the rest.
 fn leader(change: impl FnOnce(&mut Lead)) -> Option<Observation> {
     let view = |id| FollowerView {
         id,
@@ -71,7 +71,7 @@ fn leader(change: impl FnOnce(&mut Lead)) -> Option<Observation> {
         in_sync: true,
         is_awaited: true,
         has_moved: false,
-        retries: 1,
+        retries: 2,
     };
     let mut lead = Lead {
         led_since: 0,

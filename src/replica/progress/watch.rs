@@ -273,7 +273,7 @@ impl Watch {
         // A follower that gets no bytes asks again. Otherwise its link or disk is slow, and another leader
         // would only begin the transfer again.
         let gets_nothing =
-            |it: &FollowerView| it.retries > 0 || it.log_end < 0 || facts.is_unreached(it.id);
+            |it: &FollowerView| it.retries > 1 || it.log_end < 0 || facts.is_unreached(it.id);
         let reasons = stuck
             .clone()
             .filter(|it| is_at_fault && it.was_in_sync && gets_nothing(&it.view));
