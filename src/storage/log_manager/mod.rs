@@ -19,6 +19,7 @@ mod logs;
 mod moves;
 mod opening;
 mod page_cache;
+mod shared_dirs;
 mod shutdown;
 mod stop_marker;
 mod threads;

@@ -11,11 +11,11 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use parking_lot::Mutex;
 use rustix::io::Errno;
 
-use super::case::{self, SharedDir};
 use super::checkpoints::{DirCheckpoints, read_checkpoints};
 use super::dirs::{self, AsideLog, Claimed, Contents, OpenError, UnusableDirectory};
 use super::known::{KnownLogs, UnopenedLog};
 use super::moves::Traces;
+use super::shared_dirs::{self, SharedDir};
 use super::stop_marker::{self, Epochs, LastRun};
 use super::threads::in_parallel;
 use super::verdicts::Evidence;
@@ -180,7 +180,7 @@ impl LogManager {
         directory.set_aside.load(disk, directory.path());
         let checkpoints = read_checkpoints(&directory, &last_run)?;
         for SharedDir { log, other, reason } in
-            case::separate(&directory, &checkpoints, traces, &mut partitions)
+            shared_dirs::separate(&directory, &checkpoints, traces, &mut partitions)
         {
             let mut shared = leave_unopened(&directory, &log, reason);
             shared.shared_with = Some(other);
