@@ -6,7 +6,7 @@ pub mod delaying_proxy;
 pub mod everyday;
 pub mod log_dirs;
 pub mod node;
-mod panics;
+pub mod panics;
 pub mod process;
 pub mod share;
 pub mod signals;
