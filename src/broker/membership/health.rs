@@ -7,6 +7,8 @@ use klamm_replica::manager::PossibleLoss;
 
 /// Number of partitions or paths that a sentence names.
 const NAMED: usize = 3;
+/// A replica cannot tell these cases apart, because its high watermark trails that of its leader.
+const USUALLY_HARMLESS: &str = "That is normal after a failover or a move. No record with acks=all is lost then, unless the log of the new leader was damaged or elected uncleanly. ";
 
 /// What is wrong now, with the kind of each problem.
 pub fn problems(broker: &Broker) -> Vec<(&'static str, Concern)> {
@@ -88,9 +90,19 @@ pub fn events(broker: &Broker) -> Vec<(&'static str, Concern)> {
     }
     let newest_first = broker.replicas.logs.set_aside_records().into_iter().rev();
     let (committed, others): (Vec<_>, Vec<_>) = newest_first.partition(|it| it.were_committed());
-    for (kind, which, set_aside) in [
-        ("records-set-aside", "committed records", committed),
-        (END_SET_ASIDE, "records", others),
+    for (kind, which, meaning, set_aside) in [
+        (
+            "records-set-aside",
+            "committed records that the leader does not have",
+            "",
+            committed,
+        ),
+        (
+            END_SET_ASIDE,
+            "records that may have been acknowledged",
+            USUALLY_HARMLESS,
+            others,
+        ),
     ] {
         let Some(first) = set_aside.first() else {
             continue;
@@ -102,9 +114,9 @@ pub fn events(broker: &Broker) -> Vec<(&'static str, Concern)> {
         let hours = (first.expires - broker.clock.wall_ms()).max(0) / 3_600_000;
         add(
             kind,
-            format!("Node {id} has set aside {which} that the leader does not have: {all}."),
+            format!("Node {id} has set aside {which}: {all}."),
             format!(
-                "On that node, `klamm dump {} --print-data-log` prints the first of them. They are deleted in {hours} h, or earlier if the disk becomes full.",
+                "{meaning}On that node, `klamm dump {} --print-data-log` prints the first of them. They are deleted in {hours} h, or earlier if the disk becomes full.",
                 first.path.display()
             ),
         );

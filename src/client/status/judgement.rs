@@ -15,7 +15,7 @@ use crate::words::{list, named_nodes, plural, size};
 use klamm_base::config::replicas::SAFE_REPLICAS;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::Roles;
-use klamm_protocol::node_state::{END_SET_ASIDE, SHORTER_LOG, SLOW_LOOKUPS, UNCLEAN_ELECTION};
+use klamm_protocol::node_state::{SLOW_LOOKUPS, UNCLEAN_ELECTION};
 
 pub const RECOVER: &str =
     "If the majority is lost for good, `klamm cluster recover` continues from a node that remains";
@@ -178,10 +178,6 @@ fn found_by_nodes(facts: &Facts, is_past: bool) -> Vec<Problem> {
     let mut seen = BTreeSet::new();
     let concerns = facts.nodes.values().flat_map(|node| &node.concerns);
     let concerns = concerns.filter(|it| *it.kind != *SLOW_LOOKUPS);
-    let may_have_lost = concerns
-        .clone()
-        .any(|it| [UNCLEAN_ELECTION, SHORTER_LOG].contains(&it.kind.as_str()));
-    let concerns = concerns.filter(|it| may_have_lost || *it.kind != *END_SET_ASIDE);
     let concerns = concerns.filter(|it| it.is_past == is_past && seen.insert(it.problem.as_str()));
     let problems = concerns.map(|concern| Problem {
         kind: Kind::Found(concern.kind.replace('-', "_")),

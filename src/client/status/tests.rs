@@ -267,12 +267,13 @@ fn node_is_not_to_be_started_if_it_runs_or_was_given_up() {
 }
 
 #[test]
-fn removed_end_of_a_log_is_reported_only_after_an_unclean_election() {
+fn removed_end_of_a_log_is_an_event_even_if_no_node_knows_of_a_loss() {
     let mut facts = facts("1 2 3", &["123/123/2"]);
     let mut set_aside = concern("end-set-aside", true);
     set_aside.problem = "Records were set aside.".into();
     facts.nodes.get_mut(&3).unwrap().concerns = vec![set_aside];
-    assert_eq!(judge(&facts).events.len(), 0);
+    let status = judge(&facts);
+    assert_eq!((status.problems.len(), status.events.len()), (0, 1));
     facts.nodes.get_mut(&1).unwrap().concerns = vec![concern("unclean-election", true)];
     assert_eq!(judge(&facts).events.len(), 2);
 }
