@@ -160,7 +160,11 @@ fn plans_of_one_cluster() -> Vec<(Bug, Expected, Plan)> {
         ),
         (
             Bug::LostFlushWakeUp,
-            Expected(&["not within *in-sync replicas [1, 3]"]),
+            // One follower stays out of the ISR, or both.
+            Expected(&[
+                "not within *in-sync replicas [1, 3]",
+                "not within *in-sync replicas [1]",
+            ]),
             plan(
                 3,
                 OnAck,
@@ -341,7 +345,11 @@ fn plans_with_link() -> Vec<(Bug, Expected, Plan)> {
         ),
         (
             Bug::SharedProducerIds,
-            Expected(&["a new producer has the id of a copied one"]),
+            // With the id of a copied producer, new records count as its duplicates.
+            Expected(&[
+                "a new producer has the id of a copied one",
+                "Promoted: *record * is missing at * (read_uncommitted)",
+            ]),
             linked(1, &[], &[&[Link(Promote), Link(Visit(Side::Target))]]),
         ),
         (
