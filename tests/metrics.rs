@@ -306,7 +306,6 @@ fn exported_metrics_are_the_documented_ones() {
     let hook = std::panic::take_hook();
     let logging = Logging::start("fatal".parse().unwrap(), LogFormat::Human).unwrap();
     std::panic::set_hook(hook);
-    drop(std::panic::take_hook());
     let settings = [
         "http.listener=127.0.0.1:0",
         "remote.log.storage.url=file://{data}/bucket",
