@@ -301,7 +301,6 @@ fn documented() -> BTreeSet<String> {
 #[test]
 fn exported_metrics_are_the_documented_ones() {
     // All tests share this process, so its log stays silent and does not take over their panics.
-    // The log would replace the hook that notices the panics of all test nodes.
     drop(crate::support::panics::PanicWatch::start());
     let hook = std::panic::take_hook();
     let logging = Logging::start("fatal".parse().unwrap(), LogFormat::Human).unwrap();

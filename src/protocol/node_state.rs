@@ -8,7 +8,7 @@ use super::fields::{api, fields};
 /// The kind of the event that acknowledged records may be lost.
 pub const UNCLEAN_ELECTION: &str = "unclean-election";
 /// The kind of the event that a replica has removed records above its high watermark. After an ordinary
-/// failover, none of them was acknowledged. After an unclean election, some may have been.
+/// failover, none of them was acknowledged with `acks=all`. If the new leader has lost records, some may have been.
 pub const END_SET_ASIDE: &str = "end-set-aside";
 /// The kind of the concern that DNS look-ups are slow. The cluster works, so the status only warns.
 pub const SLOW_LOOKUPS: &str = "slow-lookups";

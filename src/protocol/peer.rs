@@ -86,7 +86,7 @@ fields! {
         [tag 0] process_id: Uuid,
         /// What went wrong, for the user.
         [tag 1] error_message: StrBytes,
-        /// The leader of the metadata quorum, for a sender that does not seem to be a member.
+        /// The leader of the metadata quorum, for a sender that has moved or does not seem to be a member.
         [tag 2] leader: Option<Member>,
         /// The receiver applies `silence_limit_ms`. Releases up to 0.4 ignore it.
         [tag 3] is_watched: bool,
