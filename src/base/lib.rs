@@ -19,6 +19,7 @@ pub mod ids;
 pub mod kernel;
 pub mod lag;
 pub mod logging;
+pub mod memory;
 pub mod metadata;
 pub mod metrics;
 pub mod nearest;

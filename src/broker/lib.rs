@@ -78,7 +78,7 @@ pub struct Broker {
     pub replicas: ReplicaManager,
     pub replication: Replication,
     pub cleaner: LogCleaner,
-    pub fetch_sessions: Mutex<FetchSessionCache>,
+    pub fetch_sessions: FetchSessionCache,
 
     pub groups: GroupCoordinator,
     pub shares: Shares,

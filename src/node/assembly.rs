@@ -62,7 +62,7 @@ pub(super) fn assemble(
         replication: Default::default(),
         membership: Membership::new(Agreement::new(cluster_clock.clone(), protection)),
         cleaner: LogCleaner::new(clock.clone(), config.cleaner.clone()),
-        fetch_sessions: Mutex::new(FetchSessionCache::new(session_slots.max(0) as usize)),
+        fetch_sessions: FetchSessionCache::new(session_slots.max(0) as usize),
         groups: GroupCoordinator::new(GroupConfig::of(config), cluster_clock.clone(), events),
         shares: Shares::new(config, cluster_clock.clone()),
         client_metrics: Mutex::default(),

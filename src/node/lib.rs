@@ -23,7 +23,7 @@ pub mod last_start;
 mod launch;
 mod listening;
 mod machine;
-mod memory;
+
 mod observe;
 mod others;
 mod stages;
@@ -49,6 +49,7 @@ pub use self::standing::Standing;
 use self::unused::Existing;
 use klamm_base::config::Settings;
 use klamm_base::metrics::http::Part;
+use klamm_base::tasks::OwnThread;
 use klamm_broker::Broker;
 use klamm_broker::membership::lifecycle;
 use klamm_controller::RunningController;
@@ -72,6 +73,7 @@ pub struct Node {
     tasks: TaskTracker,
     controller: Option<RunningController>,
     upkeep: Upkeep,
+    _heartbeat_thread: OwnThread,
     publisher: Option<JoinHandle<()>>,
     /// Present if this process has found the data directories empty.
     first_start: Option<Box<(Launch, Existing)>>,

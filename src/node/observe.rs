@@ -3,8 +3,10 @@
 //! The listener responds before the broker exists, because opening logs after a power loss can take
 //! minutes. Until then the node is alive but not ready. Data is collected only on request.
 
+use std::cell::Cell;
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -32,6 +34,9 @@ use klamm_replica::manager::OfflinePartitions;
 use klamm_replica::partition::Partition;
 use klamm_storage::cleaner::CleanerStats;
 use klamm_tier::Tier;
+
+/// A scrape must show a hanging disk, and not hang with it. It waits this long for one partition.
+const STUCK_PATIENCE: Duration = Duration::from_secs(1);
 
 /// The components of a running node that are observed.
 pub(super) struct Observed {
@@ -119,11 +124,11 @@ impl Observed {
         });
         out.request_memory(memory.limit(), memory.free());
         out.fetch_sessions({
-            let sessions = broker.fetch_sessions.lock();
+            let sessions = &broker.fetch_sessions;
             let (followers, followed) = broker.replication.follower_sessions.size();
             let (streams, streamed) = broker.replication.senders.size();
             FetchSessionGauges {
-                sessions: sessions.len() + followers + streams,
+                sessions: sessions.count() + followers + streams,
                 partitions: sessions.partitions() + followed + streamed,
                 evictions: sessions.evictions(),
             }
@@ -132,7 +137,15 @@ impl Observed {
         out.quotas(QuotaKind::ALL.map(|kind| broker.quotas.gauges(kind, now)));
         out.replication_lag(broker.replication.following.max_lag());
         broker.replication.collect(out, now);
-        self.collect_partitions(out);
+        let patience = Cell::new(STUCK_PATIENCE);
+        let is_stuck = |partition: &Partition| {
+            let is_stuck = partition.stays_stuck(patience.get());
+            if is_stuck {
+                patience.set(Duration::ZERO);
+            }
+            is_stuck
+        };
+        self.collect_partitions(out, is_stuck);
         self.collect_cleaner(out);
         let mut groups = runtime.block_on(broker.groups.gauges());
         for offsets in groups.iter_mut().flat_map(|group| &mut group.topics) {
@@ -141,7 +154,9 @@ impl Observed {
                 let partition = topic
                     .as_ref()
                     .and_then(|topic| topic.partition(committed.partition));
-                let readable = partition.and_then(|partition| partition.readable());
+                let readable = partition
+                    .filter(|it| !is_stuck(it))
+                    .and_then(|partition| partition.readable());
                 committed.readable = readable.map(|offsets| (offsets.start, offsets.end));
             }
         }
@@ -156,7 +171,7 @@ impl Observed {
         out.client_metrics(&reports);
     }
 
-    fn collect_partitions(&self, out: &mut Samples) {
+    fn collect_partitions(&self, out: &mut Samples, is_stuck: impl Fn(&Partition) -> bool) {
         let replicas = &self.broker.replicas;
         let hosted: Vec<Arc<Partition>> = replicas
             .topics()
@@ -170,7 +185,13 @@ impl Observed {
         );
         let gauges: Vec<PartitionGauges<'_>> = hosted
             .iter()
-            .filter_map(|partition| partition.gauges(now, timeout))
+            .filter_map(|partition| {
+                if is_stuck(partition) {
+                    Some(partition.stuck_gauges())
+                } else {
+                    partition.gauges(now, timeout)
+                }
+            })
             .collect();
         out.partitions(gauges);
         let mut sizes = HashMap::new();

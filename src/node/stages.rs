@@ -13,9 +13,9 @@ use uuid::Uuid;
 use super::{Machine, StartError, Upkeep, last_start, others};
 use klamm_base::config::protection::DOWNGRADE;
 use klamm_base::config::{BrokerConfig, Overrides, Settings, TopicConfig};
-use klamm_base::disk::Disk;
+use klamm_base::disk::{Disk, GuardedDisk};
 use klamm_base::kernel;
-use klamm_base::tasks::{blocking, catching, spawn_vital_thread};
+use klamm_base::tasks::{blocking, catching, spawn_vital_thread, step_aside};
 use klamm_broker::membership::lifecycle::{self, Registration};
 use klamm_broker::{Broker, cluster_view::publisher, upkeep::periodic};
 use klamm_controller::RunningController;
@@ -81,15 +81,16 @@ pub(super) fn open_logs(
         threads_per_dir: config.log_upkeep.num_recovery_threads_per_data_dir.max(1) as usize,
         open_files: FileCache::capacity_of_process(),
         settings: Arc::new(LogSettings {
-            producer_id_expiration_ms: i64::from(config.log_upkeep.producer_id_expiration_ms)
-                .into(),
+            producers: Default::default(),
             transaction_verification: config.transaction.partition_verification_enable.into(),
         }),
     };
     // Topic overrides arrive with the metadata, before any append.
     let topic_config = Arc::new(TopicConfig::resolve(settings, &Overrides::new()));
-    let (disk, now) = (machine.disk.clone(), machine.clock.wall_ms());
-    let opened = LogManager::open(disk, options, &|_| topic_config.clone(), now)?;
+    let disk =
+        Arc::new(GuardedDisk::new(machine.disk.clone(), data_dirs).map_err(StartError::Thread)?);
+    let now = machine.clock.wall_ms();
+    let opened = step_aside(|| LogManager::open(disk, options, &|_| topic_config.clone(), now))?;
     for loss in opened
         .logs
         .iter()

@@ -14,7 +14,6 @@ use uuid::Uuid;
 use super::addresses::{self, OwnListeners};
 use super::identity::{self, Identity};
 use super::listening::{Sockets, bind, serve};
-use super::memory::request_memory;
 use super::unused::Existing;
 use super::{
     Launch, METADATA_DIR, Node, StartError, assembly, copies, data_dirs, error, joining,
@@ -23,12 +22,12 @@ use super::{
 use klamm_base::config::{BrokerConfig, Settings};
 use klamm_base::metadata::{MetadataRecord, uuid64};
 use klamm_base::metrics::Metrics;
-use klamm_base::tasks::spawn_vital;
+use klamm_base::tasks::{OwnThread, spawn_vital, step_aside};
 use klamm_base::time::millis;
 use klamm_broker::Broker;
 use klamm_broker::api::table::APIS;
 use klamm_broker::membership::lifecycle::{self, Registration};
-use klamm_broker::membership::{agreement, events};
+use klamm_broker::membership::{agreement, directory_reports, events};
 use klamm_broker::replication::{balancing, following, isr, repair, reports};
 use klamm_broker::server::connections::Connections;
 use klamm_broker::server::limits::RequestMemory;
@@ -60,6 +59,7 @@ struct Start {
     observed: observe::Place,
     stop: CancellationToken,
     tasks: TaskTracker,
+    heartbeat_thread: OwnThread,
 }
 
 /// A broker with open logs and a running controller, which has not joined its cluster yet.
@@ -101,6 +101,7 @@ pub(super) fn start(
             observed: Arc::new(OnceLock::new()),
             stop: CancellationToken::new(),
             tasks: TaskTracker::new(),
+            heartbeat_thread: OwnThread::start("heartbeats").map_err(StartError::Thread)?,
         };
         let stop_on_error = start.stop.clone().drop_guard();
         let http = start.serve_http(&config)?;
@@ -177,6 +178,7 @@ impl Start {
         let peers =
             Peers::with_network(id, identity.secret, self.resolver.clone(), session_timeout);
         peers.hold();
+        peers.use_heartbeat_thread(self.heartbeat_thread.handle());
         let (clock, disk) = (machine.clock.clone(), machine.disk.clone());
         peers.events().open(id, clock, disk, &self.data_dirs[0]);
         peers.belong_to(logs.cluster_id());
@@ -219,7 +221,7 @@ impl Start {
             Ok(opened) => opened,
             Err(error) => {
                 // Nothing was written to the logs, so they keep their clean state.
-                replicas.close(previous_epoch);
+                step_aside(|| replicas.close(previous_epoch));
                 return Err(error);
             }
         };
@@ -269,7 +271,7 @@ impl Start {
         let is_member = !broker.peers.is_alone() || quorum.member_keys() != [quorum.key()];
         let previous = addresses::previous(&broker, &own).filter(|_| is_member);
         let places = others::places(&broker, &config, previous.clone());
-        let memory = RequestMemory::new(request_memory(config.network.queued_max_request_bytes));
+        let memory = RequestMemory::new(config.network.request_memory());
         let connections = Arc::new(Connections::default());
         let (tasks, stop) = (&self.tasks, &self.stop);
         let tier = Tier::start(&broker, self.launch.machine.store.clone(), tasks, stop);
@@ -336,6 +338,7 @@ impl Start {
             tasks: self.tasks,
             controller: Some(controller),
             upkeep,
+            _heartbeat_thread: self.heartbeat_thread,
             publisher: Some(publisher),
             first_start: None,
         })
@@ -363,9 +366,14 @@ impl Start {
         places: Vec<Address>,
     ) {
         let stop = || self.stop.clone();
+        let thread = self.heartbeat_thread.handle();
+        let heartbeats = lifecycle::keep_alive(broker.clone(), epoch, stop());
+        self.vital("heartbeats", async move {
+            thread.run(heartbeats).await;
+        });
         self.vital(
-            "heartbeats",
-            lifecycle::keep_alive(broker.clone(), epoch, stop()),
+            "log-directories",
+            directory_reports::run(broker.clone(), epoch, stop()),
         );
         self.vital("isr-changes", isr::run(broker.clone(), epoch, stop()));
         self.vital("following", following::run(broker.clone(), epoch, stop()));

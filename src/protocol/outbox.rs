@@ -5,12 +5,12 @@
 //! `&[u8]`. The caller therefore announces each slice with [`Outbox::expect`] before it encodes a
 //! response. `put_slice` recognizes an announced slice by address and length, and stores the handle
 //! instead of copying. Slices below [`COPY_BELOW`] are copied, which is cheaper than another part
-//! in a `writev`.
+//! in a `writev`, but only up to [`COPIED_AT_MOST`].
 //!
 //! Invariants:
 //! - bytes are sent in the order in which they were put
 //! - the length prefix of a frame is complete before any of its bytes is sent
-//! - encoding a response allocates no memory for record bytes
+//! - encoding a response allocates little memory for record bytes, however slowly its client reads
 
 #![allow(unsafe_code)]
 
@@ -23,6 +23,10 @@ use kafka_protocol::protocol::buf::ByteBufMut;
 
 /// Record slices shorter than this are copied into the buffer.
 pub const COPY_BELOW: usize = 8 * 1024;
+/// Bytes of such copies in one outbox.
+pub const COPIED_AT_MOST: usize = 128 << 10;
+/// A reference to a shorter slice takes as much memory as its copy.
+const SHORTEST_PART: usize = 128;
 /// Enough for several small responses. An empty buffer would grow with almost every field.
 const FIRST_CAPACITY: usize = 512;
 
@@ -37,6 +41,8 @@ pub struct Outbox {
     inserts: Vec<(usize, Bytes)>,
     expected: VecDeque<Bytes>,
     queued: usize,
+    /// Bytes of the announced slices that are copied.
+    copied: usize,
 }
 
 impl Outbox {
@@ -52,8 +58,15 @@ impl Outbox {
     /// Announces a slice that the next response contains. Slices must be announced in the order in
     /// which they are encoded.
     pub fn expect(&mut self, slice: &Bytes) {
-        if slice.len() >= COPY_BELOW {
+        let least = if self.queued + self.copied < COPIED_AT_MOST {
+            COPY_BELOW
+        } else {
+            SHORTEST_PART
+        };
+        if slice.len() >= least {
             self.expected.push_back(slice.clone());
+        } else {
+            self.copied += slice.len();
         }
     }
 
@@ -66,6 +79,7 @@ impl Outbox {
         self.tail.put_i32(0);
         let result = encode(self);
         self.expected.clear();
+        self.copied = 0;
         if let Err(e) = result {
             self.tail.truncate(start);
             self.inserts.clear();
@@ -166,7 +180,7 @@ unsafe impl BufMut for Outbox {
     }
 
     fn put_slice(&mut self, source: &[u8]) {
-        if source.len() >= COPY_BELOW
+        if source.len() >= SHORTEST_PART
             && let Some(next) = self.expected.front()
             && std::ptr::eq(next.as_ptr(), source.as_ptr())
             && next.len() == source.len()
@@ -281,5 +295,29 @@ mod tests {
         assert_eq!(all.len(), total);
         assert_eq!(&all[..8], &[0, 0, 0, 3, 1, 1, 9, 0]);
         assert_eq!(&all[total - 6..], &[0, 0, 0, 2, 3, 9]);
+    }
+
+    #[test]
+    fn response_with_many_short_slices_copies_only_the_first_ones() {
+        let records = Bytes::from(vec![7; COPY_BELOW - 1]);
+        let mut outbox = Outbox::default();
+        let slices = Vec::from_iter((0..1000).map(|skipped| records.slice(skipped..)));
+        slices.iter().for_each(|it| outbox.expect(it));
+        let encoded = outbox.frame(|out| {
+            slices.iter().for_each(|it| out.put_slice(it));
+            Ok::<(), ()>(())
+        });
+        encoded.unwrap();
+        let own = outbox
+            .parts
+            .iter()
+            .filter(|it| !records.as_ptr_range().contains(&it.as_ptr()));
+        assert!(
+            own.map(Bytes::len).sum::<usize>() + outbox.tail.len() < COPIED_AT_MOST + COPY_BELOW
+        );
+        assert_eq!(
+            outbox.len(),
+            4 + slices.iter().map(Bytes::len).sum::<usize>()
+        );
     }
 }

@@ -51,6 +51,8 @@ pub struct Open {
     pub window: i32,
     /// The leader sends a message at least this often.
     pub heartbeat_ms: i32,
+    /// Which of the follower's `num.replica.fetchers` this is. Any but the first needs level 3 of `klamm.version`.
+    pub fetcher: u8,
 }
 
 /// What a follower has of a partition, and how it wants the rest.
@@ -152,6 +154,9 @@ impl Open {
             out.put_u8(self.is_durable.into());
             out.put_i32(self.window);
             out.put_i32(self.heartbeat_ms);
+            if self.fetcher > 0 {
+                out.put_u8(self.fetcher);
+            }
         });
     }
 
@@ -162,6 +167,7 @@ impl Open {
                 is_durable: frame.try_get_u8()? != 0,
                 window: frame.try_get_i32()?,
                 heartbeat_ms: frame.try_get_i32()?,
+                fetcher: frame.try_get_u8().unwrap_or(0),
             }),
             kind => Err(InvalidMessage::Kind(kind)),
         }
@@ -377,6 +383,7 @@ mod tests {
     #[test]
     fn messages_of_followers_are_read_as_written_and_only_if_complete() {
         let open = Open {
+            fetcher: 0,
             broker_epoch: 7,
             is_durable: true,
             window: 1000,

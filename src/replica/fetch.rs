@@ -12,15 +12,20 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
 use super::fetch_route::Route;
-use super::fetch_session::{FetchPartition, FetchPlan};
+use super::fetch_session::{FetchPartition, FetchPlan, FetchTopic};
 use super::isolation::Isolation;
 use super::manager::ReplicaManager;
 use super::partition::{Partition, PartitionRead, ReadRequest};
 use super::uploaded::Downloaded;
 use super::waiters::{Signal, Ticket};
+use crate::disk_queues::DiskWork;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{NO_LEADER_EPOCH, Offset};
-use klamm_base::tasks::blocking;
+use klamm_base::memory::Share;
+use klamm_base::tasks::workers::are_many_waiting;
+
+/// Interval at which a fetch looks whether its partitions are still stuck.
+const STUCK_CHECK: Duration = Duration::from_millis(20);
 
 /// Limits of the whole fetch.
 #[derive(Clone, Copy, Debug)]
@@ -74,6 +79,13 @@ impl PartitionFetch {
         matches!(self, PartitionFetch::Read(read) if read.is_full)
     }
 
+    pub fn as_read(&self) -> Option<&PartitionRead> {
+        match self {
+            PartitionFetch::Read(read) => Some(read),
+            PartitionFetch::Failed(_) | PartitionFetch::OutOfRange { .. } => None,
+        }
+    }
+
     pub fn is_cold(&self) -> bool {
         matches!(self, PartitionFetch::Read(read) if read.plan.is_some())
     }
@@ -111,6 +123,8 @@ pub fn read(
 ) -> Vec<PartitionFetch> {
     let mut left = limits.max_bytes;
     let mut first = true;
+    // Larger responses of a few consumers would evict each other before they are sent.
+    let mut cold_left = limits.min_bytes.max(Share::ReadAhead.bytes() as usize / 2);
     let read = |wanted: &FetchPartition| {
         let partition = match find(replicas, wanted) {
             Ok(partition) => partition,
@@ -129,7 +143,12 @@ pub fn read(
             None => partition.read(&request),
         };
         let read = read.and_then(|read| add_uploaded(replicas, read, request, signal));
-        let fetched = read.map_or_else(PartitionFetch::Failed, |read| {
+        let fetched = read.map_or_else(PartitionFetch::Failed, |mut read| {
+            if read.plan.take_if(|_| cold_left == 0).is_some() {
+                read.len = 0;
+            } else if read.plan.is_some() {
+                cold_left = cold_left.saturating_sub(read.len);
+            }
             PartitionFetch::Read(Box::new(read))
         });
         left = left.saturating_sub(fetched.len());
@@ -167,27 +186,41 @@ fn add_uploaded(
 }
 
 /// Whether the fetch can respond now with these results.
-pub fn is_enough(fetched: &[PartitionFetch], limits: FetchLimits) -> bool {
+pub fn is_enough(plan: &FetchPlan, fetched: &[PartitionFetch], limits: FetchLimits) -> bool {
     let bytes: usize = fetched.iter().map(PartitionFetch::len).sum();
     bytes >= limits.min_bytes
         || fetched.iter().any(PartitionFetch::is_urgent)
-        || fetched.iter().all(PartitionFetch::is_full)
+        || (!plan.has_idle && fetched.iter().all(PartitionFetch::is_full))
+}
+
+/// Whether a read would add one more to many threads that wait for a disk.
+pub fn is_stuck(replicas: &ReplicaManager, plan: &FetchPlan) -> bool {
+    are_many_waiting()
+        && plan
+            .partitions
+            .iter()
+            .any(|wanted| find(replicas, wanted).is_ok_and(|it| it.is_stuck()))
 }
 
 /// Waits until the fetch has enough bytes or `max_wait` is over, then reads.
 pub async fn wait(
     replicas: &ReplicaManager,
-    plan: &FetchPlan,
+    plan: &mut FetchPlan,
+    is_allowed: &(impl Fn(&FetchTopic) -> bool + Sync),
     route: Option<&Route>,
     limits: FetchLimits,
     max_wait: Duration,
 ) -> Vec<PartitionFetch> {
     let deadline = Instant::now() + max_wait;
-    let signal = Arc::new(Signal::default());
+    let signal = plan.signal();
     loop {
+        plan.add_idle(false, is_allowed);
+        while is_stuck(replicas, plan) {
+            tokio::time::sleep(STUCK_CHECK).await;
+        }
         let watch = Watch::new(replicas, plan, limits, &signal);
         let fetched = read(replicas, plan, route, limits, Some(&signal));
-        if is_enough(&fetched, limits) {
+        if is_enough(plan, &fetched, limits) {
             return fetched;
         }
         if timeout_at(deadline, signal.raised()).await.is_err() {
@@ -199,17 +232,30 @@ pub async fn wait(
 
 /// Loads records that are not in memory, on the pool for blocking work, so that other connections
 /// do not wait for the disk.
-pub async fn load(fetched: Vec<PartitionFetch>, isolation: Isolation) -> Vec<PartitionFetch> {
+pub async fn load(
+    replicas: &ReplicaManager,
+    fetched: Vec<PartitionFetch>,
+    isolation: Isolation,
+) -> Vec<PartitionFetch> {
     if is_resident(&fetched) {
         return fetched;
     }
+    let queue = {
+        let cold = fetched
+            .iter()
+            .filter(|it| it.is_cold())
+            .filter_map(PartitionFetch::as_read);
+        replicas
+            .disk_queues
+            .of(DiskWork::Read, cold.map(|it| it.partition.disk()))
+    };
     let load = move || {
         fetched
             .into_iter()
             .map(|fetch| fetch.load(isolation))
             .collect()
     };
-    blocking(load).await
+    queue.run(load).await
 }
 
 /// Reads whole batches of one partition from `offset` on, from the disk if necessary. Like [`read`], it
@@ -234,9 +280,13 @@ pub async fn read_one(
     if read.plan.is_none() {
         return Ok(read);
     }
-    match load(vec![PartitionFetch::Read(Box::new(read))], isolation)
-        .await
-        .remove(0)
+    match load(
+        replicas,
+        vec![PartitionFetch::Read(Box::new(read))],
+        isolation,
+    )
+    .await
+    .remove(0)
     {
         PartitionFetch::Read(read) => Ok(*read),
         PartitionFetch::Failed(code) => Err(code),

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use kafka_protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
 use kafka_protocol::messages::{AlterPartitionRequest, AlterPartitionResponse, BrokerId};
-use parking_lot::Mutex;
 
 use super::isr_tracker::ChangeOutcome;
 use super::manager::ReplicaManager;
@@ -19,6 +18,7 @@ use super::waiters::Signal;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId as Id, TopicId};
 use klamm_base::metadata::{MetadataDelta, MetadataImage};
+use klamm_base::tasks::DiskMutex;
 use klamm_base::time::Mono;
 
 /// Reviews of all partitions within `replica.lag.time.max.ms`. Lag is measured this exactly.
@@ -41,7 +41,7 @@ pub struct Requester {
 
 #[derive(Default)]
 pub struct IsrChanges {
-    state: Mutex<State>,
+    state: DiskMutex<State>,
     signal: Signal,
 }
 

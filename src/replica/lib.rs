@@ -2,6 +2,7 @@
 //! sessions, and replication streams.
 
 pub mod acknowledgement;
+pub mod disk_queues;
 pub mod fetch;
 pub mod fetch_follower;
 pub mod fetch_route;

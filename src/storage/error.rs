@@ -14,6 +14,8 @@ use klamm_base::remedy::explained;
 use klamm_protocol::record::batches::{ChecksumMismatch, MalformedBatch};
 use klamm_protocol::record::control::MalformedControlRecord;
 
+const TOO_MANY_PRODUCERS: &str = "the broker has no memory for another idempotent producer; reuse producers instead of creating new ones";
+
 /// Why a log rejected a batch. Nothing was appended, except after [`AppendError::Offline`]: then
 /// the state is unknown.
 #[derive(Debug, thiserror::Error)]
@@ -32,6 +34,8 @@ pub enum AppendError {
     Unreadable(FileError),
     #[error("the log was deleted or closed")]
     Closed,
+    #[error("{TOO_MANY_PRODUCERS}")]
+    TooManyProducers,
     #[error(transparent)]
     Producer(#[from] ProducerStateError),
     /// A follower received batches that it already has (`UnexpectedAppendOffsetException`).
@@ -66,6 +70,8 @@ impl AppendError {
             | AppendError::NoRoom(_)
             | AppendError::Offline(_)
             | AppendError::Unreadable(_) => ErrorCode::KafkaStorageError,
+            // All clients retry this error.
+            AppendError::TooManyProducers => ErrorCode::RequestTimedOut,
             AppendError::Closed => ErrorCode::NotLeaderOrFollower,
             AppendError::Producer(error) => error.code(),
             AppendError::UnexpectedOffset { .. } | AppendError::OffsetsOutOfOrder { .. } => {
@@ -80,7 +86,7 @@ impl AppendError {
 }
 
 impl AppendError {
-    /// The message for the client in addition to the error code: only for a full disk. Other
+    /// The message for the client in addition to the error code: only for a lack of room. Other
     /// messages contain file names of the broker or repeat the error code.
     pub fn for_clients(&self) -> &'static str {
         match self {
@@ -95,6 +101,7 @@ impl AppendError {
             {
                 "the disk is full"
             }
+            AppendError::TooManyProducers => TOO_MANY_PRODUCERS,
             _ => "",
         }
     }

@@ -2,25 +2,29 @@
 //!
 //! Linux allows 65,530 maps per process and often 20,000 file descriptors; logs with many segments
 //! would exhaust both. So a segment opens its files on demand, each through a [`Slot`], and the
-//! cache closes the least recently used ones (clock algorithm) when there are too many.
+//! cache closes the least recently used ones (clock algorithm) when there are too many. It drops maps in
+//! the same order when their page tables exceed their share of the memory.
 //!
 //! Invariants: `open slots ≤ capacity`, not counting slots in use; a hit locks only its slot;
 //! closing a slot drops only the cache's handle, so readers keep the map behind their slice.
 
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
-use parking_lot::Mutex;
-
+use crate::page_tables::{MapTables, PageTables};
 use klamm_base::disk::{Disk, DiskFile, DiskMap, OpenMode};
+use klamm_base::memory::Share;
+use klamm_base::tasks::{DiskMutex, step_aside};
 
 /// A cache of open files; see the module.
 pub struct FileCache {
     disk: Arc<dyn Disk>,
     capacity: usize,
-    ring: Mutex<Ring>,
+    ring: DiskMutex<Ring>,
+    page_tables: Arc<PageTables>,
 }
 
 /// Slots that are or were open.
@@ -33,7 +37,7 @@ struct Ring {
 /// A file in the cache: closed, open, or open and mapped.
 #[derive(Default)]
 pub(super) struct Slot {
-    state: Mutex<SlotState>,
+    state: DiskMutex<SlotState>,
     /// Used since the clock hand last passed.
     used: AtomicBool,
 }
@@ -43,6 +47,7 @@ struct SlotState {
     file: Option<Arc<dyn DiskFile>>,
     writable: bool,
     map: Option<(Arc<dyn DiskMap>, u64)>,
+    tables: Option<Box<MapTables>>,
     /// Replaced maps of which a reader still holds a slice.
     outlived: Vec<Weak<()>>,
     /// A read of the file has failed. Further reads may take seconds, so [`Slot::mapped`] returns
@@ -53,6 +58,7 @@ struct SlotState {
 impl SlotState {
     /// Drops the map. Returns whether a reader still holds it or an earlier one.
     fn drop_map(&mut self) -> bool {
+        self.tables = None;
         self.outlived
             .extend(self.map.take().map(|(map, _)| map.watch()));
         self.outlived.retain(|watch| watch.strong_count() > 0);
@@ -63,10 +69,15 @@ impl SlotState {
 impl FileCache {
     /// A cache of at most `capacity` open files.
     pub fn new(disk: Arc<dyn Disk>, capacity: usize) -> Arc<Self> {
+        Self::with_page_tables(disk, capacity, Share::PageTables.bytes())
+    }
+
+    fn with_page_tables(disk: Arc<dyn Disk>, capacity: usize, bytes: u64) -> Arc<Self> {
         Arc::new(Self {
             disk,
             capacity: capacity.max(1),
-            ring: Mutex::default(),
+            ring: DiskMutex::default(),
+            page_tables: PageTables::new(bytes),
         })
     }
 
@@ -108,6 +119,29 @@ impl FileCache {
         let mut ring = self.ring.lock();
         ring.close_until(self.capacity - 1);
         ring.slots.push(Arc::downgrade(slot));
+    }
+
+    /// Drops maps until their page tables fit. Readers keep the ones that they use.
+    fn limit_page_tables(&self) {
+        let mut dropped = Vec::new();
+        let mut ring = self.ring.lock();
+        // Two rounds: the first resets the `used` flags.
+        for _ in 0..ring.slots.len() * 2 {
+            if !self.page_tables.is_exceeded() {
+                break;
+            }
+            ring.hand = (ring.hand + 1) % ring.slots.len();
+            if let Some(slot) = ring.slots[ring.hand].upgrade()
+                && !slot.used.swap(false, Ordering::Relaxed)
+                && let Some(mut state) = slot.state.try_lock()
+            {
+                dropped.extend(state.map.clone());
+                state.drop_map();
+            }
+        }
+        drop(ring);
+        // Unmapping a GiB takes tens of milliseconds.
+        step_aside(|| drop(dropped));
     }
 
     /// Closes the less recently used half because the process cannot create another map.
@@ -212,7 +246,18 @@ impl Slot {
         let map = map?;
         state.drop_map();
         state.map = Some((map.clone(), mapped));
+        state.tables = Some(Box::new(cache.page_tables.add_map(mapped)));
         Ok(map)
+    }
+
+    /// Counts the page tables that reading these bytes of the map creates.
+    pub(super) fn note_read(&self, cache: &FileCache, bytes: Range<u64>) {
+        if let Some(tables) = &mut self.state.lock().tables {
+            tables.note_read(bytes);
+        }
+        if cache.page_tables.is_exceeded() {
+            cache.limit_page_tables();
+        }
     }
 
     /// The map of at least the first `needed` bytes, if it exists and no read of the file has
@@ -463,5 +508,26 @@ mod tests {
                 "{fails:?}: what is written goes to the new file"
             );
         }
+    }
+
+    #[test]
+    fn maps_are_dropped_when_their_page_tables_exceed_the_limit() {
+        const GIB: u64 = 1 << 30;
+        let disk = Arc::new(SimulatedDisk::default());
+        disk.open(Path::new("/log"), OpenMode::ReadWrite).unwrap();
+        let cache = FileCache::with_page_tables(disk, 1000, 9 << 20);
+        let slots: Vec<Arc<Slot>> = (0..100).map(|_| Arc::default()).collect();
+        let maps_after_reading = |bytes: u64| {
+            let maps = Vec::from_iter(slots.iter().map(|slot| {
+                let map = slot.map(&cache, GIB, GIB, || "/log".into()).unwrap();
+                slot.note_read(&cache, GIB - bytes..GIB);
+                map.watch()
+            }));
+            maps.iter().filter(|it| it.strong_count() > 0).count()
+        };
+        for _ in 0..50 {
+            assert_eq!(maps_after_reading(1 << 20), 100);
+        }
+        assert!(maps_after_reading(GIB) <= 4);
     }
 }

@@ -7,6 +7,8 @@ use std::time::Duration;
 use parking_lot::{Condvar, Mutex};
 
 use super::segment::Segment;
+use crate::write_back::{WINDOW, WriteBack};
+use klamm_base::memory::Share;
 
 /// From this many logs on, one sync of their file system replaces the syncs of their files.
 pub(super) const MANY_LOGS: usize = 1000;
@@ -16,6 +18,9 @@ pub(super) const BACKGROUND_BURST: u64 = 1 << 20;
 /// Most logs to sync before other background work has its turn.
 const MOST_LOGS: usize = 10_000;
 
+/// Longest wait of one append for the write-back of earlier ones.
+const BACKLOG_WAIT: Duration = Duration::from_secs(1);
+
 /// The queued work of one directory's flusher. `L` is a log, which itself refers to the queue.
 pub(super) struct FlushQueue<L> {
     work: Mutex<Work<L>>,
@@ -23,6 +28,8 @@ pub(super) struct FlushQueue<L> {
     urgent: Condvar,
     /// There is work for the second thread.
     background: Condvar,
+    /// The backlog has become smaller.
+    drained: Condvar,
 }
 
 struct Work<L> {
@@ -32,7 +39,9 @@ struct Work<L> {
     /// The first thread is not woken for fewer appends.
     expected: usize,
     background: VecDeque<Arc<L>>,
-    hints: Vec<Hint>,
+    hints: VecDeque<Hint>,
+    /// The bytes to write back in `hints`.
+    backlog: u64,
     /// The last work was hints. Under a high load there are always more, so they take turns with syncs.
     gave_hints: bool,
     /// Logs whose flush mark has to change.
@@ -72,7 +81,8 @@ impl<L> FlushQueue<L> {
                 appends: 0,
                 expected: 0,
                 background: VecDeque::new(),
-                hints: Vec::new(),
+                hints: VecDeque::new(),
+                backlog: 0,
                 gave_hints: false,
                 marks: Vec::new(),
                 upkeep: false,
@@ -80,6 +90,7 @@ impl<L> FlushQueue<L> {
             }),
             urgent: Condvar::new(),
             background: Condvar::new(),
+            drained: Condvar::new(),
         }
     }
 
@@ -113,6 +124,7 @@ impl<L> FlushQueue<L> {
         loop {
             let next = work.next_background();
             if next.is_some() || work.stopped {
+                self.drained.notify_all();
                 return next;
             }
             self.background.wait(&mut work);
@@ -145,9 +157,21 @@ impl<L> FlushQueue<L> {
         self.background.notify_one();
     }
 
-    pub fn push_hint(&self, hint: Hint) {
-        self.work.lock().hints.push(hint);
+    /// Returns whether the writer should [wait](Self::wait_for_write_back).
+    pub fn push_hint(&self, hint: Hint) -> bool {
+        let mut work = self.work.lock();
+        work.backlog += hint.bytes();
+        match hint {
+            Hint::WriteBack { .. } => work.hints.push_back(hint),
+            Hint::Reserve { .. } => work.hints.push_front(hint),
+        }
         self.background.notify_one();
+        work.is_behind()
+    }
+
+    pub fn wait_for_write_back(&self) {
+        self.drained
+            .wait_while_for(&mut self.work.lock(), |work| work.is_behind(), BACKLOG_WAIT);
     }
 
     pub fn push_mark(&self, log: Arc<L>) {
@@ -176,6 +200,7 @@ impl<L> FlushQueue<L> {
         work.stopped = true;
         work.background.clear();
         work.hints.clear();
+        work.backlog = 0;
         work.marks.clear();
         work.upkeep = false;
         self.urgent.notify_one();
@@ -184,6 +209,26 @@ impl<L> FlushQueue<L> {
 }
 
 impl<L> Work<L> {
+    /// Half of the share is for the bytes that logs are still collecting.
+    fn is_behind(&self) -> bool {
+        self.backlog > Share::WriteBack.bytes() / 2
+    }
+
+    /// Takes only so many that other work soon has its turn.
+    fn take_hints(&mut self) -> Vec<Hint> {
+        let most = (4 * WINDOW).min(Share::WriteBack.bytes() / 4);
+        let mut hints = Vec::new();
+        let mut bytes = 0;
+        while bytes < most
+            && let Some(hint) = self.hints.pop_front()
+        {
+            bytes += hint.bytes();
+            hints.push(hint);
+        }
+        self.backlog -= bytes;
+        hints
+    }
+
     fn next_background(&mut self) -> Option<Background<L>> {
         if !self.marks.is_empty() {
             return Some(Background::Marks(std::mem::take(&mut self.marks)));
@@ -191,7 +236,7 @@ impl<L> Work<L> {
         let syncs_wait = self.upkeep || !self.background.is_empty();
         self.gave_hints = !(self.hints.is_empty() || (self.gave_hints && syncs_wait));
         if self.gave_hints {
-            return Some(Background::Hints(std::mem::take(&mut self.hints)));
+            return Some(Background::Hints(self.take_hints()));
         }
         if std::mem::take(&mut self.upkeep) {
             return Some(Background::Upkeep);
@@ -206,17 +251,23 @@ impl<L> Work<L> {
 }
 
 impl Hint {
-    pub fn follow(self) {
+    fn bytes(&self) -> u64 {
         match self {
-            Hint::Reserve { segment, from, len } => segment.reserve(from, len),
-            Hint::WriteBack { segment, from, len } => {
-                let started = segment
-                    .log_file()
-                    .map(|file| file.start_writeback(from, len));
-                if let Ok(Err(error)) = started {
-                    tracing::debug!(segment = %segment.path().display(), %error, "cannot start write-back");
+            Hint::WriteBack { len, .. } => *len,
+            Hint::Reserve { .. } => 0,
+        }
+    }
+
+    pub fn follow_all(hints: Vec<Self>) {
+        let mut write_back = WriteBack::default();
+        for hint in hints {
+            match hint {
+                Hint::Reserve { segment, from, len } => segment.reserve(from, len),
+                Hint::WriteBack { segment, from, len } => {
+                    write_back.start(&segment, segment.size().min(from + len))
                 }
             }
         }
+        write_back.finish();
     }
 }

@@ -7,6 +7,7 @@
 
 /// Bytes written to the file at once; a multiple of both entry lengths.
 const BLOCK: usize = 4080;
+const NEWEST: usize = 4;
 
 #[derive(Clone, Debug)]
 pub(super) struct IndexTail {
@@ -53,6 +54,11 @@ impl IndexTail {
         } else {
             &[]
         }
+    }
+
+    /// All entries in memory but the newest ones, which the readers at the end of the log need.
+    pub(super) fn all_but_newest(&self) -> &[u8] {
+        &self.tail[..self.tail.len().saturating_sub(NEWEST * self.entry_len)]
     }
 
     /// Records that the first `bytes` of the tail have been written to the file.

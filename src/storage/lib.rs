@@ -21,7 +21,7 @@
 //!     assign_epoch(epoch, start)    last_offset_for_leader_epoch(epoch)   producers()   start_verification(…)
 //!     truncate_to(o, now)?  truncate_fully_and_start_at(o, now)?  delete_oldest_segment(before, now)?  roll(now)?
 //!     is_complete()  is_damaged()  incomplete()  set_replicated(bool)
-//!     set_flush_on_ack(bool)  set_flush_listener(…)  set_config(…)  checkpoint()?  close()?  shared() → Arc<LogShared>
+//!     set_flush_on_ack(bool)  set_flush_listener(…)  set_config(…)  close()?  shared() → Arc<LogShared>
 //! ```
 //!
 //! A read is a plan. The caller creates it under the log's lock, which takes a microsecond, and
@@ -55,6 +55,7 @@ mod log;
 mod log_manager;
 pub mod names;
 pub mod offset_index;
+mod page_tables;
 mod producer_replay;
 pub mod producer_state;
 mod recovery;
@@ -63,12 +64,14 @@ pub mod scrub;
 mod segment;
 mod set_aside;
 mod shared;
+pub mod snapshots;
 pub mod time_index;
 pub mod transaction_index;
 pub mod transaction_ledger;
 pub mod transaction_marker;
 mod unsynced;
 pub mod verify;
+mod write_back;
 
 pub use directory::{DirectoryOffline, LogDirectory, OfflineListener};
 pub use error::{AppendError, LogError, ReadError};
@@ -76,8 +79,8 @@ pub use file_cache::FileCache;
 pub use free_space::NoRoom;
 pub use loader::LastStop;
 pub use log::{
-    FetchDataInfo, Log, LogAppendInfo, LogSettings, ReadPlan, TimestampAndOffset, TimestampSearch,
-    first_in_batch, is_too_large,
+    FetchDataInfo, Log, LogAppendInfo, LogSettings, ProducerLimit, ReadPlan, TimestampAndOffset,
+    TimestampSearch, first_in_batch, is_too_large,
 };
 pub use log_manager::{
     FailedMove, FutureLog, LogManager, LogManagerConfig, OpenError, Opened, OpenedLog, PreviousRun,

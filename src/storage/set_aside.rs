@@ -16,13 +16,13 @@ use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::file_error::FileError;
 use super::names::{FileKind, FileState, SET_ASIDE, SegmentFile, log_dir_name};
 use klamm_base::disk::{Disk, OpenMode, Space};
 use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
+use klamm_base::tasks::DiskMutex;
 
 const DESCRIPTION: &str = "records.json";
 const RETENTION_MS: i64 = 7 * 24 * 3_600_000;
@@ -118,7 +118,7 @@ impl Piece {
 /// The set-aside records of one log directory; see the module.
 #[derive(Default)]
 pub(super) struct SetAside {
-    all: Mutex<Vec<SetAsideRecords>>,
+    all: DiskMutex<Vec<SetAsideRecords>>,
 }
 
 impl SetAside {

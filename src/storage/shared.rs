@@ -25,6 +25,7 @@ use super::segment::Segment;
 use super::unsynced::Unsynced;
 use klamm_base::disk::DiskFile;
 use klamm_base::ids::{Offset, TimestampMs, TopicId, TopicPartition};
+use klamm_base::tasks::{DiskMutex, step_aside};
 
 /// Receives the new durable end after a requested sync and when confirmations no longer wait for
 /// the disk, or the error if the directory failed. Called by a flusher's thread without any storage
@@ -84,7 +85,7 @@ pub struct LogShared {
     /// The log's directory or a small file in it is not durable yet.
     pub(super) files_are_new: AtomicBool,
     /// Leader epochs that their checkpoint lacks. Locked while the file is written.
-    pub(super) unwritten_epochs: Mutex<Option<Box<LeaderEpochCache>>>,
+    pub(super) unwritten_epochs: DiskMutex<Option<Box<LeaderEpochCache>>>,
     /// The log's directory and topic ID are durable, so that recovery finds the log.
     pub(super) is_rooted: AtomicBool,
     /// A file to sync could not be opened; the next tick tries again.
@@ -172,7 +173,7 @@ impl LogShared {
             queued_urgent: AtomicBool::new(false),
             queued: AtomicBool::new(false),
             files_are_new: AtomicBool::new(false),
-            unwritten_epochs: Mutex::default(),
+            unwritten_epochs: DiskMutex::default(),
             is_rooted: AtomicBool::new(false),
             sync_refused: AtomicBool::new(false),
             flush_mark: FlushMark::default(),
@@ -339,6 +340,11 @@ impl LogShared {
         if !segment.dirty.swap(true, Ordering::AcqRel) {
             self.sync.lock().dirty.push(segment.clone());
         }
+    }
+
+    /// Slows a writer down to the speed of the disk; see [`Log::take_backlog`](crate::Log::take_backlog).
+    pub fn wait_for_write_back(&self) {
+        step_aside(|| self.flusher.queue.wait_for_write_back());
     }
 
     /// Requests a sync in the next round of the group commit.

@@ -185,7 +185,9 @@ fn fetch_sessions_keep_a_limited_number_of_partitions() {
                 != 0
         })
         .collect();
-    assert_eq!(sessions, [true, true, true, true, false, false]);
+    let fitting = klamm_replica::fetch_session::max_partitions() / (MAX_ELEMENTS - 1);
+    assert!(fitting <= 4);
+    assert_eq!(sessions, [0, 1, 2, 3, 4, 5].map(|it| it < fitting));
     victim.serves_and_stops();
 }
 

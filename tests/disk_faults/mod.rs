@@ -7,6 +7,7 @@
 mod case;
 mod damage;
 mod directories;
+mod frozen;
 mod full;
 
 use crate::support;

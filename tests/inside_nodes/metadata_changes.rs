@@ -60,7 +60,7 @@ async fn topic_can_reuse_a_name_deleted_in_the_same_change() {
     let data = TempDir::new().unwrap();
     let node = start(data.path()).await;
     let broker = node.broker().clone();
-    let publishing = tokio::task::spawn_blocking(move || {
+    let publishing = klamm_base::tasks::blocking(move || {
         let made = step(
             &broker.metadata.image(),
             vec![topic(2, "t"), partition(2, 0)],
@@ -80,7 +80,7 @@ async fn topic_can_reuse_a_name_deleted_in_the_same_change() {
         );
         assert!(broker.replicas.topic_by_id(Uuid::from_u128(2)).is_none());
     });
-    publishing.await.unwrap();
+    publishing.await;
     node.stop().await;
 }
 

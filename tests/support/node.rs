@@ -12,10 +12,11 @@ use bytes::{Buf, BufMut, Bytes};
 use kafka_protocol::protocol::HeaderVersion;
 use klamm_base::config::{Inputs, load};
 use klamm_base::logging::Logging;
+use klamm_base::tasks::workers;
 use klamm_node::{Launch, Machine, Node};
 use klamm_protocol::{ApiMessage, ApiRequest};
 use tempfile::TempDir;
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::Runtime;
 
 use super::panics::PanicWatch;
 
@@ -59,9 +60,8 @@ impl TestNode {
         })
         .unwrap_or_else(|problems| panic!("{problems}"));
         let panics = PanicWatch::start();
-        let runtime = Builder::new_multi_thread()
+        let runtime = workers::runtime_for(2)
             .thread_name(&panics.thread_name)
-            .enable_all()
             .build()
             .expect("a runtime");
         let started = runtime.block_on(Node::launch(Launch {

@@ -220,3 +220,47 @@ fn nothing_is_left_unfinished() {
         found.join("\n")
     );
 }
+
+/// The compiler does not report these.
+#[test]
+fn public_functions_are_used_outside_of_tests() {
+    let for_tests = [
+        "test",
+        "simulated",
+        "strategies",
+        "memory_log",
+        "invariants",
+    ];
+    let all = sources();
+    let product = all
+        .iter()
+        .filter(|(path, _)| !for_tests.iter().any(|it| path.contains(it)));
+    let (mut declared, mut used) = (Vec::new(), HashSet::new());
+    for (path, text) in product {
+        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+        let mut previous = "";
+        for line in code
+            .lines()
+            .map(str::trim)
+            .filter(|it| !it.starts_with("//"))
+        {
+            let mut words = line.split(|it: char| !it.is_alphanumeric() && it != '_');
+            while let Some(word) = words.next() {
+                if word != "fn" {
+                    used.insert(word);
+                } else if let Some(name) = words.next().filter(|it| !it.is_empty())
+                    && line.starts_with("pub ")
+                    && !previous.starts_with("#[cfg(")
+                {
+                    declared.push((path, name));
+                }
+            }
+            previous = line;
+        }
+    }
+    declared.retain(|(_, name)| !used.contains(name));
+    assert!(
+        declared.is_empty(),
+        "call or delete them, or mark them with #[cfg]: {declared:#?}"
+    );
+}

@@ -63,6 +63,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ("log.journal.bytes", "Only in klamm."),
     ("log.scrub.bytes.per.second", "Only in klamm."),
     ("disk.timeout.ms", "Only in klamm."),
+    ("num.replica.fetchers", "Kafka's default is 1."),
     ("errors.deadletterqueue.copy.record.enable", "Kafka does not copy the headers of the record."),
     ("errors.deadletterqueue.owner", "Only in klamm. Kafka writes dead letters without a check of rights."),
     ("errors.deadletterqueue.topic.name", "klamm rejects a name without the prefix. Kafka accepts it, and writes no dead letters."),

@@ -25,7 +25,6 @@ const DROPPED: &str = "Kafka 4 has removed it, too";
 const THREADS: &str = "klamm runs one thread per core, and all share the work";
 const PURGATORY: &str = "klamm has no purgatory";
 const BUFFER: &str = "klamm needs no such buffer";
-const FETCHER: &str = "a follower copies all partitions of a leader over one connection";
 const NODE_TIMEOUT: &str = "requests between nodes have fixed timeouts";
 const REPORTERS: &str = "http.listener serves metrics for Prometheus";
 const ONE_LISTENER: &str = "every listener of a node serves clients, brokers and controllers alike";
@@ -117,7 +116,6 @@ pub(super) const ABSENT: &[(&str, &str)] = &[
     ("num.io.threads", THREADS),
     ("num.network.threads", THREADS),
     ("num.replica.alter.log.dirs.threads", "one thread moves the partitions of a node, one after the other"),
-    ("num.replica.fetchers", FETCHER),
     ("offsets.load.buffer.size", BUFFER),
     ("offsets.topic.compression.codec", "klamm does not compress committed offsets"),
     ("offsets.topic.retention.minutes", "use offsets.retention.minutes"),

@@ -9,6 +9,7 @@
 //!   ([`DiskMap::watch`] reports that);
 //! - after an error of a write or a sync, the contents on the disk are unknown.
 
+mod guarded;
 mod page_cache;
 mod page_faults;
 mod real;
@@ -22,8 +23,9 @@ use bytes::Bytes;
 
 use super::ids::TimestampMs;
 
+pub use guarded::GuardedDisk;
 pub use page_faults::{is_lost, touch};
-pub use real::RealDisk;
+pub use real::{RealDisk, reload_evicted};
 
 /// One entry of a directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -207,6 +209,9 @@ pub trait DiskFile: Send + Sync {
 
     /// Starts writing a range to the disk without waiting. A hint only.
     fn start_writeback(&self, offset: u64, len: u64) -> io::Result<()>;
+    /// Waits until a started range is written, which does not make it durable. A later sync through this handle
+    /// does not report the same failure again.
+    fn finish_writeback(&self, offset: u64, len: u64) -> io::Result<()>;
     /// Reserves space up to `offset + len` without changing the file's size.
     fn reserve(&self, offset: u64, len: u64) -> io::Result<()>;
     /// Truncates or extends the file. Also frees space that was reserved after its end.

@@ -35,7 +35,7 @@ metrics! {
     /// they reject `acks=all`.
     pub AT_MIN_ISR = gauge "kafka_server_replicamanager_atminisrpartitioncount" [];
 
-    /// Replicas whose log directory has failed or whose log cannot be opened.
+    /// Replicas whose log directory has failed, whose log cannot be opened, or whose write hangs for over a second.
     pub OFFLINE_REPLICAS = gauge "kafka_server_replicamanager_offlinereplicacount" [];
 
     /// Led partitions with a transaction that is open for five minutes longer than any producer can

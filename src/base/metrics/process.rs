@@ -9,6 +9,8 @@ use tokio::runtime::RuntimeMetrics;
 
 use super::def::metrics;
 use super::samples::Samples;
+use crate::tasks::Reserve;
+use crate::tasks::workers::processors;
 use crate::time::Mono;
 
 metrics! {
@@ -104,8 +106,12 @@ impl Process {
         let workers = self.runtime.num_workers();
         let busy = (0..workers)
             .map(|worker| self.runtime.worker_total_busy_duration(worker))
-            .sum::<Duration>();
+            .sum::<Duration>()
+            .saturating_sub(Reserve::total_time());
         let mut look = self.look.lock();
+        // tokio adds the time of a reserve a moment after its end.
+        let busy = busy.max(look.busy);
+        let workers = workers.min(processors());
         let passed = out.now.since(look.at);
         if passed >= SHORTEST_LOOK {
             let share = busy.saturating_sub(look.busy).as_secs_f64()

@@ -48,7 +48,7 @@ metrics! {
     pub SLOW_FOLLOWER = gauge "klamm_follower_slow" ["follower"];
 
     /// Waiting requests: Produce for replicas or the disk, Fetch for data. A request counts once
-    /// per partition.
+    /// per partition. The idle partitions of a fetch session count as long as it exists.
     pub WAITING = gauge "kafka_server_delayedoperationpurgatory_purgatorysize" ["delayedOperation"];
 
     /// Fetch sessions of consumers and followers.

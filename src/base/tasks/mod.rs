@@ -5,10 +5,14 @@
 //! | ends the process | [`spawn_vital`], [`spawn_vital_thread`] | work without which the node breaks its guarantees |
 //! | begins the work again, with a concern | [`Restarts`], inside a vital task | work that can load its state again |
 //! | ends one connection or request | [`spawn_isolated`], [`catching`] | work on a client's input |
-//! | becomes that of the caller | [`blocking`], [`Subtasks`], [`wait_for_task`] | parts of any of these |
+//! | becomes that of the caller | [`blocking`], [`Subtasks`], [`wait_for_task`], [`ThreadHandle::run`] | parts of any of these |
 
+mod disk_mutex;
+mod own_thread;
 mod panics;
+mod reserve;
 mod restart;
+pub mod workers;
 
 use std::thread;
 use std::{io, process};
@@ -18,8 +22,12 @@ use tokio::task::JoinHandle;
 use tokio::task::coop::unconstrained;
 use tracing::error;
 
+pub use self::disk_mutex::DiskMutex;
+pub use self::own_thread::{OwnThread, ThreadHandle};
 pub use self::panics::{Panicked, Subtasks, blocking, catching, catching_now, wait_for_task};
+pub(crate) use self::reserve::Reserve;
 pub use self::restart::{Restarter, Restarts};
+pub use self::workers::step_aside;
 use crate::crash_point::panic_point;
 
 /// Spawns a task that the broker needs. If it panics, the process exits: without its controller or

@@ -7,6 +7,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use futures_util::{FutureExt, TryFutureExt};
 use tokio::task::{JoinError, JoinSet};
 
+use super::workers::in_pool;
+
 /// The log has the message and the place. They may quote records, so clients do not get them.
 #[derive(Debug, thiserror::Error)]
 #[error("an internal error")]
@@ -31,7 +33,7 @@ pub fn catching_now<T>(work: impl FnOnce() -> T) -> Result<T, Panicked> {
 pub fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> impl Future<Output = T> + Send + 'static {
-    let running = tokio::task::spawn_blocking(work);
+    let running = tokio::task::spawn_blocking(|| in_pool(work));
     async {
         match pass_on(running.await) {
             Some(done) => done,
@@ -81,7 +83,7 @@ impl<T: Send + 'static> Subtasks<T> {
 }
 
 /// `None` if the runtime is ending.
-fn pass_on<T>(joined: Result<T, JoinError>) -> Option<T> {
+pub(super) fn pass_on<T>(joined: Result<T, JoinError>) -> Option<T> {
     match joined {
         Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
         joined => joined.ok(),

@@ -144,13 +144,7 @@ pub fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
                 .num_recovery_threads_per_data_dir
                 .max(1) as usize,
         );
-        let expiration = i64::from(broker.config().log_upkeep.producer_id_expiration_ms);
-        broker
-            .replicas
-            .logs
-            .settings()
-            .producer_id_expiration_ms
-            .store(expiration, Ordering::Relaxed);
+
         let verifies = broker.config().transaction.partition_verification_enable;
         broker
             .replicas
@@ -186,6 +180,8 @@ pub fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
             .coordinator
             .reconfigure(TransactionConfig::of(&broker.config(), transaction_version));
     }
+    let following = &broker.replication.following;
+    let has_new_fetchers = following.reconfigure(broker, new);
     let reconfigured = reconfigured_topics(broker, change, configured);
     // Deletions first: one controller round may delete a topic and create another with the same
     // name.
@@ -200,6 +196,9 @@ pub fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
     }
     let now = broker.clock.wall_ms();
     broker.replicas.delete_partitions(stopped, now);
+    if has_new_fetchers {
+        following.follow_all(broker, new);
+    }
     if compares {
         broker.complete_agreement(new);
     }
@@ -299,10 +298,10 @@ fn follow_topic(
         }
     };
     count_isr_changes(broker, old, topic, &numbers);
-    if let Some(hosted) = replicas.topic_by_id(topic.id) {
-        let following = &broker.replication.following;
-        following.follow(broker.id, topic, numbers.into_iter(), &hosted.config());
-    }
+    broker
+        .replication
+        .following
+        .follow(broker, topic, numbers.into_iter());
     let stopped = std::mem::take(&mut applied.stopped);
     match &*topic.name {
         CONSUMER_OFFSETS => follow_offsets_topic(broker, topic, applied),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::MutexGuard;
 use tokio::sync::{Notify, watch};
 
 use super::deliveries::{Deliveries, GivenUp};
@@ -16,6 +16,7 @@ use klamm_base::config::ShareGroupConfig;
 use klamm_base::ids::{LeaderEpoch, Offset, ProducerId};
 use klamm_base::lag::lag;
 use klamm_base::metrics::share::SharePartitionGauges;
+use klamm_base::tasks::DiskMutex;
 use klamm_base::time::Mono;
 use klamm_coordinator::share_state::record::ShareKey;
 use klamm_protocol::record::batch::BatchHeader;
@@ -32,7 +33,7 @@ pub struct SharePartition {
     pub key: ShareKey,
     pub log: Arc<Partition>,
     pub led_since: LeaderEpoch,
-    inner: Mutex<Inner>,
+    inner: DiskMutex<Inner>,
     /// The number of writes that the share coordinator has committed, and why there will be no more.
     stored: watch::Sender<(u64, Option<ErrorCode>)>,
     /// Wakes the task for changes and earlier deadlines.
@@ -82,7 +83,7 @@ impl SharePartition {
             key,
             log,
             led_since,
-            inner: Mutex::new(Inner {
+            inner: DiskMutex::new(Inner {
                 last_used: now,
                 read_bytes: 1 << 20,
                 ..Inner::default()

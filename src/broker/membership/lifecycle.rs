@@ -24,6 +24,7 @@ use klamm_base::concerns::Concern;
 use klamm_base::ids::Offset;
 use klamm_base::metadata::features::{KLAMM_VERSION, SUPPORTED};
 use klamm_base::metadata::{BrokerRegistration, MetadataImage, Roles};
+use klamm_base::tasks::step_aside;
 use klamm_base::time::Mono;
 use klamm_network::peer::COPY_ADVICE;
 
@@ -82,7 +83,7 @@ pub async fn join(broker: &Broker, registration: &Registration) -> Result<i64, A
         let is_registered = reports::prove(broker, epoch).await;
         if is_registered {
             // From here on, the logs forget what they have lost: the controller knows it.
-            broker.replicas.logs.set_broker_epoch(epoch);
+            step_aside(|| broker.replicas.logs.set_broker_epoch(epoch));
             // Before this broker gets partitions to lead. Only the second check has all metadata.
             check_protection()?;
         }
@@ -170,14 +171,13 @@ fn why_rejected(code: ErrorCode, roles: Roles) -> &'static str {
     }
 }
 
-/// Sends heartbeats until `stop`, or until the broker [leaves](leave) the cluster.
+/// Sends heartbeats until `stop`, or until the broker [leaves](leave) the cluster. It runs on the thread for heartbeats,
+/// so it must use no disk and lock no partition.
 pub async fn keep_alive(broker: Arc<Broker>, epoch: i64, stop: CancellationToken) {
     let (mut fenced, mut is_lost) = (false, false);
     let mut reported = broker.metadata.image().offset();
-    let mut assigned = None;
-    let mut failed_directories = Default::default();
+
     loop {
-        super::events::report_failed_directories(&broker, &mut failed_directories);
         // The long interval of a single broker must end when a second one registers.
         let was_single = broker.metadata.image().brokers().len() == 1;
         let is_due = |image: &MetadataImage| {
@@ -219,9 +219,6 @@ pub async fn keep_alive(broker: Arc<Broker>, epoch: i64, stop: CancellationToken
             .image()
             .broker(broker.id)
             .is_some_and(|b| b.fenced);
-        if !is_lost {
-            assign_directories(&broker, epoch, &mut assigned).await;
-        }
     }
 }
 
@@ -240,38 +237,6 @@ fn report_replaced(broker: &Broker) {
     };
     let notices = broker.peers.notices();
     notices.raise("registration-lost", id, concern);
-}
-
-/// The state of which the controller knows the log directories of all replicas.
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct Assigned {
-    /// The offset of the metadata. `None` if changes do not matter: the broker has one directory.
-    offset: Option<Offset>,
-    failed_logs: u64,
-    finished_moves: u64,
-}
-
-/// Reports the log directories of replicas after each change of the metadata, and each failed or
-/// moved log.
-async fn assign_directories(broker: &Broker, epoch: i64, assigned: &mut Option<Assigned>) {
-    let (image, logs) = (broker.metadata.image(), &broker.replicas.logs);
-    let current = Assigned {
-        offset: (logs.directories().count() > 1).then(|| image.offset()),
-        failed_logs: logs.directories().map(|it| it.failed_logs()).sum(),
-        finished_moves: logs.finished_moves(),
-    };
-    if *assigned == Some(current) {
-        return;
-    }
-    if let Some(request) = directories::assignments(&broker.replicas, &image, broker.id, epoch) {
-        // The next heartbeat must not be late.
-        let answer = broker.controller.assign_replicas_to_dirs(request);
-        match timeout(interval(broker), answer).await {
-            Ok(Ok(response)) if response.error_code == 0 => {}
-            _ => return,
-        }
-    }
-    *assigned = Some(current);
 }
 
 /// Controlled shutdown: gives the lead of the metadata quorum and of all partitions to other nodes.
@@ -348,12 +313,12 @@ fn offline_partitions(image: &MetadataImage, id: i32) -> Vec<String> {
     offline.collect()
 }
 
-fn session_timeout(broker: &Broker) -> Duration {
+pub(super) fn session_timeout(broker: &Broker) -> Duration {
     let timeout = broker.config().replication.broker_session_timeout_ms;
     Duration::from_millis(timeout.max(1) as u64)
 }
 
-fn interval(broker: &Broker) -> Duration {
+pub(super) fn interval(broker: &Broker) -> Duration {
     let interval = broker.config().replication.broker_heartbeat_interval_ms;
     let interval = Duration::from_millis(interval.max(1) as u64);
     match is_alone(broker, &broker.metadata.image()) {

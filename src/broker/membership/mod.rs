@@ -3,6 +3,7 @@
 
 pub mod agreement;
 pub mod cut_off;
+pub mod directory_reports;
 pub mod events;
 pub mod health;
 pub mod joined;
@@ -34,5 +35,13 @@ impl Membership {
             session_until: Mutex::default(),
             leaving: Default::default(),
         }
+    }
+}
+
+impl Membership {
+    /// Advances with each heartbeat that the controller accepts.
+    #[cfg(debug_assertions)]
+    pub fn session_end(&self) -> Mono {
+        *self.session_until.lock()
     }
 }

@@ -30,7 +30,7 @@ use tokio_util::sync::WaitForCancellationFutureOwned;
 use super::closed::{Closed, unreadable};
 use super::connections::Connections;
 use super::handover::{HttpConnection, begins_http};
-use super::input::{Input, KEEP_BUFFER};
+use super::input::Input;
 use super::limits::{Admission, Reserved};
 use super::measured::Measured;
 use super::node_watch::NodeWatch;
@@ -44,6 +44,7 @@ use crate::api::session::Session;
 use crate::api::{Answered, Handled};
 use klamm_base::disk;
 use klamm_base::metrics::Exchange;
+use klamm_base::tasks::ThreadHandle;
 use klamm_network::connection::Duplex;
 use klamm_protocol::outbox::Outbox;
 
@@ -54,6 +55,9 @@ const MAX_IN_FLIGHT: usize = 128;
 const MAX_UNSENT: usize = 1 << 20;
 /// Maximum buffers of one `writev`.
 const WRITE_PARTS: usize = 64;
+
+/// The records of a response that has waited this long may have left the page cache.
+const MAY_BE_EVICTED: Duration = Duration::from_millis(100);
 
 enum Answer {
     Ready(Outbox),
@@ -95,8 +99,7 @@ pub struct Connection {
     timer_at: Instant,
     /// No further request is handled until then, because the client has exceeded a quota.
     muted_until: Option<Instant>,
-    /// Whether an empty buffer is kept for a while.
-    keeps_buffer: bool,
+
     idle_after: Duration,
     last_active: Instant,
     /// Time of the last received bytes.
@@ -130,7 +133,7 @@ impl Connection {
             timer: Box::pin(tokio::time::sleep(idle_after)),
             timer_at: now + idle_after,
             muted_until: None,
-            keeps_buffer: false,
+
             idle_after,
             last_active: now,
             last_read: now,
@@ -152,13 +155,20 @@ impl Connection {
     ) -> impl Future<Output = Result<Closed, HttpConnection>> {
         self.input.begin_with(received);
         async move {
-            let closed = poll_fn(|cx| {
-                self.turn.begin();
-                let polled = self.poll(cx);
-                self.turn.end();
-                polled
+            let stage = poll_fn(|cx| {
+                if let Poll::Ready(closed) = self.poll_turn(cx) {
+                    return Poll::Ready(Either::Left(closed));
+                }
+                let thread = self
+                    .session
+                    .node()
+                    .and_then(|it| self.session.broker.peers.thread_for(it.purpose));
+                thread.map_or(Poll::Pending, |it| Poll::Ready(Either::Right(it.clone())))
             });
-            let closed = closed.await;
+            let closed = match stage.await {
+                Either::Left(closed) => closed,
+                Either::Right(thread) => return Ok(self.continue_on(thread).await),
+            };
             if let Closed::Http = closed {
                 return Err(HttpConnection {
                     received: Bytes::copy_from_slice(self.input.unread()),
@@ -181,12 +191,37 @@ impl Connection {
                     Either::Right((Err(error), _)) => Closed::Io(error),
                 });
             }
-            // The goodbye may wait for a dead socket, and a newer connection must not.
-            self.answers.clear();
-            self.watch = None;
-            self.stream.say_goodbye().await;
+            self.end().await;
             Ok(closed)
         }
+    }
+
+    /// Serves the rest of another node's connection on the thread for heartbeats.
+    fn continue_on(mut self, thread: ThreadHandle) -> Pending<Closed> {
+        let serving = async move {
+            // Without a free descriptor, the workers keep watching the socket.
+            let _ = self.stream.move_here();
+            self.timer = Box::pin(tokio::time::sleep_until(self.timer_at.into()));
+            self.watch.iter_mut().for_each(|it| it.move_here());
+            let closed = poll_fn(|cx| self.poll_turn(cx)).await;
+            self.end().await;
+            closed
+        };
+        Box::pin(async move { thread.run(serving).await.unwrap_or(Closed::Stopping) })
+    }
+
+    async fn end(&mut self) {
+        // The goodbye may wait for a dead socket, and a newer connection must not.
+        self.answers.clear();
+        self.watch = None;
+        self.stream.say_goodbye().await;
+    }
+
+    fn poll_turn(&mut self, cx: &mut Context<'_>) -> Poll<Closed> {
+        self.turn.begin();
+        let polled = self.poll(cx);
+        self.turn.end();
+        polled
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Closed> {
@@ -302,6 +337,13 @@ impl Connection {
             let mut parts = [IoSlice::new(&[]); WRITE_PARTS];
             let filled = self.outbox.fill(&mut parts);
             let parts = &parts[..filled];
+            if self
+                .unsent
+                .first()
+                .is_some_and(|it| it.since.elapsed() >= MAY_BE_EVICTED)
+            {
+                disk::reload_evicted(parts);
+            }
             if parts.iter().any(|part| disk::is_lost(part)) {
                 return Poll::Ready(Err(unreadable()));
             }
@@ -463,10 +505,10 @@ impl Connection {
     fn rest(&mut self) {
         self.outbox.release_memory();
         self.unsent.shrink_to_fit();
-        self.keeps_buffer = self.input.rest();
+        self.input.rest();
         let due = self
-            .keeps_buffer
-            .then(|| Instant::now() + KEEP_BUFFER)
+            .input
+            .keeps_buffer_until()
             .into_iter()
             .chain(self.input.stalls_at())
             .chain(self.session.login_deadline())
@@ -504,12 +546,11 @@ impl Connection {
             }
             let mut due = self.last_active + self.idle_after;
             due = self.muted_until.map_or(due, |end| due.min(end));
-            if self.keeps_buffer && silent >= KEEP_BUFFER {
-                self.keeps_buffer = false;
-                self.input.release();
-            } else if self.keeps_buffer {
-                due = due.min(self.last_active + KEEP_BUFFER);
-            }
+            self.input.release_unused(now);
+            due = self
+                .input
+                .keeps_buffer_until()
+                .map_or(due, |end| due.min(end));
             let others = self.input.stalls_at().into_iter().chain(login_deadline);
             self.set_timer(others.fold(due, Instant::min));
         }

@@ -7,7 +7,8 @@
 //! - a frame larger than [`UNCOUNTED`] is read only after memory is reserved for it: all of it up
 //!   to [`LENT_AT_ONCE`] or twice the largest frame so far, then in steps that double the
 //!   reservation;
-//! - it arrives with [`LEAST_RATE`] on average over any [`PATIENCE`], or the connection is closed.
+//! - a buffer that stays larger than [`UNCOUNTED`] after its frame has memory reserved, too;
+//! - a frame arrives with [`LEAST_RATE`] on average over any [`PATIENCE`], or the connection is closed.
 
 use std::io;
 use std::pin::Pin;
@@ -28,12 +29,14 @@ const SMALL_BUFFER: usize = UNCOUNTED;
 const BELIEVED: usize = 4 * SMALL_BUFFER;
 /// A connection that sends large frames keeps a buffer of about their size, up to this limit.
 const LARGE_BUFFER: usize = 4 << 20;
+/// One read then takes the five requests that a producer with default settings has on their way.
+const SMALLEST_KEPT: usize = 128 << 10;
 /// Memory for requests that a frame gets before any of it has arrived. Ordinary frames need no
 /// more, and they need it at once: if all waiting frames had a part and needed more, none could
 /// continue.
 const LENT_AT_ONCE: usize = 1 << 20;
-/// How long an idle connection keeps a large buffer.
-pub const KEEP_BUFFER: Duration = Duration::from_secs(1);
+/// How long a connection keeps that buffer after its last such frame.
+const KEEP_BUFFER: Duration = Duration::from_secs(1);
 /// Lowest average rate of an incomplete frame, in bytes per second.
 const LEAST_RATE: u128 = 1024;
 /// The time over which the rate is measured, and how long a frame that holds memory waits for more.
@@ -50,6 +53,12 @@ pub enum Stalled {
     Memory { size: usize },
 }
 
+/// The permission to keep a large buffer.
+struct Kept {
+    memory: Reserved,
+    until: Instant,
+}
+
 pub struct Input {
     buffer: BytesMut,
     memory: Arc<RequestMemory>,
@@ -58,8 +67,7 @@ pub struct Input {
     /// Memory reserved for that frame.
     reserved: Option<Reserved>,
     memory_returned: Option<Pin<Box<OwnedNotified>>>,
-    /// Size of the last large frame, and so of the buffer to keep.
-    large_frame: usize,
+    kept: Option<Kept>,
     /// Size of the largest complete frame of this connection.
     largest_frame: usize,
     /// How long to wait for a stalled frame.
@@ -80,7 +88,7 @@ impl Input {
             partial: 0,
             reserved: None,
             memory_returned: None,
-            large_frame: 0,
+            kept: None,
             largest_frame: 0,
             patience: PATIENCE.min(idle_after),
             waiting: None,
@@ -107,7 +115,7 @@ impl Input {
             Front::Frame(frame) => {
                 (self.partial, self.waiting) = (0, None);
                 if frame.len() > UNCOUNTED {
-                    self.large_frame = frame.len();
+                    self.keep_or_free(frame.len());
                     self.largest_frame = self.largest_frame.max(frame.len());
                 }
                 Ok(Some((frame, self.reserved.take())))
@@ -140,17 +148,27 @@ impl Input {
             // and is not moved.
             let rest = self.partial.saturating_sub(self.buffer.len());
             let read = if self.partial > BELIEVED {
-                self.buffer
-                    .reserve(self.believed(BELIEVED).saturating_sub(self.buffer.len()));
+                let more = self.believed(BELIEVED).saturating_sub(self.buffer.len());
+                if more >= rest && self.partial <= LARGE_BUFFER {
+                    self.reserve_exactly(more);
+                } else {
+                    self.buffer.reserve(more);
+                }
                 stream.poll_read(cx, &mut (&mut self.buffer).limit(rest))
             } else {
-                let room = match self.large_frame {
-                    0 => SMALL_BUFFER,
-                    size => (size + SMALL_BUFFER / 4).clamp(BELIEVED, LARGE_BUFFER),
-                };
+                let room = self
+                    .kept
+                    .as_ref()
+                    .map_or(SMALL_BUFFER, |it| it.memory.bytes());
+                if self.buffer.is_empty() {
+                    let _ = self.buffer.try_reclaim(room);
+                }
                 // Making room moves the incomplete frame, so not before every read.
                 if self.buffer.capacity() - self.buffer.len() < rest.max(room / 4) {
-                    self.buffer.reserve(room.max(rest));
+                    self.reserve_exactly(
+                        rest.max(room / 4)
+                            .max(room.saturating_sub(self.buffer.len())),
+                    );
                 }
                 stream.poll_read(cx, &mut self.buffer)
             };
@@ -207,23 +225,54 @@ impl Input {
         self.waiting = None;
     }
 
-    /// Called when nothing arrives. Frees an empty buffer, or returns `true` if it is kept for a
-    /// while.
-    pub fn rest(&mut self) -> bool {
-        if !self.buffer.is_empty() || self.buffer.capacity() == 0 {
-            return false;
-        }
-        if self.large_frame == 0 {
+    /// Called when nothing arrives. Frees an empty buffer, unless it is kept for a while.
+    pub fn rest(&mut self) {
+        if self.buffer.is_empty() && self.kept.is_none() {
             self.buffer = BytesMut::new();
         }
-        self.large_frame > 0
     }
 
-    /// Frees a kept buffer that is still unused.
-    pub fn release(&mut self) {
-        if self.buffer.is_empty() {
-            self.buffer = BytesMut::new();
-            self.large_frame = 0;
+    /// When to call [`Self::release_unused`].
+    pub fn keeps_buffer_until(&self) -> Option<Instant> {
+        self.kept.as_ref().map(|it| it.until)
+    }
+
+    /// Frees a kept buffer that no frame has needed for a while.
+    pub fn release_unused(&mut self, now: Instant) {
+        if self.kept.take_if(|it| it.until <= now).is_some() && self.partial <= BELIEVED {
+            self.shrink();
+        }
+    }
+
+    /// Decides about the buffer after a large frame was taken from it.
+    fn keep_or_free(&mut self, frame: usize) {
+        let size = (frame + SMALL_BUFFER / 4).max(SMALLEST_KEPT);
+        let until = Instant::now() + KEEP_BUFFER;
+        if let Some(kept) = self.kept.as_mut().filter(|it| it.memory.bytes() >= size) {
+            if size >= kept.memory.bytes() / 4 {
+                kept.until = until;
+            }
+            return;
+        }
+        self.kept = None;
+        if size <= LARGE_BUFFER {
+            self.kept = self.memory.keep(size).map(|memory| Kept { memory, until });
+        }
+        if self.kept.is_none() {
+            self.shrink();
+        }
+    }
+
+    fn shrink(&mut self) {
+        self.buffer = BytesMut::from(&self.buffer[..]);
+    }
+
+    /// `BytesMut::reserve` may double the buffer, beyond what is counted.
+    fn reserve_exactly(&mut self, more: usize) {
+        if !self.buffer.try_reclaim(more) {
+            let mut larger = BytesMut::with_capacity(self.buffer.len() + more);
+            larger.extend_from_slice(&self.buffer);
+            self.buffer = larger;
         }
     }
 
@@ -259,5 +308,46 @@ impl Input {
         }
         self.waiting = Some((now, self.buffer.len()));
         None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn receive(input: &mut Input, size: usize) {
+        input.reserve_exactly(4 + size);
+        input.buffer.put_u32(size as u32);
+        input.buffer.put_bytes(0, size);
+        assert!(input.take(usize::MAX).unwrap().is_some());
+        input.rest();
+    }
+
+    fn large_buffers(inputs: &mut [Input]) -> usize {
+        inputs
+            .iter_mut()
+            .map(|it| usize::from(it.buffer.try_reclaim(100_000)))
+            .sum()
+    }
+
+    #[test]
+    fn kept_buffers_fit_into_the_memory_and_small_requests_do_not_keep_them() {
+        let memory = RequestMemory::new(4 << 20);
+        let mut inputs: Vec<_> = (0..40)
+            .map(|_| Input::new(memory.clone(), PATIENCE))
+            .collect();
+        inputs.iter_mut().for_each(|it| receive(it, 1 << 20));
+        assert_eq!(large_buffers(&mut inputs), 4);
+        assert_eq!(
+            memory.free(),
+            memory.limit(),
+            "requests do not wait for them"
+        );
+        let later = Instant::now() + KEEP_BUFFER;
+        for input in &mut inputs {
+            receive(input, 100);
+            input.release_unused(later);
+        }
+        assert_eq!(large_buffers(&mut inputs), 0);
     }
 }

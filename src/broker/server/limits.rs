@@ -18,6 +18,7 @@ use tracing::warn;
 
 use klamm_base::bind::addresses;
 use klamm_base::config::def::network::NetworkConfig;
+use klamm_base::memory::Share;
 
 /// Frames up to this size are not counted. They fit into the buffer that every active connection
 /// has.
@@ -227,6 +228,8 @@ pub struct RequestMemory {
     limit: i64,
     free: AtomicI64,
     returned: Arc<Notify>,
+    /// For the buffers that connections keep between requests. They never make a request wait.
+    kept: Option<Arc<Self>>,
 }
 
 /// Memory reserved for one frame; returned on drop.
@@ -238,11 +241,19 @@ pub struct Reserved {
 
 impl RequestMemory {
     pub fn new(limit: u64) -> Arc<Self> {
+        Self::with_kept(
+            limit,
+            Some(Self::with_kept(Share::KeptBuffers.bytes().min(limit), None)),
+        )
+    }
+
+    fn with_kept(limit: u64, kept: Option<Arc<Self>>) -> Arc<Self> {
         let limit = limit.min(i64::MAX as u64) as i64;
         Arc::new(Self {
             limit,
             free: AtomicI64::new(limit),
             returned: Arc::default(),
+            kept,
         })
     }
 
@@ -270,6 +281,11 @@ impl RequestMemory {
                 Err(now) => free = now,
             }
         }
+    }
+
+    /// Reserves the memory of a buffer that stays with its connection.
+    pub(super) fn keep(&self, bytes: usize) -> Option<Reserved> {
+        self.kept.as_ref()?.reserve(bytes)
     }
 
     /// Resolves after memory was returned. Create it before calling [`RequestMemory::reserve`], so

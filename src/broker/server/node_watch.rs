@@ -47,6 +47,11 @@ impl NodeWatch {
         }))
     }
 
+    /// Uses the timers of the current runtime from now on.
+    pub fn move_here(&mut self) {
+        self.keep_alive = Box::pin(tokio::time::sleep_until(self.keep_alive.deadline()));
+    }
+
     /// Ready when the connection may handle requests.
     pub fn poll_turn(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Closed>> {
         if let Some(succession) = &mut self.succession

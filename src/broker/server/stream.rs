@@ -4,6 +4,7 @@
 //! from there into its buffer, which is the only copy.
 
 use std::io::{self, IoSlice};
+use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -38,6 +39,17 @@ impl Stream {
             Self::Tls(tls) => tls,
             Self::Pipe(pipe) => pipe,
         }
+    }
+
+    /// Lets the current runtime watch the socket, instead of the one that has accepted it.
+    pub fn move_here(&mut self) -> io::Result<()> {
+        let socket = match self {
+            Self::Plain(socket) => socket,
+            Self::Tls(tls) => tls.get_mut().0,
+            Self::Pipe(_) => return Ok(()),
+        };
+        *socket = TcpStream::from_std(socket.as_fd().try_clone_to_owned()?.into())?;
+        Ok(())
     }
 
     /// Waits until there is something to read, or the end.

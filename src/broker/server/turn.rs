@@ -11,6 +11,8 @@ use std::task::{Context, Poll};
 
 use tokio::runtime::Handle;
 
+use klamm_base::tasks::workers;
+
 /// Bytes that a connection sends and receives in a turn.
 const TURN: usize = 256 << 10;
 /// Maximum bytes of one write while a worker is free. Ordinary fetch responses have 1 MiB.
@@ -82,7 +84,7 @@ impl Turn {
 
 fn is_worker_free() -> bool {
     let long = LONG.load(Ordering::Relaxed);
-    long == 0 || long < Handle::current().metrics().num_workers()
+    long == 0 || long < workers::regular_count(&Handle::current())
 }
 
 impl Drop for Turn {

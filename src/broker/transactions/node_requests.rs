@@ -127,7 +127,7 @@ async fn send_all<Q: Send + 'static, A: Send + 'static>(
 }
 
 async fn send<Q, A>(
-    peers: &Peers,
+    peers: &Arc<Peers>,
     to: BrokerId,
     purpose: Purpose,
     exchange: Exchange<Q, A>,

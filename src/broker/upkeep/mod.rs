@@ -5,3 +5,4 @@ pub mod cleaning;
 pub mod move_events;
 pub mod moving;
 pub mod periodic;
+mod producers;

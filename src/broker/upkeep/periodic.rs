@@ -11,11 +11,13 @@ use tokio::time::{Instant, timeout_at};
 
 use super::cleaning::CleanerThreads;
 use super::moving::MoverThread;
+use super::producers::ProducerExpiry;
 use crate::replication::deletions::{self, Deletions};
 use crate::{Broker, cluster_view::publisher};
 use klamm_base::ids::TimestampMs;
 use klamm_base::tasks::wait_for_task;
-use klamm_base::time::{ExpiryClock, Mono};
+use klamm_base::time::Mono;
+use klamm_storage::snapshots;
 use klamm_storage::{Log, cleaner};
 
 /// Interval for checking what is due. By default, nothing is due more often.
@@ -24,8 +26,6 @@ const STEP: Duration = Duration::from_secs(1);
 const RETENTION_INTERVAL_WITHOUT_ROOM_MS: i64 = 2000;
 /// Longest wait for the controller in a round of retention.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Interval for removing expired producers (`producer.id.expiration.check.interval.ms`).
-const PRODUCER_EXPIRATION_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Runs until `stop` receives a message or its sender is dropped. The thread must have the broker's
 /// runtime.
@@ -35,18 +35,24 @@ pub fn run(broker: &Arc<Broker>, stop: &Receiver<()>) {
     let mut recovery_points = Due::at(start);
     let mut high_watermarks = Due::at(start);
     let mut log_starts = Due::at(start);
-    // Logs are opened before the clock is compared, so they still have their expired producers.
-    let mut next_producer_expiry = start;
-    let mut producer_expiry = ExpiryClock::new(start, broker.clock.wall_ms());
+    let mut producer_expiry = ProducerExpiry::new(broker);
     let mut cleaners = CleanerThreads::default();
     cleaners.adjust(broker);
     let mut mover = MoverThread::default();
+    let mut finished_moves = 0;
     while let Err(RecvTimeoutError::Timeout) = stop.recv_timeout(STEP) {
         let now = broker.clock.mono();
         let config = broker.config();
         let (upkeep, logs) = (&config.log_upkeep, &broker.replicas.logs);
         cleaners.adjust(broker);
         mover.start_if_needed(broker);
+        if std::mem::replace(&mut finished_moves, logs.finished_moves()) != finished_moves {
+            let _alone = broker.publishing.lock();
+            broker
+                .replication
+                .following
+                .follow_all(broker, &broker.metadata.image());
+        }
         logs.expire_set_aside(broker.deletion_time());
         logs.tick(broker.clock.wall_ms());
         publisher::retry(broker);
@@ -60,6 +66,7 @@ pub fn run(broker: &Arc<Broker>, stop: &Receiver<()>) {
         }
         if recovery_points.is_due(now, i64::from(upkeep.flush_offset_checkpoint_interval_ms)) {
             logs.checkpoint_recovery_points();
+            broker.each_partition(|partition| snapshots::remove_replaced(partition));
         }
         if high_watermarks.is_due(
             now,
@@ -75,16 +82,7 @@ pub fn run(broker: &Arc<Broker>, stop: &Receiver<()>) {
         ) {
             logs.checkpoint_log_start_offsets();
         }
-        if now >= next_producer_expiry
-            && let Some(time) = broker.deletion_time()
-        {
-            next_producer_expiry = now + PRODUCER_EXPIRATION_INTERVAL;
-            let expiration = Duration::from_millis(upkeep.producer_id_expiration_ms.max(0) as u64);
-            let now = producer_expiry.at(now, time, expiration);
-            broker.each_partition(|partition| {
-                partition.with_log(|log| log.remove_expired_producers(now));
-            });
-        }
+        producer_expiry.run_if_due(broker, now);
     }
     mover.stop();
     cleaners.stop(broker);

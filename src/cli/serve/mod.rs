@@ -35,6 +35,7 @@ use klamm_base::disk::RealDisk;
 use klamm_base::logging::{Levels, LogFormat, Logging};
 use klamm_base::metadata::MetadataRecord;
 use klamm_base::supervisor;
+use klamm_base::tasks::workers;
 use klamm_base::visible::escaped;
 use klamm_node::{Failure, Launch, Machine, Node, StartError, last_start};
 
@@ -167,8 +168,7 @@ pub fn run(args: ServeArgs) -> ExitCode {
     for warning in warnings {
         warn!("{warning}");
     }
-    let runtime = match tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
+    let runtime = match workers::runtime_for(workers::processors())
         .thread_name("worker")
         .build()
     {

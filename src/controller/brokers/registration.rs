@@ -135,8 +135,12 @@ impl Controller {
             _ => {
                 let clean = existing
                     .is_some_and(|b| b.complete_epochs().contains(&request.previous_broker_epoch));
-                let stop = if clean { "a clean" } else { "an unclean" };
-                self.because(format!("node {id} started again after {stop} shutdown"));
+                let how = if clean {
+                    "with complete logs"
+                } else {
+                    "after an unclean shutdown"
+                };
+                self.because(format!("node {id} started again {how}"));
                 self.end_incarnation(draft, id, clean, &mut records);
                 self.heartbeats.remove(id);
                 tracing::info!(

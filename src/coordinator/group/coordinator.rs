@@ -380,12 +380,19 @@ impl GroupCoordinator {
             .map(|mailbox| mailbox.submit(GroupRequest::Gauges))
             .collect();
         Box::pin(async move {
-            join_all(answers)
-                .await
-                .into_iter()
-                .flatten()
-                .flat_map(Vec::<GroupGauges>::from)
-                .collect()
+            // A shard whose disk hangs is left out.
+            const PATIENCE: std::time::Duration = std::time::Duration::from_secs(3);
+            join_all(
+                answers
+                    .into_iter()
+                    .map(|it| tokio::time::timeout(PATIENCE, it)),
+            )
+            .await
+            .into_iter()
+            .flatten()
+            .flatten()
+            .flat_map(Vec::<GroupGauges>::from)
+            .collect()
         })
     }
 

@@ -9,6 +9,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::io::poll_read_buf;
 
+use klamm_base::disk::reload_evicted;
 use klamm_protocol::frame::{self, Front};
 use klamm_protocol::outbox::Outbox;
 
@@ -30,6 +31,8 @@ pub struct Duplex {
     missing: usize,
     /// The next frame probably has a similar size. With room for it, its beginning is not moved.
     last_frame: usize,
+    /// The socket was full, so the records in the outbox may have left the page cache.
+    has_waited: bool,
     /// Frames to send.
     pub outbox: Outbox,
 }
@@ -43,6 +46,7 @@ impl Duplex {
             buffer: received,
             missing: 0,
             last_frame: 0,
+            has_waited: false,
             outbox: Outbox::default(),
         }
     }
@@ -66,12 +70,17 @@ impl Duplex {
         while !self.outbox.is_empty() {
             let mut parts = [IoSlice::new(&[]); WRITE_PARTS];
             let filled = self.outbox.fill(&mut parts);
+            if self.has_waited {
+                reload_evicted(&parts[..filled]);
+            }
             let writing = Pin::new(&mut self.write).poll_write_vectored(cx, &parts[..filled]);
+            self.has_waited |= writing.is_pending();
             match ready!(writing)? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
                 written => self.outbox.written(written),
             }
         }
+        self.has_waited = false;
         // TLS has a buffer.
         Pin::new(&mut self.write).poll_flush(cx)
     }

@@ -51,7 +51,7 @@ use klamm_base::ErrorCode;
 use klamm_base::concerns::Concerns;
 use klamm_base::events::Events;
 use klamm_base::ids::BrokerId;
-use klamm_base::tasks::Restarter;
+use klamm_base::tasks::{Restarter, ThreadHandle};
 use klamm_protocol::peer::Purpose;
 
 /// Longest time to connect to a node, including the handshake.
@@ -98,6 +98,7 @@ pub struct Peers {
     tls: OnceLock<Arc<ServerTls>>,
     resolver: Resolver,
     silence_limit: Duration,
+    heartbeat_thread: OnceLock<ThreadHandle>,
     next_connection_number: AtomicI64,
     own: OwnAddress,
     notices: Notices,
@@ -160,6 +161,7 @@ impl Peers {
             cluster_id: OnceLock::new(),
             secret: secret.into(),
             tls: OnceLock::new(),
+            heartbeat_thread: OnceLock::new(),
             own: OwnAddress::default(),
             notices: Notices::default(),
             events: Arc::default(),
@@ -236,6 +238,20 @@ impl Peers {
         let _ = self.tls.set(of_listener);
     }
 
+    /// From now on, heartbeats and the quorum do not depend on the workers.
+    pub fn use_heartbeat_thread(&self, thread: ThreadHandle) {
+        let _ = self.heartbeat_thread.set(thread);
+    }
+
+    /// The thread for connections of this purpose, unless they use the workers.
+    pub fn thread_for(&self, purpose: Purpose) -> Option<&ThreadHandle> {
+        let is_vital = matches!(
+            purpose,
+            Purpose::Control | Purpose::Quorum | Purpose::QuorumHeartbeat
+        );
+        self.heartbeat_thread.get().filter(|_| is_vital)
+    }
+
     async fn open(&self, address: &Address) -> Result<Connection, ClientError> {
         let _ = self.is_held.subscribe().wait_for(|is_held| !is_held).await;
         let tls = self.tls.get().map(|tls| tls.client());
@@ -304,9 +320,9 @@ impl Peers {
     }
 
     /// A proven connection to another node: the open one, or a new one. The tasks of a new
-    /// connection run on the current runtime.
+    /// connection run on the current runtime, except those that carry a broker's heartbeats.
     pub async fn connection(
-        &self,
+        self: &Arc<Self>,
         to: BrokerId,
         purpose: Purpose,
     ) -> Result<Arc<Connection>, ClientError> {
@@ -320,7 +336,19 @@ impl Peers {
             Box::pin(async {
                 let address = self.address_of(to).ok_or(ClientError::UnknownBroker(to))?;
                 let number = self.next_connection_number.fetch_add(1, Ordering::Relaxed);
-                let (connection, process) = self.connect(to, &address, purpose, number).await?;
+                let peers = self.clone();
+                let connecting = async move { peers.connect(to, &address, purpose, number).await };
+                // The quorum connects from the thread of the controller.
+                let (connection, process) = match self
+                    .thread_for(purpose)
+                    .filter(|_| purpose == Purpose::Control)
+                {
+                    Some(thread) => thread
+                        .run(connecting)
+                        .await
+                        .ok_or(ClientError::UnknownBroker(to))??,
+                    None => connecting.await?,
+                };
                 Ok((Arc::new(connection), process))
             })
         };

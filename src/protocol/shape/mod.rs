@@ -23,6 +23,7 @@ mod responses;
 mod tests;
 mod walk;
 
+#[cfg(debug_assertions)]
 use kafka_protocol::protocol::VersionRange;
 
 /// Maximum number of elements in a request. Every array element counts 1, even a number, because
@@ -92,6 +93,7 @@ pub enum ShapeError {
 ///
 /// ApiVersions returns a different range for Produce: like Kafka, it lists versions from 0
 /// (KAFKA-18659), although 3 is the first that works.
+#[cfg(debug_assertions)]
 pub fn supported_versions(api_key: i16) -> Option<VersionRange> {
     requests::get(api_key).map(|request| VersionRange {
         min: request.min,

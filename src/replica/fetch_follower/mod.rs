@@ -22,8 +22,6 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
-
 use self::reader::Reader;
 use super::fetch::PartitionFetch;
 use super::fetch_session::{FetchPartition, INVALID_SESSION_ID, SessionRequest, next_epoch};
@@ -36,6 +34,7 @@ use super::throttle::{Lines, Throttles};
 use super::waiters::Signal;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId, Offset, TopicId};
+use klamm_base::tasks::DiskMutex;
 use klamm_base::time::Mono;
 use klamm_protocol::peer::Purpose;
 
@@ -47,7 +46,7 @@ const OFFSETS_WAIT: Duration = Duration::from_millis(10);
 /// The sessions of all followers.
 #[derive(Default)]
 pub struct FollowerSessions {
-    sessions: Mutex<HashMap<(BrokerId, Purpose), Arc<FollowerSession>>>,
+    sessions: DiskMutex<HashMap<(BrokerId, Purpose), Arc<FollowerSession>>>,
     /// The limits for what this broker sends.
     pub throttles: Arc<Throttles>,
 }
@@ -56,7 +55,7 @@ struct FollowerSession {
     id: i32,
     subscription: Arc<Subscription>,
     throttles: Arc<Throttles>,
-    state: Mutex<State>,
+    state: DiskMutex<State>,
 }
 
 #[derive(Default)]
@@ -171,7 +170,7 @@ impl FollowerSessions {
                 id: (fresh_id() & i32::MAX).max(INVALID_SESSION_ID + 1),
                 subscription: Arc::default(),
                 throttles: self.throttles.clone(),
-                state: Mutex::new(State {
+                state: DiskMutex::new(State {
                     lines: Lines::new(self.throttles.clone()),
                     ..State::default()
                 }),

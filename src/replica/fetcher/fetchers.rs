@@ -1,32 +1,31 @@
-//! The fetchers of a broker: one for each leader and class of durability. Partitions whose
+//! The fetchers of a broker: `num.replica.fetchers` for each leader and class of durability. Partitions whose
 //! acknowledgements wait for the disk have their own fetcher, so that their flushes do not delay the
-//! others.
+//! others. So do those of each log directory.
 //!
 //! Invariants: a partition belongs to at most one fetcher, the one of its current leader. A fetcher
 //! without partitions exists only until its task has ended.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::hash::BuildHasher;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::MutexGuard;
 
-use super::{Fetcher, PartitionId};
+use super::{Fetcher, FetcherKey, PartitionId};
 use crate::partition::has_durable_stream;
 use crate::throttle::Marks;
 use crate::waiters::Signal;
 use klamm_base::config::topic::TopicConfig;
 use klamm_base::ids::{BrokerId, NO_LEADER, TopicId, TopicPartition};
 use klamm_base::metadata::{PartitionRegistration, TopicImage};
+use klamm_base::tasks::DiskMutex;
 use klamm_protocol::peer::Purpose;
-
-/// The leader, and the purpose of the connection to it.
-pub type FetcherKey = (BrokerId, Purpose);
 
 /// A fetcher with what its task needs.
 #[derive(Default)]
 pub struct SharedFetcher {
-    fetcher: Mutex<Fetcher>,
+    fetcher: DiskMutex<Fetcher>,
     has_task: AtomicBool,
     /// Raised when there is something new to request, or nothing left.
     pub changed: Signal,
@@ -40,12 +39,25 @@ impl SharedFetcher {
 
 #[derive(Default)]
 pub struct Fetchers {
+    /// The fetchers of one leader and log directory, less one.
+    last_number: u8,
     by_key: BTreeMap<FetcherKey, Arc<SharedFetcher>>,
     /// The fetchers of the followed partitions of each topic, by partition number.
     topics: HashMap<TopicId, BTreeMap<i32, FetcherKey>, foldhash::fast::RandomState>,
 }
 
 impl Fetchers {
+    /// Returns whether the number is new. All topics must be followed again then.
+    pub fn set_per_disk(&mut self, count: u8) -> bool {
+        std::mem::replace(&mut self.last_number, count - 1) != count - 1
+    }
+
+    /// A leader often has every third partition, so the remainder of the number alone would not spread them.
+    fn number_for(&self, id: PartitionId, disk: usize) -> u8 {
+        let count = u64::from(self.last_number) + 1;
+        (disk as u64 * count + foldhash::quality::FixedState::default().hash_one(id) % count) as u8
+    }
+
     /// Follows the partitions of a topic that other brokers lead and `broker_id` has replicas of,
     /// and no others. Call it after the partitions have their new roles. Returns the fetchers that
     /// have something new to request, or no partitions left.
@@ -55,16 +67,23 @@ impl Fetchers {
         topic: &TopicImage,
         config: &TopicConfig,
     ) -> BTreeSet<FetcherKey> {
-        self.follow_changed(broker_id, topic, 0..topic.partitions.len() as i32, config)
+        self.follow_changed(
+            broker_id,
+            topic,
+            0..topic.partitions.len() as i32,
+            config,
+            |_| 0,
+        )
     }
 
-    /// Like [`Self::follow`], if only these partitions have changed.
+    /// Like [`Self::follow`], if only these partitions have changed. `disk_of` numbers their log directories.
     pub fn follow_changed(
         &mut self,
         broker_id: BrokerId,
         topic: &TopicImage,
         numbers: impl Iterator<Item = i32>,
         config: &TopicConfig,
+        disk_of: impl Fn(i32) -> usize,
     ) -> BTreeSet<FetcherKey> {
         let mut places = self.topics.remove(&topic.id).unwrap_or_default();
         let purpose = purpose_of(config);
@@ -72,7 +91,7 @@ impl Fetchers {
         for (number, registration) in numbers.filter_map(|n| Some((n, topic.partition(n)?))) {
             let id: PartitionId = (topic.id, number);
             let leader = leader_of(broker_id, registration);
-            let key = leader.map(|leader| (leader, purpose));
+            let key = leader.map(|leader| (leader, purpose, self.number_for(id, disk_of(number))));
             if let Some(before) = places.get(&number).filter(|before| Some(**before) != key) {
                 if self.leave(before, id) {
                     changed.insert(*before);

@@ -28,7 +28,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-pub use self::fetchers::{FetcherKey, Fetchers, SharedFetcher};
+pub use self::fetchers::{Fetchers, SharedFetcher};
 pub use self::obstacles::Hindered;
 pub use self::perform::{Performed, Unflushed, perform};
 use self::stream::Stream;
@@ -37,11 +37,15 @@ use super::partition::{FetchPosition, FetchedRecords};
 use super::throttle::{Lines, Marks, Turn};
 use klamm_base::ids::{BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
 use klamm_base::time::Mono;
+use klamm_protocol::peer::Purpose;
 use klamm_protocol::replication::Number;
 use klamm_storage::leader_epochs::EpochEnd;
 
 /// Most requests without an answer.
 pub const MAX_IN_FLIGHT: u64 = 2;
+
+/// The leader, the purpose of the connection to it, and the number among `num.replica.fetchers`.
+pub type FetcherKey = (BrokerId, Purpose, u8);
 
 /// A partition of a topic.
 pub type PartitionId = (TopicId, i32);
@@ -192,6 +196,8 @@ struct Followed {
     offset: Offset,
     /// When its last [`Work`] began.
     busy_since: Mono,
+    /// The bytes of that work.
+    busy_bytes: usize,
     /// Empty while the replica is in sync.
     marks: Marks,
     turn: Option<Box<Turn>>,
@@ -290,6 +296,7 @@ impl Fetcher {
                 high_watermark: 0,
                 offset: 0,
                 busy_since: Mono::ZERO,
+                busy_bytes: 0,
                 marks: Marks::default(),
                 turn: None,
             }),

@@ -6,7 +6,8 @@
 //!   are then applied together
 //! - a position is confirmed before further parts are applied, so a flush covers it
 //! - after anything but an append, the partition starts again with a new number, at its own position
-//! - a partition that is slow leaves the stream, so it does not keep the window of the others
+//! - a partition that is slow leaves the stream, so it does not keep the window of the others. Such partitions hold at
+//!   most one more window, so a slow disk slows the leader down
 //!
 //! The walk: [`Fetcher::received`] → [`Fetcher::take_work`] → [`perform`](super::perform()) → flush, if
 //! acknowledgements wait for the disk → [`Fetcher::performed`] → [`Fetcher::next_messages`] → send.
@@ -14,7 +15,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use super::{FetchOptions, Fetcher, Named, PartitionId, State, Step, Work};
+use super::{FetchOptions, Fetcher, FetcherKey, Named, PartitionId, State, Step, Work};
 use crate::partition::FetchPosition;
 use klamm_base::ids::LeaderEpoch;
 use klamm_base::time::Mono;
@@ -77,7 +78,11 @@ impl Fetcher {
     }
 
     /// Begins a stream on a new connection. Returns its first message.
-    pub fn open_stream(&mut self, options: &FetchOptions, purpose: Purpose) -> Open {
+    pub fn open_stream(
+        &mut self,
+        options: &FetchOptions,
+        (_, purpose, fetcher): FetcherKey,
+    ) -> Open {
         self.stream = Stream::default();
         for followed in self.followed.values_mut() {
             (followed.named, followed.number) = (None, None);
@@ -87,6 +92,7 @@ impl Fetcher {
             broker_epoch: options.replica_epoch,
             is_durable: purpose == Purpose::DurableFetch,
             window: options.max_bytes,
+            fetcher,
             heartbeat_ms: i32::try_from(options.max_wait.as_millis()).unwrap_or(i32::MAX),
         }
     }
@@ -129,7 +135,9 @@ impl Fetcher {
         let later = streamed.waiting.split_off(records.count().max(1));
         let parts = std::mem::replace(&mut streamed.waiting, later);
         let bytes = parts.iter().map(|part| part.content.bytes() as u64);
-        streamed.done_bytes += bytes.sum::<u64>();
+        let bytes: u64 = bytes.sum();
+        streamed.done_bytes += bytes;
+        followed.busy_bytes = bytes as usize;
         if is_last {
             self.stream.end(&mut followed.number);
             followed.named = None;
@@ -155,7 +163,7 @@ impl Fetcher {
         mut position: impl FnMut(&PartitionId, LeaderEpoch) -> Option<FetchPosition>,
     ) -> Vec<ToLeader> {
         self.on_time(options, now);
-        self.end_stalled(now);
+        self.end_stalled(options.max_bytes.max(1) as usize, now);
         let mut messages = Vec::new();
         while let Some(id) = self.changed.pop_first() {
             // The end of its work changes it again.
@@ -221,14 +229,23 @@ impl Fetcher {
         })
     }
 
-    fn end_stalled(&mut self, now: Mono) {
+    fn end_stalled(&mut self, window: usize, now: Mono) {
         if self.stream.stall_check.take_if(|at| *at <= now).is_none() {
             return;
         }
+        let busy = self.busy.iter().map(|id| &self.followed[id]);
+        let mut outside: usize = busy
+            .filter(|it| it.number.is_none())
+            .map(|it| it.busy_bytes)
+            .sum();
         for id in &self.busy {
             let followed = self.followed.get_mut(id);
             let followed = followed.expect("only followed partitions are busy");
-            if now.since(followed.busy_since) >= STALLED_AFTER {
+            if followed.number.is_none() {
+                continue;
+            }
+            if now.since(followed.busy_since) >= STALLED_AFTER && outside < window {
+                outside += followed.busy_bytes;
                 self.stream.end(&mut followed.number);
                 followed.named = None;
             } else {

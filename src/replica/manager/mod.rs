@@ -31,6 +31,7 @@ pub use self::progress::Surroundings;
 use super::partition::Partition;
 use super::uploaded::{Downloaded, ReadUploaded, UploadedRead};
 use super::waiters::Signal;
+use crate::disk_queues::DiskQueues;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId, Offset, TopicId, TopicPartition};
 use klamm_base::metrics::Metrics;
@@ -51,6 +52,7 @@ pub type OfflinePartitions = HashSet<(TopicId, i32)>;
 pub struct ReplicaManager {
     broker_id: BrokerId,
     pub logs: LogManager,
+    pub disk_queues: DiskQueues,
     /// The function must not keep the broker alive.
     pub bucket: OnceLock<Box<ReadUploaded>>,
     pub(super) metrics: Arc<Metrics>,
@@ -82,6 +84,7 @@ impl ReplicaManager {
         Self {
             broker_id,
             logs,
+            disk_queues: DiskQueues::default(),
             bucket: OnceLock::new(),
             metrics,
             hosted: RwLock::default(),

@@ -5,7 +5,7 @@ use tracing::warn;
 
 use super::Partition;
 use super::mirror::check_writable;
-use super::state::{Acks, raise};
+use super::state::{Acks, end_append, raise};
 use klamm_base::ErrorCode;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{LeaderEpoch, Offset, TimestampMs};
@@ -95,7 +95,7 @@ impl Partition {
         let commits_at = appended.last_offset + 1;
         let signals = state.advance();
         let acknowledged = acks == Acks::None || state.reached(acks) >= commits_at;
-        raise(state, signals);
+        end_append(state, signals);
         Ok(PartitionAppend {
             first_offset: appended.first_offset,
             log_append_time: appended.log_append_time,

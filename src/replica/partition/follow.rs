@@ -16,11 +16,12 @@ use tracing::{info, warn};
 
 use super::Partition;
 use super::role::Role;
-use super::state::{State, raise};
+use super::state::{State, end_append};
 use crate::waiters::Signals;
 use klamm_base::coordinator_topics;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{LeaderEpoch, NO_LEADER, NO_LEADER_EPOCH, Offset, TimestampMs};
+use klamm_base::tasks::step_aside;
 use klamm_storage::cleaner::LogOwner;
 use klamm_storage::leader_epochs::EpochEnd;
 use klamm_storage::{AppendError, Log, LogError};
@@ -170,7 +171,7 @@ impl Partition {
             log.maybe_increment_log_start_offset(fetched.log_start.min(log.high_watermark()));
         if is_joining && offset == fetched.log_start && matches!(deleted, Ok(true)) {
             // The first batch of the copy has deleted records, and the metadata may not know that.
-            deleted = log.store_log_start_offset().map(|()| true);
+            deleted = step_aside(|| log.store_log_start_offset()).map(|()| true);
         }
         let unflushed = state.awaits_flush().then_some(end);
         state.flush_to_join();
@@ -181,7 +182,7 @@ impl Partition {
             _ => {}
         }
         let signals = state.followed_to(fetched);
-        raise(state, signals);
+        end_append(state, signals);
         deleted?;
         appended.map(|()| unflushed)
     }
@@ -246,7 +247,7 @@ impl Partition {
         if !producers.is_empty()
             && (offset != BEFORE_START || leader_log_start < log.log_start_offset())
         {
-            log.store_released_producers(leader_log_start, producers);
+            step_aside(|| log.store_released_producers(leader_log_start, producers));
         }
         if offset == BEFORE_START {
             return state.compare_log_start(leader_epoch, leader_log_start, now);
@@ -334,7 +335,7 @@ impl State {
             log.truncate_fully_and_start_at(fetched.log_start.max(0), now)?;
             return Ok(false);
         }
-        log.raise_purged_to(purged_to)?;
+        step_aside(|| log.raise_purged_to(purged_to))?;
         self.copy_source = source;
         Ok(true)
     }

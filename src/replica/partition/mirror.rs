@@ -8,7 +8,7 @@
 use bytes::Bytes;
 
 use super::Partition;
-use super::state::{State, raise};
+use super::state::{State, end_append, raise};
 use klamm_base::ErrorCode;
 use klamm_base::config::mirror::read_only_message;
 use klamm_base::ids::{LeaderEpoch, Offset, ProducerId, TimestampMs};
@@ -97,7 +97,7 @@ impl Partition {
         }
         let signals = state.advance();
         let offsets = state.mirror_offsets();
-        raise(state, signals);
+        end_append(state, signals);
         appended.and(offsets.ok_or(MirrorError::Outdated))
     }
 

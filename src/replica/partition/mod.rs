@@ -9,6 +9,7 @@ mod durability;
 mod follow;
 mod followers;
 mod incomplete;
+mod lock;
 mod marked;
 mod mirror;
 mod nearby;
@@ -23,14 +24,14 @@ mod upkeep;
 mod uploads;
 mod watch;
 
-use std::sync::atomic::{AtomicBool, AtomicI64};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
-
-use parking_lot::Mutex;
+use std::time::Duration;
 
 pub use self::append::PartitionAppend;
 pub(crate) use self::durability::has_durable_stream;
 pub use self::follow::{FetchPosition, FetchedRecords, FollowError};
+use self::lock::PartitionLock;
 use self::marked::MarkedFollowers;
 pub use self::mirror::{MirrorError, MirrorOffsets, check_producer_id};
 pub use self::offsets::{Deletion, Found, ListOffset, OffsetQuestion};
@@ -51,7 +52,7 @@ use klamm_base::ids::{BrokerId, NO_LEADER_EPOCH, TimestampMs, TopicId, TopicPart
 use klamm_base::metadata::PartitionRegistration;
 use klamm_base::metrics::TopicMetrics;
 use klamm_base::metrics::partitions::{LeaderGauges, LogGauges, PartitionGauges};
-use klamm_storage::Log;
+use klamm_storage::{Log, LogDirectory};
 
 /// The result of [`Partition::apply`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,11 +68,13 @@ pub struct Partition {
     name: TopicPartition,
     topic_id: TopicId,
     metrics: Arc<TopicMetrics>,
-    state: Mutex<State>,
+    state: PartitionLock<State>,
     /// See [`Self::take_suspicion`].
     suspicion: AtomicI64,
     /// See [`Self::take_activity`].
     is_active: AtomicBool,
+    /// See [`Self::disk`].
+    disk: AtomicU64,
 }
 
 impl Partition {
@@ -90,13 +93,15 @@ impl Partition {
                 }
             }));
             let damage = log.incomplete().map_or(NO_SUSPICION, |it| it.offset);
+            let disk = AtomicU64::new(disk_of(log.directory()));
             let state = State::new(Some(log), Role::unknown(NO_LEADER_EPOCH));
             Self {
                 name,
                 topic_id,
                 metrics,
-                state: Mutex::new(state),
+                state: PartitionLock::new(state),
                 suspicion: AtomicI64::new(damage),
+                disk,
                 is_active: AtomicBool::new(false),
             }
         })
@@ -112,8 +117,9 @@ impl Partition {
             name,
             topic_id,
             metrics,
-            state: Mutex::new(State::new(None, Role::Offline)),
+            state: PartitionLock::new(State::new(None, Role::Offline)),
             suspicion: AtomicI64::new(NO_SUSPICION),
+            disk: AtomicU64::new(0),
             is_active: AtomicBool::new(false),
         })
     }
@@ -299,8 +305,49 @@ impl Partition {
 
     /// Runs `visit` on the log under its lock; `None` without a log.
     pub fn with_log<T>(&self, work: impl FnOnce(&mut Log) -> T) -> Option<T> {
-        self.state.lock().log.as_mut().map(work)
+        let mut state = self.state.lock();
+        let log = state.log.as_mut()?;
+        let result = work(log);
+        // A move replaces the log.
+        self.disk.store(disk_of(log.directory()), Relaxed);
+        Some(result)
     }
+
+    /// Tells log directories apart, without the lock.
+    pub fn disk(&self) -> u64 {
+        self.disk.load(Relaxed)
+    }
+
+    pub fn is_in(&self, directory: &LogDirectory) -> bool {
+        self.disk() == disk_of(directory)
+    }
+
+    /// Whether the holder of the lock waits for the disk for longer than `patience`.
+    pub fn stays_stuck(&self, patience: Duration) -> bool {
+        self.is_stuck() && self.state.try_lock_for(patience).is_none()
+    }
+
+    /// The state for metrics if it [stays stuck](Self::stays_stuck).
+    pub fn stuck_gauges(&self) -> PartitionGauges<'_> {
+        PartitionGauges {
+            topic: &self.name.topic,
+            partition: self.name.partition,
+            offline: true,
+            leader: None,
+            log: None,
+            waiting_produces: 0,
+            waiting_fetches: 0,
+        }
+    }
+
+    /// Whether the holder of the lock seems to wait for the disk.
+    pub fn is_stuck(&self) -> bool {
+        self.state.is_stuck()
+    }
+}
+
+fn disk_of(directory: &LogDirectory) -> u64 {
+    directory.id().as_u64_pair().1
 }
 
 #[cfg(test)]

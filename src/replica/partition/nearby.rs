@@ -8,9 +8,8 @@
 
 use std::sync::Arc;
 
-use parking_lot::MutexGuard;
-
 use super::Partition;
+use super::lock::Locked;
 use super::read::{PartitionRead, ReadRequest, divergence};
 use super::role::Role;
 use super::state::State;
@@ -50,7 +49,7 @@ impl Partition {
     /// records, so the fetch waits: the leader may have a higher high watermark already.
     fn serve(
         self: &Arc<Self>,
-        mut state: MutexGuard<'_, State>,
+        mut state: Locked<'_, State>,
         request: &ReadRequest,
         route: &Route,
     ) -> Result<PartitionRead, ErrorCode> {

@@ -3,10 +3,9 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use parking_lot::MutexGuard;
-
 use super::Partition;
 use super::durability::has_durable_stream;
+use super::lock::Locked;
 use super::role::Role;
 use super::state::{Acks, State};
 use crate::progress::{Lead, Observation};
@@ -18,7 +17,7 @@ const LOCK_WAIT: Duration = Duration::from_millis(20);
 
 impl Partition {
     /// Locks the state for work that the next observation must see, even if that work hangs.
-    pub(super) fn lock_active(&self) -> MutexGuard<'_, State> {
+    pub(super) fn lock_active(&self) -> Locked<'_, State> {
         self.set_active();
         let state = self.state.lock();
         // An observation may have taken the lock first.

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use parking_lot::MutexGuard;
 use tracing::warn;
 
 use super::Partition;
+use super::lock::Locked;
 use super::state::State;
 use crate::isolation::Isolation;
 use crate::uploaded::UploadedRead;
@@ -144,7 +144,7 @@ impl Partition {
     /// Reads up to the high watermark or the last stable offset, in any role. Releases the lock.
     pub(super) fn read_committed_records(
         self: &Arc<Self>,
-        state: MutexGuard<'_, State>,
+        state: Locked<'_, State>,
         request: &ReadRequest,
     ) -> Result<PartitionRead, ErrorCode> {
         let log = state.log.as_ref().ok_or(ErrorCode::NotLeaderOrFollower)?;
@@ -242,6 +242,17 @@ impl Partition {
             Isolation::ReadUncommitted => state.readable.add(high_watermark + 1, signal),
             Isolation::ReadCommitted => state.stable.add(last_stable_offset + 1, signal),
         }
+    }
+
+    /// Like [`Self::watch_readable`] for any progress; `None` if there was some since this high watermark.
+    pub(crate) fn watch_after(
+        &self,
+        high_watermark: Offset,
+        signal: Arc<Signal>,
+    ) -> Option<Ticket> {
+        let mut state = self.state.lock();
+        let is_same = state.log.as_ref()?.high_watermark() == high_watermark;
+        is_same.then(|| state.readable.add(high_watermark + 1, signal))
     }
 
     pub fn unwatch_readable(&self, isolation: Isolation, ticket: Ticket) {

@@ -2,8 +2,7 @@
 //!
 //! Waiting requests are woken after the lock is released, so they never run under it.
 
-use parking_lot::MutexGuard;
-
+use super::lock::Locked;
 use super::role::Role;
 use crate::progress::Appends;
 use crate::waiters::{OffsetWaiters, Signals};
@@ -42,6 +41,7 @@ pub(super) struct State {
     /// Fetch requests, by the high watermark or last stable offset for which they wait.
     pub(super) readable: OffsetWaiters,
     pub(super) stable: OffsetWaiters,
+
     /// DeleteRecords requests that wait for the followers.
     pub(super) deletions: Signals,
     /// This follower has stopped, because its leader lacks committed records.
@@ -249,9 +249,18 @@ fn own_progress(log: &Log) -> Offset {
 }
 
 /// Releases the lock, then raises the signals.
-pub(super) fn raise(state: MutexGuard<'_, State>, signals: Signals) {
+pub(super) fn raise(state: Locked<'_, State>, signals: Signals) {
     drop(state);
     for signal in signals {
         signal.raise();
+    }
+}
+
+/// Like [`raise`]. Then waits if the disk is too far behind the appends.
+pub(super) fn end_append(mut state: Locked<'_, State>, signals: Signals) {
+    let backlog = state.log.as_mut().and_then(Log::take_backlog);
+    raise(state, signals);
+    if let Some(log) = backlog {
+        log.wait_for_write_back();
     }
 }

@@ -12,6 +12,7 @@ use super::state::State;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{BrokerId, Offset};
 use klamm_base::metadata::Replicas;
+use klamm_base::tasks::step_aside;
 use klamm_storage::Log;
 use klamm_storage::cleaner::LogOwner;
 
@@ -27,7 +28,8 @@ pub struct PurgeQuestion {
 
 impl LogOwner for Partition {
     fn visit_log(&self, visit: &mut dyn FnMut(&mut Log)) -> bool {
-        self.with_log(visit).is_some()
+        // Retention, compaction, repairs and moves make each change of the segments durable under the lock.
+        step_aside(|| self.with_log(visit).is_some())
     }
 
     fn suspect(&self, offset: Offset) {

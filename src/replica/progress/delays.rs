@@ -43,7 +43,10 @@ impl SlowFollowers {
         for (id, (delay, is_long)) in found {
             let follower = self.0.entry(id).or_default();
             let step = if is_long { 1 } else { -1 };
-            follower.delay = delay;
+            // A slow follower keeps the delay that made it one.
+            if is_long || !follower.is_slow {
+                follower.delay = delay;
+            }
             follower.score = follower.score.saturating_add_signed(step).min(REVIEWS);
             follower.is_slow =
                 follower.score == REVIEWS || (follower.is_slow && follower.score > 0);

@@ -7,7 +7,7 @@
 //! - the unconfirmed bytes of a partition and of a [`Lane`] exceed their window by at most one part
 //! - every partition is subscribed, is in one of the lists, is being loaded, or waits for a
 //!   confirmation
-//! - a follower has one stream for each class of durability. A replaced one counts for nothing
+//! - a follower has one stream for each fetcher and class of durability. A replaced one counts for nothing
 //! - the lock of a sender is taken before the one of a partition
 //!
 //! The walk: [`Sender::receive`] → [`Sender::read`] → send, and wait for the signal, a message of the
@@ -24,8 +24,6 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use parking_lot::Mutex;
-
 use self::delay::Delay;
 use self::pace::Pace;
 use self::slot::Slot;
@@ -38,6 +36,7 @@ use super::partition::Partition;
 use super::throttle::{Lines, Throttles};
 use super::waiters::Signal;
 use klamm_base::ids::BrokerId;
+use klamm_base::tasks::DiskMutex;
 use klamm_base::time::{Mono, millis};
 use klamm_protocol::replication::{Number, Open, ToFollower, ToLeader};
 
@@ -48,21 +47,21 @@ const BACKLOG_AT_ONCE: u64 = 512 << 10;
 /// A sender stays locked while it waits for a partition whose disk hangs.
 const LOCK_WAIT: Duration = Duration::from_millis(20);
 
-pub type SharedSender = Arc<Mutex<Sender>>;
-/// The follower, and [`Open::is_durable`].
-type StreamKey = (BrokerId, bool);
+pub type SharedSender = Arc<DiskMutex<Sender>>;
+/// The follower, [`Open::is_durable`] and [`Open::fetcher`].
+type StreamKey = (BrokerId, bool, u8);
 
 /// The streams of all followers.
 #[derive(Default)]
 pub struct Senders {
-    current: Mutex<HashMap<StreamKey, Weak<Mutex<Sender>>>>,
+    current: DiskMutex<HashMap<StreamKey, Weak<DiskMutex<Sender>>>>,
 }
 
 impl Senders {
     /// Starts a stream, and ends the previous one. It lasts as long as the result.
     pub fn open(&self, follower: BrokerId, open: &Open, throttles: Arc<Throttles>) -> SharedSender {
-        let sender = Arc::new(Mutex::new(Sender::new(follower, open, throttles)));
-        let key = (follower, open.is_durable);
+        let sender = Arc::new(DiskMutex::new(Sender::new(follower, open, throttles)));
+        let key = (follower, open.is_durable, open.fetcher);
         let previous = self.current.lock().insert(key, Arc::downgrade(&sender));
         if let Some(previous) = previous.and_then(|it| it.upgrade()) {
             let mut previous = previous.lock();
@@ -78,7 +77,7 @@ impl Senders {
         let delays = current
             .into_iter()
             .flatten()
-            .filter_map(|((id, is_durable), sender)| {
+            .filter_map(|((id, is_durable, _), sender)| {
                 let sender = sender.upgrade()?;
                 let delay = sender
                     .try_lock_for(LOCK_WAIT)
@@ -90,10 +89,16 @@ impl Senders {
 
     /// Number of streams, and of their partitions.
     pub fn size(&self) -> (usize, usize) {
-        let current = self.current.lock();
+        let current = self.current.lock().clone();
         let open = current.values().filter_map(Weak::upgrade);
         open.fold((0, 0), |(streams, partitions), sender| {
-            (streams + 1, partitions + sender.lock().slots.len())
+            (
+                streams + 1,
+                partitions
+                    + sender
+                        .try_lock_for(LOCK_WAIT)
+                        .map_or(0, |it| it.slots.len()),
+            )
         })
     }
 }

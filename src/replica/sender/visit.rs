@@ -8,7 +8,7 @@ use crate::fetch::{PartitionFetch, failed, find, may_lack_metadata};
 use crate::isolation::Isolation;
 use crate::isr_tracker::FollowerIdentity;
 use crate::manager::ReplicaManager;
-use crate::partition::{FollowerFetch, FollowerRead, PartitionRead};
+use crate::partition::{FollowerFetch, FollowerRead, Partition, PartitionRead};
 use crate::pass::{Bill, Pass, read_throttled};
 use klamm_base::ErrorCode;
 use klamm_base::deliberate_bug::{Bug, has_bug};
@@ -69,7 +69,13 @@ impl Sender {
         }
         // Parts must leave in order.
         let is_loading = slot.loading.is_some();
-        match self.read_slot(number, limit, reading) {
+        let partition = find(reading.replicas, &slot.wanted);
+        if partition.as_ref().is_ok_and(|it| it.is_stuck()) {
+            // Its disk must not stop the other partitions. It is tried again with the next offsets.
+            self.lines.leave(number);
+            return self.add_moved(number);
+        }
+        match partition.and_then(|it| self.read_slot(it, number, limit, reading)) {
             _ if is_loading => {}
             Ok((read, pass)) => self.handle(number, visit, read, pass, reading),
             Err(code) if may_lack_metadata(code) && visit != Visit::Offsets => {
@@ -93,12 +99,13 @@ impl Sender {
     /// With a `limit` of 0, it reads no records.
     fn read_slot(
         &mut self,
+        partition: Arc<Partition>,
         number: Number,
         limit: usize,
         reading: &mut Reading<'_>,
     ) -> Result<(FollowerRead, Option<Pass>), ErrorCode> {
         let slot = self.slots.get_mut(&number).expect("it is being visited");
-        let partition = find(reading.replicas, &slot.wanted)?;
+
         let mut fetch = FollowerFetch::of(&slot.wanted, reading.from, &self.subscription, number);
         fetch.is_progress = slot.has_progress;
         fetch.sent_to = Some(slot.sent_to);

@@ -79,7 +79,7 @@ impl Pair {
         });
         let (mut fetchers, incoming) = (Fetchers::default(), Arc::<Throttles>::default());
         fetchers.follow(2, &follower.topic(), &follower.config);
-        let fetcher = fetchers.get((OWN, Purpose::Fetch)).unwrap().clone();
+        let fetcher = fetchers.get((OWN, Purpose::Fetch, 0)).unwrap().clone();
         fetcher.lock().throttle_with(incoming.clone());
         let sessions = FollowerSessions::default();
         let open = || Link::open(fetcher.clone(), OPTIONS, sessions.throttles.clone());

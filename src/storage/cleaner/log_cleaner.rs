@@ -202,6 +202,7 @@ impl LogCleaner {
 
     /// Compacts the filthiest log and applies retention to compacted logs. Returns whether a log
     /// was compacted.
+    #[cfg(debug_assertions)]
     pub fn clean_filthiest(
         &self,
         n: usize,
@@ -328,10 +329,7 @@ impl LogCleaner {
         };
         let (threads, bytes) = {
             let config = self.config.lock();
-            (
-                config.threads.max(1) as u64,
-                config.dedupe_buffer_size.max(0) as u64,
-            )
+            (config.threads.max(1) as u64, config.dedupe_buffer_bytes())
         };
         let mut cleaner = Cleaner {
             owner: &**owner,

@@ -3,7 +3,6 @@
 //!
 //! ```text
 //! LogCleaner::new(clock, config)     .run(n, owners, time): the main loop of thread n, until .stop()
-//!     .clean_filthiest(map, owners)  one round: choose the filthiest log → clean → checkpoint
 //! candidate     which part of a log is cleanable, and which log is the filthiest    decides
 //! grouping      which segments are merged                                           decides
 //! offset_map    the latest offset of each key

@@ -15,6 +15,7 @@ use crate::log::{CleanerView, Log};
 use crate::offset_index::relative_offset;
 use crate::segment::Segment;
 use crate::transaction_index::AbortedTxn;
+use crate::write_back::{WINDOW, WriteBack, unwritten};
 use klamm_base::ids::{Offset, TimestampMs};
 use klamm_protocol::record::batch::BatchHeader;
 
@@ -128,6 +129,11 @@ impl Output<'_> {
             self.new
                 .index_batch(&header, position, &view.config, self.now);
             position += header.size() as u64;
+        }
+        if unwritten(self.new, position) >= WINDOW {
+            let mut write_back = WriteBack::default();
+            write_back.start(self.new, position);
+            write_back.finish();
         }
         self.new.publish(position);
         self.bytes.clear();

@@ -9,12 +9,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use parking_lot::Mutex;
-
 use super::LogDirectory;
 use crate::checkpoint::offsets;
 use crate::file_error::FileError;
 use klamm_base::ids::{Offset, TopicPartition};
+use klamm_base::tasks::DiskMutex;
 
 /// Offsets by partition, for the logs of one directory.
 pub(crate) type Offsets = BTreeMap<TopicPartition, Offset>;
@@ -34,22 +33,22 @@ pub(super) struct Checkpoints {
     /// The contents of each file; `None` if it was neither read nor written. A file's lock is held
     /// while the file is written and synced, so each has its own. DeleteRecords syncs log start
     /// offsets as often as clients send it; this must not delay changes to other checkpoints.
-    files: [(&'static str, Mutex<Option<Offsets>>); offsets::ALL.len()],
+    files: [(&'static str, DiskMutex<Option<Offsets>>); offsets::ALL.len()],
     /// Logs that could not be opened. Only the checkpoint files contain their offsets.
-    unopened: Mutex<BTreeSet<TopicPartition>>,
+    unopened: DiskMutex<BTreeSet<TopicPartition>>,
 }
 
 impl Default for Checkpoints {
     fn default() -> Self {
         Self {
-            files: offsets::ALL.map(|name| (name, Mutex::default())),
-            unopened: Mutex::default(),
+            files: offsets::ALL.map(|name| (name, DiskMutex::default())),
+            unopened: DiskMutex::default(),
         }
     }
 }
 
 impl Checkpoints {
-    fn file(&self, name: &str) -> &Mutex<Option<Offsets>> {
+    fn file(&self, name: &str) -> &DiskMutex<Option<Offsets>> {
         let file = self.files.iter().find(|(known, _)| *known == name);
         &file.expect("every checkpoint is listed").1
     }
@@ -261,7 +260,8 @@ mod tests {
                 directory
                     .checkpoints
                     .file(offsets::RECOVERY_POINT)
-                    .is_locked(),
+                    .try_lock()
+                    .is_none(),
                 "a concurrent change would be overwritten"
             );
             [(log(0), 10)].into()

@@ -10,6 +10,9 @@ use std::time::Duration;
 
 /// Producers in the same data center are back within this time.
 const LONGEST_WAIT: Duration = Duration::from_millis(2);
+/// Producers with larger batches are busy with the next ones. Waiting for them would keep them and the disk from
+/// working at the same time.
+const LARGE_APPEND: usize = 8 << 10;
 /// Most rounds between two attempts.
 const LONGEST_PAUSE: u32 = 63;
 
@@ -18,6 +21,7 @@ pub(super) struct Written {
     pub took: Duration,
     /// Appends that arrived during the write.
     pub late: usize,
+    pub bytes: usize,
 }
 
 /// The next round begins when this many appends wait for it, or after `limit`.
@@ -49,7 +53,9 @@ impl Gathering {
             }
             None => self.pause = self.pause.saturating_sub(1),
         }
-        self.expected = Some(appends + round.late).filter(|all| *all > 1 && self.pause == 0);
+        let are_small = round.bytes < appends * LARGE_APPEND;
+        self.expected =
+            Some(appends + round.late).filter(|all| *all > 1 && are_small && self.pause == 0);
         // A longer wait would cost more than the round that it saves.
         let limit = round.took.min(LONGEST_WAIT);
         self.expected.map(|appends| Wait { appends, limit })
@@ -74,6 +80,7 @@ mod tests {
             now += WRITE;
             latencies.extend(arrivals.drain(..appends).map(|at| now - at));
             let round = Written {
+                bytes: 100,
                 took: Duration::from_micros(WRITE),
                 late: until(&arrivals, now),
             };

@@ -61,13 +61,14 @@ pub(super) fn run(flusher: &Flusher, waiting: Vec<Arc<LogShared>>) -> Option<Wri
             continue;
         }
         let begin = Instant::now();
+        let bytes = round.size();
         let written = round.write();
         drop(round);
         match written {
             Ok(()) => {
                 let (took, late) = (begin.elapsed(), flusher.queue.appends());
                 flusher.directory.flushes().record(took);
-                last = Some(Written { took, late });
+                last = Some(Written { took, late, bytes });
                 added.iter().for_each(publish);
             }
             Err(why) => {
@@ -81,7 +82,7 @@ pub(super) fn run(flusher: &Flusher, waiting: Vec<Arc<LogShared>>) -> Option<Wri
             .iter()
             .for_each(|log| tell(log, Ok(log.durable_end())));
     }
-    if flusher.journal.is_half_full() {
+    if flusher.journal.take_upkeep_request() {
         flusher.queue.push_upkeep();
     }
     sync_segments(flusher, &in_segments);

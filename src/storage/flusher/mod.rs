@@ -65,7 +65,7 @@ pub(super) fn run_pending(flusher: &Flusher) {
 
 fn perform(flusher: &Flusher, work: Background<LogShared>) {
     match work {
-        Background::Hints(hints) => hints.into_iter().for_each(Hint::follow),
+        Background::Hints(hints) => Hint::follow_all(hints),
         Background::Marks(logs) => marks::run(flusher, logs),
         Background::Upkeep => upkeep::run(flusher),
         Background::Sync(logs) => {

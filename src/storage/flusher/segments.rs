@@ -11,15 +11,21 @@ use std::time::{Duration, Instant};
 use crate::checkpoint::partition_metadata;
 use crate::directory::{DirectoryOffline, is_out_of_descriptors};
 use crate::file_error::FileError;
-use crate::flush_queue::{Hint, MANY_LOGS};
+use crate::flush_queue::MANY_LOGS;
 use crate::leader_epochs;
 use crate::segment::Segment;
 use crate::shared::{Flusher, LogShared, reset};
+use crate::write_back::{WINDOW, WriteBack, unwritten};
 use klamm_base::disk::OpenMode;
 use klamm_base::ids::Offset;
 
 const OUT_OF_DESCRIPTORS_TRIES: u32 = 1000;
 const OUT_OF_DESCRIPTORS_PAUSE: Duration = Duration::from_millis(10);
+
+/// Appends during a write-back make another one necessary. They may be as fast as the disk.
+const WRITE_BACK_ROUNDS: usize = 3;
+/// Before a sync of the whole file system, segments with fewer new bytes are not worth a call of their own.
+const NOTABLE_BYTES: u64 = 512 << 10;
 
 /// The result of [`sync`].
 type Synced = Result<Option<Offset>, DirectoryOffline>;
@@ -50,9 +56,10 @@ pub(super) fn sync_each<'a>(
     let mut started = if is_needless { logs.len() } else { 0 };
     logs.iter().enumerate().map(move |(at, log)| {
         if at == started {
+            let mut write_back = WriteBack::default();
             let mut bytes = 0;
             while started < logs.len() && bytes < burst {
-                bytes += start_writing(&logs[started]);
+                bytes += start_writing(&logs[started], 0, &mut write_back);
                 started += 1;
             }
         }
@@ -78,6 +85,10 @@ fn sync_together(
     let directory = &flusher.directory;
     if logs.len() < MANY_LOGS || flusher.witness.lock().is_none() {
         return Vec::new();
+    }
+    let mut write_back = WriteBack::default();
+    for log in logs {
+        start_writing(log, NOTABLE_BYTES, &mut write_back);
     }
     let cover = |log: &Arc<LogShared>| {
         before(log);
@@ -118,21 +129,16 @@ fn sync_together(
     covered
 }
 
-/// Returns the number of bytes that the disk begins to write.
-fn start_writing(log: &LogShared) -> u64 {
+/// Begins to write the segments with more than `least` new bytes. Returns the number of bytes.
+fn start_writing(log: &LogShared, least: u64, write_back: &mut WriteBack) -> u64 {
     let dirty = log.sync.lock().dirty.clone();
     let mut bytes = 0;
     for segment in dirty {
         let size = segment.size();
-        let from = segment.written_back.swap(size, Ordering::Relaxed);
-        if from < size {
-            Hint::WriteBack {
-                segment,
-                from,
-                len: size - from,
-            }
-            .follow();
-            bytes += size - from;
+        let new = unwritten(&segment, size);
+        if new > least {
+            write_back.start(&segment, size);
+            bytes += new;
         }
     }
     bytes
@@ -143,6 +149,13 @@ fn start_writing(log: &LogShared) -> u64 {
 pub(crate) fn sync(log: &Arc<LogShared>) -> Synced {
     let directory = &log.home.directory;
     directory.check_online()?;
+    // A sync gives the disk everything at once.
+    let mut write_back = WriteBack::default();
+    for _ in 0..WRITE_BACK_ROUNDS {
+        if log.is_deleted() || start_writing(log, WINDOW, &mut write_back) == 0 {
+            break;
+        }
+    }
     let _alone = log.syncing.lock();
     // Before the log end offset is read: the segments then have everything of earlier rounds.
     let rounds = log.flusher.journal.written();

@@ -1,11 +1,11 @@
 //! Creates and removes the journal, and keeps space free in it by syncing segments.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use super::segments::{sync, sync_each};
 use crate::directory::DirectoryOffline;
-use crate::flush_queue::BACKGROUND_BURST;
+use crate::flush_queue::{BACKGROUND_BURST, MANY_LOGS};
 use crate::journal::NotWritten;
 use crate::journal::format::LogKey;
 use crate::shared::{Flusher, LogShared};
@@ -25,11 +25,9 @@ pub(super) fn run(flusher: &Flusher) {
     {
         let _ = remove(flusher);
     }
-    if flusher.journal.is_half_full() {
-        let _ = free_space(flusher);
-    } else {
-        create_journal(flusher);
-    }
+    create_journal(flusher);
+    flusher.journal.grow(disk, flusher.directory.path());
+    let _ = free_space(flusher, flusher.journal.due_logs(MANY_LOGS));
 }
 
 /// Creates the journal if it is configured and there is space. Without one, segments are synced.
@@ -42,10 +40,13 @@ fn create_journal(flusher: &Flusher) {
     }
 }
 
-/// Syncs the segments of the logs that need the oldest rounds.
-fn free_space(flusher: &Flusher) -> Result<(), DirectoryOffline> {
+/// Syncs the segments of these logs, so that they no longer need their rounds.
+fn free_space(
+    flusher: &Flusher,
+    due: Vec<(LogKey, Weak<LogShared>)>,
+) -> Result<(), DirectoryOffline> {
     let mut logs = Vec::new();
-    for (key, log) in flusher.journal.oldest_logs() {
+    for (key, log) in due {
         match log.upgrade() {
             Some(log) => logs.push(log),
             None => flusher.journal.release(key, flusher.journal.written()),
@@ -96,7 +97,7 @@ pub(crate) fn forget(
                 debug_assert!(!flusher.journal.holds(key, offset));
                 return Ok(());
             }
-            Err(NotWritten::Full) => free_space(flusher)?,
+            Err(NotWritten::Full) => free_space(flusher, flusher.journal.oldest_logs())?,
             Err(NotWritten::Failed(error)) => {
                 abandon(flusher, &error);
                 return flusher.directory.check_online();

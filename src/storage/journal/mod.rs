@@ -26,6 +26,7 @@
 //! segments first.
 
 pub mod format;
+mod growth;
 pub mod replay;
 mod ring;
 mod round;
@@ -44,6 +45,7 @@ pub(super) use self::round::{NotWritten, Round};
 use super::file_error::FileError;
 use klamm_base::disk::{BLOCK, Disk, DiskFile, OpenMode, Space};
 use klamm_base::ids::Offset;
+use klamm_base::tasks::DiskMutex;
 
 /// Name of the file in its log directory.
 pub const FILE_NAME: &str = "journal";
@@ -54,6 +56,7 @@ pub(super) const LARGEST_PART: u64 = 128 << 10;
 const FULL_ROUND: usize = 1 << 20;
 const WAITS_BEFORE_CREATION: u64 = 1024;
 const SMALLEST_FILE: u64 = 1 << 20;
+const LARGEST_NEW_FILE: u64 = 64 << 20;
 /// The size of a new journal is a multiple of this.
 const LARGEST_SECTOR: u64 = 64 << 10;
 /// A new journal takes at most one part in this many of the free space.
@@ -64,8 +67,10 @@ pub(super) struct Journal<L> {
     /// `log.journal.bytes`; [`NOT_CONFIGURED`] keeps an existing file.
     wanted: AtomicU64,
     /// Held while a round is built and written.
-    file: Mutex<Option<JournalFile>>,
+    file: DiskMutex<Option<JournalFile>>,
     ring: Mutex<Ring<Weak<L>>>,
+    /// The size and the unit of the file, for metrics, which must not wait for a round.
+    shape: Mutex<(u64, usize)>,
     /// Sequence number of the round that is being written, or of the next one.
     written: AtomicU64,
     /// See [`Journal::would_have_saved`].
@@ -85,14 +90,17 @@ struct JournalFile {
     /// Bytes of one block of the ring. Rounds share no sector, so a torn write damages only its own.
     unit: usize,
     round: RoundBuffer,
+    /// False after an attempt has failed.
+    may_grow: bool,
 }
 
 impl<L> Default for Journal<L> {
     fn default() -> Self {
         Self {
             wanted: AtomicU64::new(NOT_CONFIGURED),
-            file: Mutex::default(),
+            file: DiskMutex::default(),
             ring: Mutex::new(Ring::new(0, 0)),
+            shape: Mutex::default(),
             written: AtomicU64::new(0),
             waits: AtomicU64::new(0),
             failed: AtomicBool::new(false),
@@ -114,6 +122,7 @@ impl JournalFile {
             id,
             size,
             unit,
+            may_grow: true,
             round: RoundBuffer::new(capacity.min(size as usize).max(1), unit),
         })
     }
@@ -157,7 +166,7 @@ impl<L> Journal<L> {
     fn size_of_new(&self, disk: &dyn Disk, dir: &Path) -> u64 {
         let wanted = match self.wanted.load(Ordering::Relaxed) {
             NOT_CONFIGURED => 0,
-            wanted => wanted,
+            wanted => wanted.min(LARGEST_NEW_FILE),
         };
         let free = disk.space(dir).map_or(0, |space| space.free);
         let size = wanted.min(free / SHARE_OF_FREE_SPACE) / LARGEST_SECTOR * LARGEST_SECTOR;
@@ -243,6 +252,7 @@ impl<L> Journal<L> {
         let blocks = (size / opened.unit as u64).saturating_sub(1);
         let mut current = self.file.lock();
         *self.ring.lock() = Ring::new(blocks, self.written.load(Ordering::Relaxed));
+        *self.shape.lock() = (size, opened.unit);
         *current = Some(opened);
         Ok(())
     }
@@ -308,13 +318,28 @@ impl<L> Journal<L> {
         self.ring.lock().holds(key, offset)
     }
 
-    pub fn is_half_full(&self) -> bool {
-        self.ring.lock().is_half_full()
+    /// Whether enough was written since the last time to look for [due logs](Self::due_logs).
+    pub fn take_upkeep_request(&self) -> bool {
+        self.ring.lock().take_upkeep_request()
+    }
+
+    /// The logs whose segments must be synced now. From `many` logs on, they are due together.
+    pub fn due_logs(&self, many: usize) -> Vec<(LogKey, Weak<L>)> {
+        let mut ring = self.ring.lock();
+        if ring.log_count() < many {
+            return ring.due_logs();
+        }
+        let is_due = ring.is_half_full();
+        drop(ring);
+        if is_due {
+            self.oldest_logs()
+        } else {
+            Vec::new()
+        }
     }
 
     pub fn space(&self) -> Space {
-        let file = self.file.lock();
-        let (total, unit) = file.as_ref().map_or((0, 0), |file| (file.size, file.unit));
+        let (total, unit) = *self.shape.lock();
         let used = self.ring.lock().used() * unit as u64;
         Space {
             total,
@@ -353,6 +378,7 @@ impl<L> Journal<L> {
             }
             if logs.is_empty() {
                 *file = None;
+                *self.shape.lock() = (0, 0);
                 *self.ring.lock() = Ring::new(0, next);
                 let path = dir.join(FILE_NAME);
                 let removed = disk

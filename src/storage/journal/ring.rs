@@ -5,10 +5,14 @@
 //! - the last written round is never overwritten by the next one. If the write of the next round is
 //!   interrupted, recovery finds the last one, and with it what it invalidated.
 
+use std::cmp::Reverse;
 use std::collections::{HashMap, VecDeque};
 
 use super::format::LogKey;
 use klamm_base::ids::Offset;
+
+/// Segments are synced in this many steps while the journal is written once.
+const UPKEEP_STEPS: u64 = 128;
 
 /// The used part of a journal. `L` identifies a log to the caller.
 pub struct Ring<L> {
@@ -22,6 +26,8 @@ pub struct Ring<L> {
     /// The oldest sequence number that recovery uses, according to the last written round.
     recovered_from: u64,
     logs: HashMap<LogKey, InJournal<L>>,
+    /// Blocks written since the last request for upkeep.
+    since_upkeep: u64,
 }
 
 struct Placed {
@@ -50,6 +56,7 @@ impl<L: Clone> Ring<L> {
             next,
             recovered_from: next,
             logs: HashMap::new(),
+            since_upkeep: 0,
         }
     }
 
@@ -98,6 +105,7 @@ impl<L: Clone> Ring<L> {
         self.recovered_from = oldest;
         self.next += 1;
         self.head = end;
+        self.since_upkeep += blocks;
         let mut first_of = 0;
         for (key, log, end) in logs {
             let known = self.logs.entry(key).or_insert(InJournal {
@@ -162,11 +170,58 @@ impl<L: Clone> Ring<L> {
 
     /// Blocks in use.
     pub fn used(&self) -> u64 {
-        match self.rounds.front() {
-            None => 0,
-            Some(tail) if tail.start < self.head => self.head - tail.start,
-            Some(tail) => self.blocks - tail.start + self.head,
+        self.rounds
+            .front()
+            .map_or(0, |tail| self.blocks_since(tail))
+    }
+
+    fn blocks_since(&self, round: &Placed) -> u64 {
+        if round.start < self.head {
+            self.head - round.start
+        } else {
+            self.blocks - round.start + self.head
         }
+    }
+
+    /// Adds blocks at the end. They count as used until the oldest round is before the head.
+    pub fn grow_to(&mut self, blocks: u64) {
+        assert!(blocks >= self.blocks);
+        self.blocks = blocks;
+    }
+
+    /// About how many logs use the journal.
+    pub fn log_count(&self) -> usize {
+        self.logs.len()
+    }
+
+    /// Whether to look for [due logs](Self::due_logs) now.
+    pub fn take_upkeep_request(&mut self) -> bool {
+        let quarters = self.used() * 4 / self.blocks.max(1);
+        let is_due =
+            quarters >= 3 || (quarters >= 1 && self.since_upkeep >= self.blocks / UPKEEP_STEPS);
+        if is_due {
+            self.since_upkeep = 0;
+        }
+        is_due
+    }
+
+    /// The logs to sync now, so that all are synced at an even pace, and as late as possible. At that pace, all logs
+    /// take half of the journal, and none needs a round that is more than three quarters behind.
+    pub fn due_logs(&mut self) -> Vec<(LogKey, L)> {
+        let mut logs = self.logs_before(self.next);
+        let age = |key: &LogKey| {
+            let first = self.logs[key].first.expect("the log needs a round");
+            self.blocks_since(&self.rounds[(first - self.oldest()) as usize])
+        };
+        logs.sort_by_cached_key(|(key, _)| Reverse(age(key)));
+        let count = logs.len() as u64;
+        let late = logs.iter().zip(1u64..).map(|((key, _), rank)| {
+            let blocks_left = (self.blocks * 3 / 4).saturating_sub(age(key));
+            rank.saturating_sub(blocks_left * 2 * count / self.blocks)
+        });
+        let due = late.max().unwrap_or(0);
+        logs.truncate(due as usize);
+        logs
     }
 
     pub fn is_half_full(&self) -> bool {
@@ -256,5 +311,28 @@ mod tests {
             }
             assert!(placed.len() > 100, "{blocks}: {}", placed.len());
         }
+    }
+
+    #[test]
+    fn logs_are_synced_at_an_even_pace_and_rarely_also_while_the_ring_grows() {
+        let mut ring = Ring::new(12_800, 0);
+        let mut syncs = Vec::new();
+        for round in 0..100_000 {
+            let key = LogKey {
+                topic: Default::default(),
+                partition: round % 200,
+            };
+            let start = ring.place(1).expect("there is always room");
+            ring.written(start, 1, ring.oldest(), [(key, (), 0)]);
+            if ring.take_upkeep_request() {
+                let due = ring.due_logs();
+                syncs.push(due.len());
+                due.iter()
+                    .for_each(|(key, ())| ring.release(*key, ring.next()));
+                ring.grow_to((ring.blocks + 100).min(25_600));
+            }
+        }
+        assert!(syncs.iter().max() <= Some(&10), "{syncs:?}");
+        assert!(syncs.iter().sum::<usize>() <= 200 * 6, "{syncs:?}");
     }
 }

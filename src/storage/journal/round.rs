@@ -57,6 +57,10 @@ impl<'a, L> Round<'a, L> {
         self.file.round.has_room_for(len)
     }
 
+    pub fn size(&self) -> usize {
+        self.file.round.size()
+    }
+
     /// Whether to write the round before adding more.
     pub fn is_full(&self) -> bool {
         self.file.round.size() >= FULL_ROUND

@@ -354,10 +354,8 @@ impl Opening<'_> {
         let segments = &mut parts.segments;
         let (end, loss) = verification.run(segments, &mut parts.epochs, &mut parts.producers)?;
         complete_epochs(&mut parts.epochs, segments, log_start)?;
-        for segment in segments.iter().filter(|segment| segment.size() > 0) {
-            let next = segments
-                .iter()
-                .find(|next| next.base_offset() > segment.base_offset());
+        for (n, segment) in segments.iter().enumerate().filter(|(_, it)| it.size() > 0) {
+            let next = segments.get(n + 1);
             // A segment that ends at the recovery point may have been sealed there without a
             // durable index.
             if next.is_none_or(|next| next.base_offset() >= recovery_point) {

@@ -80,7 +80,7 @@ impl Verification<'_> {
                         .map_end_offset()
                         .max(segment.base_offset()),
                 );
-                verifier.producers.take_snapshot(&**disk, &dir, false)?;
+                verifier.producers.take_snapshot(&**disk, &dir)?;
             }
             let file_error = |error| match error {
                 LookupError::File(error) => error,
@@ -159,7 +159,7 @@ impl Verification<'_> {
         }
     }
 
-    /// After a possible power failure, verifies all index files. For the segment that ends at the
+    /// After a possible power failure, verifies the newest index files. For the segment that ends at the
     /// recovery point, also rewrites the end of its index. A damaged transaction index lowers the
     /// recovery point to the start of its segment, from which the index is rebuilt. Returns the
     /// recovery point to use.
@@ -169,7 +169,11 @@ impl Verification<'_> {
             return Ok(recovery_point);
         }
         for (n, segment) in segments.iter().enumerate() {
-            if !segment.verify_index()? {
+            // The indexes of an old segment are checked at their first use.
+            let is_old = segments
+                .get(n + 1)
+                .is_some_and(|next| next.base_offset() < self.recovery_point);
+            if !is_old && !segment.verify_index()? {
                 segment.distrust_index();
             } else if segments
                 .get(n + 1)
@@ -185,7 +189,7 @@ impl Verification<'_> {
                 segment.write_whole_index()?;
                 segment.mark_sealed();
             }
-            match self.verify_transactions(segment) {
+            match self.verify_transactions(segment, is_old) {
                 Err(FileError::Damaged { path, reason }) => {
                     tracing::warn!(path = %path.display(), reason, "rebuilding a transaction index");
                     segment.transactions().reset(&**self.home.disk())?;
@@ -198,8 +202,8 @@ impl Verification<'_> {
     }
 
     /// Checks that the entries of a transaction index are in order and that each has its marker in
-    /// the log: a partly written entry may look valid.
-    fn verify_transactions(&self, segment: &Segment) -> Result<(), FileError> {
+    /// the log: a partly written entry may look valid. In an old segment, only the last one can be that.
+    fn verify_transactions(&self, segment: &Segment, is_old: bool) -> Result<(), FileError> {
         let (path, all) = {
             let transactions = segment.transactions();
             transactions.sanity_check(&**self.home.disk())?;
@@ -208,7 +212,12 @@ impl Verification<'_> {
                 transactions.all(&**self.home.disk())?,
             )
         };
-        for txn in all
+        let trusted = if is_old {
+            all.len().saturating_sub(1)
+        } else {
+            0
+        };
+        for txn in all[trusted..]
             .iter()
             .filter(|txn| txn.last_offset < self.recovery_point)
         {

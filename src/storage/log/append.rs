@@ -14,15 +14,19 @@ use crate::flush_queue::{BACKGROUND_BURST, Hint};
 use crate::offset_index::relative_offset;
 use crate::producer_state::{AppendOrigin, ProducerUpdates, VerificationGuard};
 use crate::segment::Segment;
+use crate::shared::LogShared;
 use crate::transaction_index::AbortedTxn;
 use crate::transaction_marker::marker_of;
 use klamm_base::ids::*;
+use klamm_base::memory::Share;
 use klamm_protocol::record::batch::{BatchHeader, HEADER_LEN};
 use klamm_protocol::record::validate::Validated;
 
 /// Bytes that a log collects before their write-back, if its acknowledgements do not wait for the
 /// disk. Fewer, larger writes cost less processor time, and a short burst stays in memory.
-const UNHURRIED_WRITE_BACK: u64 = 8 << 20;
+fn unhurried_write_back() -> u64 {
+    (Share::WriteBack.bytes() / 32).clamp(BACKGROUND_BURST, 8 << 20)
+}
 
 /// The result of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,6 +67,7 @@ impl Log {
         }
         if origin == AppendOrigin::Client {
             self.check_room(validated.size())?;
+            self.check_room_for_producer(&header)?;
         }
         let stamped = validated.stamped_header(self.log_end_offset(), leader_epoch);
         self.append_stamped(&stamped, &validated.body(), origin, guard, now)
@@ -264,6 +269,7 @@ impl Log {
             self.producers.complete_txn(txn);
         }
         self.producers.set_map_end_offset(log_end);
+        self.count_producers();
         self.hand_over_epochs();
         // After everything that belongs to the batch: a sync that sees this log end offset covers
         // all data below it.
@@ -275,24 +281,31 @@ impl Log {
         }
         self.help_the_disk(&segment, end)?;
         self.ask_for_flush(log_end, now);
+        self.take_snapshot_if_due();
         Ok(())
     }
 
+    /// `Some` if the disk is too far behind. The writer must then wait for the write-back, without the log's lock.
+    pub fn take_backlog(&mut self) -> Option<Arc<LogShared>> {
+        std::mem::take(&mut self.has_backlog).then(|| self.shared.clone())
+    }
+
     /// Writes index blocks, and requests write-back and space reservations when due.
-    fn help_the_disk(&self, segment: &Arc<Segment>, end: u64) -> Result<(), AppendError> {
+    fn help_the_disk(&mut self, segment: &Arc<Segment>, end: u64) -> Result<(), AppendError> {
         // Without disk space the blocks stay in memory. Any other error comes too late to reject
         // the batch.
         segment
             .write_index_blocks()
             .map_err(|error| self.must_not_fail(error))?;
-        let from = segment.written_back.load(Ordering::Relaxed);
-        let step = match self.flush_on_ack() {
-            true => BACKGROUND_BURST,
-            false => UNHURRIED_WRITE_BACK,
+        let from = segment.write_back_requested.load(Ordering::Relaxed);
+        let step = if self.flush_on_ack() {
+            BACKGROUND_BURST
+        } else {
+            unhurried_write_back()
         };
         if end - from >= step {
-            segment.written_back.store(end, Ordering::Relaxed);
-            self.shared.flusher.queue.push_hint(Hint::WriteBack {
+            segment.write_back_requested.store(end, Ordering::Relaxed);
+            self.has_backlog = self.shared.flusher.queue.push_hint(Hint::WriteBack {
                 segment: segment.clone(),
                 from,
                 len: end - from,

@@ -1,4 +1,4 @@
-//! Topic ID, rolling, checkpoints, closing and deletion of a log.
+//! Topic ID, rolling, closing and deletion of a log.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering;
 
 use super::Log;
 use crate::checkpoint::partition_metadata;
-use crate::directory::is_refusal;
 use crate::error::LogError;
 use crate::file_error::FileError;
 use crate::flusher;
@@ -14,9 +13,7 @@ use crate::segment::Segment;
 use crate::unsynced::Unsynced;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{Offset, TimestampMs, TopicId};
-
-/// A checkpoint includes a producer snapshot after this many bytes since the last one.
-const SNAPSHOT_EVERY: u64 = 8 << 20;
+use klamm_base::tasks::step_aside;
 
 impl Log {
     /// Records the topic ID of a log whose directory has none (Kafka's `assignTopicId`). It becomes
@@ -78,9 +75,9 @@ impl Log {
             old.mark_active(0);
             self.error(error)
         })?;
-        self.change_segments(|segments| segments.push(new));
+        self.push_segment(new);
         self.producers.set_map_end_offset(base_offset);
-        self.take_snapshot(false)?;
+        self.take_snapshot()?;
         self.shared.flush_in_background();
         tracing::debug!(partition = %self.partition(), base_offset, "rolled a new segment");
         Ok(())
@@ -94,7 +91,7 @@ impl Log {
             return Ok(());
         }
         let dir = self.dir();
-        let synced = self.home().disk().sync_dir(&dir);
+        let synced = step_aside(|| self.home().disk().sync_dir(&dir));
         synced.map_err(FileError::io("sync", &dir))
     }
 
@@ -117,40 +114,6 @@ impl Log {
         hash ^= (self.partition().partition as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         hash = (hash ^ segment.base_offset() as u64).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         ((hash >> 17) % most as u64) as i64
-    }
-
-    /// Takes a producer snapshot if much was appended since the last one: recovery after a crash
-    /// reads all records after the last snapshot. Call it about as often as recovery points are
-    /// checkpointed. Cheap if little was written.
-    pub fn checkpoint(&mut self) -> Result<(), LogError> {
-        self.check_online()?;
-        if self.since_snapshot >= SNAPSHOT_EVERY {
-            self.take_snapshot(false)
-        } else {
-            Ok(())
-        }
-    }
-
-    /// A snapshot can be rebuilt from the log, so missing disk space is no error. Of snapshots that
-    /// belong to no segment, only the latest is kept.
-    fn take_snapshot(&mut self, durable: bool) -> Result<(), LogError> {
-        let (disk, dir) = (self.home().disk().clone(), self.dir());
-        let taken = self
-            .producers
-            .take_snapshot(&*disk, &dir, durable)
-            .and_then(|()| {
-                let bases = self
-                    .segments
-                    .iter()
-                    .map(|segment| segment.base_offset())
-                    .collect();
-                self.producers.remove_stray_snapshots(&*disk, &dir, &bases)
-            });
-        self.since_snapshot = 0;
-        match taken {
-            Err(FileError::Io { source, .. }) if is_refusal(&source) => Ok(()),
-            taken => taken.map_err(|error| self.error(error)),
-        }
     }
 
     /// Writes everything that is still in memory, so that the log can be opened again without
@@ -181,7 +144,10 @@ impl Log {
                 source: std::io::ErrorKind::StorageFull.into(),
             });
         }
-        self.take_snapshot(false)?;
+        self.take_snapshot()?;
+        for offset in self.snapshots_replaced_at(self.log_end_offset()) {
+            self.remove_snapshot(offset)?;
+        }
         self.shared.closed.store(true, Ordering::Release);
         Ok(())
     }

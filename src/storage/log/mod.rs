@@ -22,17 +22,19 @@ mod list_offsets;
 mod mending;
 mod moving;
 mod offsets;
+mod producer_limit;
 mod read;
 mod rebuilding;
 mod replicate;
 mod retention;
 mod retries;
+mod snapshots;
 mod truncate;
 mod uploaded;
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::directory::{DirectoryOffline, LogDirectory, LogHome, is_failed_read};
 use super::error::LogError;
@@ -49,30 +51,24 @@ pub(super) use compaction::CleanerView;
 pub(super) use completeness::{Condition, store_damage};
 pub use list_offsets::{TimestampAndOffset, TimestampSearch, first_in_batch};
 pub(super) use moving::MoveView;
+pub use producer_limit::ProducerLimit;
 pub use read::{FetchDataInfo, ReadPlan};
 pub use retention::is_too_large;
 
 /// Broker settings shared by all logs.
 #[derive(Debug)]
 pub struct LogSettings {
-    /// `producer.id.expiration.ms`. May change while logs are open.
-    pub producer_id_expiration_ms: AtomicI64,
     /// `transaction.partition.verification.enable`. May change while logs are open.
     pub transaction_verification: AtomicBool,
+    pub producers: ProducerLimit,
 }
 
 impl Default for LogSettings {
     fn default() -> Self {
         Self {
-            producer_id_expiration_ms: AtomicI64::new(86_400_000),
             transaction_verification: AtomicBool::new(true),
+            producers: ProducerLimit::default(),
         }
-    }
-}
-
-impl LogSettings {
-    pub fn producer_id_expiration_ms(&self) -> i64 {
-        self.producer_id_expiration_ms.load(Ordering::Relaxed)
     }
 }
 
@@ -99,6 +95,8 @@ pub struct Log {
     is_start_in_doubt: bool,
     /// Bytes appended since the last producer snapshot.
     since_snapshot: u64,
+    counted_producers: producer_limit::Counted,
+    has_backlog: bool,
     rewrites: compaction::Rewrites,
     uploaded: uploaded::Uploaded,
 }
@@ -145,6 +143,13 @@ impl Log {
         }
         shared.last_flush.store(now, Ordering::Relaxed);
         let doubts = mending::Doubts::of(&shared);
+        let counted_producers = settings.producers.add_log();
+        // The number of bytes after an earlier snapshot is not known.
+        let lacks_snapshot = producers.latest_snapshot_offset() != Some(log_end);
+        let since_snapshot = segments
+            .last()
+            .filter(|_| lacks_snapshot)
+            .map_or(0, |it| it.size());
         let mut log = Self {
             shared,
             settings,
@@ -159,13 +164,16 @@ impl Log {
             condition: Condition::Intact,
             is_proven: false,
             is_start_in_doubt: false,
-            since_snapshot: 0,
+            since_snapshot,
+            counted_producers,
+            has_backlog: false,
             rewrites: Default::default(),
             uploaded: Default::default(),
             config: config.clone(),
         };
         log.set_config(config);
         log.publish_sizes();
+        log.count_producers();
         log.assert_offsets();
         log
     }
@@ -269,6 +277,14 @@ impl Log {
     fn change_segments(&mut self, change: impl FnOnce(&mut Vec<Arc<Segment>>)) {
         change(Arc::make_mut(&mut self.segments));
         self.publish_sizes();
+    }
+
+    /// Adds an empty active segment. Takes no time for the others.
+    fn push_segment(&mut self, segment: Arc<Segment>) {
+        debug_assert_eq!(segment.size(), 0);
+        Arc::make_mut(&mut self.segments).push(segment);
+        self.shared.segments.fetch_add(1, Ordering::Relaxed);
+        self.shared.active_size.store(0, Ordering::Relaxed);
     }
 
     fn publish_sizes(&self) {

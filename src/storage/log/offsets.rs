@@ -165,10 +165,4 @@ impl Log {
     ) -> Result<Option<VerificationGuard>, ProducerStateError> {
         self.producers.start_verification(batch, now)
     }
-
-    /// Removes producers that were idle longer than `producer.id.expiration.ms`.
-    pub fn remove_expired_producers(&mut self, now: TimestampMs) {
-        self.producers
-            .remove_expired(now, self.settings.producer_id_expiration_ms());
-    }
 }

@@ -28,10 +28,8 @@ use crate::segment::{Expected, Flaw, LookupError, Segment};
 use crate::transaction_index::AbortedTxn;
 use klamm_base::disk::{self, DiskMap};
 use klamm_base::ids::Offset;
+use klamm_base::tasks::step_aside;
 
-/// Bytes this close to the end of the log are assumed to be in the page cache if this process wrote
-/// them.
-const TAIL: u64 = 4 << 20;
 /// Bytes to load in addition to the requested ones, for the scan from the index entry to the batch.
 const SCAN_MARGIN: u64 = 64 << 10;
 /// A response holds a map for each read that it has loaded. This limits their number.
@@ -152,7 +150,10 @@ impl ReadPlan {
         self.len().unwrap_or_else(|| {
             let mut most = self.max_bytes;
             if self.at + 1 == self.segments.len() {
-                let start = self.segment().scan_start_in_memory(self.offset);
+                let start = self
+                    .segment()
+                    .scan_start_in_memory(self.offset)
+                    .unwrap_or(0);
                 most = most.min(self.size.saturating_sub(start).max(LEAST_RESERVED));
             }
             most as usize
@@ -170,7 +171,7 @@ impl ReadPlan {
     pub fn is_resident(&mut self) -> bool {
         while !self.is_empty() && self.found.is_none() {
             let segment = self.segment().clone();
-            if !segment.is_index_resident() {
+            if !segment.is_index_resident(self.offset) {
                 return false;
             }
             let Ok(start) = segment.scan_start(self.offset, self.generation) else {
@@ -181,7 +182,7 @@ impl ReadPlan {
                 return false;
             }
             match self.find_in_segment() {
-                // A distant bound or a large first batch may be outside the range checked above.
+                // A large first batch may be outside the range checked above.
                 Ok(true) => {
                     let found = self.found.as_ref();
                     return found.is_none_or(|found| {
@@ -245,6 +246,7 @@ impl ReadPlan {
         // Report an unreadable page as an error here. While sending to a socket, the only response
         // would be to close the connection.
         disk::touch(&records);
+        self.segment().note_read(found.start..found.end);
         found.map.check().map_err(|error| {
             let path = self.segment().path();
             self.error(LookupError::File(FileError::io("read", &path)(error)))
@@ -272,12 +274,14 @@ impl ReadPlan {
             (None, None) => self.log_end,
         };
         for segment in &self.segments[self.at..] {
-            let collected = segment.transactions().collect_aborted(
-                &**self.home().disk(),
-                self.offset,
-                bound,
-                &mut aborted,
-            );
+            let index = segment.transactions();
+            if index.ends_before(self.offset) {
+                continue;
+            }
+            let disk = &**self.home().disk();
+            let collected =
+                step_aside(|| index.collect_aborted(disk, self.offset, bound, &mut aborted));
+            drop(index);
             if collected.map_err(|error| self.error(LookupError::File(error)))? {
                 break;
             }
@@ -329,14 +333,12 @@ impl ReadPlan {
         if self.at + 1 != self.segments.len() {
             return Ok(());
         }
-        let segment = self.segment().clone();
-        if segment.open_map(self.size).is_none() || !segment.is_index_open() {
-            return Ok(());
-        }
-        let Ok(start) = segment.scan_start(self.offset, self.generation) else {
-            return Ok(());
-        };
-        if start + TAIL >= self.size && segment.was_written_here(start) && !self.find_or_repair()? {
+        let segment = self.segment();
+        let start = segment.scan_start_in_memory(self.offset);
+        if start.is_some_and(|it| segment.recent.contains(it))
+            && segment.open_map(self.size).is_some()
+            && !self.find_or_repair()?
+        {
             self.at = self.segments.len();
         }
         Ok(())
@@ -370,7 +372,11 @@ impl ReadPlan {
             Some(next) => self.bound >= next.base_offset(),
             None => self.bound >= self.log_end && self.size_is_of_plan,
         };
-        let limit = if whole {
+        // The pages at a distant bound may not be in memory.
+        let reach = first
+            .position
+            .saturating_add(self.max_bytes.max(first.header.size() as u64));
+        let limit = if whole || self.is_bound_after(reach)? {
             self.size
         } else {
             segment
@@ -398,6 +404,13 @@ impl ReadPlan {
             first_batch_size,
         });
         Ok(true)
+    }
+
+    /// Whether the index shows that all batches before `position` are below the bound.
+    fn is_bound_after(&self, position: u64) -> Result<bool, LookupError> {
+        let distant = position.saturating_add(SCAN_MARGIN);
+        Ok(distant < self.size
+            && self.segment().scan_start(self.bound, self.generation)? >= distant)
     }
 
     /// No batch starts at the requested offset. Fails if damage is the reason. `first` is the position of

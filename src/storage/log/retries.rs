@@ -6,6 +6,7 @@
 use super::Log;
 use crate::producer_state::{BatchMetadata, WINDOW};
 use klamm_base::ids::Offset;
+use klamm_base::tasks::step_aside;
 use klamm_protocol::record::batch::BatchHeader;
 use klamm_protocol::record::batches::batches;
 
@@ -29,7 +30,7 @@ impl Log {
             && producer.epoch == retry.producer_epoch
             && (1..i32::MAX / 2).contains(&behind);
         match may_be_forgotten {
-            true => self.search_before(oldest.first_offset(), retry),
+            true => step_aside(|| self.search_before(oldest.first_offset(), retry)),
             false => None,
         }
     }

@@ -18,6 +18,7 @@ use crate::recovery;
 use crate::segment::{LookupError, Segment};
 use crate::set_aside::{Cut, Piece};
 use klamm_base::ids::{Offset, TimestampMs};
+use klamm_base::tasks::step_aside;
 
 /// Free space for the checkpoints and other small files that a truncation writes.
 const ROOM: u64 = 128 << 10;
@@ -51,9 +52,11 @@ impl Log {
         self.check_room_to_truncate()?;
         self.check_border(target)?;
         let first_removed = self.floor_segment(target) + 1;
-        self.set_aside(target, first_removed, self.high_watermark(), now)?;
-        self.cut_to(target, now)
-            .map_err(|error| self.no_way_back(error))?;
+        step_aside(|| {
+            self.set_aside(target, first_removed, self.high_watermark(), now)?;
+            self.cut_to(target, now)
+                .map_err(|error| self.no_way_back(error))
+        })?;
         Ok(true)
     }
 
@@ -63,7 +66,7 @@ impl Log {
         if target > segment.base_offset()
             && let Err(error @ LookupError::Corrupt { .. }) = segment.find_to_cut(target)
         {
-            self.distrust_state_from(segment.base_offset())?;
+            step_aside(|| self.distrust_state_from(segment.base_offset()))?;
             return Err(self.lookup_error(error, &segment));
         }
         Ok(())
@@ -84,7 +87,7 @@ impl Log {
     /// Sets all records aside, before the log is deleted without proof that other replicas have them.
     /// They probably do, so the records are not reported as committed ones.
     pub fn set_all_aside(&self, now: TimestampMs) -> Result<(), LogError> {
-        self.set_aside(0, 0, 0, now)
+        step_aside(|| self.set_aside(0, 0, 0, now))
     }
 
     /// Sets aside the records from `target` on. The segments from the index `first_removed` on will
@@ -166,9 +169,11 @@ impl Log {
         self.check_online()?;
         self.check_room_to_truncate()?;
         tracing::info!(partition = %self.partition(), offset, "truncating fully");
-        self.set_aside(offset, 0, self.high_watermark(), now)?;
-        self.restart_at(offset, now)
-            .map_err(|error| self.no_way_back(error))
+        step_aside(|| {
+            self.set_aside(offset, 0, self.high_watermark(), now)?;
+            self.restart_at(offset, now)
+                .map_err(|error| self.no_way_back(error))
+        })
     }
 
     fn restart_at(&mut self, offset: Offset, now: TimestampMs) -> Result<(), LogError> {

@@ -31,8 +31,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 
-use parking_lot::Mutex;
-
 use self::dirs::AsideLog;
 use self::known::{Known, KnownLogs};
 use self::stop_marker::LastRun;
@@ -45,6 +43,7 @@ use super::shared::{Flusher, LogShared};
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::disk::{DiskFile, Space};
 use klamm_base::ids::{BrokerId, TimestampMs, TopicId, TopicPartition};
+use klamm_base::tasks::DiskMutex;
 
 pub use dirs::{OpenError, UnusableDirectory};
 pub use known::UnopenedLog;
@@ -93,12 +92,12 @@ pub struct LogManager {
     /// replicas may have its records, so this broker must not count as in sync until it has copied
     /// them.
     lacks_records: bool,
-    losses: Mutex<Losses>,
+    losses: DiskMutex<Losses>,
     /// The argument of the last [`Self::set_broker_epoch`].
-    broker_epoch: Mutex<Option<i64>>,
-    known: Mutex<KnownLogs>,
+    broker_epoch: DiskMutex<Option<i64>>,
+    known: DiskMutex<KnownLogs>,
     /// Deleted logs whose directories could not be renamed because the disk was full.
-    undeleted: Mutex<Vec<Undeleted>>,
+    undeleted: DiskMutex<Vec<Undeleted>>,
     /// Makes the directory names of deleted logs unique.
     renames: AtomicU64,
     last_tick: AtomicI64,
@@ -131,7 +130,7 @@ struct ManagedDir {
     /// Whether all logs are recovered, or the page cache has all that was written to them.
     repaired: bool,
     flusher: Arc<Flusher>,
-    threads: Mutex<Vec<JoinHandle<()>>>,
+    threads: DiskMutex<Vec<JoinHandle<()>>>,
     /// A file that is open since the start; see [`page_cache::check_since`].
     witness: Arc<dyn DiskFile>,
     _lock: Box<dyn Send + Sync>,

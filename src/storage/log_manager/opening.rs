@@ -8,7 +8,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
-use parking_lot::Mutex;
 use rustix::io::Errno;
 
 use super::checkpoints::{DirCheckpoints, read_checkpoints};
@@ -37,6 +36,7 @@ use klamm_base::disk::Disk;
 use klamm_base::ids::{TimestampMs, TopicPartition};
 use klamm_base::kernel;
 use klamm_base::remedy::{explained, is_refusal};
+use klamm_base::tasks::DiskMutex;
 use klamm_base::tasks::spawn_vital_thread;
 
 /// Earlier kernels report success of `syncfs` even if data could not be written.
@@ -87,10 +87,10 @@ impl LogManager {
             unusable: Vec::new(),
             aside: Vec::new(),
             lacks_records: false,
-            losses: Mutex::default(),
-            broker_epoch: Mutex::default(),
-            known: Mutex::default(),
-            undeleted: Mutex::default(),
+            losses: DiskMutex::default(),
+            broker_epoch: DiskMutex::default(),
+            known: DiskMutex::default(),
+            undeleted: DiskMutex::default(),
             renames: AtomicU64::new(0),
             last_tick: AtomicI64::new(now),
             moves: Default::default(),
@@ -126,7 +126,7 @@ impl LogManager {
                 "cannot use a log directory; its logs are not served. Repair it and restart the broker, or remove it from log.dirs"
             );
         }
-        manager.known = Mutex::new(known);
+        manager.known = DiskMutex::new(known);
         manager.resume_moves(&traces);
         Ok(Opened { manager, logs })
     }
@@ -271,7 +271,7 @@ impl LogManager {
             last_run,
             repaired,
             flusher,
-            threads: Mutex::default(),
+            threads: DiskMutex::default(),
             witness,
             _lock: lock,
         };

@@ -220,9 +220,7 @@ impl ProducerStateManager {
             .retain(|_, entry| !is_expired(entry, now, expiration_ms));
         self.verifications
             .retain(|_, state| now.saturating_sub(state.started) < expiration_ms);
-        if self.producers.is_empty() {
-            self.producers = HashMap::default();
-        }
+        self.producers.shrink_to(self.producers.len() * 3 / 2);
     }
 }
 

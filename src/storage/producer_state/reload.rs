@@ -27,31 +27,16 @@ impl ProducerStateManager {
         self.snapshots.last().copied()
     }
 
-    pub fn oldest_snapshot_offset(&self) -> Option<Offset> {
-        self.snapshots.first().copied()
-    }
-
-    /// Writes a snapshot at the end offset, unless it exists already or the state is incomplete. Use
-    /// `durable` only for snapshots that must survive a power failure: a partly written one is
-    /// detected by its checksum.
-    pub fn take_snapshot(
-        &mut self,
-        disk: &dyn Disk,
-        dir: &Path,
-        durable: bool,
-    ) -> Result<(), FileError> {
+    /// Writes a snapshot at the end offset, unless it exists already or the state is incomplete. It is
+    /// not synced: a partly written one is detected by its checksum.
+    pub fn take_snapshot(&mut self, disk: &dyn Disk, dir: &Path) -> Result<(), FileError> {
         let offset = self.map_end_offset;
         if offset <= self.last_snapshot_offset || self.incomplete.is_some() {
             return Ok(());
         }
         let path = dir.join(snapshot::file_name(offset));
         let contents = snapshot::encode(self.producers());
-        let written = if durable {
-            disk.replace(&path, &contents)
-        } else {
-            overwrite(disk, &path, &contents)
-        };
-        written.map_err(FileError::io("write", &path))?;
+        overwrite(disk, &path, &contents).map_err(FileError::io("write", &path))?;
         self.snapshots.insert(offset);
         self.last_snapshot_offset = offset;
         Ok(())
@@ -127,16 +112,6 @@ impl ProducerStateManager {
         self.last_snapshot_offset = self.latest_snapshot_offset().unwrap_or(log_start);
     }
 
-    /// Removes the snapshots below `offset`, whose segments were deleted.
-    pub fn delete_snapshots_before(
-        &mut self,
-        disk: &dyn Disk,
-        dir: &Path,
-        offset: Offset,
-    ) -> Result<(), FileError> {
-        self.remove_snapshots(disk, dir, |at| at < offset)
-    }
-
     /// Removes the snapshots above `offset`, so that the next replay includes it.
     pub(crate) fn delete_snapshots_after(
         &mut self,
@@ -145,24 +120,6 @@ impl ProducerStateManager {
         offset: Offset,
     ) -> Result<(), FileError> {
         self.remove_snapshots(disk, dir, |at| at > offset)
-    }
-
-    /// Removes snapshots that belong to no segment, except the latest one if it is at or above the
-    /// last segment's base offset: the snapshot of a clean shutdown.
-    pub fn remove_stray_snapshots(
-        &mut self,
-        disk: &dyn Disk,
-        dir: &Path,
-        segment_base_offsets: &BTreeSet<Offset>,
-    ) -> Result<(), FileError> {
-        let stray = |offset: &Offset| !segment_base_offsets.contains(offset);
-        let latest_stray = self.snapshots.iter().copied().rfind(stray);
-        let kept = latest_stray.filter(|offset| {
-            segment_base_offsets
-                .last()
-                .is_none_or(|last| offset >= last)
-        });
-        self.remove_snapshots(disk, dir, |offset| stray(&offset) && Some(offset) != kept)
     }
 
     /// Stops tracking the snapshot at `offset`, whose file is deleted with its segment. Returns
@@ -223,7 +180,7 @@ impl ProducerStateManager {
         self.producers.insert(producer_id, entry);
     }
 
-    fn remove_snapshots(
+    pub(crate) fn remove_snapshots(
         &mut self,
         disk: &dyn Disk,
         dir: &Path,
@@ -250,6 +207,9 @@ impl ProducerStateManager {
 
 fn overwrite(disk: &dyn Disk, path: &Path, contents: &[u8]) -> io::Result<()> {
     let file = disk.open(path, OpenMode::ReadWrite)?;
-    file.set_len(0)?;
+    // After a truncation, ext4 writes the file to the disk when it is closed.
+    if !file.is_empty()? {
+        file.set_len(0)?;
+    }
     file.write_all_at(&[IoSlice::new(contents)], 0)
 }

@@ -57,6 +57,7 @@ impl ProducerStateManager {
     }
 
     /// First offset of the oldest open transaction.
+    #[cfg(test)]
     pub fn first_undecided_offset(&self) -> Option<Offset> {
         self.ongoing.first_key_value().map(|(offset, _)| *offset)
     }

@@ -111,6 +111,9 @@ pub fn check_with(
     };
     let (at, start) = place.resolve(&view);
     let segment = &view.log.segments[at];
+    // A direct read locks the file against appends, and first writes its new pages.
+    let is_written = at + 1 == view.log.segments.len() && segment.recent.is_busy();
+    let from = if is_written { ReadFrom::Cache } else { from };
     let mut checked = check_segment(&view, at, start, (place.next, max_bytes), from, ledger);
     ledger.take_if(|_| checked.damage.is_some());
     if let Some(ledger) = ledger {

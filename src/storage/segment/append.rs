@@ -7,6 +7,7 @@ use super::Segment;
 use super::lookup::{BatchAt, LookupError};
 use crate::directory::is_refusal;
 use crate::file_error::FileError;
+use crate::index_tail::IndexTail;
 use crate::names::{FileKind, FileState};
 use crate::offset_index;
 use crate::segment::index::NO_LARGEST;
@@ -14,6 +15,7 @@ use crate::time_index::{self, TimeEntries, TimestampOffset};
 use klamm_base::config::topic::TopicConfig;
 use klamm_base::disk::OpenMode;
 use klamm_base::ids::{Offset, TimestampMs};
+use klamm_base::tasks::step_aside;
 use klamm_protocol::record::batch::{BatchHeader, HEADER_LEN};
 
 /// Smaller segments reserve no space: thousands of small partitions would otherwise fill the disk.
@@ -43,6 +45,7 @@ impl Segment {
             Err(FileError::Io { source, .. }) => return Ok(Err(source)),
             opened => opened?,
         };
+        self.recent.note(position);
         match file.write_all_at(parts, position) {
             Ok(()) => Ok(Ok(position)),
             Err(error) => {
@@ -176,7 +179,7 @@ impl Segment {
             }
         };
         if let Some((file_len, last)) = read {
-            if file_len == 0 || self.is_borne_out(last)? {
+            if file_len == 0 || step_aside(|| self.is_borne_out(last))? {
                 let mut index = self.index.lock();
                 if index.largest.is_none() {
                     index.last_time_entry = last.timestamp;
@@ -261,9 +264,7 @@ impl Segment {
 
     /// Reserves disk space. Failure is no error: a write reports a full disk itself.
     pub(crate) fn reserve(&self, from: u64, len: u64) {
-        // Under the index lock, like truncating and sealing: space reserved after the end of a
-        // sealed segment would never be released.
-        let _index = self.index.lock();
+        let _reserving = self.reserving.lock();
         if self.sealed.load(Ordering::Relaxed) || self.state() != FileState::Live {
             return;
         }
@@ -276,7 +277,12 @@ impl Segment {
 
     /// Writes full index blocks to the index files.
     pub(crate) fn write_index_blocks(&self) -> Result<(), FileError> {
-        self.write_index(false)
+        self.write_index(IndexTail::due)
+    }
+
+    /// Recovery reads the batches after the last entries in the files. With large batches, a block takes long to fill.
+    pub(crate) fn write_most_of_index(&self) -> Result<(), FileError> {
+        self.write_index(IndexTail::all_but_newest)
     }
 
     /// Writes the complete index to its files, with the largest timestamp as the last entry of the
@@ -284,17 +290,17 @@ impl Segment {
     pub(crate) fn write_whole_index(&self) -> Result<(), FileError> {
         self.largest()?;
         self.index.lock().add_time_entry(self.base_offset);
-        self.write_index(true)
+        self.write_index(IndexTail::tail)
     }
 
-    fn write_index(&self, all: bool) -> Result<(), FileError> {
+    fn write_index(&self, part: fn(&IndexTail) -> &[u8]) -> Result<(), FileError> {
         let mut index = self.index.lock();
         let index = &mut *index;
         for (kind, entries) in [
             (FileKind::OffsetIndex, &mut index.offset),
             (FileKind::TimeIndex, &mut index.time),
         ] {
-            let block = if all { entries.tail() } else { entries.due() };
+            let block = part(entries);
             if block.is_empty() {
                 continue;
             }
@@ -346,7 +352,7 @@ impl Segment {
 
     /// Releases the space reserved after the end.
     pub(crate) fn give_back_reservation(&self) -> Result<(), FileError> {
-        let _index = self.index.lock();
+        let _reserving = self.reserving.lock();
         if self.reserved.load(Ordering::Relaxed) > 0 {
             let file = self.file(FileKind::Log, OpenMode::ReadWrite)?;
             file.set_len(self.size())

@@ -5,6 +5,7 @@
 //! method compares the segment's generation after obtaining a map, so a concurrent truncation
 //! causes an error and not a fault.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -78,7 +79,16 @@ impl Segment {
                 None => Ok(scan(bytes, from, |header| header.last_offset() >= target)),
             }
         })?;
+        if self.sealed.load(Ordering::Relaxed) {
+            // Retention and recovery look at segments that no consumer reads.
+            self.note_read(from..from + 1);
+        }
         found.unwrap_or_else(|misleading| Err(self.misled_by(misleading, generation)))
+    }
+
+    /// Call it after reading these bytes of the log through its map.
+    pub(crate) fn note_read(&self, bytes: Range<u64>) {
+        self.log.note_read(self.home.cache(), bytes);
     }
 
     /// Applies `look` to a range of a mapped file; fails if the disk cannot read it.
@@ -134,8 +144,12 @@ impl Segment {
     ) -> Result<Option<Offset>, LookupError> {
         let (file, tail) = {
             let index = self.index.lock();
-            let tail = OffsetEntries::new(index.offset.tail(), self.base_offset)
-                .first_at_or_after(position);
+            let entries = OffsetEntries::new(index.offset.tail(), self.base_offset);
+            let tail = entries.first_at_or_after(position);
+            if entries.count() > 0 && u64::from(entries.get(0).position) < position {
+                // The file has only earlier entries, and may not be in memory.
+                return Ok(tail.map(|entry| entry.offset));
+            }
             (
                 self.index_file(&index, FileKind::OffsetIndex, generation)?,
                 tail,
@@ -156,6 +170,8 @@ impl Segment {
         target: TimestampMs,
         generation: u32,
     ) -> Result<Option<TimestampOffset>, LookupError> {
+        self.verify_index_once();
+        self.rebuild_index()?;
         let file = {
             let index = self.index.lock();
             if let Some(entry) =
@@ -191,7 +207,9 @@ impl Segment {
         if len == 0 {
             Ok(None)
         } else {
-            Ok(Some((self.map(kind, len, generation)?, len)))
+            let map = self.map(kind, len, generation)?;
+            self.slot(kind).note_read(self.home.cache(), 0..len);
+            Ok(Some((map, len)))
         }
     }
 
@@ -235,8 +253,14 @@ impl Segment {
         self.log.mapped(needed)
     }
 
-    /// Whether the offset index is completely in memory.
-    pub(crate) fn is_index_resident(&self) -> bool {
+    /// Whether lookups from `target` on find the offset index in memory.
+    pub(crate) fn is_index_resident(&self, target: Offset) -> bool {
+        if self.sealed.load(Ordering::Relaxed) && self.is_index_unverified.load(Ordering::Acquire) {
+            return false;
+        }
+        if self.scan_start_in_memory(target).is_some() {
+            return true;
+        }
         let file_len = {
             let index = self.index.lock();
             if index.damaged {
@@ -244,17 +268,9 @@ impl Segment {
             }
             index.offset.file_len()
         };
-        file_len == 0
-            || self
-                .slot(FileKind::OffsetIndex)
-                .mapped(file_len)
-                .is_some_and(|map| map.is_resident(0, file_len))
-    }
-
-    /// Whether an index lookup needs no system call.
-    pub(crate) fn is_index_open(&self) -> bool {
-        let file_len = self.index.lock().offset.file_len();
-        file_len == 0 || self.slot(FileKind::OffsetIndex).mapped(file_len).is_some()
+        self.slot(FileKind::OffsetIndex)
+            .mapped(file_len)
+            .is_some_and(|map| map.is_resident(0, file_len))
     }
 
     /// Whether a range of the log is mapped and in the page cache.
@@ -273,16 +289,20 @@ impl Segment {
             .map_or(0, |hint| u64::from(hint.position)))
     }
 
-    /// Like [`Self::scan_start`], but 0 if that would need the index file.
-    pub(crate) fn scan_start_in_memory(&self, target: Offset) -> u64 {
+    /// Like [`Self::scan_start`], but `None` if that would need the index file or a rebuild.
+    pub(crate) fn scan_start_in_memory(&self, target: Offset) -> Option<u64> {
         let index = self.index.lock();
-        let entry = OffsetEntries::new(index.offset.tail(), self.base_offset).lookup(target);
-        entry.map_or(0, |entry| u64::from(entry.position))
+        match OffsetEntries::new(index.offset.tail(), self.base_offset).lookup(target) {
+            _ if index.damaged => None,
+            Some(entry) => Some(u64::from(entry.position)),
+            None => (index.offset.file_len() == 0).then_some(0),
+        }
     }
 
     /// Loads the whole offset index into the page cache, and rebuilds it if it is damaged or
     /// unreadable. Blocks on the disk.
     pub(crate) fn load_index(&self, generation: u32) -> Result<(), LookupError> {
+        self.verify_index_once();
         let index = self.index.lock();
         if index.damaged {
             drop(index);
@@ -308,6 +328,7 @@ impl Segment {
         if from < to {
             let map = self.map(FileKind::Log, to, generation)?;
             self.load_range(FileKind::Log, &*map, from, to)?;
+            self.note_read(from..to);
         }
         Ok(())
     }

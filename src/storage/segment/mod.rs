@@ -16,6 +16,7 @@ mod cleaned;
 mod index;
 mod lookup;
 mod order;
+mod recent;
 mod repair;
 mod truncate;
 mod twin;
@@ -24,9 +25,8 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering, fence};
 use std::sync::{Arc, OnceLock};
 
-use parking_lot::Mutex;
-
 use self::index::SegmentIndex;
+use self::recent::RecentWrites;
 use super::directory::LogHome;
 use super::file_cache::Slot;
 use super::file_error::FileError;
@@ -35,6 +35,7 @@ use super::transaction_index::{AbortedTxn, TransactionIndex};
 use klamm_base::crash_point::crash_point;
 use klamm_base::disk::{DiskFile, OpenMode};
 use klamm_base::ids::{Offset, TimestampMs};
+use klamm_base::tasks::DiskMutex;
 
 pub(super) use lookup::LookupError;
 pub(super) use order::{Expected, Flaw};
@@ -62,16 +63,20 @@ pub struct Segment {
     pub(super) dirty: AtomicBool,
     /// The file's name may not be durable yet.
     name_is_new: AtomicBool,
-    /// Position up to which write-back was requested.
+    /// Positions up to which write-back was requested, and has begun.
+    pub(super) write_back_requested: AtomicU64,
     pub(super) written_back: AtomicU64,
-    /// The position at which this process started to write. Later bytes are probably in the page
-    /// cache.
-    written_from: u64,
+    pub(super) recent: RecentWrites,
+    size_when_opened: u64,
+    /// Held while space is reserved or released. Space that is reserved after sealing would never be released.
+    reserving: DiskMutex<()>,
+    /// The index files are from an earlier process, and this one has not checked them.
+    is_index_unverified: AtomicBool,
     log: Arc<Slot>,
     /// For the offset index and the time index. Small segments rarely open them.
     indexes: OnceLock<Box<[Arc<Slot>; 2]>>,
-    index: Mutex<SegmentIndex>,
-    transactions: Mutex<TransactionIndex>,
+    index: DiskMutex<SegmentIndex>,
+    transactions: DiskMutex<TransactionIndex>,
     /// The transaction index has entries that are not durable.
     transactions_are_new: AtomicBool,
 }
@@ -184,11 +189,15 @@ impl Segment {
             dirty: AtomicBool::new(false),
             name_is_new: AtomicBool::new(false),
             written_back: AtomicU64::new(files.log),
-            written_from: files.log,
+            write_back_requested: AtomicU64::new(files.log),
+            recent: RecentWrites::default(),
+            size_when_opened: files.log,
+            reserving: DiskMutex::default(),
+            is_index_unverified: AtomicBool::new(files.log > 0),
             log: Arc::default(),
             indexes: OnceLock::new(),
-            index: Mutex::new(SegmentIndex::new(&files, now)),
-            transactions: Mutex::new(TransactionIndex::new(
+            index: DiskMutex::new(SegmentIndex::new(&files, now)),
+            transactions: DiskMutex::new(TransactionIndex::new(
                 transactions,
                 base_offset,
                 files.transaction_index.unwrap_or(0),
@@ -298,6 +307,7 @@ impl Segment {
             file.sync_data()
                 .map_err(FileError::io("sync", &self.path_of(kind)))
         };
+        self.written_back.fetch_max(self.size(), Ordering::Relaxed);
         sync(FileKind::Log)?;
         if self.sealed.load(Ordering::Relaxed) {
             sync(FileKind::OffsetIndex)?;
@@ -335,18 +345,12 @@ impl Segment {
 
     /// Size of the file when it was opened, before recovery.
     pub(super) fn size_when_opened(&self) -> u64 {
-        self.written_from
+        self.size_when_opened
     }
 
     /// Marks the segment as complete: there are no further appends.
     pub(super) fn mark_sealed(&self) {
         self.sealed.store(true, Ordering::Relaxed);
-    }
-
-    /// Whether this process wrote the bytes at `position`; they are then probably in the page
-    /// cache.
-    pub(super) fn was_written_here(&self, position: u64) -> bool {
-        position >= self.written_from
     }
 
     fn state(&self) -> FileState {
@@ -369,6 +373,7 @@ impl Segment {
     }
 
     fn mark_deleted_of(&self, kinds: &[FileKind]) -> Result<Vec<PathBuf>, FileError> {
+        let _reserving = self.reserving.lock();
         let _index = self.index.lock();
         self.removal.store(
             self.home.directory.deletions.next_number(),

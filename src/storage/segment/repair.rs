@@ -1,6 +1,8 @@
 //! Rebuilds the indexes of a segment from its log if they are missing, do not match, or point to
 //! wrong positions.
 
+use std::sync::atomic::Ordering;
+
 use crate::file_error::FileError;
 use crate::index_tail::IndexTail;
 use crate::names::FileKind;
@@ -10,6 +12,7 @@ use crate::segment::Segment;
 use crate::segment::index::NO_LARGEST;
 use crate::time_index;
 use klamm_base::disk::OpenMode;
+use klamm_base::tasks::step_aside;
 
 /// Distance of the entries in a rebuilt index, in bytes (Kafka's default for
 /// `index.interval.bytes`).
@@ -31,6 +34,23 @@ impl Segment {
     /// Rebuilds both indexes from the log's batches if they are marked as damaged. Blocks on the
     /// disk, and blocks all other users of this index. Concurrent callers find it already rebuilt.
     pub(crate) fn rebuild_index(&self) -> Result<(), FileError> {
+        step_aside(|| self.rebuild_index_if_damaged())
+    }
+
+    /// Checks the index files of a sealed segment before their first use. A start checks only the newest ones.
+    pub(super) fn verify_index_once(&self) {
+        if self.sealed.load(Ordering::Relaxed)
+            && self.is_index_unverified.load(Ordering::Acquire)
+            && let Ok(is_intact) = self.verify_index()
+        {
+            if !is_intact {
+                self.distrust_index();
+            }
+            self.is_index_unverified.store(false, Ordering::Release);
+        }
+    }
+
+    fn rebuild_index_if_damaged(&self) -> Result<(), FileError> {
         let mut index = self.index.lock();
         if !index.damaged {
             return Ok(());

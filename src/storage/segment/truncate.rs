@@ -59,7 +59,10 @@ impl Segment {
         self.generation.fetch_add(1, Ordering::AcqRel);
         self.end.store(position, Ordering::Release);
         self.written_back.fetch_min(position, Ordering::Relaxed);
+        self.write_back_requested
+            .fetch_min(position, Ordering::Relaxed);
         {
+            let _reserving = self.reserving.lock();
             let _index = self.index.lock();
             self.reserved.store(0, Ordering::Relaxed);
             let path = self.path();

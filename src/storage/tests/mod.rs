@@ -13,6 +13,7 @@ mod following;
 mod incomplete;
 mod journal;
 mod left_alone;
+mod limits;
 mod manager;
 mod many_logs;
 mod model;

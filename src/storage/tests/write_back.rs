@@ -9,7 +9,7 @@ use super::manager::create;
 use super::many_logs::open;
 use super::*;
 use crate::segment::Segment;
-use klamm_base::disk::simulated::Operation;
+use klamm_base::disk::simulated::{Crash, Operation};
 
 const MIB: u64 = 1 << 20;
 
@@ -20,16 +20,21 @@ fn given_to_the_disk(segment: &Segment) -> u64 {
 #[test]
 fn write_back_starts_after_one_mib_if_acknowledgements_wait_and_after_eight_otherwise() {
     let value = "x".repeat(100_000);
+    let requested = |log: &Log| {
+        log.segments()[0]
+            .write_back_requested
+            .load(Ordering::Relaxed)
+    };
     for (waits, expected) in [(true, 1), (false, 8)] {
         let manager = open(&SimulatedDisk::default(), &["/a"]).manager;
         let mut log = create(&manager, 0);
         log.set_flush_on_ack(waits);
         for _ in 0..100 {
-            if given_to_the_disk(&log.segments()[0]) == 0 {
+            if requested(&log) == 0 {
                 append(&mut log, &[&value]).unwrap();
             }
         }
-        assert_eq!(given_to_the_disk(&log.segments()[0]) / MIB, expected);
+        assert_eq!(requested(&log) / MIB, expected);
     }
 }
 
@@ -59,7 +64,68 @@ fn journal_that_needs_space_gives_the_disk_about_one_mib_at_a_time() {
     }
     disk.fail_no_more();
     let totals = totals.lock();
-    assert!(totals.last() > Some(&(3 * MIB)), "{totals:?}");
+    assert!(totals.last() > Some(&(2 * MIB)), "{totals:?}");
     let largest = totals.windows(2).map(|pair| pair[1] - pair[0]).max();
     assert!(largest < Some(3 * MIB / 2), "{totals:?}");
+}
+
+#[test]
+fn burst_reaches_the_disk_eight_mib_at_a_time_also_before_a_sync() {
+    for is_synced_first in [false, true] {
+        let watched = Arc::new(Mutex::new(None::<Arc<Segment>>));
+        let given = Arc::new(Mutex::new(vec![0]));
+        let (segment, noted) = (watched.clone(), given.clone());
+        let disk = SimulatedDisk::default().with_delay(move |operation, _| {
+            if matches!(operation, Operation::WriteBack | Operation::Sync) {
+                noted
+                    .lock()
+                    .extend(segment.lock().as_deref().map(given_to_the_disk));
+            }
+        });
+        let manager = open(&disk, &["/a"]).manager;
+        let mut log = create(&manager, 0);
+        *watched.lock() = Some(log.segments()[0].clone());
+        let value = "x".repeat(MIB as usize);
+        for _ in 0..32 {
+            append(&mut log, &[&value]).unwrap();
+        }
+        if is_synced_first {
+            log.request_flush();
+        }
+        manager.flush_pending();
+        watched.lock().take();
+        let given = given.lock();
+        assert_eq!(given.last(), Some(&log.size()));
+        assert!(
+            given.windows(2).all(|it| it[1] - it[0] <= 8 * MIB),
+            "{given:?}"
+        );
+    }
+}
+
+#[test]
+fn journal_grows_with_its_logs_and_completes_them_after_a_power_failure() {
+    let disk = SimulatedDisk::default();
+    let manager = open(&disk, &["/a"]).manager;
+    manager.create_journals(3 * MIB).unwrap();
+    manager.set_journal_bytes(5 * MIB);
+    let mut logs: Vec<Log> = (0..20).map(|n| create(&manager, n)).collect();
+    logs.iter_mut().for_each(|log| log.set_flush_on_ack(true));
+    let value = "x".repeat(10_000);
+    for _ in 0..22 {
+        for log in &mut logs {
+            append(log, &[&value]).unwrap();
+        }
+        manager.flush_pending();
+    }
+    assert_eq!(manager.journals().next().unwrap().1.total, 5 * MIB);
+    assert!(logs.iter().any(|it| it.recovery_point() < 15));
+    disk.crash(Crash::Power { seed: 1 });
+    let ends = Vec::from_iter(
+        open(&disk, &["/a"])
+            .logs
+            .iter()
+            .map(|it| it.log.log_end_offset()),
+    );
+    assert_eq!(ends, [22; 20]);
 }

@@ -122,6 +122,11 @@ impl TransactionIndex {
         self.entries == 0
     }
 
+    /// Whether it is known without a read that all transactions end before `offset`.
+    pub(crate) fn ends_before(&self, offset: Offset) -> bool {
+        self.is_empty() || self.last_offset.is_some_and(|last| last < offset)
+    }
+
     /// Updates the path after the segment's files were renamed.
     pub fn set_path(&mut self, path: PathBuf) {
         self.path = path;

@@ -121,7 +121,7 @@ impl Tier {
 
     /// The other half is for the allocator, which keeps freed buffers for some seconds.
     fn cache_limit(&self) -> usize {
-        self.broker.config().bucket.cache_bytes as usize / 2
+        self.broker.config().bucket.read_memory() as usize / 2
     }
 
     pub(crate) fn cache_bytes(&self) -> usize {

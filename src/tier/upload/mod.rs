@@ -37,6 +37,7 @@ use crate::Tier;
 use crate::format::names::Folder;
 use crate::pace::Pace;
 use crate::troubles::Failing;
+use klamm_base::memory::Share;
 use klamm_base::own_topics::SCHEMAS;
 use klamm_base::tasks::{Subtasks, blocking};
 use klamm_replica::partition::{Partition, UploadState};
@@ -67,7 +68,10 @@ impl Default for Uploader {
         Self {
             led: Mutex::default(),
             commits: Commits::default(),
-            memory: Arc::new(Semaphore::new(PART_MEMORY / MEMORY_UNIT)),
+            memory: Arc::new(Semaphore::new(
+                (Share::Uploads.bytes() as usize).clamp(cutter::PART_BYTES, PART_MEMORY)
+                    / MEMORY_UNIT,
+            )),
             turns: Semaphore::new(cores.div_ceil(4)),
             pace: Pace::default(),
         }

@@ -123,6 +123,10 @@ impl Cluster {
             settings.push(format!("broker.rack={}", machine.id()));
             settings.push(format!("replica.selector.class={RACK_AWARE}"));
         }
+        settings.push(format!(
+            "num.replica.fetchers={}",
+            1 + u8::from(machine.id() == 2)
+        ));
         if self.plan.balances() {
             settings.extend(BALANCING.map(String::from));
         }

@@ -9,6 +9,7 @@ use std::io;
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::thread;
 use std::time::Duration;
 
@@ -29,6 +30,9 @@ use klamm_node::{Failure, Launch, Machine, Node};
 const SYNC_TIME: Duration = Duration::from_millis(1);
 /// In addition, for the records on a slow disk.
 const SLOW_SYNC_TIME: Duration = Duration::from_millis(20);
+/// On a slow disk, the kernel pauses a writer now and then.
+const SLOW_WRITE_TIME: Duration = Duration::from_millis(60);
+const SLOW_WRITE_EVERY: u32 = 50;
 /// The time after which the system's resolver asks its second name server.
 const SLOW_LOOK_UP: Duration = Duration::from_secs(5);
 
@@ -81,14 +85,23 @@ impl Process {
         });
         let (for_disk, for_clock, own) = (gate.clone(), gate.clone(), gate.clone());
         let for_store = gate.clone();
+        let writes = AtomicU32::new(0);
         let machine = Machine {
             disk: Arc::new(disk.with_delay(move |change, path| {
                 if change == Operation::Sync {
                     thread::sleep(SYNC_TIME);
                 }
                 let conditions = for_disk.pass(Some((change, path)));
-                if change == Operation::Sync && conditions.is_slow && !is_metadata(path) {
-                    thread::sleep(SLOW_SYNC_TIME);
+                if conditions.is_slow && !is_metadata(path) {
+                    if change == Operation::Sync {
+                        thread::sleep(SLOW_SYNC_TIME);
+                    } else if change == Operation::Write
+                        && writes
+                            .fetch_add(1, Relaxed)
+                            .is_multiple_of(SLOW_WRITE_EVERY)
+                    {
+                        thread::sleep(SLOW_WRITE_TIME);
+                    }
                 }
             })),
             clock: Clock::disturbed(move || for_clock.pass(None).clock_error_ms),
@@ -104,10 +117,8 @@ impl Process {
         thread::spawn(move || {
             own.adopt_thread();
             let for_threads = own.clone();
-            let runtime = tokio::runtime::Builder::new_multi_thread()
-                .worker_threads(2)
+            let runtime = klamm_base::tasks::workers::runtime_for(2)
                 .on_thread_start(move || for_threads.adopt_thread())
-                .enable_all()
                 .build()
                 .expect("a runtime");
             let error = runtime.block_on(run(machine, settings, signalled, &report));

@@ -3,6 +3,7 @@
 use super::keys;
 use crate::config::bucket_url::{BucketUrl, check_endpoint};
 use crate::config::value::Password;
+use crate::memory::Share;
 
 pub const URL: &str = "remote.log.storage.url";
 pub const ENABLE_BY_DEFAULT: &str = "log.remote.storage.enable";
@@ -32,7 +33,7 @@ keys! {
         /// Time that the bucket keeps a deleted topic, and earlier metadata.
         "remote.log.delete.delay.ms" = "86400000" => delete_delay_ms: i64 { millis, at_least(0), cluster_wide }
 
-        /// Memory of a node for all reads from the bucket.
+        /// Memory of a node for all reads from the bucket. The default takes at most a sixteenth of the memory.
         "remote.log.cache.bytes" = "268435456" => cache_bytes: i64 { bytes, at_least(4_194_304), cluster_wide }
 
         /// Bytes per second that a node uploads at most.
@@ -67,5 +68,11 @@ keys! {
 
         /// The key for `aws:kms` and `aws:kms:dsse`.
         "rsm.config.sse.kms.key.id" = null => kms_key: Option<String> { example("alias/klamm") }
+    }
+}
+
+impl BucketConfig {
+    pub fn read_memory(&self) -> u64 {
+        Share::BucketReads.configured(self.cache_bytes, 256 << 20)
     }
 }

@@ -2,6 +2,7 @@
 
 use super::keys;
 use crate::config::key::Allowed;
+use crate::memory::Share;
 
 keys! {
     /// The log cleaner, which compacts topics with the cleanup policy `compact`.
@@ -14,7 +15,7 @@ keys! {
         "log.cleaner.threads" = "1" => threads: i32 { at_least(1), cluster_wide }
 
         /// Memory for keys during compaction, for all threads together. With more keys than fit,
-        /// compaction needs several passes.
+        /// compaction needs several passes. The default takes at most a sixteenth of the memory.
         "log.cleaner.dedupe.buffer.size" = "134217728" => dedupe_buffer_size: i64 { bytes, at_least(1), cluster_wide }
 
         /// Maximum bytes per second that compaction reads and writes, for all threads together.
@@ -28,5 +29,11 @@ keys! {
         /// round, it pauses a hundred times as long, but at most a week. Damaged records are repaired
         /// from other replicas.
         "log.scrub.bytes.per.second" = "8388608" => scrub_bytes_per_second: i64 { bytes, at_least(0), cluster_wide }
+    }
+}
+
+impl CleanerConfig {
+    pub fn dedupe_buffer_bytes(&self) -> u64 {
+        Share::Compaction.configured(self.dedupe_buffer_size, 128 << 20)
     }
 }

@@ -164,11 +164,11 @@ keys! {
         /// commits, deletions and metadata changes continue. 0 uses the whole disk.
         "log.dir.min.free.bytes" = "67108864" => dir_min_free_bytes: i64 { bytes, at_least(0), cluster_wide }
 
-        /// Size of the journal in each data directory. With the flush policy `on-ack`, one write to
+        /// Largest size of the journal in each data directory. With the flush policy `on-ack`, one write to
         /// the journal makes the new records of all partitions durable. klamm creates the file when
         /// a journal would save many flushes, and uses at most a sixteenth of the free disk space.
-        /// 0 means no journal.
-        "log.journal.bytes" = "67108864" => journal_bytes: i64 { bytes, allowed(Allowed::BetweenOr(1 << 20, 1 << 30, 0)), cluster_wide }
+        /// It begins with 64 MiB, and grows if hundreds of partitions use it. 0 means no journal.
+        "log.journal.bytes" = "536870912" => journal_bytes: i64 { bytes, allowed(Allowed::BetweenOr(1 << 20, 1 << 30, 0)), cluster_wide }
 
         /// Time after its last write that a producer id is remembered, to detect duplicates.
         "producer.id.expiration.ms" = "86400000" => producer_id_expiration_ms: i32 { millis, at_least(1), cluster_wide }

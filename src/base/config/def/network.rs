@@ -2,6 +2,7 @@
 
 use super::keys;
 use crate::config::listeners;
+use crate::memory::Share;
 
 keys! {
     /// Listeners, advertised addresses, and limits for clients.
@@ -67,5 +68,11 @@ keys! {
 
         /// Most bytes of metrics that a client may send at a time.
         "telemetry.max.bytes" = "1048576" => telemetry_max_bytes: i32 { bytes, at_least(1) }
+    }
+}
+
+impl NetworkConfig {
+    pub fn request_memory(&self) -> u64 {
+        u64::try_from(self.queued_max_request_bytes).unwrap_or_else(|_| Share::Requests.bytes())
     }
 }

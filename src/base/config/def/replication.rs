@@ -30,13 +30,18 @@ keys! {
         "replica.fetch.max.bytes" = "1048576" => replica_fetch_max_bytes: i32 { bytes, at_least(0) }
 
         /// Maximum bytes of all partitions that a follower has not confirmed to its leader. Replicas that
-        /// are not in sync get as much again.
+        /// are not in sync get as much again. A node with little memory uses less.
         "replica.fetch.response.max.bytes" = "10485760" => replica_fetch_response_max_bytes: i32 { bytes, at_least(0) }
+
+        /// Connections over which a follower copies from each leader, at most 16. By default, one for every four
+        /// processors. Each log directory gets at least one.
+        "num.replica.fetchers" = null => num_replica_fetchers: Option<i32> { at_least(1), cluster_wide, example("4") }
 
         /// Pause of a follower before it fetches a partition again after an error.
         "replica.fetch.backoff.ms" = "1000" => replica_fetch_backoff_ms: i32 { millis, at_least(0) }
 
-        /// Longest time that a follower waits for a message of its leader.
+        /// Longest time that a follower waits for a message of its leader. It connects again earlier if the
+        /// leader's heartbeats are missing for a few seconds.
         "replica.socket.timeout.ms" = "30000" => replica_socket_timeout_ms: i32 { millis, at_least(1) }
 
         /// Bytes per second that a node sends from the replicas in the topic key
@@ -91,6 +96,12 @@ keys! {
 }
 
 impl ReplicationConfig {
+    /// The effective `num.replica.fetchers`.
+    pub fn fetchers(&self, processors: usize) -> u8 {
+        let configured = self.num_replica_fetchers.map(|count| count as usize);
+        configured.unwrap_or(processors / 4).clamp(1, 16) as u8
+    }
+
     /// The limit for replicas that a reassignment adds, in bytes per second. `None`: no limit.
     pub fn reassignment_rate(&self) -> Option<i64> {
         self.reassignment_throttled_rate

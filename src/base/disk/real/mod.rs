@@ -2,9 +2,11 @@
 
 #![allow(unsafe_code)]
 
+mod read_ahead;
+mod residency;
+
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice, Read as _, Write as _};
-use std::num::NonZeroU64;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
@@ -15,6 +17,9 @@ use std::time::UNIX_EPOCH;
 use bytes::Bytes;
 use rustix::fs::{AtFlags, StatxFlags};
 
+use self::read_ahead::ReadAhead;
+pub use self::residency::reload_evicted;
+use self::residency::{has_cached, has_pages};
 use super::page_faults::Guarded;
 use super::{BLOCK, DirEntry, Disk, DiskFile, DiskMap, LockAttempt, OpenMode, Space, page_cache};
 use crate::kernel;
@@ -303,7 +308,17 @@ impl DiskFile for RealFile {
     }
 
     fn start_writeback(&self, offset: u64, len: u64) -> io::Result<()> {
-        sync_file_range_write(&self.0, offset, len)
+        sync_file_range(&self.0, offset, len, libc::SYNC_FILE_RANGE_WRITE)
+    }
+
+    fn finish_writeback(&self, offset: u64, len: u64) -> io::Result<()> {
+        match sync_file_range(&self.0, offset, len, libc::SYNC_FILE_RANGE_WAIT_BEFORE) {
+            // A sandbox may lack this system call.
+            Err(error) if matches!(error.raw_os_error(), Some(libc::ENOSYS | libc::EPERM)) => {
+                Ok(())
+            }
+            waited => waited,
+        }
     }
 
     fn reserve(&self, offset: u64, len: u64) -> io::Result<()> {
@@ -341,20 +356,16 @@ impl DiskFile for RealFile {
             file: self.0.clone(),
             whole: Bytes::from_owner(Holder(mapped.clone())),
             mapped,
+            read_ahead: ReadAhead::default(),
         }))
     }
 }
-
-/// Bytes to read ahead per call. The kernel reads at most the device's read-ahead per call, usually
-/// 128 KiB.
-const READ_AHEAD: u64 = 128 << 10;
-/// Maximum bytes to read ahead for a sequential reader.
-const READ_AHEAD_MAX: u64 = 4 << 20;
 
 struct RealMap {
     file: Arc<File>,
     whole: Bytes,
     mapped: Arc<Mapped>,
+    read_ahead: ReadAhead,
 }
 
 /// State that a map shares with its slices. The fields are dropped in this order.
@@ -425,29 +436,31 @@ impl DiskMap for RealMap {
 
     fn is_resident(&self, start: u64, end: u64) -> bool {
         // `mincore` is slower. `cachestat` is missing before Linux 6.5 and with some system call
-        // filters, and wrong on overlayfs, whose files have no pages of their own.
-        has_cached(&self.file, start, end - start)
+        // filters, and wrong on overlayfs, whose files have no pages of their own. It also counts pages
+        // that are still being read.
+        (!self.read_ahead.has_begun() && has_cached(&self.file, start, end - start))
             || has_pages(&self.whole[start as usize..end as usize])
     }
 
     fn load(&self, start: u64, end: u64) -> io::Result<()> {
-        let ahead = if self.is_sequential(start) {
-            (4 * (end - start)).clamp(READ_AHEAD, READ_AHEAD_MAX)
-        } else {
-            0
-        };
-        // Requests everything first, so that the disk always has work. Some file systems reject
-        // this; the reads below do not need it.
-        for at in (start..end + ahead).step_by(READ_AHEAD as usize) {
-            let len = READ_AHEAD.min(end + ahead - at);
-            let _ = rustix::fs::fadvise(
-                &*self.file,
-                at,
-                NonZeroU64::new(len),
-                rustix::fs::Advice::WillNeed,
-            );
+        if !self.is_resident(start, end) {
+            self.read_ahead
+                .request(&self.file, start..end, self.is_sequential(start));
         }
-        // Plain reads wait for the pages and return their errors.
+        // A plain read would keep appends to this file waiting on XFS. It is needed before Linux 5.14, and
+        // to learn the cause of an error. That of the last byte finds a file that is too short.
+        let is_loaded = start < end
+            && self
+                .mapped
+                .map
+                .advise_range(
+                    memmap2::Advice::PopulateRead,
+                    start as usize,
+                    (end - start) as usize,
+                )
+                .is_ok()
+            && self.check().is_ok();
+        let start = if is_loaded { end - 1 } else { start };
         let mut unused = [0; 64 << 10];
         for at in (start..end).step_by(unused.len()) {
             let part = (end - at).min(unused.len() as u64) as usize;
@@ -469,68 +482,14 @@ impl DiskMap for RealMap {
     }
 }
 
-fn sync_file_range_write(file: &File, offset: u64, len: u64) -> io::Result<()> {
+fn sync_file_range(file: &File, offset: u64, len: u64, flags: libc::c_uint) -> io::Result<()> {
     // SAFETY: plain system call on an open descriptor, no memory is passed.
-    let rc = unsafe {
-        libc::sync_file_range(
-            file.as_raw_fd(),
-            offset as i64,
-            len as i64,
-            libc::SYNC_FILE_RANGE_WRITE,
-        )
-    };
+    let rc = unsafe { libc::sync_file_range(file.as_raw_fd(), offset as i64, len as i64, flags) };
     if rc == 0 {
         Ok(())
     } else {
         Err(io::Error::last_os_error())
     }
-}
-
-#[repr(C)]
-struct CachestatRange {
-    off: u64,
-    len: u64,
-}
-
-#[repr(C)]
-#[derive(Default)]
-struct Cachestat {
-    cache: u64,
-    dirty: u64,
-    writeback: u64,
-    evicted: u64,
-    recently_evicted: u64,
-}
-
-/// Whether a whole range is in the page cache, by `cachestat(2)`: 1 µs per MiB, needs Linux 6.5.
-fn has_cached(file: &File, offset: u64, len: u64) -> bool {
-    const SYS_CACHESTAT: i64 = 451;
-    let page = rustix::param::page_size() as u64;
-    let range = CachestatRange { off: offset, len };
-    let mut stat = Cachestat::default();
-    // SAFETY: both structures have the kernel's layout and outlive the call.
-    let rc = unsafe { libc::syscall(SYS_CACHESTAT, file.as_raw_fd(), &range, &mut stat, 0u32) };
-    rc == 0 && stat.cache >= (offset + len).div_ceil(page) - offset / page
-}
-
-/// Whether all pages of a mapped range are in the page cache, by `mincore(2)`: up to 20 µs per MiB.
-fn has_pages(mapped: &[u8]) -> bool {
-    let page = rustix::param::page_size();
-    let mut present = [0; 1024];
-    let mut at = mapped.as_ptr() as usize / page * page;
-    let end = mapped.as_ptr() as usize + mapped.len();
-    while at < end {
-        let len = (end - at).min(present.len() * page);
-        // SAFETY: the range is part of a map that `mapped` keeps alive, and there is a byte for each of
-        // its pages.
-        let rc = unsafe { libc::mincore(at as *mut _, len, present.as_mut_ptr()) };
-        let pages = &present[..len.div_ceil(page)];
-        if rc != 0 || pages.iter().any(|page| page & 1 == 0) {
-            return false;
-        }
-        at += len;
-    }
-    true
 }
 
 #[cfg(test)]

@@ -123,6 +123,10 @@ impl DiskFile for SimulatedFile {
         self.state().map(|_| ())
     }
 
+    fn finish_writeback(&self, _offset: u64, _len: u64) -> io::Result<()> {
+        self.state_for(Operation::WriteBack).map(|_| ())
+    }
+
     fn reserve(&self, offset: u64, len: u64) -> io::Result<()> {
         let mut state = self.state()?;
         state.admit(Operation::Reserve, &self.path)?;

@@ -54,6 +54,8 @@ pub enum Operation {
     Remove,
     Sync,
     SyncDir,
+    /// Waiting for a write-back. It can only be delayed.
+    WriteBack,
 }
 
 type Delay = Arc<dyn Fn(Operation, &Path) + Send + Sync>;

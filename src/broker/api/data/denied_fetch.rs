@@ -20,16 +20,13 @@ impl DeniedFetch {
         if !session.is_limited() {
             return Self::default();
         }
-        let image = session.broker.metadata.image();
+
         // The partitions of a topic usually follow each other.
         let mut last: Option<(FetchTopic, bool)> = None;
         Self::take_if(plan, |topic| match &last {
             Some((same, is_denied)) if same == topic => *is_denied,
             _ => {
-                // The response reports unknown ids.
-                let by_id = || image.topic_by_id(topic.id).map(|found| &*found.name);
-                let name = topic.name.as_deref().or_else(by_id);
-                let is_denied = name.is_some_and(|name| !session.may(Read, Topic, name));
+                let is_denied = !may_read(session, topic);
                 last = Some((topic.clone(), is_denied));
                 is_denied
             }
@@ -77,6 +74,17 @@ impl DeniedFetch {
     }
 }
 
+pub fn may_read(session: &Session, topic: &FetchTopic) -> bool {
+    if !session.is_limited() {
+        return true;
+    }
+    let image = session.broker.metadata.image();
+    // The response reports unknown ids.
+    let by_id = || image.topic_by_id(topic.id).map(|found| &*found.name);
+    let name = topic.name.as_deref().or_else(by_id);
+    name.is_none_or(|name| session.may(Read, Topic, name))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -115,7 +123,9 @@ mod tests {
             partitions: asked.map(|(topic, number)| partition(topic, number)).into(),
             forgotten: Vec::new(),
         };
-        let mut plan = FetchSessionCache::new(1).plan(Mono::ZERO, request).unwrap();
+        let mut plan = FetchSessionCache::new(1)
+            .plan(Mono::ZERO, request, Default::default())
+            .unwrap();
         let named = |plan: &FetchPlan| -> Vec<(String, i32)> {
             let partitions = plan.partitions.iter();
             partitions

@@ -15,7 +15,7 @@
 //! Fetches of followers have their own steps; see [`follower_fetch`].
 //!
 //! Steps:
-//! 1. Resolve the fetch session.
+//! 1. Resolve the fetch session. Its idle partitions are left out until they have progress.
 //! 2. Read the partitions. Respond if there is enough data or an error, or if the client does not
 //!    want to wait.
 //! 3. Otherwise, wait for new data in all partitions, read again and respond.
@@ -29,7 +29,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::fetch_response::{LeaderIdAndEpoch, NodeEndpoint};
 use kafka_protocol::messages::{BrokerId, FetchRequest, FetchResponse};
 
-use super::denied_fetch::DeniedFetch;
+use super::denied_fetch::{DeniedFetch, may_read};
 use super::fetch_messages::{session_request, topic_responses};
 use super::fetch_route::FetchRoute;
 use super::follower_fetch;
@@ -40,7 +40,9 @@ use klamm_base::ErrorCode;
 use klamm_base::config::topic::CompressionType;
 use klamm_replica::fetch::{self, FetchLimits, PartitionFetch};
 use klamm_replica::fetch_route::Route;
-use klamm_replica::fetch_session::{FetchPartition, FetchPlan, PartitionResult};
+use klamm_replica::fetch_session::{
+    Circumstances, FetchPartition, FetchPlan, FetchTopic, PartitionResult,
+};
 use klamm_replica::isolation::Isolation;
 
 /// First version that may return zstd (KIP-110).
@@ -75,15 +77,21 @@ pub fn handle(cx: &Context, request: FetchRequest) -> Reply<FetchResponse> {
     };
     let max_wait = Duration::from_millis(request.max_wait_ms.max(0) as u64);
     let route = FetchRoute::of(cx, &request);
-    let planned = broker
-        .fetch_sessions
-        .lock()
-        .plan(broker.clock.mono(), session_request(cx, request));
+    let circumstances = Circumstances {
+        metadata_offset: broker.metadata.image().offset(),
+        reads_committed: limits.isolation == Isolation::ReadCommitted,
+        is_isolated: route.as_ref().is_some_and(|it| it.route.is_isolated),
+    };
+    let planned = broker.fetch_sessions.plan(
+        broker.clock.mono(),
+        session_request(cx, request),
+        circumstances,
+    );
     let mut plan = match planned {
         Ok(plan) => plan,
         Err(code) => return Reply::Now(FetchResponse::default().with_error_code(code.code())),
     };
-    let fetch = Fetch {
+    let mut fetch = Fetch {
         session: cx.session.clone(),
         version,
         denied: DeniedFetch::take(cx.session, &mut plan),
@@ -91,38 +99,22 @@ pub fn handle(cx: &Context, request: FetchRequest) -> Reply<FetchResponse> {
         route,
         quota,
     };
-    let fetched = fetch::read(&broker.replicas, &fetch.plan, fetch.route(), limits, None);
-    let enough = max_wait.is_zero() || fetch::is_enough(&fetched, limits);
-    if enough && fetch::is_resident(&fetched) {
+    let mut enough = None;
+    if !fetch::is_stuck(&broker.replicas, &fetch.plan) {
+        let fetched = fetch::read(&broker.replicas, &fetch.plan, fetch.route(), limits, None);
+        enough = Some(fetched)
+            .filter(|it| max_wait.is_zero() || fetch::is_enough(&fetch.plan, it, limits));
+    }
+    if let Some(fetched) = enough.take_if(|it| fetch::is_resident(it)) {
         return Reply::Now(fetch.respond(fetched, limits.isolation));
     }
     Reply::later(async move {
         let fetched = match enough {
-            true => fetched,
-            false => {
-                let Session {
-                    broker, sent_away, ..
-                } = &*fetch.session;
-                let mut fetched = fetch::wait(
-                    &broker.replicas,
-                    &fetch.plan,
-                    fetch.route(),
-                    limits,
-                    max_wait,
-                )
-                .await;
-                if fetched.iter().all(PartitionFetch::is_empty)
-                    && sent_away.fails_empty_fetch(broker)
-                {
-                    fetched.fill_with(|| PartitionFetch::Failed(ErrorCode::NotLeaderOrFollower));
-                }
-                fetched
-            }
+            Some(fetched) => fetched,
+            None => fetch.wait(limits, max_wait).await,
         };
-        fetch.respond(
-            fetch::load(fetched, limits.isolation).await,
-            limits.isolation,
-        )
+        let fetched = fetch::load(&fetch.session.broker.replicas, fetched, limits.isolation).await;
+        fetch.respond(fetched, limits.isolation)
     })
 }
 
@@ -154,6 +146,31 @@ impl Fetch {
         self.route.as_ref().map(|it| &it.route)
     }
 
+    async fn wait(&mut self, limits: FetchLimits, max_wait: Duration) -> Vec<PartitionFetch> {
+        let Session {
+            broker, sent_away, ..
+        } = &*self.session;
+        let is_allowed = |topic: &FetchTopic| may_read(&self.session, topic);
+        let route = self.route.as_ref().map(|it| &it.route);
+        let mut fetched = fetch::wait(
+            &broker.replicas,
+            &mut self.plan,
+            &is_allowed,
+            route,
+            limits,
+            max_wait,
+        )
+        .await;
+        if fetched.iter().all(PartitionFetch::is_empty) && sent_away.fails_empty_fetch(broker) {
+            self.plan.add_idle(true, &is_allowed);
+            fetched.clear();
+            fetched.resize_with(self.plan.partitions.len(), || {
+                PartitionFetch::Failed(ErrorCode::NotLeaderOrFollower)
+            });
+        }
+        fetched
+    }
+
     fn respond(mut self, fetched: Vec<PartitionFetch>, isolation: Isolation) -> FetchResponse {
         let bytes = || fetched.iter().map(PartitionFetch::len).sum();
         let throttle_time_ms = match self.quota.charge(bytes) {
@@ -179,7 +196,6 @@ impl Fetch {
         let selected =
             broker
                 .fetch_sessions
-                .lock()
                 .select(broker.clock.mono(), &self.plan, &outcomes, || {
                     broker.random_i32()
                 });
@@ -187,6 +203,8 @@ impl Fetch {
             Ok(selection) => selection,
             Err(code) => return FetchResponse::default().with_error_code(code.code()),
         };
+        self.plan
+            .set_idle(fetched.iter().map(PartitionFetch::as_read), isolation);
         let included = selection.included.into_iter();
         let included = included.map(|index| (&self.plan.partitions[index], &fetched[index]));
         let topics = topic_responses(self.version, included, isolation);

@@ -67,7 +67,8 @@ pub fn handle(cx: &Context, request: FetchRequest) -> Reply<FetchResponse> {
         };
         if !is_resident(&read) {
             let (wanted, fetched): (Vec<_>, _) = read.partitions.into_iter().unzip();
-            let fetched = fetch::load(fetched, Isolation::ReadUncommitted).await;
+            let fetched =
+                fetch::load(&fetch.broker.replicas, fetched, Isolation::ReadUncommitted).await;
             read.partitions = wanted.into_iter().zip(fetched).collect();
         }
         fetch.respond(read)

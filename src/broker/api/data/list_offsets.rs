@@ -30,8 +30,9 @@ use klamm_base::ErrorCode;
 use klamm_base::ids::TimestampMs;
 use klamm_base::metadata::access::AclOperation::Describe;
 use klamm_base::metadata::access::AclResourceType::Topic;
-use klamm_base::tasks::blocking;
+use klamm_base::tasks::workers::are_many_waiting;
 use klamm_base::time::millis;
+use klamm_replica::disk_queues::DiskWork;
 use klamm_replica::isolation::Isolation;
 use klamm_replica::manager::ReplicaManager;
 use klamm_replica::partition::{Found, ListOffset, OffsetQuestion};
@@ -69,6 +70,20 @@ pub fn handle(cx: &Context, mut request: ListOffsetsRequest) -> Reply<ListOffset
         ms @ 1.. => millis(ms),
         _ => SEARCH_TIMEOUT,
     };
+    let replicas = &cx.broker().replicas;
+    let partitions = request.topics.iter().flat_map(|topic| {
+        topic
+            .partitions
+            .iter()
+            .filter_map(|it| replicas.partition(&topic.name, it.partition_index))
+    });
+    // A search by timestamp may read records from the disk.
+    let waits = blocks || (are_many_waiting() && partitions.clone().any(|it| it.is_stuck()));
+    let queue = waits.then(|| {
+        replicas
+            .disk_queues
+            .of(DiskWork::Search, partitions.map(|it| it.disk()))
+    });
     let answer = move |replicas: &ReplicaManager| {
         let topics = request
             .topics
@@ -79,15 +94,14 @@ pub fn handle(cx: &Context, mut request: ListOffsetsRequest) -> Reply<ListOffset
         let further = blocks.then(|| searches_in_bucket(replicas, &request, &response));
         (response, further.unwrap_or_default())
     };
-    if !blocks {
-        return Reply::Now(answer(&cx.broker().replicas).0);
-    }
-    // A search by timestamp may read records from the disk.
+    let Some(queue) = queue else {
+        return Reply::Now(answer(replicas).0);
+    };
     let broker = cx.broker().clone();
     let deadline = Instant::now() + timeout;
     Reply::later(async move {
         let own = broker.clone();
-        let (mut response, further) = blocking(move || answer(&own.replicas)).await;
+        let (mut response, further) = queue.run(move || answer(&own.replicas)).await;
         let searches = stream::iter(further).map(|InBucket { at, range, search }| {
             let broker = broker.clone();
             async move { (at, broker.search_uploads(range, search, deadline).await) }

@@ -28,7 +28,7 @@ impl Task {
     /// Sends the requests that are due, and waits for one event.
     async fn exchange_fetches(&mut self, in_flight: &mut InFlight) -> Result<(), ClientError> {
         while let Some(request) = self.next_request() {
-            let (leader, purpose) = self.key;
+            let (leader, purpose, _) = self.key;
             let peers = &self.broker.peers;
             let send = async {
                 let connection = peers.connection(leader, purpose).await?;

@@ -1,6 +1,6 @@
 //! Copies the partitions that other brokers lead and this one follows.
 //!
-//! One task copies from each leader, with a connection of its own, and a second one copies the partitions
+//! `num.replica.fetchers` tasks copy from each leader, each with its own connection. As many copy the partitions
 //! whose acknowledgements wait for the disk. [`Fetcher`](klamm_replica::fetcher::Fetcher) decides what to
 //! tell the leader; this module sends it and waits.
 //!
@@ -14,17 +14,19 @@ mod task;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use self::streaming::fetchers_per_disk;
 use self::task::Task;
 use crate::Broker;
-use klamm_base::config::topic::TopicConfig;
 use klamm_base::ids::{BrokerId, TopicId};
+use klamm_base::metadata::MetadataImage;
 use klamm_base::metadata::TopicImage;
+use klamm_base::tasks::DiskMutex;
 use klamm_base::tasks::spawn_vital;
 use klamm_base::time::Mono;
 use klamm_replica::fetcher::{FetcherKey, Fetchers, Hindered, SharedFetcher};
@@ -33,23 +35,58 @@ use klamm_replica::throttle::Throttles;
 /// What this broker copies, from which leader.
 #[derive(Default)]
 pub struct Following {
-    fetchers: Mutex<Fetchers>,
+    fetchers: DiskMutex<Fetchers>,
     /// A fetcher may need a task.
     changed: Notify,
+    /// Whether leaders accept several streams.
+    has_several: AtomicBool,
     pub(super) throttles: Arc<Throttles>,
 }
 
 impl Following {
     /// Follows those of these partitions that other brokers lead, and no others of them. Call it after
     /// the partitions have their new roles.
-    pub fn follow(
-        &self,
-        broker_id: BrokerId,
-        topic: &TopicImage,
-        numbers: impl Iterator<Item = i32>,
-        config: &TopicConfig,
-    ) {
-        self.change(|fetchers| fetchers.follow_changed(broker_id, topic, numbers, config));
+    pub fn follow(&self, broker: &Broker, topic: &TopicImage, numbers: impl Iterator<Item = i32>) {
+        let Some(hosted) = broker.replicas.topic_by_id(topic.id) else {
+            return;
+        };
+        let disk_of = |number| {
+            let partition = hosted
+                .partition(number)
+                .filter(|_| self.has_several.load(Relaxed));
+            partition
+                .and_then(|it| {
+                    broker
+                        .replicas
+                        .logs
+                        .directories()
+                        .position(|dir| it.is_in(dir))
+                })
+                .unwrap_or(0)
+        };
+        self.change(|fetchers| {
+            fetchers.follow_changed(broker.id, topic, numbers, &hosted.config(), disk_of)
+        });
+    }
+
+    /// Applies `num.replica.fetchers` and the feature level. Returns whether to [follow again](Self::follow_all).
+    pub(crate) fn reconfigure(&self, broker: &Broker, image: &MetadataImage) -> bool {
+        // A leader of an earlier release would take a further stream for a replacement.
+        let has_several = image.klamm_version() >= 3;
+        let count = if has_several {
+            fetchers_per_disk(broker)
+        } else {
+            1
+        };
+        self.fetchers.lock().set_per_disk(count)
+            | (self.has_several.swap(has_several, Relaxed) != has_several)
+    }
+
+    /// Gives each partition to the right fetcher. The caller holds [`Broker::publishing`].
+    pub(crate) fn follow_all(&self, broker: &Broker, image: &MetadataImage) {
+        for topic in image.topics().iter_by_id() {
+            self.follow(broker, topic, 0..topic.partitions.len() as i32);
+        }
     }
 
     /// No longer follows the partitions of a deleted topic.
@@ -75,7 +112,7 @@ impl Following {
     /// The partitions whose last attempt failed or has not ended, with their leaders.
     pub fn hindered(&self, now: Mono) -> Vec<(BrokerId, Hindered)> {
         let fetchers = self.fetchers.lock();
-        let all = fetchers.iter().flat_map(|((leader, _), fetcher)| {
+        let all = fetchers.iter().flat_map(|((leader, ..), fetcher)| {
             let hindered = fetcher.lock().hindered(now);
             hindered.into_iter().map(move |it| (leader, it))
         });

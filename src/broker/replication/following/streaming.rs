@@ -4,12 +4,19 @@ use std::future::{pending, poll_fn};
 use std::io;
 
 use super::task::Task;
+use crate::Broker;
+use klamm_base::memory::Share;
+use klamm_base::tasks::workers::processors;
 use klamm_network::connection::Duplex;
 use klamm_network::peer::Route;
 use klamm_protocol::replication::ToFollower;
 
 /// A frame has at least one batch, whose size the settings of its topic limit.
 const MAX_FRAME: usize = i32::MAX as usize;
+
+/// A stream has one window each for replicas in sync, for the others, and for slow writes.
+const WINDOWS: u64 = 3;
+const SMALLEST_WINDOW: u64 = 1 << 20;
 
 impl Task {
     /// Returns when the task is over, or the connection has failed.
@@ -20,8 +27,8 @@ impl Task {
                 return;
             }
         }
-        let connecting = self.broker.peers.stream(self.key.0);
-        match self.stop.run_until_cancelled(connecting).await {
+        let peers = self.broker.peers.clone();
+        match self.while_writing(peers.stream(self.key.0)).await {
             None => self.is_over = true,
             Some(Err(error)) => self.disconnected(&error),
             Some(Ok((duplex, route))) => {
@@ -33,7 +40,8 @@ impl Task {
     }
 
     async fn follow_stream(&mut self, mut duplex: Duplex, route: Route) -> io::Result<()> {
-        let open = self.fetcher.lock().open_stream(&self.options, self.key.1);
+        self.options.max_bytes = window(&self.broker);
+        let open = self.fetcher.lock().open_stream(&self.options, self.key);
         open.write(&mut duplex.outbox);
         // A leader sends heartbeats, so a dead connection is replaced before the partitions count as stalled.
         let silence = self.options.max_wait + self.broker.peers.silence_limit();
@@ -88,4 +96,30 @@ impl Task {
             self.apply(work);
         }
     }
+}
+
+/// `replica.fetch.response.max.bytes`, as far as the streams of all leaders fit into the memory.
+fn window(broker: &Broker) -> i32 {
+    let config = &broker.config().replication;
+    let leaders = broker
+        .metadata
+        .image()
+        .brokers()
+        .len()
+        .saturating_sub(1)
+        .max(1) as u64;
+    let windows = leaders
+        * broker.replicas.logs.directories().count() as u64
+        * u64::from(fetchers_per_disk(broker))
+        * WINDOWS;
+    let fitting = (Share::Replication.bytes() / windows).max(SMALLEST_WINDOW);
+    config
+        .replica_fetch_response_max_bytes
+        .min(i32::try_from(fitting).unwrap_or(i32::MAX))
+}
+
+/// The log directories divide `num.replica.fetchers`, and each gets at least one.
+pub(super) fn fetchers_per_disk(broker: &Broker) -> u8 {
+    let all = usize::from(broker.config().replication.fetchers(processors()));
+    all.div_ceil(broker.replicas.logs.directories().count()) as u8
 }

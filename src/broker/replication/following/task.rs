@@ -14,8 +14,8 @@ use tracing::{info, warn};
 use crate::Broker;
 use crate::replication::alarm::Alarm;
 use klamm_base::ids::LeaderEpoch;
-use klamm_base::tasks::blocking;
 use klamm_base::time::{Mono, millis};
+use klamm_replica::disk_queues::DiskWork;
 use klamm_replica::fetcher::{
     FetchOptions, FetcherKey, PartitionId, Performed, SharedFetcher, Unflushed, Work, perform,
 };
@@ -92,7 +92,8 @@ impl Task {
     }
 
     pub fn may_stream(&self) -> bool {
-        self.broker.metadata.image().klamm_version() >= 2
+        // Further fetchers exist from level 3 on, a moment before the image shows it.
+        self.key.2 > 0 || self.broker.metadata.image().klamm_version() >= 2
     }
 
     /// Waits for `input`, but returns `None` at the deadline, and whenever there may be something new to
@@ -122,6 +123,19 @@ impl Task {
             () = self.alarm.rings() => {}
         }
         None
+    }
+
+    /// Waits for `work`, unless the broker stops. Writes take their turns meanwhile, because other tasks queue
+    /// behind them.
+    pub async fn while_writing<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
+        let mut work = std::pin::pin!(work);
+        loop {
+            tokio::select! {
+                () = self.stop.cancelled() => return None,
+                Some(performed) = self.writes.next() => self.performed(performed),
+                done = &mut work => return Some(done),
+            }
+        }
     }
 
     pub fn position(&self, id: &PartitionId, epoch: LeaderEpoch) -> Option<FetchPosition> {
@@ -171,10 +185,16 @@ impl Task {
 
     /// Applies work on the pool for blocking work.
     fn write_aside(&self, work: Vec<Work>) {
+        let replicas = &self.broker.replicas;
         for part in split(work) {
+            let disks = part.iter().filter_map(|work| {
+                let (topic, number) = work.partition;
+                Some(replicas.topic_by_id(topic)?.partition(number)?.disk())
+            });
+            let queue = replicas.disk_queues.of(DiskWork::Replicate, disks);
             let (broker, stop) = (self.broker.clone(), self.stop.clone());
             let write = move || perform(&broker.replicas, part, broker.record_time());
-            let writing = blocking(write);
+            let writing = queue.run(write);
             let written = async move {
                 let (performed, unflushed) = writing.await;
                 flush(performed, unflushed, stop).await
@@ -189,7 +209,7 @@ impl Task {
     }
 }
 
-/// Divides work into parts of about [`PART_BYTES`], so that several disks write at the same time, and
+/// Divides work into parts of about [`PART_BYTES`], so that several threads write at the same time, and
 /// the leader learns of each part when it is done.
 fn split(work: Vec<Work>) -> Vec<Vec<Work>> {
     let (mut parts, mut part, mut bytes) = (Vec::new(), Vec::new(), 0);

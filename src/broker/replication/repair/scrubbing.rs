@@ -26,6 +26,9 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(7 * 86_400);
 /// A pause notices a new rate within this time.
 const RECHECK: Duration = Duration::from_secs(2);
 
+/// A step that takes longer has queued behind other work of the disk.
+const UNHINDERED_STEP: Duration = Duration::from_millis(20);
+
 pub(super) async fn run(broker: &Arc<Broker>, stop: &CancellationToken) {
     let mut bytes: u64 = 0;
     loop {
@@ -43,7 +46,9 @@ pub(super) async fn run(broker: &Arc<Broker>, stop: &CancellationToken) {
                     (checked, ledger)
                 };
                 let checked;
+                let begin = broker.clock.mono();
                 (checked, ledger) = blocking(step).await;
+                give_way(broker.clock.mono().since(begin)).await;
                 doubts_index |= checked.doubts_index;
                 if let Some(damage) = checked.damage {
                     broker.replication.repair.add(&partition, damage);
@@ -57,6 +62,13 @@ pub(super) async fn run(broker: &Arc<Broker>, stop: &CancellationToken) {
                 blocking(move || rebuild_indexes(&broker, &partition, &stop)).await;
             }
         }
+    }
+}
+
+/// Leaves a busy disk to the requests.
+async fn give_way(step: Duration) {
+    if let Some(queued) = step.checked_sub(UNHINDERED_STEP) {
+        tokio::time::sleep((4 * queued).min(RECHECK)).await;
     }
 }
 

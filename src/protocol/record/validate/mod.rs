@@ -38,8 +38,9 @@ use super::records::RawRecord;
 use klamm_base::ErrorCode;
 use klamm_base::config::topic::{TimestampType, TopicConfig};
 use klamm_base::ids::{LeaderEpoch, NO_TIMESTAMP, Offset, TimestampMs};
+use klamm_base::memory::Share;
 
-/// Minimum limit for the decompressed size of a batch, in bytes.
+/// Minimum limit for the decompressed size of a batch, in bytes, on a node with enough memory.
 const DECOMPRESSED_MIN: usize = 64 << 20;
 /// The limit for the decompressed size is this multiple of `max.message.bytes`, if larger than the
 /// minimum.
@@ -163,7 +164,9 @@ pub fn validate_counting(
 
 fn decompressed_max(config: &TopicConfig) -> usize {
     let by_topic = (config.max_message_bytes.max(0) as usize).saturating_mul(DECOMPRESSED_FACTOR);
-    by_topic.clamp(DECOMPRESSED_MIN, DECOMPRESSED_MAX)
+    // Each worker may hold one such batch.
+    let least = DECOMPRESSED_MIN.min(Share::Requests.bytes() as usize / 8);
+    by_topic.clamp(least, DECOMPRESSED_MAX)
 }
 
 /// `ProduceRequest.validateRecords`: requires exactly one batch, in format v2. Drops a truncated

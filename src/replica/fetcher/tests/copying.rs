@@ -145,7 +145,7 @@ fn copy(
 ) -> usize {
     let mut fetchers = Fetchers::default();
     fetchers.follow(FOLLOWER, topic, &TopicConfig::default());
-    let fetcher = fetchers.get((LEADER, Purpose::Fetch)).unwrap();
+    let fetcher = fetchers.get((LEADER, Purpose::Fetch, 0)).unwrap();
     let mut fetcher = fetcher.lock();
     let mut session: BTreeMap<i32, FetchPartition> = BTreeMap::new();
     let mut requests = 0;
@@ -421,8 +421,8 @@ fn partitions_follow_their_leader_and_their_class_of_durability() {
             .filter(|(_, followed)| *followed > 0)
             .collect()
     };
-    let (near, far) = ((1, Purpose::Fetch), (3, Purpose::Fetch));
-    let on_disk = (3, Purpose::DurableFetch);
+    let (near, far) = ((1, Purpose::Fetch, 0), (3, Purpose::Fetch, 0));
+    let on_disk = (3, Purpose::DurableFetch, 0);
     let led_by = |leader, epoch| topic(2, leader, epoch, |_| ());
     let changed = fetchers.follow(FOLLOWER, &led_by(1, 0), &config);
     assert_eq!(changed, [near].into());
@@ -453,7 +453,7 @@ fn partitions_follow_their_leader_and_their_class_of_durability() {
 fn fetcher_without_partitions_is_retired_and_created_again() {
     let config = TopicConfig::default();
     let mut fetchers = Fetchers::default();
-    let key = (LEADER, Purpose::Fetch);
+    let key = (LEADER, Purpose::Fetch, 0);
     for epoch in 0..3 {
         let followed = topic(2, LEADER, epoch, |_| ());
         fetchers.follow(FOLLOWER, &followed, &config);

@@ -26,9 +26,9 @@ pub struct Link {
     busy_until: Mono,
     to_leader: VecDeque<(Mono, ToLeader)>,
     to_follower: VecDeque<(Mono, ToFollower)>,
-    /// The writes of this partition do not end.
-    pub hung: Option<i32>,
-    unfinished: Vec<Work>,
+    /// The writes of these partitions do not end.
+    pub hung: Vec<i32>,
+    pub unfinished: Vec<Work>,
     /// The follower has something new to tell.
     pub has_news: bool,
     /// Times that one of the two sides was woken.
@@ -43,7 +43,7 @@ pub struct Link {
 
 impl Link {
     pub fn open(fetcher: Arc<SharedFetcher>, options: FetchOptions, sent: Arc<Throttles>) -> Self {
-        let open = fetcher.lock().open_stream(&options, Purpose::Fetch);
+        let open = fetcher.lock().open_stream(&options, (0, Purpose::Fetch, 0));
         let senders = Senders::default();
         Self {
             sender: senders.open(2, &open, sent),
@@ -55,7 +55,7 @@ impl Link {
             busy_until: Mono::ZERO,
             to_leader: VecDeque::new(),
             to_follower: VecDeque::new(),
-            hung: None,
+            hung: Vec::new(),
             unfinished: Vec::new(),
             has_news: true,
             wake_ups: 0,
@@ -120,7 +120,7 @@ impl Link {
                 self.to_leader.push_back((now + self.delay, message));
             }
             self.unfinished.extend(fetcher.take_work(now));
-            let ends = |work: &mut Work| Some(work.partition.1) != self.hung;
+            let ends = |work: &mut Work| !self.hung.contains(&work.partition.1);
             let work: Vec<Work> = self.unfinished.extract_if(.., ends).collect();
             self.has_news = !work.is_empty();
             fetcher.performed(perform(&replicas.manager, work, NOW).0, now);

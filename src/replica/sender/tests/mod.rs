@@ -4,7 +4,7 @@ pub mod link;
 
 use self::link::Link;
 use super::*;
-use crate::fetcher::{FetchOptions, Fetchers};
+use crate::fetcher::{FetchOptions, Fetchers, SharedFetcher};
 use crate::testing::{
     BROKER_EPOCH, OWN, Replicas, append, append_value, follower, registration, replica_manager,
 };
@@ -56,7 +56,7 @@ impl Pair {
         });
         let mut fetchers = Fetchers::default();
         fetchers.follow(2, &follower.topic(), &follower.config);
-        let fetcher = fetchers.get((OWN, Purpose::Fetch)).unwrap().clone();
+        let fetcher = fetchers.get((OWN, Purpose::Fetch, 0)).unwrap().clone();
         let mut link = Link::open(fetcher, options, Arc::default());
         link.delay = Duration::from_millis(ROUND_TRIP_MS / 2);
         Self {
@@ -151,7 +151,7 @@ fn replicas_that_catch_up_take_turns_and_do_not_delay_those_in_sync() {
 fn partition_with_a_hung_disk_leaves_the_window_to_the_others() {
     let mut pair = Pair::new(2, 0);
     pair.run(100);
-    pair.link.hung = Some(0);
+    pair.link.hung = vec![0];
     append_value(&pair.leader.partition(0), &[0; 2 * WINDOW]);
     pair.run(1);
     let end = append(&pair.leader.partition(1));
@@ -159,7 +159,7 @@ fn partition_with_a_hung_disk_leaves_the_window_to_the_others() {
     assert_eq!(high_watermark(&pair.leader, 0), 0);
     assert_eq!(high_watermark(&pair.leader, 1), end);
     let end = append(&pair.leader.partition(0));
-    (pair.link.hung, pair.link.has_news) = (None, true);
+    (pair.link.hung, pair.link.has_news) = (vec![], true);
     pair.run(2 * ROUND_TRIP_MS);
     assert_eq!(high_watermark(&pair.leader, 0), end);
 }
@@ -168,12 +168,12 @@ fn partition_with_a_hung_disk_leaves_the_window_to_the_others() {
 fn parts_that_arrive_during_a_write_follow_it_without_being_sent_again() {
     let mut pair = Pair::new(1, 0);
     pair.run(100);
-    pair.link.hung = Some(0);
+    pair.link.hung = vec![0];
     for _ in 0..50 {
         append(&pair.leader.partition(0));
         pair.run(1);
     }
-    (pair.link.hung, pair.link.has_news) = (None, true);
+    (pair.link.hung, pair.link.has_news) = (vec![], true);
     pair.run(ROUND_TRIP_MS);
     assert_eq!(high_watermark(&pair.leader, 0), 50);
     assert_eq!(pair.link.sent[0] as u64, size(&pair.leader, 0));
@@ -311,6 +311,7 @@ fn replaced_stream_moves_no_high_watermark() {
     append(&pair.leader.partition(0));
     pair.run(ROUND_TRIP_MS - 1);
     let open = Open {
+        fetcher: 0,
         broker_epoch: BROKER_EPOCH,
         is_durable: false,
         window: 1,
@@ -322,4 +323,69 @@ fn replaced_stream_moves_no_high_watermark() {
     let round = replaced.read(&pair.leader.manager, follower(2), true, pair.now);
     assert!(round.is_none());
     assert_eq!(pair.link.senders.size(), (1, 0));
+}
+
+#[test]
+fn follower_with_a_hanging_disk_holds_two_windows_of_a_large_backlog() {
+    let mut pair = Pair::new(0, 80);
+    (0..80).for_each(|number| pair.fill(number, 10));
+    pair.link.hung = (0..80).collect();
+    pair.run(30_000);
+    let held: usize = pair.link.unfinished.iter().map(|it| it.bytes()).sum();
+    assert!((WINDOW..2 * (WINDOW + PART)).contains(&held), "{held}");
+    pair.link.hung.clear();
+    pair.link.has_news = true;
+    pair.run(30_000);
+    assert!((0..80).all(|it| size(&pair.follower, it) == size(&pair.leader, it)));
+}
+
+#[test]
+fn partition_that_stays_locked_does_not_stop_the_stream() {
+    let mut pair = Pair::new(2, 0);
+    pair.run(100);
+    (0..2).for_each(|number| pair.fill(number, 1));
+    pair.leader.partition(0).with_log(|_| pair.run(100));
+    assert_eq!([0, 1].map(|it| high_watermark(&pair.leader, it)), [0, 1]);
+    pair.run(100);
+    assert_eq!(high_watermark(&pair.leader, 0), 1);
+}
+
+#[test]
+fn several_fetchers_share_the_partitions_of_a_leader_and_keep_their_streams() {
+    let follower = Pair::new(60, 0).follower;
+    let mut fetchers = Fetchers::default();
+    fetchers.follow(2, &follower.topic(), &follower.config);
+    assert!(fetchers.set_per_disk(3));
+    fetchers.follow(2, &follower.topic(), &follower.config);
+    let counts = Vec::from_iter(fetchers.iter().map(|(_, it)| it.lock().len()));
+    assert!(
+        counts.iter().sum::<usize>() == 60 && counts.iter().all(|it| *it < 35),
+        "{counts:?}"
+    );
+    let senders = Senders::default();
+    let open = |(key, fetcher): (_, &Arc<SharedFetcher>)| {
+        senders.open(
+            2,
+            &fetcher.lock().open_stream(&OPTIONS, key),
+            Arc::default(),
+        )
+    };
+    let streams = Vec::from_iter(fetchers.iter().map(open));
+    assert_eq!(
+        streams.iter().filter(|it| !it.lock().is_replaced).count(),
+        3
+    );
+}
+
+#[test]
+fn partitions_of_different_disks_share_no_fetcher() {
+    let follower = Pair::new(10, 0).follower;
+    let mut fetchers = Fetchers::default();
+    fetchers.follow_changed(2, &follower.topic(), 0..10, &follower.config, |it| {
+        usize::from(it < 3)
+    });
+    assert_eq!(
+        Vec::from_iter(fetchers.iter().map(|(_, it)| it.lock().len())),
+        [7, 3]
+    );
 }

@@ -22,6 +22,7 @@ use crate::log::MoveView;
 use crate::names::{DAMAGED, FileKind, FileState, PURGED_OFFSET, RELEASED_PRODUCERS};
 use crate::producer_state::snapshot_file_name;
 use crate::segment::{Segment, Stamp, Twin};
+use crate::write_back::WINDOW;
 use klamm_base::disk::{Disk, OpenMode};
 use klamm_base::ids::Offset;
 
@@ -274,6 +275,10 @@ fn copy_bytes(
         written.map_err(not_written("write", path))?;
         // The disk writes while the next chunk is read. The sync reports any error.
         let _ = to.start_writeback(at, chunk.len() as u64);
+        if at >= bytes.start + WINDOW {
+            to.finish_writeback(at - WINDOW, CHUNK)
+                .map_err(not_written("sync", path))?;
+        }
     }
     to.sync_data().map_err(not_written("sync", path))
 }

@@ -7,7 +7,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use parking_lot::Mutex;
 use uuid::Uuid;
 
 use super::mirror::Mirror;
@@ -15,19 +14,20 @@ use crate::directory::LogDirectory;
 use crate::names::{MoveTrace, trace_dir_name};
 use crate::shared::{Flusher, LogShared};
 use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
+use klamm_base::tasks::DiskMutex;
 
 /// The state of all moves of a node.
 #[derive(Default)]
 pub(in crate::log_manager) struct Moves {
     /// Held for a round, and for a request. Only the holder touches the directories of moves.
-    pub(super) working: Mutex<()>,
-    pub(super) pending: Mutex<BTreeMap<TopicPartition, Arc<Move>>>,
-    pub(super) remains: Mutex<Vec<Remains>>,
-    pub(super) failed: Mutex<BTreeMap<TopicPartition, FailedMove>>,
+    pub(super) working: DiskMutex<()>,
+    pub(super) pending: DiskMutex<BTreeMap<TopicPartition, Arc<Move>>>,
+    pub(super) remains: DiskMutex<Vec<Remains>>,
+    pub(super) failed: DiskMutex<BTreeMap<TopicPartition, FailedMove>>,
     /// The directory for a log that does not exist yet.
-    pub(super) preferred: Mutex<BTreeMap<TopicPartition, Uuid>>,
+    pub(super) preferred: DiskMutex<BTreeMap<TopicPartition, Uuid>>,
     /// Directories of interrupted moves whose other log directory was missing at start.
-    pub(super) orphans: Mutex<Vec<PathBuf>>,
+    pub(super) orphans: DiskMutex<Vec<PathBuf>>,
     pub(super) switches: AtomicU64,
 }
 
@@ -37,8 +37,8 @@ pub(super) struct Move {
     /// The flusher of the new directory.
     pub to: Arc<Flusher>,
     /// See [`Mirror::progress`].
-    pub progress: Mutex<(u64, Offset)>,
-    pub work: Mutex<Work>,
+    pub progress: DiskMutex<(u64, Offset)>,
+    pub work: DiskMutex<Work>,
 }
 
 #[derive(Default)]
@@ -52,8 +52,8 @@ pub(super) struct Work {
 impl Move {
     pub fn new(log: Arc<LogShared>, to: Arc<Flusher>) -> Arc<Self> {
         Arc::new(Self {
-            progress: Mutex::new((0, log.log_start_offset())),
-            work: Mutex::default(),
+            progress: DiskMutex::new((0, log.log_start_offset())),
+            work: DiskMutex::default(),
             log,
             to,
         })

@@ -171,7 +171,7 @@ proptest! {
         let (at, kept) = (cut.index(log.len() + 1), end.index(log.len() + 1));
         let mut manager = ProducerStateManager::default();
         follow(&mut manager, &log[..at]);
-        manager.take_snapshot(&RealDisk, dir.path(), false).unwrap();
+        manager.take_snapshot(&RealDisk, dir.path()).unwrap();
         follow(&mut manager, &log);
 
         // The log is truncated to `kept` batches: before or after the snapshot.

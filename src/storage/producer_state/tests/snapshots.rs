@@ -26,7 +26,7 @@ fn reopened(dir: &TempDir, log_start: Offset, log_end: Offset) -> ProducerStateM
 }
 
 fn snapshot(manager: &mut ProducerStateManager, dir: &TempDir) {
-    manager.take_snapshot(&RealDisk, dir.path(), false).unwrap();
+    manager.take_snapshot(&RealDisk, dir.path()).unwrap();
 }
 
 #[test]
@@ -36,7 +36,7 @@ fn snapshot_is_written_once_per_offset() {
     snapshot(&mut manager, &dir);
     assert!(files(&dir).is_empty(), "no snapshot at offset 0");
     client(&mut manager, data(0, 0, 0)).unwrap();
-    manager.take_snapshot(&RealDisk, dir.path(), true).unwrap();
+    manager.take_snapshot(&RealDisk, dir.path()).unwrap();
     std::fs::write(dir.path().join(snapshot_file_name(1)), b"").unwrap();
     snapshot(&mut manager, &dir);
     assert_eq!(
@@ -155,7 +155,7 @@ fn truncation_loads_the_latest_snapshot_in_range() {
     assert_eq!(files(&dir), BTreeSet::from([2, 3]));
     assert_eq!(
         (
-            manager.oldest_snapshot_offset(),
+            manager.snapshots().first().copied(),
             manager.latest_snapshot_offset()
         ),
         (Some(2), Some(3))
@@ -256,39 +256,4 @@ fn damaged_snapshot_is_replaced_by_the_previous_one() {
         );
         assert_eq!(files(&dir), BTreeSet::from([1]));
     }
-}
-
-#[test]
-fn snapshots_are_deleted_with_their_segments() {
-    let dir = tempfile::tempdir().unwrap();
-    let touch = |offsets: &[Offset]| {
-        offsets
-            .iter()
-            .for_each(|o| std::fs::write(dir.path().join(snapshot_file_name(*o)), b"").unwrap())
-    };
-    touch(&[2, 5, 42]);
-    let mut manager = ProducerStateManager::new(files(&dir));
-    manager
-        .remove_stray_snapshots(&RealDisk, dir.path(), &BTreeSet::from([5]))
-        .unwrap();
-    assert_eq!(
-        files(&dir),
-        BTreeSet::from([5, 42]),
-        "42 was written by a clean shutdown"
-    );
-    manager
-        .remove_stray_snapshots(&RealDisk, dir.path(), &BTreeSet::from([42]))
-        .unwrap();
-    assert_eq!(files(&dir), BTreeSet::from([42]));
-
-    touch(&[43, 44]);
-    let mut manager = ProducerStateManager::new(files(&dir));
-    manager
-        .delete_snapshots_before(&RealDisk, dir.path(), 44)
-        .unwrap();
-    assert_eq!(
-        (files(&dir), manager.snapshots().len()),
-        (BTreeSet::from([44]), 1)
-    );
-    assert!(manager.release_snapshot(44) && !manager.release_snapshot(44));
 }

@@ -157,7 +157,7 @@ impl Run {
                 Ok(())
             }
             Step::Checkpoint => {
-                let done = self.log().checkpoint().map_err(|e| text(&e));
+                let done = self.log().take_snapshot().map_err(|e| text(&e));
                 self.log().shared().flush_in_background();
                 self.bench.flush();
                 self.model.durable_end = self.log().durable_end();

@@ -104,7 +104,7 @@ impl Broker {
                 return;
             }
             self.connected.insert(key.0);
-            send(Request::Open(fetcher.open_stream(&options, key.1)));
+            send(Request::Open(fetcher.open_stream(&options, key)));
         }
         let position = |id: &(_, i32), epoch| self.partition(id.1)?.fetch_position(epoch);
         let messages = fetcher.next_messages(&options, now.mono, position);

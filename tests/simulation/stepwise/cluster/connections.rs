@@ -209,7 +209,7 @@ impl Cluster {
             matches!(response, Response::AlterPartition(_)) && self.node(caller.0).isr_call != call;
         self.with_broker(caller.0, |broker, now, _| {
             if !is_given_up {
-                broker.answered((called.0, purpose), response, now);
+                broker.answered((called.0, purpose, 0), response, now);
             }
         })
     }

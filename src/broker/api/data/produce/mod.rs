@@ -40,10 +40,12 @@ use klamm_base::ErrorCode;
 use klamm_base::ids::{TimestampMs, TopicId};
 use klamm_base::metadata::access::AclOperation::Write;
 use klamm_base::metadata::access::AclResourceType::{Topic, TransactionalId};
+use klamm_base::tasks::workers::are_many_waiting;
 use klamm_protocol::record::batch::BatchHeader;
 use klamm_protocol::record::batches::batches;
 use klamm_protocol::record::validate::{self, Refusal, Validated};
 use klamm_replica::acknowledgement::{AcknowledgementWait, Unacknowledged};
+use klamm_replica::disk_queues::DiskWork;
 use klamm_replica::manager::HostedTopic;
 use klamm_replica::partition::{Acks, Partition, PartitionAppend};
 
@@ -75,7 +77,7 @@ pub fn handle(cx: &Context, request: ProduceRequest) -> Reply<ProduceResponse> {
         return refuse(request, code);
     }
     match verification::needed(cx, &request) {
-        Ok(None) => write_all(cx, request, acks, Proofs::new()),
+        Ok(None) => write_in_turn(cx, request, acks, Proofs::new()),
         Ok(Some(_)) if acks == Acks::None => {
             Reply::Close("a transaction cannot be produced with acks=0")
         }
@@ -84,10 +86,60 @@ pub fn handle(cx: &Context, request: ProduceRequest) -> Reply<ProduceResponse> {
             Reply::Postponed(Box::pin(async move {
                 let proofs = unverified.ask(&session.broker).await;
                 let (session, header) = (&session, &header);
-                write_all(&Context { session, header }, request, acks, proofs)
+                write_in_turn(&Context { session, header }, request, acks, proofs)
             }))
         }
         Err(code) => refuse(request, code),
+    }
+}
+
+/// While a disk keeps many threads waiting, a request first waits for the turn of its own disks.
+fn write_in_turn(
+    cx: &Context,
+    request: ProduceRequest,
+    acks: Acks,
+    proofs: Proofs,
+) -> Reply<ProduceResponse> {
+    if !are_many_waiting() {
+        return write_all(cx, request, acks, proofs);
+    }
+    let disks = request.topic_data.iter().flat_map(|topic| {
+        let hosted = hosted_topic(cx, topic);
+        topic
+            .partition_data
+            .iter()
+            .filter_map(move |it| Some(hosted.as_ref()?.partition(it.index)?.disk()))
+    });
+    let queue = cx
+        .broker()
+        .replicas
+        .disk_queues
+        .of(DiskWork::Produce, disks);
+    if let Some(_turn) = queue.try_turn() {
+        return write_all(cx, request, acks, proofs);
+    }
+    let session = cx.session.clone();
+    let header = cx.header.clone();
+    Reply::Postponed(Box::pin(async move {
+        let _turn = queue.turn().await;
+        write_all(
+            &Context {
+                session: &session,
+                header: &header,
+            },
+            request,
+            acks,
+            proofs,
+        )
+    }))
+}
+
+fn hosted_topic(cx: &Context, topic: &TopicProduceData) -> Option<Arc<HostedTopic>> {
+    let replicas = &cx.broker().replicas;
+    if cx.version() >= 13 {
+        replicas.topic_by_id(topic.topic_id)
+    } else {
+        replicas.topic(&topic.name)
     }
 }
 
@@ -176,12 +228,7 @@ impl Produce {
         postponed: &mut Vec<Postponed>,
     ) -> TopicProduceResponse {
         let by_id = cx.version() >= 13;
-        let replicas = &cx.broker().replicas;
-        let hosted = if by_id {
-            replicas.topic_by_id(topic.topic_id)
-        } else {
-            replicas.topic(&topic.name)
-        };
+        let hosted = hosted_topic(cx, &topic);
         let name = match &hosted {
             Some(hosted) => Some(&**hosted.name()),
             None if by_id => None,

@@ -1,16 +1,12 @@
-//! The memory limit of all requests together.
+//! How much memory this process may use.
 
 use std::path::{Path, PathBuf};
 
-/// `queued.max.request.bytes`; −1 means a quarter of the memory of the machine, or of the control
-/// group of this process.
-pub(super) fn request_memory(configured: i64) -> u64 {
-    if configured >= 0 {
-        return configured as u64;
-    }
+/// The memory of the machine, or the limit of this process' control group if that is lower.
+pub(super) fn of_process() -> u64 {
     let machine = rustix::system::sysinfo();
     let machine = machine.totalram as u64 * u64::from(machine.mem_unit);
-    machine.min(memory_of_group()) / 4
+    machine.min(memory_of_group())
 }
 
 fn memory_of_group() -> u64 {
