@@ -44,6 +44,9 @@ class Broker:
         self.data = work / f"{label}-data"
         self.log = work / f"{label}.log"
         self.pid = None
+        # The control groups of its process.
+        self.groups = []
+        self.own_settings = {}
 
     @property
     def address(self):
@@ -65,9 +68,10 @@ class Broker:
 
     def spawn(self):
         """Starts its process."""
+        enter = "".join(f"echo $$ >{group}/cgroup.procs && " for group in self.groups)
         with open(self.log, "ab") as log:
             process = subprocess.Popen(
-                self.command(),
+                ["sh", "-c", enter + 'exec "$@"', "sh", *self.command()],
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
@@ -107,7 +111,7 @@ class Kafka(Broker):
 
     def __init__(self, port, work, lib, label=None, settings=None):
         super().__init__("kafka", port, work, label)
-        self.lib, self.own_settings = lib, settings or {}
+        self.lib, self.own_settings = lib, dict(settings or {})
         self.config = self.log.with_suffix(".properties")
 
     def java(self, *arguments):
@@ -297,8 +301,10 @@ def is_gone(pid):
         pass
     try:
         with open(f"/proc/{pid}/stat", encoding="utf-8") as stat:
-            return stat.read().rsplit(")", 1)[1].split()[0] == "Z"
-    except FileNotFoundError:
+            fields = stat.read().rsplit(")", 1)[1].split()
+        # Its other threads may still hold files.
+        return fields[0] == "Z" and fields[17] == "1"
+    except (FileNotFoundError, ProcessLookupError):
         return True
 
 

@@ -55,6 +55,15 @@ GOALS = (
     Goal("tls-memory", "produce_mib_per_second", "kafka", 2.5),
     Goal("tls", "fetch_mib_per_second", "kafka", 2.5),
     Goal("start", "rss_mib", None, 20),
+    Goal("page-tables", "page_tables_mib", None, 32),
+    Goal("cold-tails", "reads", None, 500),
+    *(Goal("frozen-disk", key, None, 0.2) for key in ("wait_3", "wait_20")),
+    Goal("recovery", "read_mib", None, 32),
+    Goal("small-batches", "writes_per_mib", None, 30),
+    Goal("idle-partitions", "cpu_ratio", None, 1.5),
+    Goal("steady", "p99_us", "kafka", 0.25),
+    Goal("far-steady", "p99_round_trips", None, 2),
+    Goal("small-nodes", "lost_nodes", None, 0),
 )
 
 

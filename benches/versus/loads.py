@@ -22,6 +22,8 @@ Server = Broker | Cluster
 # A JVM is warm when two rounds in a row are not this much faster than all earlier ones.
 STILL_FASTER = 1.05
 MOST_WARM_UPS = 12
+# In seconds, for one of them.
+LONGEST_WARM_UP = 8
 # What the JVM of the tools has run.
 WARM_LOADS: set[tuple[Tool, str]] = set()
 
@@ -164,7 +166,7 @@ def repeat_until_warm(what: str, load: Callable[[], Figures], figure: Figure) ->
 
 def warm_up(run: Run, row: Row, kafka: Server) -> None:
     column = next(column for column in row.columns if column.name == KAFKA.name)
-    longer = replace(run, seconds=4 * run.seconds)
+    longer = replace(run, seconds=min(4 * run.seconds, LONGEST_WARM_UP))
     repeat_until_warm("Kafka", partial(once, longer, row, column, kafka), row.figures[0])
 
 
@@ -180,5 +182,11 @@ def measure(run: Run, row: Row, servers: Mapping[str, Server]) -> Rounds:
         repeat_until_warm(row.tool.value, next(iter(columns.values())), row.figures[0])
     elif KAFKA.name in columns:
         # Each load has paths of its own for the JVM to compile.
-        columns[KAFKA.name]()
+        kafka = next(it for it in row.columns if it.name == KAFKA.name)
+        once(
+            replace(run, seconds=min(run.seconds, LONGEST_WARM_UP)),
+            row,
+            kafka,
+            servers[kafka.server],
+        )
     return in_turn(run.slow_rounds if row.is_slow else run.rounds, columns)

@@ -15,15 +15,17 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from . import clusters, failover, far, goals, lifecycle, loads, page, plots, rows, tls
+from . import clusters, failover, far, goals, lifecycle, loads, page, plots, real_server, rows, tls
 from .brokers import KAFKA_VERSION, SERVE, Floor, Kafka, Klamm, RabbitMq, Redis, fetch_kafka
 from .loads import Server, running
 from .measure import Run, in_turn
 from .results import Rounds, as_json
-from .rows import ROWS, Row
+from .rows import ROWS, Row, Section
 
 HERE = Path(__file__).resolve().parent
 SERVERS = ("kafka", "klamm", "floor", "durable-floor", "redis", "rabbitmq")
+# Without and with --real-server.
+RESULTS = ("docs/performance/results.json", "docs/performance/real-server.json")
 Settings = dict[str, Any] | None
 Keep = Callable[[Row, Rounds], None]
 
@@ -35,6 +37,11 @@ def arguments(doc: str) -> argparse.Namespace:
     add = parser.add_argument
     add("--rows", nargs="+", choices=ROWS, metavar="ROW", help=f"only these: {', '.join(ROWS)}")
     add("--without", nargs="+", choices=SERVERS, default=[], help="leave out these servers")
+    add(
+        "--real-server",
+        action="store_true",
+        help="the rows with slow volumes and long loads; needs root",
+    )
     add("--quick", action="store_true", help="one round of each row")
     add("--profile", default="release", help="the build profile (default: %(default)s)")
     add("--binaries", nargs=2, type=Path, metavar=("KLAMM", "FLOOR"), help="do not build")
@@ -84,7 +91,7 @@ def measure_loads(run: Run, chosen: Sequence[Row], all: Mapping[str, Server], ke
     needed = {column.server for row in chosen for column in row.columns}
     with running({name: all[name] for name in all if name in needed}) as servers:
         if "kafka" in servers:
-            warming = ROWS["small" if chosen[0] in rows.SINGLE else "cluster-small"]
+            warming = ROWS["small" if chosen[0] in (*rows.SINGLE, rows.STEADY) else "cluster-small"]
             loads.warm_up(run, warming, servers["kafka"])
         for row in chosen:
             keep(row, loads.measure(run, row, servers))
@@ -124,6 +131,9 @@ def measure_all(
         (rows.FAR, wanted(distant)),
     ):
         measure_loads(run, [row for row in chosen if row in table], servers, keep)
+    steady = replace(run, seconds=rows.STEADY_SECONDS, rounds=1)
+    for row, servers in ((rows.STEADY, alone()), (rows.FAR_STEADY, wanted(distant))):
+        measure_loads(steady, [row] * (row in chosen), servers, keep)
     for row, policy in ((rows.TLS, "auto"), (rows.TLS_FROM_MEMORY, "background")):
         if row in chosen:
             keep(row, tls.compare(run, list(alone(None, {"log.flush.policy": policy}).values())))
@@ -136,6 +146,14 @@ def measure_all(
         (rows.FAILOVER, failover.kills, wanted(both), 1),
         (rows.SILENCE, failover.silences, wanted(both), 1),
         (rows.ROLLING, failover.restarts, wanted(both), 1),
+        (rows.PAGE_TABLES, real_server.page_tables, alone(), 1),
+        (rows.COLD_TAILS, real_server.cold_tails, alone(), 1),
+        (rows.FROZEN, real_server.frozen_disk, alone(), 1),
+        (rows.RECOVERY, real_server.recovery, alone(), 1),
+        (rows.SMALL_BATCHES, real_server.small_batches, alone(), 1),
+        (rows.IDLE_PARTITIONS, real_server.idle_partitions, alone(), 1),
+        # Kafka's heap alone is larger than these nodes.
+        (rows.SMALL_NODES, real_server.small_nodes, wanted({"klamm": both["klamm"]}), 1),
     )
     for row, once, servers, rounds in (it for it in own if it[0] in chosen):
         try:
@@ -157,10 +175,12 @@ def earlier_part(path: Path, facts: dict[str, Any]) -> tuple[dict[str, Rounds], 
 
 
 def publish(root: Path) -> None:
-    stored = json.loads((root / "docs/performance/results.json").read_text(encoding="utf-8"))
-    plots.draw(stored["rows"], root / "docs/performance/ratios.svg")
-    page.write(stored["about"], stored["rows"], root)
-    print("\n".join(goals.verdicts(stored["rows"])))
+    first, second = (json.loads((root / it).read_text(encoding="utf-8")) for it in RESULTS)
+    measured = first["rows"] | second["rows"]
+    facts = first["about"] | {f"server_{key}": value for key, value in second["about"].items()}
+    plots.draw(measured, root / "docs/performance/ratios.svg")
+    page.write(facts, measured, root)
+    print("\n".join(goals.verdicts(measured)))
 
 
 def main(root: Path, work: Path, doc: str) -> None:
@@ -173,9 +193,11 @@ def main(root: Path, work: Path, doc: str) -> None:
         run = replace(run, rounds=1, slow_rounds=1)
     if not (args.quick and args.rows):
         run.check_room()
-    # The page has the figures of one whole run, never a mixture.
+    # Each section of the page has the figures of one whole run, never a mixture.
     is_whole = not (args.rows or args.without or args.quick or args.binaries)
-    stored = work / ("whole.json" if is_whole else "results.json")
+    stored = work / (
+        f"whole-{Path(RESULTS[args.real_server]).name}" if is_whole else "results.json"
+    )
     facts, began = about(run, args.profile), time.monotonic()
     measured: dict[str, Rounds] = {}
     if args.resume:
@@ -188,10 +210,11 @@ def main(root: Path, work: Path, doc: str) -> None:
         stored.write_text(as_json(facts, measured), encoding="utf-8")
         print(page.table([row], measured), end="\n\n", flush=True)
 
-    chosen = [ROWS[id] for id in ROWS if id in (args.rows or ROWS) and id not in measured]
+    whole = [id for id, row in ROWS.items() if (row.section == Section.SERVER) == args.real_server]
+    chosen = [ROWS[id] for id in ROWS if id in (args.rows or whole) and id not in measured]
     measure_all(run, args, chosen, floor.resolve(), keep)
     if is_whole:
-        shutil.copy(stored, root / "docs/performance/results.json")
+        shutil.copy(stored, root / RESULTS[args.real_server])
         publish(root)
     else:
         print("\n".join(goals.verdicts(measured)))

@@ -21,13 +21,26 @@ NAMES = {
 }
 # The table in the README: a row, its figure, and what to call it.
 README = (
-    ("perf-test-100-12", "records_per_second", "`kafka-producer-perf-test`, 100 B, 12 partitions"),
+    (
+        "perf-test-100-12",
+        "records_per_second",
+        "**Defaults**: `kafka-producer-perf-test`, 100 B, 12 partitions",
+    ),
+    ("perf-test-100-12", "p99_ms", "its latency"),
     ("perf-test-100-1", "records_per_second", "the same, 1 partition"),
     ("perf-test-100-1", "p99_ms", "its latency"),
     ("consumer-perf-test", "records_per_second", "`kafka-consumer-perf-test`, 1 KiB"),
     ("tls", "produce_mib_per_second", "librdkafka over TLS"),
     ("durable-16k", "mib_per_second", "16 KiB per request"),
     ("durable-latency", "p50_us", "latency at 500 requests/s"),
+    (
+        "perf-test-100-12-memory",
+        "records_per_second",
+        "**Kafka's promise** (`flush=background`): `kafka-producer-perf-test`, 100 B, 12 partitions",
+    ),
+    ("16k", "mib_per_second", "16 KiB per request"),
+    ("far-connections", "p50_round_trips", "**Three nodes 20 ms apart**: 1,000 requests/s"),
+    ("far-transaction", "p50_round_trips", "a transaction of one record"),
 )
 # The list in the README: a row, its figure, and the sentence.
 REASONS = (
@@ -128,17 +141,13 @@ def readme_reasons(results: Results) -> str:
 
 
 def readme_table(results: Results) -> str:
-    """Each ratio follows from the two figures beside it. It is bold if klamm is behind."""
     lines = []
     for id, key, title in README:
         row = ROWS[id]
         figure = next(it for it in row.figures if it.key == key)
         kafka, klamm = medians(results[id], key)
-        quotient = round(float(klamm.replace(",", "")) / float(kafka.replace(",", "")), 2)
-        is_behind = quotient < 1 if figure.more_is_better else quotient > 1
-        cell = f"**{quotient:.2f}**" if is_behind else f"{quotient:.2f}"
-        lines.append([title, figure.unit, kafka, klamm, "–" if trouble(row, results) else cell])
-    return markdown(["Default settings", "Unit", "Kafka", "klamm", "klamm ÷ Kafka"], lines)
+        lines.append([title, figure.unit, kafka, klamm, versus_kafka(row, results, figure)])
+    return markdown(["Load", "Unit", "Kafka", "klamm", "klamm ÷ Kafka"], lines)
 
 
 def replace_paragraph(readme: str, start: str, new: str) -> str:
@@ -157,5 +166,5 @@ def write(about: dict[str, Any], results: Results, root: Path) -> None:
     (root / "docs/performance.md").write_text(template.substitute(about | tables), encoding="utf-8")
     readme = (root / "README.md").read_text(encoding="utf-8")
     readme = replace_paragraph(readme, "1. **", readme_reasons(results))
-    readme = replace_paragraph(readme, "| Default settings", readme_table(results))
+    readme = replace_paragraph(readme, "| Load", readme_table(results))
     (root / "README.md").write_text(readme, encoding="utf-8")

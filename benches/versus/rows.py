@@ -10,6 +10,7 @@ class Section(Enum):
     CLUSTER = "Three nodes"
     FAILURES = "Failures of a node"
     SIZE = "Memory, start and stop"
+    SERVER = "On a real server"
 
 
 class Tool(Enum):
@@ -398,6 +399,65 @@ FAILOVER = own("killed", "A leader is killed", Section.FAILURES, *PAUSES)
 SILENCE = own("silent", "A leader stops answering", Section.FAILURES, *PAUSES[1::2])
 ROLLING = own("rolling", "All nodes restart in turn", Section.FAILURES, *PAUSES[1::2])
 
+STEADY_SECONDS = 60
+STEADY = Row(
+    "steady",
+    "50 MiB/s to 64 partitions, 16 KiB per request",
+    Section.SERVER,
+    Tool.BENCH,
+    f"{MEDIUM} --flush default --rate 3200",
+    (P50, Figure("p90_us", "p90 µs"), P99),
+)
+FAR_STEADY = replace(
+    next(row for row in FAR if row.id == "far-bulk"),
+    id="far-steady",
+    section=Section.SERVER,
+    figures=(MIB, P50_TRIPS, P99_TRIPS),
+)
+PAGE_TABLES = own(
+    "page-tables",
+    "A consumer has read through 123 GiB",
+    Section.SERVER,
+    Figure("page_tables_mib", "MiB of page tables"),
+)
+COLD_TAILS = own(
+    "cold-tails",
+    "The last MiB of 100 partitions has left the page cache",
+    Section.SERVER,
+    Figure("reads", "reads"),
+)
+FROZEN = own(
+    "frozen-disk",
+    "Longest wait of a producer while another disk is frozen for 7 s",
+    Section.SERVER,
+    *(Figure(f"wait_{count}", f"s, with {count} writers there") for count in (3, 20)),
+)
+RECOVERY = own(
+    "recovery",
+    "A start after a crash, with a flushed segment of 250 MiB",
+    Section.SERVER,
+    Figure("read_mib", "MiB read"),
+)
+SMALL_BATCHES = own(
+    "small-batches",
+    "Batches of 1 kB to 900 partitions",
+    Section.SERVER,
+    Figure("writes_per_mib", "writes/MiB"),
+)
+IDLE_PARTITIONS = own(
+    "idle-partitions",
+    "One record to a waiting consumer, from memory",
+    Section.SERVER,
+    Figure("cpu_ratio", "CPU with 1,000 ÷ 1 partitions"),
+)
+SMALL_NODES = own(
+    "small-nodes",
+    "Three nodes with 256 MiB store ten times as much while six consumers replay",
+    Section.SERVER,
+    Figure("lost_nodes", "killed or fenced"),
+    MIB,
+)
+
 ROWS = {
     row.id: row
     for row in (
@@ -406,5 +466,7 @@ ROWS = {
         *CLUSTER,
         *FAR,
         *(CLUSTER_IDLE, FAILOVER, SILENCE, ROLLING),
+        *(PAGE_TABLES, COLD_TAILS, FROZEN, RECOVERY, SMALL_BATCHES, IDLE_PARTITIONS),
+        *(STEADY, FAR_STEADY, SMALL_NODES),
     )
 }
