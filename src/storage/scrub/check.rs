@@ -93,16 +93,34 @@ pub struct Checked {
 
 /// Verifies the batches of one segment from `place` on, until `max_bytes` are reached.
 pub fn check(owner: &dyn LogOwner, place: &Place, max_bytes: u64, from: ReadFrom) -> Checked {
-    check_with(owner, place, max_bytes, from, &mut None)
+    check_from(owner, place, max_bytes, |_| from, &mut None)
 }
 
-/// Also verifies the transaction index, if `ledger` has seen the log up to `place`. Damage ends the
-/// ledger.
+/// A step of the scrub. Also verifies the transaction index, if `ledger` has seen the log up to `place`.
+/// Damage ends the ledger.
 pub fn check_with(
     owner: &dyn LogOwner,
     place: &Place,
     max_bytes: u64,
-    from: ReadFrom,
+    ledger: &mut Option<Ledger>,
+) -> Checked {
+    // A direct read locks the file against appends, and first writes its new pages.
+    let from = |has_appends| {
+        if has_appends {
+            ReadFrom::Cache
+        } else {
+            ReadFrom::Disk
+        }
+    };
+    check_from(owner, place, max_bytes, from, ledger)
+}
+
+/// `from` learns whether the segment is being written.
+fn check_from(
+    owner: &dyn LogOwner,
+    place: &Place,
+    max_bytes: u64,
+    from: impl FnOnce(bool) -> ReadFrom,
     ledger: &mut Option<Ledger>,
 ) -> Checked {
     let view = with_log(owner, RepairView::of);
@@ -111,9 +129,7 @@ pub fn check_with(
     };
     let (at, start) = place.resolve(&view);
     let segment = &view.log.segments[at];
-    // A direct read locks the file against appends, and first writes its new pages.
-    let is_written = at + 1 == view.log.segments.len() && segment.recent.is_busy();
-    let from = if is_written { ReadFrom::Cache } else { from };
+    let from = from(at + 1 == view.log.segments.len() && segment.recent.is_busy());
     let mut checked = check_segment(&view, at, start, (place.next, max_bytes), from, ledger);
     ledger.take_if(|_| checked.damage.is_some());
     if let Some(ledger) = ledger {

@@ -267,7 +267,7 @@ fn transactional(config: TopicConfig) -> Compacted {
 fn scrub_doubts_an_index(log: &Compacted) -> bool {
     let (mut next, mut ledger, mut doubts) = (Some(Place::at(0)), Some(Ledger::default()), false);
     while let Some(place) = next {
-        let checked = check_with(&*log.owner, &place, 200, ReadFrom::Disk, &mut ledger);
+        let checked = check_with(&*log.owner, &place, 200, &mut ledger);
         doubts |= checked.doubts_index;
         next = checked.next;
     }

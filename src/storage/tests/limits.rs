@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 
 use super::*;
 use crate::cleaner::LogOwner;
+use crate::scrub::{Place, ReadFrom, check, check_with};
 use crate::snapshots;
 use klamm_base::disk::simulated::{Crash, Operation};
 use klamm_protocol::record::validate::validate;
@@ -131,4 +132,24 @@ fn new_producers_wait_for_memory_and_known_ones_continue() {
     assert_eq!(bench.settings.producers.count(), 1);
     drop(log);
     assert_eq!(bench.settings.producers.count(), 0);
+}
+
+#[test]
+fn scrub_reads_a_segment_directly_only_after_its_appends_but_a_repair_at_once() {
+    let bench = Bench::new(TopicConfig::default());
+    let mut log = bench.create();
+    append(&mut log, &["a"]).unwrap();
+    let segment = log.segments()[0].clone();
+    // Only a direct read sees this damage.
+    bench.disk.fail_write_back();
+    let owner = Owner(Mutex::new(log));
+    let scrub = || check_with(&owner, &Place::at(0), 1000, &mut None).damage;
+    assert!(scrub().is_none());
+    assert!(
+        check(&owner, &Place::at(0), 1000, ReadFrom::Disk)
+            .damage
+            .is_some()
+    );
+    segment.recent.forget();
+    assert!(scrub().is_some());
 }

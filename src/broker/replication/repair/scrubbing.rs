@@ -11,7 +11,7 @@ use tracing::warn;
 use crate::Broker;
 use klamm_base::tasks::blocking;
 use klamm_replica::partition::Partition;
-use klamm_storage::scrub::{Place, ReadFrom, check_with, mend_indexes};
+use klamm_storage::scrub::{Place, check_with, mend_indexes};
 use klamm_storage::transaction_ledger::Ledger;
 
 /// Bytes between two pauses.
@@ -41,8 +41,7 @@ pub(super) async fn run(broker: &Arc<Broker>, stop: &CancellationToken) {
             while let Some(place) = next {
                 let owner = partition.clone();
                 let step = move || {
-                    let checked =
-                        check_with(&*owner, &place, STEP_BYTES, ReadFrom::Disk, &mut ledger);
+                    let checked = check_with(&*owner, &place, STEP_BYTES, &mut ledger);
                     (checked, ledger)
                 };
                 let checked;
