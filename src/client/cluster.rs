@@ -49,13 +49,23 @@ struct State {
     controller: Option<BrokerId>,
     /// Addresses to which a connection has succeeded.
     reached: HashSet<Address>,
-    /// Addresses whose last connection has left a request unanswered.
+    /// Addresses whose last connection has left a request unanswered, or whose broker has left the metadata.
     silent: HashSet<Address>,
     /// The connections of a client inside a node.
     to_nodes: HashMap<BrokerId, Arc<Connection>>,
 }
 
 impl State {
+    /// A broker that is no longer listed may be frozen, with its connection still open.
+    fn set_brokers(&mut self, brokers: HashMap<BrokerId, Address>) {
+        for (id, address) in std::mem::replace(&mut self.brokers, brokers) {
+            if !self.brokers.contains_key(&id) {
+                self.connections.remove(&address);
+                self.silent.insert(address);
+            }
+        }
+    }
+
     /// Forgets the unusable connections. If one has gone silent, the idle ones may be dead, too, and each
     /// would cost another timeout.
     fn forget_unusable(&mut self) {
@@ -325,11 +335,8 @@ impl Client {
             .with_allow_auto_topic_creation(auto_create || version < 4);
         let metadata = ClusterMetadata::new(connection.send_version(&request, version).await?);
         let mut state = self.state.lock();
-        state.brokers = metadata
-            .brokers
-            .iter()
-            .map(|(&id, broker)| (id, broker.address.clone()))
-            .collect();
+        let brokers = metadata.brokers.iter();
+        state.set_brokers(brokers.map(|(&id, it)| (id, it.address.clone())).collect());
         state.controller = metadata.controller;
         Ok(metadata)
     }

@@ -181,7 +181,7 @@ impl Membership {
     /// Commits the offsets and leaves the group.
     pub async fn leave(&mut self) -> Result {
         let committed = self.commit().await;
-        let left: Result<(), ClientError> = self.member.leave().await;
+        let left = again_after_timeout(async || self.member.leave().await).await;
         committed?;
         Ok(left?)
     }
