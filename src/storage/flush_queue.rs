@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::segment::Segment;
 use crate::write_back::{WINDOW, WriteBack};
@@ -34,6 +34,8 @@ pub(super) struct FlushQueue<L> {
 
 struct Work<L> {
     urgent: Vec<Arc<L>>,
+    /// Some of them belong to a request that has made all its appends.
+    is_due: bool,
     /// Appends since the urgent logs were last taken.
     appends: usize,
     /// The first thread is not woken for fewer appends.
@@ -78,6 +80,7 @@ impl<L> FlushQueue<L> {
         Self {
             work: Mutex::new(Work {
                 urgent: Vec::new(),
+                is_due: false,
                 appends: 0,
                 expected: 0,
                 background: VecDeque::new(),
@@ -99,7 +102,8 @@ impl<L> FlushQueue<L> {
     pub fn wait_for_urgent(&self) -> Option<(Vec<Arc<L>>, usize)> {
         let mut work = self.work.lock();
         self.urgent
-            .wait_while(&mut work, |work| work.urgent.is_empty() && !work.stopped);
+            .wait_while(&mut work, |work| !work.is_due && !work.stopped);
+        work.is_due = false;
         let logs = std::mem::take(&mut work.urgent);
         (!logs.is_empty()).then(|| (logs, std::mem::take(&mut work.appends)))
     }
@@ -133,7 +137,12 @@ impl<L> FlushQueue<L> {
 
     #[cfg(debug_assertions)]
     pub fn take_urgent(&self) -> Vec<Arc<L>> {
-        std::mem::take(&mut self.work.lock().urgent)
+        let mut work = self.work.lock();
+        if std::mem::take(&mut work.is_due) {
+            std::mem::take(&mut work.urgent)
+        } else {
+            Vec::new()
+        }
     }
 
     #[cfg(debug_assertions)]
@@ -142,10 +151,22 @@ impl<L> FlushQueue<L> {
     }
 
     /// Counts an append whose producer waits. `log` is `None` if it is queued already.
-    pub fn push_urgent(&self, log: Option<Arc<L>>) {
+    pub fn push_urgent(&self, log: Option<Arc<L>>, is_postponed: bool) {
         let mut work = self.work.lock();
         work.urgent.extend(log);
         work.appends += 1;
+        if !is_postponed {
+            self.wake_for_urgent(work);
+        }
+    }
+
+    /// Requests a round for the postponed appends.
+    pub fn begin_round(&self) {
+        self.wake_for_urgent(self.work.lock());
+    }
+
+    fn wake_for_urgent(&self, mut work: MutexGuard<'_, Work<L>>) {
+        work.is_due = !work.urgent.is_empty();
         if work.appends >= work.expected {
             drop(work);
             self.urgent.notify_one();

@@ -66,6 +66,7 @@ mod set_aside;
 mod shared;
 pub mod snapshots;
 pub mod time_index;
+mod together;
 pub mod transaction_index;
 pub mod transaction_ledger;
 pub mod transaction_marker;
@@ -90,6 +91,7 @@ pub use recovery::Loss;
 pub use segment::Segment;
 pub use set_aside::SetAsideRecords;
 pub use shared::{FlushListener, LogShared};
+pub use together::AppendsTogether;
 
 #[cfg(test)]
 mod tests;

@@ -23,6 +23,7 @@ use super::journal::format::LogKey;
 use super::leader_epochs::LeaderEpochCache;
 use super::segment::Segment;
 use super::unsynced::Unsynced;
+use crate::together::{self, Rounds};
 use klamm_base::disk::DiskFile;
 use klamm_base::ids::{Offset, TimestampMs, TopicId, TopicPartition};
 use klamm_base::tasks::{DiskMutex, step_aside};
@@ -142,6 +143,12 @@ impl Appended {
             self.kept.extend_from_slice(part);
         }
         debug_assert_eq!(self.kept.len() as u64, self.len());
+    }
+}
+
+impl Rounds for Flusher {
+    fn begin_round(&self) {
+        self.queue.begin_round();
     }
 }
 
@@ -350,7 +357,10 @@ impl LogShared {
     /// Requests a sync in the next round of the group commit.
     pub(super) fn flush_urgently(self: &Arc<Self>) {
         let is_new = !self.queued_urgent.swap(true, Ordering::AcqRel);
-        self.flusher.queue.push_urgent(is_new.then(|| self.clone()));
+        let is_postponed = together::postpone(&self.flusher);
+        self.flusher
+            .queue
+            .push_urgent(is_new.then(|| self.clone()), is_postponed);
     }
 
     /// Requests a sync when the flusher is idle.

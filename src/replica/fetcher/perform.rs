@@ -9,6 +9,7 @@ use crate::partition::{Awaited, FetchedRecords, FollowError, OffsetWatch, Partit
 use crate::waiters::Signal;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{LeaderEpoch, Offset, TimestampMs};
+use klamm_storage::AppendsTogether;
 
 /// The result of one [`Work`].
 #[derive(Debug)]
@@ -64,6 +65,7 @@ pub fn perform(
     work: Vec<Work>,
     now: TimestampMs,
 ) -> (Vec<Performed>, Unflushed) {
+    let _together = (work.len() > 1).then(AppendsTogether::begin);
     let mut unflushed = Unflushed::default();
     let perform = |work: Work| {
         let (topic, number) = work.partition;

@@ -129,3 +129,27 @@ fn journal_grows_with_its_logs_and_completes_them_after_a_power_failure() {
     );
     assert_eq!(ends, [22; 20]);
 }
+
+#[test]
+fn appends_of_one_request_wait_for_its_end_but_those_of_others_do_not() {
+    let bench = Bench::new(TopicConfig::default());
+    let mut log = bench.create();
+    log.set_flush_on_ack(true);
+    bench.flush();
+    let together = crate::AppendsTogether::begin();
+    append(&mut log, &["a"]).unwrap();
+    bench.flush();
+    assert_eq!(log.durable_end(), 0);
+    std::thread::scope(|scope| {
+        scope
+            .spawn(|| append(&mut log, &["b"]).unwrap())
+            .join()
+            .unwrap()
+    });
+    bench.flush();
+    assert_eq!(log.durable_end(), 2);
+    append(&mut log, &["c"]).unwrap();
+    drop(together);
+    bench.flush();
+    assert_eq!(log.durable_end(), 3);
+}

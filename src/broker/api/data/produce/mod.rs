@@ -48,6 +48,7 @@ use klamm_replica::acknowledgement::{AcknowledgementWait, Unacknowledged};
 use klamm_replica::disk_queues::DiskWork;
 use klamm_replica::manager::HostedTopic;
 use klamm_replica::partition::{Acks, Partition, PartitionAppend};
+use klamm_storage::AppendsTogether;
 
 /// Kafka's own admin client may write to internal topics (`AdminUtils.ADMIN_CLIENT_ID`).
 const ADMIN_CLIENT_ID: &str = "__admin_client";
@@ -161,10 +162,17 @@ fn write_all(
         failed: false,
         work_bytes: 0,
     };
+    let batches: usize = request
+        .topic_data
+        .iter()
+        .map(|it| it.partition_data.len())
+        .sum();
+    let together = (batches > 1).then(AppendsTogether::begin);
     let mut postponed = Vec::new();
     let topics = request.topic_data.into_iter().enumerate();
     let topics = topics.map(|(place, topic)| produce.write_topic(cx, place, topic, &mut postponed));
     let response = ProduceResponse::default().with_responses(topics.collect());
+    drop(together);
     if postponed.is_empty() {
         produce.respond(cx, response)
     } else {
