@@ -11,6 +11,7 @@ pub mod front;
 pub mod links;
 pub mod membership;
 pub mod replication;
+pub mod response_memory;
 pub mod server;
 pub mod transactions;
 pub mod upkeep;
@@ -25,6 +26,7 @@ use self::access::Access;
 use self::client_metrics::ClientMetrics;
 use self::membership::Membership;
 use self::replication::Replication;
+use self::response_memory::ResponseMemory;
 use self::transactions::Transactions;
 use crate::cluster_view::current_config::Effective;
 use crate::cluster_view::endpoints::Endpoints;
@@ -79,6 +81,7 @@ pub struct Broker {
     pub replication: Replication,
     pub cleaner: LogCleaner,
     pub fetch_sessions: FetchSessionCache,
+    pub response_memory: ResponseMemory,
 
     pub groups: GroupCoordinator,
     pub shares: Shares,

@@ -8,6 +8,7 @@ use super::Launch;
 use klamm_base::cluster_clock::ClusterClock;
 use klamm_base::config::protection::Protection;
 use klamm_base::config::{BrokerConfig, Settings};
+use klamm_base::memory::Share;
 use klamm_base::metrics::Metrics;
 use klamm_broker::Broker;
 use klamm_broker::access::Access;
@@ -16,6 +17,7 @@ use klamm_broker::cluster_view::endpoints::Endpoints;
 use klamm_broker::delivery::Shares;
 use klamm_broker::membership::Membership;
 use klamm_broker::membership::agreement::Agreement;
+use klamm_broker::response_memory::ResponseMemory;
 use klamm_broker::transactions::Transactions;
 use klamm_controller::ControllerHandle;
 use klamm_coordinator::group::config::GroupConfig;
@@ -62,6 +64,7 @@ pub(super) fn assemble(
         replication: Default::default(),
         membership: Membership::new(Agreement::new(cluster_clock.clone(), protection)),
         cleaner: LogCleaner::new(clock.clone(), config.cleaner.clone()),
+        response_memory: ResponseMemory::new(Share::Responses.bytes()),
         fetch_sessions: FetchSessionCache::new(session_slots.max(0) as usize),
         groups: GroupCoordinator::new(GroupConfig::of(config), cluster_clock.clone(), events),
         shares: Shares::new(config, cluster_clock.clone()),

@@ -43,6 +43,8 @@ pub struct Outbox {
     queued: usize,
     /// Bytes of the announced slices that are copied.
     copied: usize,
+    /// The largest buffer from which `parts` were cut. It lives as long as any of them.
+    cut_buffer: usize,
 }
 
 impl Outbox {
@@ -53,6 +55,12 @@ impl Outbox {
 
     pub fn is_empty(&self) -> bool {
         self.queued == 0
+    }
+
+    /// About how many bytes of memory it keeps, without the slices.
+    pub fn memory(&self) -> usize {
+        let handles = self.parts.capacity() + self.inserts.capacity() + self.expected.capacity();
+        self.cut_buffer.max(self.tail.capacity()) + handles * size_of::<Bytes>()
     }
 
     /// Announces a slice that the next response contains. Slices must be announced in the order in
@@ -89,6 +97,7 @@ impl Outbox {
         let length = self.tail.len() - start - 4 + slices;
         self.tail[start..start + 4].copy_from_slice(&(length as i32).to_be_bytes());
         self.queued += length + 4;
+        self.cut_buffer = self.cut_buffer.max(self.tail.capacity());
         let mut cut = 0;
         for (at, slice) in self.inserts.drain(..) {
             let before = self.tail.split_to(at - cut).freeze();
@@ -115,6 +124,7 @@ impl Outbox {
         if !self.tail.is_empty() {
             self.parts.push_back(self.tail.split().freeze());
         }
+        self.cut_buffer = self.cut_buffer.max(other.cut_buffer);
         self.parts.append(&mut other.parts);
         self.tail.extend_from_slice(&other.tail);
         self.queued += other.queued;

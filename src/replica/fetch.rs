@@ -223,6 +223,7 @@ pub async fn wait(
         if is_enough(plan, &fetched, limits) {
             return fetched;
         }
+        drop(fetched);
         if timeout_at(deadline, signal.raised()).await.is_err() {
             return read(replicas, plan, route, limits, None);
         }

@@ -13,6 +13,8 @@ pub enum Share {
     Requests,
     /// Buffers that connections keep for their next large request.
     KeptBuffers,
+    /// Fetches that wait, and responses that clients have not read.
+    Responses,
     /// Records that a follower has received and not written.
     Replication,
     Producers,
@@ -28,9 +30,10 @@ pub enum Share {
 }
 
 impl Share {
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 12] = [
         Self::Requests,
         Self::KeptBuffers,
+        Self::Responses,
         Self::Replication,
         Self::Producers,
         Self::FetchSessions,
@@ -45,7 +48,8 @@ impl Share {
     const fn parts(self) -> u64 {
         match self {
             Self::Requests => 16,
-            Self::Replication | Self::Producers | Self::WriteBack => 6,
+            Self::WriteBack => 6,
+            Self::Responses | Self::Replication | Self::Producers => 4,
             Self::Compaction | Self::BucketReads | Self::Uploads | Self::ReadAhead => 4,
             Self::KeptBuffers | Self::FetchSessions | Self::PageTables => 2,
         }

@@ -18,7 +18,7 @@ pub struct DiskMutex<T> {
 }
 
 impl<T> DiskMutex<T> {
-    pub fn new(value: T) -> Self {
+    pub const fn new(value: T) -> Self {
         Self {
             inner: Mutex::new(value),
             is_held_long: AtomicBool::new(false),

@@ -20,6 +20,8 @@ pub enum Closed {
     NotAuthenticated,
     /// The client sent the beginning of a request, and the rest did not arrive in time.
     Stalled(Stalled),
+    /// The client does not read its responses, and their memory is needed.
+    Unread,
     /// The client sent something for which Kafka closes the connection. The text says what.
     Refused(String),
     /// The connection exceeds a limit, and does not come from another node.

@@ -42,6 +42,7 @@ use crate::api::dispatch::{Dispatched, dispatch};
 use crate::api::reply::Pending;
 use crate::api::session::Session;
 use crate::api::{Answered, Handled};
+use crate::response_memory::Held;
 use klamm_base::disk;
 use klamm_base::metrics::Exchange;
 use klamm_base::tasks::ThreadHandle;
@@ -58,6 +59,9 @@ const WRITE_PARTS: usize = 64;
 
 /// The records of a response that has waited this long may have left the page cache.
 const MAY_BE_EVICTED: Duration = Duration::from_millis(100);
+
+/// A client that takes no byte of a response for this long has stopped reading.
+const STOPPED_AFTER: Duration = Duration::from_secs(5);
 
 enum Answer {
     Ready(Outbox),
@@ -91,6 +95,8 @@ pub struct Connection {
     /// Bytes of finished responses that wait for an earlier one.
     held_up: usize,
     outbox: Outbox,
+    /// For the outbox, once it had to wait.
+    outbox_memory: Held,
     /// Requests that have no response, or whose response is in the outbox.
     unsent: SmallVec<[Measured; 1]>,
     peer_done: bool,
@@ -128,6 +134,7 @@ impl Connection {
             answers: VecDeque::new(),
             held_up: 0,
             outbox: Outbox::default(),
+            outbox_memory: Held::default(),
             unsent: SmallVec::new(),
             peer_done: false,
             timer: Box::pin(tokio::time::sleep(idle_after)),
@@ -242,6 +249,9 @@ impl Connection {
                 Poll::Ready(Err(e)) => return Poll::Ready(Closed::Io(e)),
                 sent => sent.is_ready(),
             };
+            if let Err(closed) = self.count_outbox() {
+                return Poll::Ready(closed);
+            }
             if is_sent && let Some(closed) = self.finished() {
                 return Poll::Ready(closed);
             }
@@ -254,6 +264,7 @@ impl Connection {
                 // Only a finished response, a completed write, the end of a pause or the stop can
                 // help now. Each of them wakes this task.
                 self.input.pause();
+                self.outbox.release_memory();
                 if let Some(end) = self.muted_until.filter(|end| *end < self.timer_at) {
                     self.set_timer(end);
                 }
@@ -367,6 +378,28 @@ impl Connection {
         ready!(self.stream.poll_flush(cx))?;
         self.record_sent();
         Poll::Ready(Ok(()))
+    }
+
+    /// Counts the memory of responses that a client's socket has not taken.
+    fn count_outbox(&mut self) -> Result<(), Closed> {
+        if self.outbox.is_empty() || self.session.node().is_some() {
+            self.outbox_memory = Held::default();
+            return Ok(());
+        }
+        let memory = &self.session.broker.response_memory;
+        if !memory.keep_unsent(&mut self.outbox_memory, self.outbox.memory()) {
+            return Err(Closed::Unread);
+        }
+        if self.outbox_memory.bytes() > 0 {
+            let now = Instant::now();
+            if memory.is_short() && now >= self.last_active + STOPPED_AFTER {
+                return Err(Closed::Unread);
+            }
+            if now + STOPPED_AFTER < self.timer_at {
+                self.set_timer(now + STOPPED_AFTER);
+            }
+        }
+        Ok(())
     }
 
     /// The outbox is empty, so its requests are finished.

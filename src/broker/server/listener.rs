@@ -299,6 +299,10 @@ impl Listener {
                     debug!(%peer, "connection closed: idle for longer than connections.max.idle.ms");
                     Ended::Idle
                 }
+                Closed::Unread => {
+                    info!(%peer, "connection closed: the client does not read its responses, and the node needs their memory");
+                    Ended::Idle
+                }
                 Closed::Stalled(why) => {
                     info!(%peer, %why, "connection closed");
                     Ended::Idle

@@ -70,11 +70,10 @@ pub fn check(
     };
     match Codec::from_id(batch.header().compression_id()) {
         None | Some(Codec::None) => check_all(&batch.body()),
-        Some(codec) => compression::with_buffer(|buffer| {
-            // The size was checked when the batch was validated.
-            compression::decompress(codec, &batch.body(), buffer, i32::MAX as usize)?;
-            check_all(buffer)
-        }),
+        // The size was checked when the batch was validated.
+        Some(codec) => {
+            compression::with_decompressed(codec, &batch.body(), i32::MAX as usize, check_all)?
+        }
     }
 }
 

@@ -251,10 +251,9 @@ pub fn first_in_batch(
     };
     match Codec::from_id(header.compression_id())? {
         Codec::None => find(batch.body()),
-        codec => compression::with_buffer(|buffer| {
-            compression::decompress(codec, batch.body(), buffer, DECOMPRESSED_MAX).ok()?;
-            find(buffer)
-        }),
+        codec => {
+            compression::with_decompressed(codec, batch.body(), DECOMPRESSED_MAX, find).ok()?
+        }
     }
 }
 

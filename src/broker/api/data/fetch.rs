@@ -33,6 +33,7 @@ use super::denied_fetch::{DeniedFetch, may_read};
 use super::fetch_messages::{session_request, topic_responses};
 use super::fetch_route::FetchRoute;
 use super::follower_fetch;
+use crate::Broker;
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
 use crate::api::throttle::fetch::FetchQuota;
@@ -47,6 +48,10 @@ use klamm_replica::isolation::Isolation;
 
 /// First version that may return zstd (KIP-110).
 const ZSTD_SINCE: i16 = 10;
+/// Longest pause of a client whose fetch has no memory to wait for new records.
+const PAUSE_FOR_RECORDS: Duration = Duration::from_millis(500);
+/// The pause if it has none to wait for the disk.
+const PAUSE_FOR_DISK: Duration = Duration::from_millis(100);
 
 pub fn handle(cx: &Context, request: FetchRequest) -> Reply<FetchResponse> {
     let version = cx.version();
@@ -65,6 +70,7 @@ pub fn handle(cx: &Context, request: FetchRequest) -> Reply<FetchResponse> {
             .max_bytes
             .clamp(0, broker.config().network.fetch_max_bytes),
     );
+    let max_bytes = broker.response_memory.at_most(max_bytes);
     let limits = FetchLimits {
         isolation: if request.isolation_level == 1 {
             Isolation::ReadCommitted
@@ -91,7 +97,7 @@ pub fn handle(cx: &Context, request: FetchRequest) -> Reply<FetchResponse> {
         Ok(plan) => plan,
         Err(code) => return Reply::Now(FetchResponse::default().with_error_code(code.code())),
     };
-    let mut fetch = Fetch {
+    let fetch = Fetch {
         session: cx.session.clone(),
         version,
         denied: DeniedFetch::take(cx.session, &mut plan),
@@ -99,23 +105,7 @@ pub fn handle(cx: &Context, request: FetchRequest) -> Reply<FetchResponse> {
         route,
         quota,
     };
-    let mut enough = None;
-    if !fetch::is_stuck(&broker.replicas, &fetch.plan) {
-        let fetched = fetch::read(&broker.replicas, &fetch.plan, fetch.route(), limits, None);
-        enough = Some(fetched)
-            .filter(|it| max_wait.is_zero() || fetch::is_enough(&fetch.plan, it, limits));
-    }
-    if let Some(fetched) = enough.take_if(|it| fetch::is_resident(it)) {
-        return Reply::Now(fetch.respond(fetched, limits.isolation));
-    }
-    Reply::later(async move {
-        let fetched = match enough {
-            Some(fetched) => fetched,
-            None => fetch.wait(limits, max_wait).await,
-        };
-        let fetched = fetch::load(&fetch.session.broker.replicas, fetched, limits.isolation).await;
-        fetch.respond(fetched, limits.isolation)
-    })
+    fetch.reply(broker, limits, max_wait)
 }
 
 /// Calls `each` with the log slices in the response, in encoding order.
@@ -144,6 +134,47 @@ struct Fetch {
 impl Fetch {
     fn route(&self) -> Option<&Route> {
         self.route.as_ref().map(|it| &it.route)
+    }
+
+    fn reply(
+        mut self,
+        broker: &Broker,
+        limits: FetchLimits,
+        max_wait: Duration,
+    ) -> Reply<FetchResponse> {
+        let memory = &broker.response_memory;
+        let partitions = self.plan.partitions.len();
+        let (enough, held) = if fetch::is_stuck(&broker.replicas, &self.plan) {
+            (None, memory.for_wait(partitions))
+        } else {
+            let fetched = fetch::read(&broker.replicas, &self.plan, self.route(), limits, None);
+            let waits = !(max_wait.is_zero() || fetch::is_enough(&self.plan, &fetched, limits));
+            if waits && let Some(held) = memory.for_wait(partitions) {
+                (None, Some(held))
+            } else if fetch::is_resident(&fetched) {
+                let mut response = self.respond(fetched, limits.isolation);
+                if waits {
+                    let pause = max_wait.min(PAUSE_FOR_RECORDS).as_millis() as i32;
+                    response.throttle_time_ms = response.throttle_time_ms.max(pause);
+                }
+                return Reply::Now(response);
+            } else {
+                (Some(fetched), memory.for_load(partitions))
+            }
+        };
+        let Some(held) = held else {
+            return Reply::Now(self.quota.withheld(PAUSE_FOR_DISK));
+        };
+        Reply::later(async move {
+            let _held = held;
+            let fetched = match enough {
+                Some(fetched) => fetched,
+                None => self.wait(limits, max_wait).await,
+            };
+            let fetched =
+                fetch::load(&self.session.broker.replicas, fetched, limits.isolation).await;
+            self.respond(fetched, limits.isolation)
+        })
     }
 
     async fn wait(&mut self, limits: FetchLimits, max_wait: Duration) -> Vec<PartitionFetch> {

@@ -81,9 +81,14 @@ impl FetchQuota {
         });
         match verdict.unwrap_or(FetchVerdict::Send(Duration::ZERO)) {
             FetchVerdict::Send(throttle) => Ok(in_millis(throttle)),
-            FetchVerdict::Withhold(throttle) => Err(FetchResponse::default()
-                .with_session_id(self.session_id)
-                .with_throttle_time_ms(in_millis(throttle))),
+            FetchVerdict::Withhold(throttle) => Err(self.withheld(throttle)),
         }
+    }
+
+    /// An empty response, after which the client pauses.
+    pub fn withheld(&self, pause: Duration) -> FetchResponse {
+        FetchResponse::default()
+            .with_session_id(self.session_id)
+            .with_throttle_time_ms(in_millis(pause))
     }
 }

@@ -13,7 +13,9 @@ mod response;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_protocol::messages::{ProduceRequest, SaslAuthenticateRequest, SaslHandshakeRequest};
+use kafka_protocol::messages::{
+    FetchRequest, ProduceRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
+};
 use kafka_protocol::protocol::StrBytes;
 
 pub use response::ThrottleTime;
@@ -117,12 +119,17 @@ impl Charge {
     where
         R::Response: ThrottleTime,
     {
-        let Some(measured) = &self.0 else {
-            return Duration::ZERO;
-        };
         // Handlers have set it for the quotas that they check themselves.
         let own = response.throttle_time_ms().map_or(0, |own| *own);
         let own = Duration::from_millis(own.max(0) as u64);
+        let Some(measured) = &self.0 else {
+            // A fetch without a quota pauses for a lack of memory.
+            return if R::KEY == FetchRequest::KEY {
+                own
+            } else {
+                Duration::ZERO
+            };
+        };
         let throttle = own.max(measured.produced()).max(measured.handled());
         if let Some(throttle_time_ms) = response.throttle_time_ms() {
             *throttle_time_ms = in_millis(throttle);

@@ -13,6 +13,8 @@ mod zstd;
 use std::cell::RefCell;
 
 use klamm_base::config::topic::CompressionType;
+use klamm_base::memory;
+use klamm_base::tasks::DiskMutex;
 
 /// A thread's buffer is freed if it has grown beyond this size, so that one large batch does not
 /// occupy memory forever.
@@ -131,6 +133,31 @@ pub fn decompress(
         Codec::Lz4 => lz4::decompress(input, out, limit),
         Codec::Zstd => zstd::decompress(input, out, limit),
     }
+}
+
+/// Calls `read` with the decompressed bytes. Of the batches that need more than 1/256 of the memory, only one is
+/// decompressed at a time. So `read` must not call this again.
+pub fn with_decompressed<R>(
+    codec: Codec,
+    input: &[u8],
+    limit: usize,
+    read: impl FnOnce(&[u8]) -> R,
+) -> Result<R, DecompressError> {
+    static LARGE: DiskMutex<()> = DiskMutex::new(());
+    let ordinary = limit.min((memory::total() / 256) as usize);
+    // It is released after the buffer.
+    let mut alone = None;
+    with_buffer(|buffer| {
+        match decompress(codec, input, buffer, ordinary) {
+            Err(DecompressError::TooLarge { .. }) if ordinary < limit => {
+                *buffer = Vec::new();
+                alone = Some(LARGE.lock());
+                decompress(codec, input, buffer, limit)?;
+            }
+            result => result?,
+        }
+        Ok(read(buffer))
+    })
 }
 
 /// Compresses `input` and appends the result to `out`.

@@ -139,15 +139,14 @@ pub fn validate_counting(
     let validated = if codec == Codec::None {
         finish(&rules, batch.header, &bytes, batch.body(), target)?
     } else {
-        compression::with_buffer(|buffer| {
-            let max = decompressed_max(config);
-            let result = compression::decompress(codec, batch.body(), buffer, max);
-            // A codec does not tell how far it got before an error.
-            *decompressed += if result.is_ok() { buffer.len() } else { max };
-            result?;
-            check_record_sizes(buffer, config)?;
-            finish(&rules, batch.header, &bytes, buffer, target)
-        })?
+        let max = decompressed_max(config);
+        let result = compression::with_decompressed(codec, batch.body(), max, |body| {
+            *decompressed += body.len();
+            check_record_sizes(body, config)?;
+            finish(&rules, batch.header, &bytes, body, target)
+        });
+        // A codec does not tell how far it got before an error.
+        result.inspect_err(|_| *decompressed += max)??
     };
     if validated.recompressed {
         check_size(validated.size(), config)?;
@@ -164,7 +163,6 @@ pub fn validate_counting(
 
 fn decompressed_max(config: &TopicConfig) -> usize {
     let by_topic = (config.max_message_bytes.max(0) as usize).saturating_mul(DECOMPRESSED_FACTOR);
-    // Each worker may hold one such batch.
     let least = DECOMPRESSED_MIN.min(Share::Requests.bytes() as usize / 8);
     by_topic.clamp(least, DECOMPRESSED_MAX)
 }
